@@ -67,6 +67,24 @@ impl<'w, 'k: 'w> Locks<'w, 'k> {
         Ok(())
     }
 
+    /// Takes the world alone, without letting go of a slot before that.
+    ///
+    /// # Errors
+    /// As [`Keyspace::upgrade`].
+    pub(crate) fn upgrade(&mut self, keyspace: &'k Keyspace, thread: usize) -> Result<(), Busy> {
+        if let Locks::All(slots) = self {
+            return slots.be_alone_again(thread);
+        }
+        let world = keyspace.upgrade(thread)?;
+        let slots = match std::mem::replace(self, Locks::Many(ManySlots::default())) {
+            Locks::One(guard) => ManySlots::default().with(guard),
+            Locks::Many(guards) => guards,
+            Locks::World(_) | Locks::All(_) => ManySlots::default(),
+        };
+        *self = Locks::All(AllSlots::holding(world, slots));
+        Ok(())
+    }
+
     /// The slots that are locked one by one.
     pub(crate) fn slots(&mut self) -> Vec<Slot> {
         match self {

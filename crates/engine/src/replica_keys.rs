@@ -78,7 +78,7 @@ impl Engine {
         for (db, key) in noted {
             let hash = self.keyspace.locate(&key);
             let mut world = self.keyspace.enter(thread);
-            let mut guard = world.lock(hash.slot());
+            let Some(mut guard) = world.lock_or_yield(hash.slot()) else { continue };
             if let Lookup::Found(found) = guard.lookup(db, &key, hash)
                 && let Some(at) = found.expiry()
             {

@@ -1,5 +1,9 @@
 //! All slots, and the world lock above them.
 
+mod all_slots;
+
+pub use all_slots::AllSlots;
+
 use crate::access::{AccessClock, Lfu};
 use crate::discard::Discards;
 use crate::entry::Entry;
@@ -472,11 +476,24 @@ pub struct World<'k> {
 /// How much of the world lock is held.
 enum Hold<'k> {
     /// The thread's own shard, with others.
-    Shard(#[allow(dead_code)] RwLockReadGuard<'k, ()>),
+    Shard(RwLockReadGuard<'k, ()>),
     /// All of it.
     Alone(Vec<RwLockWriteGuard<'k, ()>>),
     /// The thread's own shard, and all others alone.
     Others(RwLockReadGuard<'k, ()>, #[allow(dead_code)] Vec<RwLockWriteGuard<'k, ()>>),
+}
+
+impl Hold<'_> {
+    /// Gives up all but a share of the thread's own shard.
+    fn shared(self, thread: usize) -> Self {
+        match self {
+            Hold::Alone(mut shards) => {
+                let own = shards.swap_remove(thread % shards.len());
+                Hold::Shard(RwLockWriteGuard::downgrade(own))
+            }
+            Hold::Others(own, _) | Hold::Shard(own) => Hold::Shard(own),
+        }
+    }
 }
 
 impl<'k> World<'k> {
@@ -489,6 +506,16 @@ impl<'k> World<'k> {
     #[inline]
     pub fn lock<'w>(&'w mut self, slot: Slot) -> SlotGuard<'w> {
         SlotGuard::new(self.keyspace, slot)
+    }
+
+    /// Locks one slot, for a background thread that tries again. If the slot stays locked, this
+    /// leaves the world for a moment: the slot's holder may be waiting to be alone.
+    pub fn lock_or_yield<'w>(&'w mut self, slot: Slot) -> Option<SlotGuard<'w>> {
+        let guard = self.keyspace.lock_further(slot).ok();
+        if let (None, Hold::Shard(shard)) = (&guard, &mut self.hold) {
+            RwLockReadGuard::bump(shard);
+        }
+        guard
     }
 
     /// Locks one slot if it is free.
@@ -600,15 +627,7 @@ impl<'k> WorldExclusive<'k> {
     /// come before theirs. `thread` chooses the shard of the lock, as for [`Keyspace::enter`].
     pub fn share(self, thread: usize) -> World<'k> {
         let keyspace = self.0.keyspace;
-        let hold = match self.0.hold {
-            Hold::Alone(mut shards) => {
-                let own = shards.swap_remove(thread % shards.len());
-                Hold::Shard(RwLockWriteGuard::downgrade(own))
-            }
-            Hold::Others(own, _) => Hold::Shard(own),
-            hold @ Hold::Shard(_) => hold,
-        };
-        World { keyspace, hold, _held: Held::new() }
+        World { keyspace, hold: self.0.hold.shared(thread), _held: Held::new() }
     }
 
     /// Locks one slot; no other thread contends for it.
@@ -682,94 +701,6 @@ impl<'k> WorldExclusive<'k> {
                 }
             }
         }
-    }
-}
-
-/// The world alone, whose slots are locked as they are asked for: as good as all of them.
-pub struct AllSlots<'w, 'k> {
-    /// In ascending order. Before the world, so that they are let go first.
-    open: Vec<SlotGuard<'w>>,
-    world: WorldExclusive<'k>,
-}
-
-impl<'w, 'k: 'w> AllSlots<'w, 'k> {
-    /// No slot is locked yet.
-    pub fn new(world: WorldExclusive<'k>) -> AllSlots<'w, 'k> {
-        AllSlots { open: Vec::new(), world }
-    }
-
-    /// The guard of a slot. It stays locked until the world is asked for.
-    pub fn get(&mut self, slot: Slot) -> &mut SlotGuard<'w> {
-        let at = match self.open.binary_search_by_key(&slot, |guard| guard.slot()) {
-            Ok(at) => at,
-            Err(at) => {
-                // No other thread is in the world, so the order in which slots are locked does not
-                // matter.
-                self.open.insert(at, SlotGuard::new(self.world.0.keyspace, slot));
-                at
-            }
-        };
-        &mut self.open[at]
-    }
-
-    /// The guard of a slot that was asked for before, to be shared among readers.
-    ///
-    /// # Panics
-    /// If it was not.
-    pub fn peek(&self, slot: Slot) -> &SlotGuard<'w> {
-        let at = self.open.binary_search_by_key(&slot, |guard| guard.slot());
-        &self.open[at.expect("the slot was asked for before")]
-    }
-
-    /// The world itself; no slot is locked.
-    pub fn world(&mut self) -> &mut WorldExclusive<'k> {
-        self.open.clear();
-        &mut self.world
-    }
-
-    /// Lets other threads in again, but to no slot: whoever holds all slots for long must not keep
-    /// others from what needs none. `thread` chooses the shard of the lock, as for
-    /// [`Keyspace::enter`].
-    pub fn let_others_in(&mut self, thread: usize) {
-        let Hold::Alone(shards) = &mut self.world.0.hold else { return };
-        let keyspace = self.world.0.keyspace;
-        // No other thread is in the world, so all slots are free but for those that are open.
-        let mut open = std::mem::take(&mut self.open).into_iter().peekable();
-        let all = Slot::all().map(|slot| {
-            open.next_if(|guard| guard.slot() == slot)
-                .unwrap_or_else(|| SlotGuard::new(keyspace, slot))
-        });
-        self.open = all.collect();
-        let own = shards.swap_remove(thread % shards.len());
-        self.world.0.hold = Hold::Shard(RwLockWriteGuard::downgrade(own));
-    }
-
-    /// Takes the world alone again, without letting go of a slot before that.
-    ///
-    /// # Errors
-    /// If a batch of another thread does not come to its end.
-    pub fn be_alone_again(&mut self, thread: usize) -> Result<(), Busy> {
-        let keyspace = self.world.0.keyspace;
-        if !matches!(self.world.0.hold, Hold::Shard(_)) {
-            return Ok(());
-        }
-        let _turnstile = keyspace.turnstile.try_lock_for(WORLD_WAIT).ok_or(Busy::WORLD)?;
-        let own = thread % keyspace.world.len();
-        let others = keyspace.world.iter().enumerate().filter(|&(index, _)| index != own);
-        let others: Option<Vec<_>> =
-            others.map(|(_, shard)| shard.lock.try_write_for(LONG_WORLD_WAIT)).collect();
-        let others = others.ok_or(Busy::WORLD)?;
-        let hold = std::mem::replace(&mut self.world.0.hold, Hold::Alone(Vec::new()));
-        self.world.0.hold = match hold {
-            Hold::Shard(own) => Hold::Others(own, others),
-            hold => hold,
-        };
-        Ok(())
-    }
-
-    /// Gives the world back.
-    pub fn into_world(self) -> WorldExclusive<'k> {
-        self.world
     }
 }
 

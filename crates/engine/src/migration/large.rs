@@ -147,7 +147,11 @@ impl<'e> LargeParcel<'e> {
 impl Drop for LargeParcel<'_> {
     fn drop(&mut self) {
         let mut world = self.engine.keyspace.enter(self.thread);
-        let remains = world.lock(self.hash.slot()).end_reading(self.hash, &self.reading);
+        let remains = loop {
+            if let Some(mut guard) = world.lock_or_yield(self.hash.slot()) {
+                break guard.end_reading(self.hash, &self.reading);
+            }
+        };
         drop(world);
         drop(remains);
     }

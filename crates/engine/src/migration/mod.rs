@@ -105,8 +105,13 @@ fn bit(slot: Slot) -> u64 {
 }
 
 impl HeldKeys {
+    /// Whether a slot may have held keys.
+    pub(crate) fn may_be_in(&self, slot: Slot) -> bool {
+        self.slots.load(Relaxed) & bit(slot) != 0
+    }
+
     fn has(&self, key: &[u8], hash: KeyHash) -> bool {
-        self.slots.load(Relaxed) & bit(hash.slot()) != 0 && self.keys.lock().contains(key)
+        self.may_be_in(hash.slot()) && self.keys.lock().contains(key)
     }
 }
 
@@ -145,11 +150,13 @@ impl Engine {
         out: &mut Vec<u8>,
     ) -> Result<Packed<'e>, Busy> {
         let hash = self.keyspace.locate(key);
-        // Before the slot is locked: whoever locks it after this sees that the key is held.
-        let parcel = self.hold(migration.db, key, hash);
         let (config, patience) = (self.config(), Patience::for_turn());
         let mut world = self.keyspace.enter(thread);
         let mut guard = world.lock_within(hash.slot(), &patience)?;
+        // No script that may use the key is running: it would have the slot, or the turn.
+        let turn = self.scripts.reaching.turn().ok_or(Busy::slot(hash.slot()))?;
+        let parcel = self.hold(migration.db, key, hash);
+        drop(turn);
         let entry = guard.entry(migration.db, key, hash);
         let Some(expiry) = entry.as_ref().map(|entry| entry.expiry()) else {
             return Ok(Packed::Nothing);

@@ -68,7 +68,7 @@ pub(crate) struct Scripts {
     pub(crate) evicted: AtomicU64,
     /// Changes with SCRIPT FLUSH: interpreters begin anew.
     pub(super) generation: AtomicU64,
-    pub(super) reaching: super::reach::Reaching,
+    pub(crate) reaching: super::reach::Reaching,
     pub(crate) slow: super::slow::SlowScripts,
     /// Some script needs the whole keyspace.
     pub(super) has_walkers: AtomicBool,
@@ -108,10 +108,13 @@ impl Scripts {
     pub(super) fn reach_of(&self, name: &[u8]) -> Reach {
         let known = self.known.lock();
         let named = digest_of(name).and_then(|digest| known.get(&digest));
-        match named.or_else(|| known.get(&hex_digest(name))) {
-            Some(script) => Reach::known(&script.reach),
-            None => Reach::of_text(name),
+        if let Some(script) = named.or_else(|| known.get(&hex_digest(name))) {
+            return Reach::known(&script.reach);
         }
+        drop(known);
+        // A digest's script may be loaded before the command runs.
+        let new = Scripts::new_script(name).ok().filter(|_| digest_of(name).is_none());
+        new.map_or(Reach::Unknown, |script| Reach::known(&script.reach))
     }
 
     /// Notes what a thread's interpreter takes.
@@ -131,14 +134,15 @@ impl Scripts {
     /// If its shebang line is invalid.
     pub(crate) fn new_script(body: &[u8]) -> Result<Script, String> {
         let (flags, shebang) = script_flags(body)?.unzip();
+        let shebang = shebang.unwrap_or(0);
         Ok(Script {
             digest: hex_digest(body),
             body: body.into(),
             flags,
-            shebang: shebang.unwrap_or(0),
+            shebang,
             used: AtomicU64::new(0),
             is_gone: AtomicBool::new(false),
-            reach: AtomicU8::new(Reach::of_text(body) as u8),
+            reach: AtomicU8::new(Reach::of_source(&body[shebang..]).with(flags) as u8),
         })
     }
 

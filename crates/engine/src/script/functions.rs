@@ -213,12 +213,13 @@ impl Engine {
         if registered.is_empty() {
             return Err(Fail::text("ERR No functions registered"));
         }
-        let reach = Reach::of_text(code) as u8;
+        // One function that needs the world must not make the others take it.
+        let reach = Reach::of_source(&code[shebang..]).min(Reach::Unknown);
         let functions = registered.into_iter().map(|function| Function {
             name: function.name,
             description: function.description,
             flags: function.flags,
-            reach: AtomicU8::new(reach),
+            reach: AtomicU8::new(reach.with(Some(function.flags)) as u8),
         });
         Ok(Arc::new(Library { name, code: code.to_vec(), functions: functions.collect(), shebang }))
     }

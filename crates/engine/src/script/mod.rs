@@ -22,5 +22,5 @@ mod worker;
 use cache::{Digest, Script};
 pub(crate) use cache::{Scripts, digest_of};
 pub(crate) use functions::{Functions, RestorePolicy};
-pub(crate) use reach::Reach;
+pub(crate) use reach::{Reach, ReachingGuard};
 pub(crate) use run::{Mode, call, declared_keys, eval, load};

@@ -1,29 +1,26 @@
 //! Keys that a script has not declared.
 //!
-//! A script that declares its keys never pays for one that does not. So nothing is locked for the
-//! sake of the latter but what they touch:
-//! - A script that reaches for a further key gets its slot locked while it runs, beside its own,
-//!   and keeps it to its end. Slots are then not locked in ascending order, so two such scripts
-//!   could wait for each other for ever: only one at a time may do so ([`Reaching`]).
-//! - A script is remembered as one that does, and the next time waits for its turn before it
-//!   begins. It does not begin in the middle of a slow script of its thread, whose slots it could
-//!   never get. A transaction with such a script has the world to itself.
-//! - A script that asks for the whole keyspace (KEYS, FLUSHALL …) has the world to itself. Its text
-//!   shows it, or its first run.
+//! A script's source shows whether it uses only its declared keys ([`Reach::of_source`]). Such a
+//! script locks their slots and nothing else. Any other script locks further slots while it runs,
+//! and takes the world alone for KEYS and its like. It keeps all locks to its end.
 //!
-//! A run that cannot have a slot soon begins anew if it has neither written nor published.
-//! Otherwise it waits. The script that has the turn waits as long as it takes. A script that is
-//! found out only now, or runs on a replica, may be part of a deadlock: it fails after some
-//! seconds, and says so.
+//! These locks are not taken in order, so two rules prevent deadlocks:
+//! - A run without effects does not wait. It begins anew if it cannot have a lock soon.
+//! - A run takes the *turn* before its first effect: a write or a published message. Only one
+//!   thread has the turn, and it waits for locks as long as it takes. A transaction with such a
+//!   script takes the turn before its first command.
+//!
+//! In a cluster a script's keys are expected in one slot. It takes the turn only if it has the flag
+//! `allow-cross-slot-keys`, or has used another slot before. A run that waits without the turn
+//! fails after some seconds, and says so.
 
-use crate::command::{Command, Flags, Role, ScriptBy};
-use crate::commands::find_named;
-use crate::db::Locks;
-use crate::{Args, Cx, Db, Engine, Fail};
-use parking_lot::{Mutex, MutexGuard};
-use std::collections::HashSet;
+use crate::command::{Command, Flags, Keys, Role, ScriptBy};
+use crate::{Args, Db, Engine, Mode, commands};
+use parking_lot::{ReentrantMutex, ReentrantMutexGuard};
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use std::time::Duration;
+use tessera_resp::Span;
+use tessera_script::{Operand, ScriptFlags, calls_of};
 use tessera_slot::Slot;
 use tessera_store::Busy;
 
@@ -31,74 +28,67 @@ use tessera_store::Busy;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[repr(u8)]
 pub(crate) enum Reach {
-    /// Nothing, as far as is known.
+    /// Nothing.
     Declared = 0,
-    /// Further keys.
-    Keys = 1,
-    /// The whole keyspace.
-    Everything = 2,
+    /// The source does not show it. The script takes the turn before its first effect.
+    Unknown = 1,
+    /// Further slots. The script takes the turn before it begins.
+    Slots = 2,
+    /// The whole keyspace. The script begins with the world alone.
+    Everything = 3,
 }
 
-/// How long a thread waits for the turn of its script.
+/// How long a thread waits for the turn.
 const WAIT: Duration = Duration::from_micros(200);
 
-/// The right to lock slots beside those that one has.
+/// The right to wait for locks while others are held.
 #[derive(Default)]
-pub(super) struct Reaching(Mutex<()>);
+pub(crate) struct Reaching(ReentrantMutex<()>);
+
+/// This thread has the turn. A transaction and its script may both have it.
+pub(crate) type ReachingGuard<'e> = ReentrantMutexGuard<'e, ()>;
 
 impl Reaching {
-    /// The right, if it can be had soon.
-    pub(super) fn turn(&self) -> Option<MutexGuard<'_, ()>> {
+    /// The turn, if it can be had soon.
+    pub(crate) fn turn(&self) -> Option<ReachingGuard<'_>> {
         self.0.try_lock_for(WAIT)
+    }
+
+    /// Whether this thread has the turn.
+    pub(super) fn is_mine(&self) -> bool {
+        self.0.is_owned_by_current_thread()
     }
 }
 
 impl Reach {
-    /// The reach of a script by its text. A command that asks for the whole keyspace nearly always
-    /// stands there in quotes, as the first argument of `redis.call` or of another name for that.
-    pub(super) fn of_text(body: &[u8]) -> Reach {
-        let pieces: Vec<&[u8]> = body.split(|byte| matches!(byte, b'\'' | b'"')).collect();
-        let callers = callers_in(body);
-        let is_call = |before: &[u8]| {
-            let name = before.trim_ascii_end().strip_suffix(b"(").map(last_name);
-            name.is_some_and(|name| name.ends_with(b"call") || callers.contains(name))
-        };
-        let called = pieces.windows(2).filter(|pair| is_call(pair[0]));
-        let walks = called
-            .filter_map(|pair| find_named(pair[1]))
-            .any(|(command, _)| command.flags.any(Flags::WALKS.or(Flags::EXCLUSIVE)));
-        if walks { Reach::Everything } else { Reach::Declared }
+    /// The reach of a script or a function library. `source` has no shebang line.
+    pub(super) fn of_source(source: &[u8]) -> Reach {
+        let Some(calls) = calls_of(source) else { return Reach::Unknown };
+        calls.iter().map(|call| Reach::of_call(call)).max().unwrap_or(Reach::Declared)
     }
 
-    /// Lets a script of this reach begin. Gives the turn, if the script needs it.
-    ///
-    /// # Errors
-    /// [`Fail::Locked`]: the script is to run later.
-    #[cold]
-    pub(super) fn admit<'c>(
-        self,
-        db: &Db<'_, '_>,
-        cx: &Cx<'c>,
-        read_only: bool,
-    ) -> Result<Option<MutexGuard<'c, ()>>, Fail> {
-        if !cx.may_block || matches!(db.locks, Locks::All(_)) {
-            return Ok(None);
+    /// The reach of a script with this source that declares `flags`.
+    pub(super) fn with(self, flags: Option<ScriptFlags>) -> Reach {
+        let crosses = flags.is_some_and(|flags| flags.has(ScriptFlags::ALLOW_CROSS_SLOT_KEYS));
+        if crosses && self == Reach::Unknown { Reach::Slots } else { self }
+    }
+
+    fn of_call(operands: &[Operand<'_>]) -> Reach {
+        let (mut bytes, mut spans) = (Vec::new(), Vec::new());
+        for operand in operands {
+            // SORT takes a star for a pattern of keys, and any other operand may have one.
+            let text = if let Operand::Literal(text) = operand { *text } else { b"*" };
+            spans.push(Span { start: bytes.len() as u32, len: text.len() as u32 });
+            bytes.extend_from_slice(text);
         }
-        let scripts = &cx.engine.scripts;
-        match self {
-            Reach::Declared => Ok(None),
-            Reach::Keys => {
-                let slot = db.hashes.first().map_or(Slot::of_key(b""), |hash| hash.slot());
-                let turn = scripts.reaching.turn().ok_or(Fail::Locked(Busy::slot(slot)))?;
-                if !read_only && db.keyspace.is_interrupted(db.thread) {
-                    return Err(Fail::Locked(Busy::WORLD));
-                }
-                Ok(Some(turn))
+        let args = Args::new(&bytes, &spans);
+        match operands.first().and_then(|_| commands::find(args)) {
+            Some((command, _)) if command.flags.has(Flags::NOSCRIPT) => Reach::Declared,
+            Some((command, _)) if command.flags.any(Flags::WALKS.or(Flags::EXCLUSIVE)) => {
+                Reach::Everything
             }
-            Reach::Everything => {
-                scripts.has_walkers.store(true, Relaxed);
-                Err(Fail::Locked(Busy::WORLD))
-            }
+            Some((command, _)) if has_declared_keys(command, args, operands) => Reach::Declared,
+            _ => Reach::Unknown,
         }
     }
 
@@ -107,7 +97,8 @@ impl Reach {
     pub(super) fn known(of: &AtomicU8) -> Reach {
         match of.load(Relaxed) {
             0 => Reach::Declared,
-            1 => Reach::Keys,
+            1 => Reach::Unknown,
+            2 => Reach::Slots,
             _ => Reach::Everything,
         }
     }
@@ -119,22 +110,62 @@ impl Reach {
     }
 }
 
-/// The names that a script gives to `redis.call` and its like: `run` in `local run = redis.call`.
-fn callers_in(body: &[u8]) -> HashSet<&[u8]> {
-    const CALLS: [&[u8]; 4] = [b"redis.call", b"redis.pcall", b"server.call", b"server.pcall"];
-    let sides: Vec<&[u8]> = body.split(|&byte| byte == b'=').collect();
-    let is_call =
-        |value: &[u8]| CALLS.iter().any(|call| value.trim_ascii_start().starts_with(call));
-    sides.windows(2).filter(|pair| is_call(pair[1])).map(|pair| last_name(pair[0])).collect()
-}
-
-/// The Lua name at the end of a text.
-fn last_name(text: &[u8]) -> &[u8] {
-    let is_other = |&byte: &u8| !byte.is_ascii_alphanumeric() && byte != b'_';
-    text.trim_ascii_end().rsplit(is_other).next().unwrap_or_default()
+/// Whether all keys of a call are declared ones. `args` has the operands that are literals.
+fn has_declared_keys(command: &Command, args: Args<'_>, operands: &[Operand<'_>]) -> bool {
+    let is_key = |at: usize| {
+        matches!(operands.get(at).or(operands.last()), Some(Operand::Key | Operand::Keys))
+    };
+    let is_open = matches!(operands.last(), Some(Operand::Keys | Operand::Values));
+    // An unknown value may be a word such as STORE, which makes the next argument a key.
+    let is_known = !is_open && !operands.contains(&Operand::Value);
+    if command.alone_if.is_some_and(|alone_if| !is_known || alone_if(args)) {
+        return false;
+    }
+    match command.keys {
+        Keys::None => true,
+        Keys::Range { first, last: ..0, step } if is_open => {
+            (first..operands.len() + step).step_by(step).all(is_key)
+        }
+        Keys::Search { .. } if !is_known || !command.takes(args.len()) => false,
+        keys => keys.positions(args).is_ok_and(|places| places.into_iter().all(is_key)),
+    }
 }
 
 impl Engine {
+    /// Prepares a script or a transaction for its first effect. Gives the turn if it needs that.
+    /// `slot`: the slot of its keys so far.
+    ///
+    /// # Errors
+    /// The obstacle. The caller runs again later.
+    #[cold]
+    pub(crate) fn admit_reach(
+        &self,
+        reach: Reach,
+        db: &mut Db<'_, '_>,
+        slot: Option<Slot>,
+    ) -> Result<Option<ReachingGuard<'_>>, Busy> {
+        if reach == Reach::Unknown && self.mode().any(Mode::CLUSTER) {
+            let held = slot.filter(|&slot| self.held_keys.may_be_in(slot));
+            return held.map_or(Ok(None), |slot| Err(Busy::slot(slot)));
+        }
+        // The slow script that this thread has interrupted could never give up its slots.
+        if self.keyspace.is_interrupted(db.thread) {
+            return Err(Busy::WORLD);
+        }
+        let soon = Busy::slot(slot.unwrap_or(Slot::MIN));
+        // A client that waits for the world hears BUSY from a slow script.
+        let busy = if self.mode().any(Mode::SCRIPT_BUSY) { Busy::WORLD } else { soon };
+        let turn = self.scripts.reaching.turn().ok_or(busy)?;
+        if self.mode().any(Mode::HOLDS_KEYS) {
+            return Err(soon);
+        }
+        // The thread that applies a primary's stream keeps its slots while it waits for more.
+        if self.mode().any(Mode::REPLICA) {
+            db.locks.upgrade(db.keyspace, db.thread)?;
+        }
+        Ok(Some(turn))
+    }
+
     /// The reach of the script or function that a command runs, as far as it is known.
     #[cold]
     pub(crate) fn script_reach(&self, command: &Command, args: Args<'_>) -> Reach {
@@ -142,7 +173,7 @@ impl Engine {
             return self.scripts.reach_of(args.at(1));
         }
         let libraries = self.libraries();
-        libraries.find(args.at(1)).map_or(Reach::Declared, |(library, index)| {
+        libraries.find(args.at(1)).map_or(Reach::Unknown, |(library, index)| {
             Reach::known(&library.functions[*index].reach)
         })
     }
@@ -153,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_shows_what_it_walks_through() {
+    fn a_source_shows_the_reach_of_its_commands() {
         for (text, reach) in [
             ("return redis.call('get', KEYS[1])", Reach::Declared),
             ("return redis.call('KEYS', '*')", Reach::Everything),
@@ -163,8 +194,19 @@ mod tests {
             ("redis.register_function('scan', function() log('info') end)", Reach::Declared),
             ("return redis.call('time')", Reach::Declared),
             ("return redis.call('hget', KEYS[1], 'keys')", Reach::Declared),
+            ("redis.call('rpush', KEYS[1], unpack(ARGV))", Reach::Declared),
+            ("redis.call('del', unpack(KEYS))", Reach::Declared),
+            ("redis.call('mset', KEYS[1], ARGV[1], KEYS[2], 2)", Reach::Declared),
+            ("redis.call('zunionstore', KEYS[1], 2, KEYS[2], KEYS[3])", Reach::Declared),
+            ("redis.call('mset', KEYS[1], unpack(ARGV))", Reach::Unknown),
+            ("redis.call('rename', KEYS[1], 'other')", Reach::Unknown),
+            ("redis.call('sort', KEYS[1], 'by', 'w*')", Reach::Unknown),
+            ("redis.call('sort', KEYS[1], 'by', KEYS[2])", Reach::Unknown),
+            ("redis.call('sort', KEYS[1], ARGV[1], ARGV[2])", Reach::Unknown),
+            ("redis.call(ARGV[1], KEYS[1])", Reach::Unknown),
+            ("redis.call('zunion') redis.call('get') redis.call()", Reach::Unknown),
         ] {
-            assert_eq!(Reach::of_text(text.as_bytes()), reach, "{text}");
+            assert_eq!(Reach::of_source(text.as_bytes()), reach, "{text}");
         }
     }
 }

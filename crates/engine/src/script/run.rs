@@ -1,6 +1,8 @@
 //! The run of a script, and the commands that it calls.
 
-use super::reach::Reach;
+mod locking;
+
+use super::reach::{Reach, ReachingGuard};
 use super::slow::{Description, Slow};
 use super::worker::Worker;
 use super::{Digest, digest_of};
@@ -12,7 +14,6 @@ use crate::execute::{Called, TOLD};
 use crate::redirect::Holds;
 use crate::unit::Unit;
 use crate::{Args, Cx, Db, Done, Fail, FinishedCall, Mode as Obstacles};
-use parking_lot::MutexGuard;
 use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use tessera_resp::{Reply, Span};
 use tessera_script::{Arguments, Caller, Control, Refusal, ScriptError, ScriptFlags};
 use tessera_slot::Slot;
-use tessera_store::{Busy, KeyHash};
+use tessera_store::KeyHash;
 
 /// How a script was called.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -83,8 +84,8 @@ struct Run<'r, 'w, 'k, 'c> {
     admitted: Option<Slot>,
     /// The command that has called it, as CLIENT LIST shows it.
     own_name: usize,
-    /// The right to lock further slots.
-    reaching: Option<MutexGuard<'c, ()>>,
+    /// The turn, if this run has taken it.
+    reaching: Option<ReachingGuard<'c>>,
     /// Why the run was ended, whatever the script has made of it.
     ended: Option<Fail>,
     /// When others ran last, by the monotonic clock, microseconds; 0: not yet.
@@ -109,9 +110,6 @@ const SHARE_ALONE: u64 = 1_000_000;
 
 /// One in this many brief calls is timed, unless such short times are asked for.
 const TIMED_OF: u64 = 64;
-
-/// How long a script waits for a further key where the wait may be a deadlock, microseconds.
-const LONGEST_WAIT: u64 = 5_000_000;
 
 /// Runs the script that `args` name: behind the command's name its text or digest, the number of
 /// keys, the keys, and other arguments.
@@ -251,11 +249,11 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             cx.engine.tell_of_script(cx.session, args, cx.now);
         }
         let rights = rights(cx, about.flags, read_only)?;
-        let reaching = match Reach::known(about.reach) {
-            Reach::Declared => None,
-            reach => reach.admit(db, cx, rights.read_only)?,
-        };
         let slot = db.hashes.first().map(|hash| hash.slot());
+        let reaching = match Reach::known(about.reach) {
+            Reach::Declared | Reach::Unknown => None,
+            reach => locking::admit_early(reach, db, cx, rights.read_only)?,
+        };
         let own_name = cx.session.info.last_command.load(Relaxed);
         let begins_unit = db.unit.is_none();
         if begins_unit {
@@ -327,6 +325,9 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         }
         self.has_written |= command.flags.has(Flags::WRITE);
         self.place_keys(command, args)?;
+        if command.flags.any(TOLD) && Reach::known(self.about.reach) != Reach::Declared {
+            self.admit_effect()?;
+        }
         if engine.mode().any(Obstacles::HOLDS_KEYS.or(Obstacles::HOLDS_SLOTS))
             && !self.cx.session.is_primary
             && let Some(busy) = engine.waits_for_held(command, args, &self.db.hashes, self.admitted)
@@ -412,24 +413,6 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         let counted = text.strip_prefix('-').unwrap_or("ERR");
         self.cx.engine.stats.note_error(stats, counted.as_bytes());
         Err(Refusal::Error(text))
-    }
-
-    /// Whether the run can be dropped and begun anew without anybody noticing.
-    fn may_run_again(&self) -> bool {
-        !self.has_changed && !self.has_published && self.cx.may_block
-    }
-
-    /// Ends the run, since it cannot have what it needs. It runs again later if it may.
-    #[cold]
-    fn give_up(&mut self, busy: Busy) -> Refusal {
-        self.ended = Some(match self.may_run_again() {
-            true => Fail::Locked(busy),
-            false => Fail::text(
-                "ERR The script needs keys that it has not declared, and cannot wait for them. \
-                 Its writes so far remain. Declare all keys",
-            ),
-        });
-        Refusal::End(ENDED)
     }
 
     /// Whether the script may call this command now.
@@ -542,12 +525,11 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
                 begun: self.others_ran,
                 is_function: self.about.is_function,
                 is_from_primary: self.cx.session.is_primary,
-                holds_all: matches!(self.db.locks, Locks::All(_)),
             }));
             engine.scripts.slow.add(Arc::clone(&slow));
             slow
         });
-        slow.update(self.db.locks.slots(), self.has_written);
+        slow.update(&mut self.db.locks, self.has_written);
         if now.saturating_sub(slow.begun) >= engine.busy_limit()
             && !engine.mode().any(Obstacles::SCRIPT_BUSY)
         {
@@ -560,53 +542,6 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             engine.host().log(WARNING, &line);
         }
         Arc::clone(slow)
-    }
-
-    /// The world must be this script's alone.
-    fn need_everything(&mut self) -> Result<(), Refusal> {
-        let thread = self.db.thread;
-        if let Locks::All(slots) = &mut self.db.locks {
-            if slots.be_alone_again(thread).is_err() {
-                return Err(self.give_up(Busy::WORLD));
-            }
-            // The command may want to lock any.
-            slots.world();
-            return Ok(());
-        }
-        Reach::Everything.note(self.about.reach);
-        self.cx.engine.scripts.has_walkers.store(true, Relaxed);
-        Err(self.give_up(Busy::WORLD))
-    }
-
-    /// Locks the slot of a key that was not declared.
-    #[cold]
-    fn reach_for(&mut self, slot: Slot) -> Result<(), Refusal> {
-        Reach::Keys.note(self.about.reach);
-        let begun = self.cx.engine.host().clock_us();
-        let is_nested = self.db.keyspace.is_interrupted(self.db.thread);
-        loop {
-            if self.reaching.is_none() && (!is_nested || self.rights.read_only) {
-                self.reaching = self.cx.engine.scripts.reaching.turn();
-            }
-            // A script that cannot begin anew does not wait for the turn: the script that has the
-            // turn may be waiting for this one's slots.
-            let has_turn = self.reaching.is_some();
-            if (has_turn || !self.may_run_again())
-                && self.db.locks.extend(self.db.keyspace, slot).is_ok()
-            {
-                return Ok(());
-            }
-            let waited = self.cx.engine.host().clock_us().saturating_sub(begun);
-            // The thread that applies a primary's stream never gives its slots up.
-            let is_replica = self.cx.engine.mode().any(Obstacles::REPLICA);
-            let is_stuck = (!has_turn || is_nested || is_replica) && waited > LONGEST_WAIT;
-            if self.may_run_again() || is_stuck || begun == 0 {
-                return Err(self.give_up(Busy::slot(slot)));
-            }
-            if let Control::Kill(why) = self.interrupt() {
-                return Err(Refusal::End(why));
-            }
-        }
     }
 
     /// In a cluster: whether the command's keys are here, and where the script may use them.

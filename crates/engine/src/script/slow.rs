@@ -3,6 +3,7 @@
 //! A script is noted here once it has let others run for the first time, after a millisecond or so.
 //! Quick ones cost nothing.
 
+use crate::db::Locks;
 use crate::{Engine, Fail, Mode};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ pub(crate) struct Slow {
     has_written: AtomicBool,
     is_killed: AtomicBool,
     /// It holds more than the slots of its keys.
-    holds_all: bool,
+    holds_all: AtomicBool,
     slots: Mutex<Vec<Slot>>,
 }
 
@@ -42,12 +43,11 @@ pub(super) struct Description {
     pub(super) begun: u64,
     pub(super) is_function: bool,
     pub(super) is_from_primary: bool,
-    pub(super) holds_all: bool,
 }
 
 impl Slow {
     pub(super) fn new(of: Description) -> Slow {
-        let Description { name, command, begun, is_function, is_from_primary, holds_all } = of;
+        let Description { name, command, begun, is_function, is_from_primary } = of;
         Slow {
             name,
             command,
@@ -56,14 +56,15 @@ impl Slow {
             is_from_primary,
             has_written: AtomicBool::new(false),
             is_killed: AtomicBool::new(false),
-            holds_all,
+            holds_all: AtomicBool::new(false),
             slots: Mutex::default(),
         }
     }
 
     /// Records the slots that the script holds now, and whether it has written.
-    pub(super) fn update(&self, slots: Vec<Slot>, has_written: bool) {
-        *self.slots.lock() = slots;
+    pub(super) fn update(&self, locks: &mut Locks<'_, '_>, has_written: bool) {
+        *self.slots.lock() = locks.slots();
+        self.holds_all.store(matches!(locks, Locks::All(_)), Relaxed);
         self.has_written.store(has_written, Relaxed);
     }
 
@@ -72,7 +73,8 @@ impl Slow {
     }
 
     fn holds(&self, what: Busy) -> bool {
-        self.holds_all || what.as_slot().is_none_or(|slot| self.slots.lock().contains(&slot))
+        self.holds_all.load(Relaxed)
+            || what.as_slot().is_none_or(|slot| self.slots.lock().contains(&slot))
     }
 
     /// The error of those who need what it holds.

@@ -3,7 +3,7 @@
 use super::{Queued, Transaction};
 use crate::acl::{Context, DeniedCall};
 use crate::blocking::After;
-use crate::command::{Group, Keys};
+use crate::command::{Flags, Group, Keys};
 use crate::db::{Db, Hashes, Locks};
 use crate::deferred::{Deferred, Gap};
 use crate::execute::Refusal;
@@ -13,7 +13,10 @@ use crate::{Answer, Engine, Fail, FinishedCall, Mode, Outcome, Park, ReplyMode, 
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_resp::Reply;
-use tessera_store::{AllSlots, KeyHash, World};
+use tessera_store::{AllSlots, Busy, KeyHash, World};
+
+/// How often a transaction tries to be alone again. Each try takes up to a few milliseconds.
+const TRIES_TO_BE_ALONE: u32 = 100;
 
 /// A queued command with the range of its keys' places; an error is its reply.
 type Planned<'q> = (&'q Queued, Result<Range<usize>, Fail>);
@@ -161,6 +164,7 @@ impl Engine {
         {
             return Err(fail.into());
         }
+        let _turn = self.admit_scripts(&mut db, session, transaction).map_err(Fail::from)?;
         let has_changed = db.has_watched_change(session);
         db.unwatch_all(session);
         if has_changed {
@@ -199,6 +203,27 @@ impl Engine {
             self.serve_left(world, turn, left);
         }
         Ok(Ran { outcome, gaps })
+    }
+
+    /// Takes the turn if a script of the transaction may use keys that it does not declare.
+    fn admit_scripts(
+        &self,
+        db: &mut Db<'_, '_>,
+        session: &Session,
+        transaction: &Transaction,
+    ) -> Result<Option<script::ReachingGuard<'_>>, Busy> {
+        let scripts = transaction.queue.iter().filter(|queued| queued.command.role.is_script());
+        let reach_of = |queued: &Queued| match db.locks {
+            Locks::All(_) => script::Reach::Everything,
+            _ => self.script_reach(queued.command, queued.args()),
+        };
+        match scripts.map(reach_of).max() {
+            Some(reach) if reach != script::Reach::Declared && !session.is_primary => {
+                let slot = db.hashes.first().map(|hash| hash.slot());
+                self.admit_reach(reach, db, slot)
+            }
+            _ => Ok(None),
+        }
     }
 
     /// In cluster mode: the redirection or refusal of a transaction whose slot is not served here.
@@ -241,18 +266,43 @@ impl Engine {
                     start..hashes.len()
                 });
                 let is_keyless = keys.as_ref().is_ok_and(Range::is_empty);
-                let command = queued.command;
-                if self.runs_alone(command, args)
-                    || command.role.is_script()
-                        && self.script_reach(command, args) != script::Reach::Declared
-                    || is_keyless && !matches!(command.group, Group::Connection | Group::PubSub)
-                {
+                if self.needs_world(queued, is_keyless) {
                     reach = Reach::Everything;
                 }
                 (queued, keys)
             })
             .collect();
         (plan, reach)
+    }
+
+    /// Whether a command may lock any slot.
+    fn needs_world(&self, queued: &Queued, is_keyless: bool) -> bool {
+        self.runs_alone(queued.command, queued.args())
+            || is_keyless && !matches!(queued.command.group, Group::Connection | Group::PubSub)
+    }
+
+    /// Unlocks the slots for a command that may lock any. Gives `keys` back.
+    ///
+    /// # Errors
+    /// If a slow script before this command has let other threads in, and one of them stays.
+    fn open_world(
+        &self,
+        db: &mut Db<'_, '_>,
+        queued: &Queued,
+        keys: Range<usize>,
+    ) -> Result<Range<usize>, Fail> {
+        let Locks::All(slots) = &mut db.locks else { return Ok(keys) };
+        let needs_world =
+            || self.needs_world(queued, keys.is_empty()) || queued.command.flags.has(Flags::WALKS);
+        if !queued.command.role.is_script() && needs_world() {
+            if !(0..TRIES_TO_BE_ALONE).any(|_| slots.be_alone_again(db.thread).is_ok()) {
+                return Err(Fail::text(
+                    "BUSY Another script has begun during this transaction's slow script",
+                ));
+            }
+            slots.world();
+        }
+        Ok(keys)
     }
 
     /// Whether the client's user may still run a command that was allowed when it was queued.
@@ -322,7 +372,7 @@ impl Engine {
         for (queued, keys) in plan {
             let start = reply.buf.len();
             let allowed = self.check_queued(session, turn, queued, own_name);
-            let keys = match allowed.and(keys) {
+            let keys = match allowed.and(keys).and_then(|keys| self.open_world(db, queued, keys)) {
                 Ok(keys) => keys,
                 Err(fail) => {
                     let text = fail.to_string();
@@ -335,10 +385,6 @@ impl Engine {
             let hashes = &turn.hashes[keys];
             db.hashes = Hashes::Found(hashes);
             (db.index, db.touch) = (session.db, !session.no_touch);
-            if let Locks::All(slots) = &mut db.locks {
-                // A command without keys may want to lock any.
-                slots.world();
-            }
             let around = turn.around(self);
             let called = self.call(db, around, session, entry, queued.args(), reply, false);
             before = self.time_queued(turn, session, queued, before, reply.buf.len() - start);

@@ -155,13 +155,11 @@ fn undeclared_keys_are_locked_on_the_way() {
     let flush = "redis.call('flushall') return redis.call('set', KEYS[1], 'x')";
     assert_eq!(eval(&mut client, flush, &["a"], &[]), "+OK");
     client.expect(&[("dbsize", ":1")]);
-    // Found out only when it runs: it runs again from the start.
-    let hidden = "return redis.call(ARGV[1])";
-    let mut reply = eval(&mut client, hidden, &[], &["dbsize"]);
-    if reply.is_empty() {
-        reply = eval(&mut client, hidden, &[], &["dbsize"]);
-    }
-    assert_eq!(reply, ":1");
+    // The source does not show that these need it.
+    let hidden = "redis.call('rpush', KEYS[1], 1) return redis.call(ARGV[1])";
+    assert_eq!(eval(&mut client, hidden, &["l"], &["dbsize"]), ":2");
+    let sort = "redis.call('set', 'w1', 'x') return redis.call('sort', KEYS[1], 'get', 'w*')[1]";
+    assert_eq!(eval(&mut client, sort, &["l"], &[]), "$1|x");
 }
 
 #[test]

@@ -23,7 +23,6 @@ mod large;
 use crate::entry::{Entry, StringRef};
 use crate::hash::KeyHash;
 use crate::keyspace::{Keyspace, World, WorldExclusive};
-use crate::slot::SlotGuard;
 use large::{Address, LargeValues, LeftValues};
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
@@ -311,7 +310,7 @@ impl Snapshot {
         }
         let Some(slot) = self.slot else { return self.step_flushed(&mut see) };
         let databases = self.keyspace.databases();
-        let mut guard = world.lock(slot);
+        let Some(mut guard) = world.lock_or_yield(slot) else { return true };
         if guard.data.walked == self.epoch {
             // It is none of those that are wanted.
             self.slot = Slot::new(slot.number() + 1);
@@ -365,14 +364,21 @@ impl Snapshot {
         let remains = if let Some(entry) = &mut showing.kept {
             show_parts(large, value, entry, see)
         } else {
-            let Some(mut found) = lock_large(large, value, world) else {
+            let Some(address) = large.address_of(value) else {
                 // It has been kept since; or else it is nowhere, which cannot be mended.
                 showing.kept = large.take_kept(value);
                 return Some(showing.kept.is_some());
             };
+            let Some(mut guard) = world.lock_or_yield(address.hash.slot()) else {
+                return Some(true);
+            };
+            // It may have been moved before the slot was locked.
+            if large.address_of(value).as_ref() != Some(&address) {
+                return Some(true);
+            }
             let databases = keyspace.databases();
-            let table = found.guard.data.table_mut(self.now_of(found.address.home), databases);
-            let entry = table.get_mut(&found.address.key, found.address.hash.code);
+            let table = guard.data.table_mut(self.now_of(address.home), databases);
+            let entry = table.get_mut(&address.key, address.hash.code);
             match entry.filter(|entry| entry.value_address() == Some(value)) {
                 Some(mut entry) => show_parts(large, value, &mut entry, see),
                 None => return Some(false),
@@ -460,28 +466,6 @@ impl Snapshot {
     /// The share of slots that have been walked, from 0 to 1.
     pub fn progress(&self) -> f64 {
         self.slot.map_or(1.0, |slot| slot.index() as f64 / tessera_slot::SLOT_COUNT as f64)
-    }
-}
-
-/// A large value in its slot.
-struct Locked<'w> {
-    guard: SlotGuard<'w>,
-    address: Address,
-}
-
-/// Locks the slot in which a large value is. `None`: it is in none.
-fn lock_large<'w>(
-    large: &LargeValues,
-    value: usize,
-    world: &'w mut World<'_>,
-) -> Option<Locked<'w>> {
-    loop {
-        let address = large.address_of(value)?;
-        let guard = SlotGuard::new(world.keyspace(), address.hash.slot());
-        // It may have been moved before the slot was locked.
-        if large.address_of(value)? == address {
-            return Some(Locked { guard, address });
-        }
     }
 }
 

@@ -172,10 +172,9 @@ fn a_script_that_has_published_waits_for_an_undeclared_key() {
 fn a_script_with_undeclared_keys_does_not_begin_within_a_slow_one() {
     let (_dir, server) = start(&["--io-threads", "1", "--busy-reply-threshold", "50"]);
     let eval = ["EVAL", "redis.call('incr', KEYS[1]) return redis.call('incr', 'held')", "1", "a"];
-    assert_eq!(server.wire().ask(&eval).integer(), 1);
     let _holding = hold(server.port, &["EVAL", ENDLESS, "1", "held"], "held");
     assert!(server.wire().ask(&eval).is_error("BUSY"));
-    assert_eq!(server.say("GET a").text(), "1", "nothing is half done");
+    assert_eq!(server.say("EXISTS a").integer(), 0, "nothing is half done");
 }
 
 #[test]
@@ -263,6 +262,63 @@ fn a_script_that_walks_and_writes_is_not_ended_by_a_walk_in_the_background() {
         });
         while !scripts.is_finished() {
             other.say("INFO keysizes");
+        }
+    });
+}
+
+#[test]
+fn first_runs_that_write_and_then_need_each_others_keys_all_succeed() {
+    const EACH: i64 = 12;
+    let (_dir, server) = start(&["--io-threads", "3"]);
+    std::thread::scope(|scope| {
+        for (own, other) in [("a", "b"), ("b", "a"), ("a", "b"), ("b", "a")] {
+            let mut wire = server.wire();
+            let id = wire.say("CLIENT ID").integer();
+            scope.spawn(move || {
+                for run in 0..EACH {
+                    // A snapshot waits for the scripts' slots too.
+                    wire.say("BGSAVE");
+                    let script = format!(
+                        "redis.call('incr', KEYS[1]) for _ = 1, 300000 do end
+                        redis.call(ARGV[2]) for _ = 1, 300000 do end
+                        return redis.call('incr', ARGV[1]) - redis.call('get', KEYS[1]) --{id} {run}"
+                    );
+                    let between = if run % 2 == 0 { "dbsize" } else { "ping" };
+                    assert_eq!(wire.ask(&["EVAL", &script, "1", own, other, between]).integer(), 0);
+                }
+            });
+        }
+    });
+    assert_eq!(server.say("INCRBY a 0").integer(), 4 * EACH);
+}
+
+#[test]
+fn a_script_with_declared_keys_does_not_wait_for_one_without() {
+    let (_dir, server) = start(&["--io-threads", "1", "--busy-reply-threshold", "50"]);
+    let endless = format!("redis.call('set', 'held', 1) {ENDLESS}");
+    let _holding = hold(server.port, &["EVAL", &endless, "0"], "held");
+    let script = "local key = KEYS[1] return redis.call('incr', key)";
+    assert_eq!(server.wire().ask(&["EVAL", script, "1", "a"]).integer(), 1);
+    assert_eq!(server.wire().ask(&["EVAL", "return redis.call('get', 'a')", "0"]).text(), "1");
+}
+
+#[test]
+fn migrate_does_not_end_a_script_that_has_written() {
+    let [(_dir, server), (_other, target)] = [(); 2].map(|()| start(&["--io-threads", "2"]));
+    let (mut wire, mut migrating) = (server.wire(), server.wire());
+    std::thread::scope(|scope| {
+        let scripts = scope.spawn(move || {
+            for (run, key) in (1..=20).zip(["KEYS[2]", "'b'"].iter().cycle()) {
+                let script = format!(
+                    "redis.call('incr', KEYS[1]) for _ = 1, 500000 do end
+                    return redis.call('incr', {key})"
+                );
+                let declared = if key.starts_with("KEYS") { "2" } else { "1" };
+                assert_eq!(wire.ask(&["EVAL", &script, declared, "a", "b"]).integer(), run);
+            }
+        });
+        while !scripts.is_finished() {
+            migrating.say(&format!("MIGRATE 127.0.0.1 {} b 0 9000 COPY REPLACE", target.port));
         }
     });
 }

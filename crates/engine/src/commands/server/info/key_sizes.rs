@@ -24,7 +24,7 @@ const TYPES: [(Kind, &str); 5] = [
 
 /// The values of a database: for each type, their numbers by the binary logarithm of the length.
 /// The empty string has none.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Histograms([BTreeMap<Option<u32>, u64>; TYPES.len()]);
 
 impl Histograms {
@@ -59,13 +59,13 @@ fn label(power: Option<u32>) -> String {
 fn append(
     text: &mut String,
     databases: &[Counted],
-    mut step: impl FnMut(usize, ScanCursor, &mut dyn FnMut(&Entry)) -> Result<ScanCursor, Busy>,
+    mut step: impl FnMut(usize, ScanCursor, &mut Histograms) -> Result<ScanCursor, Busy>,
 ) -> Result<(), Busy> {
     let mut lines = Lines::default();
     for index in (0..databases.len()).filter(|&index| databases[index].keys > 0) {
         let (mut histograms, mut cursor) = (Histograms::default(), ScanCursor::default());
         loop {
-            cursor = step(index, cursor, &mut |entry| histograms.count(entry))?;
+            cursor = step(index, cursor, &mut histograms)?;
             if cursor == ScanCursor::default() {
                 break;
             }
@@ -82,10 +82,18 @@ pub(crate) fn append_in_background(
     thread: usize,
     text: &mut String,
 ) -> Result<(), Busy> {
-    let (keyspace, patience) = (&engine.keyspace, &Patience::unlimited());
-    let databases = keyspace.enter(thread).count(0..keyspace.databases(), patience);
-    append(text, &databases, |index, cursor, see| {
-        keyspace.enter(thread).scan(index, cursor, STEP, Slot::MAX, patience, see)
+    let keyspace = &engine.keyspace;
+    let databases = keyspace.enter(thread).count(0..keyspace.databases(), &Patience::for_turn());
+    // A step leaves the world and begins anew if a slot is held: its holder may want to be alone.
+    append(text, &databases, |index, cursor, histograms| {
+        loop {
+            let (before, patience) = (histograms.clone(), &Patience::for_turn());
+            let see = |entry: &Entry| histograms.count(entry);
+            match keyspace.enter(thread).scan(index, cursor, STEP, Slot::MAX, patience, see) {
+                Ok(next) => break Ok(next),
+                Err(_) => *histograms = before,
+            }
+        }
     })
 }
 
@@ -93,7 +101,7 @@ pub(crate) fn append_in_background(
 pub(super) fn append_now(db: &mut Db<'_, '_>, text: &mut String) -> Result<(), Busy> {
     let (count, patience) = (db.keyspace().databases(), db.patience);
     let databases = db.world().count(0..count, patience);
-    append(text, &databases, |index, cursor, see| {
-        db.world().scan(index, cursor, STEP, Slot::MAX, patience, see)
+    append(text, &databases, |index, cursor, histograms| {
+        db.world().scan(index, cursor, STEP, Slot::MAX, patience, |entry| histograms.count(entry))
     })
 }
