@@ -124,7 +124,7 @@ pub fn aof_manifests(bytes: &[u8]) {
             let text = manifest.format();
             if !text.is_empty() {
                 let read = Manifest::parse(text.as_bytes());
-                assert_eq!(read, Ok(manifest.without_offsets()), "{text}");
+                assert_eq!(read, Ok(manifest), "{text}");
             }
         }
     }

@@ -113,6 +113,8 @@ family! {
         aof_use_rdb_preamble: bool = true, "aof-use-rdb-preamble", FLAG.effective();
         /// Put times into the append-only file.
         aof_timestamp_enabled: bool = false, "aof-timestamp-enabled", FLAG.effective();
+        /// Name the replication offsets of increments in the manifest, as Redis 8 does.
+        aof_manifest_offsets: bool = false, "aof-manifest-offsets", FLAG.effective();
         /// Flush a rewrite to disk in portions while it is written.
         aof_rewrite_incremental_fsync: bool = true, "aof-rewrite-incremental-fsync", FLAG.effective();
         /// For tests: keep append-only files that are no longer needed.

@@ -20,6 +20,7 @@ const OUR_CHOICE: &[(&str, &str)] = &[
     ("save", "Debian's unit and the embedded build differ; compared in a unit test"),
     ("syslog-ident", "the server's own name"),
     ("cluster-fast-failover", "ours alone"),
+    ("aof-manifest-offsets", "ours alone"),
     ("rdb-save-version", "ours alone"),
     ("repl-diskless-sync-delay", "a full synchronisation needs no fork that is worth a wait"),
 ];
@@ -33,6 +34,7 @@ const OURS_ONLY: &[&str] = &[
     "cluster-fast-failover",
     "cluster-seeds",
     "metrics-port",
+    "aof-manifest-offsets",
     "rdb-save-version",
 ];
 

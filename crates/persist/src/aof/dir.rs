@@ -116,6 +116,8 @@ pub struct AofDir<D> {
     taken: BTreeSet<String>,
     /// There is an append-only file of one piece, as servers before Redis 7 have it.
     has_old_file: bool,
+    /// Directive `aof-manifest-offsets`.
+    pub(super) writes_offsets: bool,
     pub(super) files: Vec<AofFile>,
 }
 
@@ -136,6 +138,7 @@ impl<D: Disk> AofDir<D> {
             manifest: manifest.unwrap_or_default(),
             taken: BTreeSet::new(),
             has_old_file: false,
+            writes_offsets: false,
             files: Vec::new(),
         };
         dir.has_old_file = dir.is_old_file_to_adopt()?;
@@ -147,6 +150,12 @@ impl<D: Disk> AofDir<D> {
             dir.files = dir.measure()?;
         }
         Ok(dir)
+    }
+
+    /// Says whether new manifests have `startoffset` and `endoffset`, as those of Redis 8 do.
+    #[must_use]
+    pub fn with_offsets(self, writes_offsets: bool) -> AofDir<D> {
+        AofDir { writes_offsets, ..self }
     }
 
     /// Whether there is nothing to load.
@@ -373,7 +382,11 @@ impl<D: Disk> AofDir<D> {
     /// force.
     pub(super) fn put_manifest(&mut self, manifest: &Manifest) -> Result<Put, Fault> {
         let (temporary, name) = (self.names.temporary_manifest(), self.names.manifest());
-        if let Err(fault) = self.write_whole(&temporary, manifest.format().as_bytes()) {
+        let text = match self.writes_offsets {
+            true => manifest.format(),
+            false => manifest.clone().without_offsets().format(),
+        };
+        if let Err(fault) = self.write_whole(&temporary, text.as_bytes()) {
             // A leftover file is replaced, or removed at the next start.
             let _ = self.disk.remove(&temporary);
             return Err(fault);

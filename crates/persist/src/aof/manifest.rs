@@ -108,15 +108,17 @@ impl Manifest {
         Ok(())
     }
 
-    /// The text of the file, as Valkey writes it. Offsets stand in the increments themselves, as
-    /// history marks.
+    /// The text of the file, as Redis 8 writes it.
     pub fn format(&self) -> String {
         let mut text = String::new();
         let history = self.history.iter().map(|file| (file, 'h'));
         let increments = self.increments.iter().map(|file| (file, 'i'));
         let base = self.base.iter().map(|file| (file, 'b'));
         for (file, kind) in base.chain(history).chain(increments) {
-            text += &format!("file {} seq {} type {kind}\n", quoted(&file.name), file.seq);
+            text += &format!("file {} seq {} type {kind}", quoted(&file.name), file.seq);
+            text.extend(file.start.map(|start| format!(" startoffset {start}")));
+            text.extend(file.end.map(|end| format!(" endoffset {end}")));
+            text.push('\n');
         }
         text
     }
@@ -126,8 +128,8 @@ impl Manifest {
         self.base.iter().chain(&self.history).chain(&self.increments)
     }
 
-    /// This manifest as it is when it was written and read: the format leaves out the offsets.
-    pub fn without_offsets(mut self) -> Manifest {
+    /// This manifest as Redis 7 and Valkey write it.
+    pub(crate) fn without_offsets(mut self) -> Manifest {
         let files = self.base.iter_mut().chain(&mut self.history).chain(&mut self.increments);
         for file in files {
             (file.start, file.end) = (None, None);
@@ -259,7 +261,7 @@ mod tests {
             increments: vec![ManifestFile { start: Some(Offset(7)), ..file("a.1.incr.aof", 1) }],
         };
         assert_eq!(
-            manifest.format(),
+            manifest.without_offsets().format(),
             "file a.2.base.aof seq 2 type b\n\
              file a.1.base.rdb seq 1 type h\n\
              file a.1.incr.aof seq 1 type i\n"
@@ -329,7 +331,7 @@ mod tests {
                 return Ok(());
             }
             let read = Manifest::parse(text.as_bytes());
-            prop_assert_eq!(read, Ok(manifest.without_offsets()), "{}", text);
+            prop_assert_eq!(read, Ok(manifest), "{}", text);
         }
 
         #[test]
@@ -337,7 +339,7 @@ mod tests {
             if let Ok(manifest) = Manifest::parse(&bytes) {
                 let text = manifest.format();
                 let again = Manifest::parse(text.as_bytes());
-                prop_assert!(text.is_empty() || again == Ok(manifest.without_offsets()));
+                prop_assert!(text.is_empty() || again == Ok(manifest));
             }
         }
     }

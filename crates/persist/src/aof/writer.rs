@@ -235,6 +235,11 @@ impl<D: Disk> AofWriter<D> {
         self.time = seconds;
     }
 
+    /// As [`AofDir::with_offsets`], from the next manifest on.
+    pub fn set_offsets(&mut self, writes_offsets: bool) {
+        self.dir.writes_offsets = writes_offsets;
+    }
+
     /// Notes the time, Unix seconds, before what is written next, unless it was noted already.
     /// Between two whole appends only.
     pub fn annotate_time(&mut self, seconds: u64) {

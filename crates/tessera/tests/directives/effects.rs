@@ -207,6 +207,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("auto-aof-rewrite-min-size", By(IN_PERSISTENCE, "a_file_that_has_grown_is_rewritten")),
     ("aof-load-truncated", By(IN_PERSISTENCE, "a_file_that_is_cut_short_or_damaged")),
     ("aof-timestamp-enabled", By(IN_PERSISTENCE, "annotations_say_when_something_was_written")),
+    ("aof-manifest-offsets", By(IN_PERSISTENCE, "the_manifest_can_name_offsets")),
     ("aof-rewrite-incremental-fsync", Unseen("how steadily the disk works")),
     ("aof-disable-auto-gc", By(IN_PERSISTENCE, "a_file_that_has_grown_is_rewritten")),
     // replication

@@ -739,3 +739,22 @@ fn a_snapshot_of_a_cluster_node_has_the_sizes_of_its_slots() {
     let text = String::from_utf8_lossy(&file);
     assert!(text.contains("slot-info\x0915495,2,1") && text.matches("slot-info").count() == 1);
 }
+
+#[test]
+fn the_manifest_can_name_offsets() {
+    let (_dir, server) = start(&["--appendonly", "yes", "--aof-manifest-offsets", "yes"]);
+    let mut wire = server.wire();
+    wire.say("CONFIG SET aof-disable-auto-gc yes");
+    wire.say("SET a 1");
+    wire.say("WAITAOF 1 0 0");
+    let offset = wire.info("replication", "master_repl_offset");
+    wire.say("BGREWRITEAOF");
+    let dir = wire.say("CONFIG GET dir").array()[1].text();
+    eventually("the manifest names both increments", || {
+        let path = format!("{dir}/appendonlydir/appendonly.aof.manifest");
+        let text = std::fs::read_to_string(path).expect("it is there");
+        let is_right = text.contains(&format!(" startoffset 0 endoffset {offset}\n"))
+            && text.ends_with(&format!(" type i startoffset {offset}\n"));
+        if is_right { Ok(()) } else { Err(text) }
+    });
+}

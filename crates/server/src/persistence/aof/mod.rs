@@ -388,5 +388,6 @@ fn present_mark(server: &Server) -> HistoryMark {
 pub(super) fn directory(config: &Config) -> Result<AofDir<OsDisk>, tessera_persist::OpenError> {
     let persistence = &config.persistence;
     let disk = OsDisk::at(&config.general.dir);
-    AofDir::open(disk, &persistence.appenddirname, &persistence.appendfilename)
+    let dir = AofDir::open(disk, &persistence.appenddirname, &persistence.appendfilename)?;
+    Ok(dir.with_offsets(persistence.aof_manifest_offsets))
 }

@@ -120,6 +120,7 @@ impl Writing {
         let config = server.engine.config();
         if let Some(file) = &mut self.file {
             file.writer.set_time(present_time(&config));
+            file.writer.set_offsets(config.persistence.aof_manifest_offsets);
         }
         self.gather();
         // The end first: an order that comes later is about a later place.
