@@ -68,6 +68,9 @@ impl Engine {
         };
         let first = match command.keys.first() {
             Some(first) if args.len() > first => Some(self.keyspace.locate(args.at(first))),
+            None if command.role.is_script() => crate::script::declared_keys(args)
+                .next()
+                .map(|at| self.keyspace.locate(args.at(at))),
             _ => None,
         };
         let member = match command.touches {
@@ -548,7 +551,9 @@ impl Engine {
                 turn.hashes.extend((from..=end).step_by(step).skip(skip).map(place));
             }
             _ if command.role.is_script() => {
-                turn.hashes.extend(crate::script::declared_keys(args).map(place));
+                turn.hashes.extend(first);
+                turn.hashes
+                    .extend(crate::script::declared_keys(args).skip(turn.hashes.len()).map(place));
             }
             keys => turn.hashes.extend(keys.positions(args)?.into_iter().map(place)),
         }

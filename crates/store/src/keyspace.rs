@@ -19,6 +19,7 @@ use crate::slot::{ManySlots, SlotCell, SlotGuard, SlotHint};
 use crate::snapshot::Snapshots;
 use crossbeam_utils::CachePadded;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use smallvec::SmallVec;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -155,10 +156,20 @@ impl Keyspace {
         self.hint(hash.slot).prefetch_bucket(hash);
     }
 
-    /// Stage three: the entry in database 0.
+    /// Stages one to three for a batch of keys. Stage three is the entry in database 0. It takes
+    /// two passes for the keys in overflow buckets.
     #[inline]
-    pub fn prefetch_entry(&self, hash: KeyHash) {
-        self.cell(hash.slot).prefetch_entry(hash);
+    pub fn prefetch_entries(&self, hashes: impl Iterator<Item = KeyHash> + Clone) {
+        hashes.clone().for_each(|hash| self.prefetch_slot(hash));
+        hashes.clone().for_each(|hash| self.prefetch_bucket(hash));
+        let mut overflowed = SmallVec::<[KeyHash; 32]>::new();
+        for hash in hashes {
+            if self.cell(hash.slot).prefetch_entry(hash) && overflowed.len() < overflowed.capacity()
+            {
+                overflowed.push(hash);
+            }
+        }
+        overflowed.iter().for_each(|&hash| self.cell(hash.slot).prefetch_overflowed(hash));
     }
 
     /// Stage three for a key that is probably new: what adding it to database 0 reads beyond the
@@ -176,10 +187,7 @@ impl Keyspace {
         if hashes.len() < 2 {
             return;
         }
-        let hashes = &hashes[..hashes.len().min(MOST)];
-        hashes.iter().for_each(|&hash| self.prefetch_slot(hash));
-        hashes.iter().for_each(|&hash| self.prefetch_bucket(hash));
-        hashes.iter().for_each(|&hash| self.prefetch_entry(hash));
+        self.prefetch_entries(hashes.iter().copied().take(MOST));
     }
 
     /// Further stages, from step 0 on: what leads to this member of the value in database 0. False:

@@ -235,7 +235,7 @@ impl SlotGuard<'_> {
         if let Some(marks) = self.data.marks_mut() {
             marks.note(db, key, change);
         }
-        self.data.note_tracked(key, change);
+        self.data.note_tracked(key, change, self.keyspace.hasher());
     }
 
     /// A database is about to be emptied.

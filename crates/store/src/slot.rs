@@ -128,11 +128,17 @@ impl SlotHint {
 }
 
 impl SlotCell {
-    /// Prefetches the entry of database 0 with this hash, if the slot is free just now.
+    /// As [`Table::prefetch_item`] in database 0, if the slot is free just now.
     #[inline]
-    pub(crate) fn prefetch_entry(&self, hash: KeyHash) {
+    pub(crate) fn prefetch_entry(&self, hash: KeyHash) -> bool {
+        self.0.try_lock().is_some_and(|data| data.first.prefetch_item(hash.code))
+    }
+
+    /// As [`Table::prefetch_overflowed`] in database 0, if the slot is free just now.
+    #[inline]
+    pub(crate) fn prefetch_overflowed(&self, hash: KeyHash) {
         if let Some(data) = self.0.try_lock() {
-            data.first.prefetch_item(hash.code);
+            data.first.prefetch_overflowed(hash.code);
         }
     }
 
@@ -164,15 +170,15 @@ impl SlotCell {
         data.first.probable(hash.code).is_some_and(|entry| entry.prefetch_value(step, member))
     }
 
-    /// Prefetches the way to the tracked keys, if the slot is free just now. Step 1 follows the
-    /// pointer that step 0 has asked for.
-    pub(crate) fn prefetch_tracked(&self, step: u8) {
+    /// Prefetches the way to a tracked key, if the slot is free just now. Each step follows the
+    /// pointer that the step before has asked for.
+    pub(crate) fn prefetch_tracked(&self, step: u8, hash: KeyHash) {
         let Some(data) = self.0.try_lock() else { return };
         let Some(rare) = &data.rare else { return };
         if step == 0 {
             prefetch(std::ptr::from_ref(&rare.tracked).cast());
         } else if let Some(tracked) = rare.tracked.as_deref() {
-            prefetch(std::ptr::from_ref(tracked).cast());
+            tracked.prefetch(step - 1, hash);
         }
     }
 
@@ -288,11 +294,11 @@ impl SlotData {
     }
 
     /// Notes a change of a key for those who may have cached it.
-    pub(crate) fn note_tracked(&mut self, key: &[u8], change: Change) {
+    pub(crate) fn note_tracked(&mut self, key: &[u8], change: Change, hasher: &KeyHasher) {
         if self.marked.has(Noted::ALL) {
-            self.tracked_or_new().note(key, change, true);
+            self.tracked_or_new().note(key, change, true, hasher);
         } else if let Some(tracked) = self.tracked_mut() {
-            tracked.note(key, change, false);
+            tracked.note(key, change, false, hasher);
         }
         self.update_touched();
     }
@@ -514,6 +520,7 @@ impl<'k> SlotGuard<'k> {
     ) -> usize {
         let Some(table) = self.data.table(db) else { return 0 };
         let end = (cursor + buckets).min(table.bucket_count());
+        table.prefetch_walk(cursor..end);
         for bucket in cursor..end {
             table.for_bucket(bucket, |entry| see(entry.key()));
         }

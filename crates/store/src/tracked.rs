@@ -12,8 +12,10 @@ use crate::keyspace::Keyspace;
 use crate::marks::Change;
 use crate::slot::SlotGuard;
 use smallvec::{SmallVec, smallvec};
-use std::collections::{BTreeMap, HashMap};
-use tessera_collections::hasher::{KeyHasher, hasher};
+use std::collections::BTreeMap;
+use std::ptr::NonNull;
+use tessera_collections::hasher::KeyHasher;
+use tessera_collections::table::{Item, Table, prefetch};
 
 /// A client that has read a key. What it wants to hear is the caller's business.
 pub type ReaderId = u64;
@@ -38,22 +40,60 @@ pub enum Tracking {
     Key,
 }
 
+/// A tracked key with its readers. A short key and its first readers take 64 bytes together.
+struct TrackedKey(Box<Record>);
+
+struct Record {
+    key: SmallVec<[u8; 24]>,
+    readers: SmallVec<[ReaderId; 3]>,
+}
+
+// SAFETY: the address is that of a box from the allocator of all items, aligned for its words. The
+// key never changes.
+unsafe impl Item for TrackedKey {
+    fn into_raw(self) -> NonNull<u8> {
+        NonNull::from(Box::leak(self.0)).cast()
+    }
+
+    // SAFETY: as the trait says.
+    unsafe fn from_raw(pointer: NonNull<u8>) -> TrackedKey {
+        // SAFETY: the pointer came from `into_raw`.
+        TrackedKey(unsafe { Box::from_raw(pointer.cast().as_ptr()) })
+    }
+
+    fn key(&self) -> &[u8] {
+        &self.0.key
+    }
+}
+
 /// The tracked keys of one slot.
+#[derive(Default)]
 pub(crate) struct Tracked {
-    /// A short key and its first readers lie in the table itself, in 64 bytes. That saves a read
-    /// two allocations, or two cache misses.
-    keys: HashMap<SmallVec<[u8; 24]>, SmallVec<[ReaderId; 3]>, &'static KeyHasher>,
+    /// Keys have the same hash as in the keyspace, so a batch can prefetch them.
+    keys: Table<TrackedKey>,
     /// Keys that the command under way has touched; true: it has certainly changed them.
     touched: BTreeMap<Box<[u8]>, bool>,
 }
 
-impl Default for Tracked {
-    fn default() -> Tracked {
-        Tracked { keys: HashMap::with_hasher(hasher()), touched: BTreeMap::new() }
-    }
-}
-
 impl Tracked {
+    /// Prefetches the table, the bucket, the key and its readers, as steps 0 to 3.
+    pub(crate) fn prefetch(&self, step: u8, hash: KeyHash) {
+        if step < 3 {
+            self.keys.prefetch_step(step, hash.code);
+        } else if let Some(tracked) = self.keys.probable(hash.code) {
+            tracked.0.readers.chunks(8).take(4).for_each(|line| prefetch(line.as_ptr().cast()));
+        }
+    }
+
+    /// Stops tracking a key.
+    fn remove(&mut self, key: Box<[u8]>, hasher: &KeyHasher) -> ChangedKey {
+        let tracked = self.keys.take(&key, hasher.hash(&key), hasher);
+        ChangedKey {
+            key,
+            readers: tracked.map_or(Vec::new(), |tracked| tracked.0.readers.into_vec()),
+        }
+    }
+
     /// Whether nobody needs this.
     pub(crate) fn is_empty(&self) -> bool {
         self.keys.is_empty() && self.touched.is_empty()
@@ -65,20 +105,19 @@ impl Tracked {
     }
 
     /// A key changes, or may. `all`: it counts though nobody has read it.
-    pub(crate) fn note(&mut self, key: &[u8], change: Change, all: bool) {
+    pub(crate) fn note(&mut self, key: &[u8], change: Change, all: bool, hasher: &KeyHasher) {
         let is_certain = change == Change::New;
         if let Some(certain) = self.touched.get_mut(key) {
             *certain |= is_certain;
-        } else if all || self.keys.contains_key(key) {
+        } else if all || self.keys.find(key, hasher.hash(key)).is_some() {
             self.touched.insert(key.into(), is_certain);
         }
     }
 
-    fn settle(&mut self, has_changed: bool, changed: &mut Vec<ChangedKey>) {
+    fn settle(&mut self, has_changed: bool, hasher: &KeyHasher, changed: &mut Vec<ChangedKey>) {
         for (key, is_certain) in std::mem::take(&mut self.touched) {
             if is_certain || has_changed {
-                let readers = self.keys.remove(&*key).unwrap_or_default().into_vec();
-                changed.push(ChangedKey { key, readers });
+                changed.push(self.remove(key, hasher));
             }
         }
     }
@@ -87,8 +126,8 @@ impl Tracked {
 impl Keyspace {
     /// Prefetches for [`SlotGuard::track`] of these keys, whose slots were prefetched before.
     pub fn prefetch_tracked(&self, hashes: &[KeyHash]) {
-        for step in 0..2 {
-            hashes.iter().for_each(|hash| self.cell(hash.slot()).prefetch_tracked(step));
+        for step in 0..5 {
+            hashes.iter().for_each(|hash| self.cell(hash.slot()).prefetch_tracked(step, *hash));
         }
     }
 
@@ -106,12 +145,14 @@ impl SlotGuard<'_> {
     }
 
     /// A client has read a key, and is to hear when it changes.
-    pub fn track(&mut self, key: &[u8], reader: ReaderId) -> Tracking {
+    pub fn track(&mut self, key: &[u8], hash: KeyHash, reader: ReaderId) -> Tracking {
         let keys = &mut self.data.tracked_or_new().keys;
-        let Some(readers) = keys.get_mut(key) else {
-            keys.insert(SmallVec::from_slice(key), smallvec![reader]);
+        let Some(mut tracked) = keys.get_mut(key, hash.code) else {
+            let record = Record { key: SmallVec::from_slice(key), readers: smallvec![reader] };
+            keys.insert(hash.code, TrackedKey(Box::new(record)), self.keyspace.hasher());
             return Tracking::Key;
         };
+        let readers = &mut tracked.0.readers;
         if readers.contains(&reader) {
             return Tracking::Known;
         }
@@ -122,12 +163,15 @@ impl SlotGuard<'_> {
     /// Forgets tracked keys, as many as `most`, as if they had changed.
     pub fn untrack(&mut self, most: usize, changed: &mut Vec<ChangedKey>) {
         let Some(tracked) = self.data.tracked_mut() else { return };
-        let some: Vec<Box<[u8]>> =
-            tracked.keys.keys().take(most).map(|key| key[..].into()).collect();
-        for key in some {
-            let readers = tracked.keys.remove(&*key).unwrap_or_default().into_vec();
-            changed.push(ChangedKey { key, readers });
+        let mut some: Vec<Box<[u8]>> = Vec::new();
+        for bucket in (0..tracked.keys.bucket_count()).rev() {
+            tracked.keys.for_bucket(bucket, |item| some.push(item.key().into()));
+            if some.len() >= most {
+                break;
+            }
         }
+        let hasher = self.keyspace.hasher();
+        changed.extend(some.into_iter().take(most).map(|key| tracked.remove(key, hasher)));
         self.data.drop_tracked_if_empty();
     }
 
@@ -135,7 +179,7 @@ impl SlotGuard<'_> {
     #[cold]
     pub(crate) fn settle_tracked(&mut self, has_changed: bool, changed: &mut Vec<ChangedKey>) {
         if let Some(tracked) = self.data.tracked_mut() {
-            tracked.settle(has_changed, changed);
+            tracked.settle(has_changed, self.keyspace.hasher(), changed);
             self.data.update_touched();
             self.data.drop_tracked_if_empty();
         }

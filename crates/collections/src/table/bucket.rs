@@ -75,6 +75,13 @@ impl<T: Item> Word<T> {
         super::prefetch(self.address().wrapping_add(SHORT));
     }
 
+    /// Prefetches a small item. Its key and value lie on two lines.
+    #[inline]
+    pub(super) fn prefetch_whole(&self) {
+        super::prefetch(self.address());
+        super::prefetch(self.address().wrapping_add(64));
+    }
+
     /// The first byte of the item; 0 where there is none.
     #[inline]
     pub(super) fn fetch(&self) -> u8 {

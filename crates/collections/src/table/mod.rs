@@ -32,6 +32,7 @@ use crate::hasher::{HashCode, KeyHasher, TAG_INDEX_BITS};
 use bucket::{Bucket, Counts, Word};
 use buckets::Buckets;
 use few::FEW;
+use std::ops::Range;
 use std::ptr::NonNull;
 
 /// An item of a table: an owner of one allocation, which has a key.
@@ -554,16 +555,50 @@ impl<T: Item> Table<T> {
         }
     }
 
-    /// Prefetches the items in the bucket of `hash` whose tag matches.
+    /// Prefetches the item in the bucket of `hash` whose tag matches. True: there is none, and the
+    /// overflow bucket was prefetched instead, for [`Table::prefetch_overflowed`].
     #[inline]
-    pub fn prefetch_item(&self, hash: HashCode) {
-        self.for_matching(hash, |word| {
-            // Key and value of a small entry lie on two lines.
-            let address = word.address();
-            prefetch(address);
-            prefetch(address.wrapping_add(64));
-            false
-        });
+    pub fn prefetch_item(&self, hash: HashCode) -> bool {
+        match self.for_matching(hash, Word::is_item) {
+            Some(word) => word.prefetch_whole(),
+            None if self.is_few() => {}
+            None => {
+                let bucket =
+                    self.buckets.at(Self::bucket_of(self.buckets.len(), hash.index_bits()));
+                return bucket.overflow_pointer().inspect(|next| prefetch(next.cast())).is_some();
+            }
+        }
+        false
+    }
+
+    /// Prefetches the item in the first overflow bucket of `hash` whose tag matches.
+    #[inline]
+    pub fn prefetch_overflowed(&self, hash: HashCode) {
+        if self.is_few() {
+            return;
+        }
+        let bucket = self.buckets.at(Self::bucket_of(self.buckets.len(), hash.index_bits()));
+        if let Some(next) = bucket.overflow()
+            && let Some(word) =
+                next.words().get(next.matching(hash.tag()).trailing_zeros() as usize)
+        {
+            word.prefetch_whole();
+        }
+    }
+
+    /// Prefetches the items of a few buckets that are walked through next.
+    pub fn prefetch_walk(&self, buckets: Range<usize>) {
+        // The first pass also asks for the overflow buckets, which the second one reads.
+        for depth in 0..2 {
+            for bucket in buckets.start..buckets.end.min(self.buckets.len()) {
+                let first = self.buckets.at(bucket);
+                let Some(bucket) = (if depth == 0 { Some(first) } else { first.overflow() }) else {
+                    continue;
+                };
+                let used = bucket.words().iter().filter(|word| !word.address().is_null());
+                used.for_each(Word::prefetch_whole);
+            }
+        }
     }
 
     /// Prefetches what adding an item with this hash reads beyond its bucket, which has been asked
@@ -588,11 +623,11 @@ impl<T: Item> Table<T> {
     ///
     /// [`Collection::prefetch`]: crate::Collection::prefetch
     #[inline]
-    pub(crate) fn prefetch_step(&self, step: u8, hash: HashCode) -> bool {
+    pub fn prefetch_step(&self, step: u8, hash: HashCode) -> bool {
         match step {
             0 => prefetch(std::ptr::from_ref(self).cast()),
             1 => self.prefetch_bucket(hash),
-            _ => self.prefetch_item(hash),
+            _ => _ = self.prefetch_item(hash),
         }
         step < 2
     }
@@ -685,8 +720,12 @@ fn hasher_agrees<T: Item>(bucket: &Bucket<T>, level: u32, hasher: &KeyHasher) ->
 
 impl<T: Item> Drop for Table<T> {
     fn drop(&mut self) {
+        const AHEAD: usize = 8;
         self.clear_few();
         for index in 0..self.buckets.len() {
+            if index % AHEAD == 0 {
+                self.prefetch_walk(index..index + AHEAD);
+            }
             self.buckets.at_mut(index).clear();
         }
     }

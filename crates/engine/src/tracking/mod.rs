@@ -220,7 +220,7 @@ impl Engine {
 
     fn note_read(&self, db: &mut Db<'_, '_>, ordinal: usize, key: &[u8], client: u64) {
         let Some(hash) = db.hashes.get(ordinal) else { return };
-        let added = db.locks.guard(hash.slot()).track(key, client);
+        let added = db.locks.guard(hash.slot()).track(key, *hash, client);
         if added != Added::Known {
             self.tracking.items.fetch_add(1, Relaxed);
         }

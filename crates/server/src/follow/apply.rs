@@ -93,10 +93,8 @@ impl Ahead {
                 Err(error) => break Rest::Broken(error),
             }
         };
-        let firsts = || self.commands.iter().filter_map(|command| command.prepared.first);
-        firsts().for_each(|hash| engine.keyspace.prefetch_slot(hash));
-        firsts().for_each(|hash| engine.keyspace.prefetch_bucket(hash));
-        firsts().for_each(|hash| engine.keyspace.prefetch_entry(hash));
+        let firsts = self.commands.iter().filter_map(|command| command.prepared.first);
+        engine.keyspace.prefetch_entries(firsts);
         rest
     }
 }

@@ -139,10 +139,8 @@ impl Batch {
         if self.requests.len() < 2 {
             return;
         }
-        let firsts = || self.requests.iter().filter_map(|request| request.prepared.first);
-        firsts().for_each(|hash| engine.keyspace.prefetch_slot(hash));
-        firsts().for_each(|hash| engine.keyspace.prefetch_bucket(hash));
-        firsts().for_each(|hash| engine.keyspace.prefetch_entry(hash));
+        let firsts = self.requests.iter().filter_map(|request| request.prepared.first);
+        engine.keyspace.prefetch_entries(firsts);
         engine.keyspace.prefetch_tracked(&self.tracked);
         let prepared = self.requests.iter().map(|request| &request.prepared);
         self.ahead.clear();

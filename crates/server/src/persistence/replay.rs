@@ -230,10 +230,8 @@ impl<'a> Replay<'a> {
             engine.prepare_replicated(Args::new(command.bytes, command.spans))
         };
         self.prepared.extend(batch.commands().map(prepare));
-        let firsts = || self.prepared.iter().filter_map(|prepared| prepared.first);
-        firsts().for_each(|hash| engine.keyspace.prefetch_slot(hash));
-        firsts().for_each(|hash| engine.keyspace.prefetch_bucket(hash));
-        firsts().for_each(|hash| engine.keyspace.prefetch_entry(hash));
+        let firsts = self.prepared.iter().filter_map(|prepared| prepared.first);
+        engine.keyspace.prefetch_entries(firsts);
         let mut world = Some(engine.keyspace.enter(self.into.thread));
         let now = time::unix();
         for (at, command) in batch.commands().enumerate() {

@@ -326,6 +326,7 @@ impl Snapshot {
             // After a flush the table may end before the walk's place: all in it is new.
             let end = (self.bucket + budget).min(count).max(self.bucket);
             let (db, table) = (self.db, guard.data.table_mut(now, databases));
+            table.prefetch_walk(self.bucket..end);
             for bucket in self.bucket..end {
                 self.show(db, table, bucket, &mut see);
             }
