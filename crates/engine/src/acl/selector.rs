@@ -14,6 +14,8 @@ use tessera_config::Glob;
 struct Pattern {
     text: Box<[u8]>,
     glob: Arc<Glob>,
+    /// The length of the literal before the star, if the pattern is like `cache:*`. Most are.
+    prefix: Option<usize>,
 }
 
 impl Pattern {
@@ -23,7 +25,17 @@ impl Pattern {
         if has_spaces(text) {
             return Err(Fault::Syntax);
         }
-        Ok(Pattern { text: text.into(), glob: Arc::new(Glob::new(text, false)) })
+        let is_literal = |head: &&[u8]| !head.iter().any(|byte| b"*?[\\".contains(byte));
+        let prefix = text.strip_suffix(b"*").filter(is_literal).map(<[u8]>::len);
+        Ok(Pattern { text: text.into(), glob: Arc::new(Glob::new(text, false)), prefix })
+    }
+
+    /// Whether the pattern is a prefix with a star, and a longer name has that prefix.
+    #[inline(always)]
+    fn is_prefix_of(&self, name: &[u8]) -> bool {
+        self.prefix.is_some_and(|len| {
+            name.len() > len && self.text[..len].iter().zip(name).all(|(own, byte)| own == byte)
+        })
     }
 }
 
@@ -184,6 +196,19 @@ impl Selector {
 
     pub(super) fn is_unrestricted(&self) -> bool {
         self.commands.are_all && self.all_keys && self.all_channels
+    }
+
+    /// Whether it allows a call of the most common kind: one key, which has an allowed prefix.
+    /// False: [`Selector::check`] must decide.
+    #[inline(always)]
+    pub(super) fn allows_quickly(&self, (command, index): (&Command, u32), args: Args<'_>) -> bool {
+        let Some(key) = command.keys.first().and_then(|at| args.get(at)) else { return false };
+        let allows =
+            |keys: &KeyPattern| keys.access == Access::ALL && keys.pattern.is_prefix_of(key);
+        command.keys.is_one()
+            && command.channels == ChannelUse::None
+            && self.commands.allow(index, args)
+            && (self.all_keys || self.keys.iter().any(allows))
     }
 
     /// Whether it allows a call. `index` is that of the command's entry in the table.

@@ -218,6 +218,9 @@ impl User {
     /// The obstacle in the selector that comes closest.
     #[inline]
     pub(crate) fn check(&self, entry: (&Command, u32), args: Args<'_>) -> Result<(), Denied> {
+        if self.selectors.first().is_some_and(|root| root.allows_quickly(entry, args)) {
+            return Ok(());
+        }
         let mut closest = Denied::Command;
         for selector in &self.selectors {
             match selector.check(entry, args) {

@@ -4,8 +4,8 @@
 //! Each thread counts for itself, in a table that it gets with the first command that counts.
 
 use crate::cx::Propagate;
-use crate::stats::bump;
 use crate::{Args, Cx, Db, Engine};
+use parking_lot::Mutex;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tessera_slot::{SLOT_COUNT, Slot};
@@ -34,18 +34,60 @@ pub struct Metered {
     pub waiting: Option<SlotCall>,
 }
 
-/// A slot's share of what a thread has done. It never lies on two cache lines.
-#[derive(Debug, Default)]
-#[repr(align(32))]
-struct Use {
-    nanos: AtomicU64,
-    received: AtomicU64,
-    sent: AtomicU64,
+/// The bits of each of the three counters that share a word.
+const BITS: usize = 21;
+/// The highest bit of such a counter. It is clear between additions, so no addition carries over.
+const FULL: u64 = 1 << (BITS - 1);
+
+/// For each slot: nanoseconds, bytes received and bytes sent.
+#[derive(Debug)]
+struct Counters {
+    /// The latest counts, in one word for each slot. The table is small enough to stay in the cache.
+    recent: Box<[AtomicU64]>,
+    /// The counts that were moved out of `recent`. They move under this mutex, which is a leaf.
+    earlier: Mutex<Box<[[u64; 3]]>>,
+}
+
+fn pack([nanos, received, sent]: [u64; 3]) -> u64 {
+    nanos | received << BITS | sent << (2 * BITS)
+}
+
+fn unpack(word: u64) -> [u64; 3] {
+    std::array::from_fn(|at| word >> (at * BITS) & (FULL - 1))
+}
+
+fn sum(a: [u64; 3], b: [u64; 3]) -> [u64; 3] {
+    std::array::from_fn(|at| a[at].wrapping_add(b[at]))
+}
+
+impl Counters {
+    fn new() -> Counters {
+        Counters {
+            recent: (0..SLOT_COUNT).map(|_| AtomicU64::new(0)).collect(),
+            earlier: Mutex::new(vec![[0; 3]; SLOT_COUNT].into()),
+        }
+    }
+
+    #[inline]
+    fn add(&self, slot: Slot, nanos: u64, received: u64, sent: u64) {
+        let recent = &self.recent[slot.index()];
+        let word = recent.load(Relaxed).wrapping_add(pack([nanos, received, sent]));
+        match nanos | received | sent < FULL && word & pack([FULL; 3]) == 0 {
+            true => recent.store(word, Relaxed),
+            false => self.carry(slot.index(), [nanos, received, sent]),
+        }
+    }
+
+    #[cold]
+    fn carry(&self, at: usize, more: [u64; 3]) {
+        let earlier = &mut self.earlier.lock()[at];
+        *earlier = sum(sum(*earlier, more), unpack(self.recent[at].swap(0, Relaxed)));
+    }
 }
 
 /// The slots' shares of what a thread has done.
 #[derive(Debug, Default)]
-pub struct SlotUse(OnceLock<Box<[Use]>>);
+pub struct SlotUse(OnceLock<Counters>);
 
 impl SlotUse {
     /// Counts a command. Only the thread of this table does so.
@@ -55,27 +97,33 @@ impl SlotUse {
 
     /// Counts commands that have taken so long each, whatever they say.
     pub fn add_row(&self, calls: &[SlotCall], nanos: u64) {
-        let all = self.0.get_or_init(|| (0..SLOT_COUNT).map(|_| Use::default()).collect());
+        let all = self.0.get_or_init(Counters::new);
         for call in calls {
-            let one = &all[call.slot.index()];
-            bump(&one.nanos, nanos);
-            bump(&one.received, call.request as u64);
-            bump(&one.sent, call.reply as u64);
+            all.add(call.slot, nanos, call.request as u64, call.reply as u64);
+        }
+    }
+
+    /// Prefetches the counters of a slot that is going to be charged.
+    #[inline]
+    pub(crate) fn prefetch(&self, slot: Slot) {
+        if let Some(all) = self.0.get() {
+            tessera_collections::table::prefetch(all.recent[slot.index()].as_ptr().cast());
         }
     }
 
     /// Time, bytes received and bytes sent of a slot.
     pub(crate) fn of(&self, slot: Slot) -> [u64; 3] {
         let Some(all) = self.0.get() else { return [0; 3] };
-        let Use { nanos, received, sent } = &all[slot.index()];
-        [nanos, received, sent].map(|counter| counter.load(Relaxed))
+        let earlier = all.earlier.lock();
+        sum(earlier[slot.index()], unpack(all.recent[slot.index()].load(Relaxed)))
     }
 
-    /// Begins anew for a slot. A command of the same moment may be counted or lost.
+    /// Begins anew for a slot. A command of the same moment may keep the latest counts.
     pub(crate) fn reset(&self, slot: Slot) {
         let Some(all) = self.0.get() else { return };
-        let Use { nanos, received, sent } = &all[slot.index()];
-        [nanos, received, sent].iter().for_each(|counter| counter.store(0, Relaxed));
+        let mut earlier = all.earlier.lock();
+        earlier[slot.index()] = [0; 3];
+        all.recent[slot.index()].store(0, Relaxed);
     }
 }
 
@@ -126,6 +174,19 @@ mod tests {
         assert_eq!((uses.of(slot), uses.of(Slot::MIN)), ([14, 66, 10], [0; 3]));
         uses.reset(slot);
         assert_eq!(uses.of(slot), [0; 3]);
+    }
+
+    #[test]
+    fn counts_of_any_size_add_up_exactly() {
+        let (uses, slot, mut all) = (SlotUse::default(), Slot::MIN, [0; 3]);
+        let sizes = [1, FULL / 3, FULL - 1, FULL, 2 * FULL, 1 << 45];
+        for case in 0..216 {
+            let counts = [case % 6, case / 6 % 6, case / 36].map(|at| sizes[at]);
+            let (request, reply) = (counts[1] as usize, counts[2] as usize);
+            uses.add(&SlotCall { slot, nanos: counts[0], request, reply });
+            all = sum(all, counts);
+            assert_eq!(uses.of(slot), all);
+        }
     }
 
     #[test]
