@@ -14,6 +14,7 @@ use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, Shutdown};
 use socket2::Socket;
 use std::cell::RefCell;
 use std::io::{self, IoSlice, Write};
+use tessera_store::short_lived;
 use tessera_tls::{Fault, Names, Session};
 
 /// The most encrypted bytes that are read at a time.
@@ -246,7 +247,8 @@ fn receive_encrypted(
         let wanted = (room + RECORD_EXTRA).clamp(LEAST_CHUNK, ENCRYPTED_CHUNK);
         match socket.receive(&mut arrived[..wanted]) {
             Ok(0) => Err(Received::Gone),
-            Ok(bytes) => session.receive(&arrived[..bytes], buffer).map_err(|_| Received::Faulty),
+            Ok(bytes) => short_lived(|| session.receive(&arrived[..bytes], buffer))
+                .map_err(|_| Received::Faulty),
             Err(Errno::AGAIN | Errno::INTR) => Err(Received::Nothing),
             Err(_) => Err(Received::Gone),
         }
@@ -280,12 +282,13 @@ fn send_encrypted(
     if !write_out(socket, session)? {
         return Ok(None);
     }
-    let taken = session.send(bytes);
+    let taken = short_lived(|| session.send(bytes));
     write_out(socket, session)?;
     Ok((taken > 0).then_some(taken))
 }
 
 /// Writes a session's records into the socket. True: that were all.
+#[inline(always)] // most calls find nothing to write
 fn write_out(mut socket: &PlainSocket, session: &mut Session) -> Result<bool, Errno> {
     session.write_to(&mut socket).map_err(|error| Errno::from_io_error(&error).unwrap_or(Errno::IO))
 }

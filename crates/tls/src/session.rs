@@ -130,6 +130,7 @@ impl Session {
     ///
     /// # Errors
     /// Any error of the sink except `WouldBlock`.
+    #[inline(always)] // most calls find nothing to write
     pub fn write_to(&mut self, sink: &mut dyn Write) -> io::Result<bool> {
         while self.has_output() {
             match self.connection.write_tls(sink) {

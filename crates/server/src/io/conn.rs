@@ -138,7 +138,8 @@ impl Conn {
     pub(crate) fn read(&mut self, spare: &mut Spare) -> Received {
         let received = self.input.read(&mut self.socket, spare);
         if let Received::Bytes(bytes) = received {
-            self.info().total_in.fetch_add(bytes as u64, Relaxed);
+            let total = &self.info().total_in;
+            total.store(total.load(Relaxed) + bytes as u64, Relaxed);
         }
         received
     }

@@ -220,7 +220,8 @@ impl Output {
         self.sent += bytes;
         self.gates.iter_mut().for_each(|gate| gate.before -= bytes);
         self.has_taken = true;
-        info.total_out.fetch_add(bytes as u64, Relaxed);
+        // Only the connection's thread counts, so no atomic addition is needed.
+        info.total_out.store(info.total_out.load(Relaxed) + bytes as u64, Relaxed);
         match info.kind() == ClientKind::Replica {
             true => spare.sent.to_replicas.add(bytes),
             false => spare.sent.to_clients.add(bytes),

@@ -29,6 +29,16 @@ static NEXT_THREAD: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
     static COUNTER: Cell<usize> = const { Cell::new(usize::MAX) };
+    static IS_SHORT_LIVED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs `work`, whose allocations are freed again at once. They are not fitted, which saves locks.
+#[inline(always)]
+pub fn short_lived<T>(work: impl FnOnce() -> T) -> T {
+    let before = IS_SHORT_LIVED.replace(true);
+    let result = work();
+    IS_SHORT_LIVED.set(before);
+    result
 }
 
 /// mimalloc with fitted blocks, each thread counting the usable bytes that it has taken and given
@@ -149,6 +159,12 @@ fn may_be_fitted(layout: Layout) -> bool {
     fitted::fits(layout.size()) && layout.align() <= fitted::ALIGNMENT
 }
 
+/// Whether a new allocation is a fitted block.
+#[inline]
+fn begins_fitted(layout: Layout) -> bool {
+    layout.size() > FITTED_FROM_THE_BEGINNING && may_be_fitted(layout) && !IS_SHORT_LIVED.get()
+}
+
 /// Whether this allocation is a fitted block.
 #[inline]
 fn is_fitted(ptr: *const u8, layout: Layout) -> bool {
@@ -180,7 +196,7 @@ fn take_mapped(layout: Layout) -> *mut u8 {
 unsafe impl GlobalAlloc for CountingAlloc {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        if layout.size() > FITTED_FROM_THE_BEGINNING && may_be_fitted(layout) {
+        if begins_fitted(layout) {
             let block = take_fitted(layout);
             if !block.is_null() {
                 return block;
@@ -197,7 +213,7 @@ unsafe impl GlobalAlloc for CountingAlloc {
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        if layout.size() > FITTED_FROM_THE_BEGINNING && may_be_fitted(layout) {
+        if begins_fitted(layout) {
             let block = take_fitted(layout);
             if !block.is_null() {
                 // SAFETY: the block has these bytes.
