@@ -13,7 +13,7 @@
 use crate::load::LONGEST_STRING;
 use crate::{LoadError, LoadOptions, Notice, Observer, Progress, Refused, take_in};
 use std::collections::BTreeSet;
-use std::io::{Read, Result as IoResult, Write as _};
+use std::io::{Read, Result as IoResult};
 use std::ops::ControlFlow;
 use tessera_collections::{
     AnyCollection, Collection, Digits, Direction, DoubleText, Element, FieldRef, Group, Hash,
@@ -26,7 +26,7 @@ use tessera_store::Value;
 /// Elements that one command adds, as elsewhere.
 const ELEMENTS: usize = 64;
 /// Bytes that are collected before they are written.
-const CHUNK: usize = 64 << 10;
+const CHUNK: usize = 32 << 10;
 /// The fields of a hash that have not been deleted are written, expired or not: the history says
 /// when they go.
 const ALL: u64 = 0;
@@ -108,11 +108,18 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
         if self.bytes.len() >= CHUNK {
             self.flush()?;
         }
-        write!(self.bytes, "*{arguments}\r\n")
+        self.header(b'*', arguments);
+        Ok(())
+    }
+
+    fn header(&mut self, mark: u8, number: usize) {
+        self.bytes.push(mark);
+        self.bytes.extend_from_slice(Digits::default().format(number as i64));
+        self.bytes.extend_from_slice(b"\r\n");
     }
 
     fn argument(&mut self, text: &[u8]) -> IoResult<()> {
-        write!(self.bytes, "${}\r\n", text.len())?;
+        self.header(b'$', text.len());
         self.bytes.extend_from_slice(text);
         self.bytes.extend_from_slice(b"\r\n");
         Ok(())
@@ -338,6 +345,7 @@ impl<'a> Adding<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::Write as _;
     use tessera_config::Config;
     use tessera_rdb::{Checksum, Encoder, Options, ValueType, Writer, encode_head};
 

@@ -293,7 +293,7 @@ fn large_values_are_freed_in_the_background() {
     full.limit_to(0);
     let keyspace = full.client.engine.keyspace.clone();
     std::thread::scope(|scope| {
-        scope.spawn(|| keyspace.discards().work());
+        scope.spawn(|| keyspace.discards().work(|| ()));
         // However the test ends, so does the thread.
         let _close = Close(&keyspace);
         let before = used_memory();

@@ -38,6 +38,7 @@ mod purge;
 mod rates;
 mod server;
 mod settings;
+mod share;
 mod shutdown;
 mod slot_export;
 mod slot_import;

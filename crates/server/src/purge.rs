@@ -45,6 +45,22 @@ impl Purge {
     }
 }
 
+/// Lets the calling thread take back what the background has freed of its heap, in small steps.
+/// One look after two million keys would stall the thread's clients for a tenth of a second.
+/// `freed` counts the objects freed in the background. `seen` is the thread's own.
+#[inline]
+pub(crate) fn keep_up(freed: u64, seen: &mut u64) {
+    /// The least number of objects for one look.
+    const STEP: u64 = 8192;
+    /// A look meets each page of the heap. It is worth it for one object in this many bytes.
+    const PAGE: usize = 32 << 10;
+    let new = freed.abs_diff(*seen);
+    if new >= STEP && new >= (tessera_store::used_memory() / PAGE) as u64 {
+        *seen = freed;
+        tessera_store::give_back_freed();
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -10,6 +10,7 @@ use crate::information::{CalledAs, Information, information};
 use crate::io::{IoThread, Mailbox, Message};
 use crate::monitoring::Service;
 use crate::server::{Flag, Paths, Server, random_bytes, random_id};
+use crate::share::{Share, Work};
 use crate::supervisor::Supervisor;
 use crate::tls::Prepared;
 use crate::{deferred, expire, logging, time};
@@ -405,8 +406,17 @@ fn spawn_others(
 ) -> Result<()> {
     let first = server.mailboxes.len();
     let shared = || Arc::clone(server);
-    let freeing = Arc::clone(&server.engine.keyspace);
-    threads.spawn("free".to_owned(), move || freeing.discards().work())?;
+    let freeing = Arc::clone(&server.engine);
+    threads.spawn("free".to_owned(), move || {
+        let mut share = Share::new(&freeing, Work::FREE);
+        freeing.keyspace.discards().work(|| {
+            // Near the limit, memory that is not freed yet would cause evictions.
+            let limit = freeing.config().memory.maxmemory.0;
+            if limit == 0 || (tessera_store::used_memory() as u64) < limit / 4 * 3 {
+                share.rest(&freeing);
+            }
+        });
+    })?;
     let follower = shared();
     threads.spawn("follow".to_owned(), move || Follower::run(follower, first))?;
     let (control, flag) = (shared(), Arc::clone(quit));

@@ -87,8 +87,8 @@ impl Discards {
     }
 
     /// Frees what is queued, and waits for more, until [`Discards::close`]. For a thread of its
-    /// own.
-    pub fn work(&self) {
+    /// own. `rest` is called after each flushed table.
+    pub fn work(&self, mut rest: impl FnMut()) {
         let mut queue = self.queue.lock();
         queue.workers += 1;
         while !queue.closed {
@@ -96,7 +96,7 @@ impl Discards {
                 None => self.wake.wait(&mut queue),
                 Some(parcel) => {
                     drop(queue);
-                    self.free(parcel);
+                    self.free(parcel, &mut rest);
                     queue = self.queue.lock();
                 }
             }
@@ -104,7 +104,7 @@ impl Discards {
         queue.workers -= 1;
     }
 
-    fn free(&self, parcel: Parcel) {
+    fn free(&self, parcel: Parcel, rest: &mut impl FnMut()) {
         let done = |objects: usize| {
             self.freed.fetch_add(objects as u64, Relaxed);
             // A thread that sees no pending objects also sees the memory as freed.
@@ -121,6 +121,7 @@ impl Discards {
                 let keys = table.len();
                 drop(table);
                 done(keys);
+                rest();
             }),
         }
     }
@@ -207,7 +208,7 @@ mod tests {
         }
         std::thread::scope(|scope| {
             let close = Close(&keyspace);
-            let worker = scope.spawn(|| keyspace.discards().work());
+            let worker = scope.spawn(|| keyspace.discards().work(|| ()));
             while keyspace.discards().queue.lock().workers == 0 {
                 std::thread::yield_now();
             }

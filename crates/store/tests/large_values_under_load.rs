@@ -96,7 +96,7 @@ fn every_snapshot_is_the_state_at_its_start() {
             let (shared, random) = (&shared, Random(seed.wrapping_add(thread as u64 * 2)));
             scope.spawn(move || write(shared, thread, random));
         }
-        scope.spawn(|| shared.keyspace.discards().work());
+        scope.spawn(|| shared.keyspace.discards().work(|| ()));
         let (started, mut random) = (Instant::now(), Random(seed.wrapping_add(1000)));
         let (mut snapshots, mut large) = (0, 0);
         while started.elapsed() < DURATION {

@@ -12,6 +12,7 @@
 use super::ClusterHandle;
 use crate::follow::Primary;
 use crate::server::{Flag, Server};
+use crate::share::{Share, Work};
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -223,8 +224,12 @@ impl Applier {
         let engine = &self.server.engine;
         let filled: Vec<Slot> =
             slots.iter().filter(|&slot| engine.keyspace.peek_len(slot) > 0).collect();
+        let mut share = Share::new(engine, Work::DELETE);
         for some in filled.chunks(SLOTS_AT_ONCE) {
-            some.iter().for_each(|&slot| self.log_deletion(thread, slot));
+            for &slot in some {
+                self.log_deletion(thread, slot);
+                share.rest(engine);
+            }
             let (mut world, mut flushed) = (engine.keyspace.enter_exclusive(), Flushed::default());
             some.iter().for_each(|&slot| world.flush_slot(slot, None, &mut flushed));
             engine.tell_flushed(&mut world);
@@ -251,10 +256,13 @@ impl Applier {
             if engine.mode().any(Mode::REPLICA) || !engine.log.is_active() || is_closed {
                 return;
             }
-            let mut command = vec![verb.to_vec()];
+            let (mut bytes, mut ends) = (Vec::new(), vec![0]);
             let next = world.lock(slot).keys_from(db, cursor, BUCKETS_AT_ONCE, |key| {
-                command.push(key.to_vec());
+                bytes.extend_from_slice(key);
+                ends.push(bytes.len());
             });
+            let keys = ends.windows(2).map(|pair| &bytes[pair[0]..pair[1]]);
+            let command: Vec<&[u8]> = std::iter::once(verb).chain(keys).collect();
             if command.len() > 1 {
                 engine.log.append_command(db as u32, &command);
             }

@@ -21,6 +21,7 @@ use crate::io::Mailbox;
 use crate::logging::limited;
 use crate::outgoing::Route;
 use crate::server::Server;
+use crate::share::{Share, Work};
 use crate::snapshots::{Pipe, PipeContent};
 use crate::time;
 use brake::Brake;
@@ -166,6 +167,8 @@ struct Export<'a> {
     /// The part of the history that was read and not given to the connection yet.
     writes: Vec<u8>,
     excess: Excess,
+    /// `None` once writes pile up: the snapshot is then sent at full speed.
+    share: Option<Share>,
     /// `None` once writes are held back for the hand-over.
     brake: Option<Brake<'a>>,
     /// Writes are held back since then, in microseconds, and the history has to be sent up to here.
@@ -193,6 +196,7 @@ impl<'a> Export<'a> {
             history: None,
             writes: Vec::new(),
             excess: Excess::default(),
+            share: Some(Share::new(&server.engine, Work::EXPORT)),
             brake: Some(Brake::new(&server.engine, job)),
             hold: None,
             drains_to: None,
@@ -359,7 +363,7 @@ impl<'a> Export<'a> {
         self.tell(SourceEvent::Failed(why.to_owned()))
     }
 
-    /// Sends bytes of the snapshot as fast as the target takes them.
+    /// Sends bytes of the snapshot as fast as the target and the clients allow.
     fn send(&mut self, bytes: &[u8]) -> Result<(), Over> {
         while self.unsent() > AHEAD {
             self.turn(NAP)?;
@@ -369,6 +373,9 @@ impl<'a> Export<'a> {
             wire.out().extend_from_slice(bytes);
         }
         self.turn(Duration::ZERO)?;
+        if let Some(share) = &mut self.share {
+            share.rest(&self.server.engine);
+        }
         self.read_history()
     }
 
@@ -406,8 +413,9 @@ impl<'a> Export<'a> {
         let is_stalled = self.full_since().is_some_and(|since| now.since(since) > patience);
         if let Some(brake) = &mut self.brake {
             let is_due = self.source.is_catching_up() && brake.is_due(lag);
-            let is_full = pending > brake::room(&limit, self.job.status().keys);
-            brake.set((is_due || is_full) && !is_stalled);
+            let room = brake::room(&limit, self.job.status().keys);
+            self.share.take_if(|_| pending > room / 2);
+            brake.set((is_due || pending > room) && !is_stalled);
         }
         if self.excess.is_too_much(pending, &limit, now) && is_stalled {
             return Err("Connection lost to target: it lacks more writes than \

@@ -1,9 +1,9 @@
 //! One walk through the keyspace, for all sinks that have come together.
 
 use super::progress::Progress;
-use super::share::Share;
 use super::sink::{Moment, Sink, SinkPatience};
 use crate::server::random_id;
+use crate::share::{Share, Work};
 use std::sync::Arc;
 use std::time::Duration;
 use tessera_config::table::persistence::RdbSaveVersion::Auto;
@@ -112,7 +112,12 @@ impl Job {
         };
         let (config, now) = (engine.config(), crate::time::unix());
         let without_aging = version(false).unwrap_or_default();
-        let format = EntryFormat::of(&config, &engine.keyspace, without_aging, now);
+        let mut format = EntryFormat::of(&config, &engine.keyspace, without_aging, now);
+        let is_whole = *slots == SlotSet::FULL;
+        if !is_whole {
+            // A snapshot of some slots is turned into commands before it leaves the process.
+            format.options.compression = Compression::Off;
+        }
         let preserved = Arc::new(PreservedEntries::new(format));
         let mut world = engine.keyspace.enter_exclusive();
         let version = match version(world.has_aging()) {
@@ -127,7 +132,6 @@ impl Job {
         let Ok(snapshot) = Snapshot::start_of(&engine.keyspace, &world, slots, kept) else {
             return Err((sinks, "another snapshot is under way".to_owned()));
         };
-        let is_whole = *slots == SlotSet::FULL;
         let functions = if is_whole { engine.function_codes() } else { Vec::new() };
         let moment = moment(engine);
         sinks.iter_mut().for_each(|sink| sink.begin(engine, &moment));
@@ -171,7 +175,9 @@ impl Job {
         }
         let (mut keys, mut bytes) = (0, writer.get_mut().len());
         let mut encoder = SnapshotEncoder::new(self.preserved.format());
-        let mut share = Share::new(&self.engine, self.sinks.iter().any(|sink| sink.is_awaited()));
+        let is_awaited = self.sinks.iter().any(|sink| sink.is_awaited());
+        let mut share =
+            Share::new(&self.engine, if is_awaited { Work::FULL_SYNC } else { Work::SAVE });
         let mut more = true;
         while more {
             let mut batch = EncodedBatch::default();

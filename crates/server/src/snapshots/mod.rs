@@ -10,7 +10,6 @@ mod file;
 mod job;
 mod pipe;
 mod progress;
-mod share;
 mod sink;
 mod spool;
 

@@ -1,0 +1,128 @@
+//! How much of the processor a background thread takes.
+//!
+//! A snapshot or a migration has work for a whole core, for seconds. Where the I/O threads need all
+//! cores, the system would give it as much as each of them, and clients would wait. So the thread
+//! rests after each portion of work, as long as it must to leave the I/O threads what they use.
+//!
+//! Not here: a lower priority of the thread. It cannot be taken back, and the thread sometimes
+//! holds what the others wait for.
+
+use rustix::time::{ClockId, clock_gettime};
+use std::time::{Duration, Instant};
+use tessera_engine::Engine;
+
+/// How often it is looked at how busy the I/O threads are.
+const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// The part of the free time that is used: what is left over absorbs bursts.
+const OF_FREE: f64 = 0.7;
+/// I/O threads that use less of a core have nothing to lose.
+const IDLE: f64 = 0.05;
+/// Shorter rests are added up first.
+const SHORTEST_REST: Duration = Duration::from_micros(150);
+
+/// The limits for one kind of background work. They apply while clients are served.
+#[derive(Clone, Copy)]
+pub(crate) struct Work {
+    /// The least and the largest part of a core.
+    least: f64,
+    most: f64,
+    /// The longest rest after one portion.
+    longest_rest: Duration,
+}
+
+impl Work {
+    /// A snapshot that nobody waits for.
+    pub(crate) const SAVE: Work =
+        Work { least: 0.1, most: 1.0, longest_rest: Duration::from_millis(20) };
+    /// A snapshot that a replica waits for: the history is kept for it all the while.
+    pub(crate) const FULL_SYNC: Work = Work { least: 0.3, ..Work::SAVE };
+    /// Sending slots. The target spends about twice this thread's time on them, and it does so on a
+    /// thread that serves clients (`tessera-bench moving`).
+    pub(crate) const EXPORT: Work =
+        Work { least: 0.22, most: 0.22, longest_rest: Duration::from_millis(1) };
+    /// Deleting the keys of slots that have moved. Changes of the cluster wait for it.
+    pub(crate) const DELETE: Work =
+        Work { least: 0.3, most: 0.3, longest_rest: Duration::from_micros(250) };
+    /// Freeing flushed tables. The I/O threads need as long again to take the memory back.
+    pub(crate) const FREE: Work =
+        Work { least: 0.1, most: 0.1, longest_rest: Duration::from_micros(500) };
+}
+
+/// A background thread's share of a core.
+pub(crate) struct Share {
+    cores: f64,
+    work: Work,
+    share: f64,
+    /// When it was last looked at, and how many nanoseconds the I/O threads had worked by then.
+    looked: (Instant, u64),
+    /// The thread's processor time at the end of the last rest.
+    worked: Duration,
+    /// The rest that is due.
+    due: Duration,
+}
+
+impl Share {
+    /// The share of work that the calling thread begins now.
+    pub(crate) fn new(engine: &Engine, work: Work) -> Share {
+        let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+        Share {
+            cores: cores as f64,
+            work,
+            share: work.most,
+            looked: (Instant::now(), worked_by_io_threads(engine)),
+            worked: worked(),
+            due: Duration::ZERO,
+        }
+    }
+
+    /// A portion of the work is done: rests if clients need the processor.
+    pub(crate) fn rest(&mut self, engine: &Engine) {
+        let elapsed = self.looked.0.elapsed();
+        if elapsed >= LOOK_EVERY {
+            let now = worked_by_io_threads(engine);
+            let busy = now.saturating_sub(self.looked.1) as f64 / elapsed.as_nanos() as f64;
+            self.looked = (Instant::now(), now);
+            self.share = share(self.cores, busy, self.work);
+        }
+        let worked = worked();
+        self.due += worked.saturating_sub(self.worked).mul_f64(1.0 / self.share - 1.0);
+        self.worked = worked;
+        if self.due >= SHORTEST_REST {
+            std::thread::sleep(self.due.min(self.work.longest_rest));
+            self.due = Duration::ZERO;
+        }
+    }
+}
+
+/// The share of a core for some work, where the I/O threads use so much of all cores.
+fn share(cores: f64, busy: f64, work: Work) -> f64 {
+    if busy < IDLE { 1.0 } else { ((cores - busy) * OF_FREE).clamp(work.least, work.most) }
+}
+
+/// Nanoseconds that the I/O threads have been busy.
+fn worked_by_io_threads(engine: &Engine) -> u64 {
+    engine.stats.sum(|thread| &thread.turn_nanos)
+}
+
+/// This thread's processor time.
+fn worked() -> Duration {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    Duration::new(time.tv_sec.cast_unsigned(), time.tv_nsec as u32)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_snapshot_takes_what_clients_leave() {
+        for (cores, busy, expected) in
+            [(1.0, 0.0, 1.0), (1.0, 0.5, 0.35), (1.0, 1.0, 0.1), (1.0, 1.2, 0.1), (4.0, 2.0, 1.0)]
+        {
+            let found = share(cores, busy, Work::SAVE);
+            assert!((found - expected).abs() < 1e-9, "{cores} cores, {busy} busy: {found}");
+        }
+        assert!((share(1.0, 1.0, Work::FULL_SYNC) - 0.3).abs() < 1e-9);
+        assert!(share(8.0, 0.5, Work::EXPORT) < 0.5 && share(8.0, 0.0, Work::EXPORT) >= 1.0);
+    }
+}
