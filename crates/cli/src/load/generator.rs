@@ -2,11 +2,10 @@
 //!
 //! Each connection sends a batch of P commands, waits for its P answers, and sends the next batch.
 //! The latency of a batch, from its first byte sent to its last answer, counts for each of its
-//! commands. The clock is read once for each batch: the moment of an answer is that of the next
-//! request.
+//! commands. A turn reads all answers before it sends anything, so the server is woken less often.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BinaryHeap, VecDeque};
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -117,10 +116,15 @@ impl Connection {
     }
 
     /// Reads what has arrived. `follows`: errors are looked at when the batch is answered.
-    fn receive(&mut self, buffer: &mut [u8], follows: bool) -> Result<(), LoadError> {
+    fn receive(
+        &mut self,
+        buffer: &mut [u8],
+        is_ending: bool,
+        follows: bool,
+    ) -> Result<(), LoadError> {
         let counter = &mut self.counter;
         let take = |bytes: &[u8]| Ok::<_, LoadError>(counter.feed(bytes)?);
-        let is_open = match self.wire.receive(buffer, take) {
+        let is_open = match self.wire.receive(buffer, is_ending, take) {
             Err(LoadError::Io(error)) => {
                 return Err(failure(&self.node, self.is_greeting, &error));
             }
@@ -170,6 +174,8 @@ pub(super) struct Generator<'a> {
     busy: usize,
     /// The time between two batches of a connection, if the load is paced.
     interval: Option<Duration>,
+    /// Connections that were answered in this turn.
+    answered: VecDeque<usize>,
     /// Connections whose next batch is not due yet.
     resting: BinaryHeap<Reverse<(Instant, usize)>>,
     /// Commands and their latencies, which `common` does not know of yet.
@@ -205,6 +211,7 @@ impl<'a> Generator<'a> {
             is_started: false,
             busy: 0,
             interval: None,
+            answered: VecDeque::new(),
             resting: BinaryHeap::new(),
             untold: (0, 0),
             map: Arc::clone(&map),
@@ -242,7 +249,7 @@ impl<'a> Generator<'a> {
     fn open(&self, node: &Node, at: usize) -> Result<Wire, LoadError> {
         let wire = Wire::open(node).map_err(|error| failure(node, true, &error))?;
         let data = epoll::EventData::new_u64(at as u64);
-        epoll::add(&self.poll, &wire, data, EventFlags::IN | EventFlags::OUT)
+        epoll::add(&self.poll, &wire, data, wire.input_events() | EventFlags::OUT)
             .map_err(std::io::Error::from)?;
         Ok(wire)
     }
@@ -270,6 +277,9 @@ impl<'a> Generator<'a> {
             }
             for event in &events {
                 self.ready(event.data.u64() as usize, event.flags, &mut buffer)?;
+            }
+            while let Some(at) = self.answered.pop_front() {
+                self.go_on(at, Instant::now())?;
             }
             self.wake()?;
             self.tell();
@@ -314,8 +324,9 @@ impl<'a> Generator<'a> {
 
     fn ready(&mut self, at: usize, flags: EventFlags, buffer: &mut [u8]) -> Result<(), LoadError> {
         let connection = &mut self.connections[at];
-        if flags.intersects(EventFlags::IN | EventFlags::HUP | EventFlags::ERR)
-            && let Err(error) = connection.receive(buffer, self.news.is_some())
+        let is_ending = flags.intersects(EventFlags::RDHUP | EventFlags::HUP | EventFlags::ERR);
+        if (is_ending || flags.contains(EventFlags::IN))
+            && let Err(error) = connection.receive(buffer, is_ending, self.news.is_some())
         {
             return self.broken(at, error);
         }
@@ -341,7 +352,8 @@ impl<'a> Generator<'a> {
         if self.load.reconnects && self.common.left.load(Relaxed) > 0 {
             return self.reconnect(at);
         }
-        self.go_on(at, now)
+        self.answered.push_back(at);
+        Ok(())
     }
 
     /// A connection is ready for batches. The first ones are sent when all are.
@@ -467,7 +479,7 @@ impl<'a> Generator<'a> {
         };
         if wanted != connection.wants_write {
             connection.wants_write = wanted;
-            let mut flags = EventFlags::IN;
+            let mut flags = connection.wire.input_events();
             flags.set(EventFlags::OUT, wanted);
             let data = epoll::EventData::new_u64(at as u64);
             epoll::modify(&self.poll, &connection.wire, data, flags)

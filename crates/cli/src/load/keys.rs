@@ -121,6 +121,7 @@ impl Keys {
     }
 
     /// A new number; `turn` is whose turn it is where keys come in turn.
+    #[inline(always)] // a call costs more than a uniform draw
     pub(crate) fn draw(&mut self, turn: usize) -> u64 {
         match self.order {
             Order::Random { space } => self.random.below(space),

@@ -440,21 +440,27 @@ impl Batch {
     }
 }
 
-/// Writes the last [`DIGITS`] digits of a number, three at a time.
-fn write_digits(place: &mut [u8], mut number: u64) {
-    static TRIPLES: [[u8; 3]; 1000] = {
-        let (mut all, mut at) = ([[0; 3]; 1000], 0);
-        while at < 1000 {
-            all[at] =
-                [b'0' + (at / 100) as u8, b'0' + (at / 10 % 10) as u8, b'0' + (at % 10) as u8];
-            at += 1;
-        }
-        all
+/// Writes the last [`DIGITS`] digits of a number.
+#[inline]
+fn write_digits(place: &mut [u8], number: u64) {
+    const EIGHT: u64 = 100_000_000;
+    let (high, low) = match number {
+        ..EIGHT => ([b'0'; 8], number),
+        _ => (eight_digits(number / EIGHT % EIGHT), number % EIGHT),
     };
-    for triple in place[..DIGITS].rchunks_exact_mut(3) {
-        triple.copy_from_slice(&TRIPLES[(number % 1000) as usize]);
-        number /= 1000;
-    }
+    place[..DIGITS - 8].copy_from_slice(&high[16 - DIGITS..]);
+    place[DIGITS - 8..DIGITS].copy_from_slice(&eight_digits(low));
+}
+
+/// The digits of a number below 10^8. Each step halves all lanes of one word, and divides by a
+/// multiplication.
+#[inline]
+fn eight_digits(number: u64) -> [u8; 8] {
+    let fours = (number / 10_000) | ((number % 10_000) << 32);
+    let hundreds = ((fours * 10_486) >> 20) & 0x7f_0000_007f;
+    let twos = hundreds | ((fours - hundreds * 100) << 16);
+    let tens = ((twos * 103) >> 10) & 0x000f_000f_000f_000f;
+    (tens | ((twos - tens * 10) << 8) | u64::from_le_bytes([b'0'; 8])).to_le_bytes()
 }
 
 #[cfg(test)]
@@ -475,6 +481,15 @@ mod tests {
     fn words(batch: &Batch, count: usize) -> Vec<String> {
         let text = String::from_utf8(batch.first(count).to_vec()).expect("letters");
         text.lines().filter(|line| !line.starts_with(['*', '$'])).map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn a_number_is_written_with_leading_zeros() {
+        for number in (0..10_000).flat_map(|part| [part * 10_001, part * 123_456_789_123]) {
+            let mut place = [0; DIGITS];
+            write_digits(&mut place, number);
+            assert_eq!(place, format!("{number:020}").as_bytes()[20 - DIGITS..]);
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 
+use rustix::event::epoll::EventFlags;
 use rustix::io::Errno;
 use rustix::net::{self, AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, sockopt};
 use rustls::ClientConnection;
@@ -87,6 +88,15 @@ impl Wire {
         Ok(Wire { socket: Plain(socket), tls: tls.transpose()?.map(Box::new) })
     }
 
+    /// The events that announce input. A plain socket is edge-triggered, which saves the kernel a
+    /// second look at it. TLS reads only a part of the input at a time.
+    pub(crate) fn input_events(&self) -> EventFlags {
+        match self.tls {
+            None => EventFlags::IN | EventFlags::RDHUP | EventFlags::ET,
+            Some(_) => EventFlags::IN,
+        }
+    }
+
     /// Whether TLS still introduces itself.
     pub(crate) fn is_handshaking(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.is_handshaking())
@@ -113,17 +123,22 @@ impl Wire {
     }
 
     /// Reads what is there, in portions; false: the server has closed the connection.
+    /// `is_ending`: epoll has announced that.
     pub(crate) fn receive<E: From<io::Error>>(
         &mut self,
         buffer: &mut [u8],
+        is_ending: bool,
         mut take: impl FnMut(&[u8]) -> Result<(), E>,
     ) -> Result<bool, E> {
         let Some(tls) = &mut self.tls else {
-            return match now(self.socket.read(buffer))? {
-                Some(0) => Ok(false),
-                Some(count) => take(&buffer[..count]).map(|()| true),
-                None => Ok(true),
-            };
+            while let Some(count) = now(self.socket.read(buffer))? {
+                take(&buffer[..count])?;
+                // The end of the stream has no event of its own if it came with the last bytes.
+                if count == 0 || count < buffer.len() && !is_ending {
+                    return Ok(count > 0);
+                }
+            }
+            return Ok(true);
         };
         let read = now(tls.read_tls(&mut self.socket))?;
         let state = tls.process_new_packets().map_err(io::Error::other)?;
