@@ -228,6 +228,9 @@ struct MovingArgs {
     /// Clients only write, to the node whose slots move, as fast as they can.
     #[arg(long)]
     flood: bool,
+    /// Measure a request from when it is sent, and do not make up for late ones.
+    #[arg(long)]
+    closed_loop: bool,
     /// A redis-cli that moves slots key by key, too.
     #[arg(long)]
     tool: Option<PathBuf>,
@@ -410,6 +413,7 @@ fn run_moving(args: MovingArgs) -> Result<()> {
         connections: args.shape.connections,
         value_size: args.shape.value_size,
         flood: args.flood,
+        closed_loop: args.closed_loop,
         tool: args.tool,
     })
 }

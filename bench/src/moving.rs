@@ -42,6 +42,8 @@ pub struct Plan {
     pub value_size: usize,
     /// Clients only write, to the node whose slots move, as fast as they can.
     pub flood: bool,
+    /// A request's latency counts from when it is sent. Otherwise it counts from when it was due.
+    pub closed_loop: bool,
     /// The `redis-cli` that moves slots key by key; `None`: they move only as a whole.
     pub tool: Option<PathBuf>,
     /// The core that the servers run on; `None`: any.
@@ -136,7 +138,8 @@ fn measure(plan: &Plan, program: &Program, way: Way) -> Result<Moved> {
         ..once
     };
     let speed = load::run_in_cluster(&targets(plan, &nodes)?, &full)?.throughput();
-    let pace = (!plan.flood).then_some(Pace::Fixed(speed / 2.0));
+    let pace = if plan.closed_loop { Pace::AtMost } else { Pace::Fixed };
+    let pace = (!plan.flood).then_some(pace(speed / 2.0));
     let paced = Load { pace, ..full };
     let before = load::run_in_cluster(&targets(plan, &nodes)?, &paced)?;
 
@@ -210,12 +213,26 @@ fn beside_load(
         let started = Instant::now();
         let done = action();
         let took = started.elapsed();
+        let done = done.and_then(|()| await_cleanup(plan, &nodes[0]));
         is_over.store(true, Relaxed);
         let loaded = loaded.join().expect("it does not panic");
         let waited = waiting.join().expect("it does not panic");
         done?;
         Ok((took, loaded.context("the load")?, waited.context("the client that waits")?))
     })
+}
+
+/// Waits until the source has deleted and freed the keys that have moved. Clients notice that too.
+fn await_cleanup(plan: &Plan, source: &Server) -> Result<()> {
+    let (mut client, deadline) = (source.client()?, Instant::now() + PATIENCE);
+    let count = ["CLUSTER", "COUNTKEYSINSLOT", &last_slot(plan).to_string()];
+    while client.command(&count)?.integer() != Some(0)
+        || source.info("memory", "lazyfree_pending_objects")? != "0"
+    {
+        ensure!(Instant::now() < deadline, "the source keeps the keys");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    Ok(())
 }
 
 /// Writes to the last of the slots until all is over, and follows redirections; the longest time

@@ -1,0 +1,160 @@
+#!/usr/bin/env python3
+"""Measures what optional features cost a server, and what the load generator costs.
+
+Usage: bench/overhead.py TESSERA [--server PROGRAM] [--pairs N] [MEASUREMENT ...]
+
+Costs of a few per cent vanish in the difference between two processes. So one server takes many
+short loads, with and without the feature in turn. Each figure is the median of the pairs' ratios of
+processor time. The server runs on core 0 and the load on core 1. Needs openssl and redis-benchmark.
+"""
+
+import argparse
+import contextlib
+import os
+import re
+import resource
+import shlex
+import statistics
+import subprocess
+import tempfile
+import time
+
+PORT, TLS_PORT = 7700, 7701
+KEYS = "-r 1000000 -d 64"
+PLAIN = f"-p {PORT}"
+TLS = f"-p {TLS_PORT} --tls --insecure"
+TLS_SERVER = f"--tls-port {TLS_PORT} --tls-auth-clients no --tls-cert-file crt --tls-key-file key"
+
+
+def run(command):
+    """Runs a command on the load's core, and gives its output."""
+    words = ["taskset", "-c", "1", *shlex.split(command)]
+    return subprocess.run(words, capture_output=True, text=True, check=True).stdout
+
+
+def say(command):
+    return run(f"{TESSERA} cli -e {PLAIN} {command}")
+
+
+def bench(options):
+    return run(f"{TESSERA} bench --csv {KEYS} {options}")
+
+
+@contextlib.contextmanager
+def server(options=""):
+    """Starts a filled server. Gives a function that reads its processor time, in seconds."""
+    command = f"taskset -c 0 {SERVER} --port {PORT} --save '' --io-threads 1 {options}"
+    with subprocess.Popen(shlex.split(command), stdout=subprocess.DEVNULL) as process:
+        try:
+            time.sleep(0.5)
+            if "cluster-enabled" in options:
+                say("cluster addslotsrange 0 16383")
+                while "cluster_state:ok" not in say("cluster info"):
+                    time.sleep(0.1)
+            bench(f"{PLAIN} -t set -n 3000000 -P 64")
+            # This is the clock that clock_getcpuclockid(3) gives on Linux.
+            yield lambda: time.clock_gettime(~process.pid << 3 | 2)
+        finally:
+            process.kill()
+
+
+def timed(clock, action, argument):
+    before = clock()
+    action(argument)
+    return clock() - before
+
+
+def report(name, seconds):
+    """Prints the ratio of `seconds(False)` to `seconds(True)`, and its quartiles."""
+    ratios = []
+    for pair in range(PAIRS):
+        taken = {side: seconds(side) for side in [pair % 2 == 0, pair % 2 == 1]}
+        ratios.append(taken[False] / taken[True])
+    low, median, high = statistics.quantiles(ratios)
+    print(f"{name}: {median:.3f}x ({low:.3f} to {high:.3f})", flush=True)
+
+
+def compare(name, clock, prepare):
+    """Reports the speed with a feature. `prepare(is_on)` gives the options of the load."""
+
+    def seconds(is_on):
+        load = f"{prepare(is_on)} -t {test} -P 16"
+        # The cost of connecting is left out.
+        return timed(clock, bench, f"{load} -n 150800") - timed(clock, bench, f"{load} -n 800")
+
+    for test in "set", "get":
+        report(f"{name}, {test.upper()} at pipeline 16", seconds)
+
+
+def tls():
+    with server(TLS_SERVER) as clock:
+        compare("TLS", clock, lambda is_on: TLS if is_on else PLAIN)
+
+
+def handshakes():
+    with server(f"{TLS_SERVER} --tls-session-caching no") as clock:
+        seconds = timed(clock, bench, f"{TLS} -k 0 -n 4000 -t ping_mbulk")
+        print(f"full handshakes per CPU second, tessera bench: {4000 / seconds:.0f}")
+        before = clock()
+        said = run(f"openssl s_time -connect 127.0.0.1:{TLS_PORT} -new -time 2")
+        count = int(re.search(r"(\d+) connections in", said)[1])
+        print(f"full handshakes per CPU second, openssl: {count / (clock() - before):.0f}")
+
+
+def acl():
+    def prepare(is_on):
+        say("acl setuser u on >p ~other:* ~key:* +@read +@write" if is_on else "acl deluser u")
+        return f"{PLAIN} --user u -a p" if is_on else PLAIN
+
+    with server() as clock:
+        compare("restricted user", clock, prepare)
+
+
+def slot_stats():
+    def prepare(is_on):
+        say(f"config set cluster-slot-stats-enabled {'yes' if is_on else 'no'}")
+        return PLAIN
+
+    with server("--cluster-enabled yes") as clock:
+        compare("slot statistics", clock, prepare)
+
+
+def slow_script():
+    script = "local t = redis.call('time')[1] + 6 repeat until redis.call('time')[1] + 0 > t"
+    with server():
+        command = shlex.split(f'{TESSERA} cli {PLAIN} eval "{script}" 1 held')
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL):
+            time.sleep(0.2)
+            print(run(f"{TESSERA} bench --csv {PLAIN} --rps 10000 --open-loop -n 50000 -t get"), end="")
+
+
+def generator():
+    def seconds(is_peer):
+        program = "redis-benchmark" if is_peer else f"{TESSERA} bench"
+        load = f"{program} {PLAIN} {KEYS} -q -t {test} -P {pipeline} -n {count}"
+        return timed(lambda: sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]), run, load)
+
+    with server():
+        for pipeline, count in (1, 100_000), (16, 800_000), (64, 1_600_000):
+            for test in "set", "get":
+                report(f"generator's time, {test.upper()} at pipeline {pipeline}", seconds)
+
+
+ALL = {each.__name__: each for each in (tls, handshakes, acl, slot_stats, slow_script, generator)}
+
+parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+parser.add_argument("tessera", type=os.path.abspath, help="the program that makes the load")
+parser.add_argument("--server", type=os.path.abspath, help="another server to measure")
+parser.add_argument("--pairs", type=int, default=21)
+parser.add_argument("measurements", nargs="*", help=", ".join(ALL))
+wanted = parser.parse_intermixed_args()
+if unknown := set(wanted.measurements) - set(ALL):
+    parser.error(f"unknown measurement {', '.join(unknown)}: choose from {', '.join(ALL)}")
+TESSERA, PAIRS = shlex.quote(wanted.tessera), wanted.pairs
+SERVER = shlex.quote(wanted.server) if wanted.server else f"{TESSERA} server"
+with tempfile.TemporaryDirectory() as directory:
+    os.chdir(directory)
+    key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key"
+    run(f"openssl req -x509 {key} -subj /CN=bench -out crt")
+    for name in wanted.measurements or ALL:
+        ALL[name]()
