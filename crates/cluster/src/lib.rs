@@ -48,6 +48,7 @@ mod slot_sets;
 mod state;
 mod strays;
 mod surroundings;
+mod table;
 #[cfg(test)]
 mod testing;
 mod view;

@@ -2,34 +2,29 @@
 
 use crate::node::{Health, Node, ShardId, Stage};
 use crate::slot_sets::{minus, union};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::table::Table;
+use std::collections::BTreeSet;
 use tessera_slot::{Epoch, Millis, NodeId, SlotSet};
 
 /// Every node that is known, this one included. Slots belong to at most one of them.
 #[derive(Clone, Debug)]
 pub(crate) struct Nodes {
-    table: BTreeMap<NodeId, Node>,
+    table: Table,
     my_id: NodeId,
     /// The nodes that are not proven. They are few, so a stranger's packet may go through all of
     /// them.
     unproven: BTreeSet<NodeId>,
     /// The nodes that this one suspects: all others hear of them with each ping.
     suspected: BTreeSet<NodeId>,
-    /// The names of all nodes in no order, to choose from.
-    names: Vec<NodeId>,
 }
 
 impl Nodes {
     pub(crate) fn new(me: Node) -> Nodes {
         let my_id = me.id;
         let (unproven, suspected) = (BTreeSet::new(), BTreeSet::new());
-        Nodes {
-            table: BTreeMap::from([(my_id, me)]),
-            my_id,
-            unproven,
-            suspected,
-            names: vec![my_id],
-        }
+        let mut table = Table::default();
+        table.insert(me);
+        Nodes { table, my_id, unproven, suspected }
     }
 
     pub(crate) fn my_id(&self) -> NodeId {
@@ -83,10 +78,7 @@ impl Nodes {
         if node.is_unproven() {
             self.unproven.insert(node.id);
         }
-        let id = node.id;
-        if self.table.insert(id, node).is_none() {
-            self.names.push(id);
-        }
+        self.table.insert(node);
     }
 
     /// The nodes that this one suspects.
@@ -106,7 +98,7 @@ impl Nodes {
 
     /// A node by its place in no order: there are [`Nodes::len`] places.
     pub(crate) fn at(&self, place: usize) -> Option<&Node> {
-        self.table.get(self.names.get(place)?)
+        self.table.at(place)
     }
 
     /// The nodes that are not proven.
@@ -130,7 +122,6 @@ impl Nodes {
         let node = self.table.remove(&id)?;
         self.unproven.remove(&id);
         self.suspected.remove(&id);
-        self.names.retain(|name| *name != id);
         if node.in_handshake() {
             // No other node knows a name that was made up here.
             return Some(node);
@@ -154,7 +145,6 @@ impl Nodes {
             if old == self.my_id {
                 self.my_id = new;
             }
-            self.names.retain(|name| *name != old);
             self.insert(node);
         }
     }

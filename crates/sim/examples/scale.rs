@@ -14,8 +14,8 @@ use tessera_slot::Slot;
 const LIMIT: u64 = 300_000;
 /// How often it is looked whether something has come about, in virtual milliseconds.
 const LOOK_EVERY: u64 = 50;
-/// How long the bus is measured, in virtual milliseconds.
-const MEASURED: u64 = 10_000;
+/// How long the bus is measured, in virtual milliseconds: each node is pinged within this time.
+const MEASURED: u64 = 7600;
 
 fn main() {
     println!(
@@ -46,7 +46,7 @@ fn measure(setup: Setup) {
     let agreed = world.now;
     told("all agree", &world);
 
-    world.run_for(5000);
+    world.run_for(1000);
     let before = world.bus_traffic();
     world.run_for(MEASURED);
     let after = world.bus_traffic();
@@ -67,7 +67,8 @@ fn measure(setup: Setup) {
     world.run_while_looking_every(10, LIMIT, |world| !all_know(world)).expect("all hear of it");
     let known = world.now - killed;
 
-    world.run_for(5000);
+    told("all know the new primary", &world);
+    world.run_for(1000);
     world.start(0);
     let back = world.now;
     world.run_while_looking_every(LOOK_EVERY, LIMIT, agree).expect("it is one of them again");

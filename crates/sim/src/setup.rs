@@ -113,6 +113,8 @@ impl Setup {
         for host in self.shards..all {
             let primary = world.id(self.shard_of(host));
             world.command(host, &format!("REPLICATE {}", primary.expect("it was started")));
+            // The tool waits for each answer.
+            world.run_for(1);
         }
         world
     }

@@ -10,9 +10,25 @@ fn put(out: &mut [u8], offset: usize, bytes: &[u8]) {
 
 /// Writes an address as text; the field's rest stays zero. An address never fills the field.
 fn put_ip(out: &mut [u8], offset: usize, ip: Option<IpAddr>) {
-    if let Some(ip) = ip {
-        put(out, offset, ip.to_string().as_bytes());
+    match ip {
+        Some(IpAddr::V4(ip)) => put_ipv4(&mut out[offset..], ip.octets()),
+        Some(ip) => put(out, offset, ip.to_string().as_bytes()),
+        None => {}
     }
+}
+
+/// `Display` would cost more than all the rest of a gossip entry.
+fn put_ipv4(out: &mut [u8], octets: [u8; 4]) {
+    let mut at = 0;
+    for octet in octets {
+        for unit in [100, 10, 1] {
+            out[at] = b'0' + octet / unit % 10;
+            at += usize::from(octet >= unit || unit == 1);
+        }
+        out[at] = b'.';
+        at += 1;
+    }
+    out[at - 1] = 0;
 }
 
 /// Writes one packet.
@@ -118,4 +134,18 @@ fn append_publish(out: &mut Vec<u8>, publish: &Publish) {
     out.extend_from_slice(&length(&publish.message).to_be_bytes());
     out.extend_from_slice(&publish.channel);
     out.extend_from_slice(&publish.message);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_is_written_as_it_is_displayed() {
+        for octet in 0..=255 {
+            let (ip, mut field) = (IpAddr::from([octet, 0, 255, octet]), [0; 20]);
+            put_ip(&mut field, 0, Some(ip));
+            assert_eq!(field, format!("{ip:\0<20}").as_bytes());
+        }
+    }
 }

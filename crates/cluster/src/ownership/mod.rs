@@ -19,6 +19,9 @@ use tessera_slot::{Epoch, NodeId, SlotSet};
 /// How long a node may take to say itself what others have said of it, in milliseconds.
 const ANSWERS_WITHIN: u64 = 1000;
 
+/// A cluster of more nodes than this collects news of newcomers until the next tick.
+const LARGE: usize = 64;
+
 /// The consequence of a claim.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Outcome {
@@ -74,9 +77,23 @@ impl Ownership<'_> {
         outcomes
     }
 
+    /// Notes a change by `note`, unless it can wait. A newcomer's first epoch, slots and role
+    /// replace nothing, and its pings repeat them. A large cluster that forms would otherwise make
+    /// each node build its view and its file anew for each other node.
+    fn note_change(&mut self, of_newcomer: bool, note: fn(&mut Surroundings)) {
+        match of_newcomer && self.nodes.len() > LARGE {
+            true => self.around.learned(),
+            false => note(self.around),
+        }
+    }
+
     fn take_replica_role(&mut self, sender: NodeId, claimed: NodeId, epoch: Epoch) -> Vec<Outcome> {
         let known_primary = self.nodes.get(claimed).map(|node| node.id).filter(|id| *id != sender);
         let Some(node) = self.nodes.get(sender) else { return Vec::new() };
+        let is_newcomer = node.slots.is_empty()
+            && node.primary().is_none()
+            && !node.had_replicas
+            && claimed != self.nodes.my_id();
         // A node that has not told its role yet may have been given slots by a command.
         if !node.is_replica() {
             match known_primary.filter(|primary| self.nodes.same_shard(*primary, sender)) {
@@ -89,7 +106,7 @@ impl Ownership<'_> {
                 _ => {}
             }
             self.release_all_slots(sender);
-            self.around.changed();
+            self.note_change(is_newcomer, Surroundings::changed);
         }
         let new_role = Role::Replica { of: known_primary };
         let Some(node) = self.nodes.get_mut(sender) else { return Vec::new() };
@@ -98,7 +115,7 @@ impl Ownership<'_> {
             return Vec::new();
         }
         node.role = new_role;
-        self.around.changed();
+        self.note_change(is_newcomer, Surroundings::changed);
         let joined = known_primary.and_then(|primary| self.joined_shard(sender, primary));
         joined.into_iter().collect()
     }
@@ -367,12 +384,13 @@ impl Ownership<'_> {
     pub(crate) fn take_epochs(&mut self, sender: NodeId, header: &Header) {
         let Some(node) = self.nodes.get_mut(sender) else { return };
         let is_claim = header.primary.is_none() && header.config_epoch > node.config_epoch;
+        let is_newcomer = node.config_epoch == Epoch(0) && node.slots.is_empty();
         if is_claim {
             node.config_epoch = header.config_epoch;
         }
         self.epochs.see(header.current_epoch.max(header.config_epoch), self.around);
         if is_claim {
-            self.around.changed_durably();
+            self.note_change(is_newcomer, Surroundings::changed_durably);
         }
     }
 }

@@ -3,6 +3,7 @@
 use super::{Outcome, Ownership};
 use crate::bus::{Body, Header};
 use crate::slot_sets::{common, minus, union};
+use crate::surroundings::Surroundings;
 use crate::{Effect, LogLevel};
 use tessera_slot::{Epoch, NodeId, Slot, SlotSet};
 
@@ -96,7 +97,7 @@ impl Ownership<'_> {
         if !taken.all.is_empty() {
             self.nodes.assign(&taken.all, Some(sender));
             self.open.changed_hands(&taken.all);
-            self.around.changed_durably();
+            self.note_change(taken.all == unowned, Surroundings::changed_durably);
         }
         taken
     }
