@@ -125,6 +125,9 @@ impl Membership<'_> {
             self.rename(id, header.sender);
             self.nodes.prove(header.sender);
             self.around.learned();
+            // Gossip brings all other nodes back after a crash, but no other may know this one yet.
+            // It would not introduce itself again, and the pings of strangers are not believed.
+            self.around.save_durably();
         } else if id != header.sender {
             let text = format!("PONG contains mismatching sender ID. About node {id}");
             self.around.log_limited(LogTopic::Packet, LogLevel::Notice, text);

@@ -122,6 +122,9 @@ impl Cluster {
                     self.take_gossip(sender, &gossip);
                     // Gossip cannot have removed a node, but extensions can.
                     self.take_extensions(sender, extensions);
+                } else if sender.is_none() && self.links.node_of(link) == Some(header.sender) {
+                    // The handshake has just ended. The host name is saved with the node.
+                    self.take_extensions(header.sender, extensions);
                 }
             }
             (Body::Fail(node), Some(sender)) => {

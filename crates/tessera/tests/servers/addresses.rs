@@ -34,8 +34,6 @@ fn cluster(root: &std::path::Path, ips: [&str; 3], more: &[&str]) -> [Server; 3]
     for (node, ip) in nodes.iter().zip(ips) {
         let seen = first.say("CLUSTER NODES").text();
         assert!(seen.contains(&format!("{ip}:{}@", node.port)), "{seen}");
-        // A new node reaches nodes.conf only after a moment, and the tests kill at once.
-        assert_eq!(node.say("CLUSTER SAVECONFIG").text(), "OK");
     }
     nodes
 }
