@@ -41,6 +41,7 @@ mod outbox;
 mod ownership;
 mod progress;
 mod replica_migration;
+mod rivals;
 mod rng;
 mod routing;
 mod search;

@@ -146,6 +146,8 @@ pub(crate) struct Node {
     pub(crate) hostname: String,
     pub(crate) human_name: String,
     pub(crate) config_epoch: Epoch,
+    /// In this node's own record: the epoch of the last election that this process has won.
+    pub(crate) elected_in: Option<Epoch>,
     pub(crate) slots: OwnedSlots,
     pub(crate) no_failover: bool,
     /// Whether the node was loading its files when it sent its last ping or pong.
@@ -201,6 +203,7 @@ impl Node {
             hostname: String::new(),
             human_name: String::new(),
             config_epoch: Epoch(0),
+            elected_in: None,
             slots: OwnedSlots::none(),
             no_failover: false,
             is_loading: false,

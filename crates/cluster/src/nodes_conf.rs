@@ -8,6 +8,7 @@ use crate::epochs::Epochs;
 use crate::node::{FLAG_NAMES, Health, Node, Role, ShardId};
 use crate::nodes::Nodes;
 use crate::open_slots::OpenSlots;
+use crate::rivals::Rivals;
 use crate::rng::Rng;
 use crate::slot_sets::{common, union};
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,8 +52,12 @@ pub(crate) fn write(register: Register<'_>, epochs: &Epochs) -> String {
         text.push('\n');
     }
     let (current, last_vote) = (epochs.current(), epochs.last_vote());
-    text.push_str(&format!("vars currentEpoch {current} lastVoteEpoch {last_vote}\n"));
-    text
+    text.push_str(&format!("vars currentEpoch {current} lastVoteEpoch {last_vote}"));
+    let rivals = register.open.rivals.to_text();
+    if !rivals.is_empty() {
+        text.push_str(&format!(" slotRivals {rivals}"));
+    }
+    text + "\n"
 }
 
 type Problem = String;
@@ -128,6 +133,9 @@ impl Parser<'_> {
             match name.to_ascii_lowercase().as_str() {
                 "currentepoch" => self.current_epoch = epoch(value, "current epoch")?,
                 "lastvoteepoch" => self.last_vote = epoch(value, "vote's epoch")?,
+                "slotrivals" => {
+                    self.open.rivals = Rivals::parse(value).ok_or("slotRivals is malformed")?;
+                }
                 _ => {}
             }
         }

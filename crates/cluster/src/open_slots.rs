@@ -2,6 +2,7 @@
 
 use crate::LogLevel;
 use crate::nodes::Nodes;
+use crate::rivals::Rivals;
 use crate::slot_sets::{common, minus, union};
 use crate::surroundings::Surroundings;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,12 +29,11 @@ pub(crate) struct OpenSlots {
     unconfirmed: SlotSet,
     /// The claims of nodes of other shards to this node's slots, by the word of third ones.
     hearsay: BTreeMap<NodeId, Hearsay>,
-    /// The former owners of slots that this node has got by order, as long as one of them may have
-    /// a higher epoch that this node has not heard of.
+    /// The former owners of slots that this node has taken over as a whole, as long as one of them
+    /// may have a higher epoch that this node has not heard of. A restart forgets them on purpose:
+    /// such an owner keeps its keys until it is beaten, and serves them again after a while.
     outdone: BTreeSet<NodeId>,
-    /// On a replica: imports that its primary has told it to end, with their sources, until the
-    /// primary claims the slots.
-    unclaimed: BTreeMap<Slot, NodeId>,
+    pub(crate) rivals: Rivals,
 }
 
 impl OpenSlots {
@@ -68,24 +68,19 @@ impl OpenSlots {
         self.importing.remove(&slot)
     }
 
-    /// This replica has ended the import of a slot before its primary has.
-    pub(crate) fn expect_claim(&mut self, slot: Slot, from: NodeId) {
-        self.unclaimed.insert(slot, from);
-    }
-
-    /// This replica's primary claims these slots.
-    pub(crate) fn hear_primary_claim(&mut self, slots: &SlotSet) {
-        self.unclaimed.retain(|slot, _| !slots.contains(*slot));
-    }
-
-    /// This node has replaced its primary. Imports that the primary never ended are open again if
-    /// their sources still own the slots. Otherwise their keys would be deleted as strays.
+    /// This node has replaced its primary. Imports are open again if the primary's claim was never
+    /// heard, or was beaten. Otherwise their keys would be deleted as strays.
     pub(crate) fn resume_unclaimed(&mut self, nodes: &Nodes) {
-        for (slot, from) in std::mem::take(&mut self.unclaimed) {
-            if nodes.get(from).is_some_and(|source| source.slots.contains(slot)) {
-                self.importing.insert(slot, from);
-            }
+        for node in nodes.others() {
+            let Some(slots) = self.rivals.slots_of(node.id) else { continue };
+            let unclaimed = common(slots, node.slots.set());
+            self.importing.extend(unclaimed.iter().map(|slot| (slot, node.id)));
         }
+    }
+
+    /// The nodes that are yet to show that they have given slots up.
+    pub(crate) fn former_owners(&self) -> Vec<NodeId> {
+        self.outdone.iter().copied().chain(self.rivals.ids()).collect()
     }
 
     /// This node has a slot that was another's.
@@ -98,7 +93,7 @@ impl OpenSlots {
         self.outdone.contains(&former)
     }
 
-    /// The former owner of slots has been heard itself.
+    /// The former owner of slots has given them up, or was beaten.
     pub(crate) fn has_outdone(&mut self, former: NodeId) {
         self.outdone.remove(&former);
     }
@@ -144,7 +139,7 @@ impl OpenSlots {
     pub(crate) fn end_all(&mut self) {
         self.migrating.clear();
         self.importing.clear();
-        self.unclaimed.clear();
+        self.rivals = Rivals::default();
     }
 
     /// Ends the moves from and to a node that is no longer in the table.
@@ -152,6 +147,7 @@ impl OpenSlots {
         self.migrating.retain(|_, to| *to != id);
         self.importing.retain(|_, from| *from != id);
         self.outdone.remove(&id);
+        self.rivals.release(id, &SlotSet::FULL);
         self.hearsay.remove(&id);
     }
 
@@ -169,7 +165,8 @@ impl OpenSlots {
 
     /// Takes the open slots of this replica's primary. What is malformed is passed over.
     pub(crate) fn take_field(&mut self, field: &str) {
-        self.end_all();
+        self.migrating.clear();
+        self.importing.clear();
         for part in field.split(',') {
             let Some((slot, node)) = part.split_once(['<', '>']) else { continue };
             let slot = slot.parse().ok().and_then(Slot::new);
@@ -224,6 +221,8 @@ impl OpenSlots {
         taken: &SlotSet,
     ) {
         if !nodes.same_shard(taker, nodes.my_id()) {
+            self.rivals
+                .give_up(&minus(taken, self.rivals.slots_of(taker).unwrap_or(&SlotSet::EMPTY)));
             self.migrating.retain(|slot, to| {
                 let ended = taken.contains(*slot);
                 if ended {

@@ -111,8 +111,26 @@ impl Cluster {
     pub(super) fn take_claims(&mut self, sender: NodeId, header: &Header) {
         let outcomes = self.ownership().take_claims(sender, header);
         self.act_on_claims(outcomes);
+        self.outbid_rivals();
+        self.ownership().hear_rival(sender, header);
         if header.primary.is_none() {
             self.ownership().resolve_epoch_collision(sender, header.config_epoch);
+        }
+    }
+
+    fn outbid_rivals(&mut self) {
+        let outcome = self.ownership().outbid_rivals();
+        self.act_on_claims(outcome.into_iter().collect());
+    }
+
+    /// Asks the former owners of slots what they claim. The slots cannot move back to them before
+    /// they have answered.
+    pub(super) fn ask_former_owners(&mut self) {
+        self.outbid_rivals();
+        for id in self.open.former_owners() {
+            if self.nodes.get(id).is_some_and(|node| node.ping_sent.is_none()) {
+                self.ping(id);
+            }
         }
     }
 
@@ -120,6 +138,7 @@ impl Cluster {
         for outcome in outcomes {
             match outcome {
                 Outcome::NowReplica => self.end_former_role(),
+                Outcome::HasStrays => self.strays.look(self.around.now()),
                 Outcome::Tell(id) => self.broadcast_pong(|node| node.id == id),
                 Outcome::TellAll => self.broadcast_pong(|_| true),
                 Outcome::Ask(id) => self.ping(id),

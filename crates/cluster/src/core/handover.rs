@@ -47,6 +47,7 @@ impl Cluster {
         }
         self.ownership().take_over(slots, from);
         self.broadcast_pong(|_| true);
+        self.ask_former_owners();
         self.settle();
         Ok(())
     }

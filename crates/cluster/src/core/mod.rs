@@ -265,6 +265,7 @@ impl Cluster {
 
     fn ownership(&mut self) -> Ownership<'_> {
         Ownership {
+            is_behind: self.is_behind(),
             nodes: &mut self.nodes,
             open: &mut self.open,
             epochs: &mut self.epochs,

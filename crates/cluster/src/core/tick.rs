@@ -32,6 +32,7 @@ impl Cluster {
         }
         let outcomes = self.ownership().take_overdue_update();
         self.act_on_claims(outcomes);
+        self.ask_former_owners();
         self.search.tick(&self.nodes, &self.links, &mut self.around);
         let next = self.manual.tick(&mut self.around);
         self.act_on_manual_failover(next);

@@ -1,6 +1,7 @@
 //! Roles and slots as nodes claim them: the higher config epoch wins. What a claim means for the
 //! rest of the node, and whom it must tell, is done by the caller, whom [`Outcome`]s say it.
 
+mod defence;
 mod slots;
 #[cfg(test)]
 mod tests;
@@ -27,6 +28,8 @@ const LARGE: usize = 64;
 pub(crate) enum Outcome {
     /// This node replicates another from now on: whatever it did in its former role is over.
     NowReplica,
+    /// This node keeps keys of slots that it has lost. They go unless it becomes a replica soon.
+    HasStrays,
     /// A node must hear at once what this one is now.
     Tell(NodeId),
     /// All nodes must.
@@ -43,6 +46,9 @@ pub(crate) struct Ownership<'a> {
     pub(crate) open: &'a mut OpenSlots,
     pub(crate) epochs: &'a mut Epochs,
     pub(crate) around: &'a mut Surroundings,
+    /// This node may have been replaced without knowing it. A new epoch would then take all slots
+    /// from its successor.
+    pub(crate) is_behind: bool,
 }
 
 impl Ownership<'_> {
@@ -50,7 +56,10 @@ impl Ownership<'_> {
     pub(crate) fn take_claims(&mut self, sender: NodeId, header: &Header) -> Vec<Outcome> {
         let Some(node) = self.nodes.get(sender) else { return Vec::new() };
         let was_replica = node.is_replica();
-        let has_replaced_me = node.primary() == Some(self.nodes.my_id());
+        // An election has one winner. The former primary may have taken the same epoch by itself.
+        let me = self.nodes.me();
+        let has_replaced_me =
+            node.is_replica_of(me.id) && me.elected_in != Some(header.config_epoch);
         match header.primary {
             None => self.make_primary(sender),
             Some(primary) => return self.take_replica_role(sender, primary, header.config_epoch),
@@ -62,9 +71,11 @@ impl Ownership<'_> {
             || self.open.awaits_claim(&header.slots);
         let mut outcomes = self.outdo(sender, header.config_epoch);
         self.open.hear_from(sender, header.config_epoch);
-        self.open.has_outdone(sender);
-        if self.nodes.me().primary() == Some(sender) {
-            self.open.hear_primary_claim(&header.slots);
+        // A packet that still claims the slots by a lower epoch may be an old one.
+        if self.open.must_outdo(sender)
+            && (!outcomes.is_empty() || !self.nodes.me().slots.meets(&header.slots))
+        {
+            self.open.has_outdone(sender);
         }
         if is_news {
             let claim = Claim { epoch: header.config_epoch, slots: &header.slots, has_replaced_me };
@@ -295,7 +306,7 @@ impl Ownership<'_> {
     pub(crate) fn replace_primary(&mut self, elected_in: Option<Epoch>) -> Option<NodeId> {
         let me = self.nodes.me_mut();
         if let Some(epoch) = elected_in.filter(|epoch| me.config_epoch < *epoch) {
-            me.config_epoch = epoch;
+            (me.config_epoch, me.elected_in) = (epoch, elected_in);
             let text = format!("configEpoch set to {epoch} after successful failover");
             self.around.log(LogLevel::Notice, text);
         }
@@ -314,7 +325,8 @@ impl Ownership<'_> {
         let collides = self.nodes.get(sender).is_some_and(|node| node.is_primary())
             && me.is_primary()
             && epoch == me.config_epoch;
-        if !collides || sender <= me.id {
+        let may_be_replaced = self.is_behind && me.is_voter() && me.had_replicas;
+        if !collides || sender <= me.id || may_be_replaced {
             return;
         }
         let epoch = self.raise_own_epoch();

@@ -38,9 +38,10 @@ impl Ownership<'_> {
         let released = minus(node.slots.set(), claimed);
         let me = self.nodes.me();
         let my_primary = me.primary().unwrap_or(me.id);
-        let takes_over = is_current && me.is_primary() && self.take_released(sender, &released);
+        let mut takes_over = is_current && me.is_primary() && self.take_released(sender, &released);
         let taken = self.transfer(sender, claim, my_primary);
         if !taken.all.is_empty() {
+            takes_over |= taken.mine.is_empty() && self.inherit_imports(sender, &taken.all);
             self.open.close_taken(self.nodes, self.around, sender, &taken.all);
         }
         if self.open.follow_target(self.nodes, sender, epoch, claimed) {
@@ -56,7 +57,7 @@ impl Ownership<'_> {
     /// this node owns them now.
     fn take_released(&mut self, former: NodeId, released: &SlotSet) -> bool {
         let mine = common(released, &self.open.imports_from(former));
-        if mine.is_empty() {
+        if mine.is_empty() || self.is_behind {
             return false;
         }
         let name = self.nodes.name_of(former);
@@ -64,6 +65,7 @@ impl Ownership<'_> {
             let text = format!("Slot {slot} is mine, as node {name} does not claim it any longer");
             self.around.log(LogLevel::Notice, text);
         }
+        self.open.rivals.add(self.nodes, former, &mine);
         self.add_slots(&mine);
         self.bump_epoch();
         true
@@ -87,11 +89,17 @@ impl Ownership<'_> {
             if node.id == sender || held.is_empty() {
                 continue;
             }
-            taken.all = union(&taken.all, &held);
-            taken.from_my_primary |= node.id == my_primary;
             if node.id == me {
                 taken.mine = held;
+            } else {
+                taken.all = union(&taken.all, &held);
+                taken.from_my_primary |= node.id == my_primary;
             }
+        }
+        if !taken.mine.is_empty() {
+            taken.mine = self.undefended(sender, taken.mine);
+            taken.all = union(&taken.all, &taken.mine);
+            taken.from_my_primary |= !taken.mine.is_empty();
         }
         taken.all = union(&taken.all, &unowned);
         if !taken.all.is_empty() {
@@ -132,6 +140,11 @@ impl Ownership<'_> {
             let leaves_shard = !self.nodes.same_shard(next, self.nodes.my_id());
             // The successor takes over this node's vote as soon as it hears of the change.
             return vec![self.replicate(next, leaves_shard), Outcome::Tell(next)];
+        }
+        if !taken.mine.is_empty() && same_shard && self.is_behind {
+            // This node was replaced, and is yet to hear that its other slots have moved away.
+            // Without its keys it would become a replica whose offset promises data that it lacks.
+            return vec![Outcome::HasStrays];
         }
         if !taken.mine.is_empty() {
             if me.slots.is_empty() {

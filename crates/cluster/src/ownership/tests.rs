@@ -23,6 +23,7 @@ impl Owner {
 
     fn borrow(&mut self) -> Ownership<'_> {
         Ownership {
+            is_behind: false,
             nodes: &mut self.nodes,
             open: &mut self.open,
             epochs: &mut self.epochs,
@@ -127,6 +128,9 @@ fn a_node_that_has_got_a_slot_wins_over_the_old_owner_whenever_it_hears_of_a_hig
         let mut owner = Owner::new(1);
         owner.borrow().add_slots(&slots(16_383..=16_383));
         owner.open.outdo(id(3));
+        owner.borrow().bump_epoch();
+        // A late packet does not show that the old owner is beaten.
+        owner.claim(3, 3, slots(SLOTS[2].clone()));
         let outcomes = match by_another {
             true => owner.borrow().take_update(id(3), Epoch(8), &slots(SLOTS[2].clone())),
             false => owner.claim(3, 8, slots(SLOTS[2].clone())),
@@ -388,11 +392,83 @@ fn a_primary_that_was_replaced_during_a_migration_follows_its_successor() {
 #[test]
 fn a_promoted_replica_resumes_the_imports_that_its_primary_never_claimed() {
     let mut owner = Owner::new(4);
-    for slot in slots(16_382..=16_383).iter() {
-        owner.open.expect_claim(slot, id(3));
-    }
-    owner.open.hear_primary_claim(&slots(16_382..=16_382));
+    owner.open.rivals.add(&owner.nodes, id(3), &slots(16_382..=16_383));
+    owner.nodes.assign(&slots(16_382..=16_382), Some(id(4)));
     owner.open.resume_unclaimed(&owner.nodes);
     let importing = owner.open.importing().iter().map(|(slot, from)| (slot.number(), *from));
     assert_eq!(importing.collect::<Vec<_>>(), [(16_383, id(3))]);
+}
+
+#[test]
+fn an_imported_slot_is_defended_until_the_rival_gives_it_up_or_has_outbid_too_often() {
+    for (gives_up, bids) in [(true, 1), (false, 8)] {
+        let (mut owner, theirs) = (Owner::new(1), slots(SLOTS[2].clone()));
+        owner.borrow().add_slots(&slots(16_383..=16_383));
+        owner.open.rivals.add(&owner.nodes, id(3), &slots(16_383..=16_383));
+        let outbids = |round: &u64| {
+            owner.claim(3, 10 * round, theirs.clone());
+            let has_bid = owner.borrow().outbid_rivals().is_some();
+            if gives_up {
+                let without_slot = header(&owner.nodes, 3);
+                owner.borrow().hear_rival(id(3), &without_slot);
+            }
+            has_bid
+        };
+        assert_eq!((1..20).filter(outbids).count(), bids);
+        assert_eq!(owner.owner(16_383), Some(id(3)));
+    }
+}
+
+#[test]
+fn a_node_that_may_have_been_replaced_takes_no_epoch_for_an_imported_slot() {
+    for is_behind in [false, true] {
+        let mut owner = Owner::new(1);
+        owner.open.import(Slot::MAX, id(3));
+        owner.open.rivals.add(&owner.nodes, id(2), &slots(0..=0));
+        let mut released = header(&owner.nodes, 3);
+        released.slots = without(&released.slots, 16_383);
+        let mut ownership = Ownership { is_behind, ..owner.borrow() };
+        ownership.take_claims(id(3), &released);
+        ownership.outbid_rivals();
+        assert_eq!(owner.nodes.me().config_epoch == Epoch(1), is_behind);
+        assert_eq!(owner.owner(16_383) == Some(id(3)), is_behind);
+    }
+}
+
+#[test]
+fn a_node_that_may_have_been_replaced_lets_an_epoch_collision_wait() {
+    for is_behind in [false, true] {
+        let mut owner = Owner::new(1);
+        owner.nodes.me_mut().had_replicas = true;
+        Ownership { is_behind, ..owner.borrow() }.resolve_epoch_collision(id(2), Epoch(1));
+        assert_eq!(owner.nodes.me().config_epoch == Epoch(1), is_behind);
+    }
+}
+
+#[test]
+fn a_late_claim_of_the_former_primary_in_the_epoch_of_the_election_does_not_undo_it() {
+    let mut winner = Owner::new(4);
+    winner.borrow().replace_primary(Some(Epoch(6)));
+    node(&mut winner.nodes, 1).role = Role::Replica { of: Some(id(4)) };
+    winner.claim(1, 6, slots(SLOTS[0].clone()));
+    assert_eq!(winner.owner(0), Some(id(4)));
+}
+
+#[test]
+fn a_replaced_primary_keeps_its_keys_while_it_has_not_heard_of_its_last_slot() {
+    let mut loser = Owner::new(1);
+    let most = without(&slots(SLOTS[0].clone()), 0);
+    let mut ownership = Ownership { is_behind: true, ..loser.borrow() };
+    assert_eq!(ownership.take_update(id(4), Epoch(9), &most), [Outcome::HasStrays]);
+    let (effects, _) = effects(&mut loser.around);
+    assert!(!effects.iter().any(|effect| matches!(effect, Effect::DropKeys(_))));
+}
+
+#[test]
+fn a_slot_that_the_former_primary_has_imported_goes_to_its_successor() {
+    let mut heir = Owner::new(4);
+    heir.borrow().replace_primary(Some(Epoch(7)));
+    heir.open.import(Slot::MAX, id(3));
+    heir.claim(1, 6, with(&slots(SLOTS[0].clone()), 16_383));
+    assert_eq!(heir.owner(16_383), Some(id(4)));
 }

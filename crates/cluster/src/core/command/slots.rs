@@ -133,6 +133,9 @@ impl Cluster {
 
 pub(super) fn set(cluster: &mut Cluster, context: &CommandContext<'_>, argv: &[&[u8]]) -> Answer {
     let SetSlot { slot, order, .. } = parse(cluster, context, argv)?;
+    if ends_defence(cluster, slot, &order) {
+        cluster.open.rivals.give_up(&SlotSet::from_iter([slot]));
+    }
     match order {
         Order::Migrate(to) => {
             let text = format!("Migrating slot {slot} to node {}", cluster.nodes.name_of(to));
@@ -153,6 +156,17 @@ pub(super) fn set(cluster: &mut Cluster, context: &CommandContext<'_>, argv: &[&
     }
     cluster.around.changed_durably();
     ok()
+}
+
+/// Whether an order shows that a slot which was given to this shard is not to stay here.
+fn ends_defence(cluster: &Cluster, slot: Slot, order: &Order) -> bool {
+    let mine = cluster.nodes.me().primary().unwrap_or(cluster.id());
+    match *order {
+        Order::Migrate(to) => cluster.open.rivals.slots_of(to).is_some(),
+        Order::Import(_) => true,
+        Order::Close => !cluster.nodes.get(mine).is_some_and(|node| node.slots.contains(slot)),
+        Order::Give(to) => to != mine,
+    }
 }
 
 /// Reads a SETSLOT, and checks that it fits what this node knows.
@@ -199,10 +213,12 @@ fn peer(cluster: &Cluster, name: &[u8]) -> Result<NodeId, String> {
 }
 
 fn primary(cluster: &Cluster, id: NodeId) -> Result<NodeId, String> {
-    if cluster.nodes.get(id).is_some_and(|node| node.is_replica()) {
-        return Err("ERR Target node is not a master".to_owned());
-    }
-    Ok(id)
+    let Some(node) = cluster.nodes.get(id).filter(|node| node.is_replica()) else { return Ok(id) };
+    // A replica may hear of a failover earlier or later than its primary, which has accepted the
+    // order. It takes the node's shard for the one that is meant.
+    let is_primary = |id: &NodeId| cluster.nodes.get(*id).is_some_and(|node| !node.is_replica());
+    let meant = node.primary().filter(|id| cluster.nodes.me().is_replica() && is_primary(id));
+    meant.ok_or_else(|| "ERR Target node is not a master".to_owned())
 }
 
 fn target(cluster: &Cluster, slot: Slot, name: &[u8]) -> Result<Order, String> {
@@ -265,20 +281,20 @@ fn give(cluster: &mut Cluster, context: &CommandContext<'_>, slot: Slot, to: Nod
         leave_empty(cluster, to);
     }
     let former = if to == mine { cluster.open.end_import(slot) } else { None };
+    if let Some(former) = former {
+        cluster.open.rivals.add(&cluster.nodes, former, &SlotSet::from_iter([slot]));
+    }
     if !is_primary {
-        if let Some(former) = former {
-            cluster.open.expect_claim(slot, former);
-        }
         return;
     }
-    if let Some(former) = former {
+    if former.is_some() {
         // The new owner must win over the old one's claim.
-        cluster.open.outdo(former);
         if cluster.ownership().bump_epoch() {
             let text = format!("ConfigEpoch updated after importing slot {slot}");
             cluster.around.log(LogLevel::Notice, text);
         }
         cluster.broadcast_pong(|_| true);
+        cluster.ask_former_owners();
     } else if was_mine != (to == mine) {
         cluster.around.want(Step::Announce);
     }

@@ -1,0 +1,120 @@
+//! Slots that have come to this shard key by key, while their former shard may still claim them.
+//!
+//! SETSLOT NODE takes an epoch without a vote, so the source's epoch may be higher. The source's
+//! replica may also be elected before it hears of the move. By the rule of epochs the slot would go
+//! back, and the target would delete the only copy of its keys.
+//!
+//! So each node of the source's shard is a *rival* until it has spoken without the slot. A rival's
+//! claim does not take the slot from this node, which takes a higher epoch instead. Replicas note
+//! rivals too, for the case that they take over. nodes.conf keeps them in a variable, which Redis
+//! and Valkey pass over.
+
+use crate::nodes::Nodes;
+use crate::slot_sets::{common, minus, union};
+use std::collections::BTreeMap;
+use tessera_slot::{NodeId, Slot, SlotRange, SlotSet};
+
+/// How often a rival is outbid. Two nodes that were both given a slot must not go on for ever.
+const BIDS: u8 = 8;
+
+#[derive(Clone, PartialEq, Debug, Default)]
+struct Rival {
+    slots: SlotSet,
+    bids: u8,
+}
+
+/// The nodes that may still claim slots of this shard.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct Rivals(BTreeMap<NodeId, Rival>);
+
+impl Rivals {
+    /// This shard has got slots from the shard of `former`.
+    pub(crate) fn add(&mut self, nodes: &Nodes, former: NodeId, slots: &SlotSet) {
+        let shard = nodes.get(former).map(|node| node.shard);
+        for node in nodes.others().filter(|node| Some(node.shard) == shard) {
+            let rival = self.0.entry(node.id).or_default();
+            *rival = Rival { slots: union(&rival.slots, slots), bids: 0 };
+        }
+    }
+
+    pub(crate) fn ids(&self) -> Vec<NodeId> {
+        self.0.keys().copied().collect()
+    }
+
+    /// The slots for which a node is a rival.
+    pub(crate) fn slots_of(&self, id: NodeId) -> Option<&SlotSet> {
+        self.0.get(&id).map(|rival| &rival.slots)
+    }
+
+    /// A node is no rival for these slots any more. True if it was one.
+    pub(crate) fn release(&mut self, id: NodeId, slots: &SlotSet) -> bool {
+        let Some(rival) = self.0.get_mut(&id) else { return false };
+        let was_rival = !common(&rival.slots, slots).is_empty();
+        rival.slots = minus(&rival.slots, slots);
+        if rival.slots.is_empty() {
+            self.0.remove(&id);
+        }
+        was_rival
+    }
+
+    /// These slots are not defended any more.
+    pub(crate) fn give_up(&mut self, slots: &SlotSet) {
+        for id in self.ids() {
+            self.release(id, slots);
+        }
+    }
+
+    /// Counts a bid against a rival. False if there were too many: it is no rival from now on.
+    pub(crate) fn bid(&mut self, id: NodeId) -> bool {
+        let Some(rival) = self.0.get_mut(&id).filter(|rival| rival.bids < BIDS) else {
+            self.0.remove(&id);
+            return false;
+        };
+        rival.bids += 1;
+        true
+    }
+
+    /// The value of the variable in nodes.conf, such as `id:7:9-12,id:7`. Empty without rivals.
+    pub(crate) fn to_text(&self) -> String {
+        let of_one = |(id, rival): (&NodeId, &Rival)| {
+            rival.slots.ranges().fold(id.to_string(), |text, range| text + &format!(":{range}"))
+        };
+        self.0.iter().map(of_one).collect::<Vec<_>>().join(",")
+    }
+
+    /// Reads [`Rivals::to_text`]; `None` if it is malformed.
+    pub(crate) fn parse(text: &str) -> Option<Rivals> {
+        let slot = |text: &str| text.parse().ok().and_then(Slot::new);
+        let range = |text: &str| {
+            let (start, end) = text.split_once('-').unwrap_or((text, text));
+            let (start, end) = (slot(start)?, slot(end)?);
+            (start <= end).then_some(SlotRange { start, end })
+        };
+        let rival = |text: &str| {
+            let (id, ranges) = text.split_once(':')?;
+            let ranges: Vec<SlotRange> = ranges.split(':').map(range).collect::<Option<_>>()?;
+            let slots = ranges.into_iter().flat_map(SlotRange::slots).collect();
+            Some((id.parse().ok()?, Rival { slots, bids: 0 }))
+        };
+        text.split(',').map(rival).collect::<Option<_>>().map(Rivals)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{id, slots, three_shards};
+
+    #[test]
+    fn rivals_survive_as_text() {
+        let mut rivals = Rivals::default();
+        rivals.add(&three_shards(2), id(1), &slots(7..=12));
+        rivals.release(id(1), &slots(8..=8));
+        let text = rivals.to_text();
+        assert!(text.starts_with(&format!("{}:7:9-12,{}:7-12", id(1), id(4))), "{text}");
+        assert_eq!(Rivals::parse(&text), Some(rivals));
+        for wrong in ["", ":", ":9-7", ":16384", "0:1"] {
+            assert_eq!(Rivals::parse(&format!("{}{wrong}", id(1))), None, "{wrong}");
+        }
+    }
+}
