@@ -84,6 +84,11 @@ impl World {
         self.hosts[host].disk_delay = millis;
     }
 
+    /// The process on a host dies at its next durable save.
+    pub fn die_at_save(&mut self, host: HostId, fault: SaveFault) {
+        self.hosts[host].save_fault = Some(fault);
+    }
+
     /// A host's disk is slow, and its copy of the data lags, as chance will have it.
     pub fn set_random_disk_and_lag(&mut self, host: HostId) {
         self.slow_disk(host);

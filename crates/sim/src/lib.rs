@@ -29,6 +29,7 @@ mod world;
 pub use data::oracle::{Counts, HandOver, Rule, Violation};
 pub use data::{Bug, DataOptions};
 pub use net::HostId;
+pub use process::SaveFault;
 pub use rng::Rng;
 pub use setup::Setup;
 pub use world::{Traffic, World};

@@ -17,7 +17,7 @@ pub(crate) struct Disk {
 
 /// The point at which the next durable save is interrupted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum SaveFault {
+pub enum SaveFault {
     /// The process dies before the file is written.
     Before,
     /// The process dies after the file is written, before anything else is done.

@@ -80,6 +80,16 @@ impl Node {
         reply.buf
     }
 
+    /// Begins a command of an operator who waits for the answer. An earlier one is given up.
+    pub(crate) fn begin_request(&mut self, words: &[&[u8]], ctx: &mut Ctx<'_>) {
+        let link = self.fresh_link();
+        if let Some((earlier, _)) = self.request.replace((link, Vec::new())) {
+            self.forget(earlier);
+        }
+        self.accepted(link, ctx);
+        self.received(link, &super::encoded(words), ctx);
+    }
+
     /// Bytes have come over an accepted connection.
     pub(crate) fn received(&mut self, link: LinkId, bytes: &[u8], ctx: &mut Ctx<'_>) {
         let Some(conn) = self.conns.get_mut(&link) else { return };
@@ -94,7 +104,9 @@ impl Node {
     }
 
     fn answer(&mut self, link: LinkId, reply: Reply, ctx: &mut Ctx<'_>) {
-        if !reply.buf.is_empty() && self.conns.contains_key(&link) {
+        if let Some((_, answer)) = self.request.as_mut().filter(|(of, _)| *of == link) {
+            answer.extend(reply.buf);
+        } else if !reply.buf.is_empty() && self.conns.contains_key(&link) {
             ctx.out.push(Output::Send { link, bytes: reply.buf });
         }
     }

@@ -1,22 +1,22 @@
 //! The world outside of an engine, as its commands see it: routing and acknowledgements.
 //!
-//! Deliberately not here: whatever the simulated clients do not ask for (CLUSTER, SHUTDOWN,
-//! REPLICAOF, CONFIG). The cluster core is commanded through [`crate::World::command`].
+//! Deliberately not here: whatever the simulated clients do not ask for (SHUTDOWN, REPLICAOF,
+//! CONFIG).
 
 use super::Bug;
 use crate::rng::Rng;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
-use tessera_cluster::{Cluster, LinkId, Now, RoutingView};
+use tessera_cluster::{Cluster, CommandContext, LinkId, Now, RoutingView};
 use tessera_config::{Config, Directive};
 use tessera_engine::{
-    Answer, Args, ClientInfo, ConfigChange, Facts, Fail, Host, Outcome, Promise, ReplicaFacts,
-    Replication, ShutdownMode, SlotMigration,
+    Answer, Args, ClientInfo, ClientKind, ConfigChange, Facts, Fail, Host, Outcome, Promise,
+    ReplicaFacts, Replication, ShutdownMode, SlotMigration,
 };
 use tessera_log::Log;
 use tessera_resp::Reply;
-use tessera_slot::{Millis, NodeId, Offset, SlotSet};
-use tessera_store::Flushed;
+use tessera_slot::{Millis, NodeId, Offset, Slot, SlotSet};
+use tessera_store::{Flushed, Keyspace};
 
 /// The state that the node records for its engine.
 #[derive(Default)]
@@ -50,13 +50,14 @@ pub(crate) struct Noted {
 /// The host of an engine.
 pub(crate) struct SimHost {
     log: Arc<Log>,
+    keyspace: Arc<Keyspace>,
     bug: Option<Bug>,
     noted: Mutex<Noted>,
 }
 
 impl SimHost {
-    pub(crate) fn new(log: Arc<Log>, bug: Option<Bug>) -> SimHost {
-        SimHost { log, bug, noted: Mutex::default() }
+    pub(crate) fn new(log: Arc<Log>, keyspace: Arc<Keyspace>, bug: Option<Bug>) -> SimHost {
+        SimHost { log, keyspace, bug, noted: Mutex::default() }
     }
 
     pub(crate) fn noted(&self) -> MutexGuard<'_, Noted> {
@@ -89,12 +90,51 @@ impl SimHost {
         self.noted().core = Some(core);
         Some(result)
     }
+
+    fn context(&self, client: &ClientInfo) -> CommandContext<'_> {
+        let by_primary = client.kind() == ClientKind::Primary;
+        CommandContext { keyspace: self, way: Default::default(), by_primary, client: "sim" }
+    }
+}
+
+impl tessera_cluster::Keyspace for SimHost {
+    fn keys_in_slot(&self, slot: Slot) -> usize {
+        self.keyspace.peek_len(slot)
+    }
+
+    fn is_empty(&self) -> bool {
+        Slot::all().all(|slot| self.keys_in_slot(slot) == 0)
+    }
 }
 
 impl Host for SimHost {
-    fn cluster(&self, _: &Arc<ClientInfo>, _: Args<'_>, _: bool, reply: &mut Reply) -> Outcome {
-        reply.error("ERR not here");
+    fn cluster(
+        &self,
+        client: &Arc<ClientInfo>,
+        args: Args<'_>,
+        _: bool,
+        reply: &mut Reply,
+    ) -> Outcome {
+        let argv: Vec<&[u8]> = args.from(1).collect();
+        let value = self.with_core(|core, now| core.command(now, &self.context(client), &argv));
+        reply.value(&value.expect("the core is lent while commands run"));
         Outcome::Next
+    }
+
+    fn replicas_for_setslot(
+        &self,
+        client: &Arc<ClientInfo>,
+        args: Args<'_>,
+    ) -> Result<Option<(usize, u64)>, Fail> {
+        let argv: Vec<&[u8]> = args.from(1).collect();
+        let checked = self.with_core(|core, _| core.check_set_slot(&self.context(client), &argv));
+        let timeout = checked.expect("the core is lent while commands run").map_err(Fail::text)?;
+        let replicas = self.noted().acknowledged.len();
+        Ok((replicas > 0).then_some((replicas, timeout)))
+    }
+
+    fn open_slots(&self) -> String {
+        self.noted().core.as_ref().map_or_else(String::new, |core| core.open_slots())
     }
 
     fn after_cluster(&self, _: &Arc<ClientInfo>, answer: Answer) -> Option<Answer> {

@@ -1,6 +1,7 @@
 //! Keys that move one by one. The commands that MIGRATE stands for run in one step of the world.
 //!
-//! A key that moves is alone in its slot, so the oracle takes its move for a hand-over of the slot.
+//! A client's key that moves is the only one of clients in its slot, so the oracle takes its move
+//! for a hand-over of the slot.
 
 use crate::net::HostId;
 use crate::world::World;
@@ -12,14 +13,51 @@ impl World {
         self.data.as_ref().map_or(Vec::new(), |data| data.clients.lasting_keys())
     }
 
+    /// Sends CLUSTER SETSLOT to a node, which passes it to its replicas first.
+    /// [`World::set_slot_outcome`] tells how it ends.
+    pub fn begin_set_slot(&mut self, host: HostId, slot: Slot, order: &str) {
+        self.invariants.moved(slot);
+        if let Some(data) = &mut self.data {
+            data.oracle.opened.insert(slot);
+        }
+        let line = format!("CLUSTER SETSLOT {slot} {order}");
+        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        self.with_node(host, |node, ctx| node.begin_request(&words, ctx));
+    }
+
+    /// Whether the node's last SETSLOT has succeeded; `None`: it has not answered yet.
+    pub fn set_slot_outcome(&mut self, host: HostId) -> Option<bool> {
+        // The answer leaves once the core's effects are carried out.
+        self.run_for(0);
+        let process = self.hosts[host].process.as_ref();
+        match process.and_then(|process| process.data.as_ref()?.request.as_ref()) {
+            None => Some(false),
+            Some((_, answer)) if answer.is_empty() || self.is_busy(host) => None,
+            Some((_, answer)) => Some(answer.starts_with(b"+OK")),
+        }
+    }
+
+    /// Whether the node on a host has a key, whoever owns its slot.
+    pub fn has_key(&self, host: HostId, key: &[u8]) -> bool {
+        let node = self.hosts[host].process.as_ref().and_then(|process| process.data.as_ref());
+        node.is_some_and(|node| super::digest::value_of(&node.engine.keyspace, key).is_some())
+    }
+
     /// Moves a key of an open slot. False if the source does not give it, or the target refuses.
     pub fn move_key(&mut self, key: &[u8], from: HostId, to: HostId) -> bool {
+        // A node with paused writes would hold MIGRATE back.
+        if !self.takes_writes(from) || !self.is_running(to) || !self.net.is_open(from, to) {
+            return false;
+        }
         let dumped = self.answer_to(from, &[b"DUMP", key]);
         let (Some(payload), Some(name)) = (bulk(&dumped), self.id(from)) else { return false };
-        if self.answer_to(to, &[b"RESTORE-ASKING", key, b"0", payload]) != b"+OK\r\n" {
+        if self.answer_to(to, &[b"RESTORE-ASKING", key, b"0", payload, b"REPLACE"]) != b"+OK\r\n" {
             return false;
         }
         self.answer_to(from, &[b"DEL", key]);
+        if !self.movable_keys().iter().any(|of_client| of_client == key) {
+            return true;
+        }
         if let Some(data) = &mut self.data {
             data.oracle.granted(name, (from, self.hosts[from].generation));
         }

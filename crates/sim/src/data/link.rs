@@ -12,7 +12,7 @@ use super::node::Node;
 use super::{Bug, Ctx, Output};
 use crate::net::HostId;
 use std::sync::Arc;
-use tessera_cluster::LinkId;
+use tessera_cluster::{Event, LinkId};
 use tessera_dataset::{LoadOptions, Target};
 use tessera_engine::{Args, ClientInfo, ClientKind, Flags, Mode, Session};
 use tessera_log::ReplId;
@@ -232,6 +232,8 @@ impl Node {
         let Some(grant) = follower.loading.take() else { return };
         engine.log.adopt(grant.id, grant.offset, loaded.stream_db as u32);
         follower.session.db = loaded.stream_db;
+        let open_slots = loaded.origin.open_slots.clone().unwrap_or_default();
+        self.host.with_core(|core, now| core.handle(now, Event::Synchronised { open_slots }));
         engine.adopt_imports(loaded.origin.slot_imports.as_deref().unwrap_or_default());
         self.digest.compute(&engine.keyspace);
         self.incomplete = false;

@@ -38,6 +38,8 @@ pub(crate) struct Node {
     pub(crate) host: Arc<SimHost>,
     pub(crate) options: DataOptions,
     pub(crate) conns: BTreeMap<LinkId, Conn>,
+    /// The connection of the operator's last request, and the answer so far.
+    pub(crate) request: Option<(LinkId, Vec<u8>)>,
     pub(crate) follower: Option<Follower>,
     /// The snapshot under way, and the replicas that wait for the next one.
     pub(crate) job: Option<Job>,
@@ -85,7 +87,11 @@ impl Node {
             replication_id: id,
             now: now.unix,
         }));
-        let host = Arc::new(SimHost::new(Arc::clone(&engine.log), options.bug));
+        let host = Arc::new(SimHost::new(
+            Arc::clone(&engine.log),
+            Arc::clone(&engine.keyspace),
+            options.bug,
+        ));
         engine.set_host(host.clone());
         host.noted().names = Some(Rng::new(seed));
         // Until the core has spoken, this node serves nothing.
@@ -98,6 +104,7 @@ impl Node {
             host,
             options,
             conns: BTreeMap::new(),
+            request: None,
             follower: None,
             job: None,
             waiting: Vec::new(),

@@ -100,6 +100,8 @@ impl Node {
         writer.aux(b"repl-stream-db", stream_db.to_string().as_bytes()).expect("memory takes all");
         let imports = engine.imports_field();
         writer.aux(b"cluster-slot-imports", imports.as_bytes()).expect("memory takes all");
+        let open = engine.host().open_slots();
+        writer.aux(b"cluster-slot-states", open.as_bytes()).expect("memory takes all");
         for (link, (id, reader)) in readers {
             self.snapshot_started(link, reader, id, ctx);
         }

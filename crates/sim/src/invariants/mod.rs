@@ -93,6 +93,8 @@ impl Invariants {
         if self.moved == SlotSet::EMPTY {
             self.owners.check(&claims, seed);
         }
-        self.writers.check(host, process, &self.moved, (now, seed));
+        if !machine.paused {
+            self.writers.check(host, process, &self.moved, (now, seed));
+        }
     }
 }

@@ -19,10 +19,32 @@ fn begin(seed: u64) -> World {
 }
 
 /// The shard that owns a key at the beginning, and the next one.
-fn shards_for(key: &[u8]) -> [usize; 2] {
+pub(crate) fn shards_for(key: &[u8]) -> [usize; 2] {
     let from = (0..SETUP.shards).find(|&of| Slot::of_key(key).index() <= SETUP.slots_of(of).1);
     let from = from.expect("every slot has an owner");
     [from, (from + 1) % SETUP.shards]
+}
+
+/// Runs CLUSTER SETSLOT to its end. True if it succeeds.
+pub(crate) fn set_slot(world: &mut World, host: HostId, slot: Slot, order: &str) -> bool {
+    world.begin_set_slot(host, slot, order);
+    loop {
+        match world.set_slot_outcome(host) {
+            Some(is_done) => return is_done,
+            None => world.run_for(1),
+        }
+    }
+}
+
+#[track_caller]
+pub(crate) fn await_agreement(world: &mut World) {
+    world.run_while_looking_every(250, 40_000, |world| disagreement(world).is_some());
+    if let Some(why) = disagreement(world) {
+        for (at, host, text) in &world.log {
+            eprintln!("{at:>8} host {host}: {text}");
+        }
+        panic!("seed {}: {why}", world.seed);
+    }
 }
 
 /// Takes one step of a move between the present primaries of two shards, and lets time pass.
@@ -32,23 +54,22 @@ fn take_step(world: &mut World, key: &[u8], step: u64) {
     let (slot, [from, to]) = (Slot::of_key(key), shards_for(key).map(primary));
     let [source, target] = [from, to].map(|host| world.id(host).expect("it runs"));
     let is_done = match step {
-        0 => world.set_slot(to, slot, &format!("IMPORTING {source}")),
-        1 => world.set_slot(from, slot, &format!("MIGRATING {target}")),
+        0 => set_slot(world, to, slot, &format!("IMPORTING {source}")),
+        1 => set_slot(world, from, slot, &format!("MIGRATING {target}")),
         2 => world.move_key(key, from, to),
-        3 => world.set_slot(to, slot, &format!("NODE {target}")),
-        _ => world.set_slot(from, slot, &format!("NODE {target}")),
+        3 => set_slot(world, to, slot, &format!("NODE {target}")),
+        _ => set_slot(world, from, slot, &format!("NODE {target}")),
     };
     assert!(is_done, "seed {}: step {step} fails", world.seed);
     let pause = 200 + world.rng.below(1000);
     world.run_for(pause);
 }
 
-fn must_end_well(world: &mut World) {
+pub(crate) fn must_end_well(world: &mut World) {
     world.run_for(5000);
     world.stop_clients();
     world.run_for(2000);
-    world.run_while_looking_every(250, 40_000, |world| disagreement(world).is_some());
-    assert_eq!(disagreement(world), None, "seed {}", world.seed);
+    await_agreement(world);
     world.expect_convergence(60_000);
     assert_eq!(world.verdict(), [], "seed {}", world.seed);
 }

@@ -7,6 +7,8 @@ mod data;
 mod failover;
 mod formation;
 mod key_by_key;
+mod key_faults;
+mod last_step;
 mod lost_data;
 mod migration;
 mod open_slots;

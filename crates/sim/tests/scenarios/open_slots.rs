@@ -77,30 +77,9 @@ fn await_agreement(world: &mut World) -> bool {
     world.run_while_looking_every(250, AGREE_WITHIN, |world| !is_agreed(world)).is_some()
 }
 
-/// Gives slots whose nodes do not agree to one of their owners, as `redis-cli --cluster fix` does.
-fn mend(world: &mut World) {
-    for slot in Slot::all() {
-        let owners: Vec<Option<NodeId>> = (0..world.host_count())
-            .map(|host| {
-                let seen = world.snapshot(host)?;
-                seen.members.iter().find(|member| member.slots.contains(slot)).map(|node| node.id)
-            })
-            .collect();
-        if owners.iter().all(|owner| owner.is_some() && *owner == owners[0]) {
-            continue;
-        }
-        let Some(host) = owners.iter().flatten().find_map(|&id| host_of(world, id)) else {
-            continue;
-        };
-        for line in [format!("DELSLOTS {slot}"), format!("ADDSLOTS {slot}"), "BUMPEPOCH".into()] {
-            world.command(host, &line);
-        }
-    }
-}
-
 #[test]
 fn each_slot_has_one_owner_after_moves_under_faults() {
-    let (seeds, mut moved, mut mended) = (seeds(DEFAULT_SEEDS), 0, Vec::new());
+    let (seeds, mut moved) = (seeds(DEFAULT_SEEDS), 0);
     for &seed in &seeds {
         let config = ClusterConfig { node_timeout: 2000, ..ClusterConfig::default() };
         let mut world = Setup { shards: 3, replicas: 1 + seed as usize % 2 }.resumed(seed, config);
@@ -110,19 +89,11 @@ fn each_slot_has_one_owner_after_moves_under_faults() {
         world.suffer_while(Faults { duration: 10_000, every }, |world| operator.act(world));
         moved += operator.moved;
         if !await_agreement(&mut world) {
-            mended.push(seed);
-            mend(&mut world);
-            if !await_agreement(&mut world) {
-                for (at, host, text) in &world.log {
-                    eprintln!("{at:>8} host {host}: {text}");
-                }
-                panic!("no agreement, seed {seed}: {}", disagreement(&world).unwrap_or_default());
+            for (at, host, text) in &world.log {
+                eprintln!("{at:>8} host {host}: {text}");
             }
+            panic!("no agreement, seed {seed}: {}", disagreement(&world).unwrap_or_default());
         }
     }
     assert!(moved > 0, "no slot was moved");
-    println!("{moved} slots were moved; after these seeds an operator had to mend: {mended:?}");
-    // The new owner took a slot by an epoch that was not the highest, and a late packet of the old
-    // one, from before it had that, was the first to come.
-    assert!(mended.len() <= 1 + seeds.len() / 100, "an operator must mend too much: {mended:?}");
 }

@@ -17,7 +17,7 @@ use tessera_slot::{NodeId, Slot, SlotSet};
 pub struct HandOver {
     /// In milliseconds since the run began.
     pub at: u64,
-    /// The slots.
+    /// The slots, but for those that another migration has claimed since.
     pub slots: SlotSet,
     /// The node that has claimed them.
     pub to: NodeId,
@@ -104,6 +104,10 @@ impl Oracle {
         replicas: &[Candidate],
     ) {
         self.counts.claimed += 1;
+        // The claim supersedes earlier hand-overs, even if its source dies before it hears of it.
+        for earlier in &mut self.exceptions.moved {
+            earlier.slots = earlier.slots.iter().filter(|slot| !slots.contains(*slot)).collect();
+        }
         let Some(giver) = self.exceptions.grants.get(&migration).copied() else { return };
         let known: Vec<Slot> = self.exceptions.known.iter().copied().collect();
         for slot in known.into_iter().filter(|slot| slots.contains(*slot)) {

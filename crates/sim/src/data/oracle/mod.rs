@@ -48,7 +48,7 @@ use promises::Promises;
 use std::collections::BTreeMap;
 use tessera_cluster::LinkId;
 use tessera_log::ReplId;
-use tessera_slot::{Offset, Slot};
+use tessera_slot::{Offset, Slot, SlotSet};
 
 /// A process: its host, and which of the host's processes it is.
 pub(crate) type ProcessId = (HostId, u64);
@@ -192,6 +192,9 @@ pub(crate) struct Oracle {
     exceptions: Exceptions,
     /// For each slot: the latest reign that has answered, and since when.
     latest: BTreeMap<Slot, (u64, u64)>,
+    /// Slots that move key by key. Two shards answer for them, so [`Rule::Stale`] cannot order
+    /// their reigns.
+    pub(crate) opened: SlotSet,
     pub(crate) histories: Histories,
     pub(crate) promises: Promises,
     /// The write that a connection has waited for when it was last answered.
@@ -309,7 +312,8 @@ impl Oracle {
         if reign > latest {
             self.latest.insert(slot, (reign, now));
         }
-        if reign < latest && operation.asked_at > since + MOMENT && !self.was_forced(now) {
+        let is_excused = self.was_forced(now) || self.opened.contains(slot);
+        if reign < latest && operation.asked_at > since + MOMENT && !is_excused {
             let key = String::from_utf8_lossy(&operation.key);
             let text = format!(
                 "{:?} answers for {key} what was asked at {}; {:?} has answered since {since}",
