@@ -8,10 +8,12 @@
 //!
 //! An RDB stream is read value by value. So a walk through the keyspace encodes nothing but RDB,
 //! and this is done when nobody waits for it. Large lists, sets, sorted sets and hashes are read
-//! part by part, so they are never in memory a second time. Strings and streams are read whole.
+//! part by part, so they are never in memory a second time. So are large strings and streams that
+//! were written in pieces (`pieces.rs`), except for their consumer groups.
 
 use crate::load::LONGEST_STRING;
-use crate::{LoadError, LoadOptions, Notice, Observer, Progress, Refused, take_in};
+use crate::value::take_in_stream;
+use crate::{LoadError, LoadOptions, Notice, Observer, Progress, Refused, pieces, take_in};
 use std::collections::BTreeSet;
 use std::io::{Read, Result as IoResult};
 use std::ops::ControlFlow;
@@ -19,7 +21,7 @@ use tessera_collections::{
     AnyCollection, Collection, Digits, Direction, DoubleText, Element, FieldRef, Group, Hash,
     Stream, StreamId,
 };
-use tessera_rdb::{Entry, Item, Limits, Reader};
+use tessera_rdb::{Entry, Item, Limits, Reader, Value as RdbValue};
 use tessera_slot::Millis;
 use tessera_store::Value;
 
@@ -57,11 +59,23 @@ pub fn translate(
     let mut reader = Reader::new(input, limits).map_err(LoadError::from)?;
     let mut out = Commands { bytes: Vec::with_capacity(2 * CHUNK), write };
     let (mut keys, mut told) = (0, 0);
+    let mut divided: Option<Divided> = None;
     loop {
         let offset = reader.offset();
         match reader.next_part().map_err(LoadError::from)? {
             Item::SelectDb(db) => out.command(&[b"SELECT", db.to_string().as_bytes()])?,
             Item::Function(code) => out.command(&[b"FUNCTION", b"LOAD", &code])?,
+            Item::Aux { name, value } if name == pieces::BEGIN => {
+                let len = String::from_utf8_lossy(&value).parse().unwrap_or(0);
+                divided = Some(Divided { len, ..Divided::default() });
+            }
+            Item::Aux { name, .. } if name == pieces::END => {
+                divided.take().map_or(Ok(()), |value| out.end_pieces(value))?;
+                keys += 1;
+            }
+            Item::Entry(piece) if let Some(value) = &mut divided => {
+                out.piece(value, piece, offset)?;
+            }
             Item::Entry(Entry { key, expires_at, value, .. }) => {
                 // An expiry that has passed would delete the parts before it, and no others.
                 let is_last = !reader.is_within_value();
@@ -88,6 +102,39 @@ pub fn translate(
     }
     out.flush()?;
     Ok(keys)
+}
+
+/// A value that comes in pieces.
+#[derive(Default)]
+struct Divided {
+    key: Vec<u8>,
+    expiry: Option<Millis>,
+    /// The bytes of a string, and how many of them are written.
+    len: usize,
+    written: usize,
+    /// A stream's groups with the entries of its latest piece.
+    stream: Option<(Stream, StandIns)>,
+}
+
+/// Finds the pending entries that are not in their stream any more, while its entries are written.
+/// A consumer can only get such an entry while it is there, so a stand-in is added.
+struct StandIns {
+    /// The pending ids behind the entries that are written.
+    ahead: BTreeSet<StreamId>,
+    added: Vec<StreamId>,
+    has_entries: bool,
+}
+
+impl StandIns {
+    fn of(stream: &Stream) -> StandIns {
+        let groups = (&stream.groups).into_iter().map(|(_, group)| group);
+        let pending = groups.flat_map(|group| group.pending_from(StreamId::MIN));
+        StandIns {
+            ahead: pending.map(|(id, _)| id).collect(),
+            added: Vec::new(),
+            has_entries: false,
+        }
+    }
 }
 
 /// Commands on their way out.
@@ -144,6 +191,59 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
             Value::Boxed(text) => self.command(&[b"SET", key, text])?,
             Value::Collection(collection) => self.collection(key, collection)?,
         }
+        self.expiry(key, expiry)
+    }
+
+    /// Writes the next piece of a value. `offset` is its place in the input.
+    fn piece(
+        &mut self,
+        value: &mut Divided,
+        piece: Entry,
+        offset: u64,
+    ) -> Result<(), TranslateError> {
+        (value.key, value.expiry) = (piece.key, piece.expires_at);
+        let loaded = match piece.value {
+            RdbValue::String(text) => return Ok(self.text_piece(value, &text)?),
+            RdbValue::Stream(mut stream) => {
+                // Without counters the entries of a node are counted.
+                stream.counters.take_if(|_| !stream.nodes.is_empty());
+                take_in_stream(*stream)
+            }
+            _ => Err(Refused::Corrupt("a piece of neither a string nor a stream")),
+        };
+        let refused = |reason| LoadError::Value { key: value.key.clone(), offset, reason };
+        let mut piece = loaded.map_err(refused)?;
+        let Some((stream, stand_ins)) = &mut value.stream else {
+            let stand_ins = StandIns::of(&piece);
+            value.stream = Some((piece, stand_ins));
+            return Ok(());
+        };
+        std::mem::swap(&mut stream.entries, &mut piece.entries);
+        Ok(self.stream_entries(&value.key, stream, stand_ins)?)
+    }
+
+    fn text_piece(&mut self, value: &mut Divided, text: &[u8]) -> IoResult<()> {
+        let (key, at) = (&value.key, value.written);
+        value.written += text.len();
+        if at > 0 {
+            return self.command(&[b"SETRANGE", key, at.to_string().as_bytes(), text]);
+        }
+        self.command(&[b"SET", key, text])?;
+        if value.written < value.len {
+            // The string gets its length at once. Growing piece by piece would copy it many times.
+            self.command(&[b"SETRANGE", key, (value.len - 1).to_string().as_bytes(), b"\0"])?;
+        }
+        Ok(())
+    }
+
+    fn end_pieces(&mut self, value: Divided) -> IoResult<()> {
+        if let Some((stream, stand_ins)) = value.stream {
+            self.end_stream(&value.key, &stream, stand_ins)?;
+        }
+        self.expiry(&value.key, value.expiry)
+    }
+
+    fn expiry(&mut self, key: &[u8], expiry: Option<Millis>) -> IoResult<()> {
         match expiry {
             Some(at) => self.command(&[b"PEXPIREAT", key, at.0.to_string().as_bytes()]),
             None => Ok(()),
@@ -205,15 +305,26 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
     }
 
     fn stream(&mut self, key: &[u8], stream: &Stream) -> IoResult<()> {
-        let entries = &stream.entries;
-        // A consumer may still owe the acknowledgement of an entry that was deleted. It can only
-        // get it while the entry is there.
-        let deleted = deleted_but_pending(stream);
-        let mut missing = deleted.iter().copied().peekable();
-        for entry in entries.range(StreamId::MIN, StreamId::MAX) {
-            while let Some(id) = missing.next_if(|id| *id < entry.id) {
-                self.stand_in(key, id)?;
+        let mut stand_ins = StandIns::of(stream);
+        self.stream_entries(key, stream, &mut stand_ins)?;
+        self.end_stream(key, stream, stand_ins)
+    }
+
+    fn stream_entries(
+        &mut self,
+        key: &[u8],
+        stream: &Stream,
+        stand_ins: &mut StandIns,
+    ) -> IoResult<()> {
+        for entry in stream.entries.range(StreamId::MIN, StreamId::MAX) {
+            while let Some(&id) = stand_ins.ahead.first().filter(|id| **id <= entry.id) {
+                stand_ins.ahead.pop_first();
+                if id < entry.id {
+                    self.stand_in(key, id)?;
+                    stand_ins.added.push(id);
+                }
             }
+            stand_ins.has_entries = true;
             self.begin(3 + 2 * entry.len())?;
             self.argument(b"XADD")?;
             self.argument(key)?;
@@ -223,8 +334,15 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
                 self.element(value)?;
             }
         }
-        missing.try_for_each(|id| self.stand_in(key, id))?;
-        if entries.is_empty() && deleted.is_empty() {
+        Ok(())
+    }
+
+    /// Writes the history and the groups of a stream whose entries are written.
+    fn end_stream(&mut self, key: &[u8], stream: &Stream, stand_ins: StandIns) -> IoResult<()> {
+        let StandIns { ahead, added: mut deleted, has_entries } = stand_ins;
+        ahead.iter().try_for_each(|&id| self.stand_in(key, id))?;
+        deleted.extend(ahead);
+        if !has_entries && deleted.is_empty() {
             // An entry that is trimmed at once leaves an empty stream.
             self.command(&[b"XADD", key, b"MAXLEN", b"0", b"0-1", b"x", b"y"])?;
         }
@@ -297,15 +415,6 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
         }
         Ok(())
     }
-}
-
-/// The entries that some consumer has not acknowledged, and that are not in the stream any more.
-fn deleted_but_pending(stream: &Stream) -> BTreeSet<StreamId> {
-    let groups = (&stream.groups).into_iter().map(|(_, group)| group);
-    let pending = groups
-        .flat_map(Group::iter)
-        .flat_map(|consumer| consumer.pending_from(StreamId::MIN).collect::<Vec<_>>());
-    pending.filter(|id| !stream.entries.contains(*id)).collect()
 }
 
 /// Commands that add elements to a key, some at a time.

@@ -14,6 +14,7 @@
 
 mod commands;
 mod load;
+mod pieces;
 mod snapshot;
 mod value;
 mod version;

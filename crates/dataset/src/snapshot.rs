@@ -8,14 +8,16 @@
 //! Deliberately not here: where the bytes go.
 
 use crate::Payload;
+use crate::pieces::Pieces;
 use crate::value::{large_value_type, put_part};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use tessera_collections::Kind;
 use tessera_config::Config;
 use tessera_config::table::memory::MaxmemoryPolicy;
 use tessera_rdb::{Compression, Encoder, Eviction, Options, Version, encode_entry, encode_head};
 use tessera_slot::Millis;
-use tessera_store::{Entry, Keyspace, LargeHead, Lfu, Shown, SnapshotSink};
+use tessera_store::{Entry, Keyspace, LargeHead, Lfu, Shown, Snapshot, SnapshotSink};
 
 /// Bytes of entries that are kept together.
 const CHUNK: usize = 64 << 10;
@@ -157,12 +159,21 @@ pub struct SnapshotEncoder {
     /// A large string that has come whole, with its database. It is compressed when nobody waits
     /// for it.
     whole: Option<(usize, Vec<u8>)>,
+    is_for_commands: bool,
+    pieces: Option<Pieces>,
 }
 
 impl SnapshotEncoder {
     /// Nothing has been shown yet.
     pub fn new(format: EntryFormat) -> SnapshotEncoder {
-        SnapshotEncoder { format, large: None, whole: None }
+        SnapshotEncoder { format, large: None, whole: None, is_for_commands: false, pieces: None }
+    }
+
+    /// For a snapshot that only [`crate::translate`] reads: large strings and streams are written
+    /// in pieces. The snapshot must not have shown anything yet.
+    pub fn for_commands(format: EntryFormat, snapshot: &mut Snapshot) -> SnapshotEncoder {
+        snapshot.show_groups_first();
+        SnapshotEncoder { is_for_commands: true, ..SnapshotEncoder::new(format) }
     }
 
     /// Whether a large string waits for [`SnapshotEncoder::finish_string`].
@@ -173,7 +184,25 @@ impl SnapshotEncoder {
     /// Appends what the walk shows.
     pub fn take(&mut self, batch: &mut EncodedBatch, shown: Shown<'_>) {
         let format = self.format;
+        if let Some(pieces) = &mut self.pieces {
+            batch.add(pieces.head.db, |out| match shown {
+                Shown::Text(bytes) => pieces.text(out, bytes),
+                Shown::Part(part) => pieces.part(out, part),
+                Shown::End => pieces.end(out),
+                Shown::Entry(..) | Shown::Large(_) => unreachable!("a large value ends first"),
+            });
+            self.pieces.take_if(|_| matches!(shown, Shown::End));
+            return;
+        }
         match (shown, &mut self.large) {
+            (Shown::Large(head), _)
+                if self.is_for_commands && matches!(head.kind, Kind::String | Kind::Stream) =>
+            {
+                batch.keys += 1;
+                batch.add(head.db, |out| {
+                    self.pieces = Some(Pieces::begin(out, head, format.options))
+                });
+            }
             (Shown::Entry(db, entry), _) => {
                 batch.keys += 1;
                 batch.add(db, |out| format.encode(out, entry));

@@ -79,3 +79,10 @@ pub fn encode_head(
     out.push(value_type.to_byte());
     put_string(out, key, options.compression);
 }
+
+/// Appends an auxiliary field, which may stand between two entries.
+pub fn encode_aux(out: &mut Vec<u8>, name: &[u8], value: &[u8], options: Options) {
+    out.push(opcode::AUX);
+    put_string(out, name, options.compression);
+    put_string(out, value, options.compression);
+}

@@ -32,7 +32,7 @@ mod writer;
 pub use check::{CheckFailure, CheckReport, Seen, check};
 pub use crc::Crc64;
 pub use dump::{DumpBody, DumpPieces, dump, dump_functions, parse_dump};
-pub use encode::{Eviction, ValueRef, encode_entry, encode_head};
+pub use encode::{Eviction, ValueRef, encode_aux, encode_entry, encode_head};
 pub use encoder::{Encode, Encoder, Options};
 pub use envelope::Unwrapped;
 pub use error::Error;

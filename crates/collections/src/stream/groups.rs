@@ -165,7 +165,7 @@ impl Groups {
     pub(super) fn show_captured(&mut self, step: &mut Step<'_>) -> bool {
         let Body { map, capture } = &mut **self.0.as_mut().expect("the groups are captured");
         let capture = capture.get_mut().expect("the groups are captured");
-        while !step.is_over() {
+        while !step.is_over() && !capture.walk.is_done() {
             let present =
                 map.range::<Box<[u8]>, _>(capture.walk.rest()).next().map(|(name, _)| name);
             let Some(name) = capture.walk.next(present).cloned() else { break };

@@ -55,6 +55,16 @@ unsafe impl Send for Stream {}
 unsafe impl Sync for Stream {}
 
 impl Stream {
+    /// As [`Collection::capture_step`], but the groups come before the number of nodes.
+    pub fn capture_step_groups_first(
+        &mut self,
+        budget: usize,
+        see: &mut dyn FnMut(Part<'_>),
+    ) -> bool {
+        let mut step = Step::new(budget, see);
+        !(self.groups.show_captured(&mut step) && self.entries.show_captured(&mut step))
+    }
+
     /// An empty stream.
     pub fn new() -> Stream {
         Stream::of(StreamBody::default())

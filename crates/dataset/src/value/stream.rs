@@ -68,7 +68,7 @@ fn signed(time: Millis) -> i64 {
     i64::try_from(time.0).unwrap_or(i64::MAX)
 }
 
-pub(super) fn take_in(stream: RdbStream) -> Result<Stream, Refused> {
+pub(crate) fn take_in(stream: RdbStream) -> Result<Stream, Refused> {
     load(stream).map_err(|Corrupt| Refused::Corrupt("a stream whose parts contradict each other"))
 }
 

@@ -174,7 +174,10 @@ impl Job {
             return false;
         }
         let (mut keys, mut bytes) = (0, writer.get_mut().len());
-        let mut encoder = SnapshotEncoder::new(self.preserved.format());
+        let mut encoder = match self.sinks.iter().all(|sink| sink.is_for_commands()) {
+            true => SnapshotEncoder::for_commands(self.preserved.format(), &mut self.snapshot),
+            false => SnapshotEncoder::new(self.preserved.format()),
+        };
         let is_awaited = self.sinks.iter().any(|sink| sink.is_awaited());
         let mut share =
             Share::new(&self.engine, if is_awaited { Work::FULL_SYNC } else { Work::SAVE });

@@ -117,7 +117,9 @@ impl SnapshotService {
 
     /// Asks for a snapshot of some slots, for the node that they move to.
     pub(crate) fn request_slots(&self, slots: SlotSet, mailbox: Arc<Mailbox>) -> Arc<Pipe> {
-        let pipe = Arc::new(Pipe::new(false, true, Some([7, 2, 0]), mailbox));
+        let mut pipe = Pipe::new(false, true, Some([7, 2, 0]), mailbox);
+        pipe.for_commands = true;
+        let pipe = Arc::new(pipe);
         self.waiting.lock().moves.push((slots, Arc::clone(&pipe)));
         self.wanted.notify_one();
         pipe

@@ -61,6 +61,8 @@ pub(crate) struct Pipe {
     /// Whether the payload has keys. Without them there is nothing in it, since there are no
     /// functions.
     pub(super) with_keys: bool,
+    /// The payload is translated into commands.
+    pub(super) for_commands: bool,
 }
 
 impl Pipe {
@@ -73,7 +75,7 @@ impl Pipe {
         mailbox: Arc<Mailbox>,
     ) -> Pipe {
         let (state, room, version) = (Mutex::default(), Condvar::new(), newest_read_by(replica));
-        Pipe { state, room, mailbox, whole, version, with_keys }
+        Pipe { state, room, mailbox, whole, version, with_keys, for_commands: false }
     }
 
     /// The payload's start, once it is known; an error if there will be none.

@@ -63,6 +63,11 @@ pub(super) trait Sink {
         false
     }
 
+    /// Whether the payload is only translated into commands.
+    fn is_for_commands(&self) -> bool {
+        false
+    }
+
     /// Whether it still wants to have the snapshot.
     fn is_wanted(&self) -> bool;
 
@@ -75,6 +80,10 @@ pub(super) trait Sink {
 
 /// A replica that reads as the walk goes on.
 impl Sink for Arc<Pipe> {
+    fn is_for_commands(&self) -> bool {
+        self.for_commands
+    }
+
     fn version(&self) -> Option<Version> {
         Some(self.version)
     }

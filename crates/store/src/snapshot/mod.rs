@@ -230,6 +230,7 @@ pub struct Snapshot {
     large: Option<Showing>,
     /// It is of all slots.
     is_whole: bool,
+    groups_first: bool,
     ended: bool,
 }
 
@@ -294,8 +295,15 @@ impl Snapshot {
             spent: Vec::new(),
             large: None,
             is_whole,
+            groups_first: false,
             ended: false,
         })
+    }
+
+    /// Has large streams shown with their groups before their nodes. To be called before the first
+    /// step.
+    pub fn show_groups_first(&mut self) {
+        self.groups_first = true;
     }
 
     /// Shows the next parts of a large value, or the entries of some more buckets; false at the end
@@ -363,7 +371,7 @@ impl Snapshot {
             showing.kept = large.take_kept(value);
         }
         let remains = if let Some(entry) = &mut showing.kept {
-            show_parts(large, value, entry, see)
+            show_parts(large, value, entry, self.groups_first, see)
         } else {
             let Some(address) = large.address_of(value) else {
                 // It has been kept since; or else it is nowhere, which cannot be mended.
@@ -381,7 +389,7 @@ impl Snapshot {
             let table = guard.data.table_mut(self.now_of(address.home), databases);
             let entry = table.get_mut(&address.key, address.hash.code);
             match entry.filter(|entry| entry.value_address() == Some(value)) {
-                Some(mut entry) => show_parts(large, value, &mut entry, see),
+                Some(mut entry) => show_parts(large, value, &mut entry, self.groups_first, see),
                 None => return Some(false),
             }
         };
@@ -475,6 +483,7 @@ fn show_parts(
     large: &LargeValues,
     value: usize,
     entry: &mut Entry,
+    groups_first: bool,
     see: &mut impl FnMut(Shown<'_>),
 ) -> Option<Remains> {
     let more = match entry.string() {
@@ -485,7 +494,13 @@ fn show_parts(
             Some(more)
         }
         _ => entry.edit_collection(|any| {
-            any.capture_step(BYTES_PER_STEP, &mut |part| see(Shown::Part(part)))
+            let see = &mut |part: Part<'_>| see(Shown::Part(part));
+            match any {
+                AnyCollection::Stream(stream) if groups_first => {
+                    stream.capture_step_groups_first(BYTES_PER_STEP, see)
+                }
+                _ => any.capture_step(BYTES_PER_STEP, see),
+            }
         }),
     };
     if more == Some(true) {

@@ -30,6 +30,7 @@ mod server;
 mod slot_clients;
 mod slot_faults;
 mod slot_migrations;
+mod slot_pieces;
 mod slot_stats;
 mod start;
 mod tls;

@@ -43,7 +43,7 @@ pub(crate) fn await_state(port: u16, state: &str) {
 
 /// Moves slots, and waits until both nodes say that it is done.
 #[track_caller]
-fn migrate(from: u16, to: u16, slots: (u16, u16)) {
+pub(crate) fn migrate(from: u16, to: u16, slots: (u16, u16)) {
     let mut wire = Wire::connect(from).expect("the node is there");
     let target = Wire::connect(to).expect("the node is there").say("CLUSTER MYID").text();
     let (first, last) = slots;

@@ -1,0 +1,89 @@
+//! Large strings and streams in a snapshot that only [`crate::translate`] reads.
+//!
+//! Such a value is written as many small entries of one key, between the auxiliary fields [`BEGIN`]
+//! and [`END`]. So neither the writer nor the reader holds it whole.
+//!
+//! The entries of a string are its bytes in order. The first entry of a stream has only the groups,
+//! the following ones have a node each, and the last one has only the history. RDB has the groups
+//! last, which is too late for commands: a pending entry that was deleted must be added again at
+//! its place among the others.
+
+use crate::value::{large_value_type, put_part};
+use tessera_collections::capture::Part;
+use tessera_collections::{StreamHistory, StreamId};
+use tessera_rdb::{Compression, Encoder, Options, encode_aux, encode_head};
+use tessera_store::LargeHead;
+
+/// Stands before the pieces. Its value is the length of a string in decimal.
+pub(crate) const BEGIN: &[u8] = b"pieces-begin";
+/// Stands behind the pieces.
+pub(crate) const END: &[u8] = b"pieces-end";
+
+/// The history of the pieces before the last one.
+const OPEN: StreamHistory = StreamHistory { len: 0, last_id: StreamId::MAX, counters: None };
+
+/// A value that is being written in pieces.
+pub(crate) struct Pieces {
+    pub(crate) head: LargeHead,
+    options: Options,
+    /// The groups that have been shown, encoded, and their number.
+    groups: Vec<u8>,
+    group_count: u64,
+}
+
+impl Pieces {
+    pub(crate) fn begin(out: &mut Vec<u8>, head: &LargeHead, options: Options) -> Pieces {
+        // Pieces are written with their slot locked, and are read again at once.
+        let options = Options { compression: Compression::Off, ..options };
+        encode_aux(out, BEGIN, head.len.to_string().as_bytes(), options);
+        Pieces { head: head.clone(), options, groups: Vec::new(), group_count: 0 }
+    }
+
+    pub(crate) fn text(&self, out: &mut Vec<u8>, bytes: &[u8]) {
+        self.entry(out).string(bytes);
+    }
+
+    /// Takes the next part of a stream that is shown with its groups first.
+    pub(crate) fn part(&mut self, out: &mut Vec<u8>, part: Part<'_>) {
+        match part {
+            Part::Length(_) => {
+                self.stream(out, None, OPEN, self.group_count);
+                out.extend(std::mem::take(&mut self.groups));
+            }
+            Part::Node { .. } => self.stream(out, Some(part), OPEN, 0),
+            Part::History { history, .. } => {
+                self.stream(out, None, StreamHistory { len: 0, ..history }, 0);
+            }
+            _ => {
+                self.group_count += u64::from(matches!(part, Part::Group { .. }));
+                put_part(&self.head, part, &mut Encoder::new(&mut self.groups, self.options));
+            }
+        }
+    }
+
+    pub(crate) fn end(&self, out: &mut Vec<u8>) {
+        encode_aux(out, END, b"", self.options);
+    }
+
+    /// Writes a stream up to its groups.
+    fn stream(
+        &self,
+        out: &mut Vec<u8>,
+        node: Option<Part<'_>>,
+        history: StreamHistory,
+        groups: u64,
+    ) {
+        let mut encoder = self.entry(out);
+        encoder.length(u64::from(node.is_some()));
+        let history = Part::History { history, first_id: StreamId::MIN, groups };
+        for part in node.into_iter().chain([history]) {
+            put_part(&self.head, part, &mut encoder);
+        }
+    }
+
+    fn entry<'o>(&self, out: &'o mut Vec<u8>) -> Encoder<'o> {
+        let value_type = large_value_type(&self.head, self.options.version);
+        encode_head(out, &self.head.key, self.head.expiry, None, value_type, self.options);
+        Encoder::new(out, self.options)
+    }
+}
