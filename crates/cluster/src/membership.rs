@@ -120,6 +120,7 @@ impl Membership<'_> {
             if node.source == Some(Source::Search) {
                 return Answerer::Stranger { handshake: id };
             }
+            let is_guest = node.source.is_some();
             node.role = Role::told_by(header.flags);
             self.forgotten.lift(header.sender);
             self.rename(id, header.sender);
@@ -127,7 +128,10 @@ impl Membership<'_> {
             self.around.learned();
             // Gossip brings all other nodes back after a crash, but no other may know this one yet.
             // It would not introduce itself again, and the pings of strangers are not believed.
-            self.around.save_durably();
+            match is_guest {
+                true => self.around.save_for_guest(),
+                false => self.around.save_durably(),
+            }
         } else if id != header.sender {
             let text = format!("PONG contains mismatching sender ID. About node {id}");
             self.around.log_limited(LogTopic::Packet, LogLevel::Notice, text);

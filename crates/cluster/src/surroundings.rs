@@ -6,6 +6,9 @@ use crate::rng::Rng;
 use crate::{Batch, ClusterConfig, Effect, LogLevel, LogTopic, NodesConf, Now};
 use tessera_slot::Millis;
 
+/// How many durable saves guests may cause in a second.
+const GUEST_SAVES: u32 = 10;
+
 /// A step that a handler can ask for, to be taken before the current call returns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Step {
@@ -35,12 +38,14 @@ pub(crate) struct Surroundings {
     /// A change of nodes.conf that may be written at leisure waits for the next tick: the file
     /// names all nodes, and must not be made anew for each packet.
     unsaved: bool,
+    /// The beginning of a second, and the number of saves for guests in it.
+    guest_saves: (Millis, u32),
 }
 
 impl Surroundings {
     pub(crate) fn new(config: ClusterConfig, now: Now, rng: Rng) -> Surroundings {
         let (out, wanted) = (Outbox::default(), [false; 6]);
-        Surroundings { config, now, rng, out, wanted, unsaved: false }
+        Surroundings { config, now, rng, out, wanted, unsaved: false, guest_saves: (now.mono, 0) }
     }
 
     pub(crate) fn config(&self) -> &ClusterConfig {
@@ -114,6 +119,16 @@ impl Surroundings {
 
     pub(crate) fn save_durably(&mut self) {
         self.out.save(Save::Durable);
+    }
+
+    /// A save that a stranger can cause. It is durable unless there is a flood of them.
+    pub(crate) fn save_for_guest(&mut self) {
+        let (since, count) = &mut self.guest_saves;
+        if self.now.mono.since(*since) >= 1000 {
+            (*since, *count) = (self.now.mono, 0);
+        }
+        *count += 1;
+        self.out.save(if *count <= GUEST_SAVES { Save::Durable } else { Save::Lazy });
     }
 
     pub(crate) fn want(&mut self, step: Step) {

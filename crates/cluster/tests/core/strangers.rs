@@ -351,3 +351,25 @@ fn commands_do_not_bring_epochs_near_their_end() {
     assert_eq!(node.cluster.snapshot().current_epoch, highest);
     node.cluster.validate();
 }
+
+#[test]
+fn a_flood_of_guests_that_answer_waits_for_the_disk_only_a_few_times_a_second() {
+    let mut node = node();
+    for guests in [0..40, 40..80] {
+        let mut syncs = 0;
+        for number in guests {
+            let link = node.accept();
+            node.receive(link, stranger(number), ping(PingKind::Meet));
+            for effect in node.effects() {
+                let Effect::OpenLink { link, addr } = effect else { continue };
+                node.handle(Event::LinkConnected { link, local: addr });
+                node.receive(link, stranger(number), ping(PingKind::Pong));
+            }
+            let saves = node.batches().into_iter().filter_map(|batch| batch.save);
+            syncs += saves.filter(|save| save.durable).count();
+        }
+        assert_eq!(syncs, 10);
+        node.pass(1000);
+        assert!(node.batches().iter().any(|batch| batch.save.is_some()), "the rest is saved later");
+    }
+}
