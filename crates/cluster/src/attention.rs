@@ -25,16 +25,22 @@ impl Attention {
         Attention { last_tick: now, no_suspicion_before: now, slept_since: now }
     }
 
-    /// A tick. Gives how long this process was stopped, in milliseconds, if it was.
-    pub(crate) fn tick(&mut self, now: Millis) -> Option<u64> {
-        let slept = now.since(self.last_tick);
-        self.last_tick = now;
-        if slept < SLEPT {
-            return None;
+    pub(crate) fn tick(&mut self, now: Millis) {
+        if self.slept(now).is_some() {
+            self.no_suspicion_before = now.plus(AFTER_SLEEP);
+            self.slept_since = self.last_tick;
         }
-        self.no_suspicion_before = now.plus(AFTER_SLEEP);
-        self.slept_since = Millis(now.0.saturating_sub(slept));
-        Some(slept)
+        self.last_tick = now;
+    }
+
+    /// How long this process was stopped since the last tick, in milliseconds, if it was.
+    pub(crate) fn slept(&self, now: Millis) -> Option<u64> {
+        Some(now.since(self.last_tick)).filter(|gap| *gap >= SLEPT)
+    }
+
+    /// Whether bytes that have piled up in a sleep may still be unread.
+    pub(crate) fn is_waking(&self, now: Millis) -> bool {
+        self.hearing_time(now) < now
     }
 
     /// When the next tick is due.
@@ -51,7 +57,7 @@ impl Attention {
     /// up while this process was stopped may be as old as that, and must not pass for a sign of
     /// life.
     pub(crate) fn hearing_time(&self, now: Millis) -> Millis {
-        if now.since(self.last_tick) >= SLEPT {
+        if self.slept(now).is_some() {
             self.last_tick
         } else if now < self.no_suspicion_before {
             self.slept_since
@@ -68,11 +74,13 @@ mod tests {
     #[test]
     fn bytes_that_piled_up_in_a_sleep_are_as_old_as_its_beginning() {
         let mut attention = Attention::new(Millis(1000));
-        assert_eq!(attention.tick(Millis(1100)), None);
+        assert_eq!(attention.slept(Millis(1100)), None);
+        attention.tick(Millis(1100));
         assert_eq!(attention.hearing_time(Millis(1150)), Millis(1150));
         // Read before the tick that would notice the sleep.
         assert_eq!(attention.hearing_time(Millis(9000)), Millis(1100));
-        assert_eq!(attention.tick(Millis(9000)), Some(7900));
+        assert_eq!(attention.slept(Millis(9000)), Some(7900));
+        attention.tick(Millis(9000));
         assert_eq!(attention.hearing_time(Millis(9001)), Millis(1100));
         assert!(!attention.may_suspect(Millis(9499)));
         assert!(attention.may_suspect(Millis(9500)));

@@ -34,6 +34,9 @@ pub(crate) struct OpenSlots {
     /// such an owner keeps its keys until it is beaten, and serves them again after a while.
     outdone: BTreeSet<NodeId>,
     pub(crate) rivals: Rivals,
+    /// Another node of this shard has replaced this one, which may have kept a few slots. The
+    /// imports are the successor's to end.
+    pub(crate) has_successor: bool,
 }
 
 impl OpenSlots {

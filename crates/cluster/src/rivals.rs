@@ -21,6 +21,8 @@ const BIDS: u8 = 8;
 struct Rival {
     slots: SlotSet,
     bids: u8,
+    /// The slots that this replica has heard its primary claim since they came.
+    claimed: SlotSet,
 }
 
 /// The nodes that may still claim slots of this shard.
@@ -33,7 +35,8 @@ impl Rivals {
         let shard = nodes.get(former).map(|node| node.shard);
         for node in nodes.others().filter(|node| Some(node.shard) == shard) {
             let rival = self.0.entry(node.id).or_default();
-            *rival = Rival { slots: union(&rival.slots, slots), bids: 0 };
+            let claimed = minus(&rival.claimed, slots);
+            *rival = Rival { slots: union(&rival.slots, slots), bids: 0, claimed };
         }
     }
 
@@ -62,6 +65,21 @@ impl Rivals {
         for id in self.ids() {
             self.release(id, slots);
         }
+    }
+
+    /// This replica's primary claims slots. Gives all defended slots that it has claimed so far.
+    pub(crate) fn note_claim(&mut self, slots: &SlotSet) -> SlotSet {
+        let mut all = SlotSet::EMPTY;
+        for rival in self.0.values_mut() {
+            rival.claimed = common(&rival.slots, &union(&rival.claimed, slots));
+            all = union(&all, &rival.claimed);
+        }
+        all
+    }
+
+    /// This replica has another primary, which has claimed nothing yet.
+    pub(crate) fn forget_claims(&mut self) {
+        self.0.values_mut().for_each(|rival| rival.claimed = SlotSet::EMPTY);
     }
 
     /// Counts a bid against a rival. False if there were too many: it is no rival from now on.
@@ -94,7 +112,7 @@ impl Rivals {
             let (id, ranges) = text.split_once(':')?;
             let ranges: Vec<SlotRange> = ranges.split(':').map(range).collect::<Option<_>>()?;
             let slots = ranges.into_iter().flat_map(SlotRange::slots).collect();
-            Some((id.parse().ok()?, Rival { slots, bids: 0 }))
+            Some((id.parse().ok()?, Rival { slots, ..Rival::default() }))
         };
         text.split(',').map(rival).collect::<Option<_>>().map(Rivals)
     }

@@ -14,7 +14,7 @@ use crate::surroundings::Step;
 use crate::vote::{Answer, Deferred};
 use crate::{ClusterState, Effect, FailReason, LinkDownReason, LinkId, PrimaryLink};
 use std::net::SocketAddr;
-use tessera_slot::{Epoch, NodeId, Offset};
+use tessera_slot::{Epoch, Millis, NodeId, Offset};
 
 impl Cluster {
     // ---- nodes and their links
@@ -113,6 +113,7 @@ impl Cluster {
         self.act_on_claims(outcomes);
         self.outbid_rivals();
         self.ownership().hear_rival(sender, header);
+        self.ownership().hear_own_primary(sender, header);
         if header.primary.is_none() {
             self.ownership().resolve_epoch_collision(sender, header.config_epoch);
         }
@@ -154,6 +155,7 @@ impl Cluster {
     }
 
     fn end_former_role(&mut self) {
+        self.contested_until = Millis(0);
         self.election = Election::default();
         self.manual.reset(&mut self.around);
     }
@@ -193,6 +195,11 @@ impl Cluster {
     }
 
     pub(super) fn take_auth_request(&mut self, candidate: NodeId, header: &Header) {
+        if header.primary == Some(self.id()) {
+            // A forced failover is won or given up within this time.
+            let timeout = self.around.config().manual_failover_timeout;
+            self.contested_until = self.around.now().plus(timeout);
+        }
         match self.voter().take_request(candidate, header) {
             Answer::Granted => self.send_to(candidate, Body::AuthAck),
             Answer::Deferred | Answer::Denied => {}
@@ -260,7 +267,7 @@ impl Cluster {
 
     /// Has the keys deleted that this node holds in slots of others, as soon as it is sure of them.
     pub(super) fn drop_strays(&mut self) {
-        if !self.strays.is_looking() {
+        if !self.strays.is_looking() || self.is_behind() {
             return;
         }
         let found = self.strays.take_found(&self.nodes, &self.open);
@@ -281,7 +288,15 @@ impl Cluster {
     /// Whether this node may not know who has replaced whom.
     pub(super) fn is_behind(&self) -> bool {
         let behind = [FailReason::Minority, FailReason::Settling].map(ClusterState::Fail);
-        behind.contains(&self.state.get())
+        behind.contains(&self.state.get()) || self.has_overslept()
+    }
+
+    /// Whether this node may have a successor that it has not heard of. An epoch that it took
+    /// without a vote would undo that failover.
+    pub(super) fn may_be_replaced(&self) -> bool {
+        self.is_behind()
+            || self.manual.replica().is_some()
+            || self.around.now() < self.contested_until
     }
 
     pub(super) fn update_state(&mut self) {

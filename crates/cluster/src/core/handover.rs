@@ -52,6 +52,16 @@ impl Cluster {
         Ok(())
     }
 
+    /// Allows `to` to claim slots of this node. If they have come from there key by key, they are
+    /// not defended against it any more. Drain [`Cluster::poll_batch`] afterwards.
+    pub fn grant_slots(&mut self, now: Now, slots: &SlotSet, to: NodeId) {
+        self.around.set_now(now);
+        if self.open.rivals.release(to, slots) {
+            self.around.save_durably();
+        }
+        self.settle();
+    }
+
     /// Claims this node's slots by an epoch that beats the claim of a node which was allowed to
     /// take some of them, and of which it is not known whether it has. Drain
     /// [`Cluster::poll_batch`] afterwards.
@@ -73,7 +83,7 @@ impl Cluster {
         if !self.nodes.me().is_primary() {
             return Err(CannotTake::Replica);
         }
-        if self.is_behind() { Err(CannotTake::Behind) } else { Ok(()) }
+        if self.may_be_replaced() { Err(CannotTake::Behind) } else { Ok(()) }
     }
 
     /// Pings a node, whose answer says what it claims.

@@ -66,6 +66,8 @@ pub struct Cluster {
     strays: Strays,
     published: Published,
     search: Search,
+    /// Until when a replica of this node may win the election that it has asked for.
+    contested_until: Millis,
     /// When a node chosen at random was pinged last.
     last_random_ping: Millis,
     /// When others were last told at once of a change by command.
@@ -107,6 +109,7 @@ impl Cluster {
             strays: Strays::default(),
             published: Published::default(),
             search: Search::default(),
+            contested_until: Millis(0),
             last_random_ping: now.mono,
             last_announcement: None,
         };
@@ -264,8 +267,11 @@ impl Cluster {
     }
 
     fn ownership(&mut self) -> Ownership<'_> {
+        if self.has_overslept() {
+            self.open.outdo_nobody();
+        }
         Ownership {
-            is_behind: self.is_behind(),
+            is_behind: self.may_be_replaced() || self.attention.is_waking(self.around.now()),
             nodes: &mut self.nodes,
             open: &mut self.open,
             epochs: &mut self.epochs,

@@ -69,11 +69,17 @@ impl Cluster {
 
     /// A primary that was stopped for long may have been replaced: it asks around before it serves.
     fn notice_sleep(&mut self) {
-        let slept = self.attention.tick(self.around.now());
-        let is_long = slept.is_some_and(|slept| slept > self.around.config().node_timeout);
-        if is_long && self.nodes.len() > 1 {
+        if self.has_overslept() {
             self.state.distrust(&self.nodes, &mut self.around);
         }
+        self.attention.tick(self.around.now());
+    }
+
+    /// Whether the tick is overdue by so long that others may take this node for failed. Packets
+    /// and commands can come before that tick.
+    pub(super) fn has_overslept(&self) -> bool {
+        let slept = self.attention.slept(self.around.now());
+        slept.is_some_and(|slept| slept > self.around.config().node_timeout) && self.nodes.len() > 1
     }
 
     fn migrate_to_orphan(&mut self) {

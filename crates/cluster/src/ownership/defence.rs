@@ -46,11 +46,26 @@ impl Ownership<'_> {
         }
     }
 
+    /// A replica ends the defence of slots that its primary has claimed and then left to another
+    /// node. Slots that the primary has never claimed may still be on their way to it.
+    pub(crate) fn hear_own_primary(&mut self, sender: NodeId, header: &Header) {
+        let is_mine = self.nodes.me().is_replica_of(sender) && header.primary.is_none();
+        let is_current = |node: &&Node| is_mine && header.config_epoch >= node.config_epoch;
+        let Some(primary) = self.nodes.get(sender).filter(is_current) else { return };
+        let claimed = self.open.rivals.note_claim(&header.slots);
+        let gone = minus(&minus(&claimed, &header.slots), primary.slots.set());
+        if !gone.is_empty() {
+            self.open.rivals.give_up(&gone);
+            self.around.save_lazily();
+        }
+    }
+
     /// The slots of this node that a claim would take, but for those that are defended.
     pub(super) fn undefended(&mut self, sender: NodeId, lost: SlotSet) -> SlotSet {
         let rest = minus(&lost, self.open.rivals.slots_of(sender).unwrap_or(&SlotSet::EMPTY));
         if !rest.is_empty() && self.nodes.same_shard(sender, self.nodes.my_id()) {
             // This node was replaced. Its successor has the keys.
+            self.open.has_successor = true;
             self.open.rivals.give_up(&minus(&SlotSet::FULL, &lost));
             return lost;
         }
@@ -61,7 +76,7 @@ impl Ownership<'_> {
     /// their import just before it failed. They are this node's, like all its other slots.
     pub(super) fn inherit_imports(&mut self, former: NodeId, won: &SlotSet) -> bool {
         let me = self.nodes.me();
-        if !me.is_voter() || !self.nodes.same_shard(former, me.id) {
+        if !me.is_voter() || self.open.has_successor || !self.nodes.same_shard(former, me.id) {
             return false;
         }
         let imports = self.open.importing().keys().copied().collect();

@@ -287,6 +287,8 @@ impl Ownership<'_> {
         let me = self.nodes.my_id();
         assert!(self.nodes.me().slots.is_empty(), "a replica owns no slots");
         assert_ne!(primary, me, "a node does not replicate itself");
+        self.open.has_successor = false;
+        self.open.rivals.forget_claims();
         if close_open_slots {
             self.open.end_all();
         }

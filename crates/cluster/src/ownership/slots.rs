@@ -57,7 +57,7 @@ impl Ownership<'_> {
     /// this node owns them now.
     fn take_released(&mut self, former: NodeId, released: &SlotSet) -> bool {
         let mine = common(released, &self.open.imports_from(former));
-        if mine.is_empty() || self.is_behind {
+        if mine.is_empty() || self.is_behind || self.open.has_successor {
             return false;
         }
         let name = self.nodes.name_of(former);

@@ -6,6 +6,7 @@ mod commands;
 mod gone;
 mod hostile;
 mod nodes_conf;
+mod rivals;
 mod strangers;
 mod validity;
 mod votes;

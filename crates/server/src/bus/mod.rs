@@ -191,6 +191,13 @@ impl ClusterHandle {
         taken
     }
 
+    /// Allows a node to claim slots of this one.
+    pub(crate) fn grant_slots(&self, slots: &SlotSet, to: NodeId) {
+        let mut core = self.core.lock();
+        core.grant_slots(crate::time::now(), slots, to);
+        self.hand_over(&mut core);
+    }
+
     /// Claims this node's slots anew, where another node may have been allowed to take some.
     pub(crate) fn reclaim_slots(&self) -> Result<(), CannotTake> {
         let mut core = self.core.lock();

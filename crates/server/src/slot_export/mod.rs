@@ -239,7 +239,12 @@ impl<'a> Export<'a> {
                     wire.say(&[b"CLUSTER", b"SYNCSLOTS", word.as_bytes()]);
                 }
             }
-            SourceOrder::Enter(phase) => drop(self.job.enter(phase, time::unix())),
+            SourceOrder::Enter(phase) => {
+                if let (Phase::Granted, Some(cluster)) = (phase, &self.server.cluster) {
+                    cluster.grant_slots(&self.job.slots, self.job.target);
+                }
+                self.job.enter(phase, time::unix());
+            }
             SourceOrder::Hold => {
                 self.brake = None;
                 let hold = SlotHold::new(engine, self.job.name, &self.job.slots);

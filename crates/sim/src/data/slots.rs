@@ -256,6 +256,8 @@ impl Node {
             SourceOrder::Enter(phase) => {
                 if phase == Phase::Granted {
                     ctx.oracle.granted(export.job.name, ctx.me);
+                    let job = &export.job;
+                    self.host.with_core(|core, now| core.grant_slots(now, &job.slots, job.target));
                 }
                 export.job.enter(phase, ctx.now.unix);
             }

@@ -3,9 +3,9 @@
 use super::context::{
     Answer, CommandContext, arity, integer, node_named, ok, printable, slot, unknown_node,
 };
+use crate::LogLevel;
 use crate::core::Cluster;
 use crate::surroundings::Step;
-use crate::{ClusterState, FailReason, LogLevel};
 use tessera_slot::{NodeId, Slot, SlotSet};
 
 const NOT_CAUGHT_UP: &str = "ERR This node has not caught up with the majority of the primaries. \
@@ -249,11 +249,7 @@ fn owner(
     let id = node_named(cluster, name).ok_or_else(|| unknown_node(name))?;
     let id = primary(cluster, id)?;
     let me = cluster.nodes.me();
-    let is_behind = matches!(
-        cluster.state.get(),
-        ClusterState::Fail(FailReason::Minority | FailReason::Settling)
-    );
-    if id == me.id && is_behind && cluster.open.importing().contains_key(&slot) {
+    if id == me.id && cluster.may_be_replaced() && cluster.open.importing().contains_key(&slot) {
         // It would claim the slot by an epoch that may be older than the present owner's.
         return Err(NOT_CAUGHT_UP.to_owned());
     }

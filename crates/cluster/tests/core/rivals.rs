@@ -1,0 +1,151 @@
+//! The limits of the defence of an imported slot: it must undo neither a failover nor a later move.
+
+use crate::common::{Node, at, header, id, three_shards};
+use tessera_cluster::bus::{Body, Header, PingKind};
+use tessera_cluster::{CannotTake, Effect};
+use tessera_slot::{Epoch, Slot, SlotSet};
+
+/// Node 1 has imported this slot from node 3.
+const IMPORTED: Slot = Slot::from_low_bits(0);
+
+fn ping(kind: PingKind) -> Body {
+    Body::Ping { kind, gossip: Vec::new(), extensions: Vec::new() }
+}
+
+fn hear(node: &mut Node, header: Header) {
+    let link = node.accept();
+    node.receive(link, header, ping(PingKind::Ping));
+}
+
+/// A primary's claim to its usual slots, with or without the imported one.
+fn claim(byte: u8, epoch: u64, has_slot: bool) -> Header {
+    let usual = header(byte).slots;
+    let rest = usual.iter().filter(|slot| *slot != IMPORTED);
+    let slots = rest.chain(has_slot.then_some(IMPORTED)).collect();
+    Header { slots, config_epoch: Epoch(epoch), primary: None, ..header(byte) }
+}
+
+fn pass_in_majority(node: &mut Node, millis: u64) {
+    for _ in 0..millis / 100 {
+        hear(node, header(2));
+        node.pass(100);
+    }
+}
+
+/// Node 1 or its replica 4, with node 3 as a rival. Node 1 has outbid it by epoch 5.
+fn with_rival(me: u8) -> Node {
+    let text = format!("{} slotRivals {}:{IMPORTED}\n", three_shards(me).trim_end(), id(3));
+    let mut node = Node::from_conf(&text);
+    pass_in_majority(&mut node, 3000);
+    node
+}
+
+fn epoch(node: &Node) -> u64 {
+    node.cluster.claims().config_epoch.0
+}
+
+fn must_refuse_slots(node: &mut Node) {
+    let taken = node.cluster.take_slots(at(node.now), &header(2).slots, id(2));
+    assert_eq!(taken, Err(CannotTake::Behind));
+    node.command(&format!("setslot 6000 importing {}", id(2)));
+    assert!(node.error(&format!("setslot 6000 node {}", id(1))).contains("Try again"));
+}
+
+#[test]
+fn a_primary_that_wakes_up_does_not_outbid_its_successor() {
+    // A forced failover needs less than the node timeout.
+    for (sleep, ticks) in [(5000, 0), (1500, 0), (1500, 1)] {
+        let mut node = with_rival(1);
+        node.now += sleep;
+        node.pass(100 * ticks);
+        hear(&mut node, claim(3, 8, true));
+        hear(&mut node, claim(4, 7, true));
+        assert!(node.cluster.claims().slots.is_empty(), "{sleep} ms, {ticks} ticks");
+    }
+}
+
+#[test]
+fn a_primary_that_wakes_up_takes_no_epoch_for_a_hand_over() {
+    let mut node = with_rival(1);
+    let slots = SlotSet::from_iter([Slot::from_low_bits(7000)]);
+    assert_eq!(node.cluster.take_slots(at(node.now), &slots, id(2)), Ok(()));
+    node.now += 5000;
+    hear(&mut node, claim(2, 8, false));
+    assert_eq!(epoch(&node), 5);
+
+    let mut node = with_rival(1);
+    node.now += 5000;
+    must_refuse_slots(&mut node);
+}
+
+#[test]
+fn a_primary_takes_no_epoch_while_its_replica_may_be_elected() {
+    for request in [Body::MfStart, Body::AuthRequest] {
+        let mut node = with_rival(1);
+        let link = node.accept();
+        node.receive(link, Header { current_epoch: Epoch(7), ..header(4) }, request);
+        hear(&mut node, claim(3, 6, true));
+        assert_eq!(epoch(&node), 5);
+        must_refuse_slots(&mut node);
+
+        // The failover comes to nothing.
+        pass_in_majority(&mut node, 5500);
+        assert_eq!(epoch(&node), 8);
+        assert!(node.cluster.claims().slots.contains(IMPORTED));
+    }
+}
+
+#[test]
+fn a_replaced_primary_with_a_last_slot_leaves_its_imports_to_its_successor() {
+    let (mut imported, mut released) = (claim(4, 8, false), header(3));
+    imported.slots.insert(Slot::MAX);
+    released.slots = released.slots.iter().filter(|slot| *slot != Slot::MAX).collect();
+    for news in [imported, released] {
+        let mut node = with_rival(1);
+        node.command(&format!("setslot {} importing {}", Slot::MAX, id(3)));
+        hear(&mut node, claim(4, 7, false));
+        hear(&mut node, news);
+        assert_eq!(node.cluster.claims().slots.iter().collect::<Vec<_>>(), [IMPORTED]);
+    }
+}
+
+#[test]
+fn a_replaced_primary_keeps_its_keys_as_long_as_it_is_behind() {
+    let mut node = Node::from_conf(&three_shards(1));
+    let links = node.connect_all();
+    let (link, _) = links.iter().find(|(_, to)| to.port() == 17_004).expect("it has a replica");
+    let mut drops_keys = |pass: fn(&mut Node, u64)| {
+        for _ in 0..50 {
+            node.receive(*link, claim(4, 7, false), ping(PingKind::Pong));
+            pass(&mut node, 100);
+        }
+        node.effects().iter().any(|effect| matches!(effect, Effect::DropKeys(_)))
+    };
+    assert!(!drops_keys(Node::pass));
+    assert!(drops_keys(pass_in_majority));
+}
+
+#[test]
+fn a_replica_forgets_a_rival_only_when_its_primary_has_given_the_slot_back() {
+    // The primary's claims to the slot before and after the rival's.
+    for (before, after, resumes) in [(true, true, true), (false, false, true), (true, false, false)]
+    {
+        let mut node = with_rival(4);
+        hear(&mut node, claim(1, 5, before));
+        hear(&mut node, claim(3, 6, true));
+        hear(&mut node, claim(1, 5, after));
+        node.command("failover takeover");
+        let shown = format!("{:?}", node.command("nodes"));
+        assert_eq!(shown.contains("[0-<-"), resumes, "{before}, {after}: {shown}");
+    }
+}
+
+#[test]
+fn a_slot_that_is_granted_to_a_rival_is_not_defended_against_it() {
+    for (target, keeps) in [(2, true), (3, false)] {
+        let mut node = with_rival(1);
+        node.cluster.grant_slots(at(node.now), &SlotSet::from_iter([IMPORTED]), id(target));
+        hear(&mut node, claim(3, 6, true));
+        assert_eq!(node.cluster.claims().slots.contains(IMPORTED), keeps, "node {target}");
+    }
+}
