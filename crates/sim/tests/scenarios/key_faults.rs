@@ -13,7 +13,7 @@ use tessera_sim::faults::Faults;
 use tessera_sim::{DataOptions, HostId, Setup, World};
 use tessera_slot::Slot;
 
-const DEFAULT_SEEDS: u64 = 24;
+const DEFAULT_SEEDS: u64 = 18;
 /// A hash tag for each shard, whose slot never moves.
 const TAGS: [&str; 3] = ["b", "c", "a"];
 

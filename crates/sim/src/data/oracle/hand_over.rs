@@ -87,6 +87,7 @@ impl Oracle {
                 self.promises.forget(slot, reign);
             }
         }
+        self.flushes.insert(process, self.step);
         self.reign_ends(process);
     }
 

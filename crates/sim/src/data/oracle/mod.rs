@@ -199,6 +199,8 @@ pub(crate) struct Oracle {
     pub(crate) promises: Promises,
     /// The write that a connection has waited for when it was last answered.
     waits: BTreeMap<(ProcessId, LinkId), (ReplId, Offset)>,
+    /// The step of each process's last FLUSHALL.
+    flushes: BTreeMap<ProcessId, u64>,
     forced_at: Option<u64>,
     pub(crate) counts: Counts,
     violations: Vec<Violation>,

@@ -44,6 +44,11 @@ impl Oracle {
         moment: (ReplId, Offset),
         holders: Vec<ProcessId>,
     ) {
+        let Operation { process, asked, .. } = self.operations[operation];
+        if self.flushes.get(&process).is_some_and(|&step| step >= asked) {
+            // FLUSHALL has come between the write and the answer to WAIT.
+            return;
+        }
         let since = self.next_step();
         let slot = Slot::of_key(&self.operations[operation].key);
         let reigns = self.operations[operation].reign.into_iter().collect();
