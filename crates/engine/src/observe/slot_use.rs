@@ -42,7 +42,7 @@ const FULL: u64 = 1 << (BITS - 1);
 /// For each slot: nanoseconds, bytes received and bytes sent.
 #[derive(Debug)]
 struct Counters {
-    /// The latest counts, in one word for each slot. The table is small enough to stay in the cache.
+    /// The latest counts, in one word for each slot. This small table stays in the cache.
     recent: Box<[AtomicU64]>,
     /// The counts that were moved out of `recent`. They move under this mutex, which is a leaf.
     earlier: Mutex<Box<[[u64; 3]]>>,

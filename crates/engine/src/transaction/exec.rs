@@ -144,8 +144,7 @@ impl Engine {
         let (plan, reach) = self.plan(turn.hashes, &transaction.queue);
         let is_cluster = self.mode().any(Mode::CLUSTER) && !session.is_primary;
         if is_cluster && turn.hashes.windows(2).any(|pair| pair[0].slot() != pair[1].slot()) {
-            let text = "CROSSSLOT Keys in request don't hash to the same slot";
-            return Err(Fail::text(text).into());
+            return Err(crate::redirect::cross_slot().into());
         }
         self.keyspace.prefetch_keys(turn.hashes);
         let locks = if reach == Reach::Everything {

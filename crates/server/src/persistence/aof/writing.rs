@@ -177,8 +177,7 @@ impl Writing {
             aof.rewrites.ask_again(&server);
         }
         Ok(match policy {
-            AppendFsync::Always => Next::Rest(LONGEST_REST),
-            _ if has_written => Next::Rest(REST),
+            AppendFsync::Everysec | AppendFsync::No if has_written => Next::Rest(REST),
             _ => Next::Rest(LONGEST_REST),
         })
     }

@@ -83,7 +83,15 @@ pub(crate) fn append_in_background(
     text: &mut String,
 ) -> Result<(), Busy> {
     let keyspace = &engine.keyspace;
-    let databases = keyspace.enter(thread).count(0..keyspace.databases(), &Patience::for_turn());
+    let mut databases = vec![Counted::default(); keyspace.databases()];
+    for slot in Slot::all() {
+        let mut world = keyspace.enter(thread);
+        loop {
+            let Some(guard) = world.lock_or_yield(slot) else { continue };
+            databases.iter_mut().enumerate().for_each(|(db, all)| all.keys += guard.len(db));
+            break;
+        }
+    }
     // A step leaves the world and begins anew if a slot is held: its holder may want to be alone.
     append(text, &databases, |index, cursor, histograms| {
         loop {
