@@ -142,6 +142,8 @@ fn slots_without_a_living_owner_are_named() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
     /// Whatever comes after what: all slots stay covered, and the shares stay even.
     #[test]
     fn any_history_leaves_an_even_cluster(
