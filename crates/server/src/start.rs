@@ -137,10 +137,8 @@ fn start(args: &[Vec<u8>]) -> Result<()> {
     let admin = IoThread::new(io_threads, Arc::clone(&server), administration)?;
     let runtime = Control::runtime()?;
     // All have their descriptors now, of which clients may take the rest.
-    for (index, thread) in io.into_iter().enumerate() {
-        threads.spawn(format!("io-{index}"), move || thread.run())?;
-    }
-    threads.spawn("admin".to_owned(), move || admin.run())?;
+    spawn_io(io, &mut threads)?;
+    threads.spawn("admin".to_owned(), move || admin.run(|| ()))?;
     spawn_others(&server, &quit, &mut threads, runtime, (nodes_file, bus_listeners))?;
     server.doors.note(Door::Monitoring, &monitoring);
     server.monitoring.replace(Service::start(&server, monitoring)?);
@@ -395,6 +393,17 @@ impl Threads {
         self.0.push(std::thread::Builder::new().name(name).spawn(run)?);
         Ok(())
     }
+}
+
+/// Starts the I/O threads. They close their connections only when none of them listens any more, so
+/// a client that has seen the server end cannot connect again.
+fn spawn_io(io: Vec<IoThread>, threads: &mut Threads) -> Result<()> {
+    let ended = Arc::new(std::sync::Barrier::new(io.len()));
+    for (index, thread) in io.into_iter().enumerate() {
+        let ended = Arc::clone(&ended);
+        threads.spawn(format!("io-{index}"), move || thread.run(|| _ = ended.wait()))?;
+    }
+    Ok(())
 }
 
 fn spawn_others(

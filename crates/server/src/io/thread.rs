@@ -258,16 +258,19 @@ impl IoThread {
         }
     }
 
-    /// Serves until told to quit.
-    pub(crate) fn run(mut self) {
+    /// Serves until told to quit. `before_closing` is called when the listeners are closed, and the
+    /// connections are still open.
+    pub(crate) fn run(mut self, before_closing: impl FnOnce()) {
         super::deliver::begin(self.index);
         let mut events = Vec::with_capacity(EVENTS);
         while !self.inbox.quit {
             if let Err(error) = self.step(&mut events) {
                 tracing::error!("epoll_wait: {error}");
-                return;
+                break;
             }
         }
+        self.accepting.listeners.clear();
+        before_closing();
     }
 
     /// Waits until something is to be done, and does it. `events` is room for what epoll tells.
