@@ -513,6 +513,9 @@ fn note_status(server: &Server, conn: &Conn, now: Millis) {
     if let Some(status) = feed.session.status(now) {
         let online = feed.session.state() == SessionState::Online;
         if server.replicas.update(conn.info(), status, online) {
+            if server.engine.mode().any(tessera_engine::Mode::FEW_REPLICAS) {
+                server.count_good_replicas(&server.engine.config());
+            }
             // Somebody may be waiting for this very acknowledgement.
             server.wake_waiting();
         }
