@@ -44,6 +44,7 @@ flags! {
     22 IN_PUBSUB "", "Allowed to a RESP2 client with subscriptions. Not shown.";
     23 WALKS "", "Looks at keys that are not among its arguments. Not shown.";
     24 BRIEF "", "Takes no longer than others of its kind, unless it has much to read or write. Not shown.";
+    25 OTHER_DATABASE "", "May write to its keys in another database. Not shown.";
 }
 
 impl Flags {

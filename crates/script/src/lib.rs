@@ -27,7 +27,7 @@ mod sandbox;
 mod shebang;
 mod strings;
 
-pub use analysis::{Operand, calls_of};
+pub use analysis::{Operand, calls_of, functions_calling};
 pub use api::hex_digest;
 pub use functions::{FunctionInterpreter, Registered, is_name};
 pub use interpreter::{Arguments, Compiled, Interpreter, ScriptError};

@@ -213,13 +213,12 @@ impl Engine {
         if registered.is_empty() {
             return Err(Fail::text("ERR No functions registered"));
         }
-        // One function that needs the world must not make the others take it.
-        let reach = Reach::of_source(&code[shebang..]).min(Reach::Unknown);
+        let reach_of = Reach::of_functions(&code[shebang..]);
         let functions = registered.into_iter().map(|function| Function {
+            reach: AtomicU8::new(reach_of(&function.name).with(Some(function.flags)) as u8),
             name: function.name,
             description: function.description,
             flags: function.flags,
-            reach: AtomicU8::new(reach.with(Some(function.flags)) as u8),
         });
         Ok(Arc::new(Library { name, code: code.to_vec(), functions: functions.collect(), shebang }))
     }

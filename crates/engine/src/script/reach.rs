@@ -4,11 +4,13 @@
 //! script locks their slots and nothing else. Any other script locks further slots while it runs,
 //! and takes the world alone for KEYS and its like. It keeps all locks to its end.
 //!
-//! These locks are not taken in order, so two rules prevent deadlocks:
+//! These locks are not taken in order, so three rules prevent deadlocks:
 //! - A run without effects does not wait. It begins anew if it cannot have a lock soon.
 //! - A run takes the *turn* before its first effect: a write or a published message. Only one
 //!   thread has the turn, and it waits for locks as long as it takes. A transaction with such a
 //!   script takes the turn before its first command.
+//! - If the turn is taken, a run goes on with an undo log (`run/undo.rs`). Its writes then do not
+//!   count as effects. So a script that hides its declared keys from the analysis need not wait.
 //!
 //! In a cluster a script's keys are expected in one slot. It takes the turn only if it has the flag
 //! `allow-cross-slot-keys`, or has used another slot before. A run that waits without the turn
@@ -20,7 +22,7 @@ use parking_lot::{ReentrantMutex, ReentrantMutexGuard};
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use std::time::Duration;
 use tessera_resp::Span;
-use tessera_script::{Operand, ScriptFlags, calls_of};
+use tessera_script::{Operand, ScriptFlags, calls_of, functions_calling};
 use tessera_slot::Slot;
 use tessera_store::Busy;
 
@@ -30,7 +32,7 @@ use tessera_store::Busy;
 pub(crate) enum Reach {
     /// Nothing.
     Declared = 0,
-    /// The source does not show it. The script takes the turn before its first effect.
+    /// The source does not show it. The script needs the turn or an undo log to write.
     Unknown = 1,
     /// Further slots. The script takes the turn before it begins.
     Slots = 2,
@@ -54,6 +56,11 @@ impl Reaching {
         self.0.try_lock_for(WAIT)
     }
 
+    /// Whether any thread has the turn just now.
+    pub(super) fn is_taken(&self) -> bool {
+        self.0.is_locked()
+    }
+
     /// Whether this thread has the turn.
     pub(super) fn is_mine(&self) -> bool {
         self.0.is_owned_by_current_thread()
@@ -61,10 +68,19 @@ impl Reaching {
 }
 
 impl Reach {
-    /// The reach of a script or a function library. `source` has no shebang line.
+    /// The reach of a script. `source` has no shebang line.
     pub(super) fn of_source(source: &[u8]) -> Reach {
         let Some(calls) = calls_of(source) else { return Reach::Unknown };
         calls.iter().map(|call| Reach::of_call(call)).max().unwrap_or(Reach::Declared)
+    }
+
+    /// The reach of each function of a library, by its name. `source` has no shebang line.
+    pub(super) fn of_functions(source: &[u8]) -> impl Fn(&[u8]) -> Reach {
+        let unknown = functions_calling(source, |call| Reach::of_call(call) != Reach::Declared);
+        move |name| match &unknown {
+            Some(unknown) if !unknown.contains(name) => Reach::Declared,
+            _ => Reach::Unknown,
+        }
     }
 
     /// The reach of a script with this source that declares `flags`.

@@ -1,6 +1,7 @@
 //! The run of a script, and the commands that it calls.
 
 mod locking;
+mod undo;
 
 use super::reach::{Reach, ReachingGuard};
 use super::slow::{Description, Slow};
@@ -22,6 +23,7 @@ use tessera_resp::{Reply, Span};
 use tessera_script::{Arguments, Caller, Control, Refusal, ScriptError, ScriptFlags};
 use tessera_slot::Slot;
 use tessera_store::KeyHash;
+use undo::UndoLog;
 
 /// How a script was called.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -86,6 +88,8 @@ struct Run<'r, 'w, 'k, 'c> {
     own_name: usize,
     /// The turn, if this run has taken it.
     reaching: Option<ReachingGuard<'c>>,
+    /// All its writes can be undone by this. It has no turn then.
+    undo: Option<Box<UndoLog>>,
     /// Why the run was ended, whatever the script has made of it.
     ended: Option<Fail>,
     /// When others ran last, by the monotonic clock, microseconds; 0: not yet.
@@ -278,6 +282,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             admitted: slot,
             own_name,
             reaching,
+            undo: None,
             ended: None,
             others_ran: 0,
             slow: None,
@@ -289,7 +294,11 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
     ///
     /// # Errors
     /// Why the run was ended, if it was.
-    fn end(self, spare: &mut Spare) -> Done {
+    fn end(mut self, spare: &mut Spare) -> Done {
+        if let Some(undo) = self.undo.take_if(|_| self.ended.is_some()) {
+            undo.roll_back(self.db);
+            self.has_changed = false;
+        }
         let Run { db, cx, .. } = self;
         if let Some(slow) = &self.slow
             && cx.engine.scripts.slow.remove(slow)
@@ -325,8 +334,9 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         }
         self.has_written |= command.flags.has(Flags::WRITE);
         self.place_keys(command, args)?;
-        if command.flags.any(TOLD) && Reach::known(self.about.reach) != Reach::Declared {
-            self.admit_effect()?;
+        self.db.index = self.cx.session.db;
+        if Reach::known(self.about.reach) != Reach::Declared {
+            self.admit(command, args)?;
         }
         if engine.mode().any(Obstacles::HOLDS_KEYS.or(Obstacles::HOLDS_SLOTS))
             && !self.cx.session.is_primary
@@ -344,7 +354,6 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             return self.refuse(Some(index), text);
         }
         self.has_published |= command.channels == ChannelUse::Publish;
-        self.db.index = self.cx.session.db;
         let written = self.db.unit.as_ref().map_or(0, |unit| unit.len());
         let start = reply.buf.len();
         let (around, session) = self.cx.parts();

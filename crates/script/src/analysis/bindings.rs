@@ -28,11 +28,14 @@ pub(super) struct Bindings<'t, 's> {
     pub(super) list: Vec<(usize, Source)>,
     /// The first token of each assignment to a table's element or field.
     pub(super) stores: Vec<usize>,
+    /// The places that call or register each function. A function is missing if any code may.
+    pub(super) callers: HashMap<usize, Vec<usize>>,
 }
 
 impl<'t, 's> Bindings<'t, 's> {
     pub(super) fn of(tokens: &'t Tokens<'s>) -> Self {
-        let mut bindings = Bindings { tokens, list: Vec::new(), stores: Vec::new() };
+        let mut bindings =
+            Bindings { tokens, list: Vec::new(), stores: Vec::new(), callers: HashMap::new() };
         let mut uses: HashMap<&[u8], Vec<usize>> = HashMap::new();
         for at in 0..tokens.len() {
             if let Some(name) = tokens.variable(at) {
@@ -109,7 +112,7 @@ impl<'t, 's> Bindings<'t, 's> {
             self.assign(&parameters, &[]);
             return tokens.after(open);
         };
-        for caller in callers {
+        for &caller in &callers {
             if !self.is_callback(caller) {
                 self.assign(&parameters, &tokens.expressions(caller + 2));
             } else if let Some((keys, others)) = parameters.split_first() {
@@ -117,6 +120,7 @@ impl<'t, 's> Bindings<'t, 's> {
                 self.assign(others, &[]);
             }
         }
+        self.callers.insert(at, callers);
         tokens.after(open)
     }
 
@@ -141,7 +145,7 @@ impl<'t, 's> Bindings<'t, 's> {
     }
 
     /// Whether the name or function at `at` is given to `redis.register_function`.
-    fn is_callback(&self, at: usize) -> bool {
+    pub(super) fn is_callback(&self, at: usize) -> bool {
         let tokens = self.tokens;
         let registers = |mut open: usize| {
             open -= usize::from(tokens.is(open, &["{"]) && tokens.follows(open, &["("]));

@@ -10,6 +10,7 @@
 //! Deliberately not here: which arguments a command takes as keys (`tessera-engine`).
 
 mod bindings;
+mod callers;
 mod tokens;
 
 use bindings::{Bindings, Source, argument_of};
@@ -48,6 +49,33 @@ pub enum Operand<'s> {
 /// The operands of each `redis.call` and `redis.pcall` in a script or a function library. `source`
 /// has no shebang line. `None`: the script may make other calls too.
 pub fn calls_of(source: &[u8]) -> Option<Vec<Vec<Operand<'_>>>> {
+    analyse(source, |_, _, calls| Some(calls.into_iter().map(|call| call.operands).collect()))
+}
+
+/// The names of a library's functions that may make a call whose operands are `wanted`. `source` has
+/// no shebang line. `None`: any function may.
+pub fn functions_calling(
+    source: &[u8],
+    wanted: impl Fn(&[Operand<'_>]) -> bool,
+) -> Option<HashSet<&[u8]>> {
+    analyse(source, |tokens, bindings, calls| {
+        let places = calls.iter().filter(|call| wanted(&call.operands)).map(|call| call.at);
+        callers::reaching(tokens, bindings, places.collect())
+    })
+}
+
+/// A `redis.call` or `redis.pcall`.
+struct Call<'s> {
+    /// The position of its first token.
+    at: usize,
+    operands: Vec<Operand<'s>>,
+}
+
+/// Finds all calls of a source, and hands them to `conclude`.
+fn analyse<'s, T>(
+    source: &'s [u8],
+    conclude: impl FnOnce(&Tokens<'s>, &Bindings<'_, 's>, Vec<Call<'s>>) -> Option<T>,
+) -> Option<T> {
     if source.len() > LONGEST {
         return None;
     }
@@ -56,7 +84,7 @@ pub fn calls_of(source: &[u8]) -> Option<Vec<Vec<Operand<'_>>>> {
     let variables = HashMap::from([(&b"KEYS"[..], Kind::Keys)]);
     let mut analysis = Analysis { tokens: &tokens, variables };
     analysis.infer(&bindings)?;
-    analysis.calls(&bindings)
+    conclude(&tokens, &bindings, analysis.calls(&bindings)?)
 }
 
 /// The kind of value that a variable has.
@@ -136,7 +164,7 @@ impl<'s> Analysis<'_, 's> {
 
     /// Collects the calls. `None`: the table of keys may be changed, or `redis.call` is passed to
     /// unknown code.
-    fn calls(&self, bindings: &Bindings<'_, '_>) -> Option<Vec<Vec<Operand<'s>>>> {
+    fn calls(&self, bindings: &Bindings<'_, '_>) -> Option<Vec<Call<'s>>> {
         let tokens = self.tokens;
         if bindings.stores.iter().any(|&at| self.kind_of(&(at..at + 1)) == Some(Kind::Keys)) {
             return None;
@@ -157,7 +185,7 @@ impl<'s> Analysis<'_, 's> {
             let used = at..at + if is_api { 3 } else { 1 };
             match self.kind_of(&used) {
                 Some(Kind::Call) if tokens.is(used.end, &["("]) => {
-                    calls.push(self.operands(used.end + 1));
+                    calls.push(Call { at, operands: self.operands(used.end + 1) });
                 }
                 Some(Kind::Keys) if self.only_reads(at) => {}
                 Some(Kind::Call | Kind::Keys) if !followed.contains(&used) => return None,

@@ -71,6 +71,28 @@ fn hidden_calls_and_changed_keys_are_noticed() {
     }
 }
 
+#[test]
+fn each_function_of_a_library_is_judged_by_itself() {
+    let common = "local function other() return redis.call('get', 'other') end
+        redis.register_function('own', function(keys) return redis.call('get', keys[1]) end)";
+    for (more, expected) in [
+        ("", Some("")),
+        ("redis.register_function('f', other)", Some("f")),
+        ("redis.register_function('f', function() if x then other() end end)", Some("f")),
+        ("local function g() g() other() end redis.register_function('f', g)", Some("f")),
+        ("redis.register_function{callback = other, function_name = 'f'}", Some("f")),
+        ("redis.register_function{function_name = 'f', [x] = 'g', callback = other}", None),
+        ("redis.register_function('f' .. x, other)", None),
+        ("redis.register_function('f', function() x = function() other() end end)", None),
+        ("local t = {other}", None),
+    ] {
+        let source = format!("{common} {more}");
+        let names = functions_calling(source.as_bytes(), |call| call[1] != Operand::Key);
+        let names = names.map(|names| Vec::from_iter(names).concat());
+        assert_eq!(names.as_deref(), expected.map(str::as_bytes), "{more}");
+    }
+}
+
 proptest! {
     #[test]
     fn no_sequence_of_tokens_panics(

@@ -302,6 +302,64 @@ fn a_script_with_declared_keys_does_not_wait_for_one_without() {
     assert_eq!(server.wire().ask(&["EVAL", "return redis.call('get', 'a')", "0"]).text(), "1");
 }
 
+/// Runs its arguments as commands, which no analysis can follow.
+const OPAQUE: &str = "local last for _, line in ipairs(ARGV) do
+    local words = {} for word in line:gmatch('%S+') do words[#words + 1] = word end
+    last = redis.call(unpack(words)) end return last";
+
+#[test]
+fn declared_keys_need_not_show_in_the_source_to_pass_a_script_without() {
+    for threads in ["1", "4"] {
+        let (_dir, server) = start(&["--io-threads", threads, "--busy-reply-threshold", "50"]);
+        let mut wire = server.wire();
+        let library = format!(
+            "{LIBRARY} redis.register_function('grow', function(keys)
+                return redis.call('append', keys[1], 'x') end)
+            redis.register_function('hold', function() redis.call('set', 'held', 1) {ENDLESS} end)"
+        );
+        wire.ask(&["FUNCTION", "LOAD", &library]);
+        wire.say("SETRANGE large 2999999 x");
+        let _holding = hold(server.port, &["FCALL", "hold", "0"], "held");
+        assert_eq!(wire.say("FCALL grow 1 large").integer(), 3_000_001);
+        assert_eq!(wire.ask(&["EVAL", OPAQUE, "1", "a", "incr a", "incr a"]).integer(), 2);
+        assert_eq!(wire.say("GET a").text(), "2");
+    }
+}
+
+#[test]
+fn a_script_that_cannot_go_on_is_undone_here_and_on_replicas() {
+    let options =
+        ["--io-threads", "1", "--busy-reply-threshold", "50", "--enable-debug-command", "yes"];
+    let [(_dir, server), (_other, replica)] = [(); 2].map(|()| start(&options));
+    replica.say(&format!("REPLICAOF 127.0.0.1 {}", server.port));
+    let mut wire = server.wire();
+    let data = "SET n 1 EX 999,RPUSH list a b,HSETEX hash EX 999 FIELDS 1 f v,SADD set a,\
+        XADD stream 1 f v,XGROUP CREATE stream g 0,SETRANGE large 2999999 x,WAIT 1 20000";
+    data.split(',').for_each(|line| assert!(!wire.say(line).is_error(""), "{line}"));
+    let digest = wire.say("DEBUG DIGEST").text();
+    wire.say("DEBUG SET-ACTIVE-EXPIRE 0");
+    for key in ["old1", "old2", "old3"] {
+        wire.say(&format!("SET {key} 1 PX 1"));
+    }
+    let mut holding = hold(server.port, &["EVAL", ENDLESS, "1", "held"], "held");
+    let writes = "get old1,incr n,persist n,get old2,incr old3,lpop list,hset hash f w,\
+        rename set new,xreadgroup group g c streams stream >,select 1,set n 5,select 0";
+    for last in ["get held", "publish c m", "move n 2", "append large x", "dbsize"] {
+        let script = format!("{OPAQUE} -- {last}");
+        let eval = ["EVAL", &script, "0"].into_iter().chain(writes.split(',')).chain([last]);
+        assert!(wire.ask(&Vec::from_iter(eval)).is_error("BUSY"), "{last}");
+    }
+    assert!(wire.info("commandstats", "cmdstat_rename").starts_with("calls=5,"));
+    wire.say("SCRIPT KILL");
+    holding.answer().expect("an answer");
+    assert_eq!(wire.say("XPENDING stream g").array()[0].integer(), 0);
+    assert_eq!(wire.say("WAIT 1 20000").integer(), 1);
+    for node in [&server, &replica] {
+        assert_eq!(node.say("DEBUG DIGEST").text(), digest);
+        assert_eq!(node.say("DBSIZE").integer(), 6);
+    }
+}
+
 #[test]
 fn migrate_does_not_end_a_script_that_has_written() {
     let [(_dir, server), (_other, target)] = [(); 2].map(|()| start(&["--io-threads", "2"]));
