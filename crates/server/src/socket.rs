@@ -10,11 +10,11 @@
 use rustix::buffer::Buffer;
 use rustix::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use rustix::io::Errno;
-use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, Shutdown};
+use rustix::net::{RecvFlags, SendFlags, Shutdown};
 use socket2::Socket;
 use std::cell::RefCell;
-use std::io::{self, IoSlice, Write};
-use tessera_store::short_lived;
+use std::io::{self, Write};
+use tessera_store::{prefetch_whole, short_lived};
 use tessera_tls::{Fault, Names, Session};
 
 /// The most encrypted bytes that are read at a time.
@@ -213,16 +213,6 @@ impl Write for &PlainSocket {
         self.send(bytes)?.ok_or_else(|| Errno::AGAIN.into())
     }
 
-    fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
-        if let [piece] = pieces {
-            return self.write(piece);
-        }
-        let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT;
-        let sent =
-            rustix::net::sendmsg(&self.0, pieces, &mut SendAncillaryBuffer::default(), flags);
-        Ok(sent?)
-    }
-
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
@@ -240,6 +230,7 @@ fn receive_encrypted(
     session: &mut Session,
     buffer: &mut Vec<u8>,
 ) -> Received {
+    prefetch_whole(session);
     let before = buffer.len();
     let room = buffer.capacity() - before;
     let received = ARRIVED.with_borrow_mut(|arrived| {
@@ -247,7 +238,7 @@ fn receive_encrypted(
         let wanted = (room + RECORD_EXTRA).clamp(LEAST_CHUNK, ENCRYPTED_CHUNK);
         match socket.receive(&mut arrived[..wanted]) {
             Ok(0) => Err(Received::Gone),
-            Ok(bytes) => short_lived(|| session.receive(&arrived[..bytes], buffer))
+            Ok(bytes) => short_lived(|| session.receive(&mut arrived[..bytes], buffer))
                 .map_err(|_| Received::Faulty),
             Err(Errno::AGAIN | Errno::INTR) => Err(Received::Nothing),
             Err(_) => Err(Received::Gone),
@@ -279,12 +270,17 @@ fn send_encrypted(
     session: &mut Session,
     bytes: &[u8],
 ) -> Result<Option<usize>, Errno> {
+    prefetch_whole(session);
     if !write_out(socket, session)? {
         return Ok(None);
     }
     let taken = short_lived(|| session.send(bytes));
     write_out(socket, session)?;
-    Ok((taken > 0).then_some(taken))
+    match taken {
+        0 if session.fault().is_some() => Err(Errno::PROTO),
+        0 => Ok(None),
+        _ => Ok(Some(taken)),
+    }
 }
 
 /// Writes a session's records into the socket. True: that were all.

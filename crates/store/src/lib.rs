@@ -57,4 +57,5 @@ pub use scan::ScanCursor;
 pub use slot::{ManySlots, SlotGuard};
 pub use snapshot::{LargeHead, Shown, Snapshot, SnapshotBusy, SnapshotSink};
 pub use tessera_collections::canonical_integer;
+pub use tessera_collections::table::prefetch_whole;
 pub use tracked::{ChangedKey, ReaderId, Tracking};

@@ -15,6 +15,7 @@ mod certificate;
 mod choice;
 mod contexts;
 mod keys;
+mod records;
 mod session;
 mod tool;
 mod verify;

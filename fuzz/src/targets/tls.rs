@@ -69,8 +69,8 @@ fn conversation(contexts: &Contexts, turns: usize) -> (Session, Vec<Vec<u8>>) {
     let (mut client, mut all) = (client.expect("there is randomness"), Vec::new());
     while all.len() < turns && client.has_output() {
         let records = said(&mut client);
-        server.receive(&records, &mut Vec::new()).expect("it is a good client");
-        client.receive(&said(&mut server), &mut Vec::new()).expect("it is a good server");
+        server.receive(&mut records.clone(), &mut Vec::new()).expect("it is a good client");
+        client.receive(&mut said(&mut server), &mut Vec::new()).expect("it is a good server");
         all.push(records);
     }
     (server, all)
@@ -86,11 +86,12 @@ pub fn tls_records(bytes: &[u8]) {
     let meter = Meter::start();
     let (mut plain, mut answered) = (Vec::new(), 0);
     for piece in pieces {
-        let outcome = server.receive(piece, &mut plain);
+        let outcome = server.receive(&mut piece.to_vec(), &mut plain);
         answered += said(&mut server).len();
         if let Err(fault) = outcome {
             // Some faults are equal to none, not even to themselves.
-            let again = server.receive(piece, &mut plain).map_err(|fault| fault.to_string());
+            let again =
+                server.receive(&mut piece.to_vec(), &mut plain).map_err(|fault| fault.to_string());
             assert_eq!(again, Err(fault.to_string()), "it does not recover");
             break;
         }

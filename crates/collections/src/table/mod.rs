@@ -115,6 +115,13 @@ pub fn prefetch(address: *const u8) {
     let _ = address;
 }
 
+/// Prefetches all cache lines of a value.
+#[inline]
+pub fn prefetch_whole<T>(value: &T) {
+    let start = std::ptr::from_ref(value).cast::<u8>();
+    (0..=size_of::<T>().div_ceil(64)).for_each(|line| prefetch(start.wrapping_add(line * 64)));
+}
+
 /// Prefetches the beginning of bytes that are going to be read from there on; the processor itself
 /// sees to the rest.
 #[inline]

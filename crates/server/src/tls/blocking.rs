@@ -135,7 +135,7 @@ impl Encrypted {
         if count == 0 {
             return Err(ErrorKind::UnexpectedEof.into());
         }
-        let received = self.session.receive(&self.arrived[..count], &mut self.plain);
+        let received = self.session.receive(&mut self.arrived[..count], &mut self.plain);
         // The peer is told, too, why it cannot go on.
         let written = self.write_out(socket);
         received.map_err(broken)?;

@@ -5,6 +5,8 @@ mod authority;
 
 use authority::{Authority, InMemory};
 use proptest::prelude::*;
+use rustls::{ClientConfig, ClientConnection};
+use std::io::{Read, Write};
 use std::sync::OnceLock;
 use tessera_config::table::tls::{Tls, TlsAuthClients};
 use tessera_tls::{Contexts, Fault, Names, Session, SetupError};
@@ -44,10 +46,10 @@ impl Pair {
         while self.server.has_output() || self.client.has_output() {
             let mut records = Vec::new();
             assert!(self.client.write_to(&mut records).expect("a vector takes all"));
-            self.server.receive(&records, &mut plain[0])?;
+            self.server.receive(&mut records, &mut plain[0])?;
             records.clear();
             assert!(self.server.write_to(&mut records).expect("a vector takes all"));
-            self.client.receive(&records, &mut plain[1])?;
+            self.client.receive(&mut records, &mut plain[1])?;
         }
         Ok(plain)
     }
@@ -84,7 +86,7 @@ proptest! {
                 let mut records = &records[..];
                 while !records.is_empty() {
                     let (part, behind) = records.split_at(cuts.next().expect("endless").min(records.len()));
-                    pair.server.receive(part, &mut arrived).expect("good records");
+                    pair.server.receive(&mut part.to_vec(), &mut arrived).expect("good records");
                     records = behind;
                 }
             }
@@ -94,6 +96,72 @@ proptest! {
         pair.talk().expect("an end is no fault");
         prop_assert!(pair.server.has_ended());
     }
+}
+
+/// Exchanges records with a stock client until both are silent. The server gets pieces of `cut`
+/// bytes, and echoes all plain bytes.
+fn echo(client: &mut ClientConnection, server: &mut Session, cut: usize) {
+    while client.wants_write() {
+        let mut records = Vec::new();
+        client.write_tls(&mut records).expect("a vector takes all");
+        for piece in records.chunks_mut(cut) {
+            let mut plain = Vec::new();
+            server.receive(piece, &mut plain).expect("good records");
+            assert_eq!(server.send(&plain), plain.len());
+        }
+        records.clear();
+        server.write_to(&mut records).expect("a vector takes all");
+        let mut records = &records[..];
+        while !records.is_empty() {
+            client.read_tls(&mut records).expect("there is room");
+            client.process_new_packets().expect("good records");
+        }
+    }
+}
+
+#[test]
+fn fragmented_handshakes_key_updates_and_a_half_close_lose_nothing() {
+    for (fragment, cut) in [(32, 1), (32, 45), (100, 999), (16_000, 7), (16_000, 99_999)] {
+        let mut config = ClientConfig::clone(&usual().to_peers().expect("an authority"));
+        config.max_fragment_size = Some(fragment);
+        let name = "node".try_into().expect("a name");
+        let mut client = ClientConnection::new(config.into(), name).expect("randomness");
+        let mut server = Session::with_client(usual()).expect("randomness");
+        for word in ["with the handshake, ", "with a new key, "] {
+            client.writer().write_all(word.as_bytes()).expect("there is room");
+            echo(&mut client, &mut server, cut);
+            client.refresh_traffic_keys().expect("TLS 1.3");
+        }
+        client.writer().write_all(b"last").expect("there is room");
+        client.send_close_notify();
+        echo(&mut client, &mut server, cut);
+        let mut heard = [0; 40];
+        client.reader().read_exact(&mut heard).expect("the echo");
+        assert_eq!(&heard, b"with the handshake, with a new key, last");
+        assert!(server.has_ended());
+    }
+}
+
+#[test]
+fn a_handshake_message_in_endless_fragments_is_refused() {
+    let mut server = Session::with_client(usual()).expect("randomness");
+    // A ClientHello of 65,000 bytes, of which each record has one.
+    let hello = [1, 0, 0xfd, 0xe8].into_iter().chain([0; 20_000]);
+    let mut records: Vec<u8> = hello.flat_map(|byte| [22, 3, 1, 0, 1, byte]).collect();
+    assert!(records.chunks_mut(999).any(|piece| server.receive(piece, &mut Vec::new()).is_err()));
+}
+
+#[test]
+fn a_forged_record_is_answered_with_an_alert() {
+    let mut pair = Pair::new(usual(), usual());
+    pair.talk().expect("they trust each other");
+    let mut forged = [&[23, 3, 3, 0, 20][..], &[0; 20]].concat();
+    pair.server.receive(&mut forged, &mut Vec::new()).expect_err("its tag is wrong");
+    assert_eq!(pair.server.send(b"more"), 0);
+    let mut alert = Vec::new();
+    pair.server.write_to(&mut alert).expect("a vector takes all");
+    let fault = pair.client.receive(&mut alert, &mut Vec::new()).expect_err("an alert");
+    assert!(fault.to_string().contains("BadRecordMac"), "{fault}");
 }
 
 #[test]
@@ -200,6 +268,6 @@ fn a_client_needs_no_certificate_where_it_is_not_asked_for_one() {
 
     // A stranger that speaks otherwise is not answered.
     let mut session = Session::with_client(&open).expect("there is randomness");
-    assert_eq!(session.receive(b"PING\r\n", &mut Vec::new()), Err(Fault::NotTls));
+    assert_eq!(session.receive(&mut b"PING\r\n".to_owned(), &mut Vec::new()), Err(Fault::NotTls));
     assert!(!session.has_output());
 }
