@@ -98,8 +98,7 @@ pub(super) fn charge(
     match (session.metered.slot.take(), outcome) {
         // Nearly always.
         (Some(slot), Outcome::Next) if session.metered.queued == 0 && lens.1 <= MOST => {
-            let (request, reply) = lens;
-            row.on_slots.push(SlotCall { slot, nanos: 0, request, reply });
+            row.on_slots.push(slot, lens.0, lens.1);
         }
         (slot, outcome) => charge_rarely(row, session, slot, lens, outcome),
     }
@@ -127,10 +126,9 @@ fn charge_rarely(
         return;
     };
     let reply = if reply <= MOST { reply } else { 0 };
-    let call = SlotCall { slot, nanos: 0, request, reply };
     match outcome {
-        Outcome::Wait(_) => metered.waiting = Some(call),
-        _ => row.on_slots.push(call),
+        Outcome::Wait(_) => metered.waiting = Some(SlotCall { slot, nanos: 0, request, reply }),
+        _ => row.on_slots.push(slot, request, reply),
     }
 }
 
