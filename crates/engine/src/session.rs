@@ -125,6 +125,12 @@ impl Session {
         self.is_primary || self.import.is_some()
     }
 
+    /// Whether the client is the source of a slot migration.
+    #[inline]
+    pub fn brings_slots(&self) -> bool {
+        self.import.is_some()
+    }
+
     /// Whether the client's commands wait for EXEC.
     pub fn is_in_transaction(&self) -> bool {
         self.transaction.is_some()

@@ -21,6 +21,9 @@ use tessera_store::{KeyHash, MemberHash, World};
 const BATCH: usize = 32;
 /// Arguments kept from batch to batch; a larger list is given back.
 const KEEP_SPANS: usize = 4096;
+/// The arguments that slot migrations may run in one turn. Their sources always have more, and the
+/// thread's clients wait meanwhile (`tessera-bench moving`).
+const IMPORTED_PER_TURN: usize = 256;
 
 /// A request that has been parsed and looked up.
 pub(super) struct Request {
@@ -101,7 +104,12 @@ impl Batch {
     /// Parses requests of one connection until the batch is full. False: the connection has no more
     /// whole request.
     fn fill(&mut self, index: ConnId, conn: &mut Conn, engine: &Engine, max_bulk: u64) -> bool {
-        while self.requests.len() < BATCH {
+        let most_spans = if conn.session.brings_slots() {
+            self.spans.len() + IMPORTED_PER_TURN
+        } else {
+            usize::MAX
+        };
+        while self.requests.len() < BATCH && self.spans.len() < most_spans {
             if !conn.may_parse() {
                 return false;
             }
@@ -193,11 +201,19 @@ impl IoThread {
                 let index = self.lists.ready[taken];
                 taken += 1;
                 let Some(conn) = self.conns.get_mut(index) else { continue };
-                if self.budget.shares == 0 && conn.is_behind() && conn.may_parse() {
+                let (is_import, spans) = (conn.session.brings_slots(), self.batch.spans.len());
+                let has_no_budget = match is_import {
+                    true => self.budget.imported >= IMPORTED_PER_TURN,
+                    false => self.budget.shares == 0 && conn.is_behind(),
+                };
+                if has_no_budget && conn.may_parse() {
                     conn.hold_up(State::Resting);
                     self.budget.passed_over.push(index);
                 } else if self.batch.fill(index, conn, &self.server.engine, max_bulk) {
                     more.push(index);
+                }
+                if is_import {
+                    self.budget.imported += self.batch.spans.len().saturating_sub(spans);
                 }
             }
             // A client with more requests goes first in the next round: its input is in the cache.

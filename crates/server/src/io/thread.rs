@@ -156,6 +156,8 @@ pub(super) struct Lists {
 pub(super) struct Budget {
     /// How often much output (`MUCH_OUTPUT`) may still be made in this turn.
     pub(super) shares: u32,
+    /// The arguments that slot migrations have run in this turn.
+    pub(super) imported: usize,
     /// Connections that rest until the next turn.
     pub(super) resting: Vec<ConnId>,
     /// Connections that rest until the next turn and got nothing of this one: they come first then.
@@ -397,7 +399,7 @@ impl IoThread {
 
     /// Lets the clients go on that had their share of the last turn.
     fn wake_resting(&mut self) {
-        self.budget.shares = SHARES;
+        (self.budget.shares, self.budget.imported) = (SHARES, 0);
         let first = std::mem::take(&mut self.budget.passed_over);
         for index in first.into_iter().chain(std::mem::take(&mut self.budget.resting)) {
             let Some(conn) = self.conns.get_mut(index) else { continue };
