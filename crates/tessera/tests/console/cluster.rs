@@ -87,7 +87,8 @@ fn a_halted_node_is_named_by_the_doctor() {
     assert!(text.contains("  1      ") && text.matches("replica  ").count() >= 3, "{text}");
 
     // When a replica is halted, then it is named soon, and the exit code says so.
-    let halted = cluster.shards()[0].replicas[0];
+    let mut replicas = cluster.shards().into_iter().flat_map(|shard| shard.replicas);
+    let halted = replicas.find(|&port| port != ports[0]).expect("the doctor asks another node");
     cluster.nodes.pause(halted).expect("it runs");
     let (code, text) = doctor(&["doctor", &place]);
     cluster.nodes.unpause(halted).expect("it is there");
