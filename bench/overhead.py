@@ -14,6 +14,8 @@ import os
 import re
 import resource
 import shlex
+import signal
+import socket
 import statistics
 import subprocess
 import tempfile
@@ -21,6 +23,10 @@ import time
 
 PORT, TLS_PORT = 7700, 7701
 KEYS = "-r 1000000 -d 64"
+# The machine's speed changes little within a slice, in seconds. `--pairs` counts sets of slices.
+SLICE, SLICES = 0.04, 20
+# The commands that run before a slice begins.
+WARM_UP = 4000
 PLAIN = f"-p {PORT}"
 TLS = f"-p {TLS_PORT} --tls --insecure"
 TLS_SERVER = f"--tls-port {TLS_PORT} --tls-auth-clients no --tls-cert-file crt --tls-key-file key"
@@ -64,31 +70,75 @@ def timed(clock, action, argument):
     return clock() - before
 
 
-def report(name, seconds):
-    """Prints the ratio of `seconds(False)` to `seconds(True)`, and its quartiles."""
+def report(name, seconds, pairs):
+    """Prints the ratio of `seconds(False)` to `seconds(True)`, and its 95 % confidence interval."""
     ratios = []
-    for pair in range(PAIRS):
+    for pair in range(pairs):
         taken = {side: seconds(side) for side in [pair % 2 == 0, pair % 2 == 1]}
         ratios.append(taken[False] / taken[True])
-    low, median, high = statistics.quantiles(ratios)
+    ratios.sort()
+    # The rank of the true median has a binomial distribution.
+    rank = max(0, int((pairs - 1.96 * pairs**0.5) / 2))
+    median, low, high = statistics.median(ratios), ratios[rank], ratios[-1 - rank]
     print(f"{name}: {median:.3f}x ({low:.3f} to {high:.3f})", flush=True)
 
 
+class Meter:
+    """Runs one load at a time, and measures the server's processor time for a command of it."""
+
+    def __init__(self, clock):
+        self.clock, self.loads = clock, {}
+        self.wire = socket.create_connection(("127.0.0.1", PORT)).makefile("rwb")
+
+    def ask(self, command):
+        self.wire.write(f"{command}\r\n".encode())
+        self.wire.flush()
+        line = self.wire.readline()
+        if line.startswith(b"-"):
+            raise RuntimeError(line.decode())
+        return self.wire.read(int(line[1:]) + 2) if line.startswith(b"$") else line
+
+    def count(self):
+        return int(re.search(rb"total_commands_processed:(\d+)", self.ask("info stats"))[1])
+
+    def seconds(self, options):
+        """Lets a load run for a slice of time. It starts anew if it has lost its connections."""
+        before, deadline = self.count(), time.monotonic() + 10
+        while (first := self.count()) < before + WARM_UP:
+            if time.monotonic() > deadline:
+                raise RuntimeError(f"the load does not start: {options}")
+            if options not in self.loads or self.loads[options].poll() is not None:
+                words = shlex.split(f"taskset -c 1 {TESSERA} bench {KEYS} -n 2000000000 {options}")
+                quiet = subprocess.DEVNULL
+                self.loads[options] = subprocess.Popen(words, stdout=quiet, stderr=quiet)
+            self.loads[options].send_signal(signal.SIGCONT)
+            time.sleep(0.005)
+        began = self.clock()
+        time.sleep(SLICE)
+        commands, taken = self.count() - first, self.clock() - began
+        self.loads[options].send_signal(signal.SIGSTOP)
+        return taken / commands
+
+    def close(self):
+        for load in self.loads.values():
+            load.kill()
+            load.wait()
+
+
 def compare(name, clock, prepare):
-    """Reports the speed with a feature. `prepare(is_on)` gives the options of the load."""
+    """Reports the speed with a feature. `prepare(ask, is_on)` gives the options of the load."""
 
     def seconds(is_on):
-        load = f"{prepare(is_on)} -t {test} -P 16"
-        # The cost of connecting is left out.
-        return timed(clock, bench, f"{load} -n 150800") - timed(clock, bench, f"{load} -n 800")
+        return meter.seconds(f"{prepare(meter.ask, is_on)} -t {test} -P 16")
 
     for test in "set", "get":
-        report(f"{name}, {test.upper()} at pipeline 16", seconds)
+        with contextlib.closing(Meter(clock)) as meter:
+            report(f"{name}, {test.upper()} at pipeline 16", seconds, PAIRS * SLICES)
 
 
 def tls():
     with server(TLS_SERVER) as clock:
-        compare("TLS", clock, lambda is_on: TLS if is_on else PLAIN)
+        compare("TLS", clock, lambda _, is_on: TLS if is_on else PLAIN)
 
 
 def handshakes():
@@ -102,8 +152,8 @@ def handshakes():
 
 
 def acl():
-    def prepare(is_on):
-        say("acl setuser u on >p ~other:* ~key:* +@read +@write" if is_on else "acl deluser u")
+    def prepare(ask, is_on):
+        ask("acl setuser u on >p ~other:* ~key:* +@read +@write" if is_on else "acl deluser u")
         return f"{PLAIN} --user u -a p" if is_on else PLAIN
 
     with server() as clock:
@@ -111,8 +161,8 @@ def acl():
 
 
 def slot_stats():
-    def prepare(is_on):
-        say(f"config set cluster-slot-stats-enabled {'yes' if is_on else 'no'}")
+    def prepare(ask, is_on):
+        ask(f"config set cluster-slot-stats-enabled {'yes' if is_on else 'no'}")
         return PLAIN
 
     with server("--cluster-enabled yes") as clock:
@@ -137,7 +187,7 @@ def generator():
     with server():
         for pipeline, count in (1, 100_000), (16, 800_000), (64, 1_600_000):
             for test in "set", "get":
-                report(f"generator's time, {test.upper()} at pipeline {pipeline}", seconds)
+                report(f"generator's time, {test.upper()} at pipeline {pipeline}", seconds, PAIRS)
 
 
 ALL = {each.__name__: each for each in (tls, handshakes, acl, slot_stats, slow_script, generator)}

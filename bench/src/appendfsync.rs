@@ -8,7 +8,7 @@ use tessera_cli::load::{self, Load, Order, Table, ratio, thousands};
 
 use crate::compare::{measure, median};
 use crate::server::{Program, Server};
-use crate::workload::Workload;
+use crate::workload::{Workload, set_all};
 
 /// The options of a comparison.
 #[derive(Clone, Debug)]
@@ -50,21 +50,41 @@ struct Measured {
 pub fn run(plan: &Plan) -> Result<()> {
     let empty = vec![Measured::default(); POLICIES.len() * plan.pipelines.len()];
     let mut measured = [empty.clone(), empty];
+    let mut servers = Vec::new();
+    for (policy, (_, lines)) in POLICIES.iter().enumerate() {
+        for (side, program) in plan.programs.iter().enumerate() {
+            servers.push((side, policy, start(plan, program, lines)?));
+        }
+    }
+    // All servers take turns, since the speed of the machine and of its disk changes.
     for round in 0..plan.rounds {
-        for (program, measured) in plan.programs.iter().zip(&mut measured) {
-            eprintln!("round {} of {}: {}", round + 1, plan.rounds, program.name);
-            measure_round(plan, program, measured)?;
+        eprintln!("round {} of {}", round + 1, plan.rounds);
+        for (depth, &pipeline) in plan.pipelines.iter().enumerate() {
+            for (side, policy, server) in &servers {
+                let measured = &mut measured[*side][policy * plan.pipelines.len() + depth];
+                measure_once(plan, server, pipeline, measured)?;
+            }
         }
     }
     print_report(plan, &measured);
     Ok(())
 }
 
-fn measure_round(plan: &Plan, program: &Program, measured: &mut [Measured]) -> Result<()> {
+/// Starts a server with all keys, and configures it by these commands.
+fn start(plan: &Plan, program: &Program, lines: &[&str]) -> Result<Server> {
     let server = Server::start(program, plan.server_core, false)?;
+    measure(&server, &set_all(plan.keys, plan.value_size, plan.connections))?;
     // Rewrites are measured elsewhere.
     server.say("CONFIG SET auto-aof-rewrite-percentage 0")?;
-    let load = |workload: Workload, pipeline: usize| Load {
+    lines.iter().try_for_each(|line| server.say(line))?;
+    while server.info("persistence", "aof_rewrite_in_progress")? != "0" {
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    Ok(server)
+}
+
+fn measure_once(plan: &Plan, server: &Server, pipeline: usize, into: &mut Measured) -> Result<()> {
+    let [writes, reads] = [Workload::Set, Workload::Get].map(|workload| Load {
         templates: workload.templates(plan.value_size),
         connections: plan.connections,
         pipeline,
@@ -72,27 +92,18 @@ fn measure_round(plan: &Plan, program: &Program, measured: &mut [Measured]) -> R
         duration: Some(plan.duration),
         seed: pipeline as u64,
         ..Load::default()
-    };
+    });
+    into.writes.push(measure(server, &writes)?.throughput);
     let node = std::slice::from_ref(server.node());
-    let mut measured = measured.iter_mut();
-    for (_, lines) in POLICIES {
-        lines.iter().try_for_each(|line| server.say(line))?;
-        while server.info("persistence", "aof_rewrite_in_progress")? != "0" {
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        for (&pipeline, measured) in plan.pipelines.iter().zip(measured.by_ref()) {
-            let writes = load(Workload::Set, pipeline);
-            measured.writes.push(measure(&server, &writes)?.throughput);
-            let reads = load(Workload::Get, pipeline);
-            let read = std::thread::scope(|scope| {
-                let writing = scope.spawn(|| load::run(node, &writes));
-                let read = load::run(node, &reads);
-                writing.join().expect("it does not panic")?;
-                read
-            })?;
-            measured.reads.push(read.throughput());
-        }
-    }
+    let read = std::thread::scope(|scope| {
+        let writing = scope.spawn(|| load::run(node, &writes));
+        let read = load::run(node, &reads);
+        writing.join().expect("it does not panic")?;
+        read
+    })?;
+    into.reads.push(read.throughput());
+    // The next server must not share the disk with this one's last writes.
+    rustix::fs::sync();
     Ok(())
 }
 

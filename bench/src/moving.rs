@@ -22,6 +22,8 @@ use crate::workload::{Workload, set_all};
 const NODES: usize = 3;
 /// How long the slots may take to move.
 const PATIENCE: Duration = Duration::from_secs(600);
+/// How long the same clients are measured without a move.
+const BASELINE: Duration = Duration::from_secs(4);
 /// Members that are added to the sorted set at once.
 const PORTION: u64 = 1000;
 
@@ -141,11 +143,19 @@ fn measure(plan: &Plan, program: &Program, way: Way) -> Result<Moved> {
     let pace = if plan.closed_loop { Pace::AtMost } else { Pace::Fixed };
     let pace = (!plan.flood).then_some(pace(speed / 2.0));
     let paced = Load { pace, ..full };
-    let before = load::run_in_cluster(&targets(plan, &nodes)?, &paced)?;
+    let ((), before, _) = beside_load(plan, &nodes, &paced, || {
+        std::thread::sleep(BASELINE);
+        Ok(())
+    })?;
 
-    let (took, meanwhile, pause) = beside_load(plan, &nodes, &paced, || match way {
-        Way::Whole => move_whole(plan, &nodes),
-        Way::KeyByKey => move_key_by_key(plan, &nodes),
+    let (took, meanwhile, pause) = beside_load(plan, &nodes, &paced, || {
+        let started = Instant::now();
+        match way {
+            Way::Whole => move_whole(plan, &nodes)?,
+            Way::KeyByKey => move_key_by_key(plan, &nodes)?,
+        }
+        let took = started.elapsed();
+        await_cleanup(plan, &nodes[0]).map(|()| took)
     })?;
     let after = keys(&nodes)?;
     // The client that waits has a key of its own.
@@ -190,13 +200,13 @@ fn add_sorted_set(plan: &Plan, node: &Server) -> Result<()> {
     Ok(())
 }
 
-/// Moves slots while clients go on: how long it took, what they saw, and the longest wait.
-fn beside_load(
+/// Acts while clients go on. Gives the action's result, what they saw, and the longest wait.
+fn beside_load<T>(
     plan: &Plan,
     nodes: &[Server],
     load: &Load,
-    action: impl FnOnce() -> Result<()>,
-) -> Result<(Duration, Outcome, Duration)> {
+    action: impl FnOnce() -> Result<T>,
+) -> Result<(T, Outcome, Duration)> {
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let loaded = scope.spawn(|| -> Result<Outcome> {
@@ -210,15 +220,11 @@ fn beside_load(
             Ok(all)
         });
         let waiting = scope.spawn(|| longest_wait(plan, nodes, &is_over));
-        let started = Instant::now();
         let done = action();
-        let took = started.elapsed();
-        let done = done.and_then(|()| await_cleanup(plan, &nodes[0]));
         is_over.store(true, Relaxed);
         let loaded = loaded.join().expect("it does not panic");
         let waited = waiting.join().expect("it does not panic");
-        done?;
-        Ok((took, loaded.context("the load")?, waited.context("the client that waits")?))
+        Ok((done?, loaded.context("the load")?, waited.context("the client that waits")?))
     })
 }
 
@@ -286,7 +292,7 @@ fn move_whole(plan: &Plan, nodes: &[Server]) -> Result<()> {
             "failed" | "cancelled" => bail!("the migration is {state}"),
             _ => ensure!(Instant::now() < deadline, "the slots are still on the move"),
         }
-        std::thread::sleep(Duration::from_millis(2));
+        std::thread::sleep(Duration::from_millis(20));
     }
 }
 
