@@ -107,7 +107,8 @@ pub enum Effect {
     /// keep their state; before the first of these, every slot is `Remote { owner: None }`.
     SetSlots(Vec<(SlotRange, SlotState)>),
     /// Delete the keys of slots that are another node's: this one served them before, or has taken
-    /// over from one that did.
+    /// over from one that did. The deletion goes to the log, so it is never asked for while a
+    /// manual failover is under way.
     DropKeys(Box<SlotSet>),
     /// Delete all keys (CLUSTER RESET of a replica).
     DropAllKeys,

@@ -2,6 +2,7 @@
 //!
 //! They are left when a primary fails before it has deleted the keys of slots that it gave away.
 //! Its replica still has them when it takes over. A node that loads old files may have some, too.
+//! A primary also keeps the keys of slots that it loses while its replica is taking over.
 //!
 //! They are deleted once their slots' owner has said, after this node became a primary, that the
 //! slots are its own. Before that this node cannot know whether it should own them itself.

@@ -60,7 +60,7 @@ pub(crate) struct Server {
     asked_until: AtomicU64,
     /// A replica is about to take over from this node: nothing more may be appended to the log, not
     /// even a PING, so that the replica can have all of it, and this node follow it without a full
-    /// synchronisation.
+    /// synchronisation. The only exception is the end of an import of slots, with its deletions.
     pub(crate) log_closed: AtomicBool,
     pub(crate) deferred: crate::deferred::DeferredQueue,
     /// The queue of the thread that sends keys to other servers.

@@ -267,7 +267,7 @@ impl Cluster {
 
     /// Has the keys deleted that this node holds in slots of others, as soon as it is sure of them.
     pub(super) fn drop_strays(&mut self) {
-        if !self.strays.is_looking() || self.is_behind() {
+        if !self.strays.is_looking() || self.may_be_replaced() {
             return;
         }
         let found = self.strays.take_found(&self.nodes, &self.open);
@@ -294,9 +294,12 @@ impl Cluster {
     /// Whether this node may have a successor that it has not heard of. An epoch that it took
     /// without a vote would undo that failover.
     pub(super) fn may_be_replaced(&self) -> bool {
-        self.is_behind()
-            || self.manual.replica().is_some()
-            || self.around.now() < self.contested_until
+        self.is_behind() || self.is_contested()
+    }
+
+    /// Whether a replica of this node has asked for its place, and may still get it.
+    pub(super) fn is_contested(&self) -> bool {
+        self.manual.replica().is_some() || self.around.now() < self.contested_until
     }
 
     pub(super) fn update_state(&mut self) {

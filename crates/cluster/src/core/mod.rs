@@ -272,6 +272,7 @@ impl Cluster {
         }
         Ownership {
             is_behind: self.may_be_replaced() || self.attention.is_waking(self.around.now()),
+            is_contested: self.is_contested(),
             nodes: &mut self.nodes,
             open: &mut self.open,
             epochs: &mut self.epochs,

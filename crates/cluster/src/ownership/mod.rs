@@ -49,6 +49,8 @@ pub(crate) struct Ownership<'a> {
     /// This node may have been replaced without knowing it. A new epoch would then take all slots
     /// from its successor.
     pub(crate) is_behind: bool,
+    /// A replica of this node is taking over.
+    pub(crate) is_contested: bool,
 }
 
 impl Ownership<'_> {

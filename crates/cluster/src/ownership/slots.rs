@@ -146,6 +146,10 @@ impl Ownership<'_> {
             // Without its keys it would become a replica whose offset promises data that it lacks.
             return vec![Outcome::HasStrays];
         }
+        if !taken.mine.is_empty() && self.is_contested {
+            // The replica may win these slots too. It may also have been told where the log ends.
+            return vec![Outcome::HasStrays];
+        }
         if !taken.mine.is_empty() {
             if me.slots.is_empty() {
                 let name = self.nodes.name_of(sender);

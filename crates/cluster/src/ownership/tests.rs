@@ -24,6 +24,7 @@ impl Owner {
     fn borrow(&mut self) -> Ownership<'_> {
         Ownership {
             is_behind: false,
+            is_contested: false,
             nodes: &mut self.nodes,
             open: &mut self.open,
             epochs: &mut self.epochs,

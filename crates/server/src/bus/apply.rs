@@ -134,6 +134,8 @@ impl Applier {
             Task::Effect(effect) => self.apply(thread, effect),
             Task::Reply(client, value) => self.server.complete(&client, value),
             Task::Answer(client, answer) => self.server.answer(&client, answer),
+            // The new primary has inherited the import, and ends it.
+            Task::CleanUp(_) if self.server.engine.mode().any(Mode::REPLICA) => {}
             Task::CleanUp(job) => {
                 self.drop_keys(thread, &job.slots);
                 let engine = &self.server.engine;
@@ -240,7 +242,8 @@ impl Applier {
         engine.stats.thread(thread).dirty.fetch_add(1, Relaxed);
     }
 
-    /// Has replicas delete the keys of a slot.
+    /// Has replicas delete the keys of a slot. An import may fail while a manual failover has
+    /// closed the log. The log gets that deletion too, or its readers would keep the keys.
     fn log_deletion(&self, thread: usize, slot: Slot) {
         let databases = self.server.engine.keyspace.enter(thread).lock(slot).databases();
         (0..databases).for_each(|db| self.log_deletion_in(thread, slot, db));
@@ -252,8 +255,7 @@ impl Applier {
         let mut cursor = 0;
         loop {
             let mut world = engine.keyspace.enter(thread);
-            let is_closed = self.server.log_closed.load(Acquire);
-            if engine.mode().any(Mode::REPLICA) || !engine.log.is_active() || is_closed {
+            if engine.mode().any(Mode::REPLICA) || !engine.log.is_active() {
                 return;
             }
             let (mut bytes, mut ends) = (Vec::new(), vec![0]);

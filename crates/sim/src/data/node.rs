@@ -317,13 +317,14 @@ impl Node {
     }
 
     /// Deletes the keys of slots that now belong to another node, here and on this node's replicas.
+    /// Even a closed log gets the deletion, or its readers would keep the keys.
     fn drop_keys(&mut self, slots: &SlotSet, ctx: &mut Ctx<'_>) {
+        assert!(!self.is_replica(), "a replica changes its data only as its primary says");
         let (engine, before) = (Arc::clone(&self.engine), self.engine.log.offset());
-        let is_told = !self.is_replica() && engine.log.is_active() && !self.host.noted().log_closed;
         let mut world = engine.keyspace.enter_exclusive();
         let mut flushed = Flushed::default();
         for slot in slots.iter() {
-            if is_told {
+            if engine.log.is_active() {
                 world.lock(slot).keys(0, usize::MAX, |key| {
                     engine.log.append_command(0, &[b"DEL", key]);
                 });
@@ -340,6 +341,10 @@ impl Node {
     /// Deletes the keys of slots whose import has failed.
     fn clean_up(&mut self, ctx: &mut Ctx<'_>) {
         let failed = std::mem::take(&mut self.host.noted().failed);
+        if self.is_replica() {
+            // The new primary has inherited the imports, and ends them.
+            return;
+        }
         for job in failed {
             self.drop_keys(&job.slots, ctx);
             let before = self.engine.log.offset();

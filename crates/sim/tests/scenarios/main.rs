@@ -3,6 +3,7 @@
 mod night;
 
 mod better_replica;
+mod closed_log;
 mod data;
 mod failover;
 mod formation;

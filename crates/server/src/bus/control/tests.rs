@@ -57,7 +57,7 @@ async fn a_link_that_has_ended_is_forgotten() {
 }
 
 #[test]
-fn keys_of_lost_slots_are_dropped_and_replicas_told_unless_the_history_has_ended() {
+fn keys_of_lost_slots_are_dropped_and_replicas_told_even_if_the_log_is_closed() {
     for log_closed in [false, true] {
         let control = control();
         let engine = &control.server.engine;
@@ -70,7 +70,7 @@ fn keys_of_lost_slots_are_dropped_and_replicas_told_unless_the_history_has_ended
         control.server.log_closed.store(log_closed, Release);
         control.applier.as_ref().expect("of a cluster").drop_keys(0, &SlotSet::from_iter([slot]));
         assert_eq!(engine.keyspace.peek_len(slot), 0);
-        assert_eq!(engine.log.offset() == end, log_closed, "closed: {log_closed}");
+        assert!(engine.log.offset() > end, "closed: {log_closed}");
     }
 }
 
