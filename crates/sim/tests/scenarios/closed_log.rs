@@ -68,3 +68,17 @@ fn a_target_drops_the_keys_of_a_failed_import_with_its_replica() {
     world.run_for(100);
     assert!(!world.takes_writes(TARGET) && !has_key(&world, TARGET + SHARDS));
 }
+
+#[test]
+fn a_slot_that_moves_back_does_not_revive_its_stray_keys() {
+    let (mut world, heir) = (handed_over_with_a_closed_log(), SOURCE + SHARDS);
+    world.order(TARGET, &format!("DEL {KEY}"));
+    world.mend_network();
+    world.run_for(300);
+    world.command(heir, "FAILOVER TAKEOVER");
+    world.run_for(100);
+    assert!(has_key(&world, heir));
+    begin_move(&mut world, TARGET, heir);
+    wait(&mut world, |world| world.hand_overs().len() == 2);
+    assert!(!has_key(&world, heir));
+}

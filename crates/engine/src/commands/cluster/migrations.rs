@@ -360,6 +360,11 @@ fn establish(cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     }
     let nodes = (source, view.myself().id);
     let job = SlotMigration::new(name, Operation::Import, slots, nodes, cx.now);
+    if job.slots.iter().any(|slot| cx.engine.keyspace.peek_len(slot) > 0) {
+        // Stray keys go first. The source may have deleted them, and they would come back.
+        cx.engine.host().clean_up(&Arc::new(job));
+        return Err(Busy::WORLD.into());
+    }
     cx.reply.ok();
     cx.engine.begin_import(cx.session, job)?;
     cx.session.keep_reply(cx.reply);
