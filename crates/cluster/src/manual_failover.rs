@@ -16,6 +16,8 @@ pub(crate) enum ManualFailover {
     /// No failover is under way.
     #[default]
     None,
+    /// A primary whose replica must wait, because it may still need a higher epoch for new slots.
+    Postponed { replica: NodeId, end: Millis },
     /// A primary whose replica asks to replace it.
     Yielding { replica: NodeId, end: Millis, paused: bool },
     /// A replica that waits until it has all that its primary wrote.
@@ -59,7 +61,8 @@ impl ManualFailover {
     fn end(self) -> Option<Millis> {
         match self {
             ManualFailover::None => None,
-            ManualFailover::Yielding { end, .. }
+            ManualFailover::Postponed { end, .. }
+            | ManualFailover::Yielding { end, .. }
             | ManualFailover::CatchingUp { end, .. }
             | ManualFailover::Ready { end } => Some(end),
         }
@@ -83,6 +86,14 @@ impl ManualFailover {
         self.reset(around);
         *self = ManualFailover::Ready { end: end_after(1, around) };
         Next::Stand
+    }
+
+    /// MFSTART has arrived, and this node cannot yield yet.
+    pub(crate) fn postpone(&mut self, nodes: &Nodes, around: &mut Surroundings, sender: NodeId) {
+        if nodes.get(sender).is_some_and(|node| node.is_replica_of(nodes.my_id())) {
+            self.reset(around);
+            *self = ManualFailover::Postponed { replica: sender, end: end_after(1, around) };
+        }
     }
 
     /// MFSTART has arrived.

@@ -96,6 +96,12 @@ impl OpenSlots {
         self.outdone.contains(&former)
     }
 
+    /// Whether a healthy primary may still have to be outdone.
+    pub(crate) fn awaits_former_owner(&self, nodes: &Nodes) -> bool {
+        let mut formers = self.outdone.iter().filter_map(|id| nodes.get(*id));
+        formers.any(|node| node.is_primary() && node.is_healthy())
+    }
+
     /// The former owner of slots has given them up, or was beaten.
     pub(crate) fn has_outdone(&mut self, former: NodeId) {
         self.outdone.remove(&former);

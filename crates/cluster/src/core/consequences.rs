@@ -7,7 +7,7 @@ use crate::failure::Finding;
 use crate::guests::{handshake_timeout, place_for};
 use crate::links::End;
 use crate::lost_data::OwnFailure;
-use crate::manual_failover::Next;
+use crate::manual_failover::{ManualFailover, Next};
 use crate::node::Source;
 use crate::ownership::Outcome;
 use crate::surroundings::Step;
@@ -216,6 +216,25 @@ impl Cluster {
     }
 
     // ---- manual failover and lost data
+
+    /// A replica asks for this node's place. Slots that have just come must be safe first: a higher
+    /// epoch for them would undo the failover, and without it their latest writes would be lost.
+    pub(super) fn take_failover_start(&mut self, replica: NodeId) {
+        match self.open.awaits_former_owner(&self.nodes) {
+            true => self.manual.postpone(&self.nodes, &mut self.around, replica),
+            false => self.manual.take_start(&self.nodes, &mut self.around, replica),
+        }
+    }
+
+    pub(super) fn tick_manual_failover(&mut self) {
+        let next = self.manual.tick(&mut self.around);
+        self.act_on_manual_failover(next);
+        if let ManualFailover::Postponed { replica, .. } = self.manual
+            && !self.open.awaits_former_owner(&self.nodes)
+        {
+            self.manual.take_start(&self.nodes, &mut self.around, replica);
+        }
+    }
 
     pub(super) fn act_on_manual_failover(&mut self, next: Next) {
         match next {

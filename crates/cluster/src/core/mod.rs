@@ -267,7 +267,7 @@ impl Cluster {
     }
 
     fn ownership(&mut self) -> Ownership<'_> {
-        if self.has_overslept() {
+        if self.has_overslept() || self.is_contested() {
             self.open.outdo_nobody();
         }
         Ownership {

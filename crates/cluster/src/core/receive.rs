@@ -146,7 +146,7 @@ impl Cluster {
             }
             (Body::MfStart, Some(sender)) => {
                 self.hear_new_role(sender, header);
-                self.manual.take_start(&self.nodes, &mut self.around, sender);
+                self.take_failover_start(sender);
             }
             (Body::Update { node, config_epoch, slots }, Some(_)) => {
                 let outcomes = self.ownership().take_update(node, config_epoch, &slots);

@@ -34,8 +34,7 @@ impl Cluster {
         self.act_on_claims(outcomes);
         self.ask_former_owners();
         self.search.tick(&self.nodes, &self.links, &mut self.around);
-        let next = self.manual.tick(&mut self.around);
-        self.act_on_manual_failover(next);
+        self.tick_manual_failover();
         self.tick_lost_data();
         self.drop_strays();
         self.retry_deferred_votes();

@@ -149,3 +149,32 @@ fn a_slot_that_is_granted_to_a_rival_is_not_defended_against_it() {
         assert_eq!(node.cluster.claims().slots.contains(IMPORTED), keeps, "node {target}");
     }
 }
+
+/// Node 1 has just taken a slot from node 2 as a whole, and its replica asks for its place.
+fn asked_after_a_hand_over(request: Body) -> Node {
+    let mut node = with_rival(1);
+    let (slots, link) = (SlotSet::from_iter([Slot::from_low_bits(7000)]), node.accept());
+    assert_eq!(node.cluster.take_slots(at(node.now), &slots, id(2)), Ok(()));
+    node.receive(link, Header { current_epoch: Epoch(7), ..header(4) }, request);
+    node
+}
+
+#[test]
+fn a_manual_failover_waits_until_the_former_owner_is_outdone() {
+    let mut node = asked_after_a_hand_over(Body::MfStart);
+    let pauses = |node: &mut Node| {
+        node.pass(100);
+        node.effects().iter().any(|effect| matches!(effect, Effect::PauseWrites { .. }))
+    };
+    assert!(!pauses(&mut node));
+    hear(&mut node, claim(2, 8, false));
+    assert_eq!(epoch(&node), 9);
+    assert!(pauses(&mut node));
+}
+
+#[test]
+fn a_former_owner_is_not_outdone_during_a_forced_failover() {
+    let mut node = asked_after_a_hand_over(Body::AuthRequest);
+    hear(&mut node, claim(2, 6, false));
+    assert_eq!(epoch(&node), 5);
+}
