@@ -57,6 +57,9 @@ pub(crate) fn write(register: Register<'_>, epochs: &Epochs) -> String {
     if !rivals.is_empty() {
         text.push_str(&format!(" slotRivals {rivals}"));
     }
+    if register.open.has_successor && !register.open.importing().is_empty() {
+        text.push_str(" hasSuccessor 1");
+    }
     text + "\n"
 }
 
@@ -133,6 +136,7 @@ impl Parser<'_> {
             match name.to_ascii_lowercase().as_str() {
                 "currentepoch" => self.current_epoch = epoch(value, "current epoch")?,
                 "lastvoteepoch" => self.last_vote = epoch(value, "vote's epoch")?,
+                "hassuccessor" => self.open.has_successor = *value == "1",
                 "slotrivals" => {
                     self.open.rivals = Rivals::parse(value).ok_or("slotRivals is malformed")?;
                 }

@@ -35,7 +35,7 @@ pub(crate) struct OpenSlots {
     outdone: BTreeSet<NodeId>,
     pub(crate) rivals: Rivals,
     /// Another node of this shard has replaced this one, which may have kept a few slots. The
-    /// imports are the successor's to end.
+    /// imports are the successor's to end. nodes.conf says so as long as there are any.
     pub(crate) has_successor: bool,
 }
 

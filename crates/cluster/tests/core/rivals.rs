@@ -40,6 +40,14 @@ fn with_rival(me: u8) -> Node {
     node
 }
 
+/// The node as it starts from the last nodes.conf that it has written.
+fn restarted(mut node: Node) -> Node {
+    let saved = node.batches().into_iter().rev().find_map(|batch| batch.save);
+    let mut node = Node::from_conf(&node.cluster.last_save().or(saved).expect("a change").text);
+    pass_in_majority(&mut node, 3000);
+    node
+}
+
 fn epoch(node: &Node) -> u64 {
     node.cluster.claims().config_epoch.0
 }
@@ -100,10 +108,13 @@ fn a_replaced_primary_with_a_last_slot_leaves_its_imports_to_its_successor() {
     let (mut imported, mut released) = (claim(4, 8, false), header(3));
     imported.slots.insert(Slot::MAX);
     released.slots = released.slots.iter().filter(|slot| *slot != Slot::MAX).collect();
-    for news in [imported, released] {
+    for (news, restarts) in [(imported.clone(), false), (imported, true), (released, false)] {
         let mut node = with_rival(1);
         node.command(&format!("setslot {} importing {}", Slot::MAX, id(3)));
         hear(&mut node, claim(4, 7, false));
+        if restarts {
+            node = restarted(node);
+        }
         hear(&mut node, news);
         assert_eq!(node.cluster.claims().slots.iter().collect::<Vec<_>>(), [IMPORTED]);
     }
