@@ -92,10 +92,13 @@ impl Rivals {
         true
     }
 
-    /// The value of the variable in nodes.conf, such as `id:7:9-12,id:7`. Empty without rivals.
+    /// The value of the variable in nodes.conf, such as `id:7:9-12:+7,id:7`. Empty without rivals.
+    /// A range with a plus sign names slots that this replica's primary has claimed.
     pub(crate) fn to_text(&self) -> String {
         let of_one = |(id, rival): (&NodeId, &Rival)| {
-            rival.slots.ranges().fold(id.to_string(), |text, range| text + &format!(":{range}"))
+            let slots = rival.slots.ranges().map(|range| format!(":{range}"));
+            let claimed = rival.claimed.ranges().map(|range| format!(":+{range}"));
+            slots.chain(claimed).fold(id.to_string(), |text, range| text + &range)
         };
         self.0.iter().map(of_one).collect::<Vec<_>>().join(",")
     }
@@ -110,9 +113,15 @@ impl Rivals {
         };
         let rival = |text: &str| {
             let (id, ranges) = text.split_once(':')?;
-            let ranges: Vec<SlotRange> = ranges.split(':').map(range).collect::<Option<_>>()?;
-            let slots = ranges.into_iter().flat_map(SlotRange::slots).collect();
-            Some((id.parse().ok()?, Rival { slots, ..Rival::default() }))
+            let mut rival = Rival::default();
+            for text in ranges.split(':') {
+                let (slots, text) = match text.strip_prefix('+') {
+                    Some(text) => (&mut rival.claimed, text),
+                    None => (&mut rival.slots, text),
+                };
+                *slots = union(slots, &range(text)?.slots().collect());
+            }
+            Some((id.parse().ok()?, rival))
         };
         text.split(',').map(rival).collect::<Option<_>>().map(Rivals)
     }

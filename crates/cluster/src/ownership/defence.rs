@@ -52,10 +52,11 @@ impl Ownership<'_> {
         let is_mine = self.nodes.me().is_replica_of(sender) && header.primary.is_none();
         let is_current = |node: &&Node| is_mine && header.config_epoch >= node.config_epoch;
         let Some(primary) = self.nodes.get(sender).filter(is_current) else { return };
+        let before = self.open.rivals.clone();
         let claimed = self.open.rivals.note_claim(&header.slots);
         let gone = minus(&minus(&claimed, &header.slots), primary.slots.set());
-        if !gone.is_empty() {
-            self.open.rivals.give_up(&gone);
+        self.open.rivals.give_up(&gone);
+        if self.open.rivals != before {
             self.around.save_lazily();
         }
     }

@@ -189,3 +189,20 @@ fn a_former_owner_is_not_outdone_during_a_forced_failover() {
     hear(&mut node, claim(2, 6, false));
     assert_eq!(epoch(&node), 5);
 }
+
+/// Whether a replica opens the import again when it takes over after the rival's claim.
+fn resumes_import(mut node: Node) -> bool {
+    hear(&mut node, claim(3, 6, true));
+    node.command("failover takeover");
+    format!("{:?}", node.command("nodes")).contains("[0-<-")
+}
+
+#[test]
+fn a_replica_forgets_a_rival_if_the_slot_has_moved_back_during_its_restart() {
+    let mut node = with_rival(4);
+    hear(&mut node, claim(1, 5, true));
+    let mut node = restarted(node);
+    hear(&mut node, claim(3, 6, true));
+    hear(&mut node, claim(1, 5, false));
+    assert!(!resumes_import(node));
+}
