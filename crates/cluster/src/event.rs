@@ -127,6 +127,8 @@ pub enum Event {
     Synchronised {
         /// The open slots.
         open_slots: String,
+        /// The primary's [`Cluster::slot_rivals`](crate::Cluster::slot_rivals).
+        rivals: String,
     },
     /// Writes are paused, as [`Effect::PauseWrites`](crate::Effect::PauseWrites) asked.
     WritesPaused {

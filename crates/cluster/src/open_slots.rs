@@ -249,6 +249,10 @@ impl OpenSlots {
                 *from = taker;
                 return true;
             }
+            if nodes.me().is_replica_of(taker) {
+                // The primary's claim has overtaken its SETSLOT NODE.
+                self.rivals.add(nodes, *from, &SlotSet::from_iter([*slot]));
+            }
             let text = format!("Slot {slot} is no longer being imported from node {from}");
             around.log(LogLevel::Notice, text);
             false

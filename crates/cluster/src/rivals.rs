@@ -7,7 +7,7 @@
 //! So each node of the source's shard is a *rival* until it has spoken without the slot. A rival's
 //! claim does not take the slot from this node, which takes a higher epoch instead. Replicas note
 //! rivals too, for the case that they take over. nodes.conf keeps them in a variable, which Redis
-//! and Valkey pass over.
+//! and Valkey pass over. A full synchronisation brings them in a field of the payload.
 
 use crate::nodes::Nodes;
 use crate::slot_sets::{common, minus, union};
@@ -75,6 +75,12 @@ impl Rivals {
             all = union(&all, &rival.claimed);
         }
         all
+    }
+
+    /// This replica takes the rivals of its primary, which has claimed all their slots.
+    pub(crate) fn adopt(&mut self, text: &str) {
+        *self = Rivals::parse(text).unwrap_or_default();
+        self.note_claim(&SlotSet::FULL);
     }
 
     /// This replica has another primary, which has claimed nothing yet.

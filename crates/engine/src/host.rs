@@ -383,6 +383,10 @@ pub trait Host: Send + Sync {
     fn open_slots(&self) -> String {
         String::new()
     }
+    /// The nodes that may still claim imported slots, for the same data; empty: none.
+    fn slot_rivals(&self) -> String {
+        String::new()
+    }
     /// The answer of a transaction with CLUSTER commands: given back if the node has done already
     /// what these want; else the client gets it as from [`Host::answer`] when that is so. Called
     /// without any lock.

@@ -128,6 +128,11 @@ impl Host for ServerHost {
         server.cluster.as_ref().map_or_else(String::new, |cluster| cluster.open_slots())
     }
 
+    fn slot_rivals(&self) -> String {
+        let server = self.server();
+        server.cluster.as_ref().map_or_else(String::new, |cluster| cluster.slot_rivals())
+    }
+
     fn after_cluster(&self, client: &Arc<ClientInfo>, answer: Answer) -> Option<Answer> {
         let server = self.server();
         match &server.cluster {

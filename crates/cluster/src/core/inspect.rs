@@ -71,6 +71,12 @@ impl Cluster {
         self.open.to_field()
     }
 
+    /// The nodes that may still claim imported slots, for a replica that gets this node's data: the
+    /// field `cluster-slot-rivals` of the payload.
+    pub fn slot_rivals(&self) -> String {
+        self.open.rivals.to_text()
+    }
+
     /// This node's present claims.
     pub fn claims(&self) -> Claims<'_> {
         let me = self.nodes.me();

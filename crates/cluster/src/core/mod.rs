@@ -151,9 +151,10 @@ impl Cluster {
             }
             Event::Loading => self.loading(),
             Event::Loaded { offset } => self.loaded(offset),
-            Event::Synchronised { open_slots } => {
+            Event::Synchronised { open_slots, rivals } => {
                 if self.nodes.me().is_replica() {
                     self.open.take_field(&open_slots);
+                    self.open.rivals.adopt(&rivals);
                     self.around.changed();
                 }
             }

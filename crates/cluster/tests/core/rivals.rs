@@ -2,7 +2,7 @@
 
 use crate::common::{Node, at, header, id, three_shards};
 use tessera_cluster::bus::{Body, Header, PingKind};
-use tessera_cluster::{CannotTake, Effect};
+use tessera_cluster::{CannotTake, Effect, Event};
 use tessera_slot::{Epoch, Slot, SlotSet};
 
 /// Node 1 has imported this slot from node 3.
@@ -205,4 +205,25 @@ fn a_replica_forgets_a_rival_if_the_slot_has_moved_back_during_its_restart() {
     hear(&mut node, claim(3, 6, true));
     hear(&mut node, claim(1, 5, false));
     assert!(!resumes_import(node));
+}
+
+#[test]
+fn a_full_synchronisation_replaces_the_rivals_of_a_replica() {
+    let without_rival = |me| Node::from_conf(&three_shards(me));
+    let cases = [(with_rival(1), without_rival(4), true), (without_rival(1), with_rival(4), false)];
+    for (primary, mut replica, resumes) in cases {
+        let rivals = primary.cluster.slot_rivals();
+        replica.handle(Event::Synchronised { open_slots: String::new(), rivals });
+        assert_eq!(resumes_import(replica), resumes);
+    }
+}
+
+#[test]
+fn a_replica_that_misses_setslot_node_learns_the_rival_from_the_claim() {
+    let mut node = Node::from_conf(&three_shards(4));
+    hear(&mut node, claim(3, 3, true));
+    let open_slots = format!("{IMPORTED}<{},", id(3));
+    node.handle(Event::Synchronised { open_slots, rivals: String::new() });
+    hear(&mut node, claim(1, 5, true));
+    assert!(resumes_import(node));
 }

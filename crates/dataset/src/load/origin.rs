@@ -33,6 +33,8 @@ pub struct Origin {
     pub used_memory: Option<u64>,
     /// `cluster-slot-states`: the slots that are on the move from or to the writing server.
     pub open_slots: Option<String>,
+    /// `cluster-slot-rivals`: the nodes that may still claim slots of the writing server.
+    pub slot_rivals: Option<String>,
     /// `cluster-slot-imports`: the slots whose data other nodes were sending to the writing server.
     pub slot_imports: Option<String>,
     /// [`OWN_CHANGES`].
@@ -54,6 +56,7 @@ impl Origin {
             b"aof-base" | b"aof-preamble" => self.aof_base = number(value) == Some(1),
             b"used-mem" => self.used_memory = number(value),
             b"cluster-slot-states" => self.open_slots = String::from_utf8(value.to_vec()).ok(),
+            b"cluster-slot-rivals" => self.slot_rivals = String::from_utf8(value.to_vec()).ok(),
             b"cluster-slot-imports" => self.slot_imports = String::from_utf8(value.to_vec()).ok(),
             name if name == OWN_CHANGES.as_bytes() => self.own_changes = number(value) == Some(1),
             _ => {}
@@ -86,6 +89,7 @@ mod tests {
         let fields: [(&[u8], &[u8]); 12] = [
             (OWN_CHANGES.as_bytes(), b"1"),
             (b"cluster-slot-states", b"7>0123,"),
+            (b"cluster-slot-rivals", b"0123:7"),
             (b"cluster-slot-imports", b"x 1-2;"),
             (b"valkey-ver", b"9.1.0"),
             (b"redis-ver", b"7.2.4"),
@@ -110,6 +114,7 @@ mod tests {
             aof_base: true,
             used_memory: Some(1_048_576),
             open_slots: Some("7>0123,".to_owned()),
+            slot_rivals: Some("0123:7".to_owned()),
             slot_imports: Some("x 1-2;".to_owned()),
             own_changes: true,
         };

@@ -294,6 +294,11 @@ impl ClusterHandle {
         self.core.lock().open_slots()
     }
 
+    /// The rivals for this node's imported slots, for its replicas.
+    pub(crate) fn slot_rivals(&self) -> String {
+        self.core.lock().slot_rivals()
+    }
+
     /// Runs a CLUSTER subcommand; `argv` begins with its name.
     pub(crate) fn command(
         &self,

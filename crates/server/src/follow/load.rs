@@ -328,7 +328,8 @@ impl Follower {
         }
         if let Some(cluster) = &self.server.cluster {
             let open_slots = loaded.origin.open_slots.clone().unwrap_or_default();
-            cluster.event(Event::Synchronised { open_slots });
+            let rivals = loaded.origin.slot_rivals.clone().unwrap_or_default();
+            cluster.event(Event::Synchronised { open_slots, rivals });
             let imports = loaded.origin.slot_imports.as_deref().unwrap_or_default();
             self.server.engine.adopt_imports(imports);
         }

@@ -59,6 +59,8 @@ pub(super) fn begin_payload(
         let (open_slots, imports) = (engine.host().open_slots(), engine.imports_field());
         fields.extend((!open_slots.is_empty()).then_some(("cluster-slot-states", open_slots)));
         fields.extend((!imports.is_empty()).then_some(("cluster-slot-imports", imports)));
+        let rivals = engine.host().slot_rivals();
+        fields.extend((!rivals.is_empty()).then_some(("cluster-slot-rivals", rivals)));
     }
     if moment.has_own_changes {
         fields.push((OWN_CHANGES, "1".to_owned()));

@@ -137,6 +137,10 @@ impl Host for SimHost {
         self.noted().core.as_ref().map_or_else(String::new, |core| core.open_slots())
     }
 
+    fn slot_rivals(&self) -> String {
+        self.noted().core.as_ref().map_or_else(String::new, |core| core.slot_rivals())
+    }
+
     fn after_cluster(&self, _: &Arc<ClientInfo>, answer: Answer) -> Option<Answer> {
         Some(answer)
     }

@@ -233,7 +233,9 @@ impl Node {
         engine.log.adopt(grant.id, grant.offset, loaded.stream_db as u32);
         follower.session.db = loaded.stream_db;
         let open_slots = loaded.origin.open_slots.clone().unwrap_or_default();
-        self.host.with_core(|core, now| core.handle(now, Event::Synchronised { open_slots }));
+        let rivals = loaded.origin.slot_rivals.clone().unwrap_or_default();
+        self.host
+            .with_core(|core, now| core.handle(now, Event::Synchronised { open_slots, rivals }));
         engine.adopt_imports(loaded.origin.slot_imports.as_deref().unwrap_or_default());
         self.digest.compute(&engine.keyspace);
         self.incomplete = false;

@@ -102,6 +102,8 @@ impl Node {
         writer.aux(b"cluster-slot-imports", imports.as_bytes()).expect("memory takes all");
         let open = engine.host().open_slots();
         writer.aux(b"cluster-slot-states", open.as_bytes()).expect("memory takes all");
+        let rivals = engine.host().slot_rivals();
+        writer.aux(b"cluster-slot-rivals", rivals.as_bytes()).expect("memory takes all");
         for (link, (id, reader)) in readers {
             self.snapshot_started(link, reader, id, ctx);
         }
