@@ -201,7 +201,11 @@ impl Cluster {
             self.contested_until = self.around.now().plus(timeout);
         }
         match self.voter().take_request(candidate, header) {
-            Answer::Granted => self.send_to(candidate, Body::AuthAck),
+            Answer::Granted => {
+                let corrections = self.ownership().correct_candidate(candidate, header);
+                self.act_on_claims(corrections);
+                self.send_to(candidate, Body::AuthAck);
+            }
             Answer::Deferred | Answer::Denied => {}
         }
     }

@@ -183,6 +183,10 @@ impl Ownership<'_> {
         }
         let Some(node) = self.nodes.get_mut(owner) else { return Vec::new() };
         if node.config_epoch >= epoch {
+            // A node that has the highest epoch takes more slots without a new one.
+            if node.config_epoch == epoch && node.is_primary() {
+                self.place_disowned(owner, slots);
+            }
             return Vec::new();
         }
         node.config_epoch = epoch;

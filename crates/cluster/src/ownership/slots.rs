@@ -2,6 +2,7 @@
 
 use super::{Outcome, Ownership};
 use crate::bus::{Body, Header};
+use crate::node::Node;
 use crate::slot_sets::{common, minus, union};
 use crate::surroundings::Surroundings;
 use crate::{Effect, LogLevel};
@@ -25,6 +26,13 @@ struct Taken {
     mine: SlotSet,
     /// Whether any was this shard's.
     from_my_primary: bool,
+}
+
+/// The UPDATE that tells `node` which slots `owner` claims.
+fn correction(node: NodeId, owner: &Node, unclaimed: &SlotSet) -> Outcome {
+    let slots = Box::new(minus(owner.slots.set(), unclaimed));
+    let update = Body::Update { node: owner.id, config_epoch: owner.config_epoch, slots };
+    Outcome::Correct { node, update }
 }
 
 impl Ownership<'_> {
@@ -178,12 +186,33 @@ impl Ownership<'_> {
                 && node.slots.meets(&header.slots)
                 && !minus(&common(node.slots.set(), &header.slots), &unclaimed).is_empty()
         })?;
-        let update = Body::Update {
-            node: owner.id,
-            config_epoch: owner.config_epoch,
-            slots: Box::new(minus(owner.slots.set(), &unclaimed)),
+        Some(correction(sender, owner, &unclaimed))
+    }
+
+    /// Tells a candidate which of the slots that it asks for belong to other shards. It may have
+    /// missed their move, and would win them back without their keys. The rule of epochs does not
+    /// stop it if its primary has taken a higher epoch since.
+    pub(crate) fn correct_candidate(&self, candidate: NodeId, header: &Header) -> Vec<Outcome> {
+        let unclaimed = self.open.unclaimed();
+        let wanted = minus(&header.slots, &unclaimed);
+        let owners = self.nodes.iter().filter(|node| node.slots.meets(&wanted));
+        let remote = owners.filter(|node| !self.nodes.same_shard(node.id, candidate));
+        remote.map(|owner| correction(candidate, owner, &unclaimed)).collect()
+    }
+
+    /// A replica learns the new owner of slots that its primary no longer claims.
+    pub(super) fn place_disowned(&mut self, owner: NodeId, slots: &SlotSet) {
+        let Some(primary) = self.nodes.me().primary().and_then(|id| self.nodes.get(id)) else {
+            return;
         };
-        Some(Outcome::Correct { node: sender, update })
+        let moved = common(&common(slots, self.open.disowned()), primary.slots.set());
+        // The loss of the last slot may change this node's role, so it needs the owner's own word.
+        if !moved.is_empty() && moved != *primary.slots.set() && owner != primary.id {
+            self.nodes.assign(&moved, Some(owner));
+            self.open.changed_hands(&moved);
+            self.open.close_taken(self.nodes, self.around, owner, &moved);
+            self.around.changed_durably();
+        }
     }
 
     /// A node that is a replica now serves nothing.

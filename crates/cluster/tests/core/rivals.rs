@@ -1,7 +1,7 @@
 //! The limits of the defence of an imported slot: it must undo neither a failover nor a later move.
 
-use crate::common::{Node, at, header, id, three_shards};
-use tessera_cluster::bus::{Body, Header, PingKind};
+use crate::common::{Node, at, header, id, sent, three_shards};
+use tessera_cluster::bus::{Body, Header, MessageFlags, Packet, PingKind};
 use tessera_cluster::{CannotTake, Effect, Event};
 use tessera_slot::{Epoch, Slot, SlotSet};
 
@@ -226,4 +226,28 @@ fn a_replica_that_misses_setslot_node_learns_the_rival_from_the_claim() {
     node.handle(Event::Synchronised { open_slots, rivals: String::new() });
     hear(&mut node, claim(1, 5, true));
     assert!(resumes_import(node));
+}
+
+#[test]
+fn a_candidate_that_has_missed_a_move_does_not_win_the_slot_back() {
+    // Node 3 has taken the slot, with or without a new epoch. Node 1 has a higher one by now.
+    for taken_in in [3, 5] {
+        let [mut voter, mut replica] = [2, 4].map(|me| Node::from_conf(&three_shards(me)));
+        voter.connect_all();
+        hear(&mut voter, claim(3, taken_in, true));
+        hear(&mut voter, claim(1, 6, false));
+        hear(&mut replica, claim(1, 6, false));
+
+        let mut request = Header { current_epoch: Epoch(7), config_epoch: Epoch(6), ..header(4) };
+        request.message_flags |= MessageFlags::FORCE_ACK;
+        let (to_voter, to_replica) = (voter.accept(), replica.accept());
+        voter.batches();
+        voter.receive(to_voter, request, Body::AuthRequest);
+        let (_, first) = sent(&voter.effects()).remove(0);
+        let Packet::Full(header, body) = first else { panic!("{first:?}") };
+        replica.receive(to_replica, *header, body);
+
+        replica.command("failover takeover");
+        assert_eq!(*replica.cluster.claims().slots, claim(1, 6, false).slots, "epoch {taken_in}");
+    }
 }
