@@ -27,8 +27,9 @@ use tessera_store::Value;
 
 /// Elements that one command adds, as elsewhere.
 const ELEMENTS: usize = 64;
-/// Bytes that are collected before they are written.
-const CHUNK: usize = 32 << 10;
+/// Bytes that are collected before they are written. A migration's target runs them in one go,
+/// while its clients wait (`tessera-bench moving`).
+const CHUNK: usize = 8 << 10;
 /// The fields of a hash that have not been deleted are written, expired or not: the history says
 /// when they go.
 const ALL: u64 = 0;

@@ -36,10 +36,12 @@ impl Work {
         Work { least: 0.1, most: 1.0, longest_rest: Duration::from_millis(20) };
     /// A snapshot that a replica waits for: the history is kept for it all the while.
     pub(crate) const FULL_SYNC: Work = Work { least: 0.3, ..Work::SAVE };
+    /// The snapshot of slots that move. It must only keep up with [`Work::EXPORT`].
+    pub(crate) const EXPORT_WALK: Work = Work { least: 0.2, most: 0.2, ..Work::SAVE };
     /// Sending slots. The target spends about twice this thread's time on them, and it does so on a
     /// thread that serves clients (`tessera-bench moving`).
     pub(crate) const EXPORT: Work =
-        Work { least: 0.22, most: 0.22, longest_rest: Duration::from_millis(1) };
+        Work { least: 0.37, most: 0.37, longest_rest: Duration::from_millis(1) };
     /// Deleting the keys of slots that have moved. Changes of the cluster wait for it.
     pub(crate) const DELETE: Work =
         Work { least: 0.3, most: 0.3, longest_rest: Duration::from_micros(250) };
