@@ -185,8 +185,12 @@ impl IoThread {
     fn give_back(&mut self, rest: &[Request]) {
         for request in rest {
             let Some(conn) = self.conns.get_mut(request.conn) else { continue };
-            if conn.may_run() && !self.lists.ready.contains(&request.conn) {
-                conn.hold_up(State::Open);
+            if !conn.may_run() {
+                continue;
+            }
+            conn.hold_up(State::Open);
+            // A connection that has filled the batch is ready already.
+            if !self.lists.ready.contains(&request.conn) {
                 self.lists.ready.push(request.conn);
                 self.lists.touched.push(request.conn);
             }

@@ -66,6 +66,22 @@ fn a_slow_script_holds_its_own_keys_and_nobody_else() {
 }
 
 #[test]
+fn a_long_pipeline_in_the_batch_of_a_slow_script_runs_whole() {
+    let (_dir, server) = start(&["--io-threads", "1", "--enable-debug-command", "yes"]);
+    let [mut sleeping, mut slow, mut piping] = [(); 3].map(|()| server.wire());
+    piping.say("PING");
+    // The requests of both arrive while the thread sleeps, so they come into one batch.
+    sleeping.send(&command(&["DEBUG", "SLEEP", "0.3"])).expect("sent");
+    std::thread::sleep(Duration::from_millis(100));
+    slow.send(&command(&["EVAL", "for _ = 1, 5000000 do end", "0"])).expect("sent");
+    let pipeline = (0..100).flat_map(|number| command(&["ECHO", &number.to_string()]));
+    piping.send(&Vec::from_iter(pipeline)).expect("sent");
+    for number in 0..100 {
+        assert_eq!(piping.answer().expect("an answer").text(), number.to_string());
+    }
+}
+
+#[test]
 fn endless_scripts_within_each_other_are_all_ended() {
     let temp = tempfile::tempdir().expect("a directory");
     let server =
