@@ -426,7 +426,7 @@ impl Engine {
         if let Some(request) = after.as_mut().and_then(|after| after.request.take()) {
             self.blocking.register(db, session, protocol, request);
         }
-        if !has_news && after.is_none() {
+        if !has_news && after.is_none() && db.changed.is_empty() {
             return None;
         }
         let left = self.serve_waiters(db, turn.config, has_changed, *after.unwrap_or_default());

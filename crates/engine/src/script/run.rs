@@ -325,6 +325,9 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
 
     /// Runs a command, whose reply is appended.
     fn run_command(&mut self, args: Args<'_>, reply: &mut Reply) -> Result<(), Refusal> {
+        if self.ended.is_some() {
+            return Err(Refusal::End(ENDED));
+        }
         let engine = self.cx.engine;
         let Some((command, index)) = engine.find(args) else {
             return self.refuse(None, "Unknown command called from script".into());

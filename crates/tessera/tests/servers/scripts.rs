@@ -377,6 +377,21 @@ fn a_script_that_cannot_go_on_is_undone_here_and_on_replicas() {
 }
 
 #[test]
+fn a_write_that_is_undone_does_not_swallow_an_invalidation() {
+    let (_dir, server) = start(&["--io-threads", "1", "--busy-reply-threshold", "50"]);
+    let [mut caching, mut blocked] = [(); 2].map(|()| server.wire());
+    for line in ["HELLO 3", "SET k 1", "CLIENT TRACKING ON", "GET k"] {
+        caching.say(line);
+    }
+    // With a blocked client, a script's changes are collected after each of its commands.
+    blocked.send(&command(&["BLPOP", "list", "0"])).expect("sent");
+    let _holding = hold(server.port, &["EVAL", ENDLESS, "1", "held"], "held");
+    assert!(server.wire().ask(&["EVAL", OPAQUE, "0", "incr k", "get held"]).is_error("BUSY"));
+    server.say("INCR k");
+    assert_eq!(caching.answer().expect("a push").array()[0].text(), "invalidate");
+}
+
+#[test]
 fn migrate_does_not_end_a_script_that_has_written() {
     let [(_dir, server), (_other, target)] = [(); 2].map(|()| start(&["--io-threads", "2"]));
     let (mut wire, mut migrating) = (server.wire(), server.wire());

@@ -70,9 +70,6 @@ impl Run<'_, '_, '_, '_> {
     /// Prepares for a command whose slots are locked. A command with an effect needs the turn, or
     /// its keys in the undo log.
     pub(super) fn admit(&mut self, command: &Command, args: Args<'_>) -> Result<(), Refusal> {
-        if self.ended.is_some() {
-            return Err(Refusal::End(ENDED));
-        }
         if self.undo.is_none() {
             if !command.flags.any(TOLD) || self.reaching.is_some() || !self.may_run_again() {
                 return Ok(());
