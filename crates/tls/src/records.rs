@@ -75,7 +75,10 @@ fn act<Side>(
         (ConnectionState::ReadTraffic(mut traffic), Task::Decrypt(plain)) => {
             while let Some(record) = traffic.next_record().transpose()? {
                 discard += record.discard;
-                plain.reserve_exact(record.payload.len());
+                if plain.capacity() - plain.len() < record.payload.len() {
+                    // Doubling would waste much behind a large request. Tiny records share a step.
+                    plain.reserve_exact(record.payload.len().max(4096));
+                }
                 plain.extend_from_slice(record.payload);
             }
             Step::Decrypted
