@@ -86,7 +86,7 @@ mod tests {
     #[test]
     fn fields_that_are_as_they_should_be_are_kept() {
         let mut origin = Origin::default();
-        let fields: [(&[u8], &[u8]); 12] = [
+        let fields: [(&[u8], &[u8]); 13] = [
             (OWN_CHANGES.as_bytes(), b"1"),
             (b"cluster-slot-states", b"7>0123,"),
             (b"cluster-slot-rivals", b"0123:7"),
