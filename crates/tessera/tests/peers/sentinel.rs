@@ -75,10 +75,11 @@ fn server(root: &Path) -> Server {
     Server::tessera_with_file(root, file, &["--bind", "127.0.0.1", "127.0.0.2"])
 }
 
+/// A Sentinel reconnects once a second. With less patience it may take a new primary for dead.
 fn sentinel(redis: &Path, root: &Path, primary: u16) -> Server {
     let lines = format!(
         "sentinel monitor shard {ANNOUNCED} {primary} 2\n\
-         sentinel down-after-milliseconds shard 1000\n\
+         sentinel down-after-milliseconds shard 2000\n\
          sentinel failover-timeout shard 3000\n"
     );
     Server::sentinel(redis, root, &lines)
