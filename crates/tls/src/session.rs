@@ -86,7 +86,7 @@ impl Session {
         Ok(session)
     }
 
-    /// Takes what the peer has sent, and appends the plain bytes to `plain`. `bytes` is overwritten.
+    /// Takes what the peer has sent, and appends the plain bytes to `plain`. Overwrites `bytes`.
     ///
     /// # Errors
     /// Why the connection cannot go on. What is still to be sent says so to the peer.

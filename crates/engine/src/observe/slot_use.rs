@@ -2,8 +2,8 @@
 //! `cluster-slot-stats-enabled`).
 //!
 //! Each thread counts for itself, in a table that it gets with the first command that counts. A
-//! slot's counters are seldom in the cache. So commands go to a journal first, which is added to the
-//! table when it is full or when the table is read (`bench/overhead.py slot_stats`).
+//! slot's counters are seldom in the cache. So commands go to a journal first, which is added to
+//! the table when it is full or when the table is read (`bench/overhead.py slot_stats`).
 
 use crate::cx::Propagate;
 use crate::{Args, Cx, Db, Engine};

@@ -52,8 +52,8 @@ pub fn calls_of(source: &[u8]) -> Option<Vec<Vec<Operand<'_>>>> {
     analyse(source, |_, _, calls| Some(calls.into_iter().map(|call| call.operands).collect()))
 }
 
-/// The names of a library's functions that may make a call whose operands are `wanted`. `source` has
-/// no shebang line. `None`: any function may.
+/// The names of a library's functions that may make a call whose operands are `wanted`. `source`
+/// has no shebang line. `None`: any function may.
 pub fn functions_calling(
     source: &[u8],
     wanted: impl Fn(&[Operand<'_>]) -> bool,
