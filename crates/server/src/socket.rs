@@ -116,6 +116,11 @@ impl ClientSocket {
         self.tls.as_ref().is_some_and(|session| session.is_handshaking())
     }
 
+    /// Whether the peer has yet to begin its TLS handshake.
+    pub(crate) fn awaits_hello(&self) -> bool {
+        self.tls.as_ref().is_some_and(|session| !session.has_begun())
+    }
+
     /// Why TLS cannot go on.
     pub(crate) fn fault(&self) -> Option<&Fault> {
         self.tls.as_ref()?.fault()

@@ -187,6 +187,11 @@ impl Session {
         self.end.state().is_handshaking()
     }
 
+    /// Whether the peer has sent anything.
+    pub fn has_begun(&self) -> bool {
+        self.has_begun
+    }
+
     /// Whether the peer has said that it sends no more.
     pub fn has_ended(&self) -> bool {
         self.has_ended

@@ -110,6 +110,11 @@ impl Conn {
         self.socket.is_handshaking()
     }
 
+    /// Whether the peer has yet to begin its TLS handshake.
+    pub(super) fn awaits_hello(&self) -> bool {
+        self.socket.awaits_hello()
+    }
+
     /// Why its TLS cannot go on.
     pub(super) fn fault(&self) -> Option<&Fault> {
         self.socket.fault()

@@ -18,11 +18,15 @@ use tessera_config::table::tls::TlsAuthClientsUser;
 use tessera_slot::Millis;
 
 impl Budget {
-    /// Whether one more step of a handshake may be made in this turn.
+    /// Whether one more step of a handshake may be made in this turn. The first step starts the
+    /// handshake's time limit; `now` is by the monotonic clock.
     #[cold]
-    pub(super) fn admits_handshake(&mut self) -> bool {
+    pub(super) fn admits_handshake(&mut self, conn: &mut Conn, now: Millis) -> bool {
         let admits = self.handshakes > 0;
         self.handshakes = self.handshakes.saturating_sub(1);
+        if admits && conn.awaits_hello() {
+            conn.active_at = now;
+        }
         admits
     }
 }

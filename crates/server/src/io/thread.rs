@@ -440,7 +440,7 @@ impl IoThread {
             return;
         }
         let is_new = conn.is_handshaking();
-        if is_new && !self.budget.admits_handshake() {
+        if is_new && !self.budget.admits_handshake(conn, self.clock.steady) {
             return;
         }
         let before = conn.input_bytes();

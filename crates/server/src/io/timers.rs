@@ -15,6 +15,9 @@ const SCAN_PERIOD: u64 = 1000;
 const FUTILE_EVICTION_PERIOD: u64 = 100;
 /// How long a TLS handshake may take, milliseconds.
 const HANDSHAKE: u64 = 10_000;
+/// How long a client may wait before it begins one, milliseconds. Some libraries connect early, and
+/// shake hands with their first command.
+const BEFORE_HANDSHAKE: u64 = 120_000;
 /// The longest sleep while clients wait for something that nobody announces, milliseconds.
 pub(super) const PARKED_WAIT: u64 = 100;
 
@@ -53,10 +56,11 @@ impl IoThread {
             let is_client = conn.info().kind() == ClientKind::Normal
                 && !conn.info().monitors.load(Relaxed)
                 && !matches!(conn.state, State::Waiting(_));
+            let handshake = if conn.awaits_hello() { BEFORE_HANDSHAKE } else { HANDSHAKE };
             if timeout > 0 && is_client && idle > timeout {
                 tracing::debug!("Closing idle client");
                 self.close(index);
-            } else if conn.is_handshaking() && idle > HANDSHAKE {
+            } else if conn.is_handshaking() && idle > handshake {
                 let addr = &conn.info().addr;
                 limited!(warn, "Closing a client that has not ended its TLS handshake: {addr}");
                 self.close(index);

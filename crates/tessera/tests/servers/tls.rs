@@ -275,6 +275,7 @@ fn who_speaks_otherwise_sees_the_end_and_disturbs_nobody() {
     let answer = scene.certificates.connect(scene.server.port, None).map(drop);
     assert!(answer.is_err(), "that port has no TLS");
 
+    let mut lazy = TcpStream::connect(("127.0.0.1", scene.port)).expect("it listens");
     // Many who do not go on cost nobody else any time, and are disconnected in the end.
     let hello = [&[22, 3, 1, 0x40, 0, 1, 0, 0x3f, 0xfc][..], &[0; 100]].concat();
     let mut flood: Vec<TcpStream> = (0..500)
@@ -298,6 +299,12 @@ fn who_speaks_otherwise_sees_the_end_and_disturbs_nobody() {
     let log = scene.server.log_text();
     let lines = log.lines().filter(|line| line.contains("has not ended its TLS handshake"));
     assert!((1..=40).contains(&lines.count()), "they are logged, and not all of them");
+
+    // A client that had not begun is still connected, and gets its own ten seconds.
+    lazy.write_all(&hello).expect("there is room");
+    lazy.set_read_timeout(Some(Duration::from_millis(1500))).expect("a socket can");
+    let silence = lazy.read(&mut [0]).expect_err("the server waits for the rest");
+    assert_eq!(silence.kind(), std::io::ErrorKind::WouldBlock);
 }
 
 #[test]
