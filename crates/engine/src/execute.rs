@@ -217,7 +217,8 @@ impl Engine {
         }
         self.note_dependence(&mut db.locks, session, command.flags, called.has_changed);
         if turn.config.cluster.slot_stats_enabled {
-            session.metered.slot = db.locks.only_slot();
+            session.metered.slot =
+                db.locks.only_slot().inspect(|&slot| db.told.stats.slots.prefetch(slot));
         }
         if let Some(alone) = db.unlock() {
             // No other thread has it alone before the next steps, such as the log of a replica, are

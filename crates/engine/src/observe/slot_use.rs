@@ -1,17 +1,13 @@
 //! The resources that commands use, per slot (CLUSTER SLOT-STATS, with
 //! `cluster-slot-stats-enabled`).
 //!
-//! Each thread counts for itself, in a table that it gets with the first command that counts. A
-//! slot's counters are seldom in the cache. So commands go to a journal first, which is added to
-//! the table when it is full or when the table is read (`bench/overhead.py slot_stats`).
+//! Each thread counts for itself, in a table that it gets with the first command that counts.
 
 use crate::cx::Propagate;
 use crate::{Args, Cx, Db, Engine};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::sync::OnceLock;
-use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
-use std::sync::atomic::{AtomicU64, AtomicUsize};
-use tessera_collections::table::prefetch;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tessera_slot::{SLOT_COUNT, Slot};
 
 /// A command on the keys of one slot.
@@ -38,49 +34,6 @@ pub struct Metered {
     pub waiting: Option<SlotCall>,
 }
 
-/// Commands that are timed together, and wait to be charged.
-#[derive(Default)]
-pub struct SlotRow {
-    /// Records of the journal, without their time.
-    small: Vec<u64>,
-    /// The commands that do not fit a record.
-    large: Vec<SlotCall>,
-}
-
-impl SlotRow {
-    /// Adds a command with the bytes of its request and of its reply.
-    #[inline]
-    pub fn push(&mut self, slot: Slot, request: usize, reply: usize) {
-        match (request | reply) as u64 <= FIELD {
-            true => self.small.push(record(slot, [0, request as u64, reply as u64])),
-            false => self.large.push(SlotCall { slot, nanos: 0, request, reply }),
-        }
-    }
-
-    /// Whether there is nothing to charge.
-    #[inline]
-    pub fn is_empty(&self) -> bool {
-        self.small.is_empty() && self.large.is_empty()
-    }
-}
-
-/// The records of a journal: several for each cache line of the table.
-const JOURNAL: usize = 8192;
-/// The largest number in a record.
-const FIELD: u64 = 0xffff;
-
-/// A command in the journal: four fields of 16 bits.
-#[inline]
-fn record(slot: Slot, [nanos, received, sent]: [u64; 3]) -> u64 {
-    nanos | received << 16 | sent << 32 | (slot.index() as u64) << 48
-}
-
-/// The slot's index and the counts of a record.
-#[inline]
-fn fields(record: u64) -> (usize, [u64; 3]) {
-    ((record >> 48) as usize, [record & FIELD, record >> 16 & FIELD, record >> 32 & FIELD])
-}
-
 /// The bits of each of the three counters that share a word.
 const BITS: usize = 21;
 /// The highest bit of such a counter. It is clear between additions, so no addition carries over.
@@ -88,22 +41,11 @@ const FULL: u64 = 1 << (BITS - 1);
 
 /// For each slot: nanoseconds, bytes received and bytes sent.
 #[derive(Debug)]
-struct Table {
-    /// The latest counts, in one word for each slot. They take few cache lines.
-    recent: Box<[u64]>,
-    /// The counts that do not fit `recent`.
-    earlier: Box<[[u64; 3]]>,
-    /// The number of the journal's records that are counted here.
-    settled: usize,
-}
-
-#[derive(Debug)]
 struct Counters {
-    /// Only the counters' own thread appends to it. That thread empties it under `table`.
-    journal: Box<[AtomicU64]>,
-    len: AtomicUsize,
-    /// Nothing is locked under this mutex.
-    table: Mutex<Table>,
+    /// The latest counts, in one word for each slot. This small table stays in the cache.
+    recent: Box<[AtomicU64]>,
+    /// The counts that were moved out of `recent`. They move under this mutex, which is a leaf.
+    earlier: Mutex<Box<[[u64; 3]]>>,
 }
 
 fn pack([nanos, received, sent]: [u64; 3]) -> u64 {
@@ -111,7 +53,7 @@ fn pack([nanos, received, sent]: [u64; 3]) -> u64 {
 }
 
 fn unpack(word: u64) -> [u64; 3] {
-    std::array::from_fn(|at| word >> (at * BITS) & (2 * FULL - 1))
+    std::array::from_fn(|at| word >> (at * BITS) & (FULL - 1))
 }
 
 fn sum(a: [u64; 3], b: [u64; 3]) -> [u64; 3] {
@@ -120,52 +62,26 @@ fn sum(a: [u64; 3], b: [u64; 3]) -> [u64; 3] {
 
 impl Counters {
     fn new() -> Counters {
-        let (recent, earlier) = (vec![0; SLOT_COUNT].into(), vec![[0; 3]; SLOT_COUNT].into());
         Counters {
-            journal: (0..JOURNAL).map(|_| AtomicU64::new(0)).collect(),
-            len: AtomicUsize::new(0),
-            table: Mutex::new(Table { recent, earlier, settled: 0 }),
+            recent: (0..SLOT_COUNT).map(|_| AtomicU64::new(0)).collect(),
+            earlier: Mutex::new(vec![[0; 3]; SLOT_COUNT].into()),
         }
     }
 
-    /// The table with all of the journal.
-    fn settle(&self) -> MutexGuard<'_, Table> {
-        let mut table = self.table.lock();
-        let Table { recent, earlier, settled } = &mut *table;
-        let (recent, len) = (&mut recent[..], self.len.load(Acquire));
-        for record in &self.journal[*settled..len] {
-            let (at, counts) = fields(record.load(Relaxed));
-            recent[at] += pack(counts);
-            if recent[at] & pack([FULL; 3]) != 0 {
-                earlier[at] = sum(earlier[at], unpack(std::mem::take(&mut recent[at])));
-            }
+    #[inline]
+    fn add(&self, slot: Slot, nanos: u64, received: u64, sent: u64) {
+        let recent = &self.recent[slot.index()];
+        let word = recent.load(Relaxed).wrapping_add(pack([nanos, received, sent]));
+        match nanos | received | sent < FULL && word & pack([FULL; 3]) == 0 {
+            true => recent.store(word, Relaxed),
+            false => self.carry(slot.index(), [nanos, received, sent]),
         }
-        *settled = len;
-        table
     }
 
-    /// Appends at most [`JOURNAL`] records, and gives each this time.
-    fn append(&self, records: &[u64], nanos: u64) {
-        if self.len.load(Relaxed) + records.len() > JOURNAL {
-            let mut table = self.settle();
-            table.settled = 0;
-            self.len.store(0, Relaxed);
-        }
-        let len = self.len.load(Relaxed);
-        for (place, record) in self.journal[len..].iter().zip(records) {
-            place.store(record | nanos, Relaxed);
-        }
-        self.len.store(len + records.len(), Release);
-        // The next records would wait for these lines.
-        let next = self.journal.as_ptr().wrapping_add(len + records.len());
-        (1..=4).for_each(|line| prefetch(next.wrapping_add(8 * line).cast()));
-    }
-
-    /// Counts a command that does not fit a record.
     #[cold]
-    fn add_large(&self, at: usize, counts: [u64; 3]) {
-        let earlier = &mut self.table.lock().earlier[at];
-        *earlier = sum(*earlier, counts);
+    fn carry(&self, at: usize, more: [u64; 3]) {
+        let earlier = &mut self.earlier.lock()[at];
+        *earlier = sum(sum(*earlier, more), unpack(self.recent[at].swap(0, Relaxed)));
     }
 }
 
@@ -176,39 +92,38 @@ pub struct SlotUse(OnceLock<Counters>);
 impl SlotUse {
     /// Counts a command. Only the thread of this table does so.
     pub fn add(&self, call: &SlotCall) {
+        self.add_row(std::slice::from_ref(call), call.nanos);
+    }
+
+    /// Counts commands that have taken so long each, whatever they say.
+    pub fn add_row(&self, calls: &[SlotCall], nanos: u64) {
         let all = self.0.get_or_init(Counters::new);
-        let counts = [call.nanos, call.request as u64, call.reply as u64];
-        match counts.iter().all(|&count| count <= FIELD) {
-            true => all.append(&[record(call.slot, counts)], 0),
-            false => all.add_large(call.slot.index(), counts),
+        for call in calls {
+            all.add(call.slot, nanos, call.request as u64, call.reply as u64);
         }
     }
 
-    /// Counts the commands of a row, each of which took `nanos`. The row is empty then.
-    pub fn add_row(&self, row: &mut SlotRow, nanos: u64) {
-        let all = self.0.get_or_init(Counters::new);
-        if nanos <= FIELD && row.small.len() <= JOURNAL {
-            all.append(&row.small, nanos);
-        } else {
-            for (at, [_, received, sent]) in row.small.iter().copied().map(fields) {
-                all.add_large(at, [nanos, received, sent]);
-            }
+    /// Prefetches the counters of a slot that is going to be charged.
+    #[inline]
+    pub(crate) fn prefetch(&self, slot: Slot) {
+        if let Some(all) = self.0.get() {
+            tessera_collections::table::prefetch(all.recent[slot.index()].as_ptr().cast());
         }
-        row.small.clear();
-        row.large.drain(..).for_each(|call| self.add(&SlotCall { nanos, ..call }));
     }
 
     /// Time, bytes received and bytes sent of a slot.
     pub(crate) fn of(&self, slot: Slot) -> [u64; 3] {
-        let Some(table) = self.0.get().map(Counters::settle) else { return [0; 3] };
-        sum(table.earlier[slot.index()], unpack(table.recent[slot.index()]))
+        let Some(all) = self.0.get() else { return [0; 3] };
+        let earlier = all.earlier.lock();
+        sum(earlier[slot.index()], unpack(all.recent[slot.index()].load(Relaxed)))
     }
 
-    /// Begins anew for a slot.
+    /// Begins anew for a slot. A command of the same moment may keep the latest counts.
     pub(crate) fn reset(&self, slot: Slot) {
-        let Some(mut table) = self.0.get().map(Counters::settle) else { return };
-        table.earlier[slot.index()] = [0; 3];
-        table.recent[slot.index()] = 0;
+        let Some(all) = self.0.get() else { return };
+        let mut earlier = all.earlier.lock();
+        earlier[slot.index()] = [0; 3];
+        all.recent[slot.index()].store(0, Relaxed);
     }
 }
 
@@ -264,31 +179,14 @@ mod tests {
     #[test]
     fn counts_of_any_size_add_up_exactly() {
         let (uses, slot, mut all) = (SlotUse::default(), Slot::MIN, [0; 3]);
-        let sizes = [1, FIELD / 3, FIELD, FIELD + 1, 2 * FULL, 1 << 45];
+        let sizes = [1, FULL / 3, FULL - 1, FULL, 2 * FULL, 1 << 45];
         for case in 0..216 {
             let counts = [case % 6, case / 6 % 6, case / 36].map(|at| sizes[at]);
             let (request, reply) = (counts[1] as usize, counts[2] as usize);
             uses.add(&SlotCall { slot, nanos: counts[0], request, reply });
-            let mut row = SlotRow::default();
-            row.push(slot, request, reply);
-            uses.add_row(&mut row, counts[0]);
-            all = sum(all, sum(counts, counts));
+            all = sum(all, counts);
             assert_eq!(uses.of(slot), all);
         }
-    }
-
-    #[test]
-    fn a_reader_beside_the_thread_counts_each_command_once() {
-        let (uses, slot, calls) = (SlotUse::default(), Slot::MAX, 50 * JOURNAL as u64);
-        let call = SlotCall { slot, nanos: 1, request: 30, reply: 500 };
-        std::thread::scope(|scope| {
-            let adding = scope.spawn(|| (0..calls).for_each(|_| uses.add(&call)));
-            while !adding.is_finished() {
-                let [nanos, received, sent] = uses.of(slot);
-                assert_eq!((received, sent), (30 * nanos, 500 * nanos));
-            }
-        });
-        assert_eq!(uses.of(slot), [calls, 30 * calls, 500 * calls]);
     }
 
     #[test]

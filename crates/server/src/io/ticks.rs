@@ -8,7 +8,7 @@
 //! The counter's rate is constant, and is found by the system's clock.
 
 use std::time::Instant;
-use tessera_engine::{Limits, Prepared, Runs, SlotRow, Stopwatch, ThreadStats};
+use tessera_engine::{Limits, Prepared, Runs, SlotCall, Stopwatch, ThreadStats};
 
 /// The commands that are being timed together.
 pub(super) struct Row {
@@ -21,7 +21,7 @@ pub(super) struct Row {
     /// How often the command had run by then.
     runs: Runs,
     /// The calls that used the keys of a single slot, if slots are charged.
-    pub(super) on_slots: SlotRow,
+    pub(super) on_slots: Vec<SlotCall>,
 }
 
 /// No command, or one that is in no table.
@@ -29,7 +29,7 @@ const NOTHING: u32 = u32::MAX;
 
 impl Default for Row {
     fn default() -> Row {
-        let (runs, on_slots) = (Runs::default(), SlotRow::default());
+        let (runs, on_slots) = (Runs::default(), Vec::new());
         Row { index: NOTHING, single: 0, began: 0, runs, on_slots }
     }
 }
@@ -90,7 +90,8 @@ impl Row {
     #[inline]
     fn charge_slots(&mut self, stats: &ThreadStats, nanos: u64) {
         if !self.on_slots.is_empty() {
-            stats.slots.add_row(&mut self.on_slots, nanos);
+            stats.slots.add_row(&self.on_slots, nanos);
+            self.on_slots.clear();
         }
     }
 

@@ -98,7 +98,8 @@ pub(super) fn charge(
     match (session.metered.slot.take(), outcome) {
         // Nearly always.
         (Some(slot), Outcome::Next) if session.metered.queued == 0 && lens.1 <= MOST => {
-            row.on_slots.push(slot, lens.0, lens.1);
+            let (request, reply) = lens;
+            row.on_slots.push(SlotCall { slot, nanos: 0, request, reply });
         }
         (slot, outcome) => charge_rarely(row, session, slot, lens, outcome),
     }
@@ -126,9 +127,10 @@ fn charge_rarely(
         return;
     };
     let reply = if reply <= MOST { reply } else { 0 };
+    let call = SlotCall { slot, nanos: 0, request, reply };
     match outcome {
-        Outcome::Wait(_) => metered.waiting = Some(SlotCall { slot, nanos: 0, request, reply }),
-        _ => row.on_slots.push(slot, request, reply),
+        Outcome::Wait(_) => metered.waiting = Some(call),
+        _ => row.on_slots.push(call),
     }
 }
 
