@@ -101,10 +101,10 @@ class Meter:
     def count(self):
         return int(re.search(rb"total_commands_processed:(\d+)", self.ask("info stats"))[1])
 
-    def seconds(self, options):
-        """Lets a load run for a slice of time. It starts anew if it has lost its connections."""
+    def resume(self, options):
+        """Lets a load run and warm up. It starts anew if it has lost its connections."""
         before, deadline = self.count(), time.monotonic() + 10
-        while (first := self.count()) < before + WARM_UP:
+        while self.count() < before + WARM_UP:
             if time.monotonic() > deadline:
                 raise RuntimeError(f"the load does not start: {options}")
             if options not in self.loads or self.loads[options].poll() is not None:
@@ -113,11 +113,20 @@ class Meter:
                 self.loads[options] = subprocess.Popen(words, stdout=quiet, stderr=quiet)
             self.loads[options].send_signal(signal.SIGCONT)
             time.sleep(0.005)
-        began = self.clock()
-        time.sleep(SLICE)
-        commands, taken = self.count() - first, self.clock() - began
+
+    def slice(self, length):
+        """Gives the processor time of a command during the next `length` seconds."""
+        first, began = self.count(), self.clock()
+        time.sleep(length)
+        commands = self.count() - first
+        return (self.clock() - began) / commands
+
+    def seconds(self, options):
+        """Lets a load run for one slice."""
+        self.resume(options)
+        taken = self.slice(SLICE)
         self.loads[options].send_signal(signal.SIGSTOP)
-        return taken / commands
+        return taken
 
     def close(self):
         for load in self.loads.values():
@@ -161,12 +170,17 @@ def acl():
 
 
 def slot_stats():
-    def prepare(ask, is_on):
-        ask(f"config set cluster-slot-stats-enabled {'yes' if is_on else 'no'}")
-        return PLAIN
+    def seconds(is_on):
+        meter.ask(f"config set cluster-slot-stats-enabled {'yes' if is_on else 'no'}")
+        return meter.slice(SLICE / 5)
 
+    # One load serves both sides and never stops, which allows more and shorter slices.
     with server("--cluster-enabled yes") as clock:
-        compare("slot statistics", clock, prepare)
+        for test in "set", "get":
+            with contextlib.closing(Meter(clock)) as meter:
+                meter.resume(f"{PLAIN} -t {test} -P 16")
+                name = f"slot statistics, {test.upper()} at pipeline 16"
+                report(name, seconds, 5 * PAIRS * SLICES)
 
 
 def slow_script():
