@@ -23,9 +23,8 @@ impl<'a> Appender<'a> {
 
     /// A command that belongs to no database, such as PING or REPLCONF GETACK.
     pub fn control<A: AsRef<[u8]>>(&mut self, args: &[A]) {
-        let len = encoded_len(args);
-        if let Some(space) = self.inner.space(len) {
-            encode_into(space, args);
+        if let Some(space) = self.inner.space(most_encoded_len(args)) {
+            let len = encode_into(space, args);
             self.inner.commit(len);
         } else {
             frame_command(args, |bytes| self.inner.put(bytes));
@@ -62,16 +61,16 @@ pub fn encode_command<A: AsRef<[u8]>>(out: &mut Vec<u8>, args: &[A]) {
     frame_command(args, |bytes| out.extend_from_slice(bytes));
 }
 
-/// Writes the array form of a command to `space`, which is exactly as long as [`encoded_len`] says.
+/// Writes the array form of a command to `space`, which must be long enough. Gives its length.
 #[inline]
-fn encode_into<A: AsRef<[u8]>>(space: &mut [u8], args: &[A]) {
-    let mut rest = space;
+fn encode_into<A: AsRef<[u8]>>(space: &mut [u8], args: &[A]) -> usize {
+    let (room, mut rest) = (space.len(), space);
     frame_command(args, |bytes| {
         let (target, behind) = std::mem::take(&mut rest).split_at_mut(bytes.len());
         target.copy_from_slice(bytes);
         rest = behind;
     });
-    assert!(rest.is_empty(), "an encoded command is as long as was computed");
+    room - rest.len()
 }
 
 /// Hands the array form of a command to `put`, piece by piece.
@@ -101,8 +100,15 @@ fn put_number(mark: u8, value: usize, put: &mut impl FnMut(&[u8])) {
     }
 }
 
-/// How many bytes the array form of a command takes.
+/// An upper bound of [`encoded_len`] that is quick to compute.
 #[inline]
+pub(crate) fn most_encoded_len<A: AsRef<[u8]>>(args: &[A]) -> usize {
+    /// A mark, the digits of any length, and two line ends.
+    const FRAME: usize = 1 + 20 + 4;
+    FRAME + args.iter().map(|arg| FRAME + arg.as_ref().len()).sum::<usize>()
+}
+
+/// How many bytes the array form of a command takes.
 pub(crate) fn encoded_len<A: AsRef<[u8]>>(args: &[A]) -> usize {
     let line = |value: usize| 1 + value.checked_ilog10().unwrap_or(0) as usize + 1 + 2;
     let bulk = |arg: &A| line(arg.as_ref().len()) + arg.as_ref().len() + 2;
@@ -131,9 +137,9 @@ mod tests {
                 let mut out = Vec::new();
                 encode_command(&mut out, &args);
                 assert_eq!(encoded_len(&args), out.len(), "{count} of {size}");
-                let mut space = vec![0; out.len()];
-                encode_into(&mut space, &args);
-                assert!(space == out);
+                let mut space = vec![0; most_encoded_len(&args)];
+                let len = encode_into(&mut space, &args);
+                assert!(space[..len] == out);
             }
         }
     }

@@ -14,6 +14,12 @@ use std::cell::UnsafeCell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use tessera_collections::table::prefetch;
+
+/// The distances from the end at which the space is prefetched, in bytes. A chunk is out of the
+/// cache when it is reused, and unlocking the log waits for all stores.
+const AHEAD: [usize; 3] = [256, 320, 384];
+
 /// Bytes of the history from `start` on. The bytes before `committed` never change again.
 pub(crate) struct Chunk {
     start: u64,
@@ -41,7 +47,7 @@ impl Chunk {
     pub(crate) fn committed(&self) -> &[u8] {
         let len = self.committed.load(Ordering::Acquire);
         // SAFETY: `len` never exceeds the capacity, all bytes were initialised at creation, and no
-        // byte below `committed` is ever written again while the chunk lives.
+        // byte below `committed` is ever written again while the chunk is borrowed.
         unsafe { std::slice::from_raw_parts(self.bytes.as_ptr().cast::<u8>(), len) }
     }
 }
@@ -61,6 +67,13 @@ impl ChunkWriter {
     pub(crate) fn filled(start: u64, bytes: Box<[u8]>) -> ChunkWriter {
         let len = bytes.len();
         ChunkWriter::of(start, bytes, len)
+    }
+
+    /// Reuses a chunk for the history from `start` on. Gives it back if a reader still has it.
+    pub(crate) fn reuse(mut chunk: Arc<Chunk>, start: u64) -> Result<ChunkWriter, Arc<Chunk>> {
+        let Some(unshared) = Arc::get_mut(&mut chunk) else { return Err(chunk) };
+        (unshared.start, unshared.committed) = (start, AtomicUsize::new(0));
+        Ok(ChunkWriter { chunk })
     }
 
     fn of(start: u64, bytes: Box<[u8]>, committed: usize) -> ChunkWriter {
@@ -97,6 +110,9 @@ impl ChunkWriter {
         let at = self.chunk.committed.load(Ordering::Relaxed);
         assert!(count <= self.chunk.bytes.len() - at, "committed more than the chunk holds");
         self.chunk.committed.store(at + count, Ordering::Release);
+        for distance in AHEAD {
+            prefetch(self.chunk.bytes.as_ptr().wrapping_add(at + count + distance).cast());
+        }
     }
 
     /// Appends as much of `bytes` as fits and returns how much that was.
@@ -129,6 +145,16 @@ mod tests {
         let mut full = ChunkWriter::filled(108, b"rld".to_vec().into_boxed_slice());
         assert_eq!(full.append(b"x"), 0);
         assert_eq!(full.chunk().committed(), b"rld");
+    }
+
+    #[test]
+    fn a_chunk_is_reused_only_after_its_last_reader() {
+        let read = Arc::clone(ChunkWriter::filled(0, Box::from(*b"old")).chunk());
+        assert!(ChunkWriter::reuse(Arc::clone(&read), 7).is_err());
+        assert_eq!(read.committed(), b"old");
+        let mut writer = ChunkWriter::reuse(read, 7).ok().expect("it has no reader");
+        writer.append(b"n");
+        assert_eq!((writer.chunk().start(), writer.chunk().committed()), (7, &b"n"[..]));
     }
 
     #[test]

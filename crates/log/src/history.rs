@@ -4,10 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tessera_slot::Offset;
 
-use crate::append::{Appender, encode_command, encoded_len};
+use crate::append::{Appender, encode_command, encoded_len, most_encoded_len};
 use crate::identity::{CannotServe, Identity, ReplId};
 use crate::inner::{CHUNK, Inner};
 use crate::reader::Reader;
@@ -33,11 +33,17 @@ impl Shared {
     pub(crate) fn change<T>(&self, how: impl FnOnce(&mut Inner) -> T) -> T {
         let mut inner = self.inner.lock();
         let result = how(&mut inner);
-        let garbage = inner.take_garbage();
-        if !garbage.is_empty() {
-            let bytes = garbage.iter().map(|chunk| chunk.capacity() as u64).sum();
-            self.dropped.fetch_add(bytes, Ordering::Relaxed);
+        if inner.has_garbage() {
+            self.free_garbage(inner);
         }
+        result
+    }
+
+    #[cold]
+    fn free_garbage(&self, mut inner: MutexGuard<'_, Inner>) {
+        let garbage = inner.take_garbage();
+        let bytes = garbage.iter().map(|chunk| chunk.capacity() as u64).sum();
+        self.dropped.fetch_add(bytes, Ordering::Relaxed);
         drop(inner);
         // Chunk by chunk: of what a slow replica has kept that takes milliseconds, and all the
         // while it is memory of the history.
@@ -46,7 +52,6 @@ impl Shared {
             drop(chunk);
             self.dropped.fetch_sub(bytes, Ordering::Relaxed);
         }
-        result
     }
 }
 
@@ -99,11 +104,10 @@ impl Log {
         if !self.is_active() {
             return self.offset();
         }
-        let len = encoded_len(args);
-        if len < ENCODE_BEFOREHAND {
+        if most_encoded_len(args) < ENCODE_BEFOREHAND || encoded_len(args) < ENCODE_BEFOREHAND {
             return self.append(|to| to.command(db, args));
         }
-        let mut encoded = Vec::with_capacity(len);
+        let mut encoded = Vec::with_capacity(encoded_len(args));
         encode_command(&mut encoded, args);
         self.append(|to| to.encoded(db, encoded))
     }
@@ -248,7 +252,8 @@ impl Log {
         });
     }
 
-    /// Frees what all readers have read since the last append: without appends nobody else does.
+    /// Frees the chunks that neither the backlog nor a reader needs. Appends mostly reuse them
+    /// instead, so this is to be called every second or so.
     pub fn trim(&self) {
         self.shared.change(Inner::trim);
     }

@@ -71,13 +71,30 @@ impl Inner {
             // chunks for it, each of which takes some memory beside its bytes.
             let is_small = self.limit.max(self.allocated) < 4 * CHUNK as u64;
             let size = if is_small { SMALL_CHUNK } else { CHUNK };
-            self.push(ChunkWriter::new(self.end, size));
+            let writer = self.next_chunk(size);
+            self.push(writer);
         }
+    }
+
+    /// An empty chunk of `size` bytes: the oldest one, if it is not needed. Other such chunks then
+    /// stay for the next calls. New memory would cost page faults (`tessera-bench appendfsync`).
+    fn next_chunk(&mut self, size: usize) -> ChunkWriter {
+        if self.chunks.front().is_some_and(|oldest| oldest.capacity() == size)
+            && let Some(oldest) = self.pop_before(self.needed_from())
+        {
+            match ChunkWriter::reuse(oldest, self.end) {
+                Ok(writer) => return writer,
+                Err(chunk) => self.garbage.push(chunk),
+            }
+        }
+        self.trim();
+        ChunkWriter::new(self.end, size)
     }
 
     /// Makes `bytes` the end of the history without copying them.
     pub(crate) fn put_chunk(&mut self, bytes: Box<[u8]>) {
         let len = bytes.len() as u64;
+        self.trim();
         self.push(ChunkWriter::filled(self.end, bytes));
         self.end += len;
     }
@@ -98,7 +115,6 @@ impl Inner {
     }
 
     fn push(&mut self, writer: ChunkWriter) {
-        self.trim();
         self.allocated += writer.chunk().capacity() as u64;
         self.chunks.push_back(Arc::clone(writer.chunk()));
         self.tail = Some(writer);
@@ -106,14 +122,27 @@ impl Inner {
 
     /// Drops chunks that neither the backlog nor a reader needs.
     pub(crate) fn trim(&mut self) {
-        let oldest_reader = self.readers.iter().map(|at| at.load(Ordering::Acquire)).min();
-        let backlog = self.end.saturating_sub(self.limit);
-        let keep_from = oldest_reader.map_or(backlog, |at| at.min(backlog));
-        while self.chunks.get(1).is_some_and(|next| next.start() <= keep_from) {
-            let Some(chunk) = self.chunks.pop_front() else { break };
-            self.allocated -= chunk.capacity() as u64;
+        let needed_from = self.needed_from();
+        while let Some(chunk) = self.pop_before(needed_from) {
             self.garbage.push(chunk);
         }
+    }
+
+    /// The oldest offset that the backlog or a reader needs.
+    fn needed_from(&self) -> u64 {
+        let readers = self.readers.iter().map(|at| at.load(Ordering::Acquire));
+        readers.fold(self.end.saturating_sub(self.limit), u64::min)
+    }
+
+    /// Takes the oldest chunk, if it ends at `offset` or before. The writer's chunk stays.
+    fn pop_before(&mut self, offset: u64) -> Option<Arc<Chunk>> {
+        self.chunks.get(1).filter(|next| next.start() <= offset)?;
+        self.chunks.pop_front().inspect(|chunk| self.allocated -= chunk.capacity() as u64)
+    }
+
+    #[inline]
+    pub(crate) fn has_garbage(&self) -> bool {
+        !self.garbage.is_empty()
     }
 
     /// The chunks that were dropped. Freeing them may take long, so the caller does it without the

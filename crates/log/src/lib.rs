@@ -9,7 +9,7 @@
 //! copies into the last chunk; the end that it reaches becomes visible as one atomic number when
 //! the whole append is there. A large write is encoded before the mutex is taken and becomes a
 //! chunk of its own. A reader takes the mutex only to find its next chunk, once per chunk. Chunks
-//! that are older than the backlog's size, and that no reader needs, are dropped.
+//! that are older than the backlog's size, and that no reader needs, are reused or dropped.
 //!
 //! The history has an identity ([`ReplId`], [`Identity`]), by which a replica may continue
 //! where it was cut off (PSYNC, version 2).

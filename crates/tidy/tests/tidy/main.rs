@@ -44,7 +44,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("store", &["slot", "collections"]),
     ("rdb", &["slot", "collections"]),
     ("dataset", &["slot", "config", "collections", "store", "rdb"]),
-    ("log", &["slot"]),
+    ("log", &["slot", "collections"]),
     ("persist", &["slot", "resp", "log"]),
     ("cluster", &["slot", "resp"]),
     ("replication", &["slot", "resp", "log"]),
