@@ -95,6 +95,8 @@ impl Contexts {
             return Err(SetupError::NoAuthority);
         }
         let basis = basis(tls)?;
+        // Seeding the generator takes a tenth of a second. The first handshake must not do that.
+        basis.provider.secure_random.fill(&mut [0]).map_err(|error| unusable(error.into()))?;
 
         let newest = authorities.as_ref().and_then(|found| found.first_to_expire());
         let authorities = authorities.map(|found| Arc::new(found.store));

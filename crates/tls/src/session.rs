@@ -6,6 +6,7 @@ use rustls::Error;
 use rustls::client::UnbufferedClientConnection;
 use rustls::pki_types::ServerName;
 use rustls::server::UnbufferedServerConnection;
+use std::cell::Cell;
 use std::io::{self, ErrorKind, Write};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -16,6 +17,11 @@ const HANDSHAKE: u8 = 22;
 const MOST_INCOMPLETE: usize = (64 + 18) << 10;
 /// No plain bytes are taken beyond this many that wait to be sent.
 const MOST_OUTPUT: usize = 64 << 10;
+
+thread_local! {
+    /// The output buffer that was emptied last. Idle sessions keep none.
+    static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
 /// Why a connection cannot go on.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
@@ -152,6 +158,9 @@ impl Session {
     /// Takes the beginning of `plain` to be sent; gives how many bytes. It is 0 until the handshake
     /// is over, while much waits to be sent, and after a fault.
     pub fn send(&mut self, plain: &[u8]) -> usize {
+        if self.output.capacity() == 0 {
+            self.output = SPARE.take();
+        }
         let count = plain.len().min(MOST_OUTPUT.saturating_sub(self.output.len()));
         let is_taken = !self.is_handshaking()
             && matches!(self.run(&mut [], Task::Encrypt(&plain[..count])), Ok(Step::Done));
@@ -172,7 +181,10 @@ impl Session {
         while self.has_output() {
             match sink.write(&self.output) {
                 Ok(0) => return Err(ErrorKind::WriteZero.into()),
-                Ok(count) if count == self.output.len() => self.output = Vec::new(),
+                Ok(count) if count == self.output.len() => {
+                    self.output.clear();
+                    SPARE.set(std::mem::take(&mut self.output));
+                }
                 Ok(count) => drop(self.output.drain(..count)),
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(false),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
