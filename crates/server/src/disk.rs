@@ -1,7 +1,9 @@
 //! The file system as the [`Disk`] of data files.
 
+use rustix::fs::{Advice, fadvise};
 use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, Read, Result, Seek, SeekFrom, Write};
+use std::num::NonZero;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tessera_persist::{Disk, DiskFile};
@@ -95,6 +97,22 @@ impl Disk for OsDisk {
 
 /// An open file.
 pub(crate) struct OsFile(File);
+
+impl OsFile {
+    /// As [`DiskFile::sync`], and drops the synced part from the page cache. The next writes reuse
+    /// these pages, so the cache does not grow with the file.
+    pub(crate) fn sync_and_evict(&mut self) -> Result<()> {
+        /// The file's last pages stay: a write into a dropped page would have to read it first.
+        const KEPT: u64 = 1 << 20;
+        let len = self.0.metadata().map_or(0, |metadata| metadata.len());
+        self.sync()?;
+        if let Some(evicted) = NonZero::new(len.saturating_sub(KEPT)) {
+            // This is only a hint.
+            let _ = fadvise(&self.0, 0, Some(evicted), Advice::DontNeed);
+        }
+        Ok(())
+    }
+}
 
 impl DiskFile for OsFile {
     fn write(&mut self, bytes: &[u8]) -> Result<usize> {

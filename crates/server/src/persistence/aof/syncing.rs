@@ -10,7 +10,6 @@ use std::io::{Error, Result};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
-use tessera_persist::DiskFile;
 
 /// A sync that has ended.
 pub(super) struct Synced {
@@ -38,7 +37,7 @@ impl Syncer {
         std::thread::Builder::new().name("aof-sync".to_owned()).spawn(move || {
             while let Ok(mut file) = wanted.recv() {
                 let started = Instant::now();
-                let outcome = file.sync();
+                let outcome = file.sync_and_evict();
                 drop(file);
                 if tell.send(Synced { outcome, took: started.elapsed() }).is_err() {
                     return;

@@ -28,6 +28,9 @@ const WITHOUT_FILE: Duration = Duration::from_secs(3600);
 const RETRY: Duration = Duration::from_secs(1);
 /// `appendfsync everysec`, in milliseconds.
 const SYNC_EVERY: u64 = 1000;
+/// `appendfsync everysec` syncs earlier after this many bytes. The log and the page cache then
+/// reuse a small amount of memory (`tessera-bench appendfsync`).
+const SYNC_EARLY: u64 = 8 << 20;
 /// The number of unsynced bytes that forces a sync, whatever `appendfsync` says. The log must keep
 /// these bytes until they are synced.
 const SYNC_AT_MOST: u64 = 64 << 20;
@@ -158,7 +161,8 @@ impl Writing {
                 || unsynced >= SYNC_AT_MOST
                 || policy == AppendFsync::Everysec
                     && !is_spared
-                    && time::monotonic().since(self.synced_at) >= SYNC_EVERY;
+                    && (unsynced >= SYNC_EARLY
+                        || time::monotonic().since(self.synced_at) >= SYNC_EVERY);
             if is_due {
                 self.begin_sync()?;
             }
