@@ -11,9 +11,12 @@
 //! part by part, so they are never in memory a second time. So are large strings and streams that
 //! were written in pieces (`pieces.rs`), except for their consumer groups.
 
+mod pairs;
+
 use crate::load::LONGEST_STRING;
 use crate::value::take_in_stream;
 use crate::{LoadError, LoadOptions, Notice, Observer, Progress, Refused, pieces, take_in};
+use pairs::Pairs;
 use std::collections::BTreeSet;
 use std::io::{Read, Result as IoResult};
 use std::ops::ControlFlow;
@@ -22,7 +25,7 @@ use tessera_collections::{
     Stream, StreamId,
 };
 use tessera_rdb::{Entry, Item, Limits, Reader, Value as RdbValue};
-use tessera_slot::Millis;
+use tessera_slot::{Millis, Slot};
 use tessera_store::Value;
 
 /// Elements that one command adds, as elsewhere.
@@ -33,6 +36,15 @@ const CHUNK: usize = 8 << 10;
 /// The fields of a hash that have not been deleted are written, expired or not: the history says
 /// when they go.
 const ALL: u64 = 0;
+
+/// How strings are written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Strings {
+    /// One SET for each, as in the files of Redis.
+    Single,
+    /// One MSET for neighbours of the same slot, which takes less time to run.
+    BySlot,
+}
 
 /// Why there are no commands.
 #[derive(Debug, thiserror::Error)]
@@ -54,11 +66,12 @@ pub fn translate(
     input: impl Read,
     write: &mut impl FnMut(&[u8]) -> IoResult<()>,
     options: &LoadOptions,
+    strings: Strings,
     observer: &mut impl Observer,
 ) -> Result<u64, TranslateError> {
     let limits = Limits { string: LONGEST_STRING };
     let mut reader = Reader::new(input, limits).map_err(LoadError::from)?;
-    let mut out = Commands { bytes: Vec::with_capacity(2 * CHUNK), write };
+    let mut out = Commands { bytes: Vec::with_capacity(2 * CHUNK), pairs: Pairs::default(), write };
     let (mut keys, mut told) = (0, 0);
     let mut divided: Option<Divided> = None;
     loop {
@@ -76,6 +89,12 @@ pub fn translate(
             }
             Item::Entry(piece) if let Some(value) = &mut divided => {
                 out.piece(value, piece, offset)?;
+            }
+            Item::Entry(Entry { key, expires_at, value: RdbValue::String(text), .. })
+                if strings == Strings::BySlot && text.len() < CHUNK =>
+            {
+                out.pair(&key, &text, expires_at)?;
+                keys += 1;
             }
             Item::Entry(Entry { key, expires_at, value, .. }) => {
                 // An expiry that has passed would delete the parts before it, and no others.
@@ -101,6 +120,7 @@ pub fn translate(
             }
         }
     }
+    out.end_command()?;
     out.flush()?;
     Ok(keys)
 }
@@ -138,9 +158,33 @@ impl StandIns {
     }
 }
 
+#[inline]
+fn put_header(out: &mut Vec<u8>, mark: u8, number: usize) {
+    let digit = |unit: usize| b'0' + (number / unit % 10) as u8;
+    match number {
+        // A copy of known size is a single move.
+        10..100 => out.extend_from_slice(&[mark, digit(10), digit(1), b'\r', b'\n']),
+        100..1000 => out.extend_from_slice(&[mark, digit(100), digit(10), digit(1), b'\r', b'\n']),
+        _ => {
+            out.push(mark);
+            out.extend_from_slice(Digits::default().format(number as i64));
+            out.extend_from_slice(b"\r\n");
+        }
+    }
+}
+
+#[inline]
+fn put_argument(out: &mut Vec<u8>, text: &[u8]) {
+    put_header(out, b'$', text.len());
+    out.extend_from_slice(text);
+    out.extend_from_slice(b"\r\n");
+}
+
 /// Commands on their way out.
 struct Commands<'w, W> {
     bytes: Vec<u8>,
+    /// The strings that come after `bytes`.
+    pairs: Pairs,
     write: &'w mut W,
 }
 
@@ -151,25 +195,31 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
         Ok(())
     }
 
-    /// Begins a command of so many arguments.
-    fn begin(&mut self, arguments: usize) -> IoResult<()> {
-        if self.bytes.len() >= CHUNK {
-            self.flush()?;
+    /// Ends the MSET that is being collected, and writes the commands if they are enough.
+    fn end_command(&mut self) -> IoResult<()> {
+        self.pairs.move_to(&mut self.bytes);
+        if self.bytes.len() >= CHUNK { self.flush() } else { Ok(()) }
+    }
+
+    /// Makes a string as a part of an MSET.
+    fn pair(&mut self, key: &[u8], text: &[u8], expiry: Option<Millis>) -> IoResult<()> {
+        let slot = Slot::of_key(key);
+        if !self.pairs.takes(slot) {
+            self.end_command()?;
         }
-        self.header(b'*', arguments);
+        self.pairs.push(slot, key, text, expiry);
         Ok(())
     }
 
-    fn header(&mut self, mark: u8, number: usize) {
-        self.bytes.push(mark);
-        self.bytes.extend_from_slice(Digits::default().format(number as i64));
-        self.bytes.extend_from_slice(b"\r\n");
+    /// Begins a command of so many arguments.
+    fn begin(&mut self, arguments: usize) -> IoResult<()> {
+        self.end_command()?;
+        put_header(&mut self.bytes, b'*', arguments);
+        Ok(())
     }
 
     fn argument(&mut self, text: &[u8]) -> IoResult<()> {
-        self.header(b'$', text.len());
-        self.bytes.extend_from_slice(text);
-        self.bytes.extend_from_slice(b"\r\n");
+        put_argument(&mut self.bytes, text);
         Ok(())
     }
 
@@ -475,8 +525,30 @@ mod tests {
 
     fn translated(file: &[u8]) -> (Option<u64>, String) {
         let (mut out, options) = (Vec::new(), LoadOptions::of(&Config::default(), Millis(1)));
-        let keys = translate(file, &mut |bytes| out.write_all(bytes), &options, &mut ());
+        let keys =
+            translate(file, &mut |bytes| out.write_all(bytes), &options, Strings::BySlot, &mut ());
         (keys.ok(), String::from_utf8(out).unwrap())
+    }
+
+    #[test]
+    fn strings_share_a_command_within_their_slot_and_database() {
+        let options = Options::default();
+        let mut writer = Writer::new(Vec::new(), options.version, Checksum::On).unwrap();
+        let keys = [("{a}1", Some(Millis(5))), ("{a}2", None), ("{b}1", None)];
+        for (db, keys) in [(0, &keys[..]), (1, &keys[2..])] {
+            writer.select_db(db).unwrap();
+            for &(key, expiry) in keys {
+                let mut entry = Vec::new();
+                encode_head(&mut entry, key.as_bytes(), expiry, None, ValueType::String, options);
+                Encoder::new(&mut entry, options).string(b"v");
+                writer.entries(&entry).unwrap();
+            }
+        }
+        let (keys, text) = translated(&writer.finish().unwrap());
+        let words: Vec<_> = text.lines().filter(|line| !line.starts_with('$')).collect();
+        let expected = "*2 SELECT 0 *5 MSET {a}1 v {a}2 v *3 PEXPIREAT {a}1 5 *3 MSET {b}1 v \
+                        *2 SELECT 1 *3 MSET {b}1 v";
+        assert_eq!((keys, words.join(" ").as_str()), (Some(4), expected));
     }
 
     #[test]

@@ -19,7 +19,7 @@ mod snapshot;
 mod value;
 mod version;
 
-pub use commands::{TranslateError, translate};
+pub use commands::{Strings, TranslateError, translate};
 pub use load::{
     Batch, BatchReader, Existing, Expired, LoadError, LoadOptions, Loaded, Notice, OWN_CHANGES,
     Observer, Origin, Progress, Target, load,

@@ -67,6 +67,11 @@ impl<R: Read> Input<R> {
     }
 
     pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
+        if let Some(&bytes) = self.buffer[self.start..self.end].first_chunk() {
+            self.start += N;
+            self.taken += N as u64;
+            return Ok(bytes);
+        }
         let mut bytes = [0; N];
         self.fill(&mut bytes)?;
         Ok(bytes)

@@ -33,7 +33,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tessera_dataset::{LoadOptions, Observer, Progress, translate};
+use tessera_dataset::{LoadOptions, Observer, Progress, Strings, translate};
 use tessera_engine::{
     Holder, Operation, Phase, SILENT, SlotFilter, SlotHold, SlotMigration, SlotSource, SourceEnd,
     SourceEvent, SourceOrder, SourceView, TargetWord, may_lack,
@@ -48,6 +48,8 @@ const MOST: usize = 64;
 const AHEAD: usize = 1 << 20;
 /// How long the thread sleeps when there is nothing to send.
 const NAP: Duration = Duration::from_millis(1);
+/// The time between two turns while the snapshot flows, in milliseconds. A turn looks at all slots.
+const TURN_EVERY: u64 = 10;
 
 /// The migration is over: [`Export::end`] says how.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -160,6 +162,8 @@ struct Export<'a> {
     end: Option<SourceEnd>,
     /// `None`: the connection has ended.
     wire: Option<Wire>,
+    /// The time of the last turn, by the monotonic clock.
+    turned_at: Millis,
     /// The snapshot's thread wakes this one by it.
     news: Arc<Mailbox>,
     /// The history from the snapshot's moment on, and what of it concerns the slots.
@@ -192,6 +196,7 @@ impl<'a> Export<'a> {
             orders: orders.into(),
             end: None,
             wire: Some(wire),
+            turned_at: time::monotonic(),
             news,
             history: None,
             writes: Vec::new(),
@@ -309,6 +314,7 @@ impl<'a> Export<'a> {
 
     /// One turn of the connection. Waits at most this long if there is nothing to do.
     fn turn(&mut self, wait: Duration) -> Result<(), Over> {
+        self.turned_at = time::monotonic();
         self.tell(SourceEvent::Tick)?;
         let Some(wire) = &mut self.wire else {
             std::thread::sleep(wait.max(NAP));
@@ -352,7 +358,7 @@ impl<'a> Export<'a> {
         let payload = Payload { pipe, export: &shared, chunk: Arc::default(), taken: 0 };
         let mut write = |bytes: &[u8]| shared.borrow_mut().send(bytes).map_err(stopped);
         let mut sent = Sent { job, all: job.status().keys.1 };
-        let translated = translate(payload, &mut write, &options, &mut sent);
+        let translated = translate(payload, &mut write, &options, Strings::BySlot, &mut sent);
         let export = shared.into_inner();
         match translated {
             Ok(keys) => {
@@ -376,10 +382,14 @@ impl<'a> Export<'a> {
         }
         if let Some(wire) = &mut self.wire {
             wire.out().extend_from_slice(bytes);
+            // The next turn finds a broken connection.
+            let _ = wire.send();
         }
-        self.turn(Duration::ZERO)?;
         if let Some(share) = &mut self.share {
             share.rest(&self.server.engine);
+        }
+        if time::monotonic().since(self.turned_at) >= TURN_EVERY {
+            self.turn(Duration::ZERO)?;
         }
         self.read_history()
     }

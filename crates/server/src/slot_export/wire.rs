@@ -111,7 +111,8 @@ impl Wire {
         Ok(())
     }
 
-    fn send(&mut self) -> io::Result<()> {
+    /// Sends what the system takes at once.
+    pub(super) fn send(&mut self) -> io::Result<()> {
         while self.unsent() > 0 {
             let Some(count) = self.socket.send(&self.out[self.sent..])? else {
                 self.full_since.get_or_insert_with(crate::time::monotonic);

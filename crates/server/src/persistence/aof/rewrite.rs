@@ -13,7 +13,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tessera_config::Config;
 use tessera_config::table::persistence::RdbSaveVersion;
-use tessera_dataset::{LoadOptions, Observer, Progress, translate};
+use tessera_dataset::{LoadOptions, Observer, Progress, Strings, translate};
 use tessera_engine::{AofFacts, Fail, Health};
 use tessera_persist::{BaseKind, DataFile, Disk, HistoryMark, OWN_CHANGES};
 use tessera_slot::Millis;
@@ -312,7 +312,7 @@ impl Base {
         let options = LoadOptions::of(config, time::unix());
         let input = self.disk.read(snapshot, 0)?;
         let mut wanted = WhileWanted(&self.cancelled);
-        translate(input, &mut |bytes| file.write(bytes), &options, &mut wanted)?;
+        translate(input, &mut |bytes| file.write(bytes), &options, Strings::Single, &mut wanted)?;
         Ok(file.keep()?)
     }
 }
