@@ -69,6 +69,12 @@ impl<'a> Args<'a> {
         self.from(0).collect()
     }
 
+    /// Bytes of the request as a client has sent it.
+    #[inline]
+    pub(crate) fn wire_len(self) -> usize {
+        self.command.len()
+    }
+
     /// Bytes of all arguments together.
     pub fn bytes(self) -> usize {
         self.spans.iter().map(|span| span.len as usize).sum()

@@ -58,7 +58,7 @@ impl Engine {
         let mut is_left = false;
         for (slot, state) in slots {
             if matches!(state, SlotState::Served | SlotState::Remote { .. }) {
-                self.stats.reset_slot(slot);
+                self.reset_slot_usage(slot);
             }
             is_left |= !self.keyspace.set_state_soon(slot, state);
         }

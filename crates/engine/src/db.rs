@@ -94,15 +94,6 @@ impl<'w, 'k: 'w> Locks<'w, 'k> {
         }
     }
 
-    /// The slot that is locked, if it is one.
-    #[inline]
-    pub(crate) fn only_slot(&self) -> Option<Slot> {
-        match self {
-            Locks::One(guard) => Some(guard.slot()),
-            Locks::World(_) | Locks::Many(_) | Locks::All(_) => None,
-        }
-    }
-
     /// Whether a slot is locked.
     pub(crate) fn covers(&self, slot: Slot) -> bool {
         match self {

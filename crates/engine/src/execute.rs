@@ -196,7 +196,7 @@ impl Engine {
                 }
             };
         }
-        let may_block = !session.is_primary;
+        let (may_block, start) = (!session.is_primary, reply.buf.len());
         let around = turn.around(self);
         let called =
             self.call(&mut db, around, session, (command, prepared.index), args, reply, may_block);
@@ -217,8 +217,8 @@ impl Engine {
         }
         self.note_dependence(&mut db.locks, session, command.flags, called.has_changed);
         if turn.config.cluster.slot_stats_enabled {
-            session.metered.slot =
-                db.locks.only_slot().inspect(|&slot| db.told.stats.slots.prefetch(slot));
+            let lens = (args.wire_len(), reply.buf.len().saturating_sub(start));
+            self.meter(&db, session, lens, called.outcome);
         }
         if let Some(alone) = db.unlock() {
             // No other thread has it alone before the next steps, such as the log of a replica, are

@@ -304,6 +304,7 @@ impl Engine {
     /// CONFIG RESETSTAT.
     pub(crate) fn reset_stats(&self) {
         self.stats.reset();
+        tessera_slot::Slot::all().for_each(|slot| self.reset_slot_usage(slot));
         self.eviction.reset();
         self.keyspace.discards().reset_freed();
         self.scripts.evicted.store(0, Relaxed);

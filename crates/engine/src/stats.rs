@@ -65,7 +65,6 @@ macro_rules! thread_stats {
                 self.by_command.iter().for_each(CommandStats::reset);
                 let histograms = self.histograms.iter().filter_map(OnceLock::get);
                 histograms.for_each(|histogram| histogram.reset());
-                Slot::all().for_each(|slot| self.slots.reset(slot));
                 self.resets.fetch_add(1, Relaxed);
             }
         }
@@ -236,6 +235,9 @@ pub struct Stats {
     threads: Box<[CachePadded<ThreadStats>]>,
     /// Error replies by their code word. One mutex for all: errors are rare.
     error_codes: Mutex<BTreeMap<String, u64>>,
+    /// Held while a slot's traffic is read, or moves to a thread's table. Only that table is locked
+    /// under it.
+    pub(crate) carrying: Mutex<()>,
 }
 
 /// The number of error codes that are counted separately. Scripts can invent any number of codes,
@@ -248,6 +250,7 @@ impl Stats {
     pub fn new(threads: usize) -> Stats {
         Stats {
             threads: (0..threads.max(1)).map(|_| CachePadded::new(ThreadStats::new())).collect(),
+            carrying: Mutex::default(),
             error_codes: Mutex::default(),
         }
     }
@@ -339,7 +342,7 @@ impl Stats {
         (all.calls() > 0).then_some(all)
     }
 
-    /// A slot's usage: nanoseconds, bytes received, bytes sent.
+    /// The threads' part of a slot's usage: nanoseconds, bytes received, bytes sent.
     pub(crate) fn of_slot(&self, slot: Slot) -> [u64; 3] {
         let uses = self.threads.iter().map(|thread| thread.slots.of(slot));
         uses.fold([0; 3], |sum, one| std::array::from_fn(|at| sum[at] + one[at]))

@@ -22,6 +22,7 @@ use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use smallvec::SmallVec;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tessera_collections::hasher::KeyHasher;
@@ -70,6 +71,8 @@ pub struct Keyspace {
     /// that all batches under way come to their end at the same time.
     is_closed: AtomicBool,
     wanted_states: WantedStates,
+    /// The state that a slot was given last. Nothing is locked under this mutex.
+    last_state: Mutex<Arc<SlotState>>,
     counts: Counts,
     hasher: KeyHasher,
     seed: u64,
@@ -99,6 +102,7 @@ impl Keyspace {
             turnstile: Mutex::default(),
             is_closed: AtomicBool::new(false),
             wanted_states: WantedStates::default(),
+            last_state: Mutex::default(),
             counts: Counts::default(),
             hasher,
             seed: options.seed,
@@ -423,6 +427,15 @@ impl Keyspace {
     #[inline]
     pub(crate) fn cell(&self, slot: Slot) -> &SlotCell {
         &self.cells[slot.index()]
+    }
+
+    /// A state for a slot. A range of slots shares one allocation, which stays in the cache.
+    pub(crate) fn share_state(&self, state: SlotState) -> Arc<SlotState> {
+        let mut last = self.last_state.lock();
+        if **last != state {
+            *last = Arc::new(state);
+        }
+        Arc::clone(&last)
     }
 
     #[inline]

@@ -34,6 +34,7 @@ mod scan;
 mod slot;
 mod snapshot;
 mod tracked;
+mod traffic;
 
 pub use access::Lfu;
 pub use alloc::{

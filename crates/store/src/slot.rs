@@ -7,7 +7,9 @@ use crate::lookup::Lookup;
 use crate::marks::{Change, Marks};
 use crate::patience::{Busy, Counted, Patience, WAIT};
 use crate::tracked::Tracked;
+use crate::traffic::Traffic;
 use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicPtr, AtomicU32, Ordering};
 use std::time::Duration;
 use tessera_collections::hasher::{HashCode, KeyHasher};
@@ -20,7 +22,10 @@ pub(crate) const FIRST_BUCKETS: usize = 16;
 /// A slot: exactly one cache line.
 #[derive(Default)]
 #[repr(align(64))]
-pub(crate) struct SlotCell(Mutex<SlotData>);
+pub(crate) struct SlotCell {
+    data: Mutex<SlotData>,
+    pub(crate) traffic: Traffic,
+}
 
 const _: () = assert!(size_of::<SlotCell>() == 64);
 
@@ -41,7 +46,8 @@ pub(crate) struct SlotData {
     rare: Option<Box<Rare>>,
     /// Why changes of the slot's keys are noted.
     marked: Noted,
-    pub(crate) state: SlotState,
+    /// `None`: the slot is served. A state does not fit this cache line.
+    state: Option<Arc<SlotState>>,
     /// The last snapshot that has written this slot as a whole.
     pub(crate) walked: u8,
 }
@@ -131,13 +137,13 @@ impl SlotCell {
     /// As [`Table::prefetch_item`] in database 0, if the slot is free just now.
     #[inline]
     pub(crate) fn prefetch_entry(&self, hash: KeyHash) -> bool {
-        self.0.try_lock().is_some_and(|data| data.first.prefetch_item(hash.code))
+        self.data.try_lock().is_some_and(|data| data.first.prefetch_item(hash.code))
     }
 
     /// As [`Table::prefetch_overflowed`] in database 0, if the slot is free just now.
     #[inline]
     pub(crate) fn prefetch_overflowed(&self, hash: KeyHash) {
-        if let Some(data) = self.0.try_lock() {
+        if let Some(data) = self.data.try_lock() {
             data.first.prefetch_overflowed(hash.code);
         }
     }
@@ -146,14 +152,14 @@ impl SlotCell {
     /// slot is free just now.
     #[inline]
     pub(crate) fn prefetch_insert(&self, hash: KeyHash) {
-        if let Some(data) = self.0.try_lock() {
+        if let Some(data) = self.data.try_lock() {
             data.first.prefetch_insert(hash.code);
         }
     }
 
     /// Prefetches the entries of database 0, or the first of many, if the slot is free just now.
     pub(crate) fn prefetch_first(&self) {
-        if let Some(data) = self.0.try_lock() {
+        if let Some(data) = self.data.try_lock() {
             data.first.prefetch_first(FIRST_BUCKETS);
         }
     }
@@ -166,14 +172,14 @@ impl SlotCell {
     /// [`Collection::prefetch`]: tessera_collections::Collection::prefetch
     #[inline]
     pub(crate) fn prefetch_value(&self, hash: KeyHash, step: u8, member: HashCode) -> bool {
-        let Some(data) = self.0.try_lock() else { return false };
+        let Some(data) = self.data.try_lock() else { return false };
         data.first.probable(hash.code).is_some_and(|entry| entry.prefetch_value(step, member))
     }
 
     /// Prefetches the way to a tracked key, if the slot is free just now. Each step follows the
     /// pointer that the step before has asked for.
     pub(crate) fn prefetch_tracked(&self, step: u8, hash: KeyHash) {
-        let Some(data) = self.0.try_lock() else { return };
+        let Some(data) = self.data.try_lock() else { return };
         let Some(rare) = &data.rare else { return };
         if step == 0 {
             prefetch(std::ptr::from_ref(&rare.tracked).cast());
@@ -183,16 +189,16 @@ impl SlotCell {
     }
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, SlotData> {
-        self.0.lock()
+        self.data.lock()
     }
 
     #[inline]
     pub(crate) fn try_lock(&self) -> Option<MutexGuard<'_, SlotData>> {
-        self.0.try_lock()
+        self.data.try_lock()
     }
 
     pub(crate) fn try_lock_for(&self, wait: Duration) -> Option<MutexGuard<'_, SlotData>> {
-        self.0.try_lock_for(wait)
+        self.data.try_lock_for(wait)
     }
 }
 
@@ -396,7 +402,7 @@ impl<'k> SlotGuard<'k> {
         let wanted = self.keyspace.wanted_states();
         self.data.hear_all(wanted.hears_all());
         if let Some(state) = wanted.take(self.slot()) {
-            self.data.state = state;
+            self.set_state(state);
         }
     }
 
@@ -408,12 +414,12 @@ impl<'k> SlotGuard<'k> {
     /// This node's rights on the slot's keys.
     #[inline]
     pub fn state(&self) -> SlotState {
-        self.data.state
+        self.data.state.as_deref().map_or(SlotState::Served, |state| *state)
     }
 
     /// Changes what this node may do with the slot's keys.
     pub fn set_state(&mut self, state: SlotState) {
-        self.data.state = state;
+        self.data.state = (state != SlotState::Served).then(|| self.keyspace.share_state(state));
     }
 
     /// The databases that may have keys here are those below this number.

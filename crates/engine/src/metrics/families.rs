@@ -264,7 +264,7 @@ fn slots(engine: &Engine, out: &mut Exposition) {
         return;
     };
     let figures = |slot: Slot| {
-        let [nanos, received, sent] = engine.stats.of_slot(slot);
+        let [nanos, received, sent] = engine.slot_usage(slot);
         let keys = engine.keyspace.peek_len(slot);
         (slot.number().to_string(), [keys as f64, nanos as f64 / 1e9, received as f64, sent as f64])
     };

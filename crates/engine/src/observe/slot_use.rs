@@ -1,13 +1,18 @@
 //! The resources that commands use, per slot (CLUSTER SLOT-STATS, with
 //! `cluster-slot-stats-enabled`).
 //!
-//! Each thread counts for itself, in a table that it gets with the first command that counts.
+//! The bytes of an ordinary command are counted in its slot, which it has locked. Each thread
+//! counts everything else in a table that it gets with the first command that counts.
+//!
+//! Brief commands of the same name in a row are timed together. One of them is drawn, and its slot
+//! is charged for the row. So the sum of all slots is exact, and each slot is right on average.
 
 use crate::cx::Propagate;
-use crate::{Args, Cx, Db, Engine};
+use crate::db::Locks;
+use crate::{Args, Cx, Db, Engine, Outcome, ReplyMode, Session};
 use parking_lot::Mutex;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU16, AtomicU64, Ordering::Relaxed};
 use tessera_slot::{SLOT_COUNT, Slot};
 
 /// A command on the keys of one slot.
@@ -26,7 +31,7 @@ pub struct SlotCall {
 /// A client's usage that has not been charged to a slot yet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Metered {
-    /// The slot whose keys the last command has used, if it was one.
+    /// The slot that is still to be charged for the last command.
     pub slot: Option<Slot>,
     /// Bytes of the commands that wait for EXEC, MULTI included: only EXEC knows their slot.
     pub queued: usize,
@@ -85,42 +90,58 @@ impl Counters {
     }
 }
 
-/// The slots' shares of what a thread has done.
+/// The commands of a row among which one is drawn. A batch of the server has no more.
+const ROW: usize = 32;
+
+/// The slots' shares of what a thread has done. Only that thread adds to them.
 #[derive(Debug, Default)]
-pub struct SlotUse(OnceLock<Counters>);
+pub struct SlotUse {
+    counters: OnceLock<Counters>,
+    /// The slots of the commands that are being timed, and the number of these commands.
+    row: [AtomicU16; ROW],
+    row_len: AtomicU64,
+}
 
 impl SlotUse {
-    /// Counts a command. Only the thread of this table does so.
+    /// Counts a command.
     pub fn add(&self, call: &SlotCall) {
-        self.add_row(std::slice::from_ref(call), call.nanos);
+        let all = self.counters.get_or_init(Counters::new);
+        all.add(call.slot, call.nanos, call.request as u64, call.reply as u64);
     }
 
-    /// Counts commands that have taken so long each, whatever they say.
-    pub fn add_row(&self, calls: &[SlotCall], nanos: u64) {
-        let all = self.0.get_or_init(Counters::new);
-        for call in calls {
-            all.add(call.slot, nanos, call.request as u64, call.reply as u64);
-        }
-    }
-
-    /// Prefetches the counters of a slot that is going to be charged.
+    /// Notes a command on this slot, whose time comes with [`SlotUse::end_row`].
     #[inline]
-    pub(crate) fn prefetch(&self, slot: Slot) {
-        if let Some(all) = self.0.get() {
-            tessera_collections::table::prefetch(all.recent[slot.index()].as_ptr().cast());
+    pub fn join_row(&self, slot: Slot) {
+        let len = self.row_len.load(Relaxed);
+        self.row[len as usize % ROW].store(slot.number(), Relaxed);
+        self.row_len.store(len + 1, Relaxed);
+    }
+
+    /// Charges the time of a row of `calls` commands. `ticks` seeds the draw.
+    #[inline]
+    pub fn end_row(&self, nanos: u64, calls: u64, ticks: u64) {
+        let len = self.row_len.load(Relaxed).min(calls);
+        self.row_len.store(0, Relaxed);
+        if len == 0 {
+            return;
         }
+        // Fibonacci hashing: the lowest bits of the processor's counter may never change.
+        let drawn = ((ticks.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) * len) >> 32;
+        let slot = Slot::from_low_bits(self.row[drawn as usize % ROW].load(Relaxed));
+        let nanos = if len == calls { nanos } else { nanos / calls * len };
+        self.add(&SlotCall { slot, nanos, request: 0, reply: 0 });
     }
 
     /// Time, bytes received and bytes sent of a slot.
     pub(crate) fn of(&self, slot: Slot) -> [u64; 3] {
-        let Some(all) = self.0.get() else { return [0; 3] };
+        let Some(all) = self.counters.get() else { return [0; 3] };
         let earlier = all.earlier.lock();
         sum(earlier[slot.index()], unpack(all.recent[slot.index()].load(Relaxed)))
     }
 
     /// Begins anew for a slot. A command of the same moment may keep the latest counts.
     pub(crate) fn reset(&self, slot: Slot) {
-        let Some(all) = self.0.get() else { return };
+        let Some(all) = self.counters.get() else { return };
         let mut earlier = all.earlier.lock();
         earlier[slot.index()] = [0; 3];
         all.recent[slot.index()].store(0, Relaxed);
@@ -136,6 +157,54 @@ pub(crate) fn encoded_len<'a>(args: impl ExactSizeIterator<Item = &'a [u8]>) -> 
 }
 
 impl Engine {
+    /// Charges a command's slot for the bytes of its request and reply. In unusual cases that is
+    /// left to the server, by [`Metered::slot`].
+    #[inline]
+    pub(crate) fn meter(
+        &self,
+        db: &Db<'_, '_>,
+        session: &mut Session,
+        (request, reply): (usize, usize),
+        outcome: Outcome,
+    ) {
+        let Locks::One(guard) = &db.locks else { return };
+        let is_usual = matches!(outcome, Outcome::Next)
+            && session.reply_mode == ReplyMode::On
+            && !session.is_primary
+            && session.transaction.is_none();
+        if !is_usual {
+            session.metered.slot = Some(guard.slot());
+            return;
+        }
+        let (uses, slot) = (&db.told.stats.slots, guard.slot());
+        uses.join_row(slot);
+        if !guard.add_traffic(request, reply) {
+            self.carry_traffic(uses, &SlotCall { slot, nanos: 0, request, reply });
+        }
+    }
+
+    /// Moves the counts of a locked slot to a thread's table, with a call that did not fit them.
+    #[cold]
+    fn carry_traffic(&self, uses: &SlotUse, call: &SlotCall) {
+        let _carrying = self.stats.carrying.lock();
+        let [request, reply] = self.keyspace.take_traffic(call.slot).map(|bytes| bytes as usize);
+        uses.add(&SlotCall { request, reply, ..*call });
+        uses.add(call);
+    }
+
+    /// A slot's usage: nanoseconds, bytes received, bytes sent.
+    pub(crate) fn slot_usage(&self, slot: Slot) -> [u64; 3] {
+        let _carrying = self.stats.carrying.lock();
+        let [received, sent] = self.keyspace.traffic(slot);
+        sum(self.stats.of_slot(slot), [0, received, sent])
+    }
+
+    /// Has a slot's usage begin anew.
+    pub(crate) fn reset_slot_usage(&self, slot: Slot) {
+        self.keyspace.take_traffic(slot);
+        self.stats.reset_slot(slot);
+    }
+
     /// Charges a slot for what replicas are sent of a write, if that is counted.
     #[inline]
     pub(crate) fn charge_replicas(&self, cx: &Cx<'_>, db: &Db<'_, '_>, args: Args<'_>) {
@@ -174,6 +243,20 @@ mod tests {
         assert_eq!((uses.of(slot), uses.of(Slot::MIN)), ([14, 66, 10], [0; 3]));
         uses.reset(slot);
         assert_eq!(uses.of(slot), [0; 3]);
+    }
+
+    #[test]
+    fn the_time_of_rows_is_shared_by_the_number_of_commands() {
+        let uses = SlotUse::default();
+        for row in 0..4000 {
+            [Slot::MIN, Slot::MIN, Slot::MIN, Slot::MAX]
+                .into_iter()
+                .for_each(|slot| uses.join_row(slot));
+            // A fifth command has no slot.
+            uses.end_row(5, 5, row * 64);
+        }
+        let [often, seldom] = [Slot::MIN, Slot::MAX].map(|slot| uses.of(slot)[0]);
+        assert!(often + seldom == 16_000 && seldom.abs_diff(4000) < 200, "{often}, {seldom}");
     }
 
     #[test]

@@ -296,7 +296,7 @@ impl IoThread {
             run += 1;
             // If less stands there than before, replies are off.
             let written = reply.buf.len().wrapping_sub(before);
-            charge(turn.config, row, session, (request.len, written), outcome);
+            charge(engine, &turn, session, (request.len, written), outcome);
             let is_single = row.times(request.len) || written >= stopwatch.limits.reply;
             if is_single || !matches!(outcome, Outcome::Next) {
                 let (index, request, reply) = (prepared.index, request.len, written);

@@ -164,7 +164,7 @@ impl IoThread {
         let before = reply.buf.len();
         let outcome = engine.execute(world, &mut turn, session, request.prepared, args, reply);
         let written = reply.buf.len().wrapping_sub(before);
-        charge(&config, row, session, (request.len, written), outcome);
+        charge(engine, &turn, session, (request.len, written), outcome);
         let call = FinishedCall {
             index: request.prepared.index,
             args,

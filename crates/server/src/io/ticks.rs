@@ -8,7 +8,7 @@
 //! The counter's rate is constant, and is found by the system's clock.
 
 use std::time::Instant;
-use tessera_engine::{Limits, Prepared, Runs, SlotCall, Stopwatch, ThreadStats};
+use tessera_engine::{Limits, Prepared, Runs, Stopwatch, ThreadStats};
 
 /// The commands that are being timed together.
 pub(super) struct Row {
@@ -20,8 +20,6 @@ pub(super) struct Row {
     began: u64,
     /// How often the command had run by then.
     runs: Runs,
-    /// The calls that used the keys of a single slot, if slots are charged.
-    pub(super) on_slots: Vec<SlotCall>,
 }
 
 /// No command, or one that is in no table.
@@ -29,8 +27,7 @@ const NOTHING: u32 = u32::MAX;
 
 impl Default for Row {
     fn default() -> Row {
-        let (runs, on_slots) = (Runs::default(), Vec::new());
-        Row { index: NOTHING, single: 0, began: 0, runs, on_slots }
+        Row { index: NOTHING, single: 0, began: 0, runs: Runs::default() }
     }
 }
 
@@ -68,7 +65,7 @@ impl Row {
         waits: bool,
     ) -> Option<u64> {
         if self.index == NOTHING {
-            self.charge_slots(stats, 0);
+            stats.slots.end_row(0, 0, 0);
             return None;
         }
         let now = now();
@@ -76,23 +73,13 @@ impl Row {
         let runs = stats.runs(self.index);
         let calls = runs.since(self.runs);
         (self.began, self.runs) = (now, runs);
+        stats.slots.end_row(nanos, calls, now);
         if calls == 0 {
-            self.charge_slots(stats, 0);
             return None;
         }
-        self.charge_slots(stats, nanos / calls);
         stats.took(self.index, nanos, calls - u64::from(waits), stopwatch.tracks);
         stats.bump(|stats| &stats.command_nanos, nanos);
         Some(nanos)
-    }
-
-    /// Charges the slots for their commands, each of which took so long.
-    #[inline]
-    fn charge_slots(&mut self, stats: &ThreadStats, nanos: u64) {
-        if !self.on_slots.is_empty() {
-            stats.slots.add_row(&self.on_slots, nanos);
-            self.on_slots.clear();
-        }
     }
 
     /// No command runs from now on.

@@ -5,11 +5,10 @@
 use super::conns::ConnId;
 use super::thread::IoThread;
 use super::ticks::{Row, now};
-use tessera_config::Config;
 use tessera_engine::{
-    Engine, FinishedCall, Outcome, Park, Prepared, Session, SlotCall, Stopwatch, Turn, WaitingCall,
+    Engine, FinishedCall, Outcome, Park, Prepared, Session, SlotCall, SlotUse, Stopwatch, Turn,
+    WaitingCall,
 };
-use tessera_slot::Slot;
 
 /// A call whose client waits, and which is logged when the client is answered.
 pub(super) struct Unanswered {
@@ -82,26 +81,20 @@ impl IoThread {
     }
 }
 
-/// A call of a client has run, whose request and answer are so long: its slot is to be charged for
-/// it, when the row ends or the client is answered.
+/// Charges a slot for a call whose request and answer are so long, unless the engine has done so.
 #[inline]
 pub(super) fn charge(
-    config: &Config,
-    row: &mut Row,
+    engine: &Engine,
+    turn: &Turn<'_>,
     session: &mut Session,
     lens: (usize, usize),
     outcome: Outcome,
 ) {
-    if !config.cluster.slot_stats_enabled {
-        return;
-    }
-    match (session.metered.slot.take(), outcome) {
-        // Nearly always.
-        (Some(slot), Outcome::Next) if session.metered.queued == 0 && lens.1 <= MOST => {
-            let (request, reply) = lens;
-            row.on_slots.push(SlotCall { slot, nanos: 0, request, reply });
-        }
-        (slot, outcome) => charge_rarely(row, session, slot, lens, outcome),
+    let metered = &session.metered;
+    if turn.config.cluster.slot_stats_enabled
+        && (metered.slot.is_some() || metered.queued > 0 || session.is_in_transaction())
+    {
+        charge_rarely(&engine.stats.thread(turn.thread).slots, session, lens, outcome);
     }
 }
 
@@ -110,12 +103,12 @@ const MOST: usize = isize::MAX as usize;
 
 #[cold]
 fn charge_rarely(
-    row: &mut Row,
+    uses: &SlotUse,
     session: &mut Session,
-    slot: Option<Slot>,
     (request, reply): (usize, usize),
     outcome: Outcome,
 ) {
+    let slot = session.metered.slot.take();
     if matches!(outcome, Outcome::Wait(park) if park.runs_again()) {
         return;
     }
@@ -130,7 +123,10 @@ fn charge_rarely(
     let call = SlotCall { slot, nanos: 0, request, reply };
     match outcome {
         Outcome::Wait(_) => metered.waiting = Some(call),
-        _ => row.on_slots.push(call),
+        _ => {
+            uses.add(&call);
+            uses.join_row(slot);
+        }
     }
 }
 

@@ -61,7 +61,7 @@ fn counted(cx: &Cx<'_>, slots: impl Iterator<Item = Slot>) -> Vec<Figures> {
     let Some(routing) = cx.engine.host().routing() else { return Vec::new() };
     let keyspace = &cx.engine.keyspace;
     let figures = |slot: Slot| {
-        let [nanos, received, sent] = cx.engine.stats.of_slot(slot);
+        let [nanos, received, sent] = cx.engine.slot_usage(slot);
         (slot, [keyspace.peek_len(slot) as u64, nanos / 1000, received, sent])
     };
     slots.filter(|&slot| routing.is_of_my_shard(slot)).map(figures).collect()
