@@ -114,7 +114,7 @@ pub struct Cx<'a> {
     /// The next step after the command.
     pub outcome: Outcome,
     /// Whether the client may be made to wait: not in a transaction, and not from the primary's
-    /// stream.
+    /// stream. A script may wait in a transaction that can be rolled back.
     pub may_block: bool,
     pub(crate) dirty: u64,
     /// Replicas are to run the command though it has changed nothing.
@@ -152,7 +152,7 @@ impl Cx<'_> {
     /// [`Flags::YIELDS`](crate::Flags::YIELDS). What this command has locked stays locked.
     pub(crate) fn let_others_run(&self) {
         if let Some(others) = self.beside.others {
-            others();
+            crate::outbox::bypass(others);
         }
     }
 

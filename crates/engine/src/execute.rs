@@ -643,6 +643,7 @@ impl Engine {
     ) -> Outcome {
         let stats = self.stats.thread(turn.thread);
         session.is_told_to_monitors = false;
+        session.undo_needs = 0;
         if let Some(index) = index {
             crate::stats::bump(&stats.by_command[index as usize].rejected, 1);
         }

@@ -41,6 +41,7 @@ mod migration;
 mod missing;
 mod notify;
 mod observe;
+mod outbox;
 mod pause;
 mod pubsub;
 mod redirect;

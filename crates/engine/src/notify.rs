@@ -3,8 +3,10 @@
 //!
 //! A handler says what has happened with [`crate::Cx::notify`]; with the directive empty, which is
 //! the default, that is one test of a word of the configuration. Otherwise the event goes to the
-//! engine's [`EventSink`], under the lock of the key's slot.
+//! engine's [`EventSink`], under the lock of the key's slot. The event of a command that may still
+//! be undone waits in the [`outbox`] first.
 
+use crate::outbox::{self, Held};
 use std::sync::{Arc, OnceLock};
 use tessera_config::special::KeyspaceEvents;
 use tessera_slot::Slot;
@@ -134,7 +136,10 @@ impl<'a> Notifier<'a> {
             && (by_key || by_event)
             && let Some(sink) = self.sink.get()
         {
-            sink.happened(&Event { db, class, event, key, by_key, by_event });
+            let event = Event { db, class, event, key: &[], by_key, by_event };
+            if !outbox::hold(|| Held::Event { event, key: key.to_vec() }) {
+                sink.happened(&Event { key, ..event });
+            }
         }
     }
 }

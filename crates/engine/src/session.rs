@@ -58,6 +58,10 @@ pub struct Session {
     pub depends: tessera_slot::Offset,
     /// The commands since MULTI.
     pub(crate) transaction: Option<Box<crate::transaction::Transaction>>,
+    /// The undo log of the transaction that is running, if it has one.
+    pub(crate) undo: Option<Box<crate::script::UndoLog>>,
+    /// The command was rolled back. It runs again with the turn, or an undo log of so many bytes.
+    pub(crate) undo_needs: usize,
     /// Keys of WATCH.
     pub(crate) watched: Vec<crate::transaction::Watched>,
     /// The client's subscriptions; `None`: it has none.
@@ -98,6 +102,8 @@ impl Session {
             last_write: tessera_slot::Offset(0),
             depends: tessera_slot::Offset(0),
             transaction: None,
+            undo: None,
+            undo_needs: 0,
             watched: Vec::new(),
             subscriptions: None,
             tracking: None,

@@ -13,6 +13,7 @@ mod sort;
 mod ttl;
 pub(crate) mod wait;
 
+pub(crate) use copy::destination;
 pub(crate) use dump::payload_of;
 pub(super) use dump::serialized_length;
 pub(super) use object::encoding_name;

@@ -25,8 +25,8 @@ mod stream;
 mod string;
 mod transaction;
 
-pub(crate) use generic::payload_of;
 pub use generic::wait::{WITHOUT_AOF, reply_to_wait};
+pub(crate) use generic::{destination, payload_of};
 pub(crate) use index::{FREE, all, counted, entry, entry_named, find_named, joined_name, name_of};
 pub use index::{count, find};
 pub(crate) use pubsub::confirm;

@@ -275,7 +275,7 @@ fn publish(cx: &mut Cx<'_>, args: Args<'_>, sharded: bool) -> Done {
             }
         }
     } else {
-        cx.engine.publish(channel, message, sharded)
+        cx.engine.publish_or_hold(channel, message, sharded)
     };
     if !cx.config.cluster.enabled {
         cx.tell_replicas();

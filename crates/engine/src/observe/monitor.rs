@@ -5,9 +5,11 @@
 //! one key in the order in which they ran. The lines go to the monitors' threads as messages of
 //! publishers do. A monitor that does not read is ended by its output limit; nobody waits for it.
 
+use crate::outbox::{self, Held};
 use crate::pubsub::{Kind, Subscribers};
 use crate::{Args, Command, Db, Engine, Flags, Mode, Outcome, Session};
 use parking_lot::Mutex;
+use std::io::Write;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::quote;
 use tessera_slot::Millis;
@@ -93,13 +95,27 @@ impl Engine {
         if command.flags.any(Flags::ADMIN) || self.mode().any(Mode::LOADING) {
             return;
         }
+        let write = |line: &mut Vec<u8>| write_call(line, session, command, args, origin);
+        let is_held = outbox::hold(|| {
+            let mut call = Vec::new();
+            write(&mut call);
+            Held::Monitored { call, now }
+        });
+        if !is_held {
+            self.send_to_monitors(now, write);
+        }
+    }
+
+    /// Sends the status reply `+<seconds>.<microseconds>`, which `write` completes.
+    pub(crate) fn send_to_monitors(&self, now: Millis, write: impl FnOnce(&mut Vec<u8>)) {
         let mut wake = Vec::new();
         let mut listeners = self.observed.monitors.0.lock();
         let Listeners { clients, line } = &mut *listeners;
         // Under the mutex: times only grow.
         let micros = self.host().unix_us().max(now.0 * 1000);
         line.clear();
-        write_line(line, micros, session, command, args, origin);
+        let _ = write!(line, "+{}.{:06}", micros / 1_000_000, micros % 1_000_000);
+        write(line);
         for (thread, clients) in clients.iter() {
             if self.pubsub.queue(thread).push_raw(Kind::Monitored, clients, line) {
                 wake.push(thread);
@@ -113,17 +129,15 @@ impl Engine {
     }
 }
 
-/// `+<seconds>.<microseconds> [<database> <client>] "<argument>" …`, as a status reply.
-fn write_line(
+/// The rest of a line behind its time: ` [<database> <client>] "<argument>" …`.
+fn write_call(
     line: &mut Vec<u8>,
-    micros: u64,
     session: &Session,
     command: &Command,
     args: Args<'_>,
     origin: Origin,
 ) {
-    let info = &session.info;
-    let (seconds, micros, db) = (micros / 1_000_000, micros % 1_000_000, session.db);
+    let (info, db) = (&session.info, session.db);
     let client = match origin {
         Origin::Script => "lua".to_owned(),
         Origin::Client if info.unix => {
@@ -131,7 +145,7 @@ fn write_line(
         }
         Origin::Client => info.addr.clone(),
     };
-    line.extend_from_slice(format!("+{seconds}.{micros:06} [{db} {client}]").as_bytes());
+    line.extend_from_slice(format!(" [{db} {client}]").as_bytes());
     for (at, arg) in args.from(0).enumerate() {
         let shown = if command.hides(args, at) { super::REDACTED } else { arg };
         line.push(b' ');

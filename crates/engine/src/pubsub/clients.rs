@@ -3,6 +3,7 @@
 use super::{Crowded, Kind, Published, Space, Subscriber};
 use crate::command::Command;
 use crate::commands::confirm;
+use crate::outbox::{self, Held};
 use crate::{ClientInfo, ClientKind, Engine, Fail, Session};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_resp::Reply;
@@ -58,6 +59,16 @@ impl Engine {
     pub fn publish(&self, channel: &[u8], message: &[u8], sharded: bool) -> usize {
         self.broadcast(channel, message, sharded);
         self.publish_here(channel, message, sharded)
+    }
+
+    /// As [`Engine::publish`], for a command that may still be undone. A message that is held back
+    /// counts the subscribers of this moment.
+    pub(crate) fn publish_or_hold(&self, channel: &[u8], message: &[u8], sharded: bool) -> usize {
+        let held = || Held::Message { channel: channel.into(), message: message.into(), sharded };
+        match outbox::hold(held) {
+            true => self.pubsub.receivers(channel, sharded),
+            false => self.publish(channel, message, sharded),
+        }
     }
 
     /// As [`Engine::publish`], if nobody has to wait for it.

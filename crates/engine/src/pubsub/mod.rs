@@ -134,6 +134,16 @@ impl PubSub {
         })
     }
 
+    /// How many clients would get a message now, once for each pattern that fits.
+    fn receivers(&self, channel: &[u8], sharded: bool) -> usize {
+        if sharded {
+            return self.shard_channels.subscribers(channel);
+        }
+        let mut receivers = self.channels.subscribers(channel);
+        self.patterns.matching(channel, |_, subscribers| receivers += subscribers.len());
+        receivers
+    }
+
     fn should_wait(&self, subscribers: Option<&Subscribers>, has_patterns: bool) -> bool {
         let is_crowded = |(thread, _): (usize, _)| self.queues[thread].is_crowded();
         subscribers.is_some_and(|subscribers| subscribers.iter().any(is_crowded))

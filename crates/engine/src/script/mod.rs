@@ -7,7 +7,7 @@
 //! [`declared`] knows before what it will do.
 //!
 //! **Keys that were not declared** are a matter of this server outside of a cluster: a script that
-//! reaches for one must be correct all the same, at its own cost ([`reach`]).
+//! reaches for one must be correct all the same, at its own cost ([`reach`], [`undo`]).
 //!
 //! Deliberately not here: Lua (`tessera-script`), and the commands (`commands/scripting/`).
 
@@ -17,6 +17,7 @@ mod functions;
 mod reach;
 mod run;
 mod slow;
+mod undo;
 mod worker;
 
 use cache::{Digest, Script};
@@ -24,3 +25,4 @@ pub(crate) use cache::{Scripts, digest_of};
 pub(crate) use functions::{Functions, RestorePolicy};
 pub(crate) use reach::{Reach, ReachingGuard};
 pub(crate) use run::{Mode, call, declared_keys, eval, load};
+pub(crate) use undo::UndoLog;

@@ -9,8 +9,12 @@
 //! - A run takes the *turn* before its first effect: a write or a published message. Only one
 //!   thread has the turn, and it waits for locks as long as it takes. A transaction with such a
 //!   script takes the turn before its first command.
-//! - If the turn is taken, a run goes on with an undo log (`run/undo.rs`). Its writes then do not
-//!   count as effects. So a script that hides its declared keys from the analysis need not wait.
+//! - If the turn is taken, the run or its transaction goes on with an undo log (`undo.rs`). Its
+//!   writes and messages then do not count as effects. So a script that hides its declared keys
+//!   from the analysis need not wait.
+//!
+//! A script that has locked a further slot and then had to give way takes the turn first from then
+//! on. A script that keeps to its declared keys is never marked like this.
 //!
 //! In a cluster a script's keys are expected in one slot. It takes the turn only if it has the flag
 //! `allow-cross-slot-keys`, or has used another slot before. A run that waits without the turn
@@ -168,18 +172,28 @@ impl Engine {
         if self.keyspace.is_interrupted(db.thread) {
             return Err(Busy::WORLD);
         }
-        let soon = Busy::slot(slot.unwrap_or(Slot::MIN));
-        // A client that waits for the world hears BUSY from a slow script.
-        let busy = if self.mode().any(Mode::SCRIPT_BUSY) { Busy::WORLD } else { soon };
-        let turn = self.scripts.reaching.turn().ok_or(busy)?;
+        // A transaction that can use an undo log does not wait in vain for a slow script.
+        if reach == Reach::Unknown && self.slow_obstacle(db.thread).is_some() {
+            return Err(self.busy_turn(slot));
+        }
+        let turn = self.scripts.reaching.turn().ok_or_else(|| self.busy_turn(slot))?;
         if self.mode().any(Mode::HOLDS_KEYS) {
-            return Err(soon);
+            return Err(Busy::slot(slot.unwrap_or(Slot::MIN)));
         }
         // The thread that applies a primary's stream keeps its slots while it waits for more.
         if self.mode().any(Mode::REPLICA) {
             db.locks.upgrade(db.keyspace, db.thread)?;
         }
         Ok(Some(turn))
+    }
+
+    /// The obstacle of a command that waits for the turn. `slot`: a slot of its own.
+    pub(crate) fn busy_turn(&self, slot: Option<Slot>) -> Busy {
+        // A client that waits for the world hears BUSY from a slow script.
+        match self.mode().any(Mode::SCRIPT_BUSY) {
+            true => Busy::WORLD,
+            false => Busy::slot(slot.unwrap_or(Slot::MIN)),
+        }
     }
 
     /// The reach of the script or function that a command runs, as far as it is known.

@@ -1,12 +1,11 @@
 //! The run of a script, and the commands that it calls.
 
 mod locking;
-mod undo;
 
 use super::reach::{Reach, ReachingGuard};
 use super::slow::{Description, Slow};
 use super::worker::Worker;
-use super::{Digest, digest_of};
+use super::{Digest, UndoLog, digest_of};
 use crate::acl::{Context, DeniedCall};
 use crate::command::{ChannelUse, Command, Flags, Keys, range_end};
 use crate::cx::Propagate;
@@ -23,7 +22,6 @@ use tessera_resp::{Reply, Span};
 use tessera_script::{Arguments, Caller, Control, Refusal, ScriptError, ScriptFlags};
 use tessera_slot::Slot;
 use tessera_store::KeyHash;
-use undo::UndoLog;
 
 /// How a script was called.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -78,6 +76,8 @@ struct Run<'r, 'w, 'k, 'c> {
     has_changed: bool,
     /// It has published a message.
     has_published: bool,
+    /// It has asked for a slot beyond those of its declared keys.
+    has_reached: bool,
     /// `redis.set_repl`.
     is_replicated: bool,
     /// In a cluster: the slot of its keys so far.
@@ -88,7 +88,7 @@ struct Run<'r, 'w, 'k, 'c> {
     own_name: usize,
     /// The turn, if this run has taken it.
     reaching: Option<ReachingGuard<'c>>,
-    /// All its writes can be undone by this. It has no turn then.
+    /// All its effects can be undone by this. It has no turn then. A transaction only lends it.
     undo: Option<Box<UndoLog>>,
     /// Why the run was ended, whatever the script has made of it.
     ended: Option<Fail>,
@@ -265,6 +265,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         }
         Ok(Run {
             home: cx.session.db,
+            undo: cx.session.undo.take(),
             outer: std::mem::replace(
                 &mut db.hashes,
                 Hashes::Own(std::mem::take(&mut spare.hashes)),
@@ -277,12 +278,12 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             has_written: false,
             has_changed: false,
             has_published: false,
+            has_reached: false,
             is_replicated: true,
             slot,
             admitted: slot,
             own_name,
             reaching,
-            undo: None,
             ended: None,
             others_ran: 0,
             slow: None,
@@ -295,9 +296,11 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
     /// # Errors
     /// Why the run was ended, if it was.
     fn end(mut self, spare: &mut Spare) -> Done {
-        if let Some(undo) = self.undo.take_if(|_| self.ended.is_some()) {
-            undo.roll_back(self.db);
-            self.has_changed = false;
+        if self.undo.is_some() {
+            self.end_undo();
+        }
+        if self.ended.is_none() {
+            self.cx.session.undo_needs = 0;
         }
         let Run { db, cx, .. } = self;
         if let Some(slow) = &self.slow
@@ -338,7 +341,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         self.has_written |= command.flags.has(Flags::WRITE);
         self.place_keys(command, args)?;
         self.db.index = self.cx.session.db;
-        if Reach::known(self.about.reach) != Reach::Declared {
+        if Reach::known(self.about.reach) != Reach::Declared || self.undo.is_some() {
             self.admit(command, args)?;
         }
         if engine.mode().any(Obstacles::HOLDS_KEYS.or(Obstacles::HOLDS_SLOTS))
@@ -537,11 +540,15 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
                 begun: self.others_ran,
                 is_function: self.about.is_function,
                 is_from_primary: self.cx.session.is_primary,
+                thread: self.db.thread,
             }));
             engine.scripts.slow.add(Arc::clone(&slow));
             slow
         });
         slow.update(&mut self.db.locks, self.has_written);
+        if engine.scripts.reaching.is_mine() {
+            slow.note_turn();
+        }
         if now.saturating_sub(slow.begun) >= engine.busy_limit()
             && !engine.mode().any(Obstacles::SCRIPT_BUSY)
         {

@@ -11,6 +11,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use tessera_slot::Slot;
 use tessera_store::Busy;
 
+/// The bytes that large undo logs may copy for each microsecond that a slow script has run. Without
+/// this limit, repeated copies would take the threads' time from the script and from all clients.
+const COPY_RATE: usize = 128;
+
 /// A script that runs for long.
 #[derive(Debug)]
 pub(crate) struct Slow {
@@ -22,6 +26,11 @@ pub(crate) struct Slow {
     pub(crate) begun: u64,
     pub(crate) is_function: bool,
     is_from_primary: bool,
+    /// The number of its thread.
+    thread: usize,
+    has_turn: AtomicBool,
+    /// The bytes that undo logs were granted in order to pass it.
+    granted: AtomicUsize,
     has_written: AtomicBool,
     is_killed: AtomicBool,
     /// It holds more than the slots of its keys.
@@ -43,17 +52,21 @@ pub(super) struct Description {
     pub(super) begun: u64,
     pub(super) is_function: bool,
     pub(super) is_from_primary: bool,
+    pub(super) thread: usize,
 }
 
 impl Slow {
     pub(super) fn new(of: Description) -> Slow {
-        let Description { name, command, begun, is_function, is_from_primary } = of;
+        let Description { name, command, begun, is_function, is_from_primary, thread } = of;
         Slow {
             name,
             command,
             begun,
             is_function,
             is_from_primary,
+            thread,
+            has_turn: AtomicBool::new(false),
+            granted: AtomicUsize::new(0),
             has_written: AtomicBool::new(false),
             is_killed: AtomicBool::new(false),
             holds_all: AtomicBool::new(false),
@@ -66,6 +79,18 @@ impl Slow {
         *self.slots.lock() = locks.slots();
         self.holds_all.store(matches!(locks, Locks::All(_)), Relaxed);
         self.has_written.store(has_written, Relaxed);
+    }
+
+    /// Records that the script has the turn. It keeps the turn to its end.
+    pub(super) fn note_turn(&self) {
+        self.has_turn.store(true, Relaxed);
+    }
+
+    /// Takes `bytes` from the budget of large undo logs. False: it has too few at the time `now`.
+    pub(super) fn grant(&self, bytes: usize, now: u64) -> bool {
+        let earned = (now.saturating_sub(self.begun) as usize).saturating_mul(COPY_RATE);
+        let add = |granted: usize| granted.checked_add(bytes).filter(|&sum| sum <= earned);
+        self.granted.fetch_update(Relaxed, Relaxed, add).is_ok()
     }
 
     pub(super) fn is_killed(&self) -> bool {
@@ -148,6 +173,20 @@ impl SlowScripts {
 }
 
 impl Engine {
+    /// The slow script that keeps a thread from the turn. It has the turn, or the thread has
+    /// interrupted it.
+    pub(super) fn slow_obstacle(&self, thread: usize) -> Option<Arc<Slow>> {
+        let slow = &self.scripts.slow;
+        if slow.count.load(Relaxed) == 0 {
+            return None;
+        }
+        let is_obstacle = |script: &&Arc<Slow>| match script.thread == thread {
+            true => self.keyspace.is_interrupted(thread),
+            false => script.has_turn.load(Relaxed),
+        };
+        slow.running.lock().iter().find(is_obstacle).cloned()
+    }
+
     /// The answer to whoever needs this, if a script has held it for longer than
     /// `busy-reply-threshold`.
     #[cold]

@@ -1,5 +1,6 @@
 //! EXEC.
 
+use super::scripts::Savepoint;
 use super::{Queued, Transaction};
 use crate::acl::{Context, DeniedCall};
 use crate::blocking::After;
@@ -8,7 +9,6 @@ use crate::db::{Db, Hashes, Locks};
 use crate::deferred::{Deferred, Gap};
 use crate::execute::Refusal;
 use crate::redirect::{Call, GUARDED, Holds};
-use crate::script;
 use crate::{Answer, Engine, Fail, FinishedCall, Mode, Outcome, Park, ReplyMode, Session, Turn};
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
@@ -64,11 +64,15 @@ impl Engine {
             }
             false => self.try_exec(world, turn, session, &transaction, reply),
         };
-        if !matches!(ran, Err(Refusal::Wait(_))) && !session.watched.is_empty() {
+        let is_over = !matches!(ran, Err(Refusal::Wait(_)));
+        if is_over && !session.watched.is_empty() {
             let world = world.get_or_insert_with(|| self.keyspace.enter(turn.thread));
             self.unwatch_all(world, session);
         }
-        if caching && let Some(mode) = &mut session.tracking {
+        if is_over
+            && caching
+            && let Some(mode) = &mut session.tracking
+        {
             mode.caching = false;
         }
         // The queued commands have left their own names there.
@@ -76,6 +80,7 @@ impl Engine {
         let counters = &self.stats.thread(turn.thread).by_command[index as usize];
         match ran {
             Ok(ran) => {
+                session.undo_needs = 0;
                 crate::stats::bump(&counters.calls, 1);
                 let concerns_cluster = transaction.concerns_cluster() && !session.is_primary;
                 self.answer_exec(turn, session, reply, start, ran, concerns_cluster)
@@ -163,19 +168,15 @@ impl Engine {
         {
             return Err(fail.into());
         }
-        let _turn = self.admit_scripts(&mut db, session, transaction).map_err(Fail::from)?;
-        let has_changed = db.has_watched_change(session);
-        db.unwatch_all(session);
-        if has_changed {
+        if db.has_watched_change(session) {
+            db.unwatch_all(session);
             reply.null_array();
             *world = give_back(db, turn).or(world.take());
             return Ok(Ran::default());
         }
+        let _turn = self.admit_scripts(&mut db, session, transaction).map_err(Fail::from)?;
         let (outcome, has_changed, mut after) =
-            self.run_plan(&mut db, turn, session, plan, reply, mode);
-        if let Some(mut unit) = db.unit.take() {
-            unit.append_to(&self.log);
-        }
+            self.run_whole(&mut db, turn, session, plan, reply, mode);
         db.index = session.db;
         let gaps = std::mem::take(&mut after.gaps);
         let left = self.serve_after(
@@ -201,28 +202,35 @@ impl Engine {
             let world = world.get_or_insert_with(|| self.keyspace.enter(turn.thread));
             self.serve_left(world, turn, left);
         }
-        Ok(Ran { outcome, gaps })
+        Ok(Ran { outcome: outcome.map_err(Fail::from)?, gaps })
     }
 
-    /// Takes the turn if a script of the transaction may use keys that it does not declare.
-    fn admit_scripts(
+    /// Runs the commands, and appends their writes to the log. An obstacle rolls them back instead.
+    fn run_whole<'w>(
         &self,
-        db: &mut Db<'_, '_>,
-        session: &Session,
-        transaction: &Transaction,
-    ) -> Result<Option<script::ReachingGuard<'_>>, Busy> {
-        let scripts = transaction.queue.iter().filter(|queued| queued.command.role.is_script());
-        let reach_of = |queued: &Queued| match db.locks {
-            Locks::All(_) => script::Reach::Everything,
-            _ => self.script_reach(queued.command, queued.args()),
-        };
-        match scripts.map(reach_of).max() {
-            Some(reach) if reach != script::Reach::Declared && !session.is_primary => {
-                let slot = db.hashes.first().map(|hash| hash.slot());
-                self.admit_reach(reach, db, slot)
-            }
-            _ => Ok(None),
+        db: &mut Db<'w, '_>,
+        turn: &'w Turn<'_>,
+        session: &mut Session,
+        plan: Vec<Planned<'_>>,
+        reply: &mut Reply,
+        mode: Mode,
+    ) -> (Result<Outcome, Busy>, bool, After) {
+        let (start, savepoint) = (reply.buf.len(), Savepoint::of(session));
+        if session.undo.is_none() {
+            db.unwatch_all(session);
         }
+        let (outcome, has_changed, mut after) = self.run_plan(db, turn, session, plan, reply, mode);
+        if outcome.is_err() {
+            reply.buf.truncate(start);
+            self.roll_back(db, session, savepoint, &mut after);
+        } else if let Some(undo) = session.undo.take() {
+            undo.commit(self);
+            db.unwatch_all(session);
+        }
+        if let Some(mut unit) = db.unit.take() {
+            unit.append_to(&self.log);
+        }
+        (outcome, has_changed, after)
     }
 
     /// In cluster mode: the redirection or refusal of a transaction whose slot is not served here.
@@ -352,7 +360,8 @@ impl Engine {
         now
     }
 
-    /// Runs the commands one after another under the locks of all of them.
+    /// Runs the commands one after another under the locks of all of them. Only commands under an
+    /// undo log stop at an obstacle.
     fn run_plan<'w>(
         &self,
         db: &mut Db<'w, '_>,
@@ -361,7 +370,7 @@ impl Engine {
         plan: Vec<Planned<'_>>,
         reply: &mut Reply,
         mode: Mode,
-    ) -> (Outcome, bool, After) {
+    ) -> (Result<Outcome, Busy>, bool, After) {
         let (mut outcome, mut has_changed, mut all) = (Outcome::Next, false, After::default());
         db.unit = Some(Box::default());
         let is_heard = session.reply_mode == ReplyMode::On;
@@ -384,11 +393,16 @@ impl Engine {
             let hashes = &turn.hashes[keys];
             db.hashes = Hashes::Found(hashes);
             (db.index, db.touch) = (session.db, !session.no_touch);
+            let may_wait = match self.cover_queued(db, session, queued) {
+                Ok(may_wait) => may_wait,
+                Err(busy) => return (Err(busy), false, all),
+            };
             let around = turn.around(self);
-            let called = self.call(db, around, session, entry, queued.args(), reply, false);
+            let called = self.call(db, around, session, entry, queued.args(), reply, may_wait);
             before = self.time_queued(turn, session, queued, before, reply.buf.len() - start);
             match called.outcome {
                 Outcome::Close => outcome = Outcome::Close,
+                Outcome::Wait(Park::Locked(busy)) if may_wait => return (Err(busy), false, all),
                 Outcome::Wait(_) | Outcome::Replication | Outcome::Next => {}
                 Outcome::Foreign => unreachable!("no such command is queued"),
             }
@@ -413,7 +427,7 @@ impl Engine {
             // CLIENT REPLY OFF or SKIP holds for what follows EXEC.
             session.keep_reply(reply);
         }
-        (outcome, has_changed, all)
+        (Ok(outcome), has_changed, all)
     }
 }
 

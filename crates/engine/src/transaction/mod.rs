@@ -5,7 +5,8 @@
 //! keeps the command. EXEC ([`exec`]) locks the slots of all keys of all its commands, and of the
 //! watched keys, at once (the world alone, where one command needs more than its keys), runs them
 //! one after another under these locks, and appends what they have written as one unit to the log.
-//! Clients that wait for keys are served after the whole transaction.
+//! Clients that wait for keys are served after the whole transaction. Scripts among the commands
+//! may need further slots ([`scripts`]).
 //!
 //! Watched keys are marked in the store, which counts their changes; a session remembers the count
 //! that it has seen ([`watch`]). No list of watching clients is kept, and nobody else's session is
@@ -13,6 +14,7 @@
 
 mod exec;
 mod queue;
+mod scripts;
 mod watch;
 
 pub(crate) use exec::aborted;

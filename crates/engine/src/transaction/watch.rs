@@ -28,6 +28,16 @@ enum Before {
     Due,
 }
 
+impl Before {
+    fn of(guard: &mut SlotGuard<'_>, key: &ReadyKey, now: Millis) -> Before {
+        match is_due(guard, key, now) {
+            None => Before::Nothing,
+            Some(false) => Before::Value,
+            Some(true) => Before::Due,
+        }
+    }
+}
+
 fn is_due(guard: &mut SlotGuard<'_>, key: &ReadyKey, now: Millis) -> Option<bool> {
     match guard.lookup(key.db, &key.bytes, key.hash) {
         Lookup::Found(found) => Some(found.expiry().is_some_and(|at| at <= now)),
@@ -39,6 +49,12 @@ impl Watched {
     /// The slot of the key.
     pub(crate) fn slot(&self) -> Slot {
         self.key.hash.slot()
+    }
+
+    /// Watches the key as it is now. The client's own writes were undone, and are no change.
+    pub(super) fn renew(&mut self, guard: &mut SlotGuard<'_>, now: Millis) {
+        self.before = Before::of(guard, &self.key, now);
+        self.version = guard.version(self.key.db, &self.key.bytes).unwrap_or(self.version);
     }
 
     /// Whether somebody has changed the key, or its time has come.
@@ -62,11 +78,7 @@ impl Db<'_, '_> {
         }
         let now = self.now;
         let guard = self.locks.guard(key.hash.slot());
-        let before = match is_due(guard, &key, now) {
-            None => Before::Nothing,
-            Some(false) => Before::Value,
-            Some(true) => Before::Due,
-        };
+        let before = Before::of(guard, &key, now);
         let version = guard.watch(key.db, &key.bytes);
         session.info.note_watched(key.bytes.len());
         session.watched.push(Watched { key, version, before });

@@ -25,6 +25,7 @@ mod packaging;
 mod persistence;
 mod pubsub;
 mod replication;
+mod script_undo;
 mod scripts;
 mod server;
 mod slot_clients;

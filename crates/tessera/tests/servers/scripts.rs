@@ -6,7 +6,7 @@ use crate::common::server::{Server, start};
 use crate::common::wire::{Wire, command};
 use std::time::{Duration, Instant};
 
-const ENDLESS: &str = "while true do end";
+pub(crate) const ENDLESS: &str = "while true do end";
 const LIBRARY: &str = "#!lua name=counters
 redis.register_function('add', function(keys, args) return redis.call('incrby', keys[1], args[1]) end)";
 
@@ -17,7 +17,7 @@ fn p99(times: &mut [Duration]) -> Duration {
 }
 
 /// Sends a command that runs for long, and waits until others are told that it holds `key`.
-fn hold(port: u16, words: &[&str], key: &str) -> Wire {
+pub(crate) fn hold(port: u16, words: &[&str], key: &str) -> Wire {
     let [mut holding, mut other] = [(); 2].map(|()| Wire::connect(port).expect("it listens"));
     holding.send(&command(words)).expect("sent");
     await_busy(&mut other, key);
@@ -145,6 +145,8 @@ fn scripts_with_undeclared_keys_run_whole_and_once_beside_each_other() {
     const EACH: usize = 200;
     const ALL: i64 = (CLIENTS * EACH + 1) as i64;
     let (_dir, server) = start(&["--io-threads", "3"]);
+    let mut subscriber = server.wire();
+    subscriber.say("SUBSCRIBE runs");
     // Now and then it takes so long that others run in the middle of it.
     let script = "redis.call('publish', 'runs', '')
         if redis.call('incr', KEYS[1]) % 50 == 0 then for _ = 1, 500000 do end end
@@ -166,8 +168,9 @@ fn scripts_with_undeclared_keys_run_whole_and_once_beside_each_other() {
         }
     });
     assert_eq!(server.say("INCRBY a 0").integer(), ALL);
-    let published = server.wire().info("commandstats", "cmdstat_publish");
-    assert!(published.starts_with(&format!("calls={ALL},")), "{published}");
+    server.say("PUBLISH runs end");
+    let messages = std::iter::repeat_with(|| subscriber.answer().expect("a message"));
+    assert_eq!(messages.take_while(|push| push.array()[2].text() != "end").count() as i64, ALL);
 }
 
 #[test]
@@ -319,7 +322,7 @@ fn a_script_with_declared_keys_does_not_wait_for_one_without() {
 }
 
 /// Runs its arguments as commands, which no analysis can follow.
-const OPAQUE: &str = "local last for _, line in ipairs(ARGV) do
+pub(crate) const OPAQUE: &str = "local last for _, line in ipairs(ARGV) do
     local words = {} for word in line:gmatch('%S+') do words[#words + 1] = word end
     last = redis.call(unpack(words)) end return last";
 
@@ -360,9 +363,16 @@ fn a_script_that_cannot_go_on_is_undone_here_and_on_replicas() {
     let mut holding = hold(server.port, &["EVAL", ENDLESS, "1", "held"], "held");
     let writes = "get old1,incr n,persist n,get old2,incr old3,lpop list,hset hash f w,\
         rename set new,xreadgroup group g c streams stream >,select 1,set n 5,select 0";
-    for last in ["get held", "publish c m", "move n 2", "append large x", "dbsize"] {
+    for last in [
+        "get held",
+        "move n 2,get held",
+        "copy list n db 3 db 4,get held",
+        "append large x,get held",
+        "dbsize",
+    ] {
         let script = format!("{OPAQUE} -- {last}");
-        let eval = ["EVAL", &script, "0"].into_iter().chain(writes.split(',')).chain([last]);
+        let eval =
+            ["EVAL", &script, "0"].into_iter().chain(writes.split(',')).chain(last.split(','));
         assert!(wire.ask(&Vec::from_iter(eval)).is_error("BUSY"), "{last}");
     }
     assert!(wire.info("commandstats", "cmdstat_rename").starts_with("calls=5,"));

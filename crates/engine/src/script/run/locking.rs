@@ -1,10 +1,10 @@
 //! The locks that a script takes while it runs. `reach.rs` has the rules.
 
-use super::undo::UndoLog;
 use super::{ENDED, Run};
-use crate::command::{ChannelUse, Command, Flags};
+use crate::command::Command;
 use crate::db::Locks;
 use crate::execute::TOLD;
+use crate::script::UndoLog;
 use crate::script::reach::{Reach, ReachingGuard};
 use crate::{Args, Cx, Db, Fail, Mode};
 use std::sync::atomic::Ordering::Relaxed;
@@ -14,10 +14,6 @@ use tessera_store::Busy;
 
 /// How long a script waits for a lock where the wait may be a deadlock, microseconds.
 const LONGEST_WAIT: u64 = 5_000_000;
-/// An undo log up to this size costs less than a wait for the turn, in bytes.
-const SMALL_UNDO: usize = 16 << 10;
-/// The largest undo log, in bytes. A script with larger values waits for the turn.
-const LARGEST_UNDO: usize = 1 << 20;
 
 /// Lets a script begin that is known to need more than its keys, so that it need not begin twice.
 ///
@@ -30,7 +26,8 @@ pub(super) fn admit_early<'c>(
     cx: &Cx<'c>,
     read_only: bool,
 ) -> Result<Option<ReachingGuard<'c>>, Busy> {
-    if !cx.may_block || matches!(db.locks, Locks::All(_)) {
+    // A transaction was admitted as a whole.
+    if !cx.may_block || cx.session.undo.is_some() || matches!(db.locks, Locks::All(_)) {
         return Ok(None);
     }
     if reach == Reach::Everything {
@@ -53,8 +50,8 @@ impl Run<'_, '_, '_, '_> {
     /// Ends the run, since it cannot have what it needs. It runs again later if it may.
     #[cold]
     pub(super) fn give_up(&mut self, busy: Busy) -> Refusal {
-        if self.undo.is_some() {
-            // The next run takes the turn first, so it is not undone again.
+        if self.undo.is_some() && self.has_reached {
+            // Later runs take the turn first, so they are not undone again.
             Reach::Slots.note(self.about.reach);
         }
         self.ended = Some(match self.may_run_again() {
@@ -71,67 +68,75 @@ impl Run<'_, '_, '_, '_> {
     /// its keys in the undo log.
     pub(super) fn admit(&mut self, command: &Command, args: Args<'_>) -> Result<(), Refusal> {
         if self.undo.is_none() {
-            if !command.flags.any(TOLD) || self.reaching.is_some() || !self.may_run_again() {
+            // A run after a rollback asks at once, so it does not repeat its reads with each try.
+            let asks = command.flags.any(TOLD) || self.cx.session.undo_needs > 0;
+            if !asks || self.reaching.is_some() || !self.may_run_again() {
                 return Ok(());
             }
-            if !self.prefers_undo() {
-                return self.need_turn();
-            }
-            self.undo = Some(Box::new(UndoLog::begin(self.db)));
+            self.need_turn_or_undo()?;
         }
-        if self.save_keys(command, args, SMALL_UNDO) {
+        let Some(undo) = &mut self.undo else { return Ok(()) };
+        if undo.cover_within_limit(self.db, command, args).is_ok() {
             return Ok(());
         }
-        match self.take_turn() {
-            Err(busy) if !self.save_keys(command, args, LARGEST_UNDO) => Err(self.give_up(busy)),
-            _ => Ok(()),
-        }
-    }
-
-    /// Whether the turn cannot be had at once, and an undo log can take its place.
-    fn prefers_undo(&self) -> bool {
+        // The turn is cheaper than a larger log.
+        let Err(busy) = self.take_turn() else { return Ok(()) };
         let engine = self.cx.engine;
-        (engine.scripts.reaching.is_taken() || engine.keyspace.is_interrupted(self.db.thread))
-            && !engine.mode().any(Mode::CLUSTER.or(Mode::REPLICA))
-            && !matches!(self.db.locks, Locks::All(_))
-            && self.cx.config.observe.notify_keyspace_events.is_empty()
-    }
-
-    /// Adds a command's keys to an undo log of at most `limit` bytes. False: it cannot be undone.
-    #[cold]
-    fn save_keys(&mut self, command: &Command, args: Args<'_>, limit: usize) -> bool {
-        let Some(undo) = &mut self.undo else { return false };
-        let writes = command.flags.any(TOLD);
-        if command.channels == ChannelUse::Publish
-            || command.flags.has(Flags::OTHER_DATABASE)
-            || writes && self.db.hashes.is_empty()
-        {
-            return false;
+        match self.undo.as_mut().is_some_and(|undo| undo.cover(engine, self.db, command, args)) {
+            true => Ok(()),
+            false => Err(self.give_up(busy)),
         }
-        command.keys.positions(args).unwrap_or_default().into_iter().all(|at| {
-            let key = self.db.place(args.at(at));
-            UndoLog::expire(self.db, key);
-            !writes || undo.save(self.db, key, limit)
-        })
     }
 
-    /// Takes the turn. The run's writes cannot be undone after that.
+    /// Takes the turn if it is free, or begins an undo log, or ends the run.
+    fn need_turn_or_undo(&mut self) -> Result<(), Refusal> {
+        let engine = self.cx.engine;
+        if engine.scripts.reaching.is_taken() && self.begin_undo() {
+            return Ok(());
+        }
+        let Err(busy) = self.take_turn() else { return Ok(()) };
+        if self.begin_undo() {
+            return Ok(());
+        }
+        if self.has_reached && !engine.mode().any(Mode::CLUSTER) {
+            Reach::Slots.note(self.about.reach);
+        }
+        Err(self.give_up(busy))
+    }
+
+    /// Begins an undo log. False: the run cannot have one.
+    fn begin_undo(&mut self) -> bool {
+        self.undo = UndoLog::begin(self.cx.engine, self.db, self.cx.session);
+        self.undo.is_some()
+    }
+
+    /// Commits the undo log or rolls it back. A transaction gets its log back, and does that later.
+    #[cold]
+    pub(super) fn end_undo(&mut self) {
+        let Some(undo) = self.undo.take() else { return };
+        self.has_changed &= self.ended.is_none();
+        if !self.begins_unit {
+            self.cx.session.undo = Some(undo);
+        } else if self.ended.is_some() {
+            undo.roll_back(self.db, self.cx.session);
+        } else {
+            undo.commit(self.cx.engine);
+        }
+    }
+
+    /// Takes the turn. The run's effects cannot be undone after that.
     fn take_turn(&mut self) -> Result<(), Busy> {
+        let engine = self.cx.engine;
         let slot = self.slot.or(self.db.hashes.first().map(|hash| hash.slot()));
-        self.reaching =
-            self.cx.engine.admit_reach(Reach::known(self.about.reach), self.db, slot)?;
-        self.undo = None;
+        if !self.begins_unit {
+            // The turn would end with this script, but the rest of the transaction needs it too.
+            return Err(engine.busy_turn(slot));
+        }
+        self.reaching = engine.admit_reach(Reach::known(self.about.reach), self.db, slot)?;
+        if let Some(undo) = self.undo.take() {
+            undo.commit(engine);
+        }
         Ok(())
-    }
-
-    /// Takes the turn, or ends the run.
-    fn need_turn(&mut self) -> Result<(), Refusal> {
-        self.take_turn().map_err(|busy| {
-            if !self.cx.engine.mode().any(Mode::CLUSTER) {
-                Reach::Slots.note(self.about.reach);
-            }
-            self.give_up(busy)
-        })
     }
 
     /// Takes the world alone, for a command that may lock any slot.
@@ -141,7 +146,7 @@ impl Run<'_, '_, '_, '_> {
             self.cx.engine.scripts.has_walkers.store(true, Relaxed);
         }
         if self.undo.is_some() {
-            self.need_turn()?;
+            self.take_turn().map_err(|busy| self.give_up(busy))?;
         }
         // There a background thread may wait for this script's slots without leaving the world.
         let may_deadlock = self.cx.engine.mode().any(Mode::REPLICA.or(Mode::CLUSTER));
@@ -153,6 +158,7 @@ impl Run<'_, '_, '_, '_> {
     /// Locks the slot of a key that was not declared.
     #[cold]
     pub(super) fn reach_for(&mut self, slot: Slot) -> Result<(), Refusal> {
+        self.has_reached = true;
         let is_second = self.cx.engine.mode().any(Mode::CLUSTER) && self.slot.is_some();
         if is_second || Reach::known(self.about.reach) == Reach::Declared {
             Reach::Slots.note(self.about.reach);

@@ -1,0 +1,96 @@
+//! Messages, keyspace events and MONITOR lines of commands that may still be undone.
+//!
+//! An undo log (`script/undo.rs`) opens its thread's outbox. All that the thread would send then
+//! waits here, in order, until the log is committed or rolled back. The log limits the size.
+//!
+//! The outbox belongs to the thread, so ordinary commands carry no reference to it. Only code that
+//! is about to send something looks for it.
+
+use crate::{Engine, Event};
+use std::cell::RefCell;
+use tessera_slot::Millis;
+
+thread_local! {
+    /// `None`: the thread sends at once.
+    static OPEN: RefCell<Option<Outbox>> = const { RefCell::new(None) };
+}
+
+#[derive(Default)]
+struct Outbox {
+    held: Vec<Held>,
+    bytes: usize,
+}
+
+/// Something that is sent at the commit.
+pub(crate) enum Held {
+    /// PUBLISH or SPUBLISH.
+    Message { channel: Vec<u8>, message: Vec<u8>, sharded: bool },
+    /// A keyspace event. Its key stands beside it.
+    Event { event: Event<'static>, key: Vec<u8> },
+    /// A line for MONITOR, without its time.
+    Monitored { call: Vec<u8>, now: Millis },
+}
+
+impl Held {
+    fn memory(&self) -> usize {
+        let own = match self {
+            Held::Message { channel, message, .. } => channel.len() + message.len(),
+            Held::Event { key, .. } => key.len(),
+            Held::Monitored { call, .. } => call.len(),
+        };
+        size_of::<Held>() + own
+    }
+}
+
+/// Begins to hold back what this thread sends.
+pub(crate) fn open() {
+    let before = OPEN.replace(Some(Outbox::default()));
+    debug_assert!(before.is_none(), "the last undo log was committed or rolled back");
+}
+
+/// Keeps something for the commit. False: no outbox is open, and the caller sends it.
+pub(crate) fn hold(make: impl FnOnce() -> Held) -> bool {
+    OPEN.with_borrow_mut(|open| {
+        let Some(outbox) = open else { return false };
+        let held = make();
+        outbox.bytes += held.memory();
+        outbox.held.push(held);
+        true
+    })
+}
+
+/// The bytes that are held back.
+pub(crate) fn memory() -> usize {
+    OPEN.with_borrow(|open| open.as_ref().map_or(0, |outbox| outbox.bytes))
+}
+
+/// Does work that is never undone, such as the commands of other clients.
+pub(crate) fn bypass(work: impl FnOnce()) {
+    let open = OPEN.take();
+    work();
+    OPEN.set(open);
+}
+
+/// Closes the outbox, and drops its contents.
+pub(crate) fn discard() {
+    OPEN.set(None);
+}
+
+/// Closes the outbox, and sends its contents. The slots of the commands are still locked.
+pub(crate) fn send(engine: &Engine) {
+    for held in OPEN.take().unwrap_or_default().held {
+        match held {
+            Held::Message { channel, message, sharded } => {
+                engine.publish(&channel, &message, sharded);
+            }
+            Held::Event { event, key } => {
+                if let Some(sink) = engine.events.get() {
+                    sink.happened(&Event { key: &key, ..event });
+                }
+            }
+            Held::Monitored { call, now } => {
+                engine.send_to_monitors(now, |line| line.extend_from_slice(&call));
+            }
+        }
+    }
+}
