@@ -424,11 +424,13 @@ pub trait Host: Send + Sync {
         let _ = how;
         Err(Fail::text("ERR there is no disk here"))
     }
-    /// BGREWRITEAOF; gives the status that is the answer.
+    /// BGREWRITEAOF; gives the status that is the answer. In a transaction the rewrite begins only
+    /// after EXEC.
     ///
     /// # Errors
     /// Why not.
-    fn rewrite_aof(&self) -> Result<&'static str, Fail> {
+    fn rewrite_aof(&self, in_transaction: bool) -> Result<&'static str, Fail> {
+        let _ = in_transaction;
         Err(Fail::text("ERR there is no disk here"))
     }
     /// All data was deleted by a client, which is to show on disk soon where snapshots are written.

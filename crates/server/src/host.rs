@@ -173,9 +173,9 @@ impl Host for ServerHost {
         server.persistence.saves.in_background(&server, how)
     }
 
-    fn rewrite_aof(&self) -> Result<&'static str, Fail> {
+    fn rewrite_aof(&self, in_transaction: bool) -> Result<&'static str, Fail> {
         let server = self.server();
-        server.persistence.aof.rewrites.in_background(&server)
+        server.persistence.aof.rewrites.in_background(&server, in_transaction)
     }
 
     fn flushed(&self) {

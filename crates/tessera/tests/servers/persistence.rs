@@ -758,3 +758,20 @@ fn the_manifest_can_name_offsets() {
         if is_right { Ok(()) } else { Err(text) }
     });
 }
+
+#[test]
+fn a_transaction_schedules_its_rewrite() {
+    let (_dir, server) = start(&[]);
+    let mut wire = server.wire();
+    for (line, answer, rewrites) in [
+        ("BGREWRITEAOF", "Background append only file rewriting scheduled", "1"),
+        ("CONFIG SET appendonly yes", "OK", "2"),
+    ] {
+        ok(&mut wire, "MULTI");
+        wire.say(line);
+        assert_eq!(wire.say("EXEC").array()[0].text(), answer);
+        await_info(&server, "aof_rewrites", rewrites);
+        await_info(&server, "aof_rewrite_in_progress", "0");
+    }
+    assert!(server.log_text().contains("AOF background was scheduled"));
+}

@@ -60,7 +60,7 @@ fn bgsave(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 }
 
 fn bgrewriteaof(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
-    cx.reply.simple(cx.engine.host().rewrite_aof()?);
+    cx.reply.simple(cx.engine.host().rewrite_aof(!cx.may_block)?);
     Ok(())
 }
 

@@ -212,6 +212,7 @@ impl Aof {
         let mut world = server.engine.keyspace.enter_exclusive();
         self.begin(server, &mut world);
         drop(world);
+        tracing::info!("The append-only file is on. AOF background was scheduled.");
         self.rewrites.ask(server);
     }
 

@@ -84,6 +84,7 @@ impl Rewrites {
     pub(crate) fn in_background(
         &self,
         server: &Arc<Server>,
+        in_transaction: bool,
     ) -> std::result::Result<&'static str, Fail> {
         if self.state.lock().running.is_some() {
             return Err(Fail::text(
@@ -91,7 +92,7 @@ impl Rewrites {
             ));
         }
         self.ask(server);
-        Ok(match self.facts().scheduled {
+        Ok(match in_transaction || self.facts().scheduled {
             true => "Background append only file rewriting scheduled",
             false => "Background append only file rewriting started",
         })
