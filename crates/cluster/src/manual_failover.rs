@@ -101,7 +101,7 @@ impl ManualFailover {
         if !nodes.get(sender).is_some_and(|node| node.is_replica_of(nodes.my_id())) {
             return;
         }
-        self.reset(around);
+        // An earlier pause goes on. A batch resumes writes last, which would end the new pause too.
         let end = end_after(1, around);
         *self = ManualFailover::Yielding { replica: sender, end, paused: false };
         around.push(Effect::PauseWrites { until: end_after(PAUSE_LIMITS, around) });

@@ -414,3 +414,15 @@ fn a_replica_may_ask_for_the_role_before_it_has_told_of_its_own() {
     let pauses = |effect: &Effect| matches!(effect, Effect::PauseWrites { .. });
     assert!(node.effects().iter().any(pauses));
 }
+
+#[test]
+fn a_repeated_request_for_a_failover_keeps_writes_paused() {
+    let mut node = Node::from_conf(&three_shards(1));
+    let link = node.accept();
+    node.receive(link, header(4), Body::MfStart);
+    node.receive(link, header(4), Body::MfStart);
+    let is_switch =
+        |effect: &Effect| matches!(effect, Effect::PauseWrites { .. } | Effect::ResumeWrites);
+    let last = node.effects().into_iter().rfind(is_switch);
+    assert!(matches!(last, Some(Effect::PauseWrites { .. })), "{last:?}");
+}
