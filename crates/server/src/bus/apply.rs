@@ -60,6 +60,16 @@ fn needs_world_alone(effect: &Effect) -> bool {
     )
 }
 
+/// The time in which a manual failover keeps the log closed.
+#[derive(Default)]
+struct Pause {
+    /// When writes go on by themselves, by the monotonic clock.
+    until: Millis,
+    /// The imports that have failed meanwhile. Their deletion waits, since the successor would miss
+    /// it, and this node would then need a full synchronisation.
+    failed: Vec<Arc<SlotMigration>>,
+}
+
 /// Carries tasks out.
 pub(super) struct Applier {
     server: Arc<Server>,
@@ -68,14 +78,14 @@ pub(super) struct Applier {
     /// unfinished tasks, including the running one.
     tasks: Mutex<VecDeque<Task>>,
     wanted: Condvar,
-    /// When writes go on by themselves that a manual failover has paused, by the monotonic clock.
-    resume_at: Mutex<Option<Millis>>,
+    /// The mutex is a leaf.
+    pause: Mutex<Option<Pause>>,
 }
 
 impl Applier {
     pub(super) fn new(server: Arc<Server>, cluster: Arc<ClusterHandle>) -> Applier {
-        let (tasks, wanted, resume_at) = Default::default();
-        Applier { server, cluster, tasks, wanted, resume_at }
+        let (tasks, wanted, pause) = Default::default();
+        Applier { server, cluster, tasks, wanted, pause }
     }
 
     /// Carries a task out on the control thread, whose shard of the world lock is `thread`, or
@@ -124,12 +134,12 @@ impl Applier {
 
     /// Writes that a manual failover has paused go on when their time is over.
     pub(super) fn tick(&self, now: Millis) {
-        if self.resume_at.lock().is_some_and(|at| now >= at) {
+        if self.pause.lock().as_ref().is_some_and(|pause| now >= pause.until) {
             self.resume_writes();
         }
     }
 
-    fn carry_out(&self, thread: usize, task: Task) {
+    pub(super) fn carry_out(&self, thread: usize, task: Task) {
         match task {
             Task::Effect(effect) => self.apply(thread, effect),
             Task::Reply(client, value) => self.server.complete(&client, value),
@@ -137,6 +147,9 @@ impl Applier {
             // The new primary has inherited the import, and ends it.
             Task::CleanUp(_) if self.server.engine.mode().any(Mode::REPLICA) => {}
             Task::CleanUp(job) => {
+                if let Some(pause) = self.pause.lock().as_mut() {
+                    return pause.failed.push(job);
+                }
                 self.drop_keys(thread, &job.slots);
                 let engine = &self.server.engine;
                 let world = engine.keyspace.enter(thread);
@@ -187,7 +200,7 @@ impl Applier {
                 self.server.log_closed.store(true, Release);
                 // Whoever was in the middle of a write is through when the world has been alone.
                 drop(engine.keyspace.enter_exclusive());
-                *self.resume_at.lock() = Some(until);
+                self.pause.lock().get_or_insert_default().until = until;
                 let offset = engine.log.offset();
                 self.cluster.event(Event::WritesPaused { offset });
             }
@@ -214,7 +227,9 @@ impl Applier {
     }
 
     fn resume_writes(&self) {
-        *self.resume_at.lock() = None;
+        let pause = self.pause.lock().take().unwrap_or_default();
+        // The deletions are queued before writes go on, so a new import waits for them.
+        pause.failed.iter().for_each(|job| self.cluster.clean_up(job));
         self.server.log_closed.store(false, Release);
         self.server.engine.set_mode(Mode::WRITES_PAUSED, false);
         self.server.wake_waiting();
@@ -242,8 +257,8 @@ impl Applier {
         engine.stats.thread(thread).dirty.fetch_add(1, Relaxed);
     }
 
-    /// Has replicas delete the keys of a slot. An import may fail while a manual failover has
-    /// closed the log. The log gets that deletion too, or its readers would keep the keys.
+    /// Has replicas delete the keys of a slot. Even a closed log gets the deletion, or its readers
+    /// would keep the keys.
     fn log_deletion(&self, thread: usize, slot: Slot) {
         let databases = self.server.engine.keyspace.enter(thread).lock(slot).databases();
         (0..databases).for_each(|db| self.log_deletion_in(thread, slot, db));

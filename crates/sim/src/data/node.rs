@@ -317,7 +317,6 @@ impl Node {
     }
 
     /// Deletes the keys of slots that now belong to another node, here and on this node's replicas.
-    /// Even a closed log gets the deletion, or its readers would keep the keys.
     fn drop_keys(&mut self, slots: &SlotSet, ctx: &mut Ctx<'_>) {
         assert!(!self.is_replica(), "a replica changes its data only as its primary says");
         let (engine, before) = (Arc::clone(&self.engine), self.engine.log.offset());
@@ -338,8 +337,11 @@ impl Node {
         self.note_append(before, ctx);
     }
 
-    /// Deletes the keys of slots whose import has failed.
+    /// Deletes the keys of slots whose import has failed, unless a failover has closed the log.
     fn clean_up(&mut self, ctx: &mut Ctx<'_>) {
+        if self.has_paused_writes() {
+            return;
+        }
         let failed = std::mem::take(&mut self.host.noted().failed);
         if self.is_replica() {
             // The new primary has inherited the imports, and ends them.

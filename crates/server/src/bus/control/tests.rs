@@ -3,8 +3,9 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Release;
 use tessera_cluster::Cluster;
 use tessera_config::Config;
+use tessera_engine::{Operation, SlotMigration};
 use tessera_log::ReplId;
-use tessera_slot::SlotSet;
+use tessera_slot::{NodeId, SlotSet};
 
 /// The control thread of a server in cluster mode, which nobody runs.
 fn control() -> Control {
@@ -72,6 +73,24 @@ fn keys_of_lost_slots_are_dropped_and_replicas_told_even_if_the_log_is_closed() 
         assert_eq!(engine.keyspace.peek_len(slot), 0);
         assert!(engine.log.offset() > end, "closed: {log_closed}");
     }
+}
+
+#[test]
+fn a_failed_import_is_deleted_only_when_the_log_is_open_again() {
+    let control = control();
+    let (server, applier) = (&control.server, control.applier.as_ref().expect("of a cluster"));
+    let (slot, node) = (server.put(b"key"), NodeId::default());
+    let slots = SlotSet::from_iter([slot]);
+    let job = SlotMigration::new(node, Operation::Import, slots, (node, node), Millis(0));
+    applier.carry_out(0, Task::Effect(Effect::PauseWrites { until: Millis(1) }));
+    applier.carry_out(0, Task::CleanUp(Arc::new(job)));
+    assert_eq!(server.engine.keyspace.peek_len(slot), 1);
+
+    applier.tick(Millis(1));
+    let last = server.cluster.as_ref().and_then(|cluster| cluster.take_work().pop_back());
+    let Some(Work::CleanUp(job)) = last else { panic!("the deletion is forgotten") };
+    applier.carry_out(0, Task::CleanUp(job));
+    assert_eq!(server.engine.keyspace.peek_len(slot), 0);
 }
 
 /// nodes.conf of such a thread, in a directory that is not there yet.
