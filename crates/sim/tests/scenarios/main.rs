@@ -12,6 +12,7 @@ mod key_faults;
 mod last_step;
 mod lost_data;
 mod migration;
+mod missed_move;
 mod open_slots;
 mod refused;
 mod replacement;
