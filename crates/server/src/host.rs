@@ -394,6 +394,10 @@ impl Host for ServerHost {
         crate::facts::facts(&server)
     }
 
+    fn log(&self, level: u8, line: &str) {
+        crate::logging::from_script(level, line);
+    }
+
     fn clock_us(&self) -> u64 {
         crate::time::monotonic_us()
     }

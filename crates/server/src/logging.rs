@@ -7,8 +7,9 @@ use parking_lot::Mutex;
 use std::fmt::Write as _;
 use std::fs::{File, OpenOptions};
 use std::io::Write;
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
+use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{LazyLock, OnceLock};
 use std::time::Duration;
 use tessera_config::table::general::{General, LogFormat, LogLevel, LogTimestampFormat};
 use tessera_slot::Millis;
@@ -69,6 +70,36 @@ pub(crate) fn last_words(text: &str) {
         // Somebody writes who does not come to an end, or there is no file.
         Some(None) | None => std::io::stderr().write_all(text.as_bytes()),
     };
+}
+
+/// Has a script's line written by another thread, since the script holds slots. `level` goes from
+/// 0 (debug) to 3 (warning). Lines are left out, and counted, while too many wait.
+pub(crate) fn from_script(level: u8, line: &str) {
+    /// The most lines that wait.
+    const WAITING: usize = 8192;
+    /// The longest line, in bytes, as in Redis.
+    const LONGEST: usize = 1024;
+    static LEFT_OUT: AtomicU64 = AtomicU64::new(0);
+    static QUEUE: LazyLock<SyncSender<(u8, String)>> = LazyLock::new(|| {
+        let (queue, lines) = sync_channel(WAITING);
+        // The thread ends with the process. If it cannot start, scripts go on without a log.
+        let _ = std::thread::Builder::new().name("script-log".to_owned()).spawn(move || {
+            for (level, line) in lines {
+                let left_out = LeftOut(LEFT_OUT.swap(0, Relaxed));
+                match level {
+                    0 => tracing::trace!("{line}{left_out}"),
+                    1 => tracing::debug!("{line}{left_out}"),
+                    2 => tracing::info!("{line}{left_out}"),
+                    _ => tracing::warn!("{line}{left_out}"),
+                }
+            }
+        });
+        queue
+    });
+    let line = &line[..line.floor_char_boundary(LONGEST)];
+    if level >= LEAST.load(Relaxed) && QUEUE.try_send((level, line.to_owned())).is_err() {
+        LEFT_OUT.fetch_add(1, Relaxed);
+    }
 }
 
 /// Redis' levels, from those of tracing.

@@ -421,3 +421,17 @@ fn migrate_does_not_end_a_script_that_has_written() {
         }
     });
 }
+
+#[test]
+fn scripts_write_to_the_log_by_its_level() {
+    let (_temp, server) = start(&["--loglevel", "notice"]);
+    let script = "redis.log(redis.LOG_VERBOSE, 'hidden') redis.log(redis.LOG_NOTICE, 'seen', 1) \
+                  redis.log(redis.LOG_WARNING, 'last')";
+    server.wire().ask(&["EVAL", script, "1", "key"]);
+    eventually("the last line is there", || {
+        let log = server.log_text();
+        if log.contains(" # last\n") { Ok(()) } else { Err(log) }
+    });
+    let log = server.log_text();
+    assert!(log.contains(" * seen 1\n") && !log.contains("hidden"), "{log}");
+}
