@@ -100,6 +100,8 @@ pub struct SlotUse {
     /// The slots of the commands that are being timed, and the number of these commands.
     row: [AtomicU16; ROW],
     row_len: AtomicU64,
+    /// The place in the row that was drawn ahead, so that its counters can be prefetched.
+    drawn: AtomicU64,
 }
 
 impl SlotUse {
@@ -115,6 +117,11 @@ impl SlotUse {
         let len = self.row_len.load(Relaxed);
         self.row[len as usize % ROW].store(slot.number(), Relaxed);
         self.row_len.store(len + 1, Relaxed);
+        if len == self.drawn.load(Relaxed)
+            && let Some(all) = self.counters.get()
+        {
+            tessera_store::prefetch_whole(&all.recent[slot.index()]);
+        }
     }
 
     /// Charges the time of a row of `calls` commands. `ticks` seeds the draw.
@@ -126,7 +133,10 @@ impl SlotUse {
             return;
         }
         // Fibonacci hashing: the lowest bits of the processor's counter may never change.
-        let drawn = ((ticks.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) * len) >> 32;
+        let random = ticks.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        let ahead = self.drawn.load(Relaxed);
+        self.drawn.store((random >> 32) % ROW as u64, Relaxed);
+        let drawn = if ahead < len { ahead } else { ((random >> 40) * len) >> 24 };
         let slot = Slot::from_low_bits(self.row[drawn as usize % ROW].load(Relaxed));
         let nanos = if len == calls { nanos } else { nanos / calls * len };
         self.add(&SlotCall { slot, nanos, request: 0, reply: 0 });

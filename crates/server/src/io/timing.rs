@@ -91,8 +91,8 @@ pub(super) fn charge(
     outcome: Outcome,
 ) {
     let metered = &session.metered;
-    if turn.config.cluster.slot_stats_enabled
-        && (metered.slot.is_some() || metered.queued > 0 || session.is_in_transaction())
+    if (metered.slot.is_some() || metered.queued > 0 || session.is_in_transaction())
+        && turn.config.cluster.slot_stats_enabled
     {
         charge_rarely(&engine.stats.thread(turn.thread).slots, session, lens, outcome);
     }
