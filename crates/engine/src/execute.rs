@@ -474,27 +474,29 @@ impl Engine {
         }
         self.charge_replicas(cx, db, args);
         let index = db.index;
-        let propagate = std::mem::take(&mut cx.propagate);
         if db.unit.is_none() {
-            match propagate {
+            // It is not moved: the processor would wait for the stores that have just made it.
+            match &mut cx.propagate {
                 Propagate::Done => {}
                 Propagate::AsIs => {
                     self.append(index as u32, args);
+                    return;
                 }
                 Propagate::Instead(command) => {
-                    self.log.append_command(index as u32, &command);
+                    self.log.append_command(index as u32, command);
                 }
                 Propagate::Many(commands) => {
                     let mut unit = Unit::default();
-                    commands.into_iter().for_each(|command| unit.push(index, command));
+                    commands.drain(..).for_each(|command| unit.push(index, command));
                     unit.append_to(&self.log);
                 }
-                Propagate::InDatabases(mut unit) => unit.append_to(&self.log),
+                Propagate::InDatabases(unit) => unit.append_to(&self.log),
             }
+            cx.propagate = Propagate::default();
             return;
         }
         let unit = db.unit.as_mut().expect("just looked at");
-        match propagate {
+        match std::mem::take(&mut cx.propagate) {
             Propagate::Done => {}
             Propagate::AsIs => unit.push(index, args.from(0).map(<[u8]>::to_vec).collect()),
             Propagate::Instead(command) => unit.push(index, command),

@@ -155,17 +155,8 @@ impl Writing {
             && server.snapshots.progress.keys().is_some();
         if is_quit || policy == AppendFsync::Always && !is_spared {
             self.sync()?;
-        } else if !self.syncer.is_busy() {
-            let unsynced = self.file.as_ref().map_or(0, File::unsynced);
-            let is_due = aof.wants_sync.swap(false, Ordering::AcqRel)
-                || unsynced >= SYNC_AT_MOST
-                || policy == AppendFsync::Everysec
-                    && !is_spared
-                    && (unsynced >= SYNC_EARLY
-                        || time::monotonic().since(self.synced_at) >= SYNC_EVERY);
-            if is_due {
-                self.begin_sync()?;
-            }
+        } else if self.is_sync_due(policy == AppendFsync::Everysec && !is_spared) {
+            self.begin_sync()?;
         }
         self.publish(is_spared);
         self.note_good();
@@ -184,6 +175,18 @@ impl Writing {
             AppendFsync::Everysec | AppendFsync::No if has_written => Next::Rest(REST),
             _ => Next::Rest(LONGEST_REST),
         })
+    }
+
+    /// Whether a sync is to begin in the background now. Takes a client's wish for one.
+    fn is_sync_due(&self, is_everysec: bool) -> bool {
+        if self.syncer.is_busy() {
+            return false;
+        }
+        let unsynced = self.file.as_ref().map_or(0, File::unsynced);
+        let is_old = time::monotonic().since(self.synced_at) >= SYNC_EVERY;
+        self.server.persistence.aof.wants_sync.swap(false, Ordering::AcqRel)
+            || unsynced >= SYNC_AT_MOST
+            || is_everysec && (is_old || unsynced >= SYNC_EARLY)
     }
 
     /// The next order, if the file is where it applies.
