@@ -3,7 +3,8 @@
 //! Three primaries hold the keys. Clients read and write at half of what the cluster can do, or as
 //! fast as they can. Meanwhile the first node gives slots to the second: as a whole, by CLUSTER
 //! MIGRATESLOTS, or key by key, by `redis-cli --cluster reshard`. One more client writes to the
-//! last of these slots again and again: its longest wait is the pause at the hand-over.
+//! last of these slots again and again. The pause at the hand-over is the time of its write that
+//! gets MOVED. Its longest wait may also be one for a core.
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -59,14 +60,21 @@ enum Way {
     KeyByKey,
 }
 
+/// The times that writes to a slot on the move have taken.
+#[derive(Default)]
+struct Waits {
+    /// The write that was sent on to the new owner.
+    hand_over: Duration,
+    longest: Duration,
+}
+
 /// The measurements of one slot migration.
 struct Moved {
     took: Duration,
     keys: u64,
     /// Microseconds; without the move, and meanwhile.
     p99: [f64; 2],
-    /// The longest time that a write to a slot on the move has taken.
-    pause: Duration,
+    waits: Waits,
     /// Commands answered a second meanwhile.
     throughput: f64,
 }
@@ -90,7 +98,8 @@ pub fn run(plan: &Plan) -> Result<()> {
         "p99 us before",
         "meanwhile",
         "ratio",
-        "pause ms",
+        "hand-over ms",
+        "longest ms",
     ]);
     for program in &plan.programs {
         for way in [Way::Whole, Way::KeyByKey] {
@@ -115,7 +124,8 @@ pub fn run(plan: &Plan) -> Result<()> {
                 format!("{:.0}", moved.p99[0]),
                 format!("{:.0}", moved.p99[1]),
                 ratio(moved.p99[1], moved.p99[0]),
-                format!("{:.1}", moved.pause.as_secs_f64() * 1000.0),
+                format!("{:.1}", moved.waits.hand_over.as_secs_f64() * 1000.0),
+                format!("{:.1}", moved.waits.longest.as_secs_f64() * 1000.0),
             ]);
         }
     }
@@ -148,7 +158,7 @@ fn measure(plan: &Plan, program: &Program, way: Way) -> Result<Moved> {
         Ok(())
     })?;
 
-    let (took, meanwhile, pause) = beside_load(plan, &nodes, &paced, || {
+    let (took, meanwhile, waits) = beside_load(plan, &nodes, &paced, || {
         let started = Instant::now();
         match way {
             Way::Whole => move_whole(plan, &nodes)?,
@@ -164,7 +174,7 @@ fn measure(plan: &Plan, program: &Program, way: Way) -> Result<Moved> {
         took,
         keys: keys(&nodes[1..2])? - others,
         p99: [before.latency_us(0.99), meanwhile.latency_us(0.99)],
-        pause,
+        waits,
         throughput: meanwhile.throughput(),
     })
 }
@@ -200,13 +210,13 @@ fn add_sorted_set(plan: &Plan, node: &Server) -> Result<()> {
     Ok(())
 }
 
-/// Acts while clients go on. Gives the action's result, what they saw, and the longest wait.
+/// Acts while clients go on. Gives the action's result, what they saw, and one writer's waits.
 fn beside_load<T>(
     plan: &Plan,
     nodes: &[Server],
     load: &Load,
     action: impl FnOnce() -> Result<T>,
-) -> Result<(T, Outcome, Duration)> {
+) -> Result<(T, Outcome, Waits)> {
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let loaded = scope.spawn(|| -> Result<Outcome> {
@@ -219,7 +229,7 @@ fn beside_load<T>(
             }
             Ok(all)
         });
-        let waiting = scope.spawn(|| longest_wait(plan, nodes, &is_over));
+        let waiting = scope.spawn(|| time_writes(plan, nodes, &is_over));
         let done = action();
         is_over.store(true, Relaxed);
         let loaded = loaded.join().expect("it does not panic");
@@ -241,19 +251,22 @@ fn await_cleanup(plan: &Plan, source: &Server) -> Result<()> {
     Ok(())
 }
 
-/// Writes to the last of the slots until all is over, and follows redirections; the longest time
-/// that a write has taken.
-fn longest_wait(plan: &Plan, nodes: &[Server], is_over: &AtomicBool) -> Result<Duration> {
+/// Writes to the last of the slots until all is over, and follows redirections.
+fn time_writes(plan: &Plan, nodes: &[Server], is_over: &AtomicBool) -> Result<Waits> {
     let key = format!("{{{}}}waits", last_slot(plan).tag());
     let mut clients = [nodes[0].client()?, nodes[1].client()?];
-    let (mut at, mut longest) = (0, Duration::ZERO);
+    let (mut at, mut waits) = (0, Waits::default());
     while !is_over.load(Relaxed) {
-        let asked = Instant::now();
+        let (asked, owner) = (Instant::now(), at);
         while !is_written(&mut clients, &mut at, &key)? {}
-        longest = longest.max(asked.elapsed());
+        let took = asked.elapsed();
+        waits.longest = waits.longest.max(took);
+        if at != owner {
+            waits.hand_over = waits.hand_over.max(took);
+        }
         std::thread::sleep(Duration::from_millis(1));
     }
-    Ok(longest)
+    Ok(waits)
 }
 
 /// Tries once; false: it is to be tried again.
