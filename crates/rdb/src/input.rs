@@ -87,8 +87,13 @@ impl<R: Read> Input<R> {
 
     /// A string in any of its encodings.
     pub(crate) fn string(&mut self) -> Result<Vec<u8>, Error> {
-        let mut text = Vec::new();
-        self.append_string(&mut text)?;
+        let length = self.length()?;
+        // A new vector would take the slower way of growing.
+        let mut text = match length {
+            Length::Plain(len @ ..=1024) => Vec::with_capacity(len as usize),
+            _ => Vec::new(),
+        };
+        self.append_text(length, &mut text)?;
         Ok(text)
     }
 

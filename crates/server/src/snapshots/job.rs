@@ -286,7 +286,7 @@ impl Job {
             writer.entries(&entries).ok()?;
         }
         if writer.get_mut().len() >= CHUNK {
-            let bytes = std::mem::take(writer.get_mut());
+            let bytes = std::mem::replace(writer.get_mut(), Vec::with_capacity(CHUNK + PORTION));
             return self.push(bytes, others_wait).then_some(());
         }
         Some(())
