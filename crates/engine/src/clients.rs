@@ -86,7 +86,7 @@ pub struct ClientInfo {
     /// Whether it is connected to the admin port.
     pub admin: bool,
     /// The I/O thread that owns the connection.
-    pub thread: usize,
+    thread: AtomicUsize,
     /// The number that this thread has given the connection.
     pub place: AtomicUsize,
     /// When it connected, Unix ms.
@@ -190,6 +190,16 @@ impl ClientInfo {
         self.tracking.load(Relaxed) & BROKEN != 0
     }
 
+    /// The I/O thread that owns the connection.
+    pub fn thread(&self) -> usize {
+        self.thread.load(Relaxed)
+    }
+
+    /// Notes that another thread owns the connection ([`crate::Session::may_change_thread`]).
+    pub fn set_thread(&self, thread: usize) {
+        self.thread.store(thread, Relaxed);
+    }
+
     /// A client which connects at `now` (Unix ms).
     pub fn new(id: u64, addr: String, laddr: String, fd: i32, thread: usize, now: u64) -> Self {
         ClientInfo {
@@ -201,7 +211,7 @@ impl ClientInfo {
             unix: false,
             tls: false,
             admin: false,
-            thread,
+            thread: thread.into(),
             place: AtomicUsize::new(0),
             created: now,
             last_active: AtomicU64::new(now),

@@ -190,7 +190,7 @@ impl Cx<'_> {
             // It is counted with this command's own reply.
             Some(deferred) => {
                 for gap in &deferred.gaps {
-                    let thread = self.session.info.thread;
+                    let thread = self.session.info.thread();
                     self.outcome = gap.task.answer(self.engine, thread, self.reply);
                 }
             }

@@ -131,6 +131,13 @@ impl Session {
         self.is_primary || self.import.is_some()
     }
 
+    /// Whether no list of receivers names the client by its thread.
+    pub fn may_change_thread(&self) -> bool {
+        self.subscriptions.is_none()
+            && self.tracking.is_none()
+            && !self.info.monitors.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
     /// Whether the client is the source of a slot migration.
     #[inline]
     pub fn brings_slots(&self) -> bool {

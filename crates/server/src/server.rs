@@ -30,8 +30,10 @@ const LAST_WITHOUT_SETSLOT: [u8; 3] = [7, 2, 255];
 /// The state that the threads share.
 pub(crate) struct Server {
     pub(crate) engine: Arc<Engine>,
-    /// One for each I/O thread, then that of the thread for administrators.
+    /// One for each I/O thread, for the thread for administrators, and for the import thread.
     pub(crate) mailboxes: Vec<Arc<Mailbox>>,
+    /// The import thread runs (`io/import.rs`).
+    pub(crate) has_import_thread: AtomicBool,
     /// How many I/O threads there are: the number of the thread for administrators.
     pub(crate) io_threads: usize,
     /// The connections of clients, counted against `maxclients`.
@@ -94,6 +96,7 @@ impl Server {
             feeders: mailboxes.iter().map(|_| AtomicBool::new(false)).collect(),
             parked: mailboxes.iter().map(|_| AtomicUsize::new(0)).collect(),
             mailboxes,
+            has_import_thread: AtomicBool::new(false),
             places: Arc::default(),
             admin_places: Arc::default(),
             replicas: Replicas::default(),
@@ -224,7 +227,7 @@ impl Server {
 
     /// Has the thread of a client, whose flag is set, disconnect it.
     pub(crate) fn disconnect(&self, client: &ClientInfo) {
-        if let Some(mailbox) = self.mailboxes.get(client.thread) {
+        if let Some(mailbox) = self.mailboxes.get(client.thread()) {
             mailbox.send(Message::Disconnect);
         } else if client.kind() == ClientKind::Primary {
             self.follow.hang_up();
@@ -233,21 +236,21 @@ impl Server {
 
     /// Passes a whole answer on to a client that waits, and lets it go on.
     pub(crate) fn answer(&self, client: &ClientInfo, answer: tessera_engine::Answer) {
-        if let Some(mailbox) = self.mailboxes.get(client.thread) {
+        if let Some(mailbox) = self.mailboxes.get(client.thread()) {
             mailbox.send(Message::Answer { client: client.id, answer });
         }
     }
 
     /// Has the thread of a client that waits for replicas answer it: its wait was cut.
     pub(crate) fn end_wait(&self, client: &ClientInfo) {
-        if let Some(mailbox) = self.mailboxes.get(client.thread) {
+        if let Some(mailbox) = self.mailboxes.get(client.thread()) {
             mailbox.send(Message::EndWait { client: client.id });
         }
     }
 
     /// Answers a client that waits for another thread, and lets it go on.
     pub(crate) fn complete(&self, client: &ClientInfo, answer: tessera_resp::Value) {
-        if let Some(mailbox) = self.mailboxes.get(client.thread) {
+        if let Some(mailbox) = self.mailboxes.get(client.thread()) {
             mailbox.send(Message::Complete { client: client.id, answer });
         }
     }

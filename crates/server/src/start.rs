@@ -28,9 +28,9 @@ use tessera_slot::{Slot, SlotState};
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Threads beside the I/O threads that run commands, walk the keyspace or count: the one for
-/// administrators, the follower, the control thread, the applier's, the snapshot thread, the expiry
-/// thread, the one for deferred commands, and the one that sends keys to other servers.
-const OTHER_THREADS: usize = 8;
+/// administrators, the import thread, the follower, the control thread, the applier's, the snapshot
+/// thread, the expiry thread, the one for deferred commands, and the one that sends keys to others.
+const OTHER_THREADS: usize = 9;
 
 /// Why the server did not start, or stopped by itself. Printed as it is.
 #[derive(Debug, thiserror::Error)]
@@ -210,8 +210,8 @@ fn make_server(config: &Config, core: Option<Cluster>, paths: Paths) -> Result<A
         now: time::unix(),
     }));
     let mut mailboxes = Vec::new();
-    // One more for the thread that serves administrators.
-    for _ in 0..=io_threads {
+    // One more for the thread that serves administrators, and in a cluster for the import thread.
+    for _ in 0..=io_threads + usize::from(core.is_some()) {
         mailboxes.push(Arc::new(Mailbox::new().context("Could not create an event descriptor")?));
     }
     let cluster = core.map(|core| Arc::new(ClusterHandle::new(core)));

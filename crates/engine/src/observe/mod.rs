@@ -179,7 +179,7 @@ impl Engine {
         call: &FinishedCall<'_>,
     ) {
         let command = crate::commands::entry(call.index);
-        if self.observed.hot_keys.note(client.thread, command, call, now) == Noted::Over {
+        if self.observed.hot_keys.note(client.thread(), command, call, now) == Noted::Over {
             self.renew_limits();
         }
         let micros = call.nanos / 1000;

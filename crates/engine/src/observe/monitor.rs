@@ -40,7 +40,7 @@ impl Engine {
     pub(crate) fn begin_monitoring(&self, session: &Session) {
         if !session.info.monitors.swap(true, Relaxed) {
             let mut listeners = self.observed.monitors.0.lock();
-            listeners.clients.add(session.info.thread, session.info.subscriber());
+            listeners.clients.add(session.info.thread(), session.info.subscriber());
             self.set_mode(Mode::MONITORED, true);
         }
     }
@@ -49,7 +49,7 @@ impl Engine {
     pub(crate) fn end_monitoring(&self, session: &Session) {
         if session.info.monitors.swap(false, Relaxed) {
             let mut listeners = self.observed.monitors.0.lock();
-            listeners.clients.remove(session.info.thread, session.info.id);
+            listeners.clients.remove(session.info.thread(), session.info.id);
             self.set_mode(Mode::MONITORED, !listeners.clients.is_empty());
         }
     }

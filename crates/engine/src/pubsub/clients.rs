@@ -105,7 +105,7 @@ impl Engine {
         if !session.subscriptions.get_or_insert_default().add(space, name) {
             return;
         }
-        let (thread, subscriber) = (session.info.thread, session.info.subscriber());
+        let (thread, subscriber) = (session.info.thread(), session.info.subscriber());
         match space {
             Space::Channels => self.pubsub.channels.add(name, thread, subscriber),
             Space::Patterns => self.pubsub.patterns.add(name, thread, subscriber),
@@ -121,7 +121,7 @@ impl Engine {
         if !subscriptions.remove(space, name) {
             return;
         }
-        let (thread, client) = (session.info.thread, session.info.id);
+        let (thread, client) = (session.info.thread(), session.info.id);
         match space {
             Space::Channels => self.pubsub.channels.remove(name, thread, client),
             Space::Patterns => self.pubsub.patterns.remove(name, thread, client),
@@ -169,7 +169,7 @@ impl Engine {
     /// Writes the messages that a client was sent before among its answers: what follows there
     /// comes after them.
     pub(crate) fn catch_up(&self, session: &mut Session, reply: &mut Reply) {
-        self.pubsub.queue(session.info.thread).catch_up(session, reply);
+        self.pubsub.queue(session.info.thread()).catch_up(session, reply);
     }
 }
 

@@ -110,15 +110,15 @@ impl Engine {
         let mut own = Vec::new();
         for tracker in trackers {
             if tracker.redirect == 0 {
-                own.push((tracker.info.thread, subscriber(&tracker.info)));
+                own.push((tracker.info.thread(), subscriber(&tracker.info)));
             } else if let Some(target) = self.clients.get(tracker.redirect) {
                 // Clients may redirect to the same one, which is told for each of them.
-                self.send_to(target.thread, kind(true), vec![subscriber(&target)], &bytes);
+                self.send_to(target.thread(), kind(true), vec![subscriber(&target)], &bytes);
             } else {
                 tracker.info.note_broken_redirect();
                 let (info, id) = (&tracker.info, tracker.redirect.to_string());
                 let to = vec![subscriber(info)];
-                self.send_to(info.thread, Kind::RedirectBroken, to, id.as_bytes());
+                self.send_to(info.thread(), Kind::RedirectBroken, to, id.as_bytes());
             }
         }
         own.sort_unstable_by_key(|(thread, to)| (*thread, to.client));

@@ -7,7 +7,8 @@
 //! A thread never waits for anything but epoll: a client that has to wait (WAIT, a paused write) is
 //! parked, and what others must tell a thread comes through its [`Mailbox`].
 //!
-//! One more thread of the kind serves administrators (`admin.rs`).
+//! One more thread of the kind serves administrators (`admin.rs`), and one imports slots
+//! (`import.rs`).
 
 mod admin;
 mod batch;
@@ -16,6 +17,7 @@ mod conns;
 mod deliver;
 mod gates;
 mod handshake;
+mod import;
 mod input;
 mod linger;
 mod long;

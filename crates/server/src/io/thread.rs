@@ -50,7 +50,7 @@ pub(crate) struct IoThread {
     pub(super) index: usize,
     pub(super) server: Arc<Server>,
     pub(super) inbox: Inbox,
-    epoll: OwnedFd,
+    pub(super) epoll: OwnedFd,
     pub(super) accepting: Accepting,
     pub(super) settings: Settings,
     pub(super) conns: Conns,
@@ -73,7 +73,7 @@ pub(super) struct Inbox {
     /// The messages for subscribers that were delivered last. Their buffers serve the next ones.
     pub(super) published: Mail,
     /// The thread was told to end.
-    quit: bool,
+    pub(super) quit: bool,
 }
 
 /// The time, as it is read once in a turn.
@@ -430,10 +430,17 @@ impl IoThread {
         if flags.contains(EventFlags::OUT) {
             self.mark_dirty(index);
         }
-        let Some(conn) = self.conns.get_mut(index) else { return };
-        if !flags.intersects(EventFlags::IN | EventFlags::HUP | EventFlags::ERR) {
+        let is_import = self.conns.get_mut(index).is_some_and(|conn| conn.session.brings_slots());
+        if is_import && self.hand_import_over(index) {
             return;
         }
+        if flags.intersects(EventFlags::IN | EventFlags::HUP | EventFlags::ERR) {
+            self.on_input(index);
+        }
+    }
+
+    fn on_input(&mut self, index: ConnId) {
+        let Some(conn) = self.conns.get_mut(index) else { return };
         // Without this limit the queue would grow without bound. epoll reports unread bytes again.
         let is_large = conn.has_much_input();
         if conn.state == State::Resting || is_large && self.budget.read == 0 {

@@ -1,0 +1,84 @@
+//! The thread that imports slots.
+//!
+//! The source of a slot migration connects as a client, and then sends commands for seconds. Its
+//! connection moves to an I/O thread of its own, so that no client waits behind these commands.
+//! The thread ends with the connection. The allocator then gives its pages to the other threads.
+//!
+//! There is one such thread. Further imports stay on their I/O threads meanwhile, with a budget
+//! for each turn (`batch.rs`). Not here: what an import does (`tessera_engine`).
+
+use super::conn::{Conn, State};
+use super::conns::ConnId;
+use super::thread::{EVENTS, IoThread};
+use crate::logging::limited;
+use rustix::event::epoll::{self, EventData, EventFlags};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::mpsc::channel;
+
+impl Conn {
+    /// Whether its thread has nothing under way for it.
+    fn may_change_thread(&self) -> bool {
+        self.state == State::Open
+            && self.feed.is_none()
+            && !(self.dirty || self.wants_write)
+            && self.input_bytes() + self.output.pending() == 0
+            && self.session.may_change_thread()
+    }
+}
+
+impl IoThread {
+    /// Gives the connection of a migration's source to the import thread. False: it stays here.
+    #[cold]
+    pub(super) fn hand_import_over(&mut self, index: ConnId) -> bool {
+        if self.server.cluster.is_none()
+            || !self.conns.get_mut(index).is_some_and(|conn| conn.may_change_thread())
+            || self.server.has_import_thread.swap(true, Acquire)
+        {
+            return false;
+        }
+        let started = self.start_import_thread(index);
+        if let Err(error) = &started {
+            limited!(warn, "Slots are imported without a thread of their own: {error}");
+            self.server.has_import_thread.store(false, Release);
+        }
+        started.is_ok()
+    }
+
+    /// The connection moves last, so it is still served here after an error.
+    fn start_import_thread(&mut self, index: ConnId) -> std::io::Result<()> {
+        let number = self.server.io_threads + 1;
+        let thread = IoThread::new(number, Arc::clone(&self.server), Vec::new())?;
+        let (give, given) = channel();
+        let run = move || given.recv().map(|conn| thread.import(conn));
+        std::thread::Builder::new().name("import".to_owned()).spawn(run)?;
+        epoll::delete(&self.epoll, self.conns.get_mut(index).expect("it was found").fd())?;
+        let conn = self.conns.remove(index).expect("it was found");
+        conn.info().set_thread(number);
+        give.send(*conn).expect("the thread waits for it");
+        Ok(())
+    }
+
+    /// Serves one connection to its end.
+    fn import(mut self, conn: Conn) {
+        super::deliver::begin(self.index);
+        let index = self.conns.add(conn);
+        let conn = self.conns.get_mut(index).expect("just added");
+        conn.info().place.store(index.place(), Relaxed);
+        let token = EventData::new_u64(index.token());
+        let mut went = epoll::add(&self.epoll, conn.fd(), token, EventFlags::IN);
+        // The first turn looks for killed clients. Such news may have gone to the former thread.
+        let mut events = Vec::with_capacity(EVENTS);
+        while went.is_ok() && self.conns.len() > 0 && !self.inbox.quit {
+            went = self.step(&mut events);
+            // Threads that wait for this core need not wait for the end of a time slice.
+            std::thread::yield_now();
+        }
+        if let Err(error) = went {
+            tracing::warn!("The import of slots cannot go on: epoll: {error}");
+        }
+        self.close(index);
+        self.server.note_parked(self.index, 0);
+        self.server.has_import_thread.store(false, Release);
+    }
+}
