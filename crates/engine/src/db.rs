@@ -164,7 +164,7 @@ pub struct Db<'w, 'k> {
     pub(crate) told: Observers<'w>,
     /// The changed keys that clients may have cached.
     pub(crate) changed: Vec<tessera_store::ChangedKey>,
-    /// The keys that expired in slots whose changes are recorded. No client has changed them.
+    /// The recorded changes that no client has made: keys that expired, or were rolled back.
     pub(crate) retired: Vec<Box<[u8]>>,
     /// In a transaction: what the log is to get of it.
     pub(crate) unit: Option<Box<Unit>>,

@@ -201,6 +201,10 @@ impl UndoLog {
             if let Some(Before { value, expiry, access }) = before {
                 store(guard.lookup(index, &key, hash), NewValue::Owned(value), expiry, access);
             }
+            // The key is not tracked any more, so even a client with NOLOOP must be told.
+            if session.has_tracking() {
+                db.retired.push(key.into());
+            }
         }
         if let Some(unit) = &mut db.unit {
             unit.truncate(0);

@@ -17,6 +17,7 @@ impl Engine {
     #[cold]
     pub(crate) fn tell_changed_by(&self, client: u64, db: &mut Db<'_, '_>) {
         let (changed, retired) = (std::mem::take(&mut db.changed), std::mem::take(&mut db.retired));
+        let retired = BTreeSet::from_iter(retired);
         let is_retired = |changed: &ChangedKey| retired.contains(&changed.key);
         let (retired, changed): (Vec<_>, Vec<_>) = changed.into_iter().partition(is_retired);
         for (by, changed) in [(None, retired), (Some(client), changed)] {

@@ -177,3 +177,16 @@ fn a_slow_script_does_not_hold_back_the_events_of_others() {
         assert_eq!(heard(&mut subscriber, wire), "set del");
     });
 }
+
+#[test]
+fn a_client_with_noloop_hears_that_an_undone_key_is_not_tracked() {
+    beside_the_turn(|server, wire| {
+        let mut cache = server.wire();
+        let id = cache.say("CLIENT ID").integer();
+        cache.say("SUBSCRIBE __redis__:invalidate");
+        wire.say(&format!("CLIENT TRACKING ON NOLOOP REDIRECT {id}"));
+        wire.say("GET a");
+        assert!(wire.ask(&opaque("set a 1,get held")).is_error("BUSY"));
+        assert_eq!(cache.answer().expect("an invalidation").array()[2].array()[0].text(), "a");
+    });
+}
