@@ -159,6 +159,7 @@ impl Engine {
         let outcome = self.run(world, turn, session, prepared, command, args, reply);
         if outcome == Outcome::Wait(Park::Locked(Busy::WORLD)) && command.role.is_script() {
             // It may have found out only now that it needs the world to itself.
+            session.metered.slot = None;
             return self.run(world, turn, session, prepared, command, args, reply);
         }
         outcome

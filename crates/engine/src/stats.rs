@@ -345,7 +345,7 @@ impl Stats {
     /// The threads' part of a slot's usage: nanoseconds, bytes received, bytes sent.
     pub(crate) fn of_slot(&self, slot: Slot) -> [u64; 3] {
         let uses = self.threads.iter().map(|thread| thread.slots.of(slot));
-        uses.fold([0; 3], |sum, one| std::array::from_fn(|at| sum[at] + one[at]))
+        uses.fold([0; 3], |sum, one| std::array::from_fn(|at| sum[at].wrapping_add(one[at])))
     }
 
     /// A slot has come or gone: what it has used does not count any more.

@@ -43,8 +43,7 @@ impl Keyspace {
         unpack(self.cell(slot).traffic.0.load(Relaxed))
     }
 
-    /// As [`Keyspace::traffic`], and begins at 0 again. If the caller has not locked the slot, a
-    /// command of the same moment may keep the old counts.
+    /// As [`Keyspace::traffic`], and begins at 0 again. The caller has locked the slot.
     pub fn take_traffic(&self, slot: Slot) -> [u64; 2] {
         unpack(self.cell(slot).traffic.0.swap(0, Relaxed))
     }

@@ -149,6 +149,15 @@ impl SlotUse {
         sum(earlier[slot.index()], unpack(all.recent[slot.index()].load(Relaxed)))
     }
 
+    /// Takes counts off a slot, from any thread. This table's share may wrap around then.
+    fn subtract(&self, slot: Slot, counts: [u64; 3]) {
+        if counts != [0; 3] {
+            let earlier =
+                &mut self.counters.get_or_init(Counters::new).earlier.lock()[slot.index()];
+            *earlier = sum(*earlier, counts.map(u64::wrapping_neg));
+        }
+    }
+
     /// Begins anew for a slot. A command of the same moment may keep the latest counts.
     pub(crate) fn reset(&self, slot: Slot) {
         let Some(all) = self.counters.get() else { return };
@@ -211,8 +220,11 @@ impl Engine {
 
     /// Has a slot's usage begin anew.
     pub(crate) fn reset_slot_usage(&self, slot: Slot) {
-        self.keyspace.take_traffic(slot);
+        let _carrying = self.stats.carrying.lock();
         self.stats.reset_slot(slot);
+        // The slot is not locked, so a command could overwrite a change of its counters.
+        let [received, sent] = self.keyspace.traffic(slot);
+        self.stats.thread(0).slots.subtract(slot, [0, received, sent]);
     }
 
     /// Charges a slot for what replicas are sent of a write, if that is counted.
