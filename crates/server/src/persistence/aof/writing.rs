@@ -20,6 +20,9 @@ use tessera_slot::{Millis, Offset};
 /// How long the thread rests after it has written, if nobody waits for the disk: what comes
 /// meanwhile is written at once. A process that is killed loses so much.
 const REST: Duration = Duration::from_millis(1);
+/// The same after a step that has written [`MUCH`]. Larger writes take less processor time.
+const REST_AFTER_MUCH: Duration = Duration::from_millis(4);
+const MUCH: u64 = 64 << 10;
 /// The longest time between two looks.
 const LONGEST_REST: Duration = Duration::from_millis(100);
 /// The time between two looks where there is no file: whoever orders one wakes the thread.
@@ -149,7 +152,7 @@ impl Writing {
         if file.is_cut_off {
             return Ok(Next::GoOn);
         }
-        let has_written = file.writer.written() > before;
+        let written = file.writer.written().0.saturating_sub(before.0);
         let policy = config.persistence.appendfsync;
         let is_spared = config.persistence.no_appendfsync_on_rewrite
             && server.snapshots.progress.keys().is_some();
@@ -171,10 +174,11 @@ impl Writing {
         if file.writer.is_without_base() && !file.expects_base {
             aof.rewrites.ask_again(&server);
         }
-        Ok(match policy {
-            AppendFsync::Everysec | AppendFsync::No if has_written => Next::Rest(REST),
-            _ => Next::Rest(LONGEST_REST),
-        })
+        Ok(Next::Rest(match (policy, written) {
+            (AppendFsync::Always, _) | (_, 0) => LONGEST_REST,
+            (_, ..MUCH) => REST,
+            _ => REST_AFTER_MUCH,
+        }))
     }
 
     /// Whether a sync is to begin in the background now. Takes a client's wish for one.
@@ -479,7 +483,7 @@ impl Writing {
     /// Waits until somebody has something to do, or for so long.
     fn rest(&mut self, time: Duration) {
         let aof = &self.server.persistence.aof;
-        let is_short = time == REST;
+        let is_short = time <= REST_AFTER_MUCH;
         let mut orders = aof.orders.lock();
         if (!orders.queue.is_empty() || orders.is_quit) && time != RETRY {
             return;
