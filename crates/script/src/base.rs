@@ -4,7 +4,7 @@
 use crate::lua::{Frame, Kind, Outcome, Raise};
 use std::ffi::CString;
 
-/// Marks the metatable of a table that scripts may only read.
+/// The field that holds the seal, in the metatable of a table that scripts may only read.
 const FROZEN: &str = "frozen";
 
 /// The error of whoever writes to such a table.
@@ -29,7 +29,7 @@ fn push_frozen(frame: &mut Frame<'_>, at: i32) -> Result<bool, Raise> {
     }
     let metatable = frame.top();
     frame.push_field(metatable, FROZEN)?;
-    let is_frozen = frame.truth(metatable + 1);
+    let is_frozen = frame.is_seal(metatable + 1);
     frame.truncate(if is_frozen { metatable } else { metatable - 1 });
     Ok(is_frozen)
 }
@@ -69,15 +69,6 @@ pub(crate) fn copy_frozen(frame: &mut Frame<'_>) -> Outcome {
     frame.replace(1);
     frame.truncate(metatable - 1);
     Ok(0)
-}
-
-/// Before `setfenv`: the globals of a whole thread stay as they are.
-pub(crate) fn check_environment(frame: &mut Frame<'_>) -> Outcome {
-    match frame.kind(1) {
-        Kind::Function => Ok(0),
-        _ if frame.expect_number(1)? as i64 == 0 => refuse_write(frame),
-        _ => Ok(0),
-    }
 }
 
 /// Before `unpack`: Lua's own counts in 32 bits, which overflow (CVE-2025-46817).

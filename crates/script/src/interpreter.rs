@@ -99,7 +99,6 @@ impl Interpreter {
             return Err(ScriptError { text: b"ERR too many arguments".into(), is_counted: false });
         }
         self.state.push_kept(&script.0);
-        self.state.reset_environment(1);
         let result = finish(&mut self.state, name, caller, 0, reply);
         self.state.frame().truncate(0);
         self.runs += 1;

@@ -1,5 +1,5 @@
 -- What a library of functions finds while it is loaded.
-local register, refuse_missing, refuse_write = ...
+local register, refuse_missing, refuse_write, seal = ...
 local all = redis
 local api = setmetatable({ register_function = register }, { __index = refuse_missing })
 for _, name in ipairs({
@@ -12,6 +12,6 @@ local shown = setmetatable({}, {
     __index = api,
     __newindex = refuse_write,
     __metatable = getmetatable(all),
-    frozen = true,
+    frozen = seal,
 })
 return setmetatable({ redis = shown, server = shown }, { __index = refuse_missing })

@@ -1,14 +1,14 @@
 -- Arranges what scripts find. It runs once in each interpreter, before any script, and returns the
 -- table of globals.
 local native, version = ...
-local setmetatable, _G = setmetatable, _G
+local setmetatable, pairs, _G = setmetatable, pairs, _G
 
 -- The metatable that scripts are shown of every table that they may only read.
 local shown = setmetatable({}, {
     __index = {},
     __newindex = native.refuse_write,
     __metatable = false,
-    frozen = true,
+    frozen = native.seal,
 })
 
 -- Lua 5.1 has no tables that cannot be written to. So scripts get an empty table which finds
@@ -18,7 +18,7 @@ local function freeze(behind)
         __index = behind,
         __newindex = native.refuse_write,
         __metatable = shown,
-        frozen = true,
+        frozen = native.seal,
     })
 end
 
@@ -34,13 +34,15 @@ function string.gmatch(text, pattern)
         return advance(match_next(text, pattern, from))
     end
 end
-string.gfind = nil
+string.gfind = string.gmatch
 
+-- `getfenv` and `setfenv` are left out: they would reach the real globals through this file's
+-- functions.
 local globals = setmetatable({}, { __index = native.refuse_missing })
 for _, name in ipairs({
-    "xpcall", "tostring", "getfenv", "setmetatable", "next", "assert", "tonumber", "rawequal",
+    "xpcall", "tostring", "setmetatable", "next", "assert", "tonumber", "rawequal",
     "collectgarbage", "getmetatable", "rawset", "pcall", "type", "select", "unpack", "gcinfo",
-    "pairs", "rawget", "loadstring", "ipairs", "_VERSION", "setfenv", "load", "error",
+    "pairs", "rawget", "loadstring", "ipairs", "_VERSION", "load", "error",
 }) do
     globals[name] = _G[name]
 end
@@ -70,4 +72,9 @@ globals.server = globals.redis
 getmetatable("").__metatable = shown
 
 globals._G = freeze(globals)
+
+-- A script that reached the real globals all the same would find nothing there.
+for name in pairs(_G) do
+    _G[name] = nil
+end
 return globals._G

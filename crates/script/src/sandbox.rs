@@ -40,7 +40,6 @@ fn replace_functions(frame: &mut Frame<'_>) -> Result<(), Raise> {
     guard(frame, GLOBALS, "next", base::show_frozen)?;
     guard(frame, GLOBALS, "rawget", base::show_frozen)?;
     guard(frame, GLOBALS, "pairs", base::copy_frozen)?;
-    guard(frame, GLOBALS, "setfenv", base::check_environment)?;
     guard(frame, GLOBALS, "unpack", base::check_range)?;
     set(frame, GLOBALS, "pcall", base::pcall)?;
     set(frame, GLOBALS, "load", base::load)?;
@@ -79,7 +78,8 @@ pub(crate) fn push_loading(frame: &mut Frame<'_>) -> Result<(), Raise> {
     frame.push_native(functions::register)?;
     frame.push_native(base::refuse_missing)?;
     frame.push_native(base::refuse_write)?;
-    frame.call(3, 1)
+    frame.push_seal()?;
+    frame.call(4, 1)
 }
 
 /// Pushes the functions that `sandbox.lua` hands on.
@@ -88,6 +88,8 @@ fn push_natives(frame: &mut Frame<'_>) -> Result<(), Raise> {
     let natives = frame.top();
     set(frame, natives, "refuse_write", base::refuse_write)?;
     set(frame, natives, "refuse_missing", base::refuse_missing)?;
+    frame.push_seal()?;
+    frame.set_field(natives, "seal")?;
     frame.push_table(0, 32)?;
     let redis = frame.top();
     set(frame, redis, "call", api::call)?;

@@ -62,6 +62,35 @@ fn metatables_of_types_cannot_be_changed() {
     }
 }
 
+/// The other half of CVE-2025-46818. The environment of a function leads to the real globals.
+#[test]
+fn environments_cannot_be_reached() {
+    let mut interpreter = Interpreter::new(1);
+    for script in [
+        "return type(getfenv(string.gmatch).os.execute)",
+        "getfenv(('x'):gmatch('x')).string.rep = nil",
+        "setfenv(string.gmatch, {})",
+        "return loadstring('return dofile')()",
+    ] {
+        let error = survive(&mut interpreter, script);
+        assert!(error.contains("nonexistent global variable"), "{script}: {error}");
+    }
+}
+
+/// A script's own table is an ordinary one, whatever its metatable says.
+#[test]
+fn read_only_tables_cannot_be_forged() {
+    let mut interpreter = Interpreter::new(1);
+    for mark in
+        ["true", "cjson.null", "coroutine.create(function() end)", "getmetatable(redis).frozen"]
+    {
+        let script = format!(
+            "local t = setmetatable({{}}, {{frozen = {mark}}}) pairs(t) table.insert(t, 5) return t[1]"
+        );
+        assert_eq!(survive(&mut interpreter, &script), ":5\r\n", "{mark}");
+    }
+}
+
 /// CVE-2025-46819: the lexer counted the signs of a long bracket in 32 bits. Longer text is
 /// refused; here what is around such brackets.
 #[test]

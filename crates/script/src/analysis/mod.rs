@@ -29,7 +29,7 @@ const ITERATORS: [&str; 2] = ["ipairs", "pairs"];
 /// The functions whose usual meaning the analysis relies on.
 const BUILTINS: [&str; 3] = ["ipairs", "pairs", "unpack"];
 /// Names that reach variables or code which the source does not show.
-const REFLECTION: [&str; 5] = ["_G", "getfenv", "setfenv", "load", "loadstring"];
+const REFLECTION: [&str; 3] = ["_G", "load", "loadstring"];
 
 /// An argument of `redis.call`, as far as the source shows it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -164,7 +164,6 @@ fn what_scripts_share_can_only_be_read() {
         "table.remove(string)",
         "table.sort(math)",
         "string.rep = 1",
-        "setfenv(0, {})",
     ] {
         let error = eval(source);
         assert!(error.contains("Attempt to modify a readonly table"), "{source}: {error}");
@@ -175,7 +174,6 @@ fn what_scripts_share_can_only_be_read() {
     for source in [
         "local f, t = pairs(redis) t.call = 1",
         "for k, v in pairs(string) do end local _, t = pairs(string) t.rep = nil",
-        "setfenv(1, {})",
         "KEYS = 1 ARGV = nil",
     ] {
         assert_eq!(eval_with(&mut interpreter, &mut caller, source), "$-1\r\n", "{source}");

@@ -306,6 +306,20 @@ impl<'a> Frame<'a> {
         unsafe { ffi::lua_insert(self.lua, at) };
     }
 
+    /// Pushes the seal: a value that scripts cannot make, and are never given.
+    pub(crate) fn push_seal(&mut self) -> Result<(), Raise> {
+        self.claim()?;
+        // SAFETY: there is room, and Lua never follows this pointer.
+        unsafe { ffi::lua_pushlightuserdata(self.lua, std::ptr::dangling_mut()) };
+        Ok(())
+    }
+
+    /// Whether a value is the seal. The only other userdata is `cjson.null`.
+    pub(crate) fn is_seal(&self, at: i32) -> bool {
+        // SAFETY: reads only; `is_null` has checked the place.
+        !self.is_null(at) && unsafe { ffi::lua_type(self.lua, at) } == ffi::LUA_TLIGHTUSERDATA
+    }
+
     fn assert_table(&self, at: i32) {
         assert!(self.kind(at) == Kind::Table, "a table");
     }

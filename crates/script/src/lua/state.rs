@@ -189,18 +189,6 @@ impl State {
         unsafe { ffi::lua_replace(self.lua, ffi::LUA_GLOBALSINDEX) };
     }
 
-    /// Gives the function at this place the globals of the interpreter, whatever it was given since
-    /// it was compiled.
-    #[inline]
-    pub(crate) fn reset_environment(&mut self, function: i32) {
-        assert!(self.frame().kind(function) == super::Kind::Function, "a function");
-        // SAFETY: it is a function, and the globals are a table.
-        unsafe {
-            ffi::lua_pushvalue(self.lua, ffi::LUA_GLOBALSINDEX);
-            ffi::lua_setfenv(self.lua, function);
-        }
-    }
-
     /// Calls the function below the last `args` values for `caller`; one result takes their place.
     ///
     /// # Errors
