@@ -36,6 +36,36 @@ function string.gmatch(text, pattern)
 end
 string.gfind = string.gmatch
 
+-- `cjson.new()` gives a library with settings of its own. They are swapped in for each call.
+local json, type, unpack, pcall, error = native.libraries.cjson, type, unpack, pcall, error
+local function swap_settings(wanted)
+    local before = {}
+    for name, setting in pairs(json) do
+        if name:sub(3, 7) == "code_" then
+            before[name] = { setting() }
+            setting(unpack(wanted[name] or {}))
+        end
+    end
+    return before
+end
+local defaults = swap_settings({})
+function json.new()
+    local library, own = {}, defaults
+    local function finish(shared, is_ok, ...)
+        own = swap_settings(shared)
+        if not is_ok then
+            error(..., 0)
+        end
+        return ...
+    end
+    for name, field in pairs(json) do
+        library[name] = type(field) ~= "function" and field or function(...)
+            return finish(swap_settings(own), pcall(field, ...))
+        end
+    end
+    return library
+end
+
 -- `getfenv` and `setfenv` are left out: they would reach the real globals through this file's
 -- functions.
 local globals = setmetatable({}, { __index = native.refuse_missing })

@@ -26,6 +26,13 @@ fn json() {
     expect(&[
         (r#"cjson.encode({1, 2.5, "a/b", true, cjson.null})"#, r#"[1,2.5,"a\/b",true,null]"#),
         (r#"cjson.encode({})"#, "{}"),
+        (
+            "(function(own) own.encode_number_precision(2) \
+             return own.encode(0.126) .. cjson.encode(0.126) .. own.new().encode(0.126) \
+             end)(cjson.new())",
+            "0.130.1260.126",
+        ),
+        ("tostring(pcall(cjson.new().decode, '{'))", "false"),
         (r#"cjson.encode({a = {b = 1e20}})"#, r#"{"a":{"b":1e+20}}"#),
         (r#"cjson.encode(0.1)"#, "0.1"),
         (r#"cjson.encode(1/3)"#, "0.33333333333333"),
