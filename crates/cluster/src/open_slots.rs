@@ -2,7 +2,7 @@
 
 use crate::LogLevel;
 use crate::nodes::Nodes;
-use crate::rivals::{HandOver, Rivals};
+use crate::rivals::Rivals;
 use crate::slot_sets::{common, minus, union};
 use crate::surroundings::Surroundings;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,8 +34,6 @@ pub(crate) struct OpenSlots {
     /// such an owner keeps its keys until it is beaten, and serves them again after a while.
     outdone: BTreeSet<NodeId>,
     pub(crate) rivals: Rivals,
-    /// The hand-overs that wait for a word of their source, by source.
-    pub(crate) hand_overs: BTreeMap<NodeId, HandOver>,
     /// Another node of this shard has replaced this one, which may have kept a few slots. The
     /// imports are the successor's to end. nodes.conf says so as long as there are any.
     pub(crate) has_successor: bool,
@@ -85,18 +83,7 @@ impl OpenSlots {
 
     /// The nodes that are yet to show that they have given slots up.
     pub(crate) fn former_owners(&self) -> Vec<NodeId> {
-        let sources = self.outdone.iter().chain(self.hand_overs.keys());
-        sources.copied().chain(self.rivals.ids()).collect()
-    }
-
-    /// This shard has claimed slots of `source`, whose replicas may miss that.
-    pub(crate) fn note_hand_over(&mut self, nodes: &Nodes, source: NodeId, slots: &SlotSet) {
-        let others = nodes.others().map(|node| node.id).filter(|id| *id != source);
-        for replica in others.filter(|id| nodes.same_shard(*id, source)) {
-            let hand_over = self.hand_overs.entry(source).or_default();
-            hand_over.slots = union(&hand_over.slots, slots);
-            hand_over.replicas.insert(replica);
-        }
+        self.outdone.iter().copied().chain(self.rivals.ids()).collect()
     }
 
     /// This node has a slot that was another's.
@@ -162,7 +149,6 @@ impl OpenSlots {
         self.migrating.clear();
         self.importing.clear();
         self.rivals = Rivals::default();
-        self.hand_overs.clear();
     }
 
     /// Ends the moves from and to a node that is no longer in the table.
@@ -170,7 +156,6 @@ impl OpenSlots {
         self.migrating.retain(|_, to| *to != id);
         self.importing.retain(|_, from| *from != id);
         self.outdone.remove(&id);
-        self.hand_overs.remove(&id);
         self.rivals.release(id, &SlotSet::FULL);
         self.hearsay.remove(&id);
     }

@@ -1,4 +1,4 @@
-//! Slots that have come to this shard, while their former shard may still claim them.
+//! Slots that have come to this shard key by key, while their former shard may still claim them.
 //!
 //! SETSLOT NODE takes an epoch without a vote, so the source's epoch may be higher. The source's
 //! replica may also be elected before it hears of the move. By the rule of epochs the slot would go
@@ -8,14 +8,10 @@
 //! claim does not take the slot from this node, which takes a higher epoch instead. Replicas note
 //! rivals too, for the case that they take over. nodes.conf keeps them in a variable, which Redis
 //! and Valkey pass over. A full synchronisation brings them in a field of the payload.
-//!
-//! A slot that comes as a whole has no rivals at first. Its source may miss the claim and serve the
-//! slot again, and then that shard has the later writes. The source's replicas become rivals when
-//! the source has given the slot up ([`HandOver`]).
 
 use crate::nodes::Nodes;
 use crate::slot_sets::{common, minus, union};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use tessera_slot::{NodeId, Slot, SlotRange, SlotSet};
 
 /// How often a rival is outbid. Two nodes that were both given a slot must not go on for ever.
@@ -27,14 +23,6 @@ struct Rival {
     bids: u8,
     /// The slots that this replica has heard its primary claim since they came.
     claimed: SlotSet,
-}
-
-/// Slots that this shard has claimed, and that their source is not known to have given up.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct HandOver {
-    pub(crate) slots: SlotSet,
-    /// The other nodes of the source's shard. The source itself may leave it with its last slot.
-    pub(crate) replicas: BTreeSet<NodeId>,
 }
 
 /// The nodes that may still claim slots of this shard.
@@ -50,13 +38,6 @@ impl Rivals {
             let claimed = minus(&rival.claimed, slots);
             *rival = Rival { slots: union(&rival.slots, slots), bids: 0, claimed };
         }
-    }
-
-    /// A node may have missed that this shard has claimed these slots.
-    pub(crate) fn add_claimed(&mut self, id: NodeId, slots: &SlotSet) {
-        let rival = self.0.entry(id).or_default();
-        let claimed = union(&rival.claimed, slots);
-        *rival = Rival { slots: union(&rival.slots, slots), bids: 0, claimed };
     }
 
     pub(crate) fn ids(&self) -> Vec<NodeId> {

@@ -111,7 +111,6 @@ impl Cluster {
     pub(super) fn take_claims(&mut self, sender: NodeId, header: &Header) {
         let outcomes = self.ownership().take_claims(sender, header);
         self.act_on_claims(outcomes);
-        self.ownership().hear_source(sender, header);
         self.outbid_rivals();
         self.ownership().hear_rival(sender, header);
         self.ownership().hear_own_primary(sender, header);

@@ -52,8 +52,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Allows `to` to claim slots of this node. If they have come from there, they are not defended
-    /// against it any more. Drain [`Cluster::poll_batch`] afterwards.
+    /// Allows `to` to claim slots of this node. If they have come from there key by key, they are
+    /// not defended against it any more. Drain [`Cluster::poll_batch`] afterwards.
     pub fn grant_slots(&mut self, now: Now, slots: &SlotSet, to: NodeId) {
         self.around.set_now(now);
         if self.open.rivals.release(to, slots) {

@@ -1,4 +1,4 @@
-//! Defends slots that have come to this shard against their former shard (`rivals.rs` says why).
+//! Defends slots that have come key by key against their former shard (`rivals.rs` says why).
 
 use super::{Outcome, Ownership};
 use crate::LogLevel;
@@ -23,30 +23,6 @@ impl Ownership<'_> {
         let epoch = self.raise_own_epoch();
         self.around.log(LogLevel::Notice, format!("Imported slots stay mine, by epoch {epoch}"));
         Some(Outcome::TellAll)
-    }
-
-    /// A hand-over is final for the slots that its source's header leaves out. The source's
-    /// replicas are rivals for them from now on.
-    pub(crate) fn hear_source(&mut self, sender: NodeId, header: &Header) {
-        let Some(hand_over) = self.open.hand_overs.get_mut(&sender) else { return };
-        let me = self.nodes.me();
-        let Some(mine) = self.nodes.get(me.primary().unwrap_or(me.id)) else { return };
-        let here = common(&hand_over.slots, mine.slots.set());
-        let given = match header.primary {
-            Some(primary) if primary == mine.id => here.clone(),
-            // The packet was overtaken.
-            None if header.config_epoch < self.nodes.epoch_of(sender) => return,
-            _ => minus(&here, &header.slots),
-        };
-        let is_remote = |id| self.nodes.get(id).is_some_and(|node| node.shard != me.shard);
-        for &id in hand_over.replicas.iter().filter(|id| !given.is_empty() && is_remote(**id)) {
-            self.open.rivals.add_claimed(id, &given);
-            self.around.save_lazily();
-        }
-        hand_over.slots = minus(&here, &given);
-        if hand_over.slots.is_empty() {
-            self.open.hand_overs.remove(&sender);
-        }
     }
 
     /// A node is no rival any more for the slots of this shard that its header leaves out.

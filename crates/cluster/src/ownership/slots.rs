@@ -97,9 +97,6 @@ impl Ownership<'_> {
             if node.id == sender || held.is_empty() {
                 continue;
             }
-            if sender == my_primary && !self.nodes.same_shard(node.id, me) {
-                self.open.note_hand_over(self.nodes, node.id, &held);
-            }
             if node.id == me {
                 taken.mine = held;
             } else {
@@ -265,7 +262,6 @@ impl Ownership<'_> {
         self.open.end_imports_of(slots);
         // The new owner must win over the old one's claim.
         self.open.outdo(from);
-        self.open.note_hand_over(self.nodes, from, slots);
         self.bump_epoch();
         self.around.changed_durably();
     }

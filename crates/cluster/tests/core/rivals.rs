@@ -251,31 +251,3 @@ fn a_candidate_that_has_missed_a_move_does_not_win_the_slot_back() {
         assert_eq!(*replica.cluster.claims().slots, claim(1, 6, false).slots, "epoch {taken_in}");
     }
 }
-
-#[test]
-fn a_whole_slot_is_defended_once_its_source_has_given_it_up() {
-    // A source that still claims the slot may serve it again. Its replica then has later writes.
-    for (is_given_up, restarts) in [(true, false), (true, true), (false, false)] {
-        let mut node = Node::from_conf(&three_shards(3));
-        pass_in_majority(&mut node, 3000);
-        let slots = SlotSet::from_iter([IMPORTED]);
-        assert_eq!(node.cluster.take_slots(at(node.now), &slots, id(1)), Ok(()));
-        hear(&mut node, claim(1, 1, !is_given_up));
-        if restarts {
-            node = restarted(node);
-        }
-        hear(&mut node, claim(4, 7, true));
-        assert_eq!(node.cluster.claims().slots.contains(IMPORTED), is_given_up);
-        assert_eq!(epoch(&node) > 7, is_given_up);
-    }
-}
-
-#[test]
-fn a_whole_slot_is_defended_if_its_source_has_joined_this_shard() {
-    let mut node = Node::from_conf(&three_shards(3));
-    pass_in_majority(&mut node, 3000);
-    assert_eq!(node.cluster.take_slots(at(node.now), &header(1).slots, id(1)), Ok(()));
-    hear(&mut node, Header { primary: Some(id(3)), ..claim(1, 5, true) });
-    hear(&mut node, claim(4, 7, true));
-    assert!(node.cluster.claims().slots.contains(IMPORTED));
-}

@@ -7,10 +7,10 @@ use tessera_slot::{Slot, SlotSet};
 
 pub(crate) const KEY: &str = "{06S}";
 pub(crate) const SOURCE: HostId = 0;
-pub(crate) const TARGET: HostId = 1;
+const TARGET: HostId = 1;
 pub(crate) const SHARDS: usize = 3;
 
-pub(crate) fn has_key(world: &World, host: HostId) -> bool {
+fn has_key(world: &World, host: HostId) -> bool {
     world.has_key(host, KEY.as_bytes())
 }
 
@@ -24,17 +24,17 @@ pub(crate) fn begin_move(world: &mut World, from: HostId, to: HostId) {
     assert!(world.move_slots(from, &slots, world.id(to).expect("it runs")));
 }
 
-pub(crate) fn with_key() -> World {
+pub(crate) fn with_key_by_seed(seed: u64) -> World {
     let config = ClusterConfig { node_timeout: 2000, ..ClusterConfig::default() };
     let options = DataOptions { clients: 0, repl_timeout: 3000, ..DataOptions::default() };
-    let mut world = Setup { shards: SHARDS, replicas: 1 }.resumed_with_data(0, config, options);
+    let mut world = Setup { shards: SHARDS, replicas: 1 }.resumed_with_data(seed, config, options);
     world.run_for(5000);
     world.order(SOURCE, &format!("SET {KEY} 1"));
     world
 }
 
 fn moving() -> World {
-    let mut world = with_key();
+    let mut world = with_key_by_seed(0);
     begin_move(&mut world, SOURCE, TARGET);
     world
 }

@@ -1,86 +1,59 @@
-//! A slot moves as a whole while the source's replica is down. That replica takes over afterwards.
+//! A slot moves as a whole between two nodes that are cut off. The majority elects the source's
+//! replica, which has missed the move. It has the later writes, so the target must not outbid it.
 
-use crate::closed_log::{KEY, SHARDS, SOURCE, TARGET, begin_move, has_key, wait, with_key};
-use crate::key_by_key::set_slot;
+use crate::closed_log::{KEY, SHARDS, SOURCE, begin_move, wait, with_key_by_seed};
 use tessera_sim::{HostId, World};
-use tessera_slot::Slot;
+use tessera_slot::{Epoch, Slot};
 
-const STALE: HostId = SOURCE + SHARDS;
+const HEIR: HostId = SOURCE + SHARDS;
+/// A replica of another shard, which joins again as a primary without slots.
+const TARGET: HostId = 2 + SHARDS;
+/// With this seed's node IDs the target wins no collision of epochs. With other IDs the
+/// majority's writes can be lost (`docs/resharding.md`).
+const SEED: u64 = 2;
 
-fn slot() -> Slot {
-    Slot::of_key(KEY.as_bytes())
-}
-
-fn move_whole(world: &mut World, from: HostId, to: HostId) {
-    let before = world.hand_overs().len();
-    begin_move(world, from, to);
-    wait(world, |world| world.hand_overs().len() > before);
-    world.run_for(500);
-}
-
-fn missed() -> World {
-    let mut world = with_key();
-    world.kill(STALE);
-    move_whole(&mut world, SOURCE, TARGET);
-    world
-}
-
-/// The replica takes over before it hears anybody, by an epoch above all others.
-fn take_over(world: &mut World) {
-    world.kill(SOURCE);
-    let conf = world.copy_of_disk(STALE).expect("a start saves the file");
-    world.restore_old_disk(STALE, conf.replace("currentEpoch ", "currentEpoch 10"));
-    world.command(STALE, "FAILOVER TAKEOVER");
-    assert!(owns(world, STALE));
+fn epoch(world: &World, host: HostId) -> Epoch {
+    world.cluster(host).expect("it runs").claims().config_epoch
 }
 
 fn owns(world: &World, host: HostId) -> bool {
-    world.cluster(host).is_some_and(|node| node.claims().slots.contains(slot()))
+    world.cluster(host).expect("it runs").claims().slots.contains(Slot::of_key(KEY.as_bytes()))
 }
 
-#[track_caller]
-fn must_end_at(world: &mut World, owner: HostId) {
+fn moved_in_a_minority() -> World {
+    let mut world = with_key_by_seed(SEED);
+    world.command(TARGET, "RESET SOFT");
+    world.meet(TARGET, SOURCE);
     world.run_for(6000);
-    for host in (0..world.host_count()).filter(|&host| world.id(host).is_some()) {
-        assert_eq!(owns(world, host), host == owner, "host {host}");
-        assert_eq!(has_key(world, host), host % SHARDS == owner % SHARDS, "host {host}");
+    // The target must take a new epoch for its claim.
+    world.command(1, "BUMPEPOCH");
+    world.run_for(2000);
+    for host in (0..world.host_count()).filter(|host| ![SOURCE, TARGET].contains(host)) {
+        world.cut(host, SOURCE);
+        world.cut(host, TARGET);
     }
+    begin_move(&mut world, SOURCE, TARGET);
+    wait(&mut world, |world| !world.hand_overs().is_empty());
+    world.run_for(500);
+    assert!(owns(&world, TARGET) && !owns(&world, SOURCE));
+    world
 }
 
 #[test]
-fn the_target_keeps_the_slot_and_can_give_it_back() {
-    let mut world = missed();
-    take_over(&mut world);
-    must_end_at(&mut world, TARGET);
-    move_whole(&mut world, TARGET, STALE);
-    must_end_at(&mut world, STALE);
-}
-
-#[test]
-fn the_successor_of_the_target_keeps_the_slot() {
-    let mut world = missed();
-    world.kill(TARGET);
-    wait(&mut world, |world| world.takes_writes(TARGET + SHARDS));
-    take_over(&mut world);
-    must_end_at(&mut world, TARGET + SHARDS);
-}
-
-#[test]
-fn the_slot_moves_back_either_way_while_the_replica_is_down() {
-    for is_whole in [true, false] {
-        let mut world = missed();
-        let [source, target] = [SOURCE, TARGET].map(|host| world.id(host).expect("it runs"));
-        if is_whole {
-            move_whole(&mut world, TARGET, SOURCE);
-        } else {
-            assert!(set_slot(&mut world, SOURCE, slot(), &format!("IMPORTING {target}")));
-            assert!(set_slot(&mut world, TARGET, slot(), &format!("MIGRATING {source}")));
-            assert!(world.move_key(KEY.as_bytes(), TARGET, SOURCE));
-            assert!(set_slot(&mut world, SOURCE, slot(), &format!("NODE {source}")));
+fn a_target_in_the_minority_does_not_outbid_the_elected_replica() {
+    for is_tie in [true, false] {
+        let (mut world, later) = (moved_in_a_minority(), format!("{KEY}later"));
+        if !is_tie {
+            world.command(2, "BUMPEPOCH");
         }
-        must_end_at(&mut world, SOURCE);
-        for node in (0..world.host_count()).filter_map(|host| world.cluster(host)) {
-            assert_eq!(node.slot_rivals(), "");
-        }
+        wait(&mut world, |world| world.takes_writes(HEIR));
+        world.order(HEIR, &format!("SET {later} 1"));
+        world.run_for(3000);
+        assert_eq!(epoch(&world, HEIR) == epoch(&world, TARGET), is_tie);
+
+        world.mend_network();
+        world.run_for(6000);
+        assert!(owns(&world, HEIR) && !owns(&world, TARGET), "tie: {is_tie}");
+        assert!(world.has_key(HEIR, later.as_bytes()), "tie: {is_tie}");
     }
 }
