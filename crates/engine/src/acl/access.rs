@@ -94,7 +94,7 @@ impl Engine {
         args: Args<'_>,
     ) -> Result<(), Denied> {
         let account = self.acl.of(session);
-        if session.follows() || account.is_unrestricted.load(Relaxed) {
+        if session.is_primary || account.is_unrestricted.load(Relaxed) {
             return Ok(());
         }
         session.user.with(account, |user| user.check(entry, args))
@@ -177,7 +177,7 @@ impl Engine {
 /// Whether the client may read any key in this call, beside those that it names.
 pub(crate) fn may_read_all(engine: &Engine, session: &Session, args: Args<'_>) -> bool {
     let account = engine.acl.of(session);
-    if session.follows() || account.is_unrestricted.load(Relaxed) {
+    if session.is_primary || account.is_unrestricted.load(Relaxed) {
         return true;
     }
     // The one that runs.

@@ -453,3 +453,25 @@ fn valkey_gives_the_slots_that_a_node_is_told_to_get() {
     });
     assert_eq!(ours.say("CLUSTER MIGRATION STATUS ALL").array().len(), 1);
 }
+
+/// Has this connection to the target of a pair pass for a source that sends slot 7.
+fn establish(wire: &mut Wire, source: &Server) {
+    let (source, name) = (id(source), "a".repeat(40));
+    let line = format!("CLUSTER SYNCSLOTS ESTABLISH SOURCE {source} NAME {name} SLOTSRANGE 7 7");
+    assert_eq!(wire.say(&line).text(), "OK");
+}
+
+#[test]
+fn a_source_has_only_the_rights_of_its_user() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let [source, target] = &[(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
+    join(&[source, target]);
+    let mut wire = target.wire();
+    wire.say("ACL SETUSER mover on nopass +cluster");
+    wire.say("AUTH mover any");
+    establish(&mut wire, source);
+    wire.send(b"ACL SETUSER intruder on nopass +@all\r\n").expect("sent");
+    await_state(target.port, "failed");
+    assert!(field(target.port, "message").contains("NOPERM"));
+    assert_eq!(target.say("ACL GETUSER intruder"), Answer::Null);
+}
