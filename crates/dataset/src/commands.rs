@@ -30,8 +30,8 @@ use tessera_store::Value;
 
 /// Elements that one command adds, as elsewhere.
 const ELEMENTS: usize = 64;
-/// Bytes that are collected before they are written. A migration's target runs them in one go,
-/// while its clients wait (`tessera-bench moving`).
+/// Bytes that are collected before they are written. Clients may wait for the core meanwhile
+/// (`tessera-bench moving`).
 const CHUNK: usize = 8 << 10;
 /// The fields of a hash that have not been deleted are written, expired or not: the history says
 /// when they go.

@@ -28,26 +28,28 @@ pub(crate) struct Work {
     most: f64,
     /// The longest rest after one portion.
     longest_rest: Duration,
+    /// The end of a rest may preempt a thread that serves clients. That one then goes first.
+    yields: bool,
 }
 
 impl Work {
     /// A snapshot that nobody waits for.
     pub(crate) const SAVE: Work =
-        Work { least: 0.1, most: 1.0, longest_rest: Duration::from_millis(20) };
+        Work { least: 0.1, most: 1.0, longest_rest: Duration::from_millis(20), yields: false };
     /// A snapshot that a replica waits for: the history is kept for it all the while.
     pub(crate) const FULL_SYNC: Work = Work { least: 0.3, ..Work::SAVE };
     /// The snapshot of slots that move. It must only keep up with [`Work::EXPORT`].
-    pub(crate) const EXPORT_WALK: Work = Work { least: 0.2, most: 0.2, ..Work::SAVE };
-    /// Sending slots. The target spends about twice this thread's time on them, and it does so on a
-    /// thread that serves clients (`tessera-bench moving`).
+    pub(crate) const EXPORT_WALK: Work = Work { least: 0.2, most: 0.2, yields: true, ..Work::SAVE };
+    /// Sending slots. The target spends about twice this thread's time on them
+    /// (`tessera-bench moving`).
     pub(crate) const EXPORT: Work =
-        Work { least: 0.37, most: 0.37, longest_rest: Duration::from_millis(1) };
+        Work { least: 0.37, most: 0.37, longest_rest: Duration::from_millis(1), yields: true };
     /// Deleting the keys of slots that have moved. Changes of the cluster wait for it.
     pub(crate) const DELETE: Work =
-        Work { least: 0.3, most: 0.3, longest_rest: Duration::from_micros(250) };
+        Work { least: 0.3, most: 0.3, longest_rest: Duration::from_micros(250), yields: false };
     /// Freeing flushed tables. The I/O threads need as long again to take the memory back.
     pub(crate) const FREE: Work =
-        Work { least: 0.1, most: 0.1, longest_rest: Duration::from_micros(500) };
+        Work { least: 0.1, most: 0.1, longest_rest: Duration::from_micros(500), yields: false };
 }
 
 /// A background thread's share of a core.
@@ -92,6 +94,9 @@ impl Share {
         if self.due >= SHORTEST_REST {
             std::thread::sleep(self.due.min(self.work.longest_rest));
             self.due = Duration::ZERO;
+            if self.work.yields {
+                std::thread::yield_now();
+            }
         }
     }
 }

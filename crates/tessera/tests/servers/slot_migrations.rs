@@ -475,3 +475,28 @@ fn a_source_has_only_the_rights_of_its_user() {
     assert!(field(target.port, "message").contains("NOPERM"));
     assert_eq!(target.say("ACL GETUSER intruder"), Answer::Null);
 }
+
+#[test]
+fn an_import_has_a_thread_until_its_connection_is_killed() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let [source, target] = &[(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
+    join(&[source, target]);
+    let await_thread = |wanted: bool| {
+        eventually("the thread has begun or ended", || {
+            let tasks = std::fs::read_dir(format!("/proc/{}/task", target.pid())).expect("it runs");
+            let name = |task: std::fs::DirEntry| std::fs::read_to_string(task.path().join("comm"));
+            let names: String = tasks.flatten().flat_map(name).collect();
+            if names.contains("import") == wanted { Ok(()) } else { Err(names) }
+        });
+    };
+    for _ in 0..2 {
+        let mut wire = target.wire();
+        let client = wire.say("CLIENT ID").integer();
+        establish(&mut wire, source);
+        wire.send(format!("SET {{{}}} v\r\n", tag_in(&[(7, 7)])).as_bytes()).expect("sent");
+        await_thread(true);
+        assert_eq!(target.say(&format!("CLIENT KILL ID {client}")).integer(), 1);
+        await_thread(false);
+        await_state(target.port, "failed");
+    }
+}
