@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Instant;
 use tessera_resp::{Reply, Span};
-use tessera_script::{Arguments, Caller, Control, Interpreter, Refusal};
+use tessera_script::{Arguments, BadCommand, Caller, Control, Interpreter, Refusal};
 
 const CALLS: u32 = 1_000_000;
 const LOOP: &str = "for i = 1, 1000000 do redis.call('get', 'key:000000001') end";
@@ -27,8 +27,8 @@ impl Caller for Store {
 
     fn set_replicated(&mut self, _: bool) {}
 
-    fn may_run(&mut self, _: &[u8], _: &[Span]) -> Option<bool> {
-        None
+    fn may_run(&mut self, _: &[u8], _: &[Span]) -> Result<bool, BadCommand> {
+        Err(BadCommand::Unknown)
     }
 }
 

@@ -1,8 +1,8 @@
 //! The table `redis`, also called `server`: what scripts can ask of the server.
 
-use crate::Refusal;
 use crate::convert::{push_counted_error, push_error, push_reply};
 use crate::lua::{Frame, Kind, Outcome, Raise};
+use crate::{BadCommand, Refusal};
 use sha1::{Digest, Sha1};
 use tessera_collections::{Digits, DoubleText, whole};
 use tessera_resp::{Protocol, Reply, Span};
@@ -258,14 +258,17 @@ pub(crate) fn acl_check_cmd(frame: &mut Frame<'_>) -> Outcome {
             return Err(Raise::Value);
         }
         let Scratch { bytes, spans, .. } = scratch;
-        Ok(frame.with_caller(|caller, _| caller.may_run(bytes, spans)).flatten())
+        Ok(frame.with_caller(|caller, _| caller.may_run(bytes, spans)))
     })?;
-    match may_run {
-        Some(may_run) => {
+    match may_run.unwrap_or(Err(BadCommand::Unknown)) {
+        Ok(may_run) => {
             frame.push_boolean(may_run)?;
             Ok(1)
         }
-        None => fail(frame, "Invalid command passed to server.acl_check_cmd()"),
+        Err(BadCommand::WrongArity) => {
+            fail(frame, "Wrong number of args for server.acl_check_cmd()")
+        }
+        Err(BadCommand::Unknown) => fail(frame, "Invalid command passed to server.acl_check_cmd()"),
     }
 }
 

@@ -53,8 +53,20 @@ pub trait Caller {
     /// `redis.set_repl`: whether writes from now on reach replicas and the append-only file.
     fn set_replicated(&mut self, is_replicated: bool);
 
-    /// `redis.acl_check_cmd`: whether the client may run a command; `None`: there is none like it.
-    fn may_run(&mut self, bytes: &[u8], spans: &[Span]) -> Option<bool>;
+    /// `redis.acl_check_cmd`: whether the client may run a command.
+    ///
+    /// # Errors
+    /// If no client could run it.
+    fn may_run(&mut self, bytes: &[u8], spans: &[Span]) -> Result<bool, BadCommand>;
+}
+
+/// Why the permission for a command cannot be checked.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum BadCommand {
+    /// No command has this name.
+    Unknown,
+    /// The command does not take this number of arguments.
+    WrongArity,
 }
 
 /// Why a command does not run.

@@ -6,7 +6,7 @@ use std::cell::RefCell;
 use std::sync::LazyLock;
 use tessera_rdb::{Checksum, DumpBody, Limits, dump_functions};
 use tessera_resp::{Reply, Span};
-use tessera_script::{Arguments, Caller, Control, Interpreter, Refusal};
+use tessera_script::{Arguments, BadCommand, Caller, Control, Interpreter, Refusal};
 
 /// Looks at a script before it is ended: what a target may take.
 const LOOKS: u32 = 20;
@@ -29,8 +29,8 @@ impl Caller for Echo {
 
     fn set_replicated(&mut self, _: bool) {}
 
-    fn may_run(&mut self, _: &[u8], _: &[Span]) -> Option<bool> {
-        Some(true)
+    fn may_run(&mut self, _: &[u8], _: &[Span]) -> Result<bool, BadCommand> {
+        Ok(true)
     }
 }
 

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU8;
 use tessera_script::{
-    Caller, Control, FunctionInterpreter, Refusal, ScriptFlags, Shebang, is_name,
+    BadCommand, Caller, Control, FunctionInterpreter, Refusal, ScriptFlags, Shebang, is_name,
 };
 
 /// A function.
@@ -143,8 +143,8 @@ impl Caller for Loader<'_> {
 
     fn set_replicated(&mut self, _: bool) {}
 
-    fn may_run(&mut self, _: &[u8], _: &[tessera_resp::Span]) -> Option<bool> {
-        None
+    fn may_run(&mut self, _: &[u8], _: &[tessera_resp::Span]) -> Result<bool, BadCommand> {
+        Err(BadCommand::Unknown)
     }
 }
 

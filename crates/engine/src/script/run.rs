@@ -19,7 +19,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use tessera_resp::{Reply, Span};
-use tessera_script::{Arguments, Caller, Control, Refusal, ScriptError, ScriptFlags};
+use tessera_script::{Arguments, BadCommand, Caller, Control, Refusal, ScriptError, ScriptFlags};
 use tessera_slot::Slot;
 use tessera_store::KeyHash;
 
@@ -692,10 +692,13 @@ impl Caller for Run<'_, '_, '_, '_> {
         self.is_replicated = is_replicated;
     }
 
-    fn may_run(&mut self, bytes: &[u8], spans: &[Span]) -> Option<bool> {
+    fn may_run(&mut self, bytes: &[u8], spans: &[Span]) -> Result<bool, BadCommand> {
         let args = Args::new(bytes, spans);
-        let entry = self.cx.engine.find(args)?;
-        Some(self.cx.engine.check_access(self.cx.session, entry, args).is_ok())
+        let entry @ (command, _) = self.cx.engine.find(args).ok_or(BadCommand::Unknown)?;
+        if !command.takes(args.len()) {
+            return Err(BadCommand::WrongArity);
+        }
+        Ok(self.cx.engine.check_access(self.cx.session, entry, args).is_ok())
     }
 }
 

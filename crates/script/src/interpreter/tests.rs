@@ -1,7 +1,7 @@
 //! Scripts against a caller that only knows a few commands.
 
 use super::*;
-use crate::{Control, Refusal};
+use crate::{BadCommand, Control, Refusal};
 use tessera_resp::Span;
 
 /// Answers `echo text`, `null`, `fail`; and remembers what was called.
@@ -47,8 +47,8 @@ impl Caller for Mock {
 
     fn set_replicated(&mut self, _: bool) {}
 
-    fn may_run(&mut self, _: &[u8], _: &[Span]) -> Option<bool> {
-        None
+    fn may_run(&mut self, _: &[u8], _: &[Span]) -> Result<bool, BadCommand> {
+        Err(BadCommand::WrongArity)
     }
 }
 
@@ -206,4 +206,10 @@ fn a_killed_script_cannot_go_on() {
 fn memory_is_limited() {
     let error = eval("local t = {} while true do t[#t + 1] = ('x'):rep(1024 * 1024) .. #t end");
     assert!(error.contains("not enough memory"), "{error}");
+}
+
+#[test]
+fn a_permission_check_reports_a_wrong_arity() {
+    let error = eval("redis.acl_check_cmd('get')");
+    assert!(error.starts_with("-ERR Wrong number of args for server.acl_check_cmd()"), "{error}");
 }

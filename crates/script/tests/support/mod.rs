@@ -3,7 +3,7 @@
 #![allow(dead_code, unreachable_pub)] // each test file uses its part of what is here
 
 use tessera_resp::{Reply, Span};
-use tessera_script::{Arguments, Caller, Control, Interpreter, Refusal};
+use tessera_script::{Arguments, BadCommand, Caller, Control, Interpreter, Refusal};
 
 pub struct Nobody;
 
@@ -20,8 +20,8 @@ impl Caller for Nobody {
 
     fn set_replicated(&mut self, _: bool) {}
 
-    fn may_run(&mut self, _: &[u8], _: &[Span]) -> Option<bool> {
-        None
+    fn may_run(&mut self, _: &[u8], _: &[Span]) -> Result<bool, BadCommand> {
+        Err(BadCommand::Unknown)
     }
 }
 
