@@ -105,6 +105,10 @@ impl<'t, 's> Bindings<'t, 's> {
         while tokens.is(open, &[".", ":"]) {
             open += 2;
         }
+        if !tokens.is(open, &["("]) {
+            // This does not compile. A search for parameters could pass all later functions.
+            return tokens.after(at);
+        }
         let mut parameters = tokens.expressions(open + 1);
         parameters.retain(|parameter| tokens.variable(parameter.start).is_some());
         let callers = self.callers(at, uses).filter(|_| parameters.len() <= MOST_PARAMETERS);

@@ -93,6 +93,18 @@ fn each_function_of_a_library_is_judged_by_itself() {
     }
 }
 
+#[test]
+fn malformed_sources_are_not_read_again_and_again() {
+    for (open, close, count) in
+        [("function.", " end", 20_000), ("do a.", "end.", 9), ("(", ")", 999)]
+    {
+        let source = open.repeat(count) + &close.repeat(count);
+        assert_eq!(calls_of(source.as_bytes()), None, "{open}");
+    }
+    let tokens = Tokens::of(b"function end a, b").unwrap();
+    assert!(Bindings::of(&tokens).list.is_empty(), "no parameters are found behind the end");
+}
+
 proptest! {
     #[test]
     fn no_sequence_of_tokens_panics(

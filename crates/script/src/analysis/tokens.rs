@@ -29,6 +29,8 @@ pub(super) struct Tokens<'s>(Vec<Token<'s>>);
 
 /// A name is hashed for each of its bindings, so a longer one could take quadratic time.
 const LONGEST_NAME: usize = 128;
+/// Lua's compiler refuses more than 200 levels of brackets and blocks.
+const DEEPEST: usize = 256;
 const KEYWORDS: [&str; 21] = [
     "and", "break", "do", "else", "elseif", "end", "false", "for", "function", "if", "in", "local",
     "nil", "not", "or", "repeat", "return", "then", "true", "until", "while",
@@ -40,7 +42,8 @@ const BINARY: [&str; 15] =
 pub(super) const BLOCKS: [&str; 4] = ["function", "if", "do", "repeat"];
 
 impl<'s> Tokens<'s> {
-    /// Splits a source. `None`: a string, comment, bracket or block is open, or a name is too long.
+    /// Splits a source. `None`: a string, comment, bracket or block is open, a name is too long or
+    /// missing, or the nesting is too deep.
     pub(super) fn of(mut source: &'s [u8]) -> Option<Tokens<'s>> {
         let (mut tokens, mut open) = (Tokens(Vec::new()), Vec::new());
         loop {
@@ -51,6 +54,10 @@ impl<'s> Tokens<'s> {
             let (class, text, len) = first_token(source)?;
             source = &source[len..];
             let at = tokens.len();
+            // A keyword taken for a field's name would lead an expression out of its block.
+            if class != Class::Name && tokens.follows(at, &[".", ":"]) || open.len() > DEEPEST {
+                return None;
+            }
             tokens.0.push(Token { class, text, last: at, parent: open.last().copied() });
             if tokens.is(at, &["(", "[", "{"]) || tokens.is(at, &BLOCKS) {
                 open.push(at);
