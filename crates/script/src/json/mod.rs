@@ -110,12 +110,13 @@ fn invalid_option(at: i32, option: &[u8]) -> Raise {
 pub(crate) fn encode_sparse_array(frame: &mut Frame<'_>) -> Outcome {
     expect_at_most(frame, 3)?;
     let mut settings = frame.json_settings();
+    // The results must not stand in the places of missing arguments.
+    while frame.top() < 3 {
+        frame.push_nil()?;
+    }
     switch(frame, 1, &mut settings.sparse_becomes_object)?;
-    // The results stand behind the arguments, of which there may be fewer than three.
-    let args = frame.top() - 1;
-    let at = |ordinal: i32| if ordinal <= args { ordinal } else { i32::MAX };
-    number(frame, at(2), &mut settings.sparse_ratio, (0, i32::MAX))?;
-    number(frame, at(3), &mut settings.sparse_safe, (0, i32::MAX))?;
+    number(frame, 2, &mut settings.sparse_ratio, (0, i32::MAX))?;
+    number(frame, 3, &mut settings.sparse_safe, (0, i32::MAX))?;
     frame.set_json_settings(settings);
     Ok(3)
 }
