@@ -36,21 +36,24 @@ impl Scratch {
     }
 
     /// Takes the function's arguments as those of a command. False: one of them is none.
-    fn take_arguments(&mut self, frame: &Frame<'_>) -> bool {
+    fn take_arguments(&mut self, frame: &Frame<'_>) -> Result<bool, Raise> {
         for at in 1..=frame.top() {
             let start = self.bytes.len();
             match frame.bytes(at) {
                 Some(bytes) => self.bytes.extend_from_slice(bytes),
                 None => match frame.number(at) {
                     Some(number) => push_number(&mut self.bytes, number),
-                    None => return false,
+                    None => return Ok(false),
                 },
             }
-            // A command of 4 GiB is refused below.
+            // The limit also keeps the spans within 32 bits.
+            if self.bytes.len() > Scratch::KEPT && self.bytes.len() > frame.memory_limit() {
+                return Err(Raise::NO_MEMORY);
+            }
             let len = self.bytes.len() - start;
             self.spans.push(Span { start: start as u32, len: len as u32 });
         }
-        u32::try_from(self.bytes.len()).is_ok()
+        Ok(true)
     }
 }
 
@@ -67,7 +70,7 @@ fn push_number(to: &mut Vec<u8>, number: f64) {
 fn arguments(frame: &mut Frame<'_>, scratch: &mut Scratch) -> Result<bool, Raise> {
     let error = if frame.top() == 0 {
         "Please specify at least one argument for this call"
-    } else if !scratch.take_arguments(frame) {
+    } else if !scratch.take_arguments(frame)? {
         "Command arguments must be strings or integers"
     } else {
         return Ok(true);
@@ -241,6 +244,7 @@ pub(crate) fn log(frame: &mut Frame<'_>) -> Outcome {
         level @ 0..=3 => level as u8,
         _ => return fail(frame, "Invalid log level."),
     };
+    frame.check_room((2..=frame.top()).filter_map(|at| frame.bytes(at)).map(<[u8]>::len).sum())?;
     let mut words = Vec::new();
     for at in 2..=frame.top() {
         if matches!(frame.kind(at), Kind::String | Kind::Number) {
@@ -276,8 +280,8 @@ impl Frame<'_> {
     /// Calls `act` with the room for commands, empty but for the chosen protocol.
     fn with_scratch<R>(&mut self, act: impl FnOnce(&mut Self, &mut Scratch) -> R) -> R {
         let mut scratch = self.take_scratch();
-        scratch.clear();
         let result = act(self, &mut scratch);
+        scratch.clear();
         self.give_back_scratch(scratch);
         result
     }

@@ -39,6 +39,70 @@ pub(crate) fn check_writable(frame: &mut Frame<'_>) -> Outcome {
     if push_frozen(frame, 1)? { refuse_write(frame) } else { Ok(0) }
 }
 
+/// Before `table.insert`.
+pub(crate) fn check_insert(frame: &mut Frame<'_>) -> Outcome {
+    if frame.top() == 3 {
+        count_moves(frame, i32::MIN)?;
+    }
+    check_writable(frame)
+}
+
+/// Before `table.remove`.
+pub(crate) fn check_remove(frame: &mut Frame<'_>) -> Outcome {
+    if frame.top() >= 2 {
+        count_moves(frame, 1)?;
+    }
+    check_writable(frame)
+}
+
+/// Counts the elements that Lua moves for the position in argument 2, if that is at least `lowest`.
+/// Lua moves missing elements too, so far more of them than can exist are refused.
+fn count_moves(frame: &mut Frame<'_>, lowest: i32) -> Result<(), Raise> {
+    /// The size of an array's element, in bytes.
+    const ELEMENT: usize = 16;
+    /// So many missing elements are always allowed.
+    const MISSING: usize = 1 << 16;
+    // Lua's own function reports wrong types.
+    let (Kind::Table, Ok(position)) = (frame.kind(1), frame.expect_number(2)) else {
+        return Ok(());
+    };
+    // Lua keeps the lowest 32 bits.
+    let position = position as i64 as i32;
+    if position < lowest {
+        return Ok(());
+    }
+    let moves = frame.len(1).saturating_add_signed(-(position as isize));
+    if moves > MISSING + frame.memory_used() / ELEMENT {
+        return Err(Raise::Argument(2, "position out of bounds".into()));
+    }
+    frame.spend(moves)
+}
+
+/// Before a coroutine is resumed. Each has its own count of instructions, so many short ones would
+/// never reach the hook.
+pub(crate) fn count_resume(frame: &mut Frame<'_>) -> Outcome {
+    const STEPS: usize = 2000;
+    frame.spend(STEPS)?;
+    Ok(0)
+}
+
+/// Before `xpcall`. The hook raises the error of a kill, and Lua runs the handler of such an error
+/// with hooks turned off, so nothing could stop it.
+pub(crate) fn guard_handler(frame: &mut Frame<'_>) -> Outcome {
+    if frame.kind(2) == Kind::Function {
+        frame.truncate(2);
+        frame.guard_handler();
+    }
+    Ok(0)
+}
+
+/// Before `collectgarbage`, which may change settings or visit all memory.
+pub(crate) fn note_collection(frame: &mut Frame<'_>) -> Outcome {
+    frame.note_collector_use();
+    frame.spend(frame.memory_used())?;
+    Ok(0)
+}
+
 /// Before functions that read their first argument without metamethods: they read what is shown of
 /// it.
 pub(crate) fn show_frozen(frame: &mut Frame<'_>) -> Outcome {
@@ -155,8 +219,10 @@ pub(crate) fn load(frame: &mut Frame<'_>) -> Outcome {
     let top = frame.top();
     let mut source = Vec::new();
     loop {
+        let held = name.len() + source.len();
+        frame.count_value(held)?;
         frame.push_copy(1)?;
-        if frame.call(0, 1).is_err() {
+        if frame.holding(held, |frame| frame.call(0, 1)).is_err() {
             frame.push_nil()?;
             frame.insert(frame.top() - 1);
             return Ok(2);
@@ -177,7 +243,7 @@ pub(crate) fn load(frame: &mut Frame<'_>) -> Outcome {
             }
         }
         if source.len() > LONGEST_LOAD {
-            return Err(Raise::text("not enough memory"));
+            return Err(Raise::NO_MEMORY);
         }
         frame.truncate(top);
     }

@@ -1,6 +1,7 @@
 //! Replies as Lua values, and Lua values as replies, by the rules that Redis documents for scripts.
 
 use crate::lua::{Frame, Kind, Raise};
+use std::ops::Range;
 use tessera_collections::{DoubleText, parse_double};
 use tessera_resp::{Protocol, Reply};
 
@@ -145,6 +146,7 @@ fn push_array(frame: &mut Frame<'_>, reader: &mut Reader<'_>) -> Result<(), Rais
     frame.push_table(len as usize, 0)?;
     let table = frame.top();
     for index in 1..=len {
+        frame.check_room(0)?;
         push_next(frame, reader)?;
         frame.set_element(table, index);
     }
@@ -157,6 +159,7 @@ fn push_pairs(frame: &mut Frame<'_>, reader: &mut Reader<'_>, map: bool) -> Resu
     frame.push_table(0, len)?;
     let table = frame.top();
     for _ in 0..len {
+        frame.check_room(0)?;
         push_next(frame, reader)?;
         if map {
             push_next(frame, reader)?
@@ -168,6 +171,16 @@ fn push_pairs(frame: &mut Frame<'_>, reader: &mut Reader<'_>, map: bool) -> Resu
     Ok(())
 }
 
+/// The rules for all values of one reply.
+#[derive(Clone, Copy)]
+struct Rules {
+    /// The protocol that the script has chosen.
+    script: Protocol,
+    /// No value begins beyond this length of the buffer. A table can hold one value many times, so
+    /// the interpreter's limit does not bound the reply.
+    end: usize,
+}
+
 /// Writes a value that a script has returned. `script` is the protocol that the script has chosen:
 /// it says what booleans are. Gives whether it was an error that was counted already.
 pub(crate) fn write_reply(
@@ -177,7 +190,8 @@ pub(crate) fn write_reply(
 ) -> Result<bool, Raise> {
     let at = frame.top();
     let start = reply.buf.len();
-    write_value(frame, at, reply, script, 0)?;
+    let rules = Rules { script, end: start + frame.memory_limit() };
+    write_value(frame, at, reply, rules, 0)?;
     let is_counted = reply.buf.get(start) == Some(&b'-') && {
         let kind = frame.push_field(at, COUNTED)?;
         kind == Kind::Boolean && frame.truth(frame.top())
@@ -190,19 +204,22 @@ fn write_value(
     frame: &mut Frame<'_>,
     at: i32,
     reply: &mut Reply,
-    script: Protocol,
+    rules: Rules,
     depth: u32,
 ) -> Result<(), Raise> {
+    if reply.buf.len() > rules.end {
+        return Err(Raise::NO_MEMORY);
+    }
     match frame.kind(at) {
         Kind::String => reply.bulk(frame.bytes(at).unwrap_or_default()),
         Kind::Number => reply.integer(frame.number(at).unwrap_or_default() as i64),
-        Kind::Boolean => match (script, frame.truth(at)) {
+        Kind::Boolean => match (rules.script, frame.truth(at)) {
             (Protocol::Resp3, value) => reply.boolean(value),
             (Protocol::Resp2, true) => reply.integer(1),
             (Protocol::Resp2, false) => reply.null(),
         },
         Kind::Table if depth == DEEPEST => reply.error("ERR reached lua stack limit"),
-        Kind::Table => return write_table(frame, at, reply, script, depth + 1),
+        Kind::Table => return write_table(frame, at, reply, rules, depth + 1),
         _ => reply.null(),
     }
     Ok(())
@@ -213,13 +230,13 @@ fn write_table(
     frame: &mut Frame<'_>,
     at: i32,
     reply: &mut Reply,
-    script: Protocol,
+    rules: Rules,
     depth: u32,
 ) -> Result<(), Raise> {
     let top = frame.top();
-    if !write_special(frame, at, reply, script, depth)? {
+    if !write_special(frame, at, reply, rules, depth)? {
         frame.truncate(top);
-        write_array(frame, at, reply, script, depth)?;
+        write_array(frame, at, reply, rules, depth)?;
     }
     frame.truncate(top);
     Ok(())
@@ -229,7 +246,7 @@ fn write_array(
     frame: &mut Frame<'_>,
     at: i32,
     reply: &mut Reply,
-    script: Protocol,
+    rules: Rules,
     depth: u32,
 ) -> Result<(), Raise> {
     let top = frame.top();
@@ -240,17 +257,22 @@ fn write_array(
     let behind = reply.buf.len();
     let mut len = 0;
     while frame.push_element(at, len as i32 + 1)? != Kind::Nil {
-        write_value(frame, top + 1, reply, script, depth)?;
+        write_value(frame, top + 1, reply, rules, depth)?;
         frame.truncate(top);
         len += 1;
     }
     if len != expected {
-        let elements = reply.buf.split_off(behind);
-        reply.buf.truncate(start);
-        reply.array(len);
-        reply.buf.extend_from_slice(&elements);
+        replace_header(reply, start..behind, |header| header.array(len));
     }
     Ok(())
+}
+
+/// Replaces a header whose count has turned out wrong.
+#[cold]
+fn replace_header(reply: &mut Reply, place: Range<usize>, write: impl FnOnce(&mut Reply)) {
+    let mut header = Reply::new(reply.protocol);
+    write(&mut header);
+    reply.buf.splice(place, header.buf);
 }
 
 /// Line breaks would end the reply.
@@ -263,7 +285,7 @@ fn write_special(
     frame: &mut Frame<'_>,
     at: i32,
     reply: &mut Reply,
-    script: Protocol,
+    rules: Rules,
     depth: u32,
 ) -> Result<bool, Raise> {
     let field = frame.top() + 1;
@@ -300,7 +322,7 @@ fn write_special(
         return Ok(true);
     }
     frame.truncate(field - 1);
-    write_pairs(frame, at, reply, script, depth)
+    write_pairs(frame, at, reply, rules, depth)
 }
 
 fn write_verbatim(frame: &mut Frame<'_>, table: i32, reply: &mut Reply) -> Result<bool, Raise> {
@@ -326,7 +348,7 @@ fn write_pairs(
     frame: &mut Frame<'_>,
     at: i32,
     reply: &mut Reply,
-    script: Protocol,
+    rules: Rules,
     depth: u32,
 ) -> Result<bool, Raise> {
     for name in ["map", "set"] {
@@ -341,15 +363,19 @@ fn write_pairs(
             Ok(())
         })?;
         frame.truncate(pairs);
-        if is_map {
-            reply.map(count)
-        } else {
-            reply.set(count)
-        }
+        let write_header = if is_map { Reply::map } else { Reply::set };
+        let start = reply.buf.len();
+        write_header(reply, count);
+        let (behind, mut written) = (reply.buf.len(), 0);
         frame.for_each_pair(pairs, |frame, key| {
-            write_value(frame, key, reply, script, depth)?;
-            if is_map { write_value(frame, key + 1, reply, script, depth) } else { Ok(()) }
+            written += 1;
+            write_value(frame, key, reply, rules, depth)?;
+            if is_map { write_value(frame, key + 1, reply, rules, depth) } else { Ok(()) }
         })?;
+        // The collector may have taken pairs from a weak table meanwhile.
+        if written != count {
+            replace_header(reply, start..behind, |header| write_header(header, written));
+        }
         return Ok(true);
     }
     Ok(false)

@@ -6,14 +6,11 @@
 
 use crate::convert::push_error;
 use crate::interpreter::{
-    Arguments, Compiled, ScriptError, coded_text, finish, message, push_list,
+    Arguments, Compiled, MEMORY, ScriptError, coded_text, finish, message, push_list,
 };
 use crate::lua::{Frame, Function, Kind, Outcome, Raise, State};
 use crate::{Caller, ScriptFlags, sandbox};
 use tessera_resp::Reply;
-
-/// Bytes that the libraries of one thread may take.
-const MEMORY: usize = 1 << 30;
 
 /// The interpreter of one thread for functions.
 pub struct FunctionInterpreter {
@@ -84,7 +81,7 @@ impl FunctionInterpreter {
         let mut frame = self.state.frame();
         if frame.compile(code, c"@user_function").is_err() {
             let text = String::from_utf8_lossy(&message(&frame, frame.top())).into_owned();
-            frame.truncate(0);
+            self.state.clean_up();
             self.show(false);
             return Err(format!("Error compiling function: {text}"));
         }
@@ -100,7 +97,7 @@ impl FunctionInterpreter {
                 Err(format!("Error registering functions: {text}"))
             }
         };
-        self.state.frame().truncate(0);
+        self.state.clean_up();
         self.show(false);
         result
     }
@@ -136,7 +133,7 @@ impl FunctionInterpreter {
                 Err(ScriptError { text: b"ERR too many arguments".into(), is_counted: false })
             }
         };
-        self.state.frame().truncate(0);
+        self.state.clean_up();
         result
     }
 }

@@ -6,17 +6,12 @@ use crate::lua::{Failed, Frame, Function, Kind, Raise, State};
 use crate::sandbox;
 use tessera_resp::{Protocol, Reply};
 
-/// Bytes that the scripts of one thread may take.
-const MEMORY: usize = if cfg!(test) { 64 << 20 } else { 1 << 30 };
-
-/// After so many scripts some garbage is collected, so that it is done in small steps.
-const COLLECT_EVERY: u32 = 50;
+/// Bytes that the scripts of one thread may take. Its libraries may take as many.
+pub(crate) const MEMORY: usize = if cfg!(test) { 64 << 20 } else { 1 << 30 };
 
 /// The interpreter of one thread.
 pub struct Interpreter {
     state: State,
-    /// Scripts since garbage was collected.
-    runs: u32,
 }
 
 /// A script that an interpreter has compiled. Only that one can run it.
@@ -44,7 +39,7 @@ pub struct Arguments<K, A> {
 impl Interpreter {
     /// An interpreter with the sandbox; the seed is that of its random numbers.
     pub fn new(seed: u64) -> Interpreter {
-        Interpreter { state: sandbox::new_state(MEMORY, seed as i32), runs: 0 }
+        Interpreter { state: sandbox::new_state(MEMORY, seed as i32) }
     }
 
     /// Bytes that it takes.
@@ -62,7 +57,7 @@ impl Interpreter {
             Ok(()) => Ok(Compiled(self.state.keep())),
             Err(_) => {
                 let text = message(&frame, frame.top());
-                frame.truncate(0);
+                self.state.clean_up();
                 Err(String::from_utf8_lossy(&text).into_owned())
             }
         }
@@ -100,13 +95,23 @@ impl Interpreter {
         }
         self.state.push_kept(&script.0);
         let result = finish(&mut self.state, name, caller, 0, reply);
-        self.state.frame().truncate(0);
-        self.runs += 1;
-        if self.runs == COLLECT_EVERY {
-            self.runs = 0;
-            self.state.collect_some(COLLECT_EVERY as i32);
+        if self.state.is_short_of_memory() {
+            self.drop_arguments();
         }
+        self.state.clean_up();
         result
+    }
+
+    /// Makes garbage of KEYS and ARGV, in which a script can leave anything.
+    #[cold]
+    fn drop_arguments(&mut self) {
+        self.state.frame().truncate(0);
+        self.state.push_globals();
+        let mut frame = self.state.frame();
+        for name in ["KEYS", "ARGV"] {
+            let dropped = frame.push_nil().and_then(|()| frame.set_field(1, name));
+            dropped.expect("a short frame has room");
+        }
     }
 }
 
@@ -125,9 +130,14 @@ pub(crate) fn finish(
     frame.give_back_scratch(scratch);
     let start = reply.buf.len();
     match called {
-        Ok(()) => write_reply(&mut frame, reply, protocol).map_err(|_| {
+        Ok(()) => write_reply(&mut frame, reply, protocol).map_err(|raise| {
             reply.buf.truncate(start);
-            ScriptError { text: b"ERR reached lua stack limit".into(), is_counted: false }
+            reply.buf.shrink_to_fit();
+            let text = match raise == Raise::NO_MEMORY {
+                true => "ERR not enough memory for the script's reply",
+                false => "ERR reached lua stack limit",
+            };
+            ScriptError { text: text.into(), is_counted: false }
         }),
         Err(failed) => Err(error(&mut frame, name, failed)),
     }

@@ -24,6 +24,7 @@ fn pack(frame: &mut Frame<'_>) -> Outcome {
 }
 
 fn write(to: &mut Vec<u8>, frame: &mut Frame<'_>, at: i32, depth: u32) -> Result<(), Raise> {
+    frame.count_value(to.len())?;
     match frame.kind(at) {
         Kind::String => write_string(to, frame.bytes(at).unwrap_or_default()),
         Kind::Number => write_number(to, frame.number(at).unwrap_or_default()),
@@ -163,6 +164,7 @@ impl<'b> Reader<'b> {
 
     /// Pushes the next value.
     fn push(&mut self, frame: &mut Frame<'_>, depth: u32) -> Result<(), Fault> {
+        frame.count_value(0)?;
         let kind = self.take(1)?[0];
         let len = match kind {
             0x00..=0x7F => return Ok(frame.push_number(f64::from(kind))?),

@@ -136,7 +136,7 @@ fn pack(frame: &mut Frame<'_>) -> Outcome {
             }
         }
         if packed.len() > LONGEST {
-            return Err(Raise::text("not enough memory"));
+            return Err(Raise::NO_MEMORY);
         }
         arg += i32::from(option != b'x');
     }

@@ -41,13 +41,21 @@ fn replace_functions(frame: &mut Frame<'_>) -> Result<(), Raise> {
     guard(frame, GLOBALS, "rawget", base::show_frozen)?;
     guard(frame, GLOBALS, "pairs", base::copy_frozen)?;
     guard(frame, GLOBALS, "unpack", base::check_range)?;
+    guard(frame, GLOBALS, "xpcall", base::guard_handler)?;
+    guard(frame, GLOBALS, "collectgarbage", base::note_collection)?;
     set(frame, GLOBALS, "pcall", base::pcall)?;
     set(frame, GLOBALS, "load", base::load)?;
     set(frame, GLOBALS, "loadstring", base::loadstring)?;
     frame.push_field(GLOBALS, "table")?;
-    for name in ["insert", "remove", "sort"] {
-        guard(frame, GLOBALS + 1, name, base::check_writable)?;
-    }
+    guard(frame, GLOBALS + 1, "insert", base::check_insert)?;
+    guard(frame, GLOBALS + 1, "remove", base::check_remove)?;
+    guard(frame, GLOBALS + 1, "sort", base::check_writable)?;
+    frame.truncate(GLOBALS);
+    frame.push_field(GLOBALS, "coroutine")?;
+    guard(frame, GLOBALS + 1, "resume", base::count_resume)?;
+    frame.push_field(GLOBALS + 1, "wrap")?;
+    frame.guard_wrapped(base::count_resume);
+    frame.set_field(GLOBALS + 1, "wrap")?;
     frame.truncate(GLOBALS);
     frame.push_field(GLOBALS, "string")?;
     strings::replace_functions(frame, GLOBALS + 1)?;

@@ -1,5 +1,7 @@
 //! Scripts against a caller that only knows a few commands.
 
+mod limits;
+
 use super::*;
 use crate::{BadCommand, Control, Refusal};
 use tessera_resp::Span;

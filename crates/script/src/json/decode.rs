@@ -189,6 +189,7 @@ impl Parser<'_> {
 
     /// Pushes the value that begins with this token.
     fn value(&mut self, frame: &mut Frame<'_>, token: Placed) -> Result<(), Raise> {
+        frame.count_value(0)?;
         match token {
             (Token::String(string), _) => frame.push_bytes(string),
             (Token::Number(number), _) => frame.push_number(number),

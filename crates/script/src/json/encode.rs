@@ -30,8 +30,9 @@ enum Shape {
 
 impl Writer {
     fn value(&mut self, frame: &mut Frame<'_>, at: i32, depth: i32) -> Result<(), Raise> {
+        frame.count_value(self.text.len())?;
         match frame.kind(at) {
-            Kind::String => self.string(frame.bytes(at).unwrap_or_default()),
+            Kind::String => self.string(frame, at)?,
             Kind::Number => self.number(frame.number(at).unwrap_or_default())?,
             Kind::Boolean if frame.truth(at) => self.text.extend_from_slice(b"true"),
             Kind::Boolean => self.text.extend_from_slice(b"false"),
@@ -113,7 +114,7 @@ impl Writer {
                 self.text.push(b',');
             }
             match frame.kind(key) {
-                Kind::String => self.string(frame.bytes(key).unwrap_or_default()),
+                Kind::String => self.string(frame, key)?,
                 Kind::Number => {
                     self.text.push(b'"');
                     self.number(frame.number(key).unwrap_or_default())?;
@@ -148,8 +149,24 @@ impl Writer {
         Ok(())
     }
 
-    fn string(&mut self, bytes: &[u8]) {
+    fn string(&mut self, frame: &mut Frame<'_>, at: i32) -> Result<(), Raise> {
+        /// Bytes between two checks of the limits. Escapes make a string up to six times as long.
+        const PIECE: usize = 4096;
         self.text.push(b'"');
+        for start in (0..).step_by(PIECE) {
+            let rest = &frame.bytes(at).unwrap_or_default()[start..];
+            self.escape(&rest[..rest.len().min(PIECE)]);
+            if rest.len() <= PIECE {
+                break;
+            }
+            frame.check_room(self.text.len())?;
+            frame.spend(PIECE)?;
+        }
+        self.text.push(b'"');
+        Ok(())
+    }
+
+    fn escape(&mut self, bytes: &[u8]) {
         for &byte in bytes {
             match byte {
                 b'"' | b'\\' | b'/' => self.text.extend([b'\\', byte]),
@@ -162,6 +179,5 @@ impl Writer {
                 byte => self.text.push(byte),
             }
         }
-        self.text.push(b'"');
     }
 }

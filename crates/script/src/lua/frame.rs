@@ -85,7 +85,8 @@ impl<'a> Frame<'a> {
         self.lua
     }
 
-    fn shared(&self) -> &'a Shared {
+    #[inline]
+    pub(super) fn shared(&self) -> &'a Shared {
         // SAFETY: the state is alive for 'a.
         unsafe { Shared::of(self.lua) }
     }

@@ -14,11 +14,24 @@ pub(super) struct Memory {
     pub(super) limit: usize,
     /// Rust code is running: it gets what it asks for.
     pub(super) is_granted: Cell<bool>,
+    /// Memory was refused since the last full collection between scripts.
+    pub(super) was_refused: Cell<bool>,
 }
 
 impl Memory {
     pub(super) fn new(limit: usize) -> Memory {
-        Memory { used: Cell::new(0), limit, is_granted: Cell::new(true) }
+        Memory {
+            used: Cell::new(0),
+            limit,
+            is_granted: Cell::new(true),
+            was_refused: Cell::new(false),
+        }
+    }
+
+    /// Whether so many more bytes are within the limit.
+    #[inline]
+    pub(super) fn has_room(&self, bytes: usize) -> bool {
+        self.used.get().saturating_add(bytes) <= self.limit
     }
 
     /// Lua's allocation function (`lua_Alloc`): allocates, resizes and frees.
@@ -36,6 +49,7 @@ impl Memory {
         let old = if block.is_null() { 0 } else { old };
         let used = memory.used.get() - old + new;
         if new > old && used > memory.limit && !memory.is_granted.get() {
+            memory.was_refused.set(true);
             return std::ptr::null_mut();
         }
         let (Ok(before), Ok(after)) =

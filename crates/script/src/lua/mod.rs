@@ -6,7 +6,8 @@
 //! Lua raises errors by `longjmp`, which passes over destructors. So no function of Lua's that may
 //! raise is called while Rust values are alive:
 //! - Memory is never refused to Rust code, only to Lua's own ([`memory`]), so that pushing a value
-//!   cannot raise. What Rust code makes is bounded by its input.
+//!   cannot raise. The limit is checked when a native returns. A native whose output can be much
+//!   larger than its input also checks on the way ([`limits`]).
 //! - Only raw accesses are used, which call no metamethods, on values whose type was looked at.
 //! - Lua functions are called protected.
 //! - An error leaves a native function as a value. `native.rs` raises it when nothing else is left.
@@ -17,6 +18,7 @@
 //! Not here: what scripts may do, and what their errors say.
 
 mod frame;
+mod limits;
 mod memory;
 mod native;
 mod state;

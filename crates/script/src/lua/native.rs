@@ -23,6 +23,9 @@ pub(crate) enum Raise {
 }
 
 impl Raise {
+    /// Lua's words for memory that is refused.
+    pub(crate) const NO_MEMORY: Raise = Raise::Text(Cow::Borrowed("not enough memory"));
+
     pub(crate) fn text(text: impl Into<Cow<'static, str>>) -> Raise {
         Raise::Text(text.into())
     }
@@ -41,18 +44,26 @@ impl<F: Fn(&mut Frame<'_>) -> Outcome + Copy + 'static> Native for F {}
 /// The C function that calls a native one.
 pub(super) fn entry<F: Native>(_: F) -> ffi::lua_CFunction {
     const { assert!(size_of::<F>() == 0, "a native function captures nothing") };
-    enter::<F>
+    enter::<F, true>
+}
+
+/// As [`entry`], for an error handler. It also runs when the script is killed or out of memory.
+pub(super) fn unchecked_entry<F: Native>(_: F) -> ffi::lua_CFunction {
+    const { assert!(size_of::<F>() == 0, "a native function captures nothing") };
+    enter::<F, false>
 }
 
 /// Calls a native function for Lua.
 ///
 /// # Safety
 /// Lua calls it.
-unsafe extern "C-unwind" fn enter<F: Native>(lua: *mut ffi::lua_State) -> c_int {
+unsafe extern "C-unwind" fn enter<F: Native, const CHECKED: bool>(
+    lua: *mut ffi::lua_State,
+) -> c_int {
     // SAFETY: Lua calls this with its state. When the error is raised, which does not return, this
     // function has nothing that needs to be dropped.
     unsafe {
-        let results = run::<F>(lua);
+        let results = run::<F, CHECKED>(lua);
         if results < 0 {
             ffi::lua_error(lua);
         }
@@ -60,18 +71,24 @@ unsafe extern "C-unwind" fn enter<F: Native>(lua: *mut ffi::lua_State) -> c_int 
     }
 }
 
-/// Runs a native function; negative: its error is the last value.
+/// Runs a native function; negative: its error is the last value. If `CHECKED`, it does not run for
+/// a killed script, and fails if it leaves the interpreter over its memory limit.
 ///
 /// # Safety
 /// As [`enter`].
-unsafe fn run<F: Native>(lua: *mut ffi::lua_State) -> c_int {
+unsafe fn run<F: Native, const CHECKED: bool>(lua: *mut ffi::lua_State) -> c_int {
     // SAFETY: a value of a type without size can be had from nowhere, and one was given to `entry`.
     let native = unsafe { NonNull::<F>::dangling().as_ref() };
     // SAFETY: Lua has called with this state, and promises free places.
     let (shared, mut frame) = unsafe { (Shared::of(lua), Frame::new(lua)) };
     let before = shared.memory.is_granted.replace(true);
-    let outcome = catch_unwind(AssertUnwindSafe(|| native(&mut frame)));
-    let results = match outcome {
+    let outcome = catch_unwind(AssertUnwindSafe(|| {
+        if CHECKED && shared.killed.get().is_some() {
+            frame.check_alive()?;
+        }
+        native(&mut frame)
+    }));
+    let mut results = match outcome {
         Ok(Ok(results)) => results,
         Ok(Err(raise)) => {
             push_error(&mut frame, &raise);
@@ -85,6 +102,14 @@ unsafe fn run<F: Native>(lua: *mut ffi::lua_State) -> c_int {
             -1
         }
     };
+    // Errors are checked too: a script can catch and keep them.
+    if CHECKED
+        && !shared.memory.has_room(0)
+        && let Err(raise) = frame.reclaim()
+    {
+        push_error(&mut frame, &raise);
+        results = -1;
+    }
     shared.memory.is_granted.set(before);
     results
 }
@@ -97,7 +122,7 @@ unsafe extern "C-unwind" fn enter_guarded<F: Native>(lua: *mut ffi::lua_State) -
     // SAFETY: as in `enter`. The original function finds its arguments and its own upvalue where it
     // would without the check.
     unsafe {
-        if run::<F>(lua) < 0 {
+        if run::<F, true>(lua) < 0 {
             ffi::lua_error(lua);
         }
         match ffi::lua_tocfunction(lua, ffi::lua_upvalueindex(2)) {
@@ -107,7 +132,56 @@ unsafe extern "C-unwind" fn enter_guarded<F: Native>(lua: *mut ffi::lua_State) -
     }
 }
 
+/// Calls `coroutine.wrap`, its upvalue, and guards the function that it returns.
+///
+/// # Safety
+/// Lua calls it, as a closure that [`Frame::guard_wrapped`] has made.
+unsafe extern "C-unwind" fn enter_wrap<F: Native>(lua: *mut ffi::lua_State) -> c_int {
+    // SAFETY: nothing needs to be dropped if Lua raises, and Lua promises room for these few
+    // values. The upvalue of the result, its coroutine, comes first as in `Frame::guard`.
+    unsafe {
+        let Some(wrap) = ffi::lua_tocfunction(lua, ffi::lua_upvalueindex(1)) else { return 0 };
+        if wrap(lua) != 1 || ffi::lua_getupvalue(lua, -1, 1).is_null() {
+            return 0;
+        }
+        ffi::lua_insert(lua, -2);
+        ffi::lua_pushcclosure(lua, enter_guarded::<F>, 2);
+    }
+    1
+}
+
+/// Calls a script's error handler, its upvalue, unless the script was killed.
+///
+/// # Safety
+/// Lua calls it with an error, as a closure that [`Frame::guard_handler`] has made.
+unsafe extern "C-unwind" fn enter_handler(lua: *mut ffi::lua_State) -> c_int {
+    // SAFETY: there is one argument and room for more. Nothing needs to be dropped if Lua raises.
+    unsafe {
+        if Shared::of(lua).killed.get().is_none() {
+            ffi::lua_pushvalue(lua, ffi::lua_upvalueindex(1));
+            ffi::lua_insert(lua, 1);
+            ffi::lua_call(lua, 1, 1);
+        }
+    }
+    1
+}
+
 impl Frame<'_> {
+    /// Replaces the last value, an error handler, by one that does nothing for a killed script.
+    pub(crate) fn guard_handler(&mut self) {
+        assert!(self.kind(self.top()) == Kind::Function, "a function");
+        // SAFETY: the closure takes the place of the value; memory is granted.
+        unsafe { ffi::lua_pushcclosure(self.raw(), enter_handler, 1) };
+    }
+
+    /// Replaces the last value, `coroutine.wrap`, by one whose functions call a check first.
+    pub(crate) fn guard_wrapped<F: Native>(&mut self, _: F) {
+        const { assert!(size_of::<F>() == 0, "a native function captures nothing") };
+        assert!(self.kind(self.top()) == Kind::Function, "a function");
+        // SAFETY: the closure takes the place of the value; memory is granted.
+        unsafe { ffi::lua_pushcclosure(self.raw(), enter_wrap::<F>, 1) };
+    }
+
     /// Replaces the last value, a function of Lua's libraries, by one that calls `check` before it.
     /// The check may refuse, or change the arguments; it gives no results.
     pub(crate) fn guard<F: Native>(&mut self, _: F) {

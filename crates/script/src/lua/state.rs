@@ -16,13 +16,30 @@ use std::ptr::NonNull;
 /// Instructions between two looks at whether others want to run: well below a millisecond.
 const LOOK: c_int = 20_000;
 
+/// After so many scripts some garbage is collected, so that it is done in small steps.
+const COLLECT_EVERY: c_int = 50;
+
+/// The collector's pause and step multiplier, in percent (`LUAI_GCPAUSE`, `LUAI_GCMUL`).
+const COLLECTOR_DEFAULT: c_int = 200;
+
+/// Lua makes these strings outside of protected calls (`ldo.c`), where a refused allocation ends
+/// the process. A string that exists already needs no allocation.
+const INTERNED: [&str; 3] =
+    ["C stack overflow", "cannot resume non-suspended coroutine", "error in error handling"];
+
 /// The state that the functions of an interpreter share.
 pub(super) struct Shared {
     pub(super) memory: Memory,
+    /// The work of natives since others could last run.
+    pub(super) steps: Cell<usize>,
+    /// The script may have changed the collector's settings.
+    pub(super) is_collector_changed: Cell<bool>,
+    /// The coroutine in which scripts begin.
+    main: Cell<*mut ffi::lua_State>,
     /// Whoever runs the script; empty while it is being called.
     caller: Cell<Option<NonNull<dyn Caller>>>,
     /// The script was killed: it gets errors until it ends.
-    killed: Cell<Option<&'static str>>,
+    pub(super) killed: Cell<Option<&'static str>>,
     /// Where the last error came from.
     origin: RefCell<Option<(String, i32)>>,
     /// The panic of a native function, until the script's end.
@@ -88,6 +105,10 @@ pub(crate) struct Failed {
 pub(crate) struct State {
     lua: *mut ffi::lua_State,
     shared: Box<Shared>,
+    /// Scripts since garbage was collected.
+    runs: c_int,
+    /// The fewest bytes in use since the last full collection between scripts.
+    live: usize,
     _thread: PhantomData<*const ()>,
 }
 
@@ -97,6 +118,9 @@ impl State {
     pub(crate) fn new(limit: usize, seed: i32) -> State {
         let shared = Box::new(Shared {
             memory: Memory::new(limit),
+            steps: Cell::new(0),
+            is_collector_changed: Cell::new(false),
+            main: Cell::new(std::ptr::null_mut()),
             caller: Cell::new(None),
             killed: Cell::new(None),
             origin: RefCell::new(None),
@@ -112,7 +136,13 @@ impl State {
         assert!(!lua.is_null(), "memory is granted");
         // SAFETY: the state is new.
         unsafe { ffi::lua_sethook(lua, Some(hook), ffi::LUA_MASKCOUNT, LOOK) };
-        State { lua, shared, _thread: PhantomData }
+        shared.main.set(lua);
+        let mut state = State { lua, shared, runs: 0, live: 0, _thread: PhantomData };
+        for text in INTERNED {
+            state.frame().push_bytes(text).expect("an empty frame has room");
+            state.keep();
+        }
+        state
     }
 
     /// Opens a library, whose functions become globals.
@@ -203,7 +233,7 @@ impl State {
         self.shared.json.set(json::Settings::default());
         // SAFETY: there are a function and its arguments, and whatever happens is caught.
         let status = unsafe {
-            ffi::lua_pushcclosure(self.lua, native::entry(note_origin), 0);
+            ffi::lua_pushcclosure(self.lua, native::unchecked_entry(note_origin), 0);
             ffi::lua_insert(self.lua, function);
             self.shared.memory.is_granted.set(false);
             let status = ffi::lua_pcall(self.lua, args, 1, function);
@@ -216,6 +246,14 @@ impl State {
             // SAFETY: as in `new`.
             unsafe { ffi::lua_sethook(self.lua, Some(hook), ffi::LUA_MASKCOUNT, LOOK) };
         }
+        if self.shared.is_collector_changed.take() {
+            // SAFETY: these calls only set numbers.
+            unsafe {
+                ffi::lua_gc(self.lua, ffi::LUA_GCSETPAUSE, COLLECTOR_DEFAULT);
+                ffi::lua_gc(self.lua, ffi::LUA_GCSETSTEPMUL, COLLECTOR_DEFAULT);
+                ffi::lua_gc(self.lua, ffi::LUA_GCRESTART, 0);
+            }
+        }
         if let Some(panic) = self.shared.panic.borrow_mut().take() {
             std::panic::resume_unwind(panic);
         }
@@ -227,12 +265,30 @@ impl State {
     pub(crate) fn collect(&mut self) {
         // SAFETY: nothing runs when garbage is collected: there are no finalizers.
         unsafe { ffi::lua_gc(self.lua, ffi::LUA_GCCOLLECT, 0) };
+        self.shared.memory.was_refused.set(false);
+        self.live = self.memory();
     }
 
-    /// Lets Lua collect some garbage.
-    pub(crate) fn collect_some(&mut self, kilobytes: i32) {
-        // SAFETY: nothing runs when garbage is collected: there are no finalizers.
-        unsafe { ffi::lua_gc(self.lua, ffi::LUA_GCSTEP, kilobytes) };
+    /// Whether memory was refused, or half of the room that the last collection left is gone. Lua
+    /// itself does not collect when it reaches the limit.
+    #[inline]
+    pub(crate) fn is_short_of_memory(&self) -> bool {
+        let memory = &self.shared.memory;
+        memory.was_refused.get() || memory.used.get() > (self.live + memory.limit) / 2
+    }
+
+    /// Empties the frame after a script, and keeps its garbage out of the next one's way.
+    #[inline]
+    pub(crate) fn clean_up(&mut self) {
+        self.frame().truncate(0);
+        self.runs = (self.runs + 1) % COLLECT_EVERY;
+        if self.is_short_of_memory() {
+            self.collect();
+        } else if self.runs == 0 {
+            // SAFETY: nothing runs when garbage is collected: there are no finalizers.
+            unsafe { ffi::lua_gc(self.lua, ffi::LUA_GCSTEP, COLLECT_EVERY) };
+            self.live = self.live.min(self.memory());
+        }
     }
 }
 
@@ -330,6 +386,9 @@ impl Frame<'_> {
         if registered.iter().any(|other| other.name == name) {
             return Ok(false);
         }
+        let size =
+            |other: &Registered| other.name.len() + other.description.as_ref().map_or(0, Vec::len);
+        self.check_room(registered.iter().map(size).sum())?;
         self.push_copy(function)?;
         // SAFETY: there is a value, which is taken off.
         let kept = Function(unsafe { ffi::luaL_ref(self.raw(), ffi::LUA_REGISTRYINDEX) });
@@ -352,12 +411,14 @@ impl Frame<'_> {
     }
 
     /// Ends the script, and pushes the error that it is to raise. The script can catch that, but
-    /// not run one more line.
+    /// the next instruction raises it again. Coroutines between this one and the main one go on
+    /// until their next hook or native.
     pub(crate) fn kill(&mut self, why: &'static str) -> Result<(), Raise> {
-        // SAFETY: the frame's state is alive; the hook is called at every line from now on.
-        unsafe {
-            Shared::of(self.raw()).killed.set(Some(why));
-            ffi::lua_sethook(self.raw(), Some(hook), ffi::LUA_MASKLINE, 0);
+        let shared = self.shared();
+        shared.killed.set(Some(why));
+        for lua in [self.raw(), shared.main.get()] {
+            // SAFETY: the running coroutine and the main one are alive.
+            unsafe { ffi::lua_sethook(lua, Some(hook), ffi::LUA_MASKCOUNT, 1) };
         }
         crate::convert::push_error(self, why)
     }
@@ -378,10 +439,14 @@ impl Frame<'_> {
     /// # Errors
     /// If the script was killed.
     pub(crate) fn let_others_run(&mut self) -> Result<(), Raise> {
-        // SAFETY: the frame's state is alive.
-        match unsafe { is_killed(self.raw()) } {
-            true => Err(Raise::Value),
-            false => Ok(()),
-        }
+        if self.goes_on() { Ok(()) } else { self.check_alive() }
+    }
+
+    /// Fails if the script was killed.
+    pub(super) fn check_alive(&mut self) -> Result<(), Raise> {
+        let Some(why) = self.shared().killed.get() else { return Ok(()) };
+        self.truncate(0);
+        self.kill(why)?;
+        Err(Raise::Value)
     }
 }

@@ -23,13 +23,13 @@ fn search(
     pattern_from: usize,
     is_anchored: bool,
 ) -> Result<Option<Found>, Raise> {
-    let found = {
+    let (found, steps) = {
         let (text, pattern) = (frame.bytes(1), frame.bytes(2));
         let (text, pattern) = (text.unwrap_or_default(), pattern.unwrap_or_default());
         let goes_on = || frame.goes_on();
         let mut matcher = Matcher::new(text, &pattern[pattern_from..], &goes_on);
         let mut start = from;
-        loop {
+        let found = loop {
             match matcher.match_at(start) {
                 Ok(Some(end)) => {
                     break Ok(Some(Found { start, end, captures: matcher.captures().to_vec() }));
@@ -38,8 +38,10 @@ fn search(
                 Ok(None) => break Ok(None),
                 Err(fault) => break Err(fault),
             }
-        }
+        };
+        (found, matcher.steps())
     };
+    frame.spend(steps)?;
     match found {
         Ok(found) => Ok(found),
         Err(Fault::Pattern(what)) => Err(Raise::text(what)),
@@ -165,10 +167,11 @@ fn gsub(frame: &mut Frame<'_>) -> Outcome {
     while count < most {
         let Some(found) = search(frame, at, usize::from(is_anchored), is_anchored)? else { break };
         result.extend_from_slice(&frame.bytes(1).unwrap_or_default()[at..found.start]);
+        frame.check_room(result.len())?;
         count += 1;
         replace(frame, &found, &mut result)?;
         if result.len() > LONGEST {
-            return Err(Raise::text("not enough memory"));
+            return Err(Raise::NO_MEMORY);
         }
         at = found.end;
         if found.end == found.start {
@@ -193,12 +196,12 @@ fn replace(frame: &mut Frame<'_>, found: &Found, result: &mut Vec<u8>) -> Result
         Kind::Function => {
             frame.push_copy(3)?;
             let args = push_captures(frame, found)?;
-            frame.call(args, 1)?;
+            frame.holding(result.len(), |frame| frame.call(args, 1))?;
         }
         Kind::Table => {
             frame.push_copy(3)?;
             push_capture(frame, found, 0)?;
-            frame.index(top + 1)?;
+            frame.holding(result.len(), |frame| frame.index(top + 1))?;
         }
         _ => {
             expand(frame, found, result)?;
@@ -225,12 +228,14 @@ fn replace(frame: &mut Frame<'_>, found: &Found, result: &mut Vec<u8>) -> Result
 /// A replacement text, in which `%1` stands for a capture and `%0` for the match.
 fn expand(frame: &mut Frame<'_>, found: &Found, result: &mut Vec<u8>) -> Result<(), Raise> {
     let replacement = frame.expect_bytes(3)?.to_vec();
+    frame.spend(replacement.len())?;
     let mut bytes = replacement.into_iter();
     while let Some(byte) = bytes.next() {
         if byte != b'%' {
             result.push(byte);
             continue;
         }
+        frame.check_room(result.len())?;
         match bytes.next() {
             Some(b'0') => {
                 let text = frame.bytes(1).unwrap_or_default();
@@ -252,8 +257,10 @@ fn rep(frame: &mut Frame<'_>) -> Outcome {
     let len = frame.expect_bytes(1)?.len();
     let count = (frame.expect_number(2)? as i64).max(0) as usize;
     if len.saturating_mul(count) > LONGEST {
-        return Err(Raise::text("not enough memory"));
+        return Err(Raise::NO_MEMORY);
     }
+    frame.check_room(len * count)?;
+    frame.spend(len * count)?;
     let repeated =
         if len == 0 { Vec::new() } else { frame.bytes(1).unwrap_or_default().repeat(count) };
     frame.push_bytes(repeated)?;

@@ -11,7 +11,7 @@ const MOST_CAPTURES: usize = 32;
 const DEEPEST: u32 = 200;
 
 /// Steps between two looks at whether to go on.
-const LOOK: u32 = 100_000;
+const LOOK: usize = 100_000;
 
 /// Why a match ended without an answer.
 #[derive(Debug, PartialEq, Eq)]
@@ -39,7 +39,8 @@ pub(super) struct Matcher<'t> {
     pattern: &'t [u8],
     captures: Vec<Capture>,
     depth: u32,
-    steps: u32,
+    /// Steps since the last look.
+    steps: usize,
     /// Whether to go on.
     goes_on: &'t dyn Fn() -> bool,
 }
@@ -74,18 +75,25 @@ impl<'t> Matcher<'t> {
         matched
     }
 
-    fn step(&mut self) -> Result<(), Fault> {
-        self.steps += 1;
-        if self.steps.is_multiple_of(LOOK) && !(self.goes_on)() {
-            return Err(Fault::Killed);
+    /// The steps since the last look at whether to go on.
+    pub(super) fn steps(&self) -> usize {
+        self.steps
+    }
+
+    /// Counts bytes of the text or the pattern that were read.
+    fn spend(&mut self, steps: usize) -> Result<(), Fault> {
+        self.steps += steps;
+        if self.steps < LOOK {
+            return Ok(());
         }
-        Ok(())
+        self.steps = 0;
+        if (self.goes_on)() { Ok(()) } else { Err(Fault::Killed) }
     }
 
     /// Matches the pattern from `item` on with the text from `at` on.
     fn run(&mut self, mut at: usize, mut item: usize) -> Matched {
         loop {
-            self.step()?;
+            self.spend(1)?;
             let pattern = self.pattern;
             match pattern[item..] {
                 [] => return Ok(Some(at)),
@@ -107,6 +115,7 @@ impl<'t> Matcher<'t> {
                 },
                 _ => {
                     let behind = self.class_end(item)?;
+                    self.spend(behind - item)?;
                     let matches = |at: usize| {
                         self.text.get(at).is_some_and(|&byte| self.single(byte, item, behind))
                     };
@@ -132,10 +141,18 @@ impl<'t> Matcher<'t> {
 
     /// As many as there are, at least `least`; then fewer.
     fn longest(&mut self, at: usize, item: usize, behind: usize, least: usize) -> Matched {
-        let text = &self.text[at..];
-        let most = text.iter().take_while(|&&byte| self.single(byte, item, behind)).count();
+        // Each byte of the text may be compared with the whole class.
+        let (width, mut most) = (behind - item, 0);
+        for piece in self.text[at..].chunks((LOOK >> width.ilog2()).max(1)) {
+            let count = piece.iter().take_while(|&&byte| self.single(byte, item, behind)).count();
+            self.spend(count * width)?;
+            most += count;
+            if count < piece.len() {
+                break;
+            }
+        }
         for count in (least..=most).rev() {
-            self.step()?;
+            self.spend(1)?;
             if let Some(end) = self.nested(at + count, behind + 1)? {
                 return Ok(Some(end));
             }
@@ -149,6 +166,7 @@ impl<'t> Matcher<'t> {
             if let Some(end) = self.nested(at, behind + 1)? {
                 return Ok(Some(end));
             }
+            self.spend(behind - item)?;
             match self.text.get(at) {
                 Some(&byte) if self.single(byte, item, behind) => at += 1,
                 _ => return Ok(None),
@@ -198,12 +216,14 @@ impl<'t> Matcher<'t> {
             if byte == close {
                 depth -= 1;
                 if depth == 0 {
+                    self.spend(index - at)?;
                     return Ok(Some(index + 1));
                 }
             } else if byte == open {
                 depth += 1;
             }
         }
+        self.spend(self.text.len() - at)?;
         Ok(None)
     }
 
@@ -214,6 +234,7 @@ impl<'t> Matcher<'t> {
             return Err(Fault::Pattern("missing '[' after '%f' in pattern"));
         }
         let behind = self.class_end(item)?;
+        self.spend(behind - item)?;
         let before = at.checked_sub(1).map_or(0, |before| self.text[before]);
         let here = self.text.get(at).copied().unwrap_or(0);
         let is_frontier = !self.in_set(before, item, behind) && self.in_set(here, item, behind);
@@ -226,6 +247,7 @@ impl<'t> Matcher<'t> {
         let Some(&Capture::Part(start, end)) = self.captures.get(index) else {
             return Err(Fault::Pattern("invalid capture index"));
         };
+        self.spend(end - start)?;
         let before = &self.text[start..end];
         Ok(self.text[at..].starts_with(before).then_some(at + before.len()))
     }
