@@ -7,9 +7,9 @@
 //! ([`monitor`]). Slots are charged for the commands on their keys ([`slot_use`]), and so are
 //! single keys while somebody looks for hot ones ([`hot_keys`]).
 //!
-//! Whoever runs commands times them: the I/O threads, EXEC and scripts. [`Limits`] tells them which
-//! calls to time one by one. Most brief ones are timed together with their neighbours, since
-//! reading even the processor's counter for each would be felt.
+//! Whoever runs commands times them: the I/O threads, the follower, EXEC and scripts. [`Limits`]
+//! tells them which calls to time one by one. Most brief ones are timed together with their
+//! neighbours, since reading even the processor's counter for each would be felt.
 //!
 //! Not here: the commands (`commands/server/`), counters (`stats.rs`).
 

@@ -1,12 +1,15 @@
 //! Applying the primary's stream.
 
 use super::Follower;
+use crate::io::ticks::{self, Rate, Row};
 use crate::time;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant};
 use tessera_config::Config;
-use tessera_engine::{Args, Engine, Mode, Prepared, Session, SlotCall, ThreadStats, Turn};
+use tessera_engine::{
+    Args, Beside, Engine, FinishedCall, Mode, Prepared, Session, SlotCall, Stopwatch, ThreadStats,
+    Turn,
+};
 use tessera_replication::LinkEvent;
 use tessera_resp::{ArgRange, Limits, ProtocolError, Reply, RequestParser, Span, Step};
 use tessera_slot::{Millis, Slot};
@@ -29,11 +32,39 @@ struct Applying {
     hashes: Vec<KeyHash>,
     slots: Vec<Slot>,
     ack_requested: bool,
+    stopwatch: Stopwatch,
+    /// The commands that are being timed together.
+    row: Row,
+    /// The next command has the same name as the present one, so it may join the row.
+    row_goes_on: bool,
     /// The messages to log after the world lock is released.
     complaints: Vec<String>,
 }
 
 impl Applying {
+    fn new(engine: &Engine, rate: &Rate) -> Applying {
+        let config = engine.config();
+        Applying {
+            stopwatch: rate.stopwatch(engine.limits(&config), &config),
+            config,
+            now: time::unix(),
+            reply: Reply::default(),
+            hashes: Vec::new(),
+            slots: Vec::new(),
+            ack_requested: false,
+            row: Row::default(),
+            row_goes_on: false,
+            complaints: Vec::new(),
+        }
+    }
+
+    /// Counts the time of the commands in the row. Gives its nanoseconds, if any command has run.
+    fn end_row(&mut self, stats: &ThreadStats) -> Option<u64> {
+        let nanos = self.row.end(&self.stopwatch, stats, false);
+        self.row.stop();
+        nanos
+    }
+
     /// Logs what has gone wrong. Called when the world is left.
     fn log_complaints(&mut self) {
         self.complaints.drain(..).for_each(|complaint| tracing::error!("{complaint}"));
@@ -100,15 +131,12 @@ impl Ahead {
 }
 
 /// Charges a slot for a command of the primary; for those of a transaction with its EXEC.
-fn charge(session: &mut Session, stats: &ThreadStats, len: usize, took: Duration) {
+fn charge(session: &mut Session, stats: &ThreadStats, len: usize, nanos: u64) {
     let is_queued = session.is_in_transaction();
     let metered = &mut session.metered;
     let request = len + std::mem::take(&mut metered.queued);
     match metered.slot.take() {
-        Some(slot) => {
-            let nanos = took.as_nanos() as u64;
-            stats.slots.add(&SlotCall { slot, nanos, request, reply: 0 });
-        }
+        Some(slot) => stats.slots.add(&SlotCall { slot, nanos, request, reply: 0 }),
         None => metered.queued = if is_queued { request } else { 0 },
     }
 }
@@ -122,31 +150,29 @@ impl Follower {
             return;
         }
         let server = Arc::clone(&self.server);
-        let mut applying = Applying {
-            config: server.engine.config(),
-            now: time::unix(),
-            reply: Reply::default(),
-            hashes: Vec::new(),
-            slots: Vec::new(),
-            ack_requested: false,
-            complaints: Vec::new(),
-        };
+        self.rate.learn();
+        let mut applying = Applying::new(&server.engine, &self.rate);
+        let stats = server.engine.stats.thread(self.thread);
         self.held_back = false;
         let mut input = std::mem::take(&mut self.unparsed);
         let (mut done, mut world_since, mut ahead) = (0, 0, Ahead::default());
         let mut world = Some(server.engine.keyspace.enter(self.thread));
         'all: loop {
             let rest = ahead.look(&mut self.parser, &mut input, done, &server.engine);
-            for planned in &ahead.commands {
+            for (at, planned) in ahead.commands.iter().enumerate() {
                 let raw = &input[planned.at..planned.at + planned.len];
                 let args = Args::new(raw, planned.args.of(&ahead.spans));
                 if self.is_held_back(args, applying.now) {
                     self.parser = RequestParser::new();
+                    applying.end_row(stats);
                     break 'all;
                 }
+                let next = ahead.commands.get(at + 1).map(|next| next.prepared.index);
+                applying.row_goes_on = next == Some(planned.prepared.index);
                 self.take(&server.engine, &mut world, &mut applying, raw, args, planned.prepared);
                 done += planned.len;
                 if done - world_since >= WORLD_BYTES && self.transaction.is_none() {
+                    applying.end_row(stats);
                     drop(world.take());
                     applying.log_complaints();
                     world = Some(server.engine.keyspace.enter(self.thread));
@@ -220,6 +246,7 @@ impl Follower {
         // The world stays entered from MULTI to EXEC, so no snapshot stands in between; the engine
         // runs what lies between as one.
         let commands = self.transaction.take().unwrap_or_default();
+        applying.row_goes_on = false;
         for mut command in commands.clone() {
             let mut spans = Vec::new();
             if RequestParser::new().next(&mut command, LIMITS, &mut spans).is_ok() {
@@ -248,13 +275,20 @@ impl Follower {
             let errors = stats.errors.load(Relaxed);
             let (patience, config) = (Patience::unlimited(), &applying.config);
             let (hashes, slots) = (&mut applying.hashes, &mut applying.slots);
+            let beside = Beside { others: None, stopwatch: &applying.stopwatch };
             let mut turn = Turn::apart(self.thread, applying.now, config, &patience, hashes, slots);
+            turn.beside = &beside;
             applying.reply.buf.clear();
             let (session, reply) = (&mut self.session, &mut applying.reply);
-            let began = config.cluster.slot_stats_enabled.then(Instant::now);
+            // EXEC times the commands that were queued for it.
+            let is_timed = !session.is_in_transaction() || args.is(0, "exec");
+            if is_timed && applying.row.ends_before(&prepared) {
+                applying.row.begin(&prepared, &applying.stopwatch.limits, stats);
+            }
+            let began = config.cluster.slot_stats_enabled.then(ticks::now);
             engine.execute(world, &mut turn, session, prepared, args, reply);
             if let Some(began) = began {
-                charge(session, stats, len, began.elapsed());
+                charge(session, stats, len, applying.stopwatch.nanos(began, ticks::now()));
             }
             if stats.errors.load(Relaxed) != errors {
                 stats.bump(|stats| &stats.unexpected_errors, 1);
@@ -264,6 +298,16 @@ impl Follower {
                     String::from_utf8_lossy(&reply.buf).trim_end(),
                     String::from_utf8_lossy(args.at(0))
                 ));
+            }
+            if (!applying.row_goes_on || applying.row.times(len))
+                && let Some(nanos) = applying.end_row(stats)
+            {
+                // The last command of a slow row stands for all of them, as on an I/O thread.
+                let (index, request) = (prepared.index, len);
+                let call = FinishedCall { index, args, nanos, request, reply: 0, is_nested: false };
+                if applying.stopwatch.limits.stands_out(&call) {
+                    engine.log_call(&self.session.info, &applying.config, applying.now, &call);
+                }
             }
         }
     }

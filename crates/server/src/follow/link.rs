@@ -2,6 +2,7 @@
 
 use super::gauge::Gauge;
 use super::{Follow, FollowStatus, Primary};
+use crate::io::ticks::Rate;
 use crate::logging::limited;
 use crate::outgoing::Route;
 use crate::server::Server;
@@ -66,6 +67,8 @@ pub(crate) struct Follower {
     purged: u64,
     /// When nearly all was applied that had come.
     level_at: Millis,
+    /// The rate of the counter that times commands.
+    pub(super) rate: Rate,
 }
 
 impl Follower {
@@ -133,6 +136,7 @@ impl Follower {
             is_loading: false,
             held_back: false,
             purged: 0,
+            rate: Rate::default(),
             level_at: time::monotonic(),
         }
     }

@@ -25,7 +25,7 @@ mod mailbox;
 mod output;
 mod spare;
 mod thread;
-mod ticks;
+pub(crate) mod ticks;
 mod timers;
 mod timing;
 mod waiting;

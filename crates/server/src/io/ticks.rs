@@ -8,10 +8,11 @@
 //! The counter's rate is constant, and is found by the system's clock.
 
 use std::time::Instant;
+use tessera_config::Config;
 use tessera_engine::{Limits, Prepared, Runs, Stopwatch, ThreadStats};
 
 /// The commands that are being timed together.
-pub(super) struct Row {
+pub(crate) struct Row {
     /// Their entry's index in the command table; [`NOTHING`]: nothing is timed.
     index: u32,
     /// Bytes of a request from which on it is timed by itself; 0: each is.
@@ -34,18 +35,18 @@ impl Default for Row {
 impl Row {
     /// Whether a command that runs next belongs to others.
     #[inline]
-    pub(super) fn ends_before(&self, next: &Prepared) -> bool {
+    pub(crate) fn ends_before(&self, next: &Prepared) -> bool {
         self.index != next.index
     }
 
     /// Whether a command that came in so many bytes is timed by itself.
     #[inline]
-    pub(super) fn times(&self, request: usize) -> bool {
+    pub(crate) fn times(&self, request: usize) -> bool {
         request >= self.single
     }
 
     /// Commands like this one run from now on.
-    pub(super) fn begin(&mut self, command: &Prepared, limits: &Limits, stats: &ThreadStats) {
+    pub(crate) fn begin(&mut self, command: &Prepared, limits: &Limits, stats: &ThreadStats) {
         self.single = usize::MAX;
         if let Some(entry) = command.command {
             self.single = limits.single(entry);
@@ -58,7 +59,7 @@ impl Row {
     /// The commands have run: their time is counted. Gives how long they took together, in
     /// nanoseconds; `None`: none has run. `waits`: the last one is not through, and is counted
     /// later. What runs next begins now, if it is the same command.
-    pub(super) fn end(
+    pub(crate) fn end(
         &mut self,
         stopwatch: &Stopwatch,
         stats: &ThreadStats,
@@ -83,13 +84,13 @@ impl Row {
     }
 
     /// No command runs from now on.
-    pub(super) fn stop(&mut self) {
+    pub(crate) fn stop(&mut self) {
         self.index = NOTHING;
     }
 }
 
 /// The rate of the counter.
-pub(super) struct Rate {
+pub(crate) struct Rate {
     pub(super) nanos_per_tick: f64,
     /// The beginning of the time by which it is measured.
     since: (Instant, u64),
@@ -108,9 +109,15 @@ impl Default for Rate {
 }
 
 impl Rate {
+    /// A stopwatch that runs at this rate.
+    pub(crate) fn stopwatch(&self, limits: Limits, config: &Config) -> Stopwatch {
+        let tracks = config.observe.latency_tracking;
+        Stopwatch { ticks: now, nanos_per_tick: self.nanos_per_tick, limits, tracks }
+    }
+
     /// Measures it by all the time since the thread began: the longer, the better. To be called
     /// from time to time.
-    pub(super) fn learn(&mut self) {
+    pub(crate) fn learn(&mut self) {
         let (time, ticks) = self.since;
         let ticks = now().wrapping_sub(ticks);
         if ticks > 0 {
@@ -122,7 +129,7 @@ impl Rate {
 /// The counter, in ticks of a constant rate. Processors of one machine may differ a little.
 #[inline]
 #[cfg(target_arch = "x86_64")]
-pub(super) fn now() -> u64 {
+pub(crate) fn now() -> u64 {
     // SAFETY: every x86-64 processor has the instruction, and Linux lets programs use it.
     unsafe { core::arch::x86_64::_rdtsc() }
 }
@@ -130,7 +137,7 @@ pub(super) fn now() -> u64 {
 /// The counter, in ticks of a constant rate.
 #[inline]
 #[cfg(target_arch = "aarch64")]
-pub(super) fn now() -> u64 {
+pub(crate) fn now() -> u64 {
     let ticks: u64;
     // SAFETY: reads a register that Linux lets programs read, and changes nothing.
     unsafe {
@@ -142,7 +149,7 @@ pub(super) fn now() -> u64 {
 /// Where there is no such counter the system's clock serves, in nanoseconds.
 #[inline]
 #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
-pub(super) fn now() -> u64 {
+pub(crate) fn now() -> u64 {
     crate::time::monotonic_us() * 1000
 }
 

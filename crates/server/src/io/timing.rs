@@ -20,9 +20,7 @@ pub(super) struct Unanswered {
 impl IoThread {
     /// The stopwatch that times this thread's commands.
     pub(super) fn stopwatch(&self) -> Stopwatch {
-        let (limits, tracks) =
-            (self.settings.limits, self.settings.config.observe.latency_tracking);
-        Stopwatch { ticks: now, nanos_per_tick: self.clock.rate.nanos_per_tick, limits, tracks }
+        self.clock.rate.stopwatch(self.settings.limits, &self.settings.config)
     }
 
     /// A turn has ended that began when the counter was there. Gives its nanoseconds.

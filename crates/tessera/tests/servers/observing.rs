@@ -348,3 +348,33 @@ fn others_are_served_while_sizes_are_counted() {
     assert_eq!(other.say("SCRIPT KILL").text(), "OK");
     assert!(counting.answer().expect("an answer").text().ends_with("_sizes:1=1\r\n"));
 }
+
+/// Has `replica` follow `primary`, and waits until it does.
+fn follow(replica: &mut Wire, primary: &Server) {
+    ok(replica, &format!("REPLICAOF 127.0.0.1 {}", primary.port));
+    eventually("the link is up", || {
+        let status = replica.info("replication", "master_link_status");
+        if status == "up" { Ok(()) } else { Err(status) }
+    });
+}
+
+#[test]
+fn a_replica_times_the_commands_of_its_primary() {
+    let ((_first, primary), (_second, replica)) = (start(&[]), start(&[]));
+    let (mut writer, mut wire) = (primary.wire(), replica.wire());
+    follow(&mut wire, &primary);
+    writer.send("INCR n\r\n".repeat(100).as_bytes()).expect("it is connected");
+    (0..100).for_each(|_| drop(writer.answer().expect("an answer")));
+    assert_eq!(writer.say("WAIT 1 0").integer(), 1);
+    let stats = wire.info("commandstats", "cmdstat_incr");
+    assert!(stats.starts_with("calls=100,") && !stats.contains(",usec=0,"), "{stats}");
+    assert_eq!(wire.say("LATENCY HISTOGRAM incr").array()[1].array()[1].integer(), 100);
+
+    ok(&mut wire, "CONFIG SET slowlog-log-slower-than 0");
+    for line in ["SET a 1", "MULTI", "SET b 2", "SET c 3", "EXEC", "WAIT 1 0"] {
+        writer.say(line);
+    }
+    let mut slow = logged(&mut wire, "SLOWLOG GET -1");
+    slow.retain(|line| line.starts_with("SET"));
+    assert_eq!(slow, ["SET c 3", "SET b 2", "SET a 1"]);
+}
