@@ -150,9 +150,12 @@ pub(super) fn finish(
     let reply = usize::try_from(call.reply.cast_signed()).unwrap_or(0);
     let call = FinishedCall { nanos, reply, ..call };
     let stands_out = stopwatch.limits.stands_out(&call);
+    // The size of a blocked command's reply is known only when it is served.
+    let may_be_large = matches!(outcome, Outcome::Wait(Park::Blocked { .. }))
+        && turn.config.observe.commandlog_reply_larger_than >= 0;
     match outcome {
         Outcome::Wait(park) if park.runs_again() => None,
-        Outcome::Wait(_) => (is_elsewhere || stands_out).then(|| Unanswered {
+        Outcome::Wait(_) => (is_elsewhere || stands_out || may_be_large).then(|| Unanswered {
             call: Box::new(WaitingCall::of(&call)),
             since: is_elsewhere.then(now),
         }),

@@ -378,3 +378,17 @@ fn a_replica_times_the_commands_of_its_primary() {
     slow.retain(|line| line.starts_with("SET"));
     assert_eq!(slow, ["SET c 3", "SET b 2", "SET a 1"]);
 }
+
+#[test]
+fn the_large_reply_of_a_blocked_command_is_logged() {
+    let (_temp, server) = start(&["--slowlog-log-slower-than", "-1"]);
+    let (mut wire, mut waiting) = (server.wire(), server.wire());
+    waiting.send(b"BLPOP l 0\r\n").expect("it is connected");
+    eventually("it waits", || {
+        let blocked = wire.info("clients", "blocked_clients");
+        if blocked == "1" { Ok(()) } else { Err(blocked) }
+    });
+    wire.ask(&["RPUSH", "l", &"x".repeat(2 << 20)]);
+    waiting.answer().expect("the element");
+    assert_eq!(logged(&mut wire, "COMMANDLOG GET -1 large-reply"), ["BLPOP l 0"]);
+}
