@@ -220,6 +220,7 @@ impl Follower {
             Ok(count) => {
                 let stats = self.server.engine.stats.thread(self.thread);
                 stats.bump(|stats| &stats.net_repl_in, count as u64);
+                self.session.info.total_in.fetch_add(count as u64, Relaxed);
                 self.received(&buffer[..count]);
             }
             Err(error)
@@ -295,7 +296,9 @@ impl Follower {
             LinkEffect::Connect => return Some(self.connect()),
             LinkEffect::Send(bytes) => {
                 // A failed write shows in the next read.
-                let _ = self.socket.as_mut().map(|socket| socket.write_all(&bytes));
+                if self.socket.as_mut().is_some_and(|socket| socket.write_all(&bytes).is_ok()) {
+                    self.session.info.total_out.fetch_add(bytes.len() as u64, Relaxed);
+                }
             }
             LinkEffect::BeginFullSync { id, offset, .. } => {
                 self.server.handover.note_answer(true);

@@ -350,7 +350,9 @@ impl Conn {
     /// Notes what a replica was sent since this was last done, by whichever thread.
     pub(crate) fn note_feed(&mut self, spare: &mut Spare) {
         if let Some(feed) = &mut self.feed {
-            spare.sent.to_replicas = spare.sent.to_replicas.and(feed.take_sent());
+            let (sent, total) = (feed.take_sent(), &self.session.info.total_out);
+            total.store(total.load(Relaxed) + sent.bytes, Relaxed);
+            spare.sent.to_replicas = spare.sent.to_replicas.and(sent);
         }
     }
 

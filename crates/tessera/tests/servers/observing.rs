@@ -392,3 +392,21 @@ fn the_large_reply_of_a_blocked_command_is_logged() {
     waiting.answer().expect("the element");
     assert_eq!(logged(&mut wire, "COMMANDLOG GET -1 large-reply"), ["BLPOP l 0"]);
 }
+
+#[test]
+fn client_list_counts_the_traffic_of_replication() {
+    let ((_first, primary), (_second, replica)) = (start(&[]), start(&[]));
+    follow(&mut replica.wire(), &primary);
+    primary.wire().ask(&["SET", "k", &"x".repeat(100_000)]);
+    for (server, kind, field, expected) in [
+        (&primary, "replica", "tot-net-out=", 100_000..110_000),
+        (&replica, "master", "tot-net-in=", 100_000..110_000),
+        (&replica, "master", "tot-net-out=", 1..10_000),
+    ] {
+        eventually(field, || {
+            let line = server.say(&format!("CLIENT LIST TYPE {kind}")).text();
+            let bytes = line.split(' ').find_map(|word| word.strip_prefix(field)?.parse().ok());
+            if expected.contains(&bytes.unwrap_or(0)) { Ok(()) } else { Err(line) }
+        });
+    }
+}
