@@ -124,6 +124,11 @@ macro_rules! limited {
 }
 pub(crate) use limited;
 
+/// Whether lines of the level `verbose` are written. Frequent events ask before they use a limit.
+pub(crate) fn is_verbose() -> bool {
+    LogLevel::Verbose as u8 >= LEAST.load(Relaxed)
+}
+
 /// Limits how many lines of one kind are written, and counts those that are not.
 pub(crate) struct Limit {
     /// How many are written in a row.

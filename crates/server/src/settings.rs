@@ -124,6 +124,7 @@ impl Change {
             | Effect::Log
             | Effect::Title
             | Effect::Backlog
+            | Effect::MemoryLimit
             | Effect::ReadOnly
             | Effect::GoodReplicas
             | Effect::Cluster => {}
@@ -256,6 +257,7 @@ impl Change {
             Effect::Backlog => {
                 engine.log.set_backlog_limit(config.replication.repl_backlog_size.0);
             }
+            Effect::MemoryLimit => warn_of_low_limit(config.memory.maxmemory.0, engine.memory().0),
             Effect::ReadOnly => {
                 if engine.mode().any(Mode::REPLICA) {
                     engine.set_mode(Mode::READ_ONLY, config.replication.replica_read_only);
@@ -297,6 +299,17 @@ impl ConfigChange for Change {
         {
             cluster.configure(&config);
         }
+    }
+}
+
+/// Warns if a new `maxmemory` is below the bytes in use.
+fn warn_of_low_limit(limit: u64, used: u64) {
+    if (1..used).contains(&limit) {
+        tracing::warn!(
+            "WARNING: the new maxmemory value set via CONFIG SET ({limit}) is smaller than the \
+             current memory usage ({used}). Keys will be evicted or writes refused, depending on \
+             maxmemory-policy."
+        );
     }
 }
 

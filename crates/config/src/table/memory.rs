@@ -1,6 +1,6 @@
 //! Limits of memory, eviction, freeing, defragmentation.
 
-use super::{COUNT, FLAG, SIZE_MAX, Spec, bytes, choice, family, integer};
+use super::{COUNT, Effect, FLAG, SIZE_MAX, Spec, bytes, choice, family, integer};
 use crate::value::{Bytes, BytesOrPercent, Kind, choices};
 
 choices! {
@@ -29,7 +29,7 @@ family! {
     /// Limits of memory, eviction, freeing, defragmentation.
     Memory in memory {
         /// Most bytes of data; 0: without limit.
-        maxmemory: Bytes = Bytes(0), "maxmemory", bytes(0, u64::MAX).effective();
+        maxmemory: Bytes = Bytes(0), "maxmemory", bytes(0, u64::MAX).takes(Effect::MemoryLimit);
         /// The keys that are evicted when `maxmemory` is reached.
         maxmemory_policy: MaxmemoryPolicy = MaxmemoryPolicy::Noeviction,
             "maxmemory-policy", choice(MaxmemoryPolicy::WORDS).effective();

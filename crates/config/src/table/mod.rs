@@ -77,6 +77,8 @@ pub enum Effect {
     OomScore,
     /// It keeps more or less history for replicas.
     Backlog,
+    /// The new limit is compared with the memory in use, for a warning.
+    MemoryLimit,
     /// It accepts or refuses writes of clients while it is a replica.
     ReadOnly,
     /// It counts anew whether there are enough good replicas for writes.

@@ -229,6 +229,7 @@ impl Conn {
         if self.may_run()
             && let Some(error) = self.input.settle()
         {
+            self.log_protocol_error(error);
             self.output.take_buffer(spare);
             self.output.reply.error(format!("ERR Protocol error: {error}"));
             self.state = State::Closing;
@@ -236,6 +237,20 @@ impl Conn {
         self.shares = 0;
         self.input.end_turn(spare);
         self.note_input();
+    }
+
+    /// Logs the kind of a protocol error, without any byte of the request.
+    #[cold]
+    fn log_protocol_error(&self, error: ProtocolError) {
+        if !crate::logging::is_verbose() {
+            return;
+        }
+        let error = match error {
+            ProtocolError::ExpectedBulk(_) => ProtocolError::ExpectedBulk(b'?'),
+            other => other,
+        };
+        let ClientInfo { id, addr, .. } = &**self.info();
+        limited!(debug, "Protocol error ({error}) from client: id={id} addr={addr}");
     }
 
     /// Lets others see how much input waits.

@@ -586,6 +586,9 @@ impl IoThread {
             self.conns.remove(index);
             return;
         }
+        if crate::logging::is_verbose() {
+            limited!(debug, "Accepted {}", info.addr);
+        }
         self.server.engine.clients.add(info);
         self.server.engine.stats.thread(self.index).bump(|stats| &stats.connections, 1);
     }

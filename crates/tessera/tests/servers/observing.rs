@@ -410,3 +410,30 @@ fn client_list_counts_the_traffic_of_replication() {
         });
     }
 }
+
+#[test]
+fn the_verbose_log_has_connections_and_protocol_errors_without_their_data() {
+    let (_temp, server) = start(&[]);
+    let offend = || {
+        let mut wire = server.wire();
+        wire.send(b"*1\r\nsecret\r\n").expect("it is connected");
+        assert!(wire.answer().expect("an answer").is_error("ERR Protocol error"));
+    };
+    let lines = ["Accepted 127.0.0.1:", "Protocol error (expected '$', got '?') from client"];
+    let counts = || lines.map(|line| server.log_text().matches(line).count());
+    offend();
+    assert_eq!(counts(), [0, 0]);
+    ok(&mut server.wire(), "CONFIG SET loglevel verbose");
+    (0..100).for_each(|_| offend());
+    assert!(counts().iter().all(|count| (1..100).contains(count)), "{:?}", counts());
+    assert!(!server.log_text().contains("secret"));
+}
+
+#[test]
+fn a_memory_limit_below_the_present_use_is_warned_of() {
+    let (_temp, server) = start(&[]);
+    for (limit, warnings) in [("10gb", 0), ("0", 0), ("1", 1)] {
+        ok(&mut server.wire(), &format!("CONFIG SET maxmemory {limit}"));
+        assert_eq!(server.log_text().matches("the new maxmemory value").count(), warnings);
+    }
+}
