@@ -139,8 +139,10 @@ thread_stats! {
     kept {
         /// Changes since the start, for `rdb_changes_since_last_save`.
         dirty,
-        /// Bytes that the thread's Lua interpreter takes.
+        /// Bytes that the thread's interpreter for EVAL takes.
         lua_memory,
+        /// Bytes that its interpreter for functions takes.
+        function_memory,
         /// How often CONFIG RESETSTAT has set counters to zero.
         resets,
     }
@@ -279,7 +281,10 @@ impl Stats {
 
     /// The interpreters of all threads are gone.
     pub(crate) fn forget_lua_memory(&self) {
-        self.threads.iter().for_each(|thread| thread.lua_memory.store(0, Relaxed));
+        for thread in &self.threads {
+            thread.lua_memory.store(0, Relaxed);
+            thread.function_memory.store(0, Relaxed);
+        }
     }
 
     /// As [`Stats::count_error`], with the counters of the calling thread.

@@ -121,7 +121,7 @@ pub(crate) const MEMORY: Metrics = &[
     })
     .exported("total_system_memory_bytes")
     .for_people(),
-    Metric::bytes("used_memory_lua", "Bytes of the Lua interpreters.", |source| {
+    Metric::bytes("used_memory_lua", "Bytes of the interpreters for EVAL.", |source| {
         Whole(source.sum(|stats| &stats.lua_memory))
     })
     .exported("memory_used_lua_bytes")
@@ -148,6 +148,19 @@ pub(crate) const MEMORY: Metrics = &[
     Metric::gauge("number_of_libraries", "Libraries of functions.", |source| {
         Whole(source.engine.libraries().by_name.len() as u64)
     }),
+    Metric::bytes("used_memory_vm_functions", "Bytes of functions' interpreters.", |source| {
+        Whole(source.sum(|stats| &stats.function_memory))
+    })
+    .exported("memory_used_vm_functions_bytes"),
+    Metric::bytes("used_memory_vm_total", "Bytes of all Lua interpreters.", |source| {
+        Whole(source.sum(|stats| &stats.lua_memory) + source.sum(|stats| &stats.function_memory))
+    })
+    .exported("memory_used_vm_total")
+    .for_people(),
+    Metric::bytes("used_memory_functions", "Bytes of the code of libraries.", |source| {
+        Whole(source.engine.libraries().bytes())
+    })
+    .exported("memory_used_functions_bytes"),
     Metric::bytes("maxmemory", "The directive maxmemory; 0: no limit.", |source| {
         Whole(source.config.memory.maxmemory.0)
     })

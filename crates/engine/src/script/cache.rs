@@ -4,7 +4,6 @@
 //! text for each call would fill the memory.
 
 use super::reach::Reach;
-use crate::ThreadStats;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -115,12 +114,6 @@ impl Scripts {
         // A digest's script may be loaded before the command runs.
         let new = Scripts::new_script(name).ok().filter(|_| digest_of(name).is_none());
         new.map_or(Reach::Unknown, |script| Reach::known(&script.reach))
-    }
-
-    /// Notes what a thread's interpreter takes.
-    #[inline]
-    pub(super) fn note_memory(&self, stats: &ThreadStats, bytes: usize) {
-        stats.lua_memory.store(bytes as u64, Relaxed);
     }
 
     /// The script with this digest.

@@ -60,6 +60,16 @@ impl Libraries {
         }
     }
 
+    /// Whether a library was neither deleted nor replaced.
+    pub(super) fn has(&self, library: &Arc<Library>) -> bool {
+        self.by_name.get(&library.name).is_some_and(|known| Arc::ptr_eq(known, library))
+    }
+
+    /// Bytes of the code of all libraries.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.by_name.values().map(|library| library.code.len() as u64).sum()
+    }
+
     /// How many functions there are.
     pub(crate) fn function_count(&self) -> usize {
         self.functions.len()

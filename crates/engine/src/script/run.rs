@@ -122,7 +122,7 @@ pub(crate) fn eval(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, mode: M
     let engine = cx.engine;
     let mut worker = Worker::take(engine);
     let done = eval_with(&mut worker, db, cx, args, mode, count);
-    engine.scripts.note_memory(cx.stats, worker.memory());
+    worker.note_memory(cx.stats);
     worker.give_back();
     done
 }
@@ -235,7 +235,7 @@ pub(crate) fn call(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, read_on
             interpreter.call(compiled, &function.name, arguments, caller, reply)
         })
     });
-    engine.scripts.note_memory(cx.stats, worker.memory());
+    worker.note_memory(cx.stats);
     worker.give_back();
     done
 }

@@ -6,7 +6,7 @@
 use super::functions::{Libraries, Library, load_into};
 use super::run::Spare;
 use super::{Digest, Script, Scripts};
-use crate::{Engine, Fail};
+use crate::{Engine, Fail, ThreadStats};
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -42,11 +42,37 @@ struct FunctionWorker {
     loaded: HashMap<Vec<u8>, (Arc<Library>, Vec<Registered>), foldhash::fast::RandomState>,
 }
 
+/// The origin of workers that are up to date.
+fn origin(engine: &Engine) -> (usize, u64) {
+    (engine.scripts.number, engine.scripts.generation.load(Relaxed))
+}
+
+impl Engine {
+    /// Frees the calling thread's idle interpreters whose scripts or libraries are all gone.
+    /// `thread` is its number.
+    pub fn free_outdated_interpreters(&self, thread: usize) {
+        let (stats, libraries) = (self.stats.thread(thread), self.libraries());
+        let is_outdated = |functions: &mut FunctionWorker| {
+            !functions.loaded.values().any(|(library, _)| libraries.has(library))
+        };
+        IDLE.with_borrow_mut(|idle| {
+            idle.retain(|worker| worker.origin == origin(self));
+            for worker in idle {
+                if worker.functions.take_if(is_outdated).is_some() {
+                    worker.note_memory(stats);
+                }
+            }
+        });
+    }
+}
+
 impl Worker {
-    /// Bytes that the interpreters take.
-    pub(super) fn memory(&self) -> usize {
+    /// Notes the bytes that the interpreters take.
+    #[inline]
+    pub(super) fn note_memory(&self, stats: &ThreadStats) {
         let functions = self.functions.as_ref().map_or(0, |worker| worker.interpreter.memory());
-        self.interpreter.memory() + functions
+        stats.lua_memory.store(self.interpreter.memory() as u64, Relaxed);
+        stats.function_memory.store(functions as u64, Relaxed);
     }
 
     /// A function of a library, which is loaded if need be, with its interpreter.
@@ -80,7 +106,7 @@ impl Worker {
 
     /// An interpreter for the calling thread.
     pub(super) fn take(engine: &Engine) -> Box<Worker> {
-        let origin = (engine.scripts.number, engine.scripts.generation.load(Relaxed));
+        let origin = origin(engine);
         let idle = IDLE.with_borrow_mut(|idle| {
             idle.retain(|worker| worker.origin == origin);
             idle.pop()
@@ -201,12 +227,9 @@ impl FunctionWorker {
         library: &Arc<Library>,
     ) -> Result<(), Fail> {
         // Unload the libraries that were deleted or replaced.
-        let is_there = |loaded: &Arc<Library>| {
-            all.by_name.get(&loaded.name).is_some_and(|library| Arc::ptr_eq(library, loaded))
-        };
         let interpreter = &mut self.interpreter;
         self.loaded.retain(|_, (loaded, registered)| {
-            let stays = is_there(loaded);
+            let stays = all.has(loaded);
             if !stays {
                 registered.drain(..).for_each(|function| interpreter.forget(function));
             }

@@ -47,6 +47,7 @@ impl IoThread {
     /// part.
     pub(super) fn scan(&mut self) {
         self.pace.next_scan = self.clock.steady.plus(SCAN_PERIOD);
+        self.server.engine.free_outdated_interpreters(self.index);
         self.server.purge.take_part(&mut self.pace.purged);
         self.clock.rate.learn();
         let timeout = u64::from(self.settings.config.network.timeout) * 1000;

@@ -15,6 +15,7 @@ mod failover;
 mod faults;
 mod firewall;
 mod full_sync;
+mod gauges;
 mod handover;
 mod hostile;
 mod lost_data;
