@@ -5,6 +5,7 @@ mod filter;
 pub use filter::ClientFilter;
 pub(crate) use filter::Condition;
 
+use crate::RecentPeak;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -385,6 +386,10 @@ pub struct Clients {
     next_id: AtomicU64,
     /// Bytes that all take.
     pub(crate) memory: AtomicUsize,
+    /// The largest recent input buffer. Small ones are not noted.
+    pub input_peak: RecentPeak,
+    /// The largest recent output buffer. Small ones are not noted.
+    pub output_peak: RecentPeak,
 }
 
 impl Clients {

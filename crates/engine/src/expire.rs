@@ -4,6 +4,7 @@
 //! The caller owns the place where the walk stands, and decides how long it goes on. Each step
 //! locks one slot for a few buckets, so that no command waits for long.
 
+use crate::observe::ttl::TtlSum;
 use crate::{Engine, Mode};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_slot::{Millis, SLOT_COUNT, Slot};
@@ -72,6 +73,7 @@ impl Engine {
             }
             if mode.any(Mode::REPLICA) {
                 drop(world);
+                self.observed.ttls.end_round();
                 removed += self.expire_replica_keys(thread, now);
                 return Expired { removed, complete: true, any: true };
             }
@@ -86,6 +88,7 @@ impl Engine {
                 }
             }
             if cursor.next_slot() {
+                self.observed.ttls.end_round();
                 return Expired { removed, complete: true, any };
             }
             if cursor.slot.is_multiple_of(SLOTS_UNASKED) && !time_left() {
@@ -126,15 +129,17 @@ impl Engine {
         let db = databases.find(|&db| guard.expiring(db) > 0)?;
         let from = if db == cursor.db { cursor.bucket } else { 0 };
         let mut due: Vec<Vec<u8>> = Vec::new();
-        let next = guard.expiring_keys(db, from, BUCKETS, |entry| {
-            if entry.expiry().is_some_and(|at| at <= now) {
-                due.push(entry.key().to_vec());
-            }
+        let mut living = TtlSum::default();
+        let next = guard.expiring_keys(db, from, BUCKETS, |entry| match entry.expiry() {
+            Some(at) if at <= now => due.push(entry.key().to_vec()),
+            Some(at) => living.add(at.since(now)),
+            None => {}
         });
         due.retain(|key| self.remove_expired(&mut guard, thread, db, key));
         let mut news = Vec::new();
         self.settle_apart(&mut guard, &mut news);
         drop(guard);
+        self.observed.ttls.note(db, living);
         self.serve_news(world, thread, now, news);
         (cursor.db, cursor.bucket) = if next == 0 { (db + 1, 0) } else { (db, next) };
         Some(due.len() as u64)

@@ -85,6 +85,7 @@ pub use host::{
 pub use metrics::{Exposition, Metric, MetricKind, MetricValue, Metrics, Unit};
 pub use migration::{LargeParcel, Login, Migration, Packed, Parcel, Piece, Undelivered};
 pub use notify::{Event, EventClass, EventSink};
+pub use observe::peak::RecentPeak;
 pub use observe::slot_use::{Metered, SlotCall, SlotUse};
 pub use observe::{FinishedCall, Limits, WaitingCall};
 pub use pause::PauseKind;

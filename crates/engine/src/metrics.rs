@@ -120,6 +120,7 @@ pub(crate) struct Source<'a> {
     pub(crate) now: Millis,
     clients: OnceCell<ClientSums>,
     replication: OnceCell<Replication>,
+    overhead: OnceCell<u64>,
 }
 
 /// Totals over all clients.
@@ -142,12 +143,25 @@ impl<'a> Source<'a> {
         now: Millis,
     ) -> Source<'a> {
         let (clients, replication) = (OnceCell::new(), OnceCell::new());
-        Source { engine, facts, config, now, clients, replication }
+        Source { engine, facts, config, now, clients, replication, overhead: OnceCell::new() }
     }
 
     /// The state of replication, which is asked for once.
     pub(crate) fn replication(&self) -> &Replication {
         self.replication.get_or_init(|| self.engine.host().replication())
+    }
+
+    /// Bytes that are no data of clients: `overhead.total` of MEMORY STATS, with the keys' part
+    /// from the last [`Engine::survey_overhead`].
+    pub(crate) fn overhead(&self) -> u64 {
+        *self.overhead.get_or_init(|| {
+            let engine = self.engine;
+            let buffers = (engine.clients.memory() + self.facts.cluster_links.1) as u64;
+            let code = engine.scripts.size().1 as u64 + engine.libraries().bytes();
+            let keys = engine.observed.key_overhead.bytes();
+            let all = engine.startup_memory + engine.log.bytes() + buffers + code + keys;
+            all.min(engine.memory().0)
+        })
     }
 
     /// The sum of a counter over all threads.
@@ -158,7 +172,11 @@ impl<'a> Source<'a> {
     /// The totals over all clients, computed once.
     fn clients(&self) -> ClientSums {
         *self.clients.get_or_init(|| {
-            let mut sums = ClientSums::default();
+            let mut sums = ClientSums {
+                most_query_bytes: self.engine.clients.input_peak.bytes(self.now),
+                most_reply_bytes: self.engine.clients.output_peak.bytes(self.now),
+                ..ClientSums::default()
+            };
             for client in self.engine.clients.matching(&Default::default(), self.now.0) {
                 let kind = client.kind();
                 let watched = client.watching.load(Relaxed) as u64;

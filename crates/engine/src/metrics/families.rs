@@ -20,6 +20,7 @@ impl Engine {
     /// another thread. Called with nothing locked, by a thread that serves no clients.
     pub fn expose(&self, thread: usize, now: Millis, out: &mut Exposition) {
         let (facts, config) = (self.host().facts(), self.config());
+        self.survey_overhead(&mut self.keyspace.enter(thread), &Patience::for_turn(), now);
         let source = Source::new(self, &facts, &config, now);
         out.single("redis_up", Gauge, "The server answers.", 1);
         instance(&source, out);

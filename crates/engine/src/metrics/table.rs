@@ -36,13 +36,13 @@ pub(crate) const CLIENTS: Metrics = &[
     .exported("max_clients"),
     Metric::bytes(
         "client_recent_max_input_buffer",
-        "Bytes of the largest request that is being received.",
+        "Bytes of the largest input buffer of the last seconds.",
         |source| Whole(source.clients().most_query_bytes),
     )
     .exported("client_recent_max_input_buffer_bytes"),
     Metric::bytes(
         "client_recent_max_output_buffer",
-        "Bytes of the answers that the slowest reader still has to get.",
+        "Bytes of the largest output buffer of the last seconds.",
         |source| Whole(source.clients().most_reply_bytes),
     )
     .exported("client_recent_max_output_buffer_bytes"),
@@ -101,7 +101,7 @@ pub(crate) const MEMORY: Metrics = &[
     .exported("memory_used_peak_bytes")
     .for_people(),
     Metric::bytes("used_memory_overhead", "Bytes that are no data of clients.", |source| {
-        Whole(source.engine.log.bytes())
+        Whole(source.overhead())
     })
     .exported("memory_used_overhead_bytes"),
     Metric::bytes("used_memory_startup", "Bytes that were in use at the start.", |source| {
@@ -109,7 +109,7 @@ pub(crate) const MEMORY: Metrics = &[
     })
     .exported("memory_used_startup_bytes"),
     Metric::bytes("used_memory_dataset", "Bytes of clients' data.", |source| {
-        Whole(used(source).saturating_sub(source.engine.log.bytes()))
+        Whole(used(source).saturating_sub(source.overhead()))
     })
     .exported("memory_used_dataset_bytes"),
     Metric::bytes("allocator_allocated", "Bytes that the allocator has given out.", |source| {

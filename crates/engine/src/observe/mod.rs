@@ -18,7 +18,10 @@ pub(crate) mod histogram;
 pub(crate) mod hot_keys;
 pub(crate) mod latency;
 pub(crate) mod monitor;
+pub(crate) mod overhead;
+pub(crate) mod peak;
 pub(crate) mod slot_use;
+pub(crate) mod ttl;
 
 use crate::transaction::Queued;
 use crate::turn::Around;
@@ -40,6 +43,8 @@ pub(crate) struct Observed {
     pub(crate) latency: Latency,
     pub(crate) hot_keys: HotKeys,
     pub(crate) monitors: Monitors,
+    pub(crate) key_overhead: overhead::KeyOverhead,
+    pub(crate) ttls: ttl::Ttls,
 }
 
 impl Observed {

@@ -170,6 +170,7 @@ impl Output {
         spare: &mut Spare,
         depends: Offset,
     ) -> Result<Sending, Errno> {
+        spare.sent.largest = spare.sent.largest.max(self.pending());
         if depends > spare.durable {
             self.hold_new(depends);
         }

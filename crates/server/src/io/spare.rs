@@ -17,6 +17,8 @@ pub(crate) struct TurnSent {
     pub(crate) to_clients: Sent,
     /// To replicas.
     pub(crate) to_replicas: Sent,
+    /// The most bytes that one connection had to send.
+    pub(super) largest: usize,
 }
 
 /// The state that the connections of a thread share. Small buffers serve the next connection, large

@@ -6,7 +6,7 @@ use super::conns::{ConnId, Conns};
 use super::linger::Lingering;
 use super::long::LongCommands;
 use super::mailbox::{Mailbox, Message};
-use super::spare::{Spare, TurnSent};
+use super::spare::{KEEP_BUFFER, Spare, TurnSent};
 use super::ticks::Rate;
 use super::waiting::Waiting;
 use crate::accept::{Accepted, Listener, Transport, accept};
@@ -390,7 +390,10 @@ impl IoThread {
 
     /// Adds what was sent in this turn to the thread's counters.
     fn count_sent(&mut self) {
-        let TurnSent { to_clients, to_replicas } = std::mem::take(&mut self.spare.sent);
+        let TurnSent { to_clients, to_replicas, largest } = std::mem::take(&mut self.spare.sent);
+        if largest > KEEP_BUFFER {
+            self.server.engine.clients.output_peak.note(largest, self.clock.now);
+        }
         let stats = self.server.engine.stats.thread(self.index);
         stats.bump(|stats| &stats.net_out, to_clients.bytes);
         stats.bump(|stats| &stats.net_repl_out, to_replicas.bytes);
@@ -483,6 +486,7 @@ impl IoThread {
                 conn.note_active(self.clock.now, self.clock.steady);
                 if conn.has_much_input() {
                     conn.note_input();
+                    self.server.engine.clients.input_peak.note(conn.input_bytes(), self.clock.now);
                     self.server.engine.clients.account(conn.info());
                     self.budget.much_input = true;
                 }

@@ -33,3 +33,55 @@ fn a_flush_frees_the_interpreters_of_idle_threads() {
         });
     }
 }
+
+#[test]
+fn the_overhead_is_that_of_memory_stats() {
+    let (_temp, server) = start(&["--enable-debug-command", "yes"]);
+    let mut wire = server.wire();
+    let empty = number(&mut wire, "memory", "used_memory_overhead");
+    wire.say("DEBUG POPULATE 20000");
+    eventually("the keys count", || {
+        let stats = wire.say("MEMORY STATS");
+        let total = stats.array().chunks(2).find(|pair| pair[0].text() == "overhead.total");
+        let total = total.expect("it is a field")[1].integer();
+        let shown = number(&mut wire, "memory", "used_memory_overhead");
+        let is_right = shown > empty + 200_000 && shown.abs_diff(total) < 50_000;
+        if is_right { Ok(()) } else { Err(format!("{shown}, not {total}")) }
+    });
+    assert_ne!(wire.info("memory", "used_memory_dataset_perc"), "100.00%");
+    let in_script = wire.ask(&["EVAL", "return redis.call('INFO', 'memory')", "1", "k"]);
+    assert!(in_script.text().contains("used_memory_overhead"));
+}
+
+#[test]
+fn each_database_has_its_average_time_to_live() {
+    let (_temp, server) = start(&[]);
+    let mut wire = server.wire();
+    for line in ["SET a v EX 1000", "SET b v EX 3000", "SET c v", "SELECT 1", "SET a v EX 500"] {
+        wire.say(line);
+    }
+    for (db, expected) in [("db0", 1_900_000..=2_001_000), ("db1", 400_000..=501_000)] {
+        eventually(db, || {
+            let line = wire.info("keyspace", db);
+            let ttl = line.split(',').find_map(|part| part.strip_prefix("avg_ttl=")?.parse().ok());
+            if expected.contains(&ttl.unwrap_or(0)) { Ok(()) } else { Err(line) }
+        });
+    }
+    wire.say("PERSIST a");
+    assert!(wire.info("keyspace", "db1").contains("avg_ttl=0,"));
+}
+
+#[test]
+fn large_buffers_are_remembered_for_some_seconds() {
+    const LARGE: i64 = 2 << 20;
+    let (_temp, server) = start(&[]);
+    let mut wire = server.wire();
+    wire.ask(&["ECHO", &"x".repeat(LARGE as usize)]);
+    let fields = ["client_recent_max_input_buffer", "client_recent_max_output_buffer"];
+    let mut are_large = || fields.map(|field| number(&mut wire, "clients", field) >= LARGE);
+    assert_eq!(are_large(), [true, true]);
+    eventually("they are forgotten", || match are_large() {
+        [false, false] => Ok(()),
+        large => Err(format!("{large:?}")),
+    });
+}

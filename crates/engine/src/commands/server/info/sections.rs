@@ -91,13 +91,16 @@ pub(super) fn human(bytes: u64) -> String {
     format!("{:.2}{}", bytes as f64 / (1u64 << (10 * power)) as f64, UNITS[power - 1])
 }
 
-fn memory(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
+fn memory(db: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     let (used, peak) = source.engine.memory();
-    let data = used.saturating_sub(source.engine.log.bytes());
+    let patience = db.patience;
+    source.engine.survey_overhead(db.world(), patience, source.now);
+    let data = used.saturating_sub(source.overhead());
+    let since_startup = used.saturating_sub(source.engine.startup_memory);
     let share = |part: u64, all: u64| format!("{:.2}%", part as f64 * 100.0 / all.max(1) as f64);
     lines.metrics(metrics::MEMORY, source);
     lines.add("used_memory_peak_perc", share(used, peak));
-    lines.add("used_memory_dataset_perc", share(data, used));
+    lines.add("used_memory_dataset_perc", share(data, since_startup));
     lines.add("maxmemory_policy", directive(source, "maxmemory-policy"));
     lines.add("mem_allocator", "mimalloc");
 }
@@ -232,15 +235,16 @@ fn cluster(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     lines.add("cluster_enabled", u8::from(source.config.cluster.enabled));
 }
 
-fn keyspace(db: &mut Db<'_, '_>, _: &Source<'_>, lines: &mut Lines) {
+fn keyspace(db: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     let (databases, patience) = (db.keyspace().databases(), db.patience);
     let counts = db.world().count(0..databases, patience);
     for (index, Counted { keys, expiring, aging }) in counts.into_iter().enumerate() {
         if keys > 0 {
+            let ttl = if expiring > 0 { source.engine.observed.ttls.average(index) } else { 0 };
             lines.add(
                 format!("db{index}"),
                 format_args!(
-                    "keys={keys},expires={expiring},avg_ttl=0,keys_with_volatile_items={aging}"
+                    "keys={keys},expires={expiring},avg_ttl={ttl},keys_with_volatile_items={aging}"
                 ),
             );
         }

@@ -4,25 +4,10 @@
 //! table is never rehashed, and mimalloc does not tell how its pages are filled: those have the
 //! value that stands for nothing.
 
+use crate::observe::overhead::{DbOverhead, databases};
 use crate::{Args, Cx, Db, Done};
 use std::fmt::Write;
 use tessera_resp::Reply;
-
-/// Bytes of an entry beside key and value: its header, and its moment of expiry.
-const ENTRY_HEADER: u64 = 8;
-const ENTRY_EXPIRY: u64 = 8;
-
-/// The memory that the keys of one database take beside themselves.
-struct DbOverhead {
-    index: usize,
-    keys: u64,
-    /// Buckets.
-    tables: u64,
-    /// Buckets and headers of entries.
-    main: u64,
-    /// Moments of expiry.
-    expires: u64,
-}
 
 /// The uses of memory, in bytes.
 struct Overhead {
@@ -49,7 +34,7 @@ impl Overhead {
         let beyond = history.saturating_sub(log.backlog_limit());
         let replicas = if cx.engine.host().replication().online() > 0 { beyond } else { 0 };
         let facts = cx.engine.host().facts();
-        let libraries = cx.engine.libraries();
+        let (count, patience) = (db.keyspace().databases(), db.patience);
         Overhead {
             peak,
             used,
@@ -60,8 +45,8 @@ impl Overhead {
             clients: cx.engine.clients.memory() as u64,
             links: facts.cluster_links.1 as u64,
             scripts: cx.engine.scripts.size().1 as u64,
-            functions: libraries.by_name.values().map(|library| library.code.len() as u64).sum(),
-            databases: databases(db),
+            functions: cx.engine.libraries().bytes(),
+            databases: databases(db.world(), count, patience),
         }
     }
 
@@ -87,28 +72,6 @@ impl Overhead {
     fn fragmentation_bytes(&self) -> i64 {
         self.resident as i64 - self.used as i64
     }
-}
-
-/// The databases that have keys. Each slot is looked at in its own moment.
-fn databases(db: &mut Db<'_, '_>) -> Vec<DbOverhead> {
-    let count = db.keyspace().databases();
-    let mut all: Vec<DbOverhead> = (0..count)
-        .map(|index| DbOverhead { index, keys: 0, tables: 0, main: 0, expires: 0 })
-        .collect();
-    let patience = db.patience;
-    db.world().for_each_free_slot(patience, |guard| {
-        for of in &mut all {
-            let keys = guard.len(of.index) as u64;
-            if keys > 0 {
-                of.keys += keys;
-                of.tables += guard.table_memory_of(of.index) as u64;
-                of.expires += guard.expiring(of.index) as u64 * ENTRY_EXPIRY;
-            }
-        }
-    });
-    all.retain(|of| of.keys > 0);
-    all.iter_mut().for_each(|of| of.main = of.tables + of.keys * ENTRY_HEADER);
-    all
 }
 
 /// A field, and how it is shown.

@@ -1,0 +1,78 @@
+//! The memory that keys take beside their names and values.
+//!
+//! Finding it out takes a look at every slot. MEMORY STATS does that each time, INFO and Prometheus
+//! at most once a second.
+
+use crate::Engine;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use tessera_slot::Millis;
+use tessera_store::{Patience, World};
+
+/// The time for which a survey is good, milliseconds.
+const FRESH: u64 = 1000;
+
+/// Bytes of an entry beside key and value: its header, and its moment of expiry.
+const ENTRY_HEADER: u64 = 8;
+const ENTRY_EXPIRY: u64 = 8;
+
+/// The memory that the keys of one database take beside themselves.
+pub(crate) struct DbOverhead {
+    pub(crate) index: usize,
+    pub(crate) keys: u64,
+    /// Buckets.
+    pub(crate) tables: u64,
+    /// Buckets and headers of entries.
+    pub(crate) main: u64,
+    /// Moments of expiry.
+    pub(crate) expires: u64,
+}
+
+/// The databases that have keys. Each slot is looked at in its own moment.
+pub(crate) fn databases(
+    world: &mut World<'_>,
+    count: usize,
+    patience: &Patience,
+) -> Vec<DbOverhead> {
+    let mut all: Vec<DbOverhead> = (0..count)
+        .map(|index| DbOverhead { index, keys: 0, tables: 0, main: 0, expires: 0 })
+        .collect();
+    world.for_each_free_slot(patience, |guard| {
+        for of in &mut all {
+            let keys = guard.len(of.index) as u64;
+            if keys > 0 {
+                of.keys += keys;
+                of.tables += guard.table_memory_of(of.index) as u64;
+                of.expires += guard.expiring(of.index) as u64 * ENTRY_EXPIRY;
+            }
+        }
+    });
+    all.retain(|of| of.keys > 0);
+    all.iter_mut().for_each(|of| of.main = of.tables + of.keys * ENTRY_HEADER);
+    all
+}
+
+/// The overhead of all keys at the last survey.
+#[derive(Default)]
+pub(crate) struct KeyOverhead {
+    bytes: AtomicU64,
+    /// The time of the survey, Unix ms.
+    surveyed: AtomicU64,
+}
+
+impl KeyOverhead {
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes.load(Relaxed)
+    }
+}
+
+impl Engine {
+    /// Renews the [`KeyOverhead`], unless it is fresh.
+    pub(crate) fn survey_overhead(&self, world: &mut World<'_>, patience: &Patience, now: Millis) {
+        let KeyOverhead { bytes, surveyed } = &self.observed.key_overhead;
+        if surveyed.load(Relaxed).abs_diff(now.0) >= FRESH {
+            surveyed.store(now.0, Relaxed);
+            let all = databases(world, self.keyspace.databases(), patience);
+            bytes.store(all.iter().map(|db| db.main + db.expires).sum(), Relaxed);
+        }
+    }
+}

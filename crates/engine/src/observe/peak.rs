@@ -1,0 +1,28 @@
+//! The largest size of the last seconds, for buffers that are gone when somebody asks.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use tessera_slot::Millis;
+
+/// A size is remembered for this many seconds, as in Redis.
+const SECONDS: u64 = 8;
+
+/// The peaks of the last seconds. Each word has its Unix second above 32 bits of size.
+#[derive(Debug, Default)]
+pub struct RecentPeak([AtomicU64; SECONDS as usize]);
+
+impl RecentPeak {
+    /// Notes a size. Only a new peak writes to shared memory.
+    pub fn note(&self, bytes: usize, now: Millis) {
+        let second = now.0 / 1000;
+        let new = second << 32 | u64::from(u32::try_from(bytes).unwrap_or(u32::MAX));
+        let raise = |old: u64| (old >> 32 != second || old < new).then_some(new);
+        let _ = self.0[(second % SECONDS) as usize].fetch_update(Relaxed, Relaxed, raise);
+    }
+
+    /// The largest recent size.
+    pub(crate) fn bytes(&self, now: Millis) -> u64 {
+        let words = self.0.iter().map(|word| word.load(Relaxed));
+        let recent = words.filter(|word| (word >> 32).abs_diff(now.0 / 1000) < SECONDS);
+        recent.map(|word| u64::from(word as u32)).max().unwrap_or(0)
+    }
+}
