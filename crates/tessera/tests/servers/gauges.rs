@@ -1,8 +1,9 @@
 //! The gauges of INFO and CLUSTER INFO follow their subjects.
 
 use crate::common::eventually;
+use crate::common::primaries::{await_well, join};
 use crate::common::server::start;
-use crate::common::wire::Wire;
+use crate::common::wire::{Wire, field_of};
 
 fn number(wire: &mut Wire, section: &str, field: &str) -> i64 {
     wire.info(section, field).parse().expect("a number")
@@ -84,4 +85,26 @@ fn large_buffers_are_remembered_for_some_seconds() {
         [false, false] => Ok(()),
         large => Err(format!("{large:?}")),
     });
+}
+
+#[test]
+fn cluster_info_counts_suspected_and_failed_nodes() {
+    let options = ["--cluster-enabled", "yes", "--cluster-node-timeout", "1000"];
+    let [(_a, first), (_b, mut second), (_c, mut empty)] = [(); 3].map(|()| start(&options));
+    join(&[&first, &second]);
+    first.say(&format!("CLUSTER MEET 127.0.0.1 {}", empty.port));
+    await_well(&[&first, &second, &empty]);
+    let await_counts = |expected: [&str; 4]| {
+        eventually("the nodes are counted", || {
+            let info = first.say("CLUSTER INFO").text();
+            let names = ["nodes_pfail", "nodes_fail", "voting_nodes_pfail", "voting_nodes_fail"];
+            let counts = names.map(|name| field_of(&info, &format!("cluster_{name}")));
+            if counts == expected { Ok(()) } else { Err(info) }
+        });
+    };
+    empty.kill();
+    await_counts(["0", "1", "0", "0"]);
+    // One voter of two is no majority, so the suspicion is never confirmed.
+    second.kill();
+    await_counts(["1", "1", "1", "0"]);
 }

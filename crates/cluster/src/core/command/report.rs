@@ -37,6 +37,12 @@ pub(super) fn info(cluster: &mut Cluster, context: &CommandContext<'_>, _: &[&[u
     line("cluster_slots_ok", &figures.slots_ok);
     line("cluster_slots_pfail", &figures.slots_suspected);
     line("cluster_slots_fail", &figures.slots_failed);
+    for (name, voters_only) in [("nodes", false), ("voting_nodes", true)] {
+        let nodes = || cluster.nodes.iter().filter(|node| !voters_only || node.is_voter());
+        let suspected = nodes().filter(|node| node.is_suspected() && !node.has_failed());
+        line(&format!("cluster_{name}_pfail"), &suspected.count());
+        line(&format!("cluster_{name}_fail"), &nodes().filter(|node| node.has_failed()).count());
+    }
     line("cluster_known_nodes", &figures.known_nodes);
     line("cluster_size", &figures.size);
     line("cluster_current_epoch", &figures.current_epoch);
