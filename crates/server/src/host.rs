@@ -162,6 +162,9 @@ impl Host for ServerHost {
 
     fn save(&self, client: &Arc<ClientInfo>) -> Result<(), Fail> {
         let server = self.server();
+        if server.follow.is_incomplete() {
+            return Err(Fail::text(crate::persistence::NOT_WHOLE));
+        }
         match server.persistence.saves.begin(&server, Some(Arc::clone(client))) {
             true => Ok(()),
             false => Err(Fail::text("ERR Background save already in progress")),

@@ -309,6 +309,8 @@ fn bring_to_disk(server: &Arc<Server>) -> bool {
     tracing::info!("Saving the final RDB snapshot before exiting.");
     match saves.save_and_wait(server) {
         Saved::Yes => true,
+        // A full synchronisation has begun meanwhile.
+        Saved::No if server.follow.is_incomplete() => true,
         Saved::No if request.force => {
             tracing::warn!("Error trying to save the DB. Exit anyway.");
             true

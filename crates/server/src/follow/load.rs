@@ -237,8 +237,8 @@ impl Follower {
         };
         let event = match self.while_wanted(loaded) {
             Ok(loaded) => {
-                adopt(&server, grant, loaded.stream_db, base, |_| ());
-                self.end_well(&loaded, started);
+                let ((), needs_base) = adopt(&server, grant, loaded.stream_db, base, |_| ());
+                self.end_well(&loaded, started, needs_base);
                 LinkEvent::Loaded
             }
             Err(error) => {
@@ -283,14 +283,14 @@ impl Follower {
                     engine.tell_flushed(world);
                     world.replace_by(&mut beside)
                 };
-                let old = adopt(&server, grant, loaded.stream_db, base, replace);
+                let (old, needs_base) = adopt(&server, grant, loaded.stream_db, base, replace);
                 let libraries = taking.libraries.take().unwrap_or_default();
                 if let Err(error) = engine.replace_libraries(&libraries) {
                     tracing::warn!("A library of functions cannot be loaded: {error}");
                 }
                 engine.keyspace.discards().flushed(old);
                 server.disconnect_replicas();
-                self.end_well(&loaded, started);
+                self.end_well(&loaded, started, needs_base);
                 LinkEvent::Loaded
             }
             loaded => {
@@ -316,8 +316,8 @@ impl Follower {
         }
     }
 
-    /// The data is the primary's.
-    fn end_well(&mut self, loaded: &Loaded, started: std::time::Instant) {
+    /// The data is the primary's. `needs_base`: the append-only file has no copy of it.
+    fn end_well(&mut self, loaded: &Loaded, started: std::time::Instant, needs_base: bool) {
         tracing::info!(
             "PRIMARY <-> REPLICA sync: Finished with success: {} keys in {} ms",
             loaded.keys,
@@ -334,6 +334,9 @@ impl Follower {
             self.server.engine.adopt_imports(imports);
         }
         self.server.follow.set_incomplete(false);
+        if needs_base {
+            self.server.persistence.aof.rewrites.ask(&self.server);
+        }
         self.server.follow.end_applying();
         self.session.db = loaded.stream_db;
     }
@@ -382,26 +385,21 @@ fn drop_data(server: &Server) {
 
 /// The history goes on where the primary's does, and the append-only file begins anew: with `base`,
 /// which holds the data, if it is there. `replace` puts the data in place, if it is not yet.
+/// Gives its result, and whether the append-only file still needs a base.
 fn adopt<T>(
     server: &Arc<Server>,
     grant: Position,
     stream_db: usize,
     base: Option<KeptFile>,
     replace: impl FnOnce(&mut WorldExclusive<'_>) -> T,
-) -> T {
+) -> (T, bool) {
     let engine = &server.engine;
     let mut world = engine.keyspace.enter_exclusive();
     let replaced = replace(&mut world);
     // They were changes of the old data.
     engine.take_own_changes();
     engine.log.adopt(grant.id, grant.offset, stream_db as u32);
-    let aof = &server.persistence.aof;
-    let needs_base = aof.note_replaced(server, &mut world, base);
-    drop(world);
-    if needs_base {
-        aof.rewrites.ask(server);
-    }
-    replaced
+    (replaced, server.persistence.aof.note_replaced(server, &mut world, base))
 }
 
 /// Reads a whole payload into a keyspace.

@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 use tessera_config::Config;
 use tessera_config::special::SavePoint;
 use tessera_config::table::persistence::RdbSaveVersion;
-use tessera_engine::{BackgroundSave, ClientInfo, Fail, Health, SaveFacts};
+use tessera_engine::{BackgroundSave, ClientInfo, Fail, Health, Mode, SaveFacts};
 use tessera_persist::DataFile;
 use tessera_resp::Value;
 use tessera_slot::Millis;
@@ -25,6 +25,10 @@ pub(super) const DISK_ERROR: &str = "MISCONF Redis is configured to save RDB sna
     because this instance is configured to report errors during writes if RDB snapshotting fails \
     (stop-writes-on-bgsave-error option). Please check the Redis logs for details about the RDB \
     error.";
+
+/// The answer to a request for a file while the data is not whole.
+pub(crate) const NOT_WHOLE: &str =
+    "ERR The data is incomplete until a full synchronization succeeds: the files stay as they are";
 
 /// How a snapshot ended that somebody has waited for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -141,6 +145,9 @@ impl Saves {
                 )),
             };
         }
+        if server.follow.is_incomplete() {
+            return Err(Fail::text(NOT_WHOLE));
+        }
         if !self.begin(server, None) {
             return Err(Fail::text("ERR Background save already in progress"));
         }
@@ -204,6 +211,9 @@ impl Saves {
 
     /// Once a second or so: begins a snapshot if the configuration wants one by now.
     pub(crate) fn tick(&self, server: &Arc<Server>) {
+        if server.follow.is_incomplete() || server.engine.mode().any(Mode::LOADING) {
+            return;
+        }
         let config = server.engine.config();
         let Some(SavePoint { seconds, changes }) = self.due(server, &config) else { return };
         tracing::info!("{changes} changes in {seconds} seconds. Saving...");
@@ -313,6 +323,13 @@ impl Saves {
     }
 }
 
+/// Whether the keyspace holds only a part of a primary's data, or of the files that it starts with.
+fn has_partial_data(server: &Server) -> bool {
+    let is_starting =
+        server.persistence.loading.is_under_way() && server.engine.mode().any(Mode::LOADING);
+    is_starting || server.follow.is_incomplete()
+}
+
 /// Changes of the data since the server started.
 fn dirty(server: &Server) -> u64 {
     server.engine.stats.sum(|thread| &thread.dirty)
@@ -363,6 +380,10 @@ impl FileOwner for RdbFile {
     fn begun(&mut self, moment: &Moment) {
         if let Some(server) = self.server.upgrade() {
             server.persistence.saves.note_moment(moment);
+            // A load may have begun while this snapshot waited for its turn.
+            if has_partial_data(&server) {
+                server.persistence.saves.cancel();
+            }
         }
     }
 

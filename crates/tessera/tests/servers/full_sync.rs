@@ -289,3 +289,50 @@ fn nobody_waits_for_a_disk_that_has_no_base_yet() {
     let again = Server::tessera(temp.path(), &["--dir", &dir, "--appendonly", "yes"]);
     assert_eq!(again.say("DBSIZE").integer(), 202);
 }
+
+#[test]
+fn half_a_payload_replaces_no_file() {
+    let temp = tempfile::tempdir().expect("a directory");
+    for aof in ["no", "yes"] {
+        let mut primary = slow_primary(temp.path(), 1000);
+        let more = ["--repl-diskless-load", "flush-before-load", "--appendonly", aof];
+        let mut node = Server::tessera(temp.path(), &more);
+        let mut wire = node.wire();
+        for line in ["SET old 1", "SAVE", "SET old 1", "CONFIG SET rdb-key-save-delay 100000000"] {
+            ok(&mut wire, line);
+        }
+        // Given: a save and a rewrite wait behind the walk for a replica of this node.
+        let mut below = node.wire();
+        below.send(b"PSYNC ? -1\r\n").expect("it is connected");
+        await_info(&node, "persistence", "current_save_keys_total", "1");
+        assert!(!wire.say("BGSAVE").is_error("") && !wire.say("BGREWRITEAOF").is_error(""));
+
+        // When their turn comes during a full synchronisation, which fails.
+        ok(&mut wire, "CONFIG SET key-load-delay 100000000");
+        follow(&node, &primary);
+        await_info(&node, "persistence", "loading", "1");
+        await_info(&node, "replication", "connected_slaves", "0");
+        primary.kill();
+        ok(&mut wire, "CONFIG SET rdb-key-save-delay 0 key-load-delay 0");
+        for field in [
+            "loading",
+            "rdb_bgsave_in_progress",
+            "aof_rewrite_scheduled",
+            "aof_rewrite_in_progress",
+        ] {
+            await_info(&node, "persistence", field, "0");
+        }
+
+        // Then nothing is saved or passed on, neither by a save point nor on request.
+        wire.ask(&["CONFIG", "SET", "save", "1 1"]);
+        std::thread::sleep(Duration::from_secs(3));
+        assert_eq!(wire.info("persistence", "rdb_saves"), "1");
+        for line in ["SAVE", "BGSAVE", "BGREWRITEAOF"] {
+            assert!(wire.say(line).is_error("ERR The data is incomplete"), "{line}");
+        }
+        assert!(wire.say("PSYNC ? -1").is_error("NOMASTERLINK"));
+        node.kill();
+        node.restart();
+        assert_eq!([node.say("GET old").text(), node.say("DBSIZE").text()], ["1", "1"], "{aof}");
+    }
+}

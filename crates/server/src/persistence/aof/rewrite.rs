@@ -2,6 +2,7 @@
 
 use super::{Order, directory};
 use crate::disk::OsDisk;
+use crate::persistence::NOT_WHOLE;
 use crate::server::Server;
 use crate::snapshots::{FileOwner, Moment, SnapshotFile};
 use crate::time;
@@ -86,6 +87,9 @@ impl Rewrites {
         server: &Arc<Server>,
         in_transaction: bool,
     ) -> std::result::Result<&'static str, Fail> {
+        if server.follow.is_incomplete() {
+            return Err(Fail::text(NOT_WHOLE));
+        }
         if self.state.lock().running.is_some() {
             return Err(Fail::text(
                 "ERR Background append only file rewriting already in progress",
@@ -154,7 +158,7 @@ impl Rewrites {
         }
         let growth = (size.saturating_mul(100) / base.max(1)).saturating_sub(100);
         drop(state);
-        if growth >= percent {
+        if growth >= percent && !server.follow.is_incomplete() {
             tracing::info!("Starting automatic rewriting of AOF on {growth}% growth");
             self.ask(server);
         }
@@ -206,7 +210,7 @@ impl Rewrites {
         let state = self.state.lock();
         let is_due = state.running.is_none() && time::monotonic().since(state.failed_at) >= 1000;
         drop(state);
-        if is_due {
+        if is_due && !server.follow.is_incomplete() {
             self.ask(server);
         }
     }
@@ -357,6 +361,10 @@ impl FileOwner for BaseFile {
         let Some(server) = base.server.upgrade() else { return };
         let aof = &server.persistence.aof;
         aof.rewrites.note_begun();
+        // A full synchronisation may have begun while this rewrite waited for its turn.
+        if server.follow.is_incomplete() {
+            base.cancelled.store(true, Relaxed);
+        }
         if base.is_alone {
             return;
         }
