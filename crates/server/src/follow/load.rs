@@ -278,7 +278,7 @@ impl Follower {
         let event = match self.while_wanted(loaded) {
             Ok(loaded) if gives_up_data(&server) => {
                 // A snapshot under way cannot be completed.
-                server.persistence.saves.note_flushed(&server);
+                server.persistence.saves.cancel();
                 let replace = |world: &mut WorldExclusive<'_>| {
                     engine.tell_flushed(world);
                     world.replace_by(&mut beside)
@@ -334,6 +334,7 @@ impl Follower {
             self.server.engine.adopt_imports(imports);
         }
         self.server.follow.set_incomplete(false);
+        self.server.persistence.saves.note_replaced(&self.server);
         if needs_base {
             self.server.persistence.aof.rewrites.ask(&self.server);
         }

@@ -54,6 +54,8 @@ struct State {
     saved_at: u64,
     /// Changes of the data up to what was saved last.
     saved_dirty: u64,
+    /// A full synchronisation has replaced the data, and no snapshot holds the new data yet.
+    is_outdated: bool,
     /// When a snapshot was begun last, by the monotonic clock.
     tried_at: Option<Millis>,
     health: Health,
@@ -83,6 +85,7 @@ impl Saves {
             running: None,
             saved_at: time::unix().0 / 1000,
             saved_dirty: 0,
+            is_outdated: false,
             tried_at: None,
             health: Health::Good,
             took: None,
@@ -180,6 +183,23 @@ impl Saves {
         }
     }
 
+    /// A full synchronisation has replaced all data. Save points count no changes for that, so a
+    /// snapshot begins now if there are any.
+    pub(crate) fn note_replaced(&self, server: &Arc<Server>) {
+        if server.engine.config().persistence.save.0.is_empty() {
+            return;
+        }
+        let mut state = self.state.lock();
+        state.is_outdated = true;
+        if let Some(running) = &mut state.running {
+            running.cancelled.fetch_or(running.is_background, Relaxed);
+            running.is_followed = true;
+        } else {
+            drop(state);
+            self.begin(server, None);
+        }
+    }
+
     /// Gives up the snapshot under way; false if there is none.
     pub(crate) fn cancel(&self) -> bool {
         let state = self.state.lock();
@@ -215,23 +235,28 @@ impl Saves {
             return;
         }
         let config = server.engine.config();
-        let Some(SavePoint { seconds, changes }) = self.due(server, &config) else { return };
-        tracing::info!("{changes} changes in {seconds} seconds. Saving...");
+        let Some(reason) = self.due(server, &config) else { return };
+        tracing::info!("{reason}. Saving...");
         self.begin(server, None);
     }
 
-    /// The rule by which a snapshot is due.
-    fn due(&self, server: &Server, config: &Config) -> Option<SavePoint> {
+    /// The reason why a snapshot is due.
+    fn due(&self, server: &Server, config: &Config) -> Option<String> {
         let state = self.state.lock();
         let has_rested = state.health == Health::Good
             || state.tried_at.is_none_or(|at| time::monotonic().since(at) >= RETRY);
         if state.running.is_some() || !has_rested {
             return None;
         }
+        let rules = &config.persistence.save.0;
+        if state.is_outdated && !rules.is_empty() {
+            return Some("The data of the last full synchronisation is not on disk".to_owned());
+        }
         let changes = dirty(server).saturating_sub(state.saved_dirty);
         let seconds = (time::unix().0 / 1000).saturating_sub(state.saved_at);
         let is_due = |rule: &&SavePoint| changes >= rule.changes && seconds > rule.seconds;
-        config.persistence.save.0.iter().find(is_due).copied()
+        let rule = rules.iter().find(is_due)?;
+        Some(format!("{} changes in {} seconds", rule.changes, rule.seconds))
     }
 
     /// All data was loaded just now: it counts as saved.
@@ -292,6 +317,7 @@ impl Saves {
                 state.health = Health::Good;
                 state.saved_at = time::unix().0 / 1000;
                 state.saved_dirty = running.dirty.unwrap_or_default();
+                state.is_outdated &= running.is_followed;
                 state.count += 1;
             }
             // Whoever cancels it does not hear of a failure.

@@ -336,3 +336,28 @@ fn half_a_payload_replaces_no_file() {
         assert_eq!([node.say("GET old").text(), node.say("DBSIZE").text()], ["1", "1"], "{aof}");
     }
 }
+
+#[test]
+fn the_data_of_a_full_synchronisation_is_saved_without_further_writes() {
+    let (temp, primary) = start(&[]);
+    ok(&mut primary.wire(), "MSET a 1 b 2");
+    for (way, fails_first) in [("disabled", false), ("swapdb", false), ("flush-before-load", true)]
+    {
+        let mut node = Server::tessera(temp.path(), &["--repl-diskless-load", way]);
+        node.wire().ask(&["CONFIG", "SET", "save", "3600 1"]);
+        ok(&mut node.wire(), "SET old 1");
+        let file = node.dir.join("dump.rdb");
+        if fails_first {
+            std::fs::create_dir(&file).expect("the name is free");
+        }
+        follow(&node, &primary);
+        if fails_first {
+            await_info(&node, "persistence", "rdb_last_bgsave_status", "err");
+            std::fs::remove_dir(&file).expect("it is empty");
+        }
+        await_info(&node, "persistence", "rdb_saves", "1");
+        node.kill();
+        node.restart();
+        assert_eq!(node.say("DBSIZE").integer(), 2, "{way}");
+    }
+}
