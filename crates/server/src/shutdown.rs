@@ -237,7 +237,9 @@ fn hand_slots_over(server: &Server, cluster: &ClusterHandle) -> bool {
     replicas.sort_by_key(|replica| std::cmp::Reverse(replica.status.offset));
     let heir = replicas.iter().find_map(|replica| {
         let (ip, port) = replica.endpoint();
-        cluster.replica_at(ip.parse().ok()?, port)
+        let named = replica.status.node_id.filter(|&id| cluster.has_replica(id));
+        // Replicas before Valkey 9 do not say their name.
+        named.or_else(|| cluster.replica_at(ip.parse().ok()?, port))
     });
     let Some(heir) = heir.map(|id| id.to_string()) else { return false };
     tracing::info!("Perform auto failover to replica {heir} on shutdown.");

@@ -95,6 +95,11 @@ impl Cluster {
         if me.is_replica() { ViewRole::Replica(me.primary()) } else { ViewRole::Primary }
     }
 
+    /// Whether this node has a replica of this name.
+    pub fn has_replica(&self, id: NodeId) -> bool {
+        self.nodes.replicas_of(self.id()).any(|node| node.id == id)
+    }
+
     /// This node's replica whose clients' port is at this address.
     pub fn replica_at(&self, ip: IpAddr, port: u16) -> Option<NodeId> {
         let mut replicas = self.nodes.replicas_of(self.id());

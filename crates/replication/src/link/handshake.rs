@@ -15,6 +15,7 @@ pub(crate) enum Awaited {
     IpAddress,
     Capabilities,
     Version,
+    NodeId,
 }
 
 impl Awaited {
@@ -26,7 +27,8 @@ impl Awaited {
             Awaited::ListeningPort if config.announce_ip.is_some() => Some(Awaited::IpAddress),
             Awaited::ListeningPort | Awaited::IpAddress => Some(Awaited::Capabilities),
             Awaited::Capabilities => Some(Awaited::Version),
-            Awaited::Version => None,
+            Awaited::Version if config.node_id.is_some() => Some(Awaited::NodeId),
+            Awaited::Version | Awaited::NodeId => None,
         }
     }
 
@@ -61,6 +63,9 @@ pub(crate) fn announce(config: &LinkConfig) -> Vec<u8> {
     }
     encode_command(&mut out, &["REPLCONF", "capa", "eof", "capa", "psync2"]);
     encode_command(&mut out, &["REPLCONF", "version", &config.version]);
+    if let Some(id) = config.node_id {
+        encode_command(&mut out, &["REPLCONF", "set-cluster-node-id", &id.to_string()]);
+    }
     out
 }
 

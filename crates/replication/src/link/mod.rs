@@ -17,7 +17,7 @@ mod tests;
 use std::ops::Range;
 
 use tessera_log::{ReplId, encode_command};
-use tessera_slot::{Millis, Offset};
+use tessera_slot::{Millis, NodeId, Offset};
 
 use handshake::{Awaited, PsyncReply};
 use line::{LineBuffer, LineTaken};
@@ -39,6 +39,8 @@ pub struct LinkConfig {
     pub listening_port: u16,
     /// The address that the primary shows in INFO (`replica-announce-ip`).
     pub announce_ip: Option<String>,
+    /// This node's name in a cluster, by which the primary knows it at any address.
+    pub node_id: Option<NodeId>,
     /// User for AUTH (`masteruser`); the default user if absent.
     pub user: Option<String>,
     /// Password for AUTH (`masterauth`); no AUTH if absent.

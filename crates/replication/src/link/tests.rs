@@ -12,6 +12,7 @@ fn config() -> LinkConfig {
     LinkConfig {
         listening_port: 7001,
         announce_ip: None,
+        node_id: None,
         user: None,
         password: None,
         version: "8.1.0".to_owned(),
@@ -97,6 +98,7 @@ fn handshake_with_everything() {
     let mut trace = Trace::new(
         LinkConfig {
             announce_ip: Some("10.0.0.7".to_owned()),
+            node_id: Some(NodeId([0xab; 20])),
             user: Some("replica".to_owned()),
             password: Some(b"secret".to_vec()),
             ..config()
@@ -115,12 +117,15 @@ fn handshake_with_everything() {
             "REPLCONF ip-address 10.0.0.7",
             "REPLCONF capa eof capa psync2",
             "REPLCONF version 8.1.0",
+            &format!("REPLCONF set-cluster-node-id {}", "ab".repeat(20)),
         ])]
     );
     assert_eq!(trace.receive("+OK\r\n+OK\r\n+O"), []);
     assert_eq!(trace.status().phase, LinkPhase::Handshake);
-    // An old primary does not know the last option; that is no reason not to go on.
+    // An old primary does not know the last options; that is no reason not to go on.
     let answer = "K\r\n+OK\r\n-ERR Unrecognized REPLCONF option: version\r\n";
+    assert_eq!(trace.receive(answer), []);
+    let answer = "-ERR Unrecognized REPLCONF option: set-cluster-node-id\r\n";
     assert_eq!(trace.receive(answer), [sent(&["PSYNC ? -1"])]);
 }
 

@@ -15,7 +15,7 @@ mod replconf;
 mod tests;
 
 use tessera_log::ReplId;
-use tessera_slot::{Millis, Offset};
+use tessera_slot::{Millis, NodeId, Offset};
 
 /// While a replica waits for its snapshot it gets a newline this often (milliseconds).
 const NEWLINE_PERIOD: u64 = 1000;
@@ -181,6 +181,8 @@ impl SessionState {
 pub struct SessionStatus {
     /// The address that the replica announced; otherwise that of the connection is shown.
     pub announced_ip: Option<String>,
+    /// Its name in the cluster, if it announced one.
+    pub node_id: Option<NodeId>,
     /// The port that it announced, or 0.
     pub listening_port: u16,
     /// `wait_bgsave`, `send_bulk` or `online`.
@@ -199,6 +201,7 @@ pub struct SessionStatus {
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Announced {
     ip: Option<String>,
+    node_id: Option<NodeId>,
     port: u16,
     eof: bool,
     psync2: bool,
@@ -211,7 +214,16 @@ impl Default for Announced {
     fn default() -> Announced {
         let contents = Contents { data: true, functions: true };
         let (eof, psync2, rdb_only) = (false, false, false);
-        Announced { ip: None, port: 0, eof, psync2, version: None, rdb_only, contents }
+        Announced {
+            ip: None,
+            node_id: None,
+            port: 0,
+            eof,
+            psync2,
+            version: None,
+            rdb_only,
+            contents,
+        }
     }
 }
 
@@ -291,6 +303,7 @@ impl ReplicaSession {
     pub fn status(&self, now: Millis) -> Option<SessionStatus> {
         Some(SessionStatus {
             announced_ip: self.announced.ip.clone(),
+            node_id: self.announced.node_id,
             listening_port: self.announced.port,
             state: self.state.name()?,
             offset: self.acked,

@@ -65,6 +65,7 @@ impl ReplicaSession {
             }
             b"rdb-only" => self.on_rdb_only(value),
             b"rdb-filter-only" => self.on_rdb_filter(value),
+            b"set-cluster-node-id" => self.on_node_id(value),
             b"version" => self.on_version(value),
             _ => Outcome::Wrong(format!("Unrecognized REPLCONF option: {}", shown(option))),
         }
@@ -129,6 +130,13 @@ impl ReplicaSession {
             contents.functions = true;
         }
         self.announced.contents = contents;
+        Outcome::Next
+    }
+
+    fn on_node_id(&mut self, value: &[u8]) -> Outcome {
+        let name = shown(value);
+        let Ok(id) = name.parse() else { return Outcome::Wrong(format!("Unknown node {name}")) };
+        self.announced.node_id = Some(id);
         Outcome::Next
     }
 

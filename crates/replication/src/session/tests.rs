@@ -103,6 +103,7 @@ fn replconf_answers_as_redis_does() {
         ("rdb-filter-only keys", "-ERR Unsupported rdb-filter-only option: keys"),
         ("version 8.1", "-ERR Unrecognized version format: 8.1"),
         ("version 8.1.256", "-ERR Unrecognized version format: 8.1.256"),
+        ("set-cluster-node-id x", "-ERR Unknown node x"),
         ("colour blue", "-ERR Unrecognized REPLCONF option: colour"),
     ];
     for (words, expected) in cases {
@@ -123,6 +124,7 @@ fn partial_resync() {
     let effects = trace.on(SessionEvent::Resumed(history()));
     assert_eq!(effects, [continued, SessionEffect::StartStream]);
     let expected = SessionStatus {
+        node_id: None,
         announced_ip: None,
         listening_port: 7001,
         state: "online",

@@ -140,6 +140,16 @@ impl ClusterHandle {
         self.core.lock().figures()
     }
 
+    /// This node's name.
+    pub(crate) fn id(&self) -> NodeId {
+        self.core.lock().id()
+    }
+
+    /// Whether this node has a replica of this name.
+    pub(crate) fn has_replica(&self, id: NodeId) -> bool {
+        self.core.lock().has_replica(id)
+    }
+
     /// The name of this node's replica whose clients' port is at this address.
     pub(crate) fn replica_at(&self, ip: IpAddr, port: u16) -> Option<NodeId> {
         self.core.lock().replica_at(ip, port)

@@ -21,7 +21,7 @@ use tessera_engine::{ClientInfo, ClientKind, Session};
 use tessera_log::ReplId;
 use tessera_replication::{LinkConfig, LinkEffect, LinkEvent, LinkFault, Position, ReplicaLink};
 use tessera_resp::RequestParser;
-use tessera_slot::Millis;
+use tessera_slot::{Millis, NodeId};
 
 /// How long a read waits, so that timers and orders are seen.
 const READ_WAIT: Duration = Duration::from_millis(250);
@@ -115,7 +115,8 @@ impl Follower {
             log.is_active().then(|| Position { id: log.identity().id, offset: log.offset() });
         // A primary that grants to continue from there does not select again.
         session.db = log.stream_db() as usize;
-        let link = ReplicaLink::new(link_config(&server), position, time::monotonic());
+        let node_id = server.cluster.as_ref().map(|cluster| cluster.id());
+        let link = ReplicaLink::new(link_config(&server, node_id), position, time::monotonic());
         Follower {
             server,
             thread,
@@ -178,7 +179,8 @@ impl Follower {
     /// Does what is due, and reads once.
     pub(super) fn step(&mut self) {
         self.server.halt.wait();
-        *self.link.config_mut() = link_config(&self.server);
+        let config = self.link.config_mut();
+        *config = link_config(&self.server, config.node_id);
         self.server.purge.take_part(&mut self.purged);
         self.event(LinkEvent::Synced(self.server.persistence.aof.synced()), &[]);
         // Before the tick, which may make the next connection.
@@ -447,7 +449,7 @@ fn is_readable(socket: &Link, wait: Duration) -> bool {
     !matches!(rustix::event::poll(&mut polled, Some(&wait)), Ok(0) | Err(Errno::INTR))
 }
 
-fn link_config(server: &Server) -> LinkConfig {
+fn link_config(server: &Server, node_id: Option<NodeId>) -> LinkConfig {
     let config = server.engine.config();
     let replication = &config.replication;
     let (own_port, cluster_port) = match (config.tls.replication, config.tls.port) {
@@ -463,6 +465,7 @@ fn link_config(server: &Server) -> LinkConfig {
     LinkConfig {
         listening_port,
         announce_ip: some(&replication.replica_announce_ip),
+        node_id,
         user: some(&replication.masteruser),
         password: replication.masterauth.reveal().map(<[u8]>::to_vec),
         version: crate::server::REPLICA_VERSION.to_owned(),

@@ -51,6 +51,7 @@ impl Follower {
         let config = LinkConfig {
             listening_port: crate::net::CLIENT_PORT,
             announce_ip: None,
+            node_id: None,
             user: None,
             password: None,
             version: "7.2.0".to_owned(),

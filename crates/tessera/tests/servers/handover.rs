@@ -143,7 +143,9 @@ fn a_primary_whose_replica_is_too_slow_stays_the_primary() {
 
 #[test]
 fn a_primary_of_a_cluster_that_is_told_to_end_hands_its_slots_over_first() {
-    let mut cluster = Cluster::start(&["shutdown-on-sigterm failover"]);
+    // The replicas announce another address to their primaries than the cluster knows.
+    let mut cluster =
+        Cluster::start(&["shutdown-on-sigterm failover", "replica-announce-ip localhost"]);
     let shard = cluster.shards().swap_remove(0);
     let (old, new) = (shard.primary, shard.replicas[0]);
     let tag = tag_in(&shard.ranges);
