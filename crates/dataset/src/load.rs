@@ -162,6 +162,14 @@ pub enum LoadError {
     /// A key that is there already, and must not be.
     #[error("key '{}' is there already", .0.escape_ascii())]
     Exists(Vec<u8>),
+    /// A library of functions that this server cannot run.
+    #[error("the library of functions '{}' cannot be loaded: {reason}", head.escape_ascii())]
+    Library {
+        /// The beginning of its first line, which names it.
+        head: Vec<u8>,
+        /// The reason for the refusal.
+        reason: String,
+    },
     /// The observer wanted no more.
     #[error("loading was stopped")]
     Stopped,

@@ -90,6 +90,7 @@ pub use observe::slot_use::{Metered, SlotCall, SlotUse};
 pub use observe::{FinishedCall, Limits, WaitingCall};
 pub use pause::PauseKind;
 pub use pubsub::{Delivery, Fanout, Kept, Mail, PubSub, Subscriber};
+pub use script::StagedLibraries;
 pub use session::{ReplyMode, Session};
 pub use slot_migration::{
     Holder, ImportTask, Operation, Phase, SILENT, SlotFilter, SlotHold, SlotMigration,

@@ -105,6 +105,10 @@ impl Libraries {
     }
 }
 
+/// The libraries of a snapshot that is being loaded. They are checked, but not in use yet.
+#[derive(Debug, Default)]
+pub struct StagedLibraries(Libraries);
+
 /// The libraries of a server.
 #[derive(Default)]
 pub(crate) struct Functions {
@@ -122,12 +126,15 @@ pub(crate) enum RestorePolicy {
 }
 
 /// A library may load for so long, microseconds.
-const LOAD_TIME: u64 = 500_000;
+pub(super) const LOAD_TIME: u64 = 500_000;
+/// The limit for a library of a snapshot is longer, so that a busy machine does not fail the load.
+const STAGE_TIME: u64 = 10_000_000;
 
 /// Whoever loads a library: it may call nothing.
 struct Loader<'e> {
     engine: &'e Engine,
-    begun: u64,
+    /// The end of its time, in microseconds of the host's clock.
+    deadline: u64,
 }
 
 impl Caller for Loader<'_> {
@@ -141,7 +148,7 @@ impl Caller for Loader<'_> {
     }
 
     fn interrupt(&mut self) -> Control {
-        match self.engine.host().clock_us().saturating_sub(self.begun) > LOAD_TIME {
+        match self.engine.host().clock_us() > self.deadline {
             true => Control::Kill("FUNCTION LOAD timeout"),
             false => Control::Continue,
         }
@@ -158,13 +165,14 @@ impl Caller for Loader<'_> {
     }
 }
 
-/// Loads a library's code into an interpreter.
+/// Loads a library's code into an interpreter, within `limit` microseconds.
 pub(super) fn load_into(
     engine: &Engine,
     interpreter: &mut FunctionInterpreter,
     source: &[u8],
+    limit: u64,
 ) -> Result<Vec<tessera_script::Registered>, Fail> {
-    let mut loader = Loader { engine, begun: engine.host().clock_us() };
+    let mut loader = Loader { engine, deadline: engine.host().clock_us().saturating_add(limit) };
     interpreter.load(source, &mut loader).map_err(|error| Fail::text(format!("ERR {error}")))
 }
 
@@ -216,10 +224,10 @@ impl Engine {
     }
 
     /// Checks a library's code and finds out its functions.
-    fn read_library(&self, code: &[u8]) -> Result<Arc<Library>, Fail> {
+    fn read_library(&self, code: &[u8], limit: u64) -> Result<Arc<Library>, Fail> {
         let (name, shebang) = read_shebang(code)?;
         let mut interpreter = FunctionInterpreter::new(self.random());
-        let registered = load_into(self, &mut interpreter, &code[shebang..])?;
+        let registered = load_into(self, &mut interpreter, &code[shebang..], limit)?;
         if registered.is_empty() {
             return Err(Fail::text("ERR No functions registered"));
         }
@@ -233,12 +241,12 @@ impl Engine {
         Ok(Arc::new(Library { name, code: code.to_vec(), functions: functions.collect(), shebang }))
     }
 
-    /// FUNCTION LOAD, and libraries of snapshots. Gives the library's name.
+    /// FUNCTION LOAD and DEBUG RELOAD. Gives the library's name.
     ///
     /// # Errors
     /// Why it was not loaded.
     pub fn load_library(&self, code: &[u8], may_replace: bool) -> Result<Vec<u8>, Fail> {
-        let library = self.read_library(code)?;
+        let library = self.read_library(code, LOAD_TIME)?;
         let name = library.name.clone();
         self.change_libraries(|libraries| libraries.add(library, may_replace))?;
         Ok(name)
@@ -269,23 +277,18 @@ impl Engine {
         self.functions.all.store(Arc::default());
     }
 
-    /// Replaces all libraries by those with this code, at once. One that cannot be loaded makes the
-    /// others go without it.
+    /// Checks a library of a snapshot, and adds it to `staged`.
     ///
     /// # Errors
-    /// The error of the last such library.
-    pub fn replace_libraries(&self, codes: &[Vec<u8>]) -> Result<(), Fail> {
-        let mut all = Libraries::default();
-        let mut result = Ok(());
-        for code in codes {
-            let added = self.read_library(code).and_then(|library| all.add(library, false));
-            result = added.and(result);
-        }
-        self.change_libraries(|libraries| {
-            *libraries = all;
-            Ok(())
-        })?;
-        result
+    /// Why it cannot be loaded.
+    pub fn stage_library(&self, staged: &mut StagedLibraries, code: &[u8]) -> Result<(), Fail> {
+        staged.0.add(self.read_library(code, STAGE_TIME)?, true)
+    }
+
+    /// Replaces all libraries at once.
+    pub fn replace_libraries(&self, staged: StagedLibraries) {
+        let _changing = self.functions.changing.lock();
+        self.functions.all.store(Arc::new(staged.0));
     }
 
     /// FUNCTION RESTORE.
@@ -296,7 +299,7 @@ impl Engine {
     ) -> Result<(), Fail> {
         let mut restored = Libraries::default();
         for code in codes {
-            restored.add(self.read_library(code)?, false)?;
+            restored.add(self.read_library(code, LOAD_TIME)?, false)?;
         }
         self.change_libraries(|libraries| {
             if policy == RestorePolicy::Flush {

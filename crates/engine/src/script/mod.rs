@@ -22,6 +22,7 @@ mod worker;
 
 use cache::{Digest, Script};
 pub(crate) use cache::{Scripts, digest_of};
+pub use functions::StagedLibraries;
 pub(crate) use functions::{Functions, RestorePolicy};
 pub(crate) use reach::{Reach, ReachingGuard};
 pub(crate) use run::{Mode, call, declared_keys, eval, load};

@@ -3,7 +3,7 @@
 //! A thread has one for its scripts, and more while it runs scripts of others in the middle of a
 //! slow one. They are found by the thread alone, so nothing is locked for them.
 
-use super::functions::{Libraries, Library, load_into};
+use super::functions::{LOAD_TIME, Libraries, Library, load_into};
 use super::run::Spare;
 use super::{Digest, Script, Scripts};
 use crate::{Engine, Fail, ThreadStats};
@@ -235,7 +235,7 @@ impl FunctionWorker {
             }
             stays
         });
-        let registered = load_into(engine, interpreter, library.source())?;
+        let registered = load_into(engine, interpreter, library.source(), LOAD_TIME)?;
         self.loaded.insert(library.name.clone(), (Arc::clone(library), registered));
         Ok(())
     }

@@ -10,7 +10,7 @@
 //! first. The append-only file begins anew with the payload as its base, if it could be kept.
 
 use super::Follower;
-use crate::persistence::{Into, Watch, fill, has_keys, take_library};
+use crate::persistence::{Into, Watch, fill, has_keys};
 use crate::server::{Server, random_id};
 use crate::snapshots::{KeptFile, Spool, Spooled};
 use std::io::{self, ErrorKind, Read};
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use tessera_cluster::Event;
 use tessera_config::table::replication::ReplDisklessLoad;
 use tessera_dataset::{LoadOptions, Loaded, Progress};
-use tessera_engine::Mode;
+use tessera_engine::{Fail, Mode, StagedLibraries};
 use tessera_log::Log;
 use tessera_replication::{LinkEvent, Position};
 use tessera_slot::Offset;
@@ -119,15 +119,14 @@ struct Taking {
     version: u64,
     /// Keys for which `key-load-delay` has been waited.
     keys: u64,
-    /// Libraries of functions that are to be there only when all is loaded. `None`: they are at
-    /// once.
-    libraries: Option<Vec<Vec<u8>>>,
+    /// Libraries of functions, which come into use when all is loaded.
+    libraries: StagedLibraries,
 }
 
 impl Taking {
     fn of(follower: &Follower) -> Taking {
         let (server, version) = (Arc::clone(&follower.server), follower.version);
-        Taking { server, version, keys: 0, libraries: None }
+        Taking { server, version, keys: 0, libraries: StagedLibraries::default() }
     }
 }
 
@@ -141,11 +140,8 @@ impl Watch for Taking {
         }
     }
 
-    fn function(&mut self, code: &[u8]) {
-        match &mut self.libraries {
-            Some(libraries) => libraries.push(code.to_vec()),
-            None => take_library(&self.server.engine, code),
-        }
+    fn function(&mut self, code: &[u8]) -> Result<(), Fail> {
+        self.server.engine.stage_library(&mut self.libraries, code)
     }
 }
 
@@ -237,6 +233,7 @@ impl Follower {
         };
         let event = match self.while_wanted(loaded) {
             Ok(loaded) => {
+                engine.replace_libraries(taking.libraries);
                 let ((), needs_base) = adopt(&server, grant, loaded.stream_db, base, |_| ());
                 self.end_well(&loaded, started, needs_base);
                 LinkEvent::Loaded
@@ -270,7 +267,7 @@ impl Follower {
         self.publish();
         let started = std::time::Instant::now();
         let mut beside = engine.keyspace.beside();
-        let mut taking = Taking { libraries: Some(Vec::new()), ..Taking::of(self) };
+        let mut taking = Taking::of(self);
         let mut payload = Payload::copied(self);
         let into = Into { keyspace: &beside, thread: 0 };
         let loaded = take_in(&mut payload, into, &mut taking);
@@ -281,13 +278,10 @@ impl Follower {
                 server.persistence.saves.cancel();
                 let replace = |world: &mut WorldExclusive<'_>| {
                     engine.tell_flushed(world);
+                    engine.replace_libraries(taking.libraries);
                     world.replace_by(&mut beside)
                 };
                 let (old, needs_base) = adopt(&server, grant, loaded.stream_db, base, replace);
-                let libraries = taking.libraries.take().unwrap_or_default();
-                if let Err(error) = engine.replace_libraries(&libraries) {
-                    tracing::warn!("A library of functions cannot be loaded: {error}");
-                }
                 engine.keyspace.discards().flushed(old);
                 server.disconnect_replicas();
                 self.end_well(&loaded, started, needs_base);

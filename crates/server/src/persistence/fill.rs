@@ -9,12 +9,15 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use tessera_dataset::{
     Batch, BatchReader, LoadError, LoadOptions, Loaded, Notice, Observer, Progress, Target,
 };
+use tessera_engine::Fail;
 use tessera_store::Keyspace;
 
 /// Batches that may wait for each thread. A batch has some 64 KiB, or one large value.
 const BATCHES: usize = 4;
 /// The most threads that put batches in.
 const MOST_THREADS: usize = 8;
+/// Bytes of a library's first line that an error shows.
+const SHOWN_HEAD: usize = 100;
 
 /// Something in a snapshot is passed over.
 pub(crate) fn note(notice: Notice<'_>) {
@@ -48,16 +51,30 @@ pub(crate) trait Watch {
     fn look(&mut self, progress: Progress) -> ControlFlow<()>;
 
     /// The snapshot has a library of functions, whose code this is.
-    fn function(&mut self, code: &[u8]);
+    ///
+    /// # Errors
+    /// Why it cannot be loaded. The whole load fails then.
+    fn function(&mut self, code: &[u8]) -> Result<(), Fail>;
 }
 
 /// The thread that reads.
-struct Reading<'w, W>(&'w mut W);
+struct Reading<'w, W> {
+    watch: &'w mut W,
+    /// The error of the first library that cannot be loaded.
+    fault: Option<LoadError>,
+}
 
 impl<W: Watch> Observer for Reading<'_, W> {
     fn notice(&mut self, notice: Notice<'_>) {
         match notice {
-            Notice::Function(code) => self.0.function(code),
+            Notice::Function(_) if self.fault.is_some() => {}
+            Notice::Function(code) => {
+                let head = code.iter().copied().take(SHOWN_HEAD).take_while(|&byte| byte != b'\n');
+                self.fault = self.watch.function(code).err().map(|fail| LoadError::Library {
+                    head: head.collect(),
+                    reason: fail.to_string(),
+                });
+            }
             notice => note(notice),
         }
     }
@@ -179,7 +196,11 @@ fn read(
     let mut reader = BatchReader::new(input, into.keyspace.databases(), options)?;
     loop {
         let mut batch = emptied.try_recv().unwrap_or_default();
-        let more = reader.fill(&mut batch, &mut Reading(watch))?;
+        let mut reading = Reading { watch, fault: None };
+        let more = reader.fill(&mut batch, &mut reading)?;
+        if let Some(fault) = reading.fault {
+            return Err(fault);
+        }
         if let Err(TrySendError::Full(mut batch) | TrySendError::Disconnected(mut batch)) =
             full.try_send(batch)
         {
@@ -213,7 +234,9 @@ mod tests {
             }
         }
 
-        fn function(&mut self, _: &[u8]) {}
+        fn function(&mut self, _: &[u8]) -> Result<(), Fail> {
+            Ok(())
+        }
     }
 
     fn a_file(keys: usize) -> Vec<u8> {

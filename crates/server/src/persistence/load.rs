@@ -9,13 +9,14 @@ use super::replay::{Replayed, replay};
 use crate::disk::OsDisk;
 use crate::server::{Server, random_id};
 use anyhow::{Context, Result};
+use std::fs::File;
 use std::io::ErrorKind;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tessera_cluster::Event;
 use tessera_dataset::{Existing, Expired, LoadOptions, Loaded, Progress};
-use tessera_engine::{Engine, ExpireCursor, Mode};
+use tessera_engine::{ExpireCursor, Fail, Mode, StagedLibraries};
 use tessera_log::{Identity, ReplId};
 use tessera_persist::{AofWriter, Disk, HistoryMark};
 use tessera_slot::Offset;
@@ -131,9 +132,8 @@ pub(crate) fn reload_snapshot(
     }
     let existing = if merge { Existing::Replace } else { Existing::Refuse };
     let options = LoadOptions { existing, ..options(server) };
-    let mut reloading = Reloading { server, merge, fault: None };
+    let mut reloading = Reloading { server, merge };
     let loaded = fill(file, Into { keyspace: &engine.keyspace, thread }, &options, &mut reloading);
-    let fault = reloading.fault;
     let mut world = engine.keyspace.enter_exclusive();
     if engine.log.is_active() {
         // The history does not tell of this.
@@ -148,26 +148,22 @@ pub(crate) fn reload_snapshot(
     server.disconnect_replicas();
     engine.set_mode(Mode::LOADING, false);
     loaded?;
-    fault.map_or(Ok(()), |fault| Err(anyhow::Error::msg(fault)))
+    Ok(())
 }
 
 /// Loading for DEBUG RELOAD NOSAVE.
 struct Reloading<'a> {
     server: &'a Server,
     merge: bool,
-    /// Why a library cannot be loaded.
-    fault: Option<String>,
 }
 
 impl Watch for Reloading<'_> {
     fn look(&mut self, _: Progress) -> ControlFlow<()> {
-        if self.fault.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        ControlFlow::Continue(())
     }
 
-    fn function(&mut self, code: &[u8]) {
-        if let Err(error) = self.server.engine.load_library(code, self.merge) {
-            self.fault = Some(error.to_string());
-        }
+    fn function(&mut self, code: &[u8]) -> Result<(), Fail> {
+        self.server.engine.load_library(code, self.merge).map(drop)
     }
 }
 
@@ -224,11 +220,25 @@ pub(super) struct AtStart<'a> {
     server: &'a Server,
     /// Keys for which `key-load-delay` has been waited.
     keys: u64,
+    libraries: StagedLibraries,
 }
 
 impl<'a> AtStart<'a> {
     pub(super) fn of(server: &'a Server) -> AtStart<'a> {
-        AtStart { server, keys: 0 }
+        AtStart { server, keys: 0, libraries: StagedLibraries::default() }
+    }
+
+    /// Loads a snapshot with its libraries of functions.
+    pub(super) fn load(
+        mut self,
+        file: File,
+        into: Into<'_>,
+        options: &LoadOptions,
+    ) -> Result<Loaded> {
+        let loaded = fill(file, into, options, &mut self)?;
+        self.server.engine.replace_libraries(self.libraries);
+        note_loaded(self.server, &loaded);
+        Ok(loaded)
     }
 
     /// Applies `key-load-delay` for this many loaded keys or commands.
@@ -250,15 +260,8 @@ impl Watch for AtStart<'_> {
         self.wait_for(new)
     }
 
-    fn function(&mut self, code: &[u8]) {
-        take_library(&self.server.engine, code);
-    }
-}
-
-/// Keeps a library of functions that came with the data.
-pub(crate) fn take_library(engine: &Engine, code: &[u8]) {
-    if let Err(error) = engine.load_library(code, true) {
-        tracing::warn!("A library of functions cannot be loaded: {error}");
+    fn function(&mut self, code: &[u8]) -> Result<(), Fail> {
+        self.server.engine.stage_library(&mut self.libraries, code)
     }
 }
 
@@ -271,8 +274,7 @@ fn load_snapshot(server: &Arc<Server>, disk: &OsDisk, name: &str, thread: usize)
     server.persistence.loading.set_total(disk.len(name)?);
     let started = Instant::now();
     let into = Into { keyspace: &server.engine.keyspace, thread };
-    let loaded = fill(file, into, &options(server), &mut AtStart::of(server))?;
-    note_loaded(server, &loaded);
+    let loaded = AtStart::of(server).load(file, into, &options(server))?;
     if let Some((id, offset)) = loaded.origin.repl_id.zip(loaded.origin.repl_offset)
         && let Ok(id) = ReplId::parse(&id)
     {
@@ -288,7 +290,7 @@ fn load_snapshot(server: &Arc<Server>, disk: &OsDisk, name: &str, thread: usize)
 }
 
 /// A snapshot is loaded: says what it was.
-pub(super) fn note_loaded(server: &Server, loaded: &Loaded) {
+fn note_loaded(server: &Server, loaded: &Loaded) {
     let origin = &loaded.origin;
     let valkey = origin.valkey_version.as_ref().map(|version| format!("Valkey {version}"));
     let redis = || origin.redis_version.as_ref().map(|version| format!("Redis {version}"));

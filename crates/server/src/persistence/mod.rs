@@ -15,7 +15,7 @@ mod saves;
 
 pub(crate) use aof::{Aof, run as run_aof};
 pub(crate) use fill::{Into, Watch, fill};
-pub(crate) use load::{has_keys, load, reload, reload_snapshot, take_library};
+pub(crate) use load::{has_keys, load, reload, reload_snapshot};
 pub(crate) use loading::Loading;
 pub(crate) use saves::{NOT_WHOLE, Saved, Saves};
 

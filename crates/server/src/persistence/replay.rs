@@ -2,8 +2,8 @@
 //! keys are prefetched together.
 
 use super::aof::directory;
-use super::fill::{Into, Watch, fill};
-use super::load::{AtStart, note_loaded, options};
+use super::fill::{Into, Watch};
+use super::load::{AtStart, options};
 use crate::disk::{OsDisk, beginning};
 use crate::server::Server;
 use crate::time;
@@ -190,8 +190,7 @@ impl<'a> Replay<'a> {
         let source: File = self.disk.read(&file.name, 0)?;
         // A command behind the base may have given the key more time.
         let options = LoadOptions { expired: Expired::Keep, ..options(self.server) };
-        let loaded = fill(source, self.into, &options, &mut AtStart::of(self.server))?;
-        note_loaded(self.server, &loaded);
+        let loaded = AtStart::of(self.server).load(source, self.into, &options)?;
         let id = loaded.origin.repl_id.and_then(|id| ReplId::parse(&id).ok());
         let history = id.map(Identity::new).zip(loaded.origin.repl_offset);
         Ok((loaded.bytes, history))

@@ -4,6 +4,8 @@
 use crate::common::eventually;
 use crate::common::server::{Server, start};
 use crate::common::wire::{Answer, Wire};
+use std::io::Write;
+use std::net::TcpListener;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -360,4 +362,44 @@ fn the_data_of_a_full_synchronisation_is_saved_without_further_writes() {
         node.restart();
         assert_eq!(node.say("DBSIZE").integer(), 2, "{way}");
     }
+}
+
+/// A snapshot without a checksum. It has one library, for an engine that does not exist.
+const BAD_LIBRARY: &[u8] = b"REDIS0010\xf5\x0f#!xyz name=lib\n\xff\0\0\0\0\0\0\0\0";
+const REFUSAL: &str = "'#!xyz name=lib' cannot be loaded: ERR Engine 'xyz' not found";
+
+#[test]
+fn a_library_that_cannot_be_loaded_fails_the_start() {
+    for (name, aof) in [("dump.rdb", "no"), ("appendonly.aof", "yes")] {
+        let (_temp, mut server) = start(&[]);
+        server.kill();
+        std::fs::write(server.dir.join(name), BAD_LIBRARY).expect("it is writable");
+        server.respawn_with(&["--appendonly", aof]);
+        assert!(!server.await_end().success());
+        assert!(server.log_text().contains(REFUSAL), "{name}");
+    }
+}
+
+#[test]
+fn a_library_that_cannot_be_loaded_fails_the_synchronisation() {
+    for (way, keys_left) in [("disabled", 0), ("swapdb", 1)] {
+        let (_temp, node) = start(&["--repl-diskless-load", way]);
+        ok(&mut node.wire(), "SET old 1");
+        let primary = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let port = primary.local_addr().expect("it is bound").port();
+        ok(&mut node.wire(), &format!("REPLICAOF 127.0.0.1 {port}"));
+        let (mut link, _) = primary.accept().expect("the replica connects");
+        let (id, len) = ("a".repeat(40), BAD_LIBRARY.len());
+        let answers = format!("+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+FULLRESYNC {id} 0\r\n${len}\r\n");
+        link.write_all(&[answers.as_bytes(), BAD_LIBRARY].concat()).expect("the replica reads");
+        await_log(&node, REFUSAL);
+        await_info(&node, "persistence", "loading", "0");
+        assert_eq!(node.wire().info("replication", "master_link_status"), "down");
+        assert_eq!(node.say("DBSIZE").integer(), keys_left, "{way}");
+    }
+}
+
+#[track_caller]
+fn await_log(server: &Server, text: &str) {
+    eventually(text, || server.log_text().contains(text).then_some(()).ok_or_else(String::new));
 }
