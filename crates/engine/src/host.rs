@@ -111,10 +111,23 @@ pub struct LoadFacts {
     pub memory_when_saved: u64,
     /// Seconds since the load began.
     pub elapsed: u64,
-    /// Keys that the last snapshot brought.
+    /// Keys that the last snapshot brought, or has brought so far.
     pub keys: u64,
     /// Keys of it whose time had come.
     pub expired: u64,
+}
+
+impl LoadFacts {
+    /// The part that is loaded, in percent; 0 if the total is unknown.
+    pub fn percent(&self) -> f64 {
+        if self.total == 0 { 0.0 } else { self.done as f64 * 100.0 / self.total as f64 }
+    }
+
+    /// Seconds that the load still needs at its pace so far; `None`: unknown.
+    pub fn seconds_left(&self) -> Option<u64> {
+        let rate = self.done / self.elapsed.max(1);
+        self.total.checked_sub(self.done)?.checked_div(rate)
+    }
 }
 
 /// The state of persistence.

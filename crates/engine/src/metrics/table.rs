@@ -364,17 +364,15 @@ pub(crate) const PERSISTENCE: Metrics = &[
     Metric::bytes("loading_loaded_bytes", "Bytes that are loaded.", |source| {
         of_load(source, |facts| Whole(facts.load.done))
     }),
+    Metric::gauge("loading_loaded_keys", "Keys of the snapshot that are loaded.", |source| {
+        of_load(source, |facts| Whole(facts.load.keys))
+    }),
     Metric::gauge("loading_loaded_perc", "The part that is loaded.", |source| {
-        of_load(source, |PersistenceFacts { load, .. }| {
-            Part(load.done as f64 * 100.0 / load.total.max(1) as f64)
-        })
+        of_load(source, |facts| Part(facts.load.percent()))
     })
     .unit(Unit::Percent),
     Metric::gauge("loading_eta_seconds", "How long it will take; -1: unknown.", |source| {
-        of_load(source, |PersistenceFacts { load, .. }| {
-            let rate = load.done / load.elapsed.max(1);
-            MetricValue::seconds(load.total.saturating_sub(load.done).checked_div(rate))
-        })
+        of_load(source, |facts| MetricValue::seconds(facts.load.seconds_left()))
     })
     .unit(Seconds),
 ];

@@ -200,6 +200,8 @@ enum State {
     Loading {
         grant: Grant,
         newline_at: Option<Millis>,
+        /// Bytes of the payload.
+        length: u64,
     },
     Streaming {
         ack_at: Millis,
@@ -351,7 +353,7 @@ impl ReplicaLink {
     }
 
     fn on_loaded(&mut self, now: Millis, effects: &mut Vec<LinkEffect>) {
-        let State::Loading { grant, newline_at } = self.state else { return };
+        let State::Loading { grant, newline_at, .. } = self.state else { return };
         self.position = Some(grant);
         match newline_at {
             // The first acknowledgement tells a primary that used an end mark to start the stream.
@@ -503,8 +505,11 @@ impl ReplicaLink {
     }
 
     fn end_payload(&mut self, now: Millis, effects: &mut Vec<LinkEffect>) {
-        if let State::Payload { grant, .. } = self.state {
-            self.state = State::Loading { grant, newline_at: Some(now.plus(NEWLINE_PERIOD)) };
+        if let State::Payload { grant, ref ending } = self.state {
+            let (Ending::Length { total: length, .. } | Ending::Mark { read: length, .. }) =
+                *ending;
+            self.state =
+                State::Loading { grant, length, newline_at: Some(now.plus(NEWLINE_PERIOD)) };
             effects.push(LinkEffect::EndPayload);
         }
     }

@@ -35,10 +35,12 @@ impl LinkPhase {
 /// How much of a full resync's payload has come.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Transfer {
-    /// Bytes in all, if the primary knew it (`master_sync_total_bytes`).
+    /// Bytes in all, if the primary knew it or all have come (`master_sync_total_bytes`).
     pub total: Option<u64>,
     /// Bytes received (`master_sync_read_bytes`).
     pub read: u64,
+    /// Seconds since bytes came (`master_sync_last_io_seconds_ago`).
+    pub last_io_seconds: u64,
 }
 
 /// The fields of INFO about a link.
@@ -52,7 +54,7 @@ pub struct LinkStatus {
     /// Seconds since the link was lost (`master_link_down_since_seconds`); `None` if it is up or
     /// never was.
     pub down_seconds: Option<u64>,
-    /// The payload, while it comes.
+    /// The payload, while it is awaited, comes or is loaded.
     pub transfer: Option<Transfer>,
 }
 
@@ -65,7 +67,7 @@ impl ReplicaLink {
             phase,
             last_io_seconds: up.then(|| now.since(self.last_io) / 1000),
             down_seconds: self.down_since.map(|since| now.since(since) / 1000),
-            transfer: self.transfer(),
+            transfer: self.transfer(now),
         }
     }
 
@@ -86,15 +88,16 @@ impl ReplicaLink {
         }
     }
 
-    fn transfer(&self) -> Option<Transfer> {
-        match &self.state {
+    fn transfer(&self, now: Millis) -> Option<Transfer> {
+        let (total, read) = match self.state {
+            State::AwaitPayload { .. } => (None, 0),
             State::Payload { ending: Ending::Length { left, total }, .. } => {
-                Some(Transfer { total: Some(*total), read: total - left })
+                (Some(total), total - left)
             }
-            State::Payload { ending: Ending::Mark { read, .. }, .. } => {
-                Some(Transfer { total: None, read: *read })
-            }
-            _ => None,
-        }
+            State::Payload { ending: Ending::Mark { read, .. }, .. } => (None, read),
+            State::Loading { length, .. } => (Some(length), length),
+            _ => return None,
+        };
+        Some(Transfer { total, read, last_io_seconds: now.since(self.last_io) / 1000 })
     }
 }

@@ -164,7 +164,7 @@ fn full_resync_with_a_known_length() {
     assert_eq!(trace.link.position(), None);
     let effects = trace.receive("0\r\nREDIS");
     assert_eq!(effects, [begin(100, Some(10)), LinkEffect::Payload(3..8)]);
-    let transfer = Transfer { total: Some(10), read: 5 };
+    let transfer = Transfer { total: Some(10), read: 5, last_io_seconds: 0 };
     assert_eq!(trace.status().transfer, Some(transfer));
     // The payload's last bytes and the first of the stream come together.
     let effects = trace.receive("0011!*1\r\n");

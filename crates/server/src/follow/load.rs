@@ -109,6 +109,7 @@ impl Read for Received<'_> {
             return Err(io::Error::other(NOT_WANTED));
         }
         self.follower.event(LinkEvent::Tick, &[]);
+        self.follower.publish();
         self.file.read(out)
     }
 }
@@ -131,7 +132,14 @@ impl Taking {
 }
 
 impl Watch for Taking {
+    fn memory_when_saved(&mut self, bytes: u64) {
+        self.server.persistence.loading.set_memory_when_saved(bytes);
+    }
+
     fn look(&mut self, progress: Progress) -> ControlFlow<()> {
+        let loading = &self.server.persistence.loading;
+        loading.set_keys(progress.keys, progress.expired);
+        loading.note(progress.bytes);
         let new = progress.keys.saturating_sub(std::mem::replace(&mut self.keys, progress.keys));
         let micros = || self.server.engine.config().persistence.key_load_delay;
         match crate::pace::delay(new, micros, || self.server.follow.is_current(self.version)) {
@@ -211,7 +219,7 @@ impl Follower {
             self.lost(ELECTED);
             return;
         }
-        server.persistence.loading.hold_commands();
+        self.announce_load();
         engine.set_mode(Mode::LOADING, true);
         self.is_loading = true;
         drop_data(&server);
@@ -261,7 +269,7 @@ impl Follower {
             true => Mode::LOADING_BESIDE,
             false => Mode::LOADING,
         };
-        server.persistence.loading.hold_commands();
+        self.announce_load();
         engine.set_mode(mode, true);
         self.is_receiving = true;
         self.publish();
@@ -301,6 +309,15 @@ impl Follower {
         self.go_on(event);
     }
 
+    /// A load begins: commands wait for a moment, and INFO shows how far it is.
+    fn announce_load(&self) {
+        let loading = &self.server.persistence.loading;
+        let transfer = self.link.status(crate::time::monotonic()).transfer;
+        loading.begin_progress();
+        loading.set_total(transfer.and_then(|transfer| transfer.total).unwrap_or(0));
+        loading.hold_commands();
+    }
+
     /// A node that was told meanwhile to follow another primary, or none, must not take this
     /// primary's history as its own after that. From here to `end_applying` such an order waits.
     fn while_wanted(&self, loaded: Result<Loaded, String>) -> Result<Loaded, String> {
@@ -338,6 +355,7 @@ impl Follower {
 
     /// The payload has been loaded, or not.
     fn go_on(&mut self, event: LinkEvent<'_>) {
+        self.server.persistence.loading.end_progress();
         self.payload.clear();
         self.server.follow.end_loading();
         self.event(event, &[]);

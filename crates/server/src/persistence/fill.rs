@@ -47,6 +47,9 @@ impl Observer for Inserting {
 
 /// Says how far it is, and whether to go on.
 pub(crate) trait Watch {
+    /// The head of the snapshot says that its data took so many bytes of memory.
+    fn memory_when_saved(&mut self, _bytes: u64) {}
+
     /// So much has been loaded. With [`ControlFlow::Break`] loading ends.
     fn look(&mut self, progress: Progress) -> ControlFlow<()>;
 
@@ -194,12 +197,18 @@ fn read(
     shared: &Shared,
 ) -> Result<Loaded, LoadError> {
     let mut reader = BatchReader::new(input, into.keyspace.databases(), options)?;
+    let mut is_first = true;
     loop {
         let mut batch = emptied.try_recv().unwrap_or_default();
         let mut reading = Reading { watch, fault: None };
         let more = reader.fill(&mut batch, &mut reading)?;
         if let Some(fault) = reading.fault {
             return Err(fault);
+        }
+        if std::mem::take(&mut is_first)
+            && let Some(bytes) = reader.loaded(0).origin.used_memory
+        {
+            watch.memory_when_saved(bytes);
         }
         if let Err(TrySendError::Full(mut batch) | TrySendError::Disconnected(mut batch)) =
             full.try_send(batch)

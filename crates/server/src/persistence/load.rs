@@ -253,8 +253,14 @@ impl<'a> AtStart<'a> {
 }
 
 impl Watch for AtStart<'_> {
+    fn memory_when_saved(&mut self, bytes: u64) {
+        self.server.persistence.loading.set_memory_when_saved(bytes);
+    }
+
     fn look(&mut self, progress: Progress) -> ControlFlow<()> {
-        self.server.persistence.loading.note(progress.bytes);
+        let loading = &self.server.persistence.loading;
+        loading.set_keys(progress.keys, progress.expired);
+        loading.note(progress.bytes);
         let new = progress.keys.saturating_sub(self.keys);
         self.keys = progress.keys;
         self.wait_for(new)
@@ -307,15 +313,12 @@ fn note_loaded(server: &Server, loaded: &Loaded) {
     if origin.own_changes {
         server.engine.note_own_changes();
     }
-    let loading = &server.persistence.loading;
     if let Some(memory) = origin.used_memory {
-        loading.set_memory_when_saved(memory);
         tracing::info!(
             "RDB memory usage when created {:.2} Mb",
             memory as f64 / f64::from(1 << 20)
         );
     }
-    loading.set_keys(loaded.keys, loaded.expired);
     tracing::info!(
         "Done loading RDB, keys loaded: {}, keys expired: {}.",
         loaded.keys,

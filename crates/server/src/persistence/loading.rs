@@ -15,7 +15,10 @@ const BRIEF: u64 = 200;
 /// A load under way, and what the last one has brought.
 #[derive(Default)]
 pub(crate) struct Loading {
+    /// The server is loading the files that it starts with.
     is_under_way: AtomicBool,
+    /// INFO shows the progress of a load: of the files, or of a full synchronisation.
+    is_shown: AtomicBool,
     /// Held only to wait for the end; a leaf.
     waiting: Mutex<()>,
     ended: Condvar,
@@ -35,16 +38,28 @@ pub(crate) struct Loading {
 }
 
 impl Loading {
-    /// A load begins.
+    /// The load at the server's start begins.
     pub(crate) fn begin(&self) {
+        self.begin_progress();
+        let _waiting = self.waiting.lock();
+        self.is_under_way.store(true, Relaxed);
+    }
+
+    /// INFO shows the progress of a new load.
+    pub(crate) fn begin_progress(&self) {
         self.since.0.store(time::unix().0 / 1000, Relaxed);
         self.since.1.store(time::monotonic().0, Relaxed);
         self.total.store(0, Relaxed);
         self.done.store(0, Relaxed);
         self.before.store(0, Relaxed);
         self.memory_when_saved.store(0, Relaxed);
-        let _waiting = self.waiting.lock();
-        self.is_under_way.store(true, Relaxed);
+        self.set_keys(0, 0);
+        self.is_shown.store(true, Relaxed);
+    }
+
+    /// INFO shows no more progress.
+    pub(crate) fn end_progress(&self) {
+        self.is_shown.store(false, Relaxed);
     }
 
     /// The data is about to be unavailable: commands are to wait for a moment.
@@ -58,34 +73,35 @@ impl Loading {
     }
 
     /// Sets the total number of bytes to load.
-    pub(super) fn set_total(&self, bytes: u64) {
+    pub(crate) fn set_total(&self, bytes: u64) {
         self.total.store(bytes, Relaxed);
     }
 
     /// Bytes of memory that the data took when it was saved.
-    pub(super) fn set_memory_when_saved(&self, bytes: u64) {
+    pub(crate) fn set_memory_when_saved(&self, bytes: u64) {
         self.memory_when_saved.store(bytes, Relaxed);
     }
 
     /// Records the numbers of loaded and expired keys of a snapshot.
-    pub(super) fn set_keys(&self, keys: u64, expired: u64) {
+    pub(crate) fn set_keys(&self, keys: u64, expired: u64) {
         self.keys.store(keys, Relaxed);
         self.expired.store(expired, Relaxed);
     }
 
-    /// The load is over.
+    /// The load at the server's start is over.
     pub(crate) fn end(&self) {
+        self.end_progress();
         let _waiting = self.waiting.lock();
         self.is_under_way.store(false, Relaxed);
         self.ended.notify_all();
     }
 
-    /// Whether data is being loaded.
+    /// Whether the load at the server's start still lasts.
     pub(crate) fn is_under_way(&self) -> bool {
         self.is_under_way.load(Relaxed)
     }
 
-    /// Waits until nothing is being loaded.
+    /// Waits until the load at the server's start is over.
     pub(crate) fn wait(&self) {
         let mut waiting = self.waiting.lock();
         while self.is_under_way() {
@@ -94,7 +110,7 @@ impl Loading {
     }
 
     /// Records how many bytes of the current file are loaded.
-    pub(super) fn note(&self, bytes: u64) {
+    pub(crate) fn note(&self, bytes: u64) {
         self.done.store(self.before.load(Relaxed) + bytes, Relaxed);
         let now = time::monotonic();
         let told = Millis(self.told.load(Relaxed));
@@ -103,11 +119,14 @@ impl Loading {
         }
         self.told.store(now.0, Relaxed);
         let facts = self.facts();
-        let percent = facts.done as f64 * 100.0 / facts.total.max(1) as f64;
-        let rate = facts.done / facts.elapsed.max(1);
-        let left = facts.total.saturating_sub(facts.done).checked_div(rate).unwrap_or(0);
+        let (keys, percent) = (facts.keys, facts.percent());
         let [done, total] = [facts.done, facts.total].map(|bytes| bytes >> 20);
-        tracing::info!("Loading: {done} of {total} MiB, {percent:.0} %, some {left} s to go");
+        match facts.seconds_left() {
+            Some(left) => tracing::info!(
+                "Loading: {keys} keys, {done} of {total} MiB, {percent:.0} %, some {left} s to go"
+            ),
+            None => tracing::info!("Loading: {keys} keys, {done} MiB"),
+        }
     }
 
     /// The next file begins.
@@ -119,7 +138,7 @@ impl Loading {
     pub(super) fn facts(&self) -> LoadFacts {
         let get = |number: &AtomicU64| number.load(Relaxed);
         LoadFacts {
-            started: self.is_under_way().then(|| get(&self.since.0)),
+            started: self.is_shown.load(Relaxed).then(|| get(&self.since.0)),
             total: get(&self.total),
             done: get(&self.done),
             memory_when_saved: get(&self.memory_when_saved),

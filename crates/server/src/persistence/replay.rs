@@ -2,7 +2,7 @@
 //! keys are prefetched together.
 
 use super::aof::directory;
-use super::fill::{Into, Watch};
+use super::fill::Into;
 use super::load::{AtStart, options};
 use crate::disk::{OsDisk, beginning};
 use crate::server::Server;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 use tessera_config::Config;
-use tessera_dataset::{Expired, LoadOptions, Progress};
+use tessera_dataset::{Expired, LoadOptions};
 use tessera_engine::{Args, ClientInfo, ClientKind, Outcome, Prepared, Session, Turn};
 use tessera_log::{Identity, ReplId};
 use tessera_persist::{
@@ -213,8 +213,8 @@ impl<'a> Replay<'a> {
             }
             if self.commands - looked >= LOOK_EVERY {
                 looked = self.commands;
-                let progress = Progress { bytes: reader.position(), ..Progress::default() };
-                if AtStart::of(self.server).look(progress).is_break() {
+                self.server.persistence.loading.note(reader.position());
+                if self.server.stop.is_asked() {
                     return Err(Fault::Stopped);
                 }
             }

@@ -403,3 +403,39 @@ fn a_library_that_cannot_be_loaded_fails_the_synchronisation() {
 fn await_log(server: &Server, text: &str) {
     eventually(text, || server.log_text().contains(text).then_some(()).ok_or_else(String::new));
 }
+
+/// Waits until INFO and the log show a load of 1000 keys on its way, and lets it end.
+fn watch_load(server: &Server) {
+    await_log(server, "Loading: ");
+    let log = server.log_text();
+    assert!(log.lines().any(|line| line.contains("Loading: ") && line.contains(" keys, ")));
+    let mut wire = server.wire();
+    for field in ["total_bytes", "loaded_bytes", "loaded_keys", "rdb_used_mem"] {
+        let shown = wire.info("persistence", &format!("loading_{field}"));
+        assert!(shown.parse::<u64>().is_ok_and(|number| number > 0), "{field}: {shown}");
+    }
+    ok(&mut wire, "CONFIG SET key-load-delay 0");
+    await_info(server, "persistence", "loading", "0");
+    assert_eq!(wire.info("persistence", "rdb_last_load_keys_loaded"), "1000");
+}
+
+#[test]
+fn a_load_shows_its_progress_on_a_replica_and_at_the_start() {
+    let (temp, mut primary) = start(&["--enable-debug-command", "yes", "--rdbcompression", "no"]);
+    ok(&mut primary.wire(), "DEBUG POPULATE 1000 key 5000");
+    ok(&mut primary.wire(), "SAVE");
+    let slowly = ["--key-load-delay", "30000"];
+    let replica = Server::tessera(temp.path(), &slowly);
+    ok(&mut replica.wire(), "SET old 1");
+    follow(&replica, &primary);
+    await_info(&replica, "persistence", "loading", "1");
+    await_info(&replica, "replication", "master_sync_perc", "100.00");
+    let silence = replica.wire().info("replication", "master_sync_last_io_seconds_ago");
+    assert!(silence.parse::<u64>().is_ok(), "{silence}");
+    primary.kill();
+    primary.respawn_with(&slowly);
+    watch_load(&replica);
+    watch_load(&primary);
+    await_link(&replica);
+    assert!(!replica.say("INFO persistence").text().contains("loading_loaded"));
+}

@@ -165,6 +165,9 @@ fn follow_lines(source: &Source<'_>, primary: &PrimaryFacts, lines: &mut Lines) 
         lines.add("master_sync_total_bytes", total);
         lines.add("master_sync_read_bytes", transfer.read);
         lines.add("master_sync_left_bytes", total as i64 - transfer.read as i64);
+        let percent = if total == 0 { 0.0 } else { transfer.read as f64 * 100.0 / total as f64 };
+        lines.add("master_sync_perc", format_args!("{percent:.2}"));
+        lines.add("master_sync_last_io_seconds_ago", transfer.last_io_seconds);
     }
     if !primary.is_up {
         let down = link.and_then(|link| link.down_seconds);
