@@ -288,7 +288,7 @@ impl Saves {
         let running = since.map(|since| time::monotonic().since(since) / 1000);
         SaveFacts {
             changes: dirty(server).saturating_sub(state.saved_dirty),
-            running: running.or(walk.map(|_| 0)),
+            running: running.or(progress.is_for_replicas().then_some(0)),
             keys: walk.unwrap_or_default(),
             bytes: progress.bytes(),
             seconds_left,

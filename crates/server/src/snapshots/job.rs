@@ -162,7 +162,8 @@ impl Job {
     ) {
         let dbs = 0..self.engine.keyspace.databases();
         let counted = self.engine.keyspace.enter(thread).count(dbs, &Patience::none());
-        progress.begin(counted.iter().map(|db| db.keys as u64).sum());
+        let is_for_replicas = self.sinks.iter().any(|sink| sink.is_for_replicas());
+        progress.begin(counted.iter().map(|db| db.keys as u64).sum(), is_for_replicas);
         let complete = self.walk(thread, others_wait, progress);
         progress.end();
         self.sinks.iter_mut().for_each(|sink| sink.end(complete));

@@ -11,6 +11,7 @@ const TELL_EVERY: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(crate) struct Progress {
     is_running: AtomicBool,
+    is_for_replicas: AtomicBool,
     keys: AtomicU64,
     total: AtomicU64,
     bytes: AtomicU64,
@@ -20,12 +21,13 @@ pub(crate) struct Progress {
 
 impl Progress {
     /// A walk over so many keys begins.
-    pub(super) fn begin(&self, total: u64) {
+    pub(super) fn begin(&self, total: u64, is_for_replicas: bool) {
         let now = Instant::now();
         self.keys.store(0, Relaxed);
         self.bytes.store(0, Relaxed);
         self.total.store(total, Relaxed);
         *self.since.lock() = Some((now, now));
+        self.is_for_replicas.store(is_for_replicas, Relaxed);
         self.is_running.store(true, Relaxed);
     }
 
@@ -60,6 +62,11 @@ impl Progress {
         };
         let per_key = started.elapsed().as_secs_f64() / keys as f64;
         (per_key * total.saturating_sub(keys) as f64).ceil() as u64
+    }
+
+    /// Whether a walk is under way that began for a full synchronisation.
+    pub(crate) fn is_for_replicas(&self) -> bool {
+        self.is_running.load(Relaxed) && self.is_for_replicas.load(Relaxed)
     }
 
     /// The walk has ended.

@@ -63,6 +63,11 @@ pub(super) trait Sink {
         false
     }
 
+    /// Whether the payload is that of a full synchronisation.
+    fn is_for_replicas(&self) -> bool {
+        false
+    }
+
     /// Whether the payload is only translated into commands.
     fn is_for_commands(&self) -> bool {
         false
@@ -80,6 +85,10 @@ pub(super) trait Sink {
 
 /// A replica that reads as the walk goes on.
 impl Sink for Arc<Pipe> {
+    fn is_for_replicas(&self) -> bool {
+        !self.for_commands
+    }
+
     fn is_for_commands(&self) -> bool {
         self.for_commands
     }
@@ -160,6 +169,10 @@ impl SpoolSink {
 }
 
 impl Sink for SpoolSink {
+    fn is_for_replicas(&self) -> bool {
+        true
+    }
+
     fn version(&self) -> Option<Version> {
         self.pipes.iter().map(|pipe| pipe.version).min()
     }

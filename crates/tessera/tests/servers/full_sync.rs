@@ -439,3 +439,15 @@ fn a_load_shows_its_progress_on_a_replica_and_at_the_start() {
     await_link(&replica);
     assert!(!replica.say("INFO persistence").text().contains("loading_loaded"));
 }
+
+#[test]
+fn a_walk_for_a_replica_counts_as_a_background_save_and_a_rewrite_does_not() {
+    for (request, counts) in [("BGREWRITEAOF\r\n", "0"), ("PSYNC ? -1\r\n", "1")] {
+        let (_temp, server) = start(&["--rdb-key-save-delay", "100000000"]);
+        let mut wire = server.wire();
+        ok(&mut wire, "SET k v");
+        wire.send(request.as_bytes()).expect("it is connected");
+        await_info(&server, "persistence", "current_save_keys_processed", "1");
+        assert_eq!(server.wire().info("persistence", "rdb_bgsave_in_progress"), counts);
+    }
+}
