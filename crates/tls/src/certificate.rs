@@ -1,15 +1,15 @@
 //! The contents of a certificate: its subject, its expiry and its key.
 
 use rustls::pki_types::CertificateDer;
-use x509_cert::der::asn1::AnyRef;
+use x509_cert::der::asn1::{AnyRef, ObjectIdentifier};
 use x509_cert::der::oid::db::{rfc4519, rfc5280};
 use x509_cert::der::{Decode, Encode, Error, Reader, SliceReader};
-use x509_cert::ext::pkix::SubjectAltName;
 use x509_cert::ext::pkix::name::GeneralName;
+use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, KeyUsage, SubjectAltName};
 use x509_cert::{Version, certificate::CertificateInner};
 
 /// A certificate that can be read.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Certificate {
     inner: CertificateInner,
 }
@@ -70,6 +70,29 @@ impl Certificate {
     /// before 3.4 are.
     pub(crate) fn is_of_version_1(&self) -> bool {
         self.inner.tbs_certificate.version == Version::V1
+    }
+
+    /// Whether it names its own subject as its issuer.
+    pub(crate) fn is_self_issued(&self) -> bool {
+        self.inner.tbs_certificate.issuer == self.inner.tbs_certificate.subject
+    }
+
+    /// Whether its key may sign certificates (RFC 5280, sections 4.2.1.3 and 4.2.1.9). Version 1
+    /// cannot say so. There a root may, as in OpenSSL.
+    pub(crate) fn may_issue(&self) -> bool {
+        if self.is_of_version_1() {
+            return self.is_self_issued();
+        }
+        let tbs = &self.inner.tbs_certificate;
+        let usage = tbs.get::<KeyUsage>();
+        matches!(tbs.get(), Ok(Some((_, BasicConstraints { ca: true, .. }))))
+            && usage.is_ok_and(|usage| usage.is_none_or(|(_, usage)| usage.key_cert_sign()))
+    }
+
+    /// Whether it may be used for a purpose (RFC 5280, section 4.2.1.12).
+    pub(crate) fn is_for(&self, purpose: ObjectIdentifier) -> bool {
+        let usage = self.inner.tbs_certificate.get::<ExtendedKeyUsage>();
+        usage.is_ok_and(|usage| usage.is_none_or(|(_, usage)| usage.0.contains(&purpose)))
     }
 
     /// The issuer's name, as bytes: the sequence's content.

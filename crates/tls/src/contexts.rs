@@ -1,5 +1,6 @@
 //! The `tls-*` directives as connections begin with them.
 
+use crate::authorities::Authorities;
 use crate::verify::Verifier;
 use crate::{Certificate, choice, keys};
 use rustls::client::Resumption;
@@ -9,7 +10,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::server::{NoClientAuth, NoServerSessionStorage, ProducesTickets};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::ticketer::TicketRotator;
-use rustls::{ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion};
+use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
 use std::sync::Arc;
 use tessera_config::table::tls::{Tls, TlsAuthClients};
 use tessera_config::value::Secret;
@@ -99,18 +100,16 @@ impl Contexts {
         basis.provider.secure_random.fill(&mut [0]).map_err(|error| unusable(error.into()))?;
 
         let newest = authorities.as_ref().and_then(|found| found.first_to_expire());
-        let authorities = authorities.map(|found| Arc::new(found.store));
-        let verifier = |must| -> Result<Option<Arc<Verifier>>, SetupError> {
-            let Some(authorities) = &authorities else { return Ok(None) };
-            let verifier = Verifier::new(Arc::clone(authorities), must);
-            verifier.map(Arc::new).map(Some).map_err(SetupError::Choice)
-        };
+        let mut warnings: Vec<String> = basis.missing.iter().map(|name| warning(name)).collect();
+        warnings.extend(authorities.iter().flat_map(|found| found.warnings.clone()));
+        let authorities = authorities.map(Arc::new);
+        let verifier = |must| authorities.clone().map(|all| Arc::new(Verifier::new(all, must)));
         let of_clients = match tls.auth_clients {
             TlsAuthClients::No => None,
-            TlsAuthClients::Optional => verifier(false)?,
-            TlsAuthClients::Yes => verifier(true)?,
+            TlsAuthClients::Optional => verifier(false),
+            TlsAuthClients::Yes => verifier(true),
         };
-        let of_peers = verifier(true)?;
+        let of_peers = verifier(true);
         let outgoing = other.as_ref().unwrap_or(&own);
         let certificate = |identity: &CertifiedKey| Certificate::read(&identity.cert[0]).ok();
         Ok(Contexts {
@@ -126,7 +125,7 @@ impl Contexts {
                 .transpose()?
                 .map(Arc::new),
             certificates: [certificate(&own), certificate(outgoing), newest],
-            warnings: basis.missing.iter().map(|name| warning(name)).collect(),
+            warnings,
         })
     }
 
@@ -296,27 +295,6 @@ fn load<T>(
     })
 }
 
-/// The trusted authorities.
-pub(crate) struct Authorities {
-    pub(crate) store: RootCertStore,
-    certificates: Vec<CertificateDer<'static>>,
-}
-
-impl Authorities {
-    fn add(&mut self, certificate: CertificateDer<'static>) -> Result<(), String> {
-        if !self.certificates.contains(&certificate) {
-            self.store.add(certificate.clone()).map_err(|error| error.to_string())?;
-            self.certificates.push(certificate);
-        }
-        Ok(())
-    }
-
-    fn first_to_expire(&self) -> Option<Certificate> {
-        let all = self.certificates.iter().filter_map(|one| Certificate::read(one).ok());
-        all.min_by_key(|one| *one.validity().end())
-    }
-}
-
 const AUTHORITIES: &str = "CA certificate(s)";
 
 /// The authorities of `tls-ca-cert-file` and `tls-ca-cert-dir`; `None`: neither is given.
@@ -325,7 +303,7 @@ pub(crate) fn authorities(tls: &Tls, files: &dyn Files) -> Result<Option<Authori
     if file.is_empty() && directory.is_empty() {
         return Ok(None);
     }
-    let mut found = Authorities { store: RootCertStore::empty(), certificates: Vec::new() };
+    let mut found = Authorities::default();
     if !file.is_empty() {
         load(files, AUTHORITIES, file, |text| {
             keys::certificates(text)?.into_iter().try_for_each(|one| found.add(one))
@@ -341,7 +319,7 @@ pub(crate) fn authorities(tls: &Tls, files: &dyn Files) -> Result<Option<Authori
                 let _ = found.add(one);
             });
         }
-        if found.certificates.is_empty() {
+        if found.is_empty() {
             return Err(failed("no file in it holds a certificate in PEM".to_owned()));
         }
     }

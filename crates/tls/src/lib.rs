@@ -11,6 +11,7 @@
 //! Deliberately not here: sockets, files ([`Files`] is an argument), threads, and who a client may
 //! be (`engine`). There are no versions before TLS 1.2, no renegotiation and no compression.
 
+mod authorities;
 mod certificate;
 mod choice;
 mod contexts;

@@ -23,8 +23,8 @@ pub fn tool_config(
     let verifier: Arc<dyn ServerCertVerifier> = match trusts_all {
         true => Arc::new(Anybody),
         false => {
-            let trusted = authorities(tls, files)?.ok_or(SetupError::NoAuthority)?.store;
-            Arc::new(Verifier::new(Arc::new(trusted), true).map_err(SetupError::Choice)?)
+            let trusted = authorities(tls, files)?.ok_or(SetupError::NoAuthority)?;
+            Arc::new(Verifier::new(Arc::new(trusted), true))
         }
     };
     let basis = basis(tls)?;

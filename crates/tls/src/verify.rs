@@ -3,11 +3,17 @@
 //! Redis and Valkey use this rule, also between nodes, whose addresses change. webpki verifies the
 //! certificates, but refuses those of version 1. Many Redis installations have them, because
 //! OpenSSL made them by default. They are verified here, if an authority has signed them directly.
+//!
+//! A peer may also show a self-signed certificate that is itself among the authorities. Like every
+//! peer, it must then sign the handshake with the key of that certificate.
 
+use crate::authorities::Authorities;
 use crate::certificate::{Certificate, signed_part};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{
+    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+};
 use rustls::pki_types::{CertificateDer, ServerName, TrustAnchor, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
@@ -16,48 +22,45 @@ use rustls::{
     SignatureScheme,
 };
 use std::sync::Arc;
-use x509_cert::der::asn1::{AnyRef, BitStringRef};
+use x509_cert::der::asn1::{AnyRef, BitStringRef, ObjectIdentifier};
+use x509_cert::der::oid::db::rfc5280::{ID_KP_CLIENT_AUTH, ID_KP_SERVER_AUTH};
 use x509_cert::der::{Decode, Reader, SliceReader};
 
 /// Verifies the certificates of clients and of servers.
 #[derive(Debug)]
 pub(crate) struct Verifier {
-    authorities: Arc<RootCertStore>,
+    authorities: Arc<Authorities>,
+    provider: Arc<CryptoProvider>,
     algorithms: WebPkiSupportedAlgorithms,
-    /// webpki's, for clients.
-    clients: Arc<dyn ClientCertVerifier>,
+    is_mandatory: bool,
 }
 
 impl Verifier {
-    /// Trusts these authorities. `must`: a client without a certificate is refused.
-    ///
-    /// # Errors
-    /// If there are no authorities.
-    pub(crate) fn new(authorities: Arc<RootCertStore>, must: bool) -> Result<Verifier, String> {
+    /// Trusts these authorities. `is_mandatory`: a client without a certificate is refused.
+    pub(crate) fn new(authorities: Arc<Authorities>, is_mandatory: bool) -> Verifier {
         let provider = Arc::new(crate::provider());
         let algorithms = provider.signature_verification_algorithms;
-        let clients =
-            WebPkiClientVerifier::builder_with_provider(Arc::clone(&authorities), provider)
-                // Clients are not told the authorities' names, as elsewhere: some would then keep
-                // a certificate to themselves whose chain they do not have.
-                .clear_root_hint_subjects();
-        let clients = if must { clients } else { clients.allow_unauthenticated() };
-        let clients = clients.build().map_err(|error| error.to_string())?;
-        Ok(Verifier { authorities, algorithms, clients })
+        Verifier { authorities, provider, algorithms, is_mandatory }
     }
 
-    /// Accepts webpki's verdict on a certificate, unless the certificate is of version 1.
-    fn or_old<T>(
+    /// Verifies a peer's certificate. `webpki` judges it by the issuers that count now, unless it
+    /// is a configured self-signed one, or of version 1.
+    fn verify(
         &self,
-        said: Result<T, Error>,
-        good: impl FnOnce() -> T,
         certificate: &CertificateDer<'_>,
+        purpose: ObjectIdentifier,
         now: UnixTime,
-    ) -> Result<T, Error> {
-        said.or_else(|error| match Certificate::read(certificate) {
-            Ok(old) if old.is_of_version_1() => {
-                self.verify_old(&old, certificate, now).map(|()| good())
-            }
+        webpki: impl FnOnce(Arc<RootCertStore>) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        if let Some(configured) = self.authorities.self_signed(certificate) {
+            return match configured.is_for(purpose) {
+                true => check_validity(configured, now),
+                false => Err(CertificateError::InvalidPurpose.into()),
+            };
+        }
+        let issuers = Arc::new(self.authorities.issuers(now));
+        webpki(Arc::clone(&issuers)).or_else(|error| match Certificate::read(certificate) {
+            Ok(old) if old.is_of_version_1() => self.verify_old(&old, certificate, &issuers, now),
             _ => Err(error),
         })
     }
@@ -67,15 +70,10 @@ impl Verifier {
         &self,
         old: &Certificate,
         bytes: &CertificateDer<'_>,
+        issuers: &RootCertStore,
         now: UnixTime,
     ) -> Result<(), Error> {
-        let validity = old.validity();
-        if now.as_secs() < *validity.start() {
-            return Err(CertificateError::NotValidYet.into());
-        }
-        if now.as_secs() > *validity.end() {
-            return Err(CertificateError::Expired.into());
-        }
+        check_validity(old, now)?;
         let unreadable = |_| Error::from(CertificateError::BadEncoding);
         let issuer = old.issuer().map_err(unreadable)?;
         let algorithm = old.signature_algorithm().map_err(unreadable)?;
@@ -84,7 +82,7 @@ impl Verifier {
         let may_sign = |one: &&TrustAnchor<'_>| {
             one.subject.as_ref() == issuer && one.name_constraints.is_none()
         };
-        let mut authorities = self.authorities.roots.iter().filter(may_sign);
+        let mut authorities = issuers.roots.iter().filter(may_sign);
         let has_signed = |authority: &TrustAnchor<'_>| {
             let key = authority_key(authority);
             key.is_some_and(|(key_algorithm, key)| {
@@ -162,6 +160,17 @@ impl Verifier {
     }
 }
 
+fn check_validity(certificate: &Certificate, now: UnixTime) -> Result<(), Error> {
+    let validity = certificate.validity();
+    if now.as_secs() < *validity.start() {
+        return Err(CertificateError::NotValidYet.into());
+    }
+    if now.as_secs() > *validity.end() {
+        return Err(CertificateError::Expired.into());
+    }
+    Ok(())
+}
+
 /// An authority's public key: its algorithm, and the key itself.
 fn authority_key<'a>(authority: &'a TrustAnchor<'_>) -> Option<(&'a [u8], &'a [u8])> {
     let mut parts = SliceReader::new(authority.subject_public_key_info.as_ref()).ok()?;
@@ -171,16 +180,14 @@ fn authority_key<'a>(authority: &'a TrustAnchor<'_>) -> Option<(&'a [u8], &'a [u
 }
 
 impl ClientCertVerifier for Verifier {
-    fn offer_client_auth(&self) -> bool {
-        self.clients.offer_client_auth()
-    }
-
     fn client_auth_mandatory(&self) -> bool {
-        self.clients.client_auth_mandatory()
+        self.is_mandatory
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.clients.root_hint_subjects()
+        // Clients are not told the authorities' names, as elsewhere: some would then keep a
+        // certificate to themselves whose chain they do not have.
+        &[]
     }
 
     fn verify_client_cert(
@@ -189,8 +196,14 @@ impl ClientCertVerifier for Verifier {
         chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let said = self.clients.verify_client_cert(certificate, chain, now);
-        self.or_old(said, ClientCertVerified::assertion, certificate, now)
+        self.verify(certificate, ID_KP_CLIENT_AUTH, now, |issuers| {
+            let provider = Arc::clone(&self.provider);
+            let webpki = WebPkiClientVerifier::builder_with_provider(issuers, provider).build();
+            // Building fails only if there are no issuers.
+            let webpki = webpki.map_err(|_| CertificateError::UnknownIssuer)?;
+            webpki.verify_client_cert(certificate, chain, now).map(|_| ())
+        })?;
+        Ok(ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -225,12 +238,11 @@ impl ServerCertVerifier for Verifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let said = ParsedCertificate::try_from(certificate).and_then(|parsed| {
-            let (authorities, all) = (&self.authorities, self.algorithms.all);
-            verify_server_cert_signed_by_trust_anchor(&parsed, authorities, chain, now, all)
-        });
-        let said = said.map(|()| ServerCertVerified::assertion());
-        self.or_old(said, ServerCertVerified::assertion, certificate, now)
+        self.verify(certificate, ID_KP_SERVER_AUTH, now, |issuers| {
+            let (parsed, all) = (ParsedCertificate::try_from(certificate)?, self.algorithms.all);
+            verify_server_cert_signed_by_trust_anchor(&parsed, &issuers, chain, now, all)
+        })?;
+        Ok(ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(

@@ -55,14 +55,21 @@ pub(crate) struct Authority(CertifiedIssuer<'static, KeyPair>);
 impl Authority {
     /// A new one, with its certificate in `ca.crt`.
     pub(crate) fn new() -> (Authority, InMemory) {
+        Authority::with(|_| {})
+    }
+
+    /// The same with a change to its certificate. Its key is in `ca.key`.
+    pub(crate) fn with(change: impl FnOnce(&mut CertificateParams)) -> (Authority, InMemory) {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name = rcgen::DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, "the authority");
+        change(&mut params);
         let key = KeyPair::generate().expect("a key");
         let authority = CertifiedIssuer::self_signed(params, key).expect("a certificate");
         let mut files = InMemory::default();
         files.insert("ca.crt", authority.pem());
+        files.insert("ca.key", authority.key().serialize_pem());
         (Authority(authority), files)
     }
 
@@ -122,6 +129,19 @@ impl Authority {
         let text = pem::encode_string("CERTIFICATE", LineEnding::LF, &bytes);
         files.insert(&format!("{name}.crt"), text.expect("it has a form"));
         files.insert(&format!("{name}.key"), key.serialize_pem());
+    }
+
+    /// Writes `ca.crt` anew as a certificate of version 1 that names this issuer.
+    pub(crate) fn make_version_1(&self, issuer: &str, files: &mut InMemory) {
+        let mut own = CertificateInner::<Rfc5280>::from_der(self.0.der()).expect("a certificate");
+        let tbs = &mut own.tbs_certificate;
+        (tbs.version, tbs.extensions) = (Version::V1, None);
+        tbs.issuer = Name::from_str(issuer).expect("a name");
+        let signature = self.0.key().sign(&tbs.to_der().expect("it has a form")).expect("signed");
+        own.signature = BitString::from_bytes(&signature).expect("whole bytes");
+        let bytes = own.to_der().expect("it has a form");
+        let text = pem::encode_string("CERTIFICATE", LineEnding::LF, &bytes);
+        files.insert("ca.crt", text.expect("it has a form"));
     }
 
     /// Encrypts `name.key` as `openssl pkcs8 -topk8` does.

@@ -2,6 +2,7 @@
 //! who have a certificate of the same authority.
 
 mod authority;
+mod trust;
 
 use authority::{Authority, InMemory};
 use proptest::prelude::*;
