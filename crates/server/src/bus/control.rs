@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Acquire;
 use std::time::Duration;
 use tessera_cluster::{Effect, Event, LinkDownReason, LinkId, NodesConf, PrimaryLink};
+use tessera_config::Config;
 use tessera_config::table::cluster::ClusterConfigSave;
 use tessera_engine::Mode;
 use tessera_replication::PingSchedule;
@@ -43,6 +44,8 @@ pub(crate) struct Control {
     /// Its shard of the world lock.
     thread: usize,
     links: HashMap<LinkId, Link>,
+    /// The configuration against which the links were last checked.
+    checked_by: Arc<Config>,
     strangers: Strangers,
     inbox: Inbox,
     handshakes: link::Turnstile,
@@ -97,6 +100,7 @@ impl Control {
         let period = u64::from(server.engine.config().replication.repl_ping_replica_period) * 1000;
         let now = time::monotonic();
         let control = Control {
+            checked_by: server.engine.config(),
             server,
             thread,
             links: HashMap::new(),
@@ -139,6 +143,7 @@ impl Control {
         while !self.quit.is_set() {
             self.server.halt.wait();
             if let Some(cluster) = &cluster {
+                self.close_revoked_links(cluster);
                 cluster.pass_on_published();
             }
             self.work();
@@ -150,6 +155,8 @@ impl Control {
             tokio::select! {
                 first = arriving.recv() => {
                     if let (Some(cluster), Some(first)) = (&cluster, first) {
+                        // The configuration may have changed during the wait.
+                        self.close_revoked_links(cluster);
                         self.pass_on(cluster, first.event);
                         // It takes only so many: a flood of packets must not keep it from
                         // everything else.
@@ -196,6 +203,21 @@ impl Control {
             (Verdict::Drop, _) => {}
             _ => cluster.event(event),
         }
+    }
+
+    /// Closes the links that `cluster-bus-secret` and `cluster-bus-trusted` no longer admit. The
+    /// core ignores their packets that are still queued, and connects to its nodes again.
+    fn close_revoked_links(&mut self, cluster: &ClusterHandle) {
+        let config = self.server.engine.config();
+        if Arc::ptr_eq(&config, &self.checked_by) {
+            return;
+        }
+        let revoked = self.links.iter().filter(|(_, link)| !link.admission.holds(&config));
+        let revoked: Vec<LinkId> = revoked.map(|(id, _)| *id).collect();
+        for link in revoked {
+            self.pass_on(cluster, Event::LinkDown { link, reason: LinkDownReason::Other });
+        }
+        self.checked_by = config;
     }
 
     /// Milliseconds until something is due.

@@ -3,7 +3,7 @@
 //! With `tls-cluster` a link begins with a TLS handshake, in which both nodes show a certificate.
 //! With `cluster-bus-secret` they then prove that they know the same secret (`secret.rs`).
 
-use super::secret::{Greeting, Seals};
+use super::secret::{Admission, Greeting, Seals};
 use crate::logging::limited;
 use crate::outgoing::Route;
 use std::collections::BTreeMap;
@@ -76,6 +76,7 @@ impl Inbox {
 
 /// A link's task, and the queue to its peer.
 pub(super) struct Link {
+    pub(super) admission: Admission,
     queue: mpsc::UnboundedSender<Arc<[u8]>>,
     waiting: Arc<AtomicUsize>,
     /// Whether the node at the other end is known.
@@ -132,7 +133,7 @@ impl Drop for Link {
 }
 
 /// A link whose task is made of the bytes that it is to send.
-fn link<F>(serve: impl FnOnce(Outgoing) -> F) -> Link
+fn link<F>(admission: Admission, serve: impl FnOnce(Outgoing) -> F) -> Link
 where
     F: Future<Output = ()> + Send + 'static,
 {
@@ -140,7 +141,7 @@ where
     let waiting = Arc::new(AtomicUsize::new(0));
     let (known, is_known) = watch::channel(false);
     let outgoing = Outgoing { to_send, waiting: Arc::clone(&waiting), is_known };
-    Link { queue, waiting, known, task: tokio::spawn(serve(outgoing)) }
+    Link { admission, queue, waiting, known, task: tokio::spawn(serve(outgoing)) }
 }
 
 /// The task's end of a [`Link`].
@@ -158,7 +159,7 @@ pub(super) fn open(
     tls: Option<Arc<ClientConfig>>,
     greeting: Option<Greeting>,
 ) -> Link {
-    link(move |outgoing| async move {
+    link(Admission::of(route.peer.ip(), greeting.as_ref()), move |outgoing| async move {
         let connected = route.connect().await.and_then(|socket| {
             let local = socket.local_addr()?;
             let _ = socket.set_nodelay(true);
@@ -258,7 +259,7 @@ pub(super) fn accepted(
     handshake: Option<(Arc<ServerConfig>, Turnstile)>,
     greeting: Option<Greeting>,
 ) -> Link {
-    link(move |outgoing| async move {
+    link(Admission::of(peer.ip(), greeting.as_ref()), move |outgoing| async move {
         let _ = socket.set_nodelay(true);
         let Some((tls, turnstile)) = handshake else {
             return be_greeted(id, peer, socket.into_split(), greeting, outgoing, inbox).await;

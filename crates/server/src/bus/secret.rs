@@ -94,6 +94,26 @@ impl Greeting {
     }
 }
 
+/// The terms on which a link was made.
+pub(super) struct Admission {
+    peer: IpAddr,
+    /// The secret that the peer had to prove, if any.
+    secret: Option<Vec<u8>>,
+}
+
+impl Admission {
+    pub(super) fn of(peer: IpAddr, greeting: Option<&Greeting>) -> Admission {
+        let demanding = greeting.filter(|greeting| !greeting.is_trusted);
+        Admission { peer, secret: demanding.map(|greeting| greeting.secret.clone()) }
+    }
+
+    /// Whether this configuration asks no proof of the peer, or the same as the link did.
+    pub(super) fn holds(&self, config: &Config) -> bool {
+        Greeting::with(self.peer, config)
+            .is_none_or(|now| now.is_trusted || self.secret == Some(now.secret))
+    }
+}
+
 async fn in_time(shaking: impl Future<Output = Result<Seals>>) -> Result<Seals> {
     match tokio::time::timeout(HANDSHAKE, shaking).await {
         Ok(shaken) => shaken,

@@ -2,7 +2,6 @@ use super::*;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Release;
 use tessera_cluster::Cluster;
-use tessera_config::Config;
 use tessera_engine::{Operation, SlotMigration};
 use tessera_log::ReplId;
 use tessera_slot::{NodeId, SlotSet};
@@ -20,6 +19,7 @@ fn control_with(mut config: Config) -> Control {
     let server = Server::without_threads(config, Some(Arc::clone(&cluster)));
     let applier = Applier::new(Arc::clone(&server), cluster);
     Control {
+        checked_by: server.engine.config(),
         server,
         thread: 0,
         links: HashMap::new(),

@@ -1,0 +1,69 @@
+//! Changes of `cluster-bus-secret` and `cluster-bus-trusted` in a cluster that runs.
+
+use crate::common::eventually;
+use crate::common::primaries::{await_well, id, join};
+use crate::common::server::Server;
+use std::time::Duration;
+
+const CLUSTER: [&str; 4] = ["--cluster-enabled", "yes", "--cluster-node-timeout", "3000"];
+
+fn set(nodes: &[Server], directive: &str, value: &str) {
+    for node in nodes {
+        assert_eq!(node.wire().ask(&["CONFIG", "SET", directive, value]).text(), "OK");
+    }
+}
+
+/// Waits until the cluster's table at this node has so many lines with a word.
+#[track_caller]
+fn await_count(node: &Server, word: &str, count: usize) {
+    eventually(word, || {
+        let table = node.say("CLUSTER NODES").text();
+        if table.matches(word).count() == count { Ok(()) } else { Err(table) }
+    });
+}
+
+#[test]
+fn a_node_that_is_no_longer_trusted_loses_its_links() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let nodes = [(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
+    set(&nodes[..1], "cluster-bus-trusted", "127.0.0.1");
+    set(&nodes[..1], "cluster-bus-secret", "a secret");
+    join(&nodes.each_ref());
+    set(&nodes[..1], "cluster-bus-trusted", "");
+    nodes.iter().for_each(|node| await_count(node, "fail", 1));
+}
+
+/// The procedure of docs/security.md.
+#[test]
+fn a_secret_is_introduced_and_changed_without_a_failover() {
+    // Given: three primaries, and a replica of the first.
+    let temp = tempfile::tempdir().expect("a directory");
+    let nodes = [(); 4].map(|()| Server::tessera(temp.path(), &CLUSTER));
+    let [primary, .., replica] = &nodes;
+    join(&nodes.each_ref()[..3]);
+    replica.say(&format!("CLUSTER MEET 127.0.0.1 {}", primary.port));
+    await_well(&nodes.each_ref());
+    assert_eq!(replica.say(&format!("CLUSTER REPLICATE {}", id(primary))).text(), "OK");
+    eventually("the replica is in sync", || {
+        let status = replica.wire().info("replication", "master_link_status");
+        if status == "up" { Ok(()) } else { Err(status) }
+    });
+
+    for secret in ["the first", "the second"] {
+        // When the primary alone has the new secret, for longer than the usual timeout.
+        set(&nodes, "cluster-node-timeout", "60000");
+        set(&nodes[..1], "cluster-bus-secret", secret);
+        await_count(primary, "disconnected", 3);
+        std::thread::sleep(Duration::from_secs(4));
+        assert_eq!(primary.say("SET b 1").text(), "OK");
+        set(&nodes[1..], "cluster-bus-secret", secret);
+        nodes.iter().for_each(|node| await_count(node, "disconnected", 0));
+        std::thread::sleep(Duration::from_secs(1));
+        set(&nodes, "cluster-node-timeout", "3000");
+
+        // Then it is still the primary when that timeout has passed again.
+        std::thread::sleep(Duration::from_secs(4));
+        await_well(&nodes.each_ref());
+        assert_eq!(primary.say("SET b 2").text(), "OK");
+    }
+}
