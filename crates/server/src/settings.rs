@@ -20,6 +20,7 @@ use rustix::fd::OwnedFd;
 use rustix::fs::{Mode as FileMode, OFlags, open, openat};
 use std::fs::File;
 use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -401,13 +402,27 @@ pub(crate) fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(format!(".tmp-{}", std::process::id()));
     let write = || {
-        let mut file = File::create(&temporary)?;
+        let mut file = create_like(temporary.as_ref(), path)?;
         file.write_all(text)?;
         file.sync_all()?;
         std::fs::rename(&temporary, path)?;
         path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
     };
     write().inspect_err(|_| drop(std::fs::remove_file(&temporary)))
+}
+
+/// Creates a file with the permissions of `model`. It is to hold secrets, so it is private until it
+/// has them, and stays so if there is no model.
+fn create_like(path: &Path, model: &Path) -> io::Result<File> {
+    // A file that a crash has left would keep its permissions.
+    let _ = std::fs::remove_file(path);
+    let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+    if let Ok(model) = std::fs::metadata(model) {
+        // The process may not be in that group, and some file systems have no permissions.
+        let _ = fchown(&file, None, Some(model.gid()));
+        let _ = file.set_permissions(model.permissions());
+    }
+    Ok(file)
 }
 
 /// The system's message for an error, without the error number that Rust appends.

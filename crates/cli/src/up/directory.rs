@@ -18,7 +18,7 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io::{Read as _, Write as _};
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -165,7 +165,7 @@ impl Directory {
             fs::create_dir_all(&files.dir).map_err(UpError::file(&files.dir))?;
             let metrics = plan.metrics_port(port).filter(|_| options.metrics);
             let text = node_config(port, metrics, secret.as_deref(), &files, &options.config);
-            fs::write(&files.config, text).map_err(UpError::file(&files.config))?;
+            write_config(&files.config, &text)?;
         }
         Ok(())
     }
@@ -194,6 +194,12 @@ impl Directory {
         let mut dirs = plan.ports().map(|port| self.node(port).dir).chain([certificates]);
         dirs.try_for_each(|dir| remove(&dir))
     }
+}
+
+/// Writes a new node's redis.conf. It holds secrets, so only its owner may read it.
+fn write_config(path: &Path, text: &str) -> Result<(), UpError> {
+    let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
+    file.and_then(|mut file| file.write_all(text.as_bytes())).map_err(UpError::file(path))
 }
 
 /// Removes a directory, if it is there.
@@ -248,7 +254,7 @@ impl Shared {
             remove(&files.dir)?;
             fs::create_dir_all(&files.dir).map_err(UpError::file(&files.dir))?;
             let text = config_like(&first, plan, port, &files);
-            fs::write(&files.config, text).map_err(UpError::file(&files.config))?;
+            write_config(&files.config, &text)?;
         }
         self.write(plan)
     }

@@ -1,6 +1,7 @@
 //! `tessera up` as a user runs it: what it prints, which signals end it, what it leaves behind.
 
 use std::io::{BufRead as _, BufReader};
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -428,4 +429,21 @@ fn many_processes_are_not_started_unasked() {
     assert_eq!(error, "error: this starts 800 processes; say --yes if that is what you want\n");
     assert_eq!(output.status.code(), Some(1));
     assert!(!temp.path().join("data").exists(), "nothing is made");
+}
+
+#[test]
+fn configurations_are_private_and_a_rewrite_keeps_their_mode() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let first = free_ports(4);
+    let up = Up::start(&[], temp.path(), Some(first), "out");
+    up.await_line("Connect with:");
+    let text = act(temp.path(), &["scale", "4"]);
+    let path = |port: u16| temp.path().join(format!("data/{port}/redis.conf"));
+    let mode = |port| path(port).metadata().expect(&text).permissions().mode() & 0o777;
+    assert_eq!([first, first + 3].map(mode), [0o600; 2]);
+    for kept in [0o600, 0o660] {
+        std::fs::set_permissions(path(first), PermissionsExt::from_mode(kept)).expect("it is ours");
+        assert_eq!(Wire::connect(first).expect("it listens").say("CONFIG REWRITE").text(), "OK");
+        assert_eq!(mode(first), kept);
+    }
 }
