@@ -5,7 +5,7 @@
 //! file below it. What the file names is looked at as a start would do it: directories,
 //! certificates and users.
 //!
-//! Not here: ports. Whether they are free is known when the server starts.
+//! Not here: whether ports are free. This is known when the server starts.
 
 use crate::information::Information;
 use crate::start::{default_config, read_include};
@@ -73,6 +73,8 @@ fn check_file(path: &str) -> Report {
     errors.extend(check_renamed(&checked.config.renamed_commands).err());
     errors.extend(wrong_users(&checked));
     errors.extend(beyond_the_text(&checked));
+    errors.extend(missing_directories(&checked));
+    errors.extend(wrong_ports(&checked));
     errors.sort_by_key(|error| (error.source_name.clone(), error.line_number));
     Report { errors, warnings: checked.ineffective() }
 }
@@ -111,10 +113,52 @@ fn beyond_the_text(checked: &Checked) -> Vec<ParseError> {
         let why = "the bus port would be too high: it is the port plus 10000 unless 'cluster-port' is set";
         refuse("port", anyhow::Error::msg(why));
     }
-    let logfile = &config.general.logfile;
-    let folder = Path::new(logfile).parent().filter(|folder| !folder.as_os_str().is_empty());
-    if let Some(folder) = folder.filter(|folder| !folder.is_dir()) {
-        refuse("logfile", anyhow::anyhow!("there is no directory {}", folder.display()));
+    errors
+}
+
+/// The files that a server could not create. Their paths start at `dir`, which must be entered.
+fn missing_directories(checked: &Checked) -> Vec<ParseError> {
+    let Config { general, network, cluster, .. } = &checked.config;
+    let files = [
+        ("logfile", &general.logfile),
+        ("unixsocket", &network.unixsocket),
+        ("admin-socket", &network.admin_socket),
+    ];
+    let nodes = cluster.enabled.then_some(("cluster-config-file", &cluster.config_file));
+    let faults = files.into_iter().chain(nodes).filter_map(|(directive, path)| {
+        let folder = Path::new(path).parent().filter(|folder| !folder.as_os_str().is_empty());
+        let missing = folder.filter(|folder| !folder.is_dir())?;
+        Some(checked.refused(directive, format!("there is no directory {}", missing.display())))
+    });
+    faults.collect()
+}
+
+/// The ports that are used twice, and the lack of a place to listen.
+fn wrong_ports(checked: &Checked) -> Vec<ParseError> {
+    let Config { network, tls, observe, cluster, .. } = &checked.config;
+    let nowhere = |directive| checked.refused(directive, "Configured to not listen anywhere");
+    if network.bind.0.is_empty() {
+        let needs_address = cluster.enabled || network.unixsocket.is_empty();
+        return needs_address.then(|| nowhere("bind")).into_iter().collect();
+    }
+    let mut errors = Vec::new();
+    if network.port == 0 && tls.port == 0 && network.unixsocket.is_empty() && !cluster.enabled {
+        errors.push(nowhere("port"));
+    }
+    let bus_port = crate::bus::cluster_config(&checked.config).bus_port();
+    let ports = [
+        ("port", network.port),
+        ("tls-port", tls.port),
+        ("cluster-port", if cluster.enabled { bus_port } else { 0 }),
+        ("admin-port", network.admin_port),
+        ("metrics-port", observe.metrics_port),
+    ];
+    for (at, &(directive, port)) in ports.iter().enumerate() {
+        if port != 0
+            && let Some((other, _)) = ports[..at].iter().find(|(_, taken)| *taken == port)
+        {
+            errors.push(checked.refused(directive, format!("'{other}' uses {port} already")));
+        }
     }
     errors
 }

@@ -191,6 +191,29 @@ fn a_configuration_is_checked_as_a_whole_with_the_line_of_each_problem() {
 }
 
 #[test]
+fn a_check_finds_ports_and_paths_with_which_no_server_starts() {
+    let temp = tempfile::tempdir().expect("a directory");
+    std::fs::create_dir_all(temp.path().join("data/run")).expect("writable");
+    for (lines, error) in [
+        ("port 0", Some("Configured to not listen anywhere")),
+        ("bind \"\"", Some("Configured to not listen anywhere")),
+        ("admin-port 6379", Some("'port' uses 6379 already")),
+        ("metrics-port 6379", Some("'port' uses 6379 already")),
+        ("metrics-port 16379\ncluster-enabled yes", Some("'cluster-port' uses 16379 already")),
+        ("unixsocket gone/s", Some("there is no directory gone")),
+        ("admin-socket gone/s", Some("there is no directory gone")),
+        ("cluster-config-file gone/n\ncluster-enabled yes", Some("there is no directory gone")),
+        ("cluster-config-file gone/n\nmetrics-port 16379", None),
+        ("port 0\nunixsocket run/s\ndir data", None),
+    ] {
+        std::fs::write(temp.path().join("a.conf"), lines).expect("writable");
+        let (status, text) = run_to_end(&["--check-config", "a.conf"], temp.path());
+        assert_eq!(status.code(), Some(error.is_some().into()), "{lines}: {text}");
+        assert!(error.is_none_or(|why| text.contains(&format!(":1: error: {why}"))), "{text}");
+    }
+}
+
+#[test]
 fn the_reference_of_all_directives_is_a_good_file() {
     let temp = tempfile::tempdir().expect("a directory");
     let (status, text) = run_to_end(&["--default-config"], temp.path());
