@@ -10,6 +10,7 @@
 
 use super::Cluster;
 use crate::Now;
+use crate::node::Node;
 use crate::slot_sets::minus;
 use tessera_slot::{Millis, NodeId, SlotSet};
 
@@ -91,6 +92,27 @@ impl Cluster {
         self.around.set_now(now);
         self.ping(node);
         self.settle();
+    }
+
+    /// Pings the voters. [`Cluster::majority_answered_at`] shows their answers.
+    pub fn ask_voters(&mut self, now: Now) {
+        self.around.set_now(now);
+        self.ping_all(Node::is_voter);
+        self.settle();
+    }
+
+    /// The latest time since which a majority of the voters has answered pings, by the monotonic
+    /// clock. This node counts as answering `now`. `None` if there is no such time, or if this node
+    /// may have missed a failover.
+    pub fn majority_answered_at(&self, now: Now) -> Option<Millis> {
+        if self.is_behind() {
+            return None;
+        }
+        let own = self.nodes.me().is_voter().then_some(now.mono);
+        let voters = self.nodes.others().filter(|node| node.is_voter());
+        let mut answers: Vec<_> = voters.filter_map(|node| node.pong_received).chain(own).collect();
+        answers.sort_unstable();
+        answers.into_iter().nth_back(self.nodes.quorum() - 1)
     }
 
     /// When a node last answered a ping, by the monotonic clock; `None`: never.

@@ -10,6 +10,10 @@
 //!                                                       └─► in doubt ─► it has them, or they stay
 //! ```
 //!
+//! Before it holds writes back, the source waits until a majority of the voters answers its pings.
+//! A majority that is cut off elects the source's replica, and the target's claim could later
+//! delete that replica's writes.
+//!
 //! As long as the target may not claim the slots, whatever goes wrong ends the migration, and
 //! writes go on here. Once it may, it can have claimed them without this node having heard of it.
 //! So writes stay held back until this node knows, or the target's permission has run out. Before
@@ -28,6 +32,10 @@ const PROMPT: u64 = 5;
 /// How long a target that answers later is waited for, milliseconds. Valkey answers once a second,
 /// whatever it has run.
 const LATE_PATIENCE: u64 = 1000;
+/// How often the voters are pinged before the pause, in milliseconds.
+const ASK_VOTERS_EVERY: u64 = 100;
+/// How long a voter's answer counts, in milliseconds.
+const ANSWER_LASTS: u64 = 2 * ASK_VOTERS_EVERY;
 /// How long after the grant a target that is silent may still claim the slots, in milliseconds.
 const LAST_CLAIM: u64 = GRANT_LASTS + 500;
 /// How many answers of the target over the cluster bus are waited for. The second is one to a
@@ -38,6 +46,8 @@ const ANSWERS: u8 = 2;
 const UNPAUSED: &str = "Unpaused before migration completed";
 /// The message of a migration whose slots another node has got.
 const LOST: &str = "Slots are no longer owned by myself";
+/// The message of a migration whose source is cut off.
+const NO_MAJORITY: &str = "Unable to reach the majority of the primaries";
 
 /// A message from the target.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -147,6 +157,9 @@ pub struct SourceView {
     pub may_pause: bool,
     /// When the target has last answered over the cluster bus, by the monotonic clock.
     pub answered: Option<Millis>,
+    /// Since when a majority of the voters has answered pings, by the monotonic clock. It is needed
+    /// only while [`SlotSource::is_asking_voters`].
+    pub majority_answered: Option<Millis>,
     /// `repl-timeout`, in milliseconds.
     pub silence: u64,
     /// Bytes that the target may lack when writes are held back.
@@ -186,6 +199,8 @@ pub enum SourceOrder {
     Hold,
     /// Ask the target over the cluster bus what it claims.
     Ask,
+    /// Ping the voters over the cluster bus.
+    AskVoters,
     /// Claim this node's slots by an epoch that beats a claim of the target. If the cluster core
     /// refuses that, because it may not be up to date, it is ordered again.
     Reclaim,
@@ -253,6 +268,13 @@ enum Question {
     Reclaim,
 }
 
+/// When the voters were pinged, by the monotonic clock.
+#[derive(Clone, Copy, Debug)]
+struct Pings {
+    first: Millis,
+    last: Millis,
+}
+
 /// The source of a migration that its target has agreed to.
 #[derive(Clone, Debug)]
 pub struct SlotSource {
@@ -268,6 +290,8 @@ pub struct SlotSource {
     is_answered: bool,
     answer_time: u64,
     wants_pause: Option<Millis>,
+    /// `None` until the target is ready for the pause.
+    pings: Option<Pings>,
     wants_slots: bool,
     is_waiting_shown: bool,
 }
@@ -284,6 +308,7 @@ impl SlotSource {
             is_answered: true,
             answer_time: 0,
             wants_pause: None,
+            pings: None,
             wants_slots: false,
             is_waiting_shown: false,
         };
@@ -300,6 +325,11 @@ impl SlotSource {
     /// Whether writes are about to be held back, as soon as the target lacks little.
     pub fn is_catching_up(&self) -> bool {
         self.stage == Stage::Replicating && self.wants_pause.is_some()
+    }
+
+    /// Whether the voters were pinged, and the pause has not begun yet.
+    pub fn is_asking_voters(&self) -> bool {
+        self.stage == Stage::Replicating && self.pings.is_some()
     }
 
     /// Takes an event, and appends what is to be done.
@@ -400,7 +430,10 @@ impl SlotSource {
             self.say_alive(view.now, out);
         }
         match self.stage {
-            Stage::Replicating => self.pause_if_due(view, out),
+            Stage::Replicating => {
+                self.pause_if_due(view, out);
+                self.ask_voters_again(view, out)?;
+            }
             Stage::Paused(held) if self.wants_slots => {
                 self.stage = Stage::Granted { held, granted: view.now };
                 out.push(SourceOrder::Say("FAILOVER-GRANTED"));
@@ -438,7 +471,7 @@ impl SlotSource {
     }
 
     /// Holds writes back if the target wants that, lacks little, and runs what it gets without
-    /// delay.
+    /// delay. A majority must have answered since the target was first ready, and lately.
     fn pause_if_due(&mut self, view: &SourceView, out: &mut Vec<SourceOrder>) {
         let Some(since) = self.wants_pause else { return };
         if !std::mem::replace(&mut self.is_waiting_shown, true) {
@@ -450,11 +483,39 @@ impl SlotSource {
         let is_prompt = self.is_answered && self.answer_time <= PROMPT;
         let is_late = view.now.since(since) > LATE_PATIENCE;
         if view.lag <= view.may_lack && (is_prompt || is_late) {
-            self.stage = Stage::Draining(view.now);
-            out.push(SourceOrder::Hold);
+            let first = self.pings.map_or(view.now, |pings| pings.first);
+            let counts = |at| at >= first && view.now.since(at) <= ANSWER_LASTS;
+            if view.majority_answered.is_some_and(counts) {
+                self.stage = Stage::Draining(view.now);
+                out.push(SourceOrder::Hold);
+            } else if self.pings.is_none() {
+                self.pings = Some(Pings { first, last: first });
+                out.push(SourceOrder::AskVoters);
+            }
         } else if self.is_answered {
             self.say_alive(view.now, out);
         }
+    }
+
+    /// Keeps the voters' answers fresh until the pause, however long they travel. The wait for a
+    /// majority has a limit, because writers may be slowed down meanwhile.
+    fn ask_voters_again(
+        &mut self,
+        view: &SourceView,
+        out: &mut Vec<SourceOrder>,
+    ) -> Result<(), SourceEnd> {
+        let (Stage::Replicating, Some(pings)) = (&self.stage, &mut self.pings) else {
+            return Ok(());
+        };
+        let silent_since = view.majority_answered.map_or(pings.first, |at| at.max(pings.first));
+        if view.now.since(silent_since) > view.node_timeout + ANSWER_LASTS {
+            return Err(SourceEnd::failed(NO_MAJORITY));
+        }
+        if view.now.since(pings.last) >= ASK_VOTERS_EVERY {
+            pings.last = view.now;
+            out.push(SourceOrder::AskVoters);
+        }
+        Ok(())
     }
 
     /// Finds out whether the target has claimed the slots.

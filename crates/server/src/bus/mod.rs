@@ -223,6 +223,18 @@ impl ClusterHandle {
         self.hand_over(&mut core);
     }
 
+    /// Pings the voters.
+    pub(crate) fn ask_voters(&self) {
+        let mut core = self.core.lock();
+        core.ask_voters(crate::time::now());
+        self.hand_over(&mut core);
+    }
+
+    /// Since when a majority of the voters has answered, by the monotonic clock.
+    pub(crate) fn majority_answered_at(&self) -> Option<Millis> {
+        self.core.lock().majority_answered_at(crate::time::now())
+    }
+
     /// When a node last answered, by the monotonic clock.
     pub(crate) fn answered_at(&self, node: NodeId) -> Option<Millis> {
         self.core.lock().answered_at(node)

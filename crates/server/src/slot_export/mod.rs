@@ -263,6 +263,7 @@ impl<'a> Export<'a> {
                     cluster.ask(self.job.target);
                 }
             }
+            SourceOrder::AskVoters => self.server.cluster.as_ref()?.ask_voters(),
             SourceOrder::Reclaim => {
                 let cluster = self.server.cluster.as_ref()?;
                 return cluster.reclaim_slots().is_ok().then(|| {
@@ -298,6 +299,7 @@ impl<'a> Export<'a> {
         let routing = cluster.and_then(|cluster| cluster.routing());
         // Only then does it matter what the cluster core knows, which has a mutex.
         let in_doubt = cluster.filter(|_| !self.source.is_sending());
+        let asking = cluster.filter(|_| self.source.is_asking_voters());
         SourceView {
             now: time::monotonic(),
             holder: routing.map_or(Holder::Here, |view| self.job.holder(&view)),
@@ -305,6 +307,7 @@ impl<'a> Export<'a> {
             lag: self.lag(),
             may_pause: !server.engine.slot_migrations.prevents_pause.load(Relaxed),
             answered: in_doubt.and_then(|cluster| cluster.answered_at(self.job.target)),
+            majority_answered: asking.and_then(|cluster| cluster.majority_answered_at()),
             silence: u64::from(config.replication.repl_timeout) * 1000,
             may_lack: may_lack(config.cluster.slot_migration_max_failover_repl_bytes),
             longest_hold: u64::from(config.cluster.manual_failover_timeout),

@@ -231,6 +231,8 @@ impl Node {
         let view = self.host.noted().routing.clone();
         let unread = export.history.as_ref().map_or(0, |(reader, _)| reader.lag());
         let target = export.job.target;
+        let is_asking = export.source.as_ref().is_some_and(SlotSource::is_asking_voters);
+        let majority = self.host.with_core(|core, now| core.majority_answered_at(now));
         SourceView {
             now: ctx.now.mono,
             holder: view.map_or(Holder::Here, |view| export.job.holder(&view)),
@@ -238,6 +240,7 @@ impl Node {
             lag: unread + (export.writes.len() + export.queue.len()) as u64,
             may_pause: true,
             answered: self.host.with_core(|core, _| core.answered_at(target)).flatten(),
+            majority_answered: majority.flatten().filter(|_| is_asking),
             silence: self.options.repl_timeout,
             may_lack: may_lack(0),
             longest_hold: LONGEST_HOLD,
@@ -268,6 +271,9 @@ impl Node {
             }
             SourceOrder::Ask => {
                 self.host.with_core(|core, now| core.ask(now, export.job.target));
+            }
+            SourceOrder::AskVoters => {
+                self.host.with_core(|core, now| core.ask_voters(now));
             }
             SourceOrder::Reclaim => {
                 let reclaimed = self.host.with_core(|core, now| core.reclaim_slots(now));

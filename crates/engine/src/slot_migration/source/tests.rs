@@ -1,6 +1,6 @@
 //! The source's decisions, step by step.
 
-use super::SourceOrder::{Ask, End, Enter, Hold, Reclaim, Say};
+use super::SourceOrder::{Ask, AskVoters, End, Enter, Hold, Reclaim, Say};
 use super::*;
 
 /// A source with the moment that it sees.
@@ -18,6 +18,8 @@ impl Fixture {
             lag: 0,
             may_pause: true,
             answered: None,
+            // This answer never grows old.
+            majority_answered: Some(Millis(u64::MAX)),
             silence: 60_000,
             may_lack: 1000,
             longest_hold: 5000,
@@ -35,6 +37,16 @@ impl Fixture {
         let sent = fixture.tell(SourceEvent::SnapshotSent);
         assert_eq!(sent, [Say("SNAPSHOT-EOF"), Enter(Phase::Replicating)]);
         assert_eq!(fixture.hear(TargetWord::Ack), []);
+        fixture
+    }
+
+    /// The target is ready, and the voters have last answered just before that.
+    fn asking_voters() -> Fixture {
+        let mut fixture = Fixture::replicating();
+        fixture.view.majority_answered = Some(fixture.view.now);
+        fixture.pass(1);
+        let asked = fixture.hear(TargetWord::RequestPause);
+        assert_eq!(asked, [Enter(Phase::WaitingToPause), AskVoters]);
         fixture
     }
 
@@ -98,6 +110,24 @@ fn writes_are_held_back_only_when_little_is_left_and_the_target_is_prompt() {
     fixture.view.lag = 0;
     assert_eq!(fixture.pass(LATE_PATIENCE), []);
     assert_eq!(fixture.pass(1), [Hold]);
+}
+
+#[test]
+fn writes_are_held_back_only_when_a_majority_has_just_answered() {
+    let mut fixture = Fixture::asking_voters();
+    assert_eq!(fixture.pass(1), []);
+    fixture.view.majority_answered = Some(fixture.view.now);
+    assert_eq!(fixture.pass(ANSWER_LASTS + 1), [AskVoters], "the answers are too old");
+    fixture.view.majority_answered = Some(fixture.view.now);
+    assert_eq!(fixture.pass(ANSWER_LASTS), [Hold]);
+    assert_eq!(fixture.pass(ANSWER_LASTS), [], "nobody is pinged during the pause");
+}
+
+#[test]
+fn a_source_without_a_majority_gives_up() {
+    let mut fixture = Fixture::asking_voters();
+    assert_eq!(fixture.pass(fixture.view.node_timeout + ANSWER_LASTS), [AskVoters]);
+    assert_eq!(fixture.pass(1), [End(SourceEnd::failed(NO_MAJORITY))]);
 }
 
 #[test]
