@@ -72,6 +72,10 @@ impl World {
         self.traffic.bytes += bytes.len() as u64;
         let far = 1 - side;
         let peer = self.net.connections[&number].ends[far].host;
+        if self.net.connections[&number].untold == Some(far) {
+            // This end was reset and may have lost a packet. TCP delivers nothing behind a gap.
+            return;
+        }
         if self.net.is_cut(host, peer) {
             if let Some(connection) = self.net.connections.get_mut(&number) {
                 connection.stalled[far].push_back(bytes);
@@ -80,7 +84,7 @@ impl World {
         }
         match self.net.connections[&number].untold {
             // The other end is gone: its system says so, if it can.
-            Some(alive) if alive == side && self.net.is_open(host, peer) => {
+            Some(_) if self.net.is_open(host, peer) => {
                 self.net.remove(number);
                 let event = Event::LinkDown { link, reason: LinkDownReason::Reset };
                 self.schedule(self.now + 1, host, generation, Happening::Event(event));
