@@ -345,10 +345,10 @@ impl Follower {
             self.server.engine.adopt_imports(imports);
         }
         self.server.follow.set_incomplete(false);
-        self.server.persistence.saves.note_replaced(&self.server);
         if needs_base {
             self.server.persistence.aof.rewrites.ask(&self.server);
         }
+        self.server.persistence.saves.note_replaced(&self.server);
         self.server.follow.end_applying();
         self.session.db = loaded.stream_db;
     }

@@ -283,8 +283,8 @@ impl Saves {
         let progress = &server.snapshots.progress;
         let (walk, seconds_left) = (progress.keys(), progress.seconds_left());
         let state = self.state.lock();
-        let begun = state.running.as_ref().filter(|running| !running.is_scheduled);
-        let since = begun.map(|running| running.since);
+        // A save that waits for its turn counts: backup scripts copy the file when none runs.
+        let since = state.running.as_ref().map(|running| running.since);
         let running = since.map(|since| time::monotonic().since(since) / 1000);
         SaveFacts {
             changes: dirty(server).saturating_sub(state.saved_dirty),

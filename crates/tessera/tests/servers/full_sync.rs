@@ -449,5 +449,7 @@ fn a_walk_for_a_replica_counts_as_a_background_save_and_a_rewrite_does_not() {
         wire.send(request.as_bytes()).expect("it is connected");
         await_info(&server, "persistence", "current_save_keys_processed", "1");
         assert_eq!(server.wire().info("persistence", "rdb_bgsave_in_progress"), counts);
+        server.say("BGSAVE");
+        assert_eq!(server.wire().info("persistence", "rdb_bgsave_in_progress"), "1", "it waits");
     }
 }
