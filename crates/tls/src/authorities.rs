@@ -37,6 +37,14 @@ impl Authorities {
         match Certificate::read(&bytes) {
             Ok(certificate) => {
                 let anchor = store.roots.pop().filter(|_| certificate.may_issue());
+                if anchor.is_none() {
+                    let name = certificate.names().common.unwrap_or_default();
+                    self.warnings.push(format!(
+                        "The CA certificate '{}' lacks CA:TRUE or keyCertSign. Certificates that \
+                         it has signed for others are refused",
+                        name.escape_ascii()
+                    ));
+                }
                 self.entries.push(Entry { bytes, certificate, anchor });
             }
             // One odd certificate must not make a whole bundle useless.

@@ -84,9 +84,14 @@ impl Certificate {
             return self.is_self_issued();
         }
         let tbs = &self.inner.tbs_certificate;
-        let usage = tbs.get::<KeyUsage>();
-        matches!(tbs.get(), Ok(Some((_, BasicConstraints { ca: true, .. }))))
-            && usage.is_ok_and(|usage| usage.is_none_or(|(_, usage)| usage.key_cert_sign()))
+        let Ok(usage) = tbs.get::<KeyUsage>() else { return false };
+        let signs = usage.map(|(_, usage)| usage.key_cert_sign());
+        match tbs.get() {
+            Ok(Some((_, BasicConstraints { ca, .. }))) => ca && signs != Some(false),
+            // OpenSSL takes a root's key usage in the place of its constraints.
+            Ok(None) => self.is_self_issued() && signs == Some(true),
+            Err(_) => false,
+        }
     }
 
     /// Whether it may be used for a purpose (RFC 5280, section 4.2.1.12).

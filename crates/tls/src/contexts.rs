@@ -306,7 +306,8 @@ pub(crate) fn authorities(tls: &Tls, files: &dyn Files) -> Result<Option<Authori
     let mut found = Authorities::default();
     if !file.is_empty() {
         load(files, AUTHORITIES, file, |text| {
-            keys::certificates(text)?.into_iter().try_for_each(|one| found.add(one))
+            keys::certificates(text)?.into_iter().try_for_each(|one| found.add(one))?;
+            if found.is_empty() { Err(found.warnings.join(". ")) } else { Ok(()) }
         })?;
     }
     if !directory.is_empty() {
