@@ -20,7 +20,7 @@ use rustix::fd::OwnedFd;
 use rustix::fs::{Mode as FileMode, OFlags, open, openat};
 use std::fs::File;
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt, fchown};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -419,8 +419,8 @@ fn create_like(path: &Path, model: &Path) -> io::Result<File> {
     let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
     if let Ok(model) = std::fs::metadata(model) {
         // The process may not be in that group, and some file systems have no permissions.
-        let _ = fchown(&file, None, Some(model.gid()));
-        let _ = file.set_permissions(model.permissions());
+        let kept = if fchown(&file, None, Some(model.gid())).is_ok() { 0o777 } else { 0o707 };
+        let _ = file.set_permissions(PermissionsExt::from_mode(model.mode() & kept));
     }
     Ok(file)
 }
