@@ -98,8 +98,10 @@ pub(crate) fn guard_handler(frame: &mut Frame<'_>) -> Outcome {
 
 /// Before `collectgarbage`, which may change settings or visit all memory.
 pub(crate) fn note_collection(frame: &mut Frame<'_>) -> Outcome {
-    frame.note_collector_use();
-    frame.spend(frame.memory_used())?;
+    if frame.bytes(1) != Some(b"count") {
+        frame.note_collector_use();
+        frame.spend(frame.memory_used())?;
+    }
     Ok(0)
 }
 
