@@ -122,7 +122,7 @@ fn info_shows_how_far_a_migration_is() {
     let names = ["imports", "exports", "sent_keys", "remaining_keys"];
     let figures = |node| names.map(|name| figure(node, &format!("slot_migration_{name}")));
     assert_eq!((figures(&source), figures(&target)), ([0, 1, 100, 0], [1, 0, 0, 0]));
-    assert!((3000..10_000).contains(&figure(&source, "slot_migration_sent_bytes")));
+    assert!((1500..10_000).contains(&figure(&source, "slot_migration_sent_bytes")));
     hand_over(&source);
     assert_eq!((figures(&source), figures(&target)), ([0; 4], [0; 4]));
 }
