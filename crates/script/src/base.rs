@@ -60,7 +60,7 @@ pub(crate) fn check_remove(frame: &mut Frame<'_>) -> Outcome {
 fn count_moves(frame: &mut Frame<'_>, lowest: i32) -> Result<(), Raise> {
     /// The size of an array's element, in bytes.
     const ELEMENT: usize = 16;
-    /// So many missing elements are always allowed.
+    /// The number of missing elements that is always allowed.
     const MISSING: usize = 1 << 16;
     // Lua's own function reports wrong types.
     let (Kind::Table, Ok(position)) = (frame.kind(1), frame.expect_number(2)) else {

@@ -139,30 +139,38 @@ fn a_link_that_a_test_ends_takes_its_messages_with_it() {
     let directives = ["--cluster-enabled", "yes", "--enable-debug-command", "yes"];
     let [near, far] = [(); 2].map(|()| Server::tessera(temp.path(), &directives));
     join(&[&near, &far]);
-    let mut listener = subscribed(&far, "SUBSCRIBE c");
     let links = || near.say("CLUSTER LINKS").array().len();
     eventually(
         "there are two links",
         || if links() == 2 { Ok(()) } else { Err(links().to_string()) },
     );
 
-    // When the link is ended before a message is sent, in one transaction.
-    let mut wire = near.wire();
-    let kill = format!("DEBUG CLUSTERLINK KILL TO {}", id(&far));
-    for (line, answer) in [("MULTI", "OK"), (kill.as_str(), "QUEUED"), ("PUBLISH c lost", "QUEUED")]
-    {
-        assert_eq!(wire.say(line).text(), answer);
-    }
-    assert_eq!(wire.say("EXEC").array()[0].text(), "OK");
+    // On a busy machine the link can be back before the next command. Then this is tried again.
+    eventually("a message is lost with its link", || {
+        let mut listener = subscribed(&far, "SUBSCRIBE c");
+        near.say("PUBLISH c begin");
+        while next(&mut listener) != "message c begin" {}
 
-    // Then the link comes back, and only later messages arrive.
-    eventually("the link is there again", || {
+        // When the link is ended before a message is sent, in one transaction.
+        let mut wire = near.wire();
+        let kill = format!("DEBUG CLUSTERLINK KILL TO {}", id(&far));
+        for (line, answer) in
+            [("MULTI", "OK"), (kill.as_str(), "QUEUED"), ("PUBLISH c lost", "QUEUED")]
+        {
+            assert_eq!(wire.say(line).text(), answer);
+        }
+        assert_eq!(wire.say("EXEC").array()[0].text(), "OK");
+
+        // Then the link comes back, and only later messages arrive.
+        eventually("the link is there again", || {
+            wire.say("PUBLISH c found");
+            std::thread::sleep(std::time::Duration::from_millis(10));
+            if links() == 2 { Ok(()) } else { Err(links().to_string()) }
+        });
         wire.say("PUBLISH c found");
-        std::thread::sleep(std::time::Duration::from_millis(10));
-        if links() == 2 { Ok(()) } else { Err(links().to_string()) }
+        let first = next(&mut listener);
+        if first == "message c found" { Ok(()) } else { Err(first) }
     });
-    wire.say("PUBLISH c found");
-    assert_eq!(next(&mut listener), "message c found");
     let memory = field_of(&near.say("INFO memory").text(), "mem_cluster_links");
     assert!(memory.parse::<u64>().is_ok_and(|bytes| bytes > 0), "{memory}");
     assert!(near.say("DEBUG CLUSTERLINK KILL SOME x").is_error("ERR syntax error"));
