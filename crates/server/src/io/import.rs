@@ -71,8 +71,6 @@ impl IoThread {
         let mut events = Vec::with_capacity(EVENTS);
         while went.is_ok() && self.conns.len() > 0 && !self.inbox.quit {
             went = self.step(&mut events);
-            // Threads that wait for this core need not wait for the end of a time slice.
-            std::thread::yield_now();
         }
         if let Err(error) = went {
             tracing::warn!("The import of slots cannot go on: epoll: {error}");
