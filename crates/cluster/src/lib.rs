@@ -40,6 +40,7 @@ mod open_slots;
 mod outbox;
 mod ownership;
 mod progress;
+mod provisional;
 mod replica_migration;
 mod rivals;
 mod rng;

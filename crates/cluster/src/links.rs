@@ -30,6 +30,9 @@ pub(crate) struct Link {
     trusted: bool,
     pub(crate) peer: Option<IpAddr>,
     pub(crate) local: Option<IpAddr>,
+    /// The pings that were sent over it, MEET included, and the pongs that came.
+    pub(crate) pings: u64,
+    pongs: u64,
 }
 
 /// Packets by type, for CLUSTER INFO.
@@ -102,6 +105,17 @@ impl Links {
         self.stats.received[kind as usize] += 1;
     }
 
+    pub(crate) fn count_ping(&mut self, link: LinkId) {
+        self.table.entry(link).and_modify(|known| known.pings += 1);
+    }
+
+    /// Counts a pong, and gives its number on the link, from 1.
+    pub(crate) fn count_pong(&mut self, link: LinkId) -> u64 {
+        let Some(known) = self.table.get_mut(&link) else { return 0 };
+        known.pongs += 1;
+        known.pongs
+    }
+
     pub(crate) fn open(&mut self, nodes: &mut Nodes, around: &mut Surroundings, id: NodeId) {
         let now = around.now();
         let Some(node) = nodes.get_mut(id) else { return };
@@ -121,6 +135,8 @@ impl Links {
             since: around.clocks().unix,
             up: false,
             trusted: false,
+            pings: 0,
+            pongs: 0,
             peer: Some(addr.ip()),
             local: None,
         };
@@ -228,6 +244,8 @@ impl Links {
             since: now.unix,
             up: true,
             trusted: false,
+            pings: 0,
+            pongs: 0,
             peer: Some(peer.ip()),
             local: Some(local.ip()),
         };

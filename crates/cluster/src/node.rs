@@ -152,6 +152,10 @@ pub(crate) struct Node {
     pub(crate) no_failover: bool,
     /// Whether the node was loading its files when it sent its last ping or pong.
     pub(crate) is_loading: bool,
+    /// Whether its claim was provisional when it sent its last ping or pong.
+    pub(crate) is_provisional: bool,
+    /// The current epoch in its last packet.
+    pub(crate) current_epoch: Epoch,
     /// When the node last announced its own failure, because it had lost data.
     pub(crate) gave_way_at: Option<Millis>,
     pub(crate) extensions: bool,
@@ -207,6 +211,8 @@ impl Node {
             slots: OwnedSlots::none(),
             no_failover: false,
             is_loading: false,
+            is_provisional: false,
+            current_epoch: Epoch(0),
             gave_way_at: None,
             extensions: false,
             light_headers: false,

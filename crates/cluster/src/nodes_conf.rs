@@ -57,6 +57,10 @@ pub(crate) fn write(register: Register<'_>, epochs: &Epochs) -> String {
     if !rivals.is_empty() {
         text.push_str(&format!(" slotRivals {rivals}"));
     }
+    if register.open.provisional.is_open() {
+        let sources = register.open.provisional.sources.to_text();
+        text.push_str(&format!(" provisionalSlots {sources}"));
+    }
     if register.open.has_successor && !register.open.importing().is_empty() {
         text.push_str(" hasSuccessor 1");
     }
@@ -137,6 +141,11 @@ impl Parser<'_> {
                 "currentepoch" => self.current_epoch = epoch(value, "current epoch")?,
                 "lastvoteepoch" => self.last_vote = epoch(value, "vote's epoch")?,
                 "hassuccessor" => self.open.has_successor = *value == "1",
+                "provisionalslots" => {
+                    self.open.provisional.sources =
+                        Rivals::parse(value).ok_or("provisionalSlots is malformed")?;
+                    self.open.provisional.is_withdrawn = true;
+                }
                 "slotrivals" => {
                     self.open.rivals = Rivals::parse(value).ok_or("slotRivals is malformed")?;
                 }

@@ -2,6 +2,7 @@
 
 use crate::LogLevel;
 use crate::nodes::Nodes;
+use crate::provisional::ProvisionalClaim;
 use crate::rivals::Rivals;
 use crate::slot_sets::{common, minus, union};
 use crate::surroundings::Surroundings;
@@ -34,6 +35,10 @@ pub(crate) struct OpenSlots {
     /// such an owner keeps its keys until it is beaten, and serves them again after a while.
     outdone: BTreeSet<NodeId>,
     pub(crate) rivals: Rivals,
+    pub(crate) provisional: ProvisionalClaim,
+    /// Slots that this shard has lost to a claim which may be provisional. Their keys stay until
+    /// the new owner says that it is not. After a restart they are strays (`strays.rs`).
+    pub(crate) kept: SlotSet,
     /// Another node of this shard has replaced this one, which may have kept a few slots. The
     /// imports are the successor's to end. nodes.conf says so as long as there are any.
     pub(crate) has_successor: bool,
@@ -122,6 +127,11 @@ impl OpenSlots {
         is_news
     }
 
+    /// Whether another node is said to claim slots of this one, and has not answered yet.
+    pub(crate) fn has_hearsay(&self) -> bool {
+        !self.hearsay.is_empty()
+    }
+
     /// A node has spoken for itself, by this epoch.
     pub(crate) fn hear_from(&mut self, owner: NodeId, epoch: Epoch) {
         if self.hearsay.get(&owner).is_some_and(|claim| claim.epoch <= epoch) {
@@ -144,6 +154,16 @@ impl OpenSlots {
         self.importing.retain(|slot, _| !slots.contains(*slot));
     }
 
+    /// Only slots that this node owns are provisional. Slots that its shard owns or imports are
+    /// not kept for another.
+    pub(crate) fn match_owned(&mut self, nodes: &Nodes) {
+        let me = nodes.me();
+        self.provisional.sources.give_up(&minus(&SlotSet::FULL, me.slots.set()));
+        let primary = me.primary().and_then(|id| nodes.get(id)).unwrap_or(me);
+        let imported = self.importing.keys().copied().collect();
+        self.kept = minus(&minus(&self.kept, primary.slots.set()), &imported);
+    }
+
     /// Ends every move.
     pub(crate) fn end_all(&mut self) {
         self.migrating.clear();
@@ -157,6 +177,7 @@ impl OpenSlots {
         self.importing.retain(|_, from| *from != id);
         self.outdone.remove(&id);
         self.rivals.release(id, &SlotSet::FULL);
+        self.provisional.sources.release(id, &SlotSet::FULL);
         self.hearsay.remove(&id);
     }
 

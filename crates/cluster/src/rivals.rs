@@ -1,4 +1,4 @@
-//! Slots that have come to this shard key by key, while their former shard may still claim them.
+//! Slots that have come to this shard, while their former shard may still claim them.
 //!
 //! SETSLOT NODE takes an epoch without a vote, so the source's epoch may be higher. The source's
 //! replica may also be elected before it hears of the move. By the rule of epochs the slot would go
@@ -8,6 +8,8 @@
 //! claim does not take the slot from this node, which takes a higher epoch instead. Replicas note
 //! rivals too, for the case that they take over. nodes.conf keeps them in a variable, which Redis
 //! and Valkey pass over. A full synchronisation brings them in a field of the payload.
+//!
+//! Slots that come as a whole have rivals once their claim is confirmed (`provisional.rs`).
 
 use crate::nodes::Nodes;
 use crate::slot_sets::{common, minus, union};
@@ -38,6 +40,27 @@ impl Rivals {
             let claimed = minus(&rival.claimed, slots);
             *rival = Rival { slots: union(&rival.slots, slots), bids: 0, claimed };
         }
+    }
+
+    /// Takes the rivals for these slots over from `other`.
+    pub(crate) fn take_from(&mut self, other: &mut Rivals, slots: &SlotSet) {
+        for (id, given) in &other.0 {
+            let added = common(&given.slots, slots);
+            if !added.is_empty() {
+                let rival = self.0.entry(*id).or_default();
+                (rival.slots, rival.bids) = (union(&rival.slots, &added), 0);
+            }
+        }
+        other.give_up(slots);
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The slots that have any rival.
+    pub(crate) fn slots(&self) -> SlotSet {
+        self.0.values().fold(SlotSet::EMPTY, |all, rival| union(&all, &rival.slots))
     }
 
     pub(crate) fn ids(&self) -> Vec<NodeId> {

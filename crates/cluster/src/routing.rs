@@ -3,6 +3,7 @@
 use crate::node::{Role, ShardId};
 use crate::nodes::Nodes;
 use crate::open_slots::OpenSlots;
+use crate::slot_sets::{minus, union};
 use crate::surroundings::Surroundings;
 use crate::{ClientWay, ClusterConfig, ClusterState, Effect, NodeView, RoutingView, ViewRole};
 use std::net::IpAddr;
@@ -87,9 +88,12 @@ impl Published {
 /// The state of every slot, as maximal ranges in ascending order.
 fn slot_states(nodes: &Nodes, open: &OpenSlots) -> Vec<(SlotRange, SlotState)> {
     let mut owners: Vec<(SlotRange, NodeId)> = Vec::new();
-    for node in nodes.iter().filter(|node| !node.slots.is_empty()) {
+    for node in nodes.others().filter(|node| !node.slots.is_empty()) {
         owners.extend(node.slots.ranges().iter().map(|range| (*range, node.id)));
     }
+    let provisional = open.provisional.sources.slots();
+    let served = minus(nodes.me().slots.set(), &provisional);
+    owners.extend(served.ranges().chain(provisional.ranges()).map(|range| (range, nodes.my_id())));
     owners.sort_unstable_by_key(|(range, _)| range.start);
     let mut states = Vec::new();
     let mut next = Some(Slot::MIN);
@@ -97,7 +101,10 @@ fn slot_states(nodes: &Nodes, open: &OpenSlots) -> Vec<(SlotRange, SlotState)> {
         if let Some(gap) = gap_before(next, range.start) {
             add_states(&mut states, (nodes, open), gap, None);
         }
-        add_states(&mut states, (nodes, open), range, Some(owner));
+        match provisional.contains(range.start) {
+            true => states.push((range, SlotState::Provisional)),
+            false => add_states(&mut states, (nodes, open), range, Some(owner)),
+        }
         next = Slot::new(range.end.number() + 1);
     }
     if let Some(start) = next {
@@ -160,6 +167,7 @@ fn build_view(
     let me = known.iter().position(|node| node.id == nodes.my_id());
     let me = me.expect("this node is in its own table and never in a handshake");
     let mut view = RoutingView::new(state, config.allow_reads_when_down, views.collect(), me);
+    view.provisional = union(&open.provisional.sources.slots(), &open.kept);
     for (index, node) in known.iter().enumerate() {
         for range in node.slots.ranges() {
             view.set_owner(*range, index);

@@ -9,9 +9,8 @@
 
 use crate::nodes::Nodes;
 use crate::open_slots::OpenSlots;
-use crate::slot_sets::{minus, union};
-use std::collections::BTreeSet;
-use tessera_slot::{Millis, NodeId, SlotSet};
+use crate::slot_sets::{common, minus, union};
+use tessera_slot::{Millis, SlotSet};
 
 /// An answer that comes so long after the question was put, in milliseconds, is one to it.
 const SURE_AFTER: u64 = 1000;
@@ -19,14 +18,14 @@ const SURE_AFTER: u64 = 1000;
 /// The owners that are still to be heard.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Strays {
-    /// Since when this node is a primary, and whom it has heard since.
-    looking: Option<(Millis, BTreeSet<NodeId>)>,
+    /// Since when this node is a primary, and the slots whose owners it has not heard since.
+    looking: Option<(Millis, SlotSet)>,
 }
 
 impl Strays {
     /// This node is a primary with keys that it may not need.
     pub(crate) fn look(&mut self, now: Millis) {
-        self.looking = Some((now, BTreeSet::new()));
+        self.looking = Some((now, SlotSet::FULL));
     }
 
     /// Whether owners must still be heard.
@@ -36,28 +35,23 @@ impl Strays {
 
     /// The slots whose owners have spoken since the last call.
     pub(crate) fn take_found(&mut self, nodes: &Nodes, open: &OpenSlots) -> SlotSet {
-        let Some((since, heard)) = &mut self.looking else { return SlotSet::EMPTY };
+        let Some((since, left)) = &mut self.looking else { return SlotSet::EMPTY };
         if !nodes.me().is_primary() {
             self.looking = None;
             return SlotSet::EMPTY;
         }
-        let (mut found, mut is_done) = (SlotSet::EMPTY, true);
-        for node in nodes.others().filter(|node| !node.slots.is_empty()) {
-            if heard.contains(&node.id) {
-                continue;
-            }
+        let mut found = SlotSet::EMPTY;
+        for node in nodes.others().filter(|node| node.slots.meets(left) && !node.is_provisional) {
             if node.pong_received.is_some_and(|pong| pong > since.plus(SURE_AFTER)) {
-                heard.insert(node.id);
-                found = union(&found, node.slots.set());
-            } else {
-                is_done = false;
+                found = union(&found, &common(node.slots.set(), left));
             }
         }
-        if is_done {
+        let found = minus(&minus(&found, open.disowned()), &open.kept);
+        *left = minus(&minus(left, &found), nodes.me().slots.set());
+        if !nodes.others().any(|node| node.slots.meets(left)) {
             self.looking = None;
         }
-        let coming = open.importing().keys().copied().collect();
-        minus(&minus(&found, open.disowned()), &coming)
+        minus(&found, &open.importing().keys().copied().collect())
     }
 }
 

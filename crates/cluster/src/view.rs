@@ -3,7 +3,7 @@
 use crate::{ClientAddress, ClientWay};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use tessera_slot::{NodeId, SLOT_COUNT, Slot, SlotRange, SlotState};
+use tessera_slot::{NodeId, SLOT_COUNT, Slot, SlotRange, SlotSet, SlotState};
 
 /// Whether the cluster, as this node sees it, serves commands (`cluster_state`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -87,6 +87,8 @@ pub struct RoutingView {
     pub nodes: Vec<NodeView>,
     /// The index of this node in `nodes`.
     pub me: usize,
+    /// Slots that move to or from this node, and whose new owner still waits for a majority.
+    pub provisional: SlotSet,
     owners: Box<[u16]>,
     /// On a replica, the slots that its primary sends elsewhere or gets. A primary's slots say so
     /// themselves.
@@ -104,8 +106,8 @@ impl RoutingView {
         me: usize,
     ) -> RoutingView {
         let owners = vec![NOBODY; SLOT_COUNT].into_boxed_slice();
-        let open = BTreeMap::new();
-        RoutingView { state, allow_reads_when_down, nodes, me, owners, open }
+        let (open, provisional) = (BTreeMap::new(), SlotSet::EMPTY);
+        RoutingView { state, allow_reads_when_down, nodes, me, provisional, owners, open }
     }
 
     pub(crate) fn set_open(&mut self, slot: Slot, state: SlotState) {

@@ -33,8 +33,9 @@ pub enum Fail {
     /// The wrong number of arguments.
     #[error("ERR wrong number of arguments for '{0}' command")]
     Arity(Cow<'static, str>),
-    /// A lock that the command needs is held for longer than its thread waits. The command has
-    /// changed nothing and runs again. A client sees this error only if a retry is impossible.
+    /// A lock that the command needs is held for longer than its thread waits, or its slot is being
+    /// handed over. The command has changed nothing and runs again. A client sees this error only
+    /// if a retry is impossible.
     #[error("BUSY Another command is working on these keys. Try again.")]
     Locked(Busy),
     /// Any other error, with its code word.

@@ -5,7 +5,7 @@ use crate::{
 };
 use std::sync::Arc;
 use std::time::Duration;
-use tessera_cluster::{ClusterFigures, RoutingView};
+use tessera_cluster::{CannotTake, ClusterFigures, RoutingView};
 use tessera_config::special::ReplicaOf;
 use tessera_config::{Config, Directive};
 use tessera_replication::{LinkPhase, LinkStatus};
@@ -534,13 +534,17 @@ pub trait Host: Send + Sync {
         let _ = task;
         Err(Fail::text("ERR This instance has cluster support disabled"))
     }
+    /// Prepares the claim to the slots of a migration, whose hand-over is near.
+    fn expect_slots(&self, job: &SlotMigration) {
+        let _ = job;
+    }
     /// Claims the slots of a migration, whose data this node has.
     ///
     /// # Errors
-    /// Why it cannot, for people.
-    fn take_slots(&self, job: &SlotMigration) -> Result<(), String> {
+    /// Why it cannot.
+    fn take_slots(&self, job: &SlotMigration) -> Result<(), CannotTake> {
         let _ = job;
-        Err("This instance has cluster support disabled".to_owned())
+        Err(CannotTake::Replica)
     }
     /// Has the keys of a failed import deleted, and then calls
     /// [`Engine::end_import`](crate::Engine::end_import). Called with slots locked, so it only

@@ -7,9 +7,9 @@
 use crate::command::{Command, Flags, Role};
 use crate::db::{Db, Hashes, Key};
 use crate::{Args, Engine, Fail, Mode, Session};
-use tessera_cluster::{ClientWay, RoutingView};
+use tessera_cluster::{ClientWay, ClusterState, RoutingView};
 use tessera_slot::{Slot, SlotState};
-use tessera_store::KeyHash;
+use tessera_store::{Busy, KeyHash};
 
 /// The modes in which a command's keys may not be its to use.
 pub(crate) const GUARDED: Mode = Mode::CLUSTER.or(HOLDS);
@@ -105,6 +105,11 @@ impl Engine {
                 let presence = presence(db, calls);
                 (presence.are_several && presence.missing > 0).then(try_again)
             }
+            // Even a read is refused while the cluster is down, since the wait would have no end.
+            SlotState::Provisional => Some(match routing.state {
+                ClusterState::Ok => Busy::slot(slot).into(),
+                ClusterState::Fail(_) => Fail::text("CLUSTERDOWN The cluster is down"),
+            }),
             SlotState::Remote { .. } => moved(),
         }
     }

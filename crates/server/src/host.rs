@@ -6,7 +6,7 @@ use crate::persistence::Saved;
 use crate::server::{Server, random_id};
 use crate::settings;
 use std::sync::{Arc, Weak};
-use tessera_cluster::{ClusterFigures, RoutingView};
+use tessera_cluster::{CannotTake, ClusterFigures, RoutingView};
 use tessera_config::special::ReplicaOf;
 use tessera_config::{Config, Directive};
 use tessera_engine::{
@@ -331,10 +331,15 @@ impl Host for ServerHost {
             .map_err(|error| Fail::text(format!("ERR no thread for this: {error}")))
     }
 
-    fn take_slots(&self, job: &SlotMigration) -> Result<(), String> {
+    fn expect_slots(&self, job: &SlotMigration) {
+        if let Some(cluster) = &self.server().cluster {
+            cluster.expect_slots(job.source);
+        }
+    }
+
+    fn take_slots(&self, job: &SlotMigration) -> Result<(), CannotTake> {
         let server = self.server();
-        let cluster = server.cluster.as_ref().ok_or("there is no cluster")?;
-        cluster.take_slots(&job.slots, job.source).map_err(|why| why.to_string())
+        server.cluster.as_ref().ok_or(CannotTake::Replica)?.take_slots(&job.slots, job.source)
     }
 
     fn clean_up(&self, job: &Arc<SlotMigration>) {

@@ -83,8 +83,16 @@ impl MessageFlags {
     pub const FORCE_ACK: MessageFlags = MessageFlags(1 << 1);
     /// The sender understands ping extensions; some may follow the gossip section.
     pub const EXT_DATA: MessageFlags = MessageFlags(1 << 2);
-    /// The sender is loading its files, so its offset does not count yet. This bit is Tessera's
-    /// own: Redis and Valkey ignore it.
+
+    // The following bits are Tessera's own. Redis and Valkey ignore them.
+
+    /// In a pong: the sender knows or expects another owner of slots that the ping has claimed.
+    pub const DISPUTES: MessageFlags = MessageFlags(1 << 4);
+    /// In a pong: the sender has saved the ping's claim, and has not voted against it.
+    pub const ACCEPTS: MessageFlags = MessageFlags(1 << 5);
+    /// The sender claims slots that no majority has confirmed yet. Its pings ask for a verdict.
+    pub const PROVISIONAL: MessageFlags = MessageFlags(1 << 6);
+    /// The sender is loading its files, so its offset does not count yet.
     pub const LOADING: MessageFlags = MessageFlags(1 << 7);
 
     /// Whether any of `other`'s bits is set.

@@ -200,13 +200,14 @@ impl Cluster {
             let timeout = self.around.config().manual_failover_timeout;
             self.contested_until = self.around.now().plus(timeout);
         }
-        match self.voter().take_request(candidate, header) {
-            Answer::Granted => {
-                let corrections = self.ownership().correct_candidate(candidate, header);
-                self.act_on_claims(corrections);
-                self.send_to(candidate, Body::AuthAck);
-            }
-            Answer::Deferred | Answer::Denied => {}
+        let answer = self.voter().take_request(candidate, header);
+        // A refused candidate is corrected too, since the new owner may be unable to tell it.
+        if answer != Answer::Deferred && self.nodes.me().is_voter() {
+            let corrections = self.ownership().correct_candidate(candidate, header);
+            self.act_on_claims(corrections);
+        }
+        if answer == Answer::Granted {
+            self.send_to(candidate, Body::AuthAck);
         }
     }
 

@@ -1,5 +1,5 @@
 //! Slots that are handed over as a whole: the other node has sent their data, and goes on serving
-//! them until this one claims them.
+//! them until this one claims them. A majority confirms the claim (`provisional.rs` says how).
 //!
 //! The former owner holds writes back when this node may claim its slots. Before it lets them go on
 //! it must be sure that this node has not: it asks with [`Cluster::ask`], and what the answer's
@@ -9,10 +9,12 @@
 //! Not here: how the data comes (`server`), and slots that move key by key (`open_slots.rs`).
 
 use super::Cluster;
-use crate::Now;
+use crate::bus::{Body, Header, MessageFlags, PingKind};
 use crate::node::Node;
+use crate::provisional::{HEADROOM, epoch_to_reserve, is_passed};
 use crate::slot_sets::minus;
-use tessera_slot::{Millis, NodeId, SlotSet};
+use crate::{LinkId, LogLevel, Now};
+use tessera_slot::{Epoch, Millis, NodeId, SlotSet};
 
 /// Why this node cannot claim slots that another one hands over.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -26,9 +28,45 @@ pub enum CannotTake {
     /// It may not know the latest epochs: its claim could be void.
     #[error("This node has not caught up with the majority of the primaries")]
     Behind,
+    /// The voters were asked, and have not answered yet. The caller may try again.
+    #[error("Unable to reach the majority of the primaries")]
+    NotYet,
 }
 
 impl Cluster {
+    /// Reserves the epoch for a claim to slots of `from`, so that [`Cluster::take_slots`] need not
+    /// wait for it. Drain [`Cluster::poll_batch`] afterwards.
+    pub fn expect_slots(&mut self, now: Now, from: NodeId) {
+        self.around.set_now(now);
+        if !self.open.provisional.is_open() {
+            self.reserve_epoch(from);
+        }
+        self.settle();
+    }
+
+    /// Gives a reserved epoch that beats the claim of `from`. `None`: there are no more epochs.
+    fn reserve_epoch(&mut self, from: NodeId) -> Option<Epoch> {
+        let to_beat = self.nodes.epoch_of(from).max(self.nodes.me().config_epoch);
+        if self.open.provisional.reserved.is_none_or(|epoch| epoch <= to_beat) {
+            let epoch = epoch_to_reserve(&self.nodes, self.epochs.current());
+            let current = Some(Epoch(epoch.0 + HEADROOM)).filter(|next| *next < Epoch::HIGHEST)?;
+            self.epochs.see(current, &mut self.around);
+            self.open.provisional.reserved = Some(epoch);
+            self.ping_all(Node::is_voter);
+        }
+        self.open.provisional.reserved
+    }
+
+    /// The epoch by which slots of `from` can be claimed now, if there is one.
+    fn epoch_for_claim(&mut self, from: NodeId) -> Option<Epoch> {
+        if self.open.provisional.is_open() {
+            // A new epoch could beat an election that the open claim has lost.
+            let mine = self.nodes.me().config_epoch;
+            return (mine > self.nodes.epoch_of(from)).then_some(mine);
+        }
+        self.reserve_epoch(from).filter(|epoch| is_passed(&self.nodes, *epoch))
+    }
+
     /// Claims slots that `from` hands over. Drain [`Cluster::poll_batch`] afterwards: the claim is
     /// made when its effects are carried out.
     ///
@@ -46,15 +84,100 @@ impl Cluster {
         if theirs.is_none() {
             return Err(CannotTake::NotTheirs);
         }
-        self.ownership().take_over(slots, from);
-        self.broadcast_pong(|_| true);
-        self.ask_former_owners();
+        let epoch = self.epoch_for_claim(from);
+        if let Some(epoch) = epoch {
+            self.ownership().take_over(slots, from, epoch);
+            self.open.provisional.add(&self.nodes, &self.links, from, slots);
+            self.broadcast_pong(|node| !node.is_voter() && node.id != from);
+            self.ping_all(|node| node.is_voter() || node.id == from);
+            self.ask_former_owners();
+        }
         self.settle();
-        Ok(())
+        epoch.map(drop).ok_or(CannotTake::NotYet)
     }
 
-    /// Allows `to` to claim slots of this node. If they have come from there key by key, they are
-    /// not defended against it any more. Drain [`Cluster::poll_batch`] afterwards.
+    /// Answers a ping with a provisional claim, or takes a pong's verdict on this node's claim.
+    pub(super) fn exchange_verdicts(&mut self, link: LinkId, header: &Header, kind: PingKind) {
+        if kind == PingKind::Pong {
+            let nth = self.links.count_pong(link);
+            if matches!(link, LinkId::Outgoing(_)) && self.open.provisional.is_open() {
+                let (epoch, now) = (self.nodes.me().config_epoch, self.around.now());
+                self.open.provisional.take_pong((link, nth), header, epoch, now);
+                let deleted = self.open.provisional.deleted_by(header, self.id());
+                self.confirm(&deleted, "Their former owner");
+            }
+        } else if header.message_flags.has(MessageFlags::PROVISIONAL) {
+            let verdict =
+                if self.accepts(header) { MessageFlags::ACCEPTS } else { MessageFlags::DISPUTES };
+            self.send_ping_with(link, PingKind::Pong, verdict);
+        }
+    }
+
+    /// Whether this node's table and its votes agree with a claim.
+    fn accepts(&self, claim: &Header) -> bool {
+        let owns_all = |node: &Node| minus(&claim.slots, node.slots.set()).is_empty();
+        self.nodes.get(claim.sender).is_some_and(owns_all)
+            && self.voting.contenders(&self.nodes, claim, self.around.now()).next().is_none()
+    }
+
+    /// Asks the voters again while this node's claim is provisional, or gives its slots back.
+    pub(super) fn tick_claim(&mut self) {
+        if !self.open.provisional.is_open() {
+            return;
+        }
+        let sources = self.open.provisional.sources.ids();
+        let is_asked = |node: &Node| node.is_voter() || sources.contains(&node.id);
+        self.ping_all(|node| is_asked(node) && node.ping_sent.is_none());
+        self.open.provisional.is_withdrawn |= self.ownership().is_beaten_by_rival();
+        let (claim, mine) = (&self.open.provisional, self.nodes.me().config_epoch);
+        // An UPDATE about a node itself makes it claim the slots, by this epoch.
+        let update = |source: &Node| {
+            let slots = Box::new(claim.sources.slots_of(source.id)?.clone());
+            let config_epoch = mine.max(source.config_epoch).next();
+            let is_due = claim.has_answered(source.id) && !self.is_behind();
+            is_due.then_some((source.id, Body::Update { node: source.id, config_epoch, slots }))
+        };
+        let updates: Vec<_> =
+            claim.to_give_back(&self.nodes).into_iter().filter_map(update).collect();
+        for (source, update) in updates {
+            self.open.has_outdone(source);
+            self.send_to(source, update);
+        }
+    }
+
+    /// Serves the slots of the provisional claim if a majority has accepted it.
+    pub(super) fn confirm_claim(&mut self) {
+        if !self.open.provisional.is_open() || self.is_behind() || self.open.has_hearsay() {
+            return;
+        }
+        self.open.match_owned(&self.nodes);
+        let claim = &self.open.provisional;
+        let others = self.nodes.others().filter(|node| node.is_voter());
+        let accepting = others.filter(|node| claim.is_accepted_by(node.id)).count()
+            + usize::from(self.accepts(&self.header()));
+        let stays = claim.is_open() && claim.to_give_back(&self.nodes).is_empty();
+        if !stays || accepting < self.nodes.quorum() {
+            return;
+        }
+        self.confirm(&claim.sources.slots(), "A majority");
+    }
+
+    /// Serves slots of the provisional claim, and tells their former shards.
+    fn confirm(&mut self, slots: &SlotSet, by: &str) {
+        if slots.is_empty() {
+            return;
+        }
+        let text = format!("{by} has confirmed my claim to {} slot(s)", slots.len());
+        self.around.log(LogLevel::Notice, text);
+        let sources = self.open.provisional.sources.ids();
+        self.open.rivals.take_from(&mut self.open.provisional.sources, slots);
+        self.ping_all(|node| sources.contains(&node.id));
+        // After a restart this node must not give back slots whose keys the source has deleted.
+        self.around.changed_durably();
+    }
+
+    /// Allows `to` to claim slots of this node. If they have come from there, they are not
+    /// defended against it any more. Drain [`Cluster::poll_batch`] afterwards.
     pub fn grant_slots(&mut self, now: Now, slots: &SlotSet, to: NodeId) {
         self.around.set_now(now);
         if self.open.rivals.release(to, slots) {
@@ -72,6 +195,9 @@ impl Cluster {
     pub fn reclaim_slots(&mut self, now: Now) -> Result<(), CannotTake> {
         self.around.set_now(now);
         self.check_up_to_date()?;
+        if self.open.provisional.is_open() || self.open.has_hearsay() {
+            return Err(CannotTake::NotYet);
+        }
         self.ownership().reclaim();
         self.broadcast_pong(|_| true);
         self.settle();

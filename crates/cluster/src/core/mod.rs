@@ -198,9 +198,11 @@ impl Cluster {
         if self.around.take_wanted(Step::State) {
             self.update_state();
         }
+        self.confirm_claim();
         self.announce_if_due();
         let changed = self.around.take_wanted(Step::View);
         if changed {
+            self.open.match_owned(&self.nodes);
             let state = self.state.get();
             self.published.publish(&self.nodes, &self.open, state, &mut self.around);
         }
@@ -272,7 +274,9 @@ impl Cluster {
             self.open.outdo_nobody();
         }
         Ownership {
-            is_behind: self.may_be_replaced() || self.attention.is_waking(self.around.now()),
+            is_behind: self.may_be_replaced()
+                || self.open.provisional.is_open()
+                || self.attention.is_waking(self.around.now()),
             is_contested: self.is_contested(),
             nodes: &mut self.nodes,
             open: &mut self.open,

@@ -126,6 +126,7 @@ impl Cluster {
                     // The handshake has just ended. The host name is saved with the node.
                     self.take_extensions(header.sender, extensions);
                 }
+                self.exchange_verdicts(link, header, kind);
             }
             (Body::Fail(node), Some(sender)) => {
                 let finding = self.detection().take_fail(sender, node);
@@ -207,13 +208,17 @@ impl Cluster {
         header: &Header,
         kind: PingKind,
     ) -> Go {
+        let is_provisional = header.message_flags.has(MessageFlags::PROVISIONAL);
         if kind != PingKind::Pong {
             let is_refused =
                 sender.is_none() && kind == PingKind::Meet && !self.receive_guest(link, header);
             if !is_refused {
                 self.membership().learn_own_ip(link, kind);
             }
-            self.send_ping(link, PingKind::Pong);
+            // The pong for a provisional claim has a verdict, so it follows the claim.
+            if !is_provisional {
+                self.send_ping(link, PingKind::Pong);
+            }
         }
         if let Some(id) = sender {
             self.membership().handshake_done(id);
@@ -231,6 +236,7 @@ impl Cluster {
         if let Some(id) = sender {
             if let Some(node) = self.nodes.get_mut(id) {
                 node.no_failover = header.flags.has(NodeFlags::NOFAILOVER);
+                node.is_provisional = is_provisional;
                 node.is_loading =
                     node.no_failover && header.message_flags.has(MessageFlags::LOADING);
             }

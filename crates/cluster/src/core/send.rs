@@ -12,6 +12,10 @@ use tessera_slot::NodeId;
 
 impl Cluster {
     pub(super) fn send_ping(&mut self, link: LinkId, kind: PingKind) {
+        self.send_ping_with(link, kind, MessageFlags::default());
+    }
+
+    pub(super) fn send_ping_with(&mut self, link: LinkId, kind: PingKind, flags: MessageFlags) {
         let now = self.around.now();
         let node = self.links.node_of(link);
         let extensions = match node.and_then(|id| self.nodes.get(id)) {
@@ -33,8 +37,11 @@ impl Cluster {
             (true, LinkId::Accepted(_)) => Vec::new(),
             _ => gossip::section(&self.nodes, &mut self.around, node),
         };
-        let packet = self.packet(Body::Ping { kind, gossip, extensions }, MessageFlags::default());
+        let packet = self.packet(Body::Ping { kind, gossip, extensions }, flags);
         if self.links.get(link).is_some_and(|known| known.up) {
+            if kind != PingKind::Pong {
+                self.links.count_ping(link);
+            }
             self.send_to_links(&[link], &packet);
         }
     }
@@ -129,7 +136,7 @@ impl Cluster {
     }
 
     /// The header of every packet that this node sends now.
-    fn header(&self) -> Header {
+    pub(super) fn header(&self) -> Header {
         let me = self.nodes.me();
         let config = self.around.config();
         let speaks_for = me.primary().and_then(|id| self.nodes.get(id)).unwrap_or(me);
@@ -140,6 +147,9 @@ impl Cluster {
         }
         if self.lost_data.is_loading() {
             message_flags |= MessageFlags::LOADING;
+        }
+        if self.open.provisional.is_open() {
+            message_flags |= MessageFlags::PROVISIONAL;
         }
         Header {
             sender: me.id,

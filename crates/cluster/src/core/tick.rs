@@ -33,6 +33,7 @@ impl Cluster {
         let outcomes = self.ownership().take_overdue_update();
         self.act_on_claims(outcomes);
         self.ask_former_owners();
+        self.tick_claim();
         self.search.tick(&self.nodes, &self.links, &mut self.around);
         self.tick_manual_failover();
         self.tick_lost_data();

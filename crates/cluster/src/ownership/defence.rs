@@ -1,4 +1,4 @@
-//! Defends slots that have come key by key against their former shard (`rivals.rs` says why).
+//! Defends imported slots against their former shard (`rivals.rs` says why).
 
 use super::{Outcome, Ownership};
 use crate::LogLevel;
@@ -7,6 +7,10 @@ use crate::node::Node;
 use crate::slot_sets::{common, minus};
 use tessera_slot::{Epoch, NodeId, SlotSet};
 
+fn beats(rival: &Node, me: &Node) -> bool {
+    rival.is_primary() && rival.config_epoch >= me.config_epoch
+}
+
 impl Ownership<'_> {
     /// Takes a higher epoch if a rival's is as high as this node's.
     pub(crate) fn outbid_rivals(&mut self) -> Option<Outcome> {
@@ -14,8 +18,8 @@ impl Ownership<'_> {
         for id in self.open.rivals.ids().into_iter().filter(|_| me.is_primary() && !self.is_behind)
         {
             self.open.rivals.release(id, &minus(&SlotSet::FULL, me.slots.set()));
-            let beats = |node: &Node| node.is_primary() && node.config_epoch >= me.config_epoch;
-            is_beaten |= self.nodes.get(id).is_some_and(beats) && self.open.rivals.bid(id);
+            is_beaten |= self.nodes.get(id).is_some_and(|rival| beats(rival, me))
+                && self.open.rivals.bid(id);
         }
         if !is_beaten || self.epochs.current() >= Epoch::HIGHEST {
             return None;
@@ -23,6 +27,12 @@ impl Ownership<'_> {
         let epoch = self.raise_own_epoch();
         self.around.log(LogLevel::Notice, format!("Imported slots stay mine, by epoch {epoch}"));
         Some(Outcome::TellAll)
+    }
+
+    /// Whether a rival's epoch is as high as this node's.
+    pub(crate) fn is_beaten_by_rival(&self) -> bool {
+        let mut rivals = self.open.rivals.ids().into_iter().filter_map(|id| self.nodes.get(id));
+        rivals.any(|rival| beats(rival, self.nodes.me()))
     }
 
     /// A node is no rival any more for the slots of this shard that its header leaves out.

@@ -6,7 +6,7 @@ mod slots;
 #[cfg(test)]
 mod tests;
 
-use crate::bus::{Body, Header};
+use crate::bus::{Body, Header, MessageFlags};
 use crate::epochs::Epochs;
 use crate::node::Role;
 use crate::nodes::Nodes;
@@ -46,8 +46,8 @@ pub(crate) struct Ownership<'a> {
     pub(crate) open: &'a mut OpenSlots,
     pub(crate) epochs: &'a mut Epochs,
     pub(crate) around: &'a mut Surroundings,
-    /// This node may have been replaced without knowing it. A new epoch would then take all slots
-    /// from its successor.
+    /// This node may have been replaced without knowing it, or its claim is provisional. A new
+    /// epoch could then take slots from a node that a majority has elected.
     pub(crate) is_behind: bool,
     /// A replica of this node is taking over.
     pub(crate) is_contested: bool,
@@ -79,13 +79,17 @@ impl Ownership<'_> {
         {
             self.open.has_outdone(sender);
         }
+        let may_be_provisional = header.message_flags.has(MessageFlags::PROVISIONAL);
         if is_news {
-            let claim = Claim { epoch: header.config_epoch, slots: &header.slots, has_replaced_me };
+            let (epoch, slots) = (header.config_epoch, &header.slots);
+            let claim = Claim { epoch, slots, has_replaced_me, may_be_provisional };
             outcomes.extend(self.take_slots(sender, claim));
             outcomes.extend(self.correct_stale_claim(sender, header));
         }
         if forgetful {
             outcomes.extend(self.remind(sender));
+        } else if !may_be_provisional {
+            outcomes.extend(self.drop_kept(sender, &header.slots));
         }
         outcomes
     }
@@ -194,19 +198,24 @@ impl Ownership<'_> {
         self.make_primary(owner);
         self.around.changed_durably();
         let mut outcomes = self.outdo(owner, epoch);
-        outcomes.extend(self.take_slots(owner, Claim { epoch, slots, has_replaced_me: false }));
+        let claim = Claim { epoch, slots, has_replaced_me: false, may_be_provisional: true };
+        outcomes.extend(self.take_slots(owner, claim));
         outcomes
     }
 
-    /// This node has got slots of another one by order, and took a higher epoch than it knew for
-    /// that. It learns now that the other one's is higher, and takes another.
+    /// The former owner of slots that this node has taken over turns out to have a higher epoch.
+    /// This node takes the very next one, which a later election still beats (`provisional.rs`).
     fn outdo(&mut self, former: NodeId, epoch: Epoch) -> Vec<Outcome> {
         let me = self.nodes.me();
-        if !self.open.must_outdo(former) || me.is_replica() || me.config_epoch > epoch {
+        let is_beaten = me.is_primary() && me.config_epoch <= epoch;
+        if !self.open.must_outdo(former) || !is_beaten || epoch >= Epoch::HIGHEST {
             return Vec::new();
         }
+        let epoch = epoch.next();
         self.epochs.see(epoch, self.around);
-        self.bump_epoch();
+        self.nodes.me_mut().config_epoch = epoch;
+        self.around.changed_durably();
+        self.around.log(LogLevel::Notice, format!("New configEpoch set to {epoch}"));
         vec![Outcome::TellAll]
     }
 
@@ -334,7 +343,7 @@ impl Ownership<'_> {
             && me.is_primary()
             && epoch == me.config_epoch;
         let may_be_replaced = self.is_behind && me.is_voter() && me.had_replicas;
-        if !collides || sender <= me.id || may_be_replaced {
+        if !collides || sender <= me.id || may_be_replaced || self.open.provisional.is_open() {
             return;
         }
         let epoch = self.raise_own_epoch();
@@ -363,8 +372,8 @@ impl Ownership<'_> {
         true
     }
 
-    /// Takes an epoch that beats the claim of a node that was allowed to take slots of this one: it
-    /// may have taken the next epoch for that, and not said so yet.
+    /// Takes an epoch that beats the claim of a node that was allowed to take slots of this one. A
+    /// Valkey node may have taken the next epoch for that, and not said so yet.
     pub(crate) fn reclaim(&mut self) {
         if self.epochs.current().next() < Epoch::HIGHEST {
             self.epochs.advance();
@@ -405,6 +414,7 @@ impl Ownership<'_> {
         let Some(node) = self.nodes.get_mut(sender) else { return };
         let is_claim = header.primary.is_none() && header.config_epoch > node.config_epoch;
         let is_newcomer = node.config_epoch == Epoch(0) && node.slots.is_empty();
+        node.current_epoch = header.current_epoch;
         if is_claim {
             node.config_epoch = header.config_epoch;
         }

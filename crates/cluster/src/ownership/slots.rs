@@ -4,7 +4,7 @@ use super::{Outcome, Ownership};
 use crate::bus::{Body, Header};
 use crate::node::Node;
 use crate::slot_sets::{common, minus, union};
-use crate::surroundings::Surroundings;
+use crate::surroundings::{Step, Surroundings};
 use crate::{Effect, LogLevel};
 use tessera_slot::{Epoch, NodeId, Slot, SlotSet};
 
@@ -16,16 +16,19 @@ pub(super) struct Claim<'a> {
     /// It was this node's replica until now. So it has been elected, and wins with the same epoch
     /// too: this node may have taken that one for a slot that it has got, without asking.
     pub(super) has_replaced_me: bool,
+    /// The claim is provisional, or comes by an UPDATE, which does not say that.
+    pub(super) may_be_provisional: bool,
 }
 
 /// The slots that a claim has taken.
+#[derive(Default)]
 struct Taken {
     /// Every slot that changed hands.
     all: SlotSet,
     /// The ones that were this node's own.
     mine: SlotSet,
-    /// Whether any was this shard's.
-    from_my_primary: bool,
+    /// The ones that were this shard's.
+    of_my_shard: SlotSet,
 }
 
 /// The UPDATE that tells `node` which slots `owner` claims.
@@ -55,7 +58,7 @@ impl Ownership<'_> {
         if self.open.follow_target(self.nodes, sender, epoch, claimed) {
             self.around.changed_durably();
         }
-        let mut outcomes = self.after_transfer(sender, epoch, claimed, &taken, my_primary);
+        let mut outcomes = self.after_transfer(sender, claim, &taken);
         outcomes.extend(takes_over.then_some(Outcome::TellAll));
         outcomes
     }
@@ -80,9 +83,9 @@ impl Ownership<'_> {
     }
 
     fn transfer(&mut self, sender: NodeId, claim: Claim<'_>, my_primary: NodeId) -> Taken {
-        let Claim { epoch, slots: claimed, has_replaced_me } = claim;
+        let Claim { epoch, slots: claimed, has_replaced_me, .. } = claim;
         let me = self.nodes.my_id();
-        let mut taken = Taken { all: SlotSet::EMPTY, mine: SlotSet::EMPTY, from_my_primary: false };
+        let mut taken = Taken::default();
         let (mut unowned, unclaimed) = (claimed.clone(), self.open.unclaimed());
         for node in self.nodes.iter().filter(|node| node.slots.meets(claimed)) {
             let held = common(claimed, node.slots.set());
@@ -91,6 +94,11 @@ impl Ownership<'_> {
                 || has_replaced_me && node.id == me && node.config_epoch == epoch;
             let held = match wins {
                 true => held,
+                // The source's shard does not yield to an equal epoch, so a provisional claim must.
+                false if node.id == me && node.config_epoch == epoch => {
+                    let provisional = self.open.provisional.sources.slots_of(sender);
+                    common(&held, &union(&unclaimed, provisional.unwrap_or(&SlotSet::EMPTY)))
+                }
                 // Whoever does not claim a slot any longer has given it away.
                 false => common(&held, &unclaimed),
             };
@@ -101,13 +109,15 @@ impl Ownership<'_> {
                 taken.mine = held;
             } else {
                 taken.all = union(&taken.all, &held);
-                taken.from_my_primary |= node.id == my_primary;
+                if node.id == my_primary {
+                    taken.of_my_shard = held;
+                }
             }
         }
         if !taken.mine.is_empty() {
             taken.mine = self.undefended(sender, taken.mine);
             taken.all = union(&taken.all, &taken.mine);
-            taken.from_my_primary |= !taken.mine.is_empty();
+            taken.of_my_shard = taken.mine.clone();
         }
         taken.all = union(&taken.all, &unowned);
         if !taken.all.is_empty() {
@@ -119,35 +129,22 @@ impl Ownership<'_> {
     }
 
     /// The consequences of lost slots for this node.
-    fn after_transfer(
-        &mut self,
-        sender: NodeId,
-        epoch: Epoch,
-        claimed: &SlotSet,
-        taken: &Taken,
-        my_primary: NodeId,
-    ) -> Vec<Outcome> {
+    fn after_transfer(&mut self, sender: NodeId, claim: Claim<'_>, taken: &Taken) -> Vec<Outcome> {
+        let Claim { epoch, slots: claimed, .. } = claim;
         let same_shard = self.nodes.same_shard(sender, self.nodes.my_id());
-        let shard_is_empty = self.nodes.get(my_primary).is_none_or(|node| node.slots.is_empty());
+        let keeps_keys = claim.may_be_provisional && !same_shard;
+        if keeps_keys {
+            self.open.kept = union(&self.open.kept, &taken.of_my_shard);
+        }
         let me = self.nodes.me();
-        let empty_shard_taken_over = !taken.from_my_primary
-            && me.primary() != Some(sender)
+        let takes_empty_shard = me.primary() != Some(sender)
             && claimed.is_empty()
-            && shard_is_empty
             && self.nodes.epoch_of(me.id) < epoch
             && same_shard;
-        let replaced = taken.from_my_primary || empty_shard_taken_over;
-        let may_follow = self.around.config().allow_replica_migration || same_shard;
-        let next = if may_follow { Some(sender) } else { self.successor_of(my_primary) };
-        if let Some(next) = next.filter(|_| replaced && shard_is_empty) {
-            let name = self.nodes.name_of(next);
-            let text = format!(
-                "Configuration change detected. Reconfiguring myself as a replica of node {name}"
-            );
-            self.around.log(LogLevel::Notice, text);
-            let leaves_shard = !self.nodes.same_shard(next, self.nodes.my_id());
-            // The successor takes over this node's vote as soon as it hears of the change.
-            return vec![self.replicate(next, leaves_shard), Outcome::Tell(next)];
+        if (takes_empty_shard || !taken.of_my_shard.is_empty())
+            && let Some(outcomes) = self.follow_if_empty(sender)
+        {
+            return outcomes;
         }
         if !taken.mine.is_empty() && same_shard && self.is_behind {
             // This node was replaced, and is yet to hear that its other slots have moved away.
@@ -159,13 +156,60 @@ impl Ownership<'_> {
             return vec![Outcome::HasStrays];
         }
         if !taken.mine.is_empty() {
-            if me.slots.is_empty() {
+            if self.nodes.me().slots.is_empty() && !self.around.config().allow_replica_migration {
                 let name = self.nodes.name_of(sender);
                 let text =
                     format!("My last slot was migrated to node {name}. I am now an empty primary.");
                 self.around.log(LogLevel::Notice, text);
             }
-            self.around.push(Effect::DropKeys(Box::new(taken.mine.clone())));
+            if !keeps_keys {
+                self.around.push(Effect::DropKeys(Box::new(taken.mine.clone())));
+            }
+        }
+        Vec::new()
+    }
+
+    /// Follows another primary if this node's own has lost its last slots to `winner`. This node
+    /// stays in its shard while that may get slots back. `None`: nothing changes.
+    fn follow_if_empty(&mut self, winner: NodeId) -> Option<Vec<Outcome>> {
+        let me = self.nodes.me();
+        let my_primary = me.primary().unwrap_or(me.id);
+        if self.nodes.get(my_primary).is_some_and(|node| !node.slots.is_empty()) {
+            return None;
+        }
+        let may_leave = self.around.config().allow_replica_migration && self.open.kept.is_empty();
+        let next = match self.nodes.same_shard(winner, me.id) {
+            true => winner,
+            false => self.successor_of(my_primary).or(may_leave.then_some(winner))?,
+        };
+        let name = self.nodes.name_of(next);
+        let text = format!(
+            "Configuration change detected. Reconfiguring myself as a replica of node {name}"
+        );
+        self.around.log(LogLevel::Notice, text);
+        let leaves_shard = !self.nodes.same_shard(next, me.id);
+        // The successor takes over this node's vote as soon as it hears of the change.
+        Some(vec![self.replicate(next, leaves_shard), Outcome::Tell(next)])
+    }
+
+    /// A primary's claim is not provisional. The keys that were kept in its slots can go.
+    pub(super) fn drop_kept(&mut self, owner: NodeId, claimed: &SlotSet) -> Vec<Outcome> {
+        let owns_kept = |node: &&Node| node.slots.meets(&self.open.kept);
+        let Some(node) = self.nodes.get(owner).filter(owns_kept) else { return Vec::new() };
+        let moved = common(&common(&self.open.kept, claimed), node.slots.set());
+        if moved.is_empty() || self.nodes.me().is_replica_of(owner) {
+            return Vec::new();
+        }
+        self.open.kept = minus(&self.open.kept, &moved);
+        self.around.want(Step::View);
+        if let Some(outcomes) = self.follow_if_empty(owner) {
+            return outcomes;
+        }
+        if self.is_contested {
+            return vec![Outcome::HasStrays];
+        }
+        if self.nodes.me().is_primary() {
+            self.around.push(Effect::DropKeys(Box::new(moved)));
         }
         Vec::new()
     }
@@ -191,13 +235,17 @@ impl Ownership<'_> {
 
     /// Tells a candidate which of the slots that it asks for belong to other shards. It may have
     /// missed their move, and would win them back without their keys. The rule of epochs does not
-    /// stop it if its primary has taken a higher epoch since.
+    /// stop it if its primary has taken a higher epoch since. A candidate also hears of slots that
+    /// its primary has just got, which would otherwise stay with the failed node.
     pub(crate) fn correct_candidate(&self, candidate: NodeId, header: &Header) -> Vec<Outcome> {
         let unclaimed = self.open.unclaimed();
         let wanted = minus(&header.slots, &unclaimed);
         let owners = self.nodes.iter().filter(|node| node.slots.meets(&wanted));
-        let remote = owners.filter(|node| !self.nodes.same_shard(node.id, candidate));
-        remote.map(|owner| correction(candidate, owner, &unclaimed)).collect()
+        let is_news = |node: &&Node| match header.primary == Some(node.id) {
+            true => node.config_epoch > header.config_epoch,
+            false => !self.nodes.same_shard(node.id, candidate),
+        };
+        owners.filter(is_news).map(|owner| correction(candidate, owner, &unclaimed)).collect()
     }
 
     /// A replica learns the new owner of slots that its primary no longer claims.
@@ -252,17 +300,18 @@ impl Ownership<'_> {
         self.around.changed_durably();
     }
 
-    /// This node has the data of slots that another one hands over, and owns them from now on.
-    pub(crate) fn take_over(&mut self, slots: &SlotSet, from: NodeId) {
+    /// This node has the data of slots that another one hands over, and claims them by `epoch`.
+    pub(crate) fn take_over(&mut self, slots: &SlotSet, from: NodeId, epoch: Epoch) {
         let (me, name) = (self.nodes.my_id(), self.nodes.name_of(from));
-        let text = format!("Taking {} slot(s) over from node {name}", slots.len());
+        let text =
+            format!("Taking {} slot(s) over from node {name}, by epoch {epoch}", slots.len());
         self.around.log(LogLevel::Notice, text);
         self.nodes.assign(slots, Some(me));
         self.open.changed_hands(slots);
         self.open.end_imports_of(slots);
         // The new owner must win over the old one's claim.
         self.open.outdo(from);
-        self.bump_epoch();
+        self.nodes.me_mut().config_epoch = epoch;
         self.around.changed_durably();
     }
 

@@ -57,7 +57,7 @@ fn slots_that_are_taken_over_are_claimed_by_a_higher_epoch() {
     let taken = slots(6000..=6001);
 
     // When it takes slots of node 2 over.
-    owner.borrow().take_over(&taken, id(2));
+    owner.borrow().take_over(&taken, id(2), Epoch(4));
 
     // Then its claim is on disk before anybody hears of it, and beats that of the former owner...
     assert!(effects(&mut owner.around).1);
@@ -70,7 +70,7 @@ fn slots_that_are_taken_over_are_claimed_by_a_higher_epoch() {
 
     // ...also where that one turns out to have a higher epoch than was known.
     let mut owner = Owner::new(1);
-    owner.borrow().take_over(&taken, id(2));
+    owner.borrow().take_over(&taken, id(2), Epoch(4));
     owner.claim(2, 90, slots(SLOTS[1].clone()));
     assert!(owner.nodes.me().config_epoch > Epoch(90));
     assert_eq!(owner.owner(6000), Some(id(1)));

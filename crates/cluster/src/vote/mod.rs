@@ -13,7 +13,7 @@ use crate::slot_sets::{common, minus};
 use crate::surroundings::Surroundings;
 use crate::{LogLevel, LogTopic};
 use std::cmp::Reverse;
-use tessera_slot::{Millis, NodeId, SlotSet};
+use tessera_slot::{Epoch, Millis, NodeId, SlotSet};
 
 /// No second vote about the same primary for this many node timeouts, unless it has won an election
 /// since.
@@ -29,6 +29,16 @@ pub(crate) struct Deferred {
     pub(crate) header: Header,
 }
 
+/// A vote by which a candidate may win these slots.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Cast {
+    candidate: NodeId,
+    epoch: Epoch,
+    slots: SlotSet,
+    /// The winner has told everybody by then.
+    until: Millis,
+}
+
 /// The state that a voter keeps between two requests.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Voting {
@@ -36,12 +46,30 @@ pub(crate) struct Voting {
     deferred: Vec<Deferred>,
     /// The primary that this node has replaced, and when.
     predecessor: Option<(NodeId, Millis)>,
+    /// The latest vote for each candidate.
+    cast: Vec<Cast>,
 }
 
 impl Voting {
     /// This node has replaced a primary.
     pub(crate) fn succeed(&mut self, predecessor: NodeId, now: Millis) {
         self.predecessor = Some((predecessor, now));
+    }
+
+    /// The candidates that may still take slots of this claim by this node's vote.
+    pub(crate) fn contenders(
+        &self,
+        nodes: &Nodes,
+        claim: &Header,
+        now: Millis,
+    ) -> impl Iterator<Item = NodeId> {
+        let may_win = move |vote: &&Cast| {
+            now < vote.until
+                && vote.epoch >= claim.config_epoch
+                && vote.epoch > nodes.epoch_of(vote.candidate)
+                && !common(&vote.slots, &claim.slots).is_empty()
+        };
+        self.cast.iter().filter(may_win).map(|vote| vote.candidate)
     }
 
     /// The requests that wait, those with the most data first. From here on none waits.
@@ -99,11 +127,19 @@ impl Voter<'_> {
         if let Some(node) = self.nodes.get_mut(primary) {
             node.voted = Some((self.around.now(), node.config_epoch));
         }
+        self.note_vote(candidate, header);
         self.around.changed_durably();
         let (name, epoch) = (self.nodes.name_of(candidate), self.epochs.current());
         let text = format!("Failover auth granted to {name} for epoch {epoch}");
         self.around.log(LogLevel::Notice, text);
         Answer::Granted
+    }
+
+    fn note_vote(&mut self, candidate: NodeId, header: &Header) {
+        let (now, epoch) = (self.around.now(), self.epochs.current());
+        let until = now.plus(self.around.config().node_timeout.saturating_mul(VOTE_PAUSE));
+        self.voting.cast.retain(|vote| vote.candidate != candidate && now < vote.until);
+        self.voting.cast.push(Cast { candidate, epoch, slots: header.slots.clone(), until });
     }
 
     /// Whether a vote can still be given in the epoch of a request that has waited.
@@ -177,6 +213,10 @@ impl Voter<'_> {
         if let Some(age) = age.filter(|age| *age < pause) {
             let left = pause - age;
             return Err(format!("can't vote about this primary before {left} milliseconds"));
+        }
+        let mut contenders = self.voting.contenders(self.nodes, header, self.around.now());
+        if contenders.any(|other| !self.nodes.same_shard(other, candidate)) {
+            return Err("a replica of another shard has my vote for its slots".to_owned());
         }
         let stale = |owner: &&Node| {
             owner.config_epoch > header.config_epoch

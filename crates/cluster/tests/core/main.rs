@@ -6,6 +6,7 @@ mod commands;
 mod gone;
 mod hostile;
 mod nodes_conf;
+mod provisional;
 mod rivals;
 mod strangers;
 mod validity;

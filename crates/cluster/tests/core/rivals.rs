@@ -8,24 +8,24 @@ use tessera_slot::{Epoch, Slot, SlotSet};
 /// Node 1 has imported this slot from node 3.
 const IMPORTED: Slot = Slot::from_low_bits(0);
 
-fn ping(kind: PingKind) -> Body {
+pub(crate) fn ping(kind: PingKind) -> Body {
     Body::Ping { kind, gossip: Vec::new(), extensions: Vec::new() }
 }
 
-fn hear(node: &mut Node, header: Header) {
+pub(crate) fn hear(node: &mut Node, header: Header) {
     let link = node.accept();
     node.receive(link, header, ping(PingKind::Ping));
 }
 
 /// A primary's claim to its usual slots, with or without the imported one.
-fn claim(byte: u8, epoch: u64, has_slot: bool) -> Header {
+pub(crate) fn claim(byte: u8, epoch: u64, has_slot: bool) -> Header {
     let usual = header(byte).slots;
     let rest = usual.iter().filter(|slot| *slot != IMPORTED);
     let slots = rest.chain(has_slot.then_some(IMPORTED)).collect();
     Header { slots, config_epoch: Epoch(epoch), primary: None, ..header(byte) }
 }
 
-fn pass_in_majority(node: &mut Node, millis: u64) {
+pub(crate) fn pass_in_majority(node: &mut Node, millis: u64) {
     for _ in 0..millis / 100 {
         hear(node, header(2));
         node.pass(100);
@@ -41,7 +41,7 @@ fn with_rival(me: u8) -> Node {
 }
 
 /// The node as it starts from the last nodes.conf that it has written.
-fn restarted(mut node: Node) -> Node {
+pub(crate) fn restarted(mut node: Node) -> Node {
     let saved = node.batches().into_iter().rev().find_map(|batch| batch.save);
     let mut node = Node::from_conf(&node.cluster.last_save().or(saved).expect("a change").text);
     pass_in_majority(&mut node, 3000);
@@ -50,6 +50,14 @@ fn restarted(mut node: Node) -> Node {
 
 fn epoch(node: &Node) -> u64 {
     node.cluster.claims().config_epoch.0
+}
+
+/// Node 1 takes a slot from node 2 as a whole, by epoch 8.
+fn take_whole(node: &mut Node) {
+    node.cluster.expect_slots(at(node.now), id(2));
+    hear(node, Header { current_epoch: Epoch(9), ..header(2) });
+    let slots = SlotSet::from_iter([Slot::from_low_bits(7000)]);
+    assert_eq!(node.cluster.take_slots(at(node.now), &slots, id(2)), Ok(()));
 }
 
 fn must_refuse_slots(node: &mut Node) {
@@ -75,11 +83,10 @@ fn a_primary_that_wakes_up_does_not_outbid_its_successor() {
 #[test]
 fn a_primary_that_wakes_up_takes_no_epoch_for_a_hand_over() {
     let mut node = with_rival(1);
-    let slots = SlotSet::from_iter([Slot::from_low_bits(7000)]);
-    assert_eq!(node.cluster.take_slots(at(node.now), &slots, id(2)), Ok(()));
+    take_whole(&mut node);
     node.now += 5000;
-    hear(&mut node, claim(2, 8, false));
-    assert_eq!(epoch(&node), 5);
+    hear(&mut node, claim(2, 20, false));
+    assert_eq!(epoch(&node), 8);
 
     let mut node = with_rival(1);
     node.now += 5000;
@@ -164,9 +171,9 @@ fn a_slot_that_is_granted_to_a_rival_is_not_defended_against_it() {
 /// Node 1 has just taken a slot from node 2 as a whole, and its replica asks for its place.
 fn asked_after_a_hand_over(request: Body) -> Node {
     let mut node = with_rival(1);
-    let (slots, link) = (SlotSet::from_iter([Slot::from_low_bits(7000)]), node.accept());
-    assert_eq!(node.cluster.take_slots(at(node.now), &slots, id(2)), Ok(()));
-    node.receive(link, Header { current_epoch: Epoch(7), ..header(4) }, request);
+    take_whole(&mut node);
+    let link = node.accept();
+    node.receive(link, Header { current_epoch: Epoch(13), ..header(4) }, request);
     node
 }
 
@@ -186,8 +193,8 @@ fn a_manual_failover_waits_until_the_former_owner_is_outdone() {
 #[test]
 fn a_former_owner_is_not_outdone_during_a_forced_failover() {
     let mut node = asked_after_a_hand_over(Body::AuthRequest);
-    hear(&mut node, claim(2, 6, false));
-    assert_eq!(epoch(&node), 5);
+    hear(&mut node, claim(2, 20, false));
+    assert_eq!(epoch(&node), 8);
 }
 
 /// Whether a replica opens the import again when it takes over after the rival's claim.

@@ -355,9 +355,12 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         }
         if engine.mode().any(Obstacles::CLUSTER)
             && !self.cx.session.is_primary
-            && let Err(text) = self.check_slot(command, args)
+            && let Err(fail) = self.check_slot(command, args)
         {
-            return self.refuse(Some(index), text);
+            return match fail {
+                Fail::Locked(busy) => Err(self.give_up(busy)),
+                fail => self.refuse(Some(index), fail.to_string().into()),
+            };
         }
         self.has_published |= command.channels == ChannelUse::Publish;
         let written = self.db.unit.as_ref().map_or(0, |unit| unit.len());
@@ -564,26 +567,22 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
     }
 
     /// In a cluster: whether the command's keys are here, and where the script may use them.
-    fn check_slot(
-        &mut self,
-        command: &'static Command,
-        args: Args<'_>,
-    ) -> Result<(), Cow<'static, str>> {
+    fn check_slot(&mut self, command: &'static Command, args: Args<'_>) -> Done {
         let Some(slot) = self.db.hashes.first().map(|hash| hash.slot()) else { return Ok(()) };
         if self.db.hashes.iter().any(|hash| hash.slot() != slot) {
             let name = crate::commands::full_name(command);
-            return Err(format!(
+            return Err(Fail::text(format!(
                 "Command '{name}' in script attempted to access keys that don't hash to the same slot"
-            )
-            .into());
+            )));
         }
-        if let Some(fail) =
-            self.cx.engine.redirect(self.db, self.cx.session, command, args, Holds::Ignore)
-        {
-            return Err(elsewhere(&fail.to_string(), command));
+        match self.cx.engine.redirect(self.db, self.cx.session, command, args, Holds::Ignore) {
+            None => {}
+            Some(wait @ Fail::Locked(_)) => return Err(wait),
+            Some(fail) => return Err(Fail::Text(elsewhere(&fail.to_string(), command))),
         }
         if !self.rights.cross_slot && self.slot.is_some_and(|before| before != slot) {
-            return Err("Script attempted to access keys that do not hash to the same slot".into());
+            let text = "Script attempted to access keys that do not hash to the same slot";
+            return Err(Fail::text(text));
         }
         self.slot = Some(slot);
         Ok(())

@@ -7,6 +7,7 @@
 use super::{Operation, Phase, SlotMigration};
 use crate::{Engine, Fail, Mode, ReplyMode, Session};
 use std::sync::Arc;
+use tessera_cluster::CannotTake;
 use tessera_resp::Reply;
 use tessera_slot::{Millis, Slot, SlotSet};
 
@@ -46,7 +47,7 @@ impl Engine {
         let job = Arc::new(job);
         self.begin_task(&job)?;
         self.slot_migrations.add(&job);
-        self.hide_imports();
+        self.hide_moving();
         session.import = Some(job);
         session.reply_mode = ReplyMode::Off;
         Ok(())
@@ -85,18 +86,19 @@ impl Engine {
     /// world entered.
     pub fn end_import(&self, job: &SlotMigration) {
         job.enter(Phase::Failed, self.host().now());
-        self.hide_imports();
+        self.hide_moving();
         self.tell_end(job, "failed");
     }
 
     /// Claims the slots of an import.
     ///
     /// # Errors
-    /// Why not, for people.
-    pub(crate) fn claim_import(&self, job: &SlotMigration) -> Result<(), String> {
-        job.claim(self.host().now(), || self.host().take_slots(job))?;
-        self.hide_imports();
-        self.tell_end(job, "success");
+    /// Why not.
+    pub(crate) fn claim_import(&self, job: &SlotMigration) -> Result<(), CannotTake> {
+        if job.claim(self.host().now(), || self.host().take_slots(job))? {
+            self.hide_moving();
+            self.tell_end(job, "success");
+        }
         Ok(())
     }
 
@@ -127,7 +129,7 @@ impl Engine {
     pub(crate) fn hear_import(&self, job: SlotMigration) {
         job.enter(Phase::OnPrimary, job.created);
         self.slot_migrations.add(&Arc::new(job));
-        self.hide_imports();
+        self.hide_moving();
     }
 
     /// The history has the end of an import.
@@ -137,7 +139,7 @@ impl Engine {
                 job.enter(phase, now);
             }
         }
-        self.hide_imports();
+        self.hide_moving();
     }
 
     /// This node is a replica from now on: its imports are its primary's to end.
@@ -187,7 +189,7 @@ impl Engine {
                 if phase == Phase::Failed { PROMOTED } else { "" },
                 self.host().now(),
             );
-            self.hide_imports();
+            self.hide_moving();
             self.tell_end(&job, how);
         }
     }
@@ -208,6 +210,6 @@ impl Engine {
         }
         let jobs = field.split_terminator(';').filter_map(|job| SlotMigration::read_from(job, now));
         jobs.for_each(|job| self.hear_import(job));
-        self.hide_imports();
+        self.hide_moving();
     }
 }

@@ -4,7 +4,11 @@ use crate::ClientInfo;
 use parking_lot::Mutex;
 use std::fmt::Write;
 use std::sync::Arc;
+use tessera_cluster::RoutingView;
 use tessera_slot::{Millis, NodeId, Slot, SlotRange, SlotSet};
+
+/// The message of an import whose slots went to another node after the claim.
+const UNCONFIRMED: &str = "The claim to the slots was not confirmed. See CLUSTER NODES";
 
 /// The part that a node plays.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,6 +54,8 @@ pub enum Phase {
     WaitingForPaused,
     /// The source is asked for the slots.
     Requested,
+    /// This node has claimed the slots, and waits for a majority.
+    Claimed,
     /// It has failed, and what came is being deleted.
     CleaningUp,
     /// This node's primary is the target.
@@ -77,6 +83,7 @@ impl Phase {
             Phase::ReceivingSnapshot => "receiving-snapshot",
             Phase::WaitingForPaused => "waiting-for-paused",
             Phase::Requested => "failover-requested",
+            Phase::Claimed => "waiting-for-majority",
             Phase::CleaningUp => "cleaning-up",
             Phase::OnPrimary => "occurring-on-primary",
             Phase::Success => "success",
@@ -88,6 +95,11 @@ impl Phase {
     /// Whether it has come to its end.
     pub fn is_over(self) -> bool {
         matches!(self, Phase::Success | Phase::Failed | Phase::Cancelled)
+    }
+
+    /// Whether it can still fail or be cancelled. After the claim only the cluster decides.
+    pub(super) fn is_active(self) -> bool {
+        !self.is_over() && self != Phase::Claimed
     }
 }
 
@@ -110,6 +122,8 @@ pub struct Status {
     pub keys: (u64, u64),
     /// How long writes were held back at the end, in milliseconds.
     pub paused: u64,
+    /// A view of the cluster has shown the claim. Older views may arrive after it was made.
+    was_provisional: bool,
 }
 
 /// A migration of slots.
@@ -157,6 +171,7 @@ impl SlotMigration {
             sent: 0,
             keys: (0, 0),
             paused: 0,
+            was_provisional: false,
         };
         SlotMigration {
             name,
@@ -186,7 +201,7 @@ impl SlotMigration {
         self.client.is_some() && self.phase() != Phase::OnPrimary
     }
 
-    /// Goes on to another phase. False: it was over.
+    /// Goes on to another phase. False: it was over, or the slots were claimed.
     pub fn enter(&self, phase: Phase, now: Millis) -> bool {
         self.enter_with(phase, "", now)
     }
@@ -194,7 +209,7 @@ impl SlotMigration {
     /// As [`SlotMigration::enter`], with a reason. The first reason stays.
     pub fn enter_with(&self, phase: Phase, why: &str, now: Millis) -> bool {
         let mut status = self.status.lock();
-        if status.phase.is_over() {
+        if !status.phase.is_active() {
             return false;
         }
         status.phase = phase;
@@ -208,18 +223,36 @@ impl SlotMigration {
     /// The source lets this node have the slots: claims them, if the migration is still under way.
     /// It cannot fail in between, which would delete the keys of slots that are this node's. So the
     /// cluster core is locked while the status is.
-    pub(super) fn claim(
+    /// False: the migration is over.
+    pub(super) fn claim<E>(
         &self,
         now: Millis,
-        take: impl FnOnce() -> Result<(), String>,
-    ) -> Result<(), String> {
+        take: impl FnOnce() -> Result<(), E>,
+    ) -> Result<bool, E> {
         let mut status = self.status.lock();
-        if status.phase != Phase::Granted {
-            return Err("The migration is over".to_owned());
+        if status.phase != Phase::Requested {
+            return Ok(false);
         }
         take()?;
-        (status.phase, status.updated) = (Phase::Success, now);
-        Ok(())
+        (status.phase, status.updated) = (Phase::Claimed, now);
+        Ok(true)
+    }
+
+    /// Ends the migration if this view shows what became of its claim.
+    pub(super) fn settle(&self, view: &RoutingView, now: Millis) {
+        let mut status = self.status.lock();
+        if status.phase != Phase::Claimed {
+            return;
+        }
+        let is_mine = |slot| view.is_of_my_shard(slot);
+        if self.slots.iter().any(|slot| is_mine(slot) && view.provisional.contains(slot)) {
+            status.was_provisional = true;
+        } else if self.slots.iter().all(is_mine) {
+            (status.phase, status.updated) = (Phase::Success, now);
+        } else if status.was_provisional {
+            (status.phase, status.updated) = (Phase::Failed, now);
+            UNCONFIRMED.clone_into(&mut status.message);
+        }
     }
 
     /// The other side was heard.

@@ -35,6 +35,7 @@ use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use tessera_cluster::RoutingView;
 use tessera_slot::{Millis, Slot, SlotSet};
 
 /// This node's migrations, and what tests want of them.
@@ -44,6 +45,8 @@ pub struct SlotMigrations {
     jobs: Mutex<VecDeque<Arc<SlotMigration>>>,
     /// The imports that this node was asked for, newest first. Locked before `jobs`.
     tasks: Mutex<VecDeque<Arc<ImportTask>>>,
+    /// Held while the hidden slots are set. Locked before `jobs`.
+    hiding: Mutex<()>,
     pub(crate) held: HeldSlots,
     /// DEBUG SLOTMIGRATION PREVENT-PAUSE: no source holds writes back.
     pub prevents_pause: AtomicBool,
@@ -60,7 +63,7 @@ impl SlotMigrations {
     /// The migrations that are under way in this direction.
     pub fn active(&self, operation: Operation) -> Vec<Arc<SlotMigration>> {
         let is_active =
-            |job: &&Arc<SlotMigration>| job.operation == operation && !job.phase().is_over();
+            |job: &&Arc<SlotMigration>| job.operation == operation && job.phase().is_active();
         self.jobs.lock().iter().filter(is_active).cloned().collect()
     }
 
@@ -105,9 +108,23 @@ impl Engine {
         self.slot_migrations.add(job);
     }
 
-    /// Hides the slots whose data is still coming, and shows all others.
-    fn hide_imports(&self) {
-        let mut hidden = SlotSet::EMPTY;
+    /// The cluster has a new view, which the host already gives out. Ends the imports whose claims
+    /// it decides.
+    pub fn settle_claims(&self, view: &RoutingView) {
+        let now = self.host().now();
+        self.slot_migrations.all().iter().for_each(|job| job.settle(view, now));
+        self.hide_moving();
+    }
+
+    /// Hides the slots whose data is still coming, and those that are only kept in case that they
+    /// come back. Shows all others.
+    fn hide_moving(&self) {
+        // Two threads must not write what they have seen at different times.
+        let _hiding = self.slot_migrations.hiding.lock();
+        let mut hidden = match self.host().routing() {
+            Some(view) => view.provisional.iter().filter(|slot| !view.is_mine(*slot)).collect(),
+            None => SlotSet::EMPTY,
+        };
         for job in self.slot_migrations.active(Operation::Import) {
             job.slots.iter().for_each(|slot| {
                 hidden.insert(slot);

@@ -5,14 +5,13 @@
 //! server's thread (`server/src/slot_export`), or the simulator.
 //!
 //! ```text
-//! sending ─► replicating ─► draining ─► paused ─► granted ─► the target has the slots
-//!    snapshot sent   little left   all sent   wanted    │
-//!                                                       └─► in doubt ─► it has them, or they stay
+//! sending ─► replicating ─► draining ─► paused ─► granted ─► claimed ─► a majority confirms it
+//!    snapshot sent   little left   all sent   wanted    │          ▲
+//!                                                       └─► in doubt ─► the slots stay
 //! ```
 //!
 //! Before it holds writes back, the source waits until a majority of the voters answers its pings.
-//! A majority that is cut off elects the source's replica, and the target's claim could later
-//! delete that replica's writes.
+//! A majority that is cut off may have elected the source's replica already.
 //!
 //! As long as the target may not claim the slots, whatever goes wrong ends the migration, and
 //! writes go on here. Once it may, it can have claimed them without this node having heard of it.
@@ -48,6 +47,11 @@ const UNPAUSED: &str = "Unpaused before migration completed";
 const LOST: &str = "Slots are no longer owned by myself";
 /// The message of a migration whose source is cut off.
 const NO_MAJORITY: &str = "Unable to reach the majority of the primaries";
+/// The message of a migration whose target was replaced before its claim was confirmed.
+const GIVEN_BACK: &str = "The target has given the slots back";
+/// The message of a migration whose outcome the source does not know.
+const UNCONFIRMED: &str =
+    "The target has claimed the slots, but was not heard to have a majority. See CLUSTER NODES";
 
 /// A message from the target.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -121,6 +125,8 @@ impl TargetWord {
 pub enum Holder {
     /// All of them are this node's.
     Here,
+    /// Their latest claim waits for a majority.
+    Provisional,
     /// The target has them, or whoever has replaced it.
     There,
     /// Another node of this shard has replaced this one.
@@ -137,6 +143,7 @@ impl SlotMigration {
         // A node that has given its last slot away may follow the target.
         match is_replica && view.my_primary() == owner && owner != Some(self.target) {
             true => Holder::Successor,
+            false if view.provisional.contains(lost) => Holder::Provisional,
             false => Holder::There,
         }
     }
@@ -253,6 +260,8 @@ enum Stage {
         granted: Millis,
         question: Question,
     },
+    /// The target's claim waits for a majority since then.
+    Claimed(Millis),
     Over,
 }
 
@@ -319,7 +328,10 @@ impl SlotSource {
 
     /// Whether the target needs to hear of further writes: it may not claim the slots yet.
     pub fn is_sending(&self) -> bool {
-        !matches!(self.stage, Stage::Granted { .. } | Stage::InDoubt { .. } | Stage::Over)
+        !matches!(
+            self.stage,
+            Stage::Granted { .. } | Stage::InDoubt { .. } | Stage::Claimed(_) | Stage::Over
+        )
     }
 
     /// Whether writes are about to be held back, as soon as the target lacks little.
@@ -407,8 +419,8 @@ impl SlotSource {
                 let question = Question::OverConnection { acks: self.asked };
                 self.stage = Stage::InDoubt { end, granted, question };
             }
-            // It is to end for the first reason.
-            Stage::InDoubt { .. } | Stage::Over => {}
+            // The first reason counts, and a claim cannot be taken back.
+            Stage::InDoubt { .. } | Stage::Claimed(_) | Stage::Over => {}
             _ => {
                 out.push(SourceOrder::End(end));
                 self.stage = Stage::Over;
@@ -419,6 +431,23 @@ impl SlotSource {
     fn proceed(&mut self, view: &SourceView, out: &mut Vec<SourceOrder>) -> Result<(), SourceEnd> {
         match self.stage {
             Stage::Over => return Ok(()),
+            Stage::Granted { .. } | Stage::InDoubt { .. } if view.holder == Holder::Provisional => {
+                self.stage = Stage::Claimed(view.now);
+                return Ok(());
+            }
+            Stage::Claimed(since) => {
+                out.push(SourceOrder::End(match view.holder {
+                    Holder::Provisional if view.now.since(since) <= view.longest_hold => {
+                        return Ok(());
+                    }
+                    Holder::Provisional => SourceEnd::failed(UNCONFIRMED),
+                    Holder::Here => SourceEnd::failed(GIVEN_BACK),
+                    Holder::Successor => SourceEnd::failed(LOST),
+                    Holder::There => SourceEnd::Moved,
+                }));
+                self.stage = Stage::Over;
+                return Ok(());
+            }
             Stage::InDoubt { .. } => {
                 self.resolve(view, out);
                 return Ok(());
@@ -454,7 +483,7 @@ impl SlotSource {
         if view.is_cancelled {
             return Err(SourceEnd::Cancelled);
         }
-        if view.holder == Holder::Successor || view.holder == Holder::There && !is_granted {
+        if view.holder == Holder::Successor || view.holder != Holder::Here && !is_granted {
             return Err(SourceEnd::failed(LOST));
         }
         if view.now.since(self.heard) > view.silence {

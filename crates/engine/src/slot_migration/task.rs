@@ -223,7 +223,7 @@ fn word(phase: Phase) -> &'static str {
         Phase::WaitingForAck => "syncslots-reply",
         Phase::ReceivingSnapshot => "accumulate-buffer",
         Phase::WaitingForPaused => "wait-stream-eof",
-        Phase::Granted | Phase::Requested => "takeover",
+        Phase::Granted | Phase::Requested | Phase::Claimed => "takeover",
         Phase::Success => "completed",
         Phase::CleaningUp | Phase::OnPrimary | Phase::Failed => "failed",
         Phase::Cancelled => "canceled",
@@ -313,7 +313,7 @@ impl Engine {
         }
         let Some(job) = task.cancel(why, self.host().now()) else { return true };
         self.fail_import(&job, why);
-        if job.phase() == Phase::Success {
+        if matches!(job.phase(), Phase::Claimed | Phase::Success) {
             // The slots were claimed just before.
             task.state.lock().stage = Stage::Coming(job);
             return false;
@@ -328,7 +328,7 @@ impl Engine {
         let ended = |task: &&Arc<ImportTask>| is_meant(task.id) && self.end_task(task, CANCELLED);
         let mut count = tasks.iter().filter(ended).count();
         for job in self.slot_migrations.all() {
-            if !is_meant(job.name) || job.phase().is_over() || job.phase() == Phase::CleaningUp {
+            if !is_meant(job.name) || !job.phase().is_active() || job.phase() == Phase::CleaningUp {
                 continue;
             }
             match job.operation {

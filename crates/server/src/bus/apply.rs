@@ -189,7 +189,8 @@ impl Applier {
             }
             Effect::Promote => crate::host::follow(&self.server, None),
             Effect::Routing(view) => {
-                self.cluster.set_routing(engine, view);
+                self.cluster.set_routing(engine, Arc::clone(&view));
+                engine.settle_claims(&view);
                 engine.redirect_blocked(thread);
                 engine.close_shard_channels();
                 self.end_inherited_imports(thread, &SlotSet::EMPTY);

@@ -193,6 +193,13 @@ impl ClusterHandle {
         is_replica
     }
 
+    /// Prepares the claim to slots that a node is about to hand over.
+    pub(crate) fn expect_slots(&self, from: NodeId) {
+        let mut core = self.core.lock();
+        core.expect_slots(crate::time::now(), from);
+        self.hand_over(&mut core);
+    }
+
     /// Claims slots that a node hands over.
     pub(crate) fn take_slots(&self, slots: &SlotSet, from: NodeId) -> Result<(), CannotTake> {
         let mut core = self.core.lock();

@@ -7,7 +7,7 @@ use super::Bug;
 use crate::rng::Rng;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
-use tessera_cluster::{Cluster, CommandContext, LinkId, Now, RoutingView};
+use tessera_cluster::{CannotTake, Cluster, CommandContext, LinkId, Now, RoutingView};
 use tessera_config::{Config, Directive};
 use tessera_engine::{
     Answer, Args, ClientInfo, ClientKind, ConfigChange, Facts, Fail, Host, Outcome, Promise,
@@ -173,9 +173,13 @@ impl Host for SimHost {
         Ok(())
     }
 
-    fn take_slots(&self, job: &SlotMigration) -> Result<(), String> {
+    fn expect_slots(&self, job: &SlotMigration) {
+        self.with_core(|core, now| core.expect_slots(now, job.source));
+    }
+
+    fn take_slots(&self, job: &SlotMigration) -> Result<(), CannotTake> {
         let taken = self.with_core(|core, now| core.take_slots(now, &job.slots, job.source));
-        taken.ok_or("there is no cluster")?.map_err(|why| why.to_string())?;
+        taken.ok_or(CannotTake::Replica)??;
         self.noted().claimed.push((job.name, job.slots.clone()));
         Ok(())
     }

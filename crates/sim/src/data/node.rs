@@ -241,6 +241,8 @@ impl Node {
     pub(crate) fn effect(&mut self, effect: &Effect, ctx: &mut Ctx<'_>) {
         match effect {
             Effect::SetSlots(changes) => {
+                let served = changes.iter().filter(|(_, state)| *state == SlotState::Served);
+                served.for_each(|(range, _)| ctx.oracle.got_back(ctx.me, *range));
                 let slots = changes.iter();
                 self.engine.set_states(
                     slots.flat_map(|(range, state)| range.slots().map(move |slot| (slot, *state))),
@@ -249,6 +251,7 @@ impl Node {
             Effect::Routing(view) => {
                 self.said = Some(Arc::clone(view));
                 self.show(Arc::clone(view), ctx);
+                self.engine.settle_claims(view);
                 self.end_inherited_imports(&SlotSet::EMPTY, ctx);
             }
             Effect::Follow { host, from_elsewhere, .. } => {

@@ -57,6 +57,10 @@ pub(super) fn count_failure_reports(
 }
 
 pub(super) fn bump_epoch(cluster: &mut Cluster, _: &CommandContext<'_>, _: &[&[u8]]) -> Answer {
+    if cluster.open.provisional.is_open() {
+        // The claim could beat an election that this node has not heard of.
+        return Err("ERR A majority has yet to confirm slots of this node. Try again later".into());
+    }
     let bumped = cluster.ownership().bump_epoch();
     if bumped {
         cluster.around.want(Step::Announce);

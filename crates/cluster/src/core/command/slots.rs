@@ -237,7 +237,13 @@ fn source(cluster: &Cluster, slot: Slot, name: &[u8]) -> Result<Order, String> {
     if cluster.nodes.me().slots.contains(slot) {
         return Err(format!("ERR I'm already the owner of hash slot {slot}"));
     }
-    Ok(Order::Import(peer(cluster, name)?))
+    let from = peer(cluster, name)?;
+    let is_provisional = cluster.nodes.get(from).is_some_and(|node| node.is_provisional);
+    if is_provisional && cluster.nodes.me().is_primary() && cluster.open.kept.contains(slot) {
+        // The keys that this node still has would count as imported.
+        return Err(format!("ERR Hash slot {slot} is still being handed over. Try again later"));
+    }
+    Ok(Order::Import(from))
 }
 
 fn owner(
@@ -249,7 +255,8 @@ fn owner(
     let id = node_named(cluster, name).ok_or_else(|| unknown_node(name))?;
     let id = primary(cluster, id)?;
     let me = cluster.nodes.me();
-    if id == me.id && cluster.may_be_replaced() && cluster.open.importing().contains_key(&slot) {
+    let may_not_claim = cluster.may_be_replaced() || cluster.open.provisional.is_open();
+    if id == me.id && may_not_claim && cluster.open.importing().contains_key(&slot) {
         // It would claim the slot by an epoch that may be older than the present owner's.
         return Err(NOT_CAUGHT_UP.to_owned());
     }

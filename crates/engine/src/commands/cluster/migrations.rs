@@ -6,13 +6,15 @@ use crate::slot_migration::{GRANT_LASTS, Operation, Phase, SlotMigration};
 use crate::{Args, Cx, Db, Done, Fail, Level, Outcome, Park, Promise, SILENT};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use tessera_cluster::{RoutingView, ViewRole};
+use tessera_cluster::{CannotTake, RoutingView, ViewRole};
 use tessera_slot::{NodeId, Slot, SlotRange, SlotSet};
 use tessera_store::{Busy, canonical_integer};
 
 /// How long this node's replicas may take to have the data of slots that it is about to claim, in
 /// milliseconds. Their clients' writes wait meanwhile.
 const REPLICAS_PATIENCE: u64 = 50;
+/// The same for the snapshot, which may leave them far behind. Clients do not wait for this.
+const SNAPSHOT_PATIENCE: u64 = 2000;
 
 /// Reads the ranges behind SLOTSRANGE, from the argument `at` on. Gives where they end.
 fn ranges(args: Args<'_>, mut at: usize) -> Result<(SlotSet, usize), Fail> {
@@ -92,6 +94,12 @@ pub(super) fn migrateslots(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) 
         let target = target(&view, args.at(end + 1))?;
         if !slots.iter().all(|slot| view.is_mine(slot)) {
             return Err(Fail::text("ERR Slots are not served by this node"));
+        }
+        if let Some(slot) = slots.iter().find(|slot| view.provisional.contains(*slot)) {
+            return Err(match view.refusal(slot, true) {
+                Some(refusal) => Fail::text(refusal),
+                None => Busy::slot(slot).into(),
+            });
         }
         if !slots.iter().all(|slot| all.insert(slot)) {
             return Err(Fail::text("ERR Slot ranges in migrations overlap"));
@@ -249,11 +257,19 @@ pub(super) fn syncslots(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> 
             say(cx, "ACK");
         }
         ("snapshot-eof", Phase::WaitingForAck | Phase::ReceivingSnapshot) => {
-            job.enter(Phase::WaitingForPaused, cx.now);
-            say(cx, "REQUEST-PAUSE");
+            if !awaits_replicas(cx, SNAPSHOT_PATIENCE) {
+                job.enter(Phase::WaitingForPaused, cx.now);
+                cx.engine.host().expect_slots(&job);
+                say(cx, "REQUEST-PAUSE");
+            }
         }
-        ("paused", Phase::WaitingForPaused) => request(cx, &job),
-        ("failover-granted", Phase::Requested) => claim(cx, &job),
+        ("paused", Phase::WaitingForPaused) => {
+            if !awaits_replicas(cx, REPLICAS_PATIENCE) {
+                job.enter(Phase::Requested, cx.now);
+                say(cx, "REQUEST-FAILOVER");
+            }
+        }
+        ("failover-granted", Phase::Requested) => claim(cx, &job)?,
         _ => return Err(Fail::text("ERR the source is out of step")),
     }
     Ok(())
@@ -266,39 +282,40 @@ fn say(cx: &mut Cx<'_>, word: &str) {
     cx.session.keep_reply(cx.reply);
 }
 
-/// The source has sent everything. Before this node asks for the slots, its replicas have
-/// everything too: it may fail as soon as it serves them.
-fn request(cx: &mut Cx<'_>, job: &SlotMigration) {
+/// Lets the command wait until the replicas have all that came, for at most `patience`
+/// milliseconds. This node may fail as soon as it serves the slots. True: the command runs again.
+fn awaits_replicas(cx: &mut Cx<'_>, patience: u64) -> bool {
     let host = cx.engine.host();
     let replicas = host.replication().online();
     if cx.session.is_told.take().is_none() && replicas > 0 {
         let promise = Promise { level: Level::Received, replicas, offset: cx.engine.log.offset() };
         if host.acknowledged(promise) < replicas {
-            let deadline = Some(cx.now.plus(REPLICAS_PATIENCE));
+            let deadline = Some(cx.now.plus(patience));
             cx.outcome = Outcome::Wait(Park::Acknowledged { promise, deadline, runs_again: true });
-            return;
+            return true;
         }
     }
-    job.enter(Phase::Requested, cx.now);
-    say(cx, "REQUEST-FAILOVER");
+    false
 }
 
 /// The source holds writes to the slots back, and lets this node claim them: not for long, since it
 /// lets them go on if this node does not.
-fn claim(cx: &mut Cx<'_>, job: &Arc<SlotMigration>) {
+fn claim(cx: &mut Cx<'_>, job: &Arc<SlotMigration>) -> Done {
     let engine = cx.engine;
-    let asked = job.status().updated;
-    job.enter(Phase::Granted, cx.now);
     if engine.slot_migrations.prevents_failover.load(Relaxed) {
-        return;
+        job.enter(Phase::Granted, cx.now);
+    } else if cx.now.since(job.status().updated) >= GRANT_LASTS {
+        engine.fail_import(job, SILENT);
+    } else {
+        match engine.claim_import(job) {
+            Ok(()) => {}
+            Err(CannotTake::NotYet) => {
+                return Err(Busy::slot(job.slots.iter().next().unwrap_or(Slot::MIN)).into());
+            }
+            Err(why) => engine.fail_import(job, &why.to_string()),
+        }
     }
-    let claimed = match cx.now.since(asked) < GRANT_LASTS {
-        true => engine.claim_import(job),
-        false => Err(SILENT.to_owned()),
-    };
-    if let Err(why) = claimed {
-        engine.fail_import(job, &why);
-    }
+    Ok(())
 }
 
 /// `ESTABLISH SOURCE id NAME name SLOTSRANGE start end [start end ...]`, in any order.

@@ -225,3 +225,21 @@ fn words_are_read_one_by_one() {
 fn a_target_may_lack_as_much_as_is_configured_and_always_a_little() {
     assert_eq!([-1, 0, 1 << 30].map(may_lack), [u64::MAX, 64 << 10, 1 << 30]);
 }
+
+#[test]
+fn a_migration_succeeds_only_when_the_claim_is_confirmed() {
+    for (holder, end) in [
+        (Holder::There, SourceEnd::Moved),
+        (Holder::Here, SourceEnd::failed(GIVEN_BACK)),
+        (Holder::Successor, SourceEnd::failed(LOST)),
+        (Holder::Provisional, SourceEnd::failed(UNCONFIRMED)),
+    ] {
+        let mut fixture = Fixture::granted();
+        fixture.view.holder = Holder::Provisional;
+        assert_eq!(fixture.pass(1), []);
+        assert_eq!(fixture.tell(SourceEvent::Failed("lost".to_owned())), []);
+        assert_eq!(fixture.pass(5000), []);
+        fixture.view.holder = holder;
+        assert_eq!(fixture.pass(1), [End(end)]);
+    }
+}

@@ -10,7 +10,7 @@ use super::{Kind, Operation, Oracle, ProcessId, Rule};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tessera_engine::SlotMigration;
-use tessera_slot::{NodeId, Slot, SlotSet};
+use tessera_slot::{NodeId, Slot, SlotRange, SlotSet};
 
 /// Slots that have moved, as their former owner knows it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -131,13 +131,13 @@ impl Oracle {
     /// some.
     pub(crate) fn reclaimed(&mut self, process: ProcessId) {
         self.counts.reclaimed += 1;
-        let slots: Vec<Slot> = self
-            .exceptions
-            .given
-            .keys()
-            .filter(|(of, _)| *of == process)
-            .map(|key| key.1)
-            .collect();
+        self.got_back(process, SlotRange { start: Slot::MIN, end: Slot::MAX });
+    }
+
+    /// A process owns these slots again, if it had handed them over.
+    pub(crate) fn got_back(&mut self, process: ProcessId, range: SlotRange) {
+        let given = self.exceptions.given.range((process, range.start)..=(process, range.end));
+        let slots: Vec<Slot> = given.map(|((_, slot), _)| *slot).collect();
         for slot in slots {
             self.exceptions.given.remove(&(process, slot));
             self.exceptions.reigns.insert((process, slot), None);
