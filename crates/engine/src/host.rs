@@ -534,7 +534,7 @@ pub trait Host: Send + Sync {
         let _ = task;
         Err(Fail::text("ERR This instance has cluster support disabled"))
     }
-    /// Prepares the claim to the slots of a migration, whose hand-over is near.
+    /// Prepares the claim to the slots of a migration. A later call renews that if need be.
     fn expect_slots(&self, job: &SlotMigration) {
         let _ = job;
     }

@@ -48,6 +48,9 @@ const MOST: usize = 64;
 const AHEAD: usize = 1 << 20;
 /// How long the thread sleeps when there is nothing to send.
 const NAP: Duration = Duration::from_millis(1);
+/// The same while writes wait for the hand-over, during its first [`BRIEF_PAUSE`] microseconds.
+const PAUSED_NAP: Duration = Duration::from_micros(100);
+const BRIEF_PAUSE: u64 = 50_000;
 /// The time between two turns while the snapshot flows, in milliseconds. A turn looks at all slots.
 const TURN_EVERY: u64 = 10;
 
@@ -319,6 +322,10 @@ impl<'a> Export<'a> {
     fn turn(&mut self, wait: Duration) -> Result<(), Over> {
         self.turned_at = time::monotonic();
         self.tell(SourceEvent::Tick)?;
+        let wait = match self.hold {
+            Some((_, since)) if time::monotonic_us() - since < BRIEF_PAUSE => wait.min(PAUSED_NAP),
+            _ => wait,
+        };
         let Some(wire) = &mut self.wire else {
             std::thread::sleep(wait.max(NAP));
             return Ok(());
