@@ -225,6 +225,9 @@ struct MovingArgs {
     /// Members of a sorted set among the keys that move.
     #[arg(long, default_value_t = 0)]
     members: u64,
+    /// Then move one slot back and forth so many times, for a percentile of the pause.
+    #[arg(long, default_value_t = 0)]
+    hand_overs: usize,
     /// Clients only write, to the node whose slots move, as fast as they can.
     #[arg(long)]
     flood: bool,
@@ -410,6 +413,7 @@ fn run_moving(args: MovingArgs) -> Result<()> {
         keys: args.keys,
         slots: args.slots,
         members: args.members,
+        hand_overs: args.hand_overs,
         connections: args.shape.connections,
         value_size: args.shape.value_size,
         flood: args.flood,

@@ -39,6 +39,8 @@ pub struct Plan {
     pub slots: u16,
     /// Members of a sorted set among the keys that move; 0: there is none.
     pub members: u64,
+    /// How often the last slot then goes back and forth, for a percentile of the pause.
+    pub hand_overs: usize,
     /// Connections.
     pub connections: usize,
     /// Bytes of a value.
@@ -63,9 +65,19 @@ enum Way {
 /// The times that writes to a slot on the move have taken.
 #[derive(Default)]
 struct Waits {
-    /// The write that was sent on to the new owner.
-    hand_over: Duration,
+    /// The writes that were sent on to a new owner.
+    hand_overs: Vec<Duration>,
     longest: Duration,
+}
+
+impl Waits {
+    /// This percentile of the hand-overs, in milliseconds.
+    fn hand_over_ms(&self, percent: usize) -> f64 {
+        let mut all = self.hand_overs.clone();
+        all.sort_unstable();
+        let at = (all.len() * percent).div_ceil(100).saturating_sub(1);
+        all.get(at).map_or(0.0, |wait| wait.as_secs_f64() * 1000.0)
+    }
 }
 
 /// The measurements of one slot migration.
@@ -124,7 +136,7 @@ pub fn run(plan: &Plan) -> Result<()> {
                 format!("{:.0}", moved.p99[0]),
                 format!("{:.0}", moved.p99[1]),
                 ratio(moved.p99[1], moved.p99[0]),
-                format!("{:.1}", moved.waits.hand_over.as_secs_f64() * 1000.0),
+                format!("{:.1}", moved.waits.hand_over_ms(100)),
                 format!("{:.1}", moved.waits.longest.as_secs_f64() * 1000.0),
             ]);
         }
@@ -161,7 +173,7 @@ fn measure(plan: &Plan, program: &Program, way: Way) -> Result<Moved> {
     let (took, meanwhile, waits) = beside_load(plan, &nodes, &paced, || {
         let started = Instant::now();
         match way {
-            Way::Whole => move_whole(plan, &nodes)?,
+            Way::Whole => move_whole(&nodes[0], &nodes[1], Slot::MIN, last_slot(plan))?,
             Way::KeyByKey => move_key_by_key(plan, &nodes)?,
         }
         let took = started.elapsed();
@@ -170,9 +182,13 @@ fn measure(plan: &Plan, program: &Program, way: Way) -> Result<Moved> {
     let after = keys(&nodes)?;
     // The client that waits has a key of its own.
     ensure!(after == all + 1, "{all} keys before, {} after", after - 1);
+    let keys = keys(&nodes[1..2])? - others;
+    if way == Way::Whole && plan.hand_overs > 0 {
+        repeat_hand_overs(plan, &nodes, &paced)?;
+    }
     Ok(Moved {
         took,
-        keys: keys(&nodes[1..2])? - others,
+        keys,
         p99: [before.latency_us(0.99), meanwhile.latency_us(0.99)],
         waits,
         throughput: meanwhile.throughput(),
@@ -262,7 +278,7 @@ fn time_writes(plan: &Plan, nodes: &[Server], is_over: &AtomicBool) -> Result<Wa
         let took = asked.elapsed();
         waits.longest = waits.longest.max(took);
         if at != owner {
-            waits.hand_over = waits.hand_over.max(took);
+            waits.hand_overs.push(took);
         }
         std::thread::sleep(Duration::from_millis(1));
     }
@@ -291,11 +307,30 @@ fn is_written(clients: &mut [Client; 2], at: &mut usize, key: &str) -> Result<bo
     Ok(false)
 }
 
-fn move_whole(plan: &Plan, nodes: &[Server]) -> Result<()> {
-    let mut source = nodes[0].client()?;
-    let target = id(&nodes[1])?;
-    let last = last_slot(plan).to_string();
-    let words = ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", "0", &last, "NODE", &target];
+/// Moves the last slot back and forth, and prints the pauses.
+fn repeat_hand_overs(plan: &Plan, nodes: &[Server], load: &Load) -> Result<()> {
+    let slot = last_slot(plan);
+    let ((), _, mut waits) = beside_load(plan, nodes, load, || {
+        for to in (0..2).cycle().take(plan.hand_overs) {
+            std::thread::sleep(Duration::from_millis(100));
+            move_whole(&nodes[1 - to], &nodes[to], slot, slot)?;
+        }
+        Ok(())
+    })?;
+    // The first write went to the former owner.
+    waits.hand_overs.drain(..waits.hand_overs.len().min(1));
+    let [p50, p99, most] = [50, 99, 100].map(|percent| waits.hand_over_ms(percent));
+    let count = waits.hand_overs.len();
+    println!(
+        "{count} hand-overs of one slot: p50 {p50:.1} ms, p99 {p99:.1} ms, longest {most:.1} ms"
+    );
+    Ok(())
+}
+
+fn move_whole(source: &Server, target: &Server, first: Slot, last: Slot) -> Result<()> {
+    let (mut source, target) = (source.client()?, id(target)?);
+    let [first, last] = [first, last].map(|slot| slot.to_string());
+    let words = ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", &first, &last, "NODE", &target];
     source.command(&words)?;
     let deadline = Instant::now() + PATIENCE;
     loop {
