@@ -44,9 +44,9 @@ impl Work {
     /// (`tessera-bench moving`).
     pub(crate) const EXPORT: Work =
         Work { least: 0.37, most: 0.37, longest_rest: Duration::from_millis(1), yields: true };
-    /// Deleting the keys of slots that have moved. Changes of the cluster wait for it.
+    /// Deleting the keys of slots that have moved, while nothing waits for it.
     pub(crate) const DELETE: Work =
-        Work { least: 0.3, most: 0.3, longest_rest: Duration::from_micros(250), yields: false };
+        Work { least: 0.1, most: 0.1, longest_rest: Duration::from_millis(1), yields: false };
     /// Freeing flushed tables. The I/O threads need as long again to take the memory back.
     pub(crate) const FREE: Work =
         Work { least: 0.1, most: 0.1, longest_rest: Duration::from_micros(500), yields: false };

@@ -457,7 +457,12 @@ impl Keyspace {
     /// last counted, and at least 1. To be called by whoever holds no slot's lock, in the world or
     /// out of it.
     pub fn peek_len(&self, slot: Slot) -> usize {
-        match self.cell(slot).try_lock_for(crate::patience::WAIT) {
+        self.peek_len_within(slot, crate::patience::WAIT)
+    }
+
+    /// As [`Keyspace::peek_len`], but waits this long for a slot that is locked.
+    pub fn peek_len_within(&self, slot: Slot, wait: std::time::Duration) -> usize {
+        match self.cell(slot).try_lock_for(wait) {
             Some(data) => data.tables().map(|(_, table)| table.len()).sum(),
             None => self.counts.last(slot).keys.max(1),
         }

@@ -45,8 +45,9 @@ pub struct SlotMigrations {
     jobs: Mutex<VecDeque<Arc<SlotMigration>>>,
     /// The imports that this node was asked for, newest first. Locked before `jobs`.
     tasks: Mutex<VecDeque<Arc<ImportTask>>>,
-    /// Held while the hidden slots are set. Locked before `jobs`.
-    hiding: Mutex<()>,
+    /// The slots whose keys the host is deleting. Locked before `jobs`, and held while the hidden
+    /// slots are set.
+    dropping: Mutex<SlotSet>,
     pub(crate) held: HeldSlots,
     /// DEBUG SLOTMIGRATION PREVENT-PAUSE: no source holds writes back.
     pub prevents_pause: AtomicBool,
@@ -58,6 +59,11 @@ impl SlotMigrations {
     /// All of them, the newest first.
     pub fn all(&self) -> Vec<Arc<SlotMigration>> {
         self.jobs.lock().iter().cloned().collect()
+    }
+
+    /// The slots whose keys the host is deleting.
+    pub fn dropping(&self) -> SlotSet {
+        self.dropping.lock().clone()
     }
 
     /// The migrations that are under way in this direction.
@@ -116,21 +122,23 @@ impl Engine {
         self.hide_moving();
     }
 
-    /// Hides the slots whose data is still coming, and those that are only kept in case that they
-    /// come back. Shows all others.
+    /// The host is deleting the keys of these slots, and of no others.
+    pub fn note_dropping(&self, slots: &SlotSet) {
+        self.slot_migrations.dropping.lock().clone_from(slots);
+        self.hide_moving();
+    }
+
+    /// Hides the slots whose data is still coming, and those that have left. Shows all others.
     fn hide_moving(&self) {
         // Two threads must not write what they have seen at different times.
-        let _hiding = self.slot_migrations.hiding.lock();
-        let mut hidden = match self.host().routing() {
-            Some(view) => view.provisional.iter().filter(|slot| !view.is_mine(*slot)).collect(),
-            None => SlotSet::EMPTY,
-        };
-        for job in self.slot_migrations.active(Operation::Import) {
-            job.slots.iter().for_each(|slot| {
-                hidden.insert(slot);
-            });
-        }
-        self.keyspace.hide_only(&hidden);
+        let dropping = self.slot_migrations.dropping.lock();
+        let (view, imports) =
+            (self.host().routing(), self.slot_migrations.active(Operation::Import));
+        let kept = view
+            .iter()
+            .flat_map(|view| view.provisional.iter().filter(|&slot| !view.is_mine(slot)));
+        let coming = imports.iter().flat_map(|job| job.slots.iter());
+        self.keyspace.hide_only(&dropping.iter().chain(kept).chain(coming).collect());
     }
 
     /// Once a second: ends imports whose source has been silent for `patience` milliseconds.

@@ -7,26 +7,27 @@
 //! it, answers to clients included, until that thread has nothing left. While the data is being
 //! loaded, everything waits there.
 //!
+//! Keys of slots that are elsewhere are an exception. Their deletion can take seconds, just when
+//! all clients ask for the new map of the slots. So the thread does it between its tasks, and only
+//! a task that depends on it waits for its end.
+//!
 //! Not here: links, packets and nodes.conf, which are the control thread's.
 
 use super::ClusterHandle;
+use super::deletion::Deletion;
 use crate::follow::Primary;
 use crate::server::{Flag, Server};
-use crate::share::{Share, Work};
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::Ordering::{Acquire, Release};
 use tessera_cluster::{Effect, Event};
 use tessera_engine::{Answer, ClientInfo, Mode, Operation, SlotMigration};
 use tessera_resp::Value;
-use tessera_slot::{Millis, Slot, SlotSet};
-use tessera_store::Flushed;
+use tessera_slot::{Millis, SlotSet, SlotState};
 
-/// Slots that are emptied together, with the world locked.
-const SLOTS_AT_ONCE: usize = 256;
-/// Buckets of a slot whose keys replicas are told to delete by one command.
-const BUCKETS_AT_ONCE: usize = 128;
+/// So many keys are deleted before the next task. That takes about a millisecond.
+const FEW_KEYS: usize = 10_000;
 
 /// One thing to do.
 pub(super) enum Task {
@@ -91,13 +92,9 @@ impl Applier {
     /// Carries a task out on the control thread, whose shard of the world lock is `thread`, or
     /// leaves it to the other one.
     pub(super) fn take(&self, thread: usize, task: Task) {
-        let takes_long = match &task {
-            Task::Effect(effect) => needs_world_alone(effect),
-            Task::CleanUp(_) => true,
-            Task::Reply(..) | Task::Answer(..) | Task::Beat(_) => false,
-        };
         let is_loading = self.server.persistence.loading.is_under_way();
-        if !takes_long && !is_loading && self.cluster.applying.load(Acquire) == 0 {
+        // The count is read first: a task that it no longer counts has noted its deletion.
+        if !is_loading && self.cluster.applying.load(Acquire) == 0 && !self.takes_long(&task) {
             return self.carry_out(thread, task);
         }
         let mut tasks = self.tasks.lock();
@@ -107,22 +104,102 @@ impl Applier {
         self.wanted.notify_one();
     }
 
+    /// Whether a task needs the world alone, or the end of the deletion under way.
+    fn takes_long(&self, task: &Task) -> bool {
+        match task {
+            Task::Effect(Effect::SetSlots(changes)) => {
+                let dropping = self.server.engine.slot_migrations.dropping();
+                let taken = changes.iter().filter(|to| !matches!(to.1, SlotState::Remote { .. }));
+                taken.flat_map(|(range, _)| range.slots()).any(|slot| dropping.contains(slot))
+            }
+            Task::Effect(effect) => needs_world_alone(effect),
+            Task::CleanUp(_) => true,
+            Task::Reply(..) | Task::Answer(..) | Task::Beat(_) => false,
+        }
+    }
+
     /// The thread, whose shard of the world lock is `thread`.
     pub(super) fn run(&self, thread: usize, quit: &Flag) {
         // The role and the data are the files' until those are loaded.
         self.server.persistence.loading.wait();
+        let mut deletion = None;
         loop {
             let mut tasks = self.tasks.lock();
-            while tasks.is_empty() && !quit.is_set() {
+            while tasks.is_empty() && deletion.is_none() && !quit.is_set() {
                 self.wanted.wait(&mut tasks);
             }
-            let Some(task) = tasks.pop_front() else { return };
+            if tasks.is_empty() && quit.is_set() {
+                return;
+            }
             drop(tasks);
-            self.carry_out(thread, task);
-            self.cluster.applying.fetch_sub(1, Release);
-            // The control thread handles anything that waited for this task or arrived meanwhile.
-            self.cluster.look();
+            self.step(thread, &mut deletion);
         }
+    }
+
+    /// Carries out the next task of the thread, or else a step of the deletion.
+    pub(super) fn step<'a>(&'a self, thread: usize, deletion: &mut Option<Deletion<'a>>) {
+        let task = self.tasks.lock().pop_front();
+        let Some(task) = task else {
+            return match deletion {
+                Some(deletion) if !deletion.is_done() => deletion.step_and_rest(),
+                _ => self.end_deletion(thread, deletion),
+            };
+        };
+        let engine = &self.server.engine;
+        match task {
+            Task::Effect(Effect::DropKeys(slots)) => {
+                self.delete(thread, deletion, &engine.without_coming(&slots), None);
+            }
+            // The new primary has inherited the import, and ends it.
+            Task::CleanUp(_) if engine.mode().any(Mode::REPLICA) => {}
+            Task::CleanUp(job) => {
+                if let Some(job) = self.unless_paused(job) {
+                    self.delete(thread, deletion, &job.slots, Some(Arc::clone(&job)));
+                }
+            }
+            task => {
+                if self.takes_long(&task) {
+                    self.end_deletion(thread, deletion);
+                }
+                self.carry_out(thread, task);
+            }
+        }
+        self.cluster.applying.fetch_sub(1, Release);
+        // The control thread handles anything that waited for this task or arrived meanwhile.
+        self.cluster.look();
+    }
+
+    /// Gives a failed import back, or keeps it until writes go on.
+    fn unless_paused(&self, job: Arc<SlotMigration>) -> Option<Arc<SlotMigration>> {
+        let mut pause = self.pause.lock();
+        let Some(pause) = pause.as_mut() else { return Some(job) };
+        pause.failed.push(job);
+        None
+    }
+
+    /// Adds slots to the deletion. `import`: the failed import that ends with it.
+    fn delete<'a>(
+        &'a self,
+        thread: usize,
+        deletion: &mut Option<Deletion<'a>>,
+        slots: &SlotSet,
+        import: Option<Arc<SlotMigration>>,
+    ) {
+        let begun = deletion.get_or_insert_with(|| Deletion::new(&self.server, thread));
+        begun.add(slots);
+        begun.imports.extend(import);
+        self.server.engine.note_dropping(&begun.slots);
+        if begun.keys() <= FEW_KEYS {
+            self.end_deletion(thread, deletion);
+        }
+    }
+
+    /// Does all that is left of the deletion, if there is one.
+    fn end_deletion(&self, thread: usize, deletion: &mut Option<Deletion<'_>>) {
+        let Some(mut deletion) = deletion.take() else { return };
+        deletion.finish();
+        self.end_inherited_imports(thread, &deletion.slots);
+        self.server.engine.note_dropping(&SlotSet::EMPTY);
     }
 
     /// Ends the thread, whose `quit` is set.
@@ -144,19 +221,7 @@ impl Applier {
             Task::Effect(effect) => self.apply(thread, effect),
             Task::Reply(client, value) => self.server.complete(&client, value),
             Task::Answer(client, answer) => self.server.answer(&client, answer),
-            // The new primary has inherited the import, and ends it.
-            Task::CleanUp(_) if self.server.engine.mode().any(Mode::REPLICA) => {}
-            Task::CleanUp(job) => {
-                if let Some(pause) = self.pause.lock().as_mut() {
-                    return pause.failed.push(job);
-                }
-                self.drop_keys(thread, &job.slots);
-                let engine = &self.server.engine;
-                let world = engine.keyspace.enter(thread);
-                engine.end_import(&job);
-                drop(world);
-                self.server.feed_replicas(usize::MAX);
-            }
+            Task::CleanUp(_) => unreachable!("it is done in steps"),
             Task::Beat(seen) => self.cluster.beat(&self.server.engine, seen),
         }
     }
@@ -171,11 +236,7 @@ impl Applier {
                 }));
                 engine.redirect_blocked(thread);
             }
-            Effect::DropKeys(slots) => {
-                let slots = engine.without_coming(&slots);
-                self.drop_keys(thread, &slots);
-                self.end_inherited_imports(thread, &slots);
-            }
+            Effect::DropKeys(_) => unreachable!("it is done in steps"),
             Effect::DropAllKeys => {
                 let mut world = engine.keyspace.enter_exclusive();
                 let flushed = world.flush(None);
@@ -234,60 +295,5 @@ impl Applier {
         self.server.log_closed.store(false, Release);
         self.server.engine.set_mode(Mode::WRITES_PAUSED, false);
         self.server.wake_waiting();
-    }
-
-    /// Deletes the keys of slots that this node does not serve, here and on its replicas. No client
-    /// can change them any more, so the world is never held for long, however many there are.
-    pub(super) fn drop_keys(&self, thread: usize, slots: &SlotSet) {
-        let engine = &self.server.engine;
-        let filled: Vec<Slot> =
-            slots.iter().filter(|&slot| engine.keyspace.peek_len(slot) > 0).collect();
-        let mut share = Share::new(engine, Work::DELETE);
-        for some in filled.chunks(SLOTS_AT_ONCE) {
-            for &slot in some {
-                self.log_deletion(thread, slot);
-                share.rest(engine);
-            }
-            let (mut world, mut flushed) = (engine.keyspace.enter_exclusive(), Flushed::default());
-            some.iter().for_each(|&slot| world.flush_slot(slot, None, &mut flushed));
-            engine.tell_flushed(&mut world);
-            drop(world);
-            engine.keyspace.discards().flushed(flushed);
-            self.server.feed_replicas(usize::MAX);
-        }
-        engine.stats.thread(thread).dirty.fetch_add(1, Relaxed);
-    }
-
-    /// Has replicas delete the keys of a slot. Even a closed log gets the deletion, or its readers
-    /// would keep the keys.
-    fn log_deletion(&self, thread: usize, slot: Slot) {
-        let databases = self.server.engine.keyspace.enter(thread).lock(slot).databases();
-        (0..databases).for_each(|db| self.log_deletion_in(thread, slot, db));
-    }
-
-    fn log_deletion_in(&self, thread: usize, slot: Slot, db: usize) {
-        let engine = &self.server.engine;
-        let verb = tessera_engine::deletion(engine.config().memory.lazyfree_lazy_server_del);
-        let mut cursor = 0;
-        loop {
-            let mut world = engine.keyspace.enter(thread);
-            if engine.mode().any(Mode::REPLICA) || !engine.log.is_active() {
-                return;
-            }
-            let (mut bytes, mut ends) = (Vec::new(), vec![0]);
-            let next = world.lock(slot).keys_from(db, cursor, BUCKETS_AT_ONCE, |key| {
-                bytes.extend_from_slice(key);
-                ends.push(bytes.len());
-            });
-            let keys = ends.windows(2).map(|pair| &bytes[pair[0]..pair[1]]);
-            let command: Vec<&[u8]> = std::iter::once(verb).chain(keys).collect();
-            if command.len() > 1 {
-                engine.log.append_command(db as u32, &command);
-            }
-            if next == 0 {
-                return;
-            }
-            cursor = next;
-        }
     }
 }

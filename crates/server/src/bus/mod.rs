@@ -7,6 +7,7 @@
 
 mod apply;
 mod control;
+mod deletion;
 mod file;
 mod filter;
 mod link;
@@ -459,7 +460,12 @@ impl tessera_cluster::Keyspace for KeyspaceView<'_> {
     }
 
     fn is_empty(&self) -> bool {
-        Slot::all().all(|slot| self.engine.keyspace.peek_len(slot) == 0)
+        // A background thread may have lost its core with an empty slot locked.
+        const WAIT: std::time::Duration = std::time::Duration::from_millis(100);
+        // Whatever depends on the deletion of these keys waits for its end.
+        let dropping = self.engine.slot_migrations.dropping();
+        let mut kept = Slot::all().filter(|slot| !dropping.contains(*slot));
+        kept.all(|slot| self.engine.keyspace.peek_len_within(slot, WAIT) == 0)
     }
 
     fn slot_migrations(&self) -> usize {

@@ -371,7 +371,8 @@ fn establish(cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     if cx.session.import.is_some() || cx.session.is_in_transaction() {
         return Err(Fail::Syntax);
     }
-    if cx.engine.host().is_dropping_keys() {
+    let dropping = cx.engine.slot_migrations.dropping();
+    if cx.engine.host().is_dropping_keys() || slots.iter().any(|slot| dropping.contains(slot)) {
         // They may be old ones of these slots.
         return Err(Busy::WORLD.into());
     }
@@ -382,6 +383,8 @@ fn establish(cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         cx.engine.host().clean_up(&Arc::new(job));
         return Err(Busy::WORLD.into());
     }
+    // The voters save the reserved epoch while the data comes, and not while writes wait.
+    cx.engine.host().expect_slots(&job);
     cx.reply.ok();
     cx.engine.begin_import(cx.session, job)?;
     cx.session.keep_reply(cx.reply);

@@ -1,10 +1,10 @@
 use super::*;
 use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Release;
+use std::sync::atomic::Ordering::{Acquire, Release};
 use tessera_cluster::Cluster;
 use tessera_engine::{Operation, SlotMigration};
 use tessera_log::ReplId;
-use tessera_slot::{NodeId, SlotSet};
+use tessera_slot::{NodeId, Slot, SlotRange, SlotSet, SlotState};
 
 /// The control thread of a server in cluster mode, which nobody runs.
 fn control() -> Control {
@@ -69,10 +69,42 @@ fn keys_of_lost_slots_are_dropped_and_replicas_told_even_if_the_log_is_closed() 
         let slot = control.server.put(b"key");
         let end = engine.log.offset();
         control.server.log_closed.store(log_closed, Release);
-        control.applier.as_ref().expect("of a cluster").drop_keys(0, &SlotSet::from_iter([slot]));
+        let applier = control.applier.as_ref().expect("of a cluster");
+        applier.take(0, Task::Effect(Effect::DropKeys(Box::new(SlotSet::from_iter([slot])))));
+        applier.step(0, &mut None);
         assert_eq!(engine.keyspace.peek_len(slot), 0);
         assert!(engine.log.offset() > end, "closed: {log_closed}");
     }
+}
+
+#[test]
+fn only_what_depends_on_a_long_deletion_waits_for_it() {
+    let control = control();
+    let (server, applier) = (&control.server, control.applier.as_ref().expect("of a cluster"));
+    let (keyspace, cluster) = (&server.engine.keyspace, server.cluster.as_ref().expect("it has"));
+    let slots: SlotSet =
+        (0..20_000).map(|at| server.put(format!("{{{}}}{at}", at % 9).as_bytes())).collect();
+    let lost = slots.iter().last().expect("there are nine");
+    let other = Slot::all().find(|slot| !slots.contains(*slot)).expect("there are more");
+    let serve = |slot| {
+        let range = SlotRange { start: slot, end: slot };
+        applier.take(0, Task::Effect(Effect::SetSlots(vec![(range, SlotState::Served)])));
+    };
+    let mut deletion = None;
+
+    // When a deletion has begun, its keys are hidden, and other slots change at once.
+    applier.take(0, Task::Effect(Effect::DropKeys(Box::new(slots))));
+    applier.step(0, &mut deletion);
+    applier.step(0, &mut deletion);
+    serve(other);
+    assert_eq!(cluster.applying.load(Acquire), 0);
+    assert!(keyspace.peek_len(lost) > 0 && keyspace.is_hidden(lost));
+
+    // One of its own slots is served again only when it is empty.
+    serve(lost);
+    assert_eq!(cluster.applying.load(Acquire), 1);
+    applier.step(0, &mut deletion);
+    assert!(keyspace.peek_len(lost) == 0 && !keyspace.is_hidden(lost) && deletion.is_none());
 }
 
 #[test]
@@ -83,13 +115,15 @@ fn a_failed_import_is_deleted_only_when_the_log_is_open_again() {
     let slots = SlotSet::from_iter([slot]);
     let job = SlotMigration::new(node, Operation::Import, slots, (node, node), Millis(0));
     applier.carry_out(0, Task::Effect(Effect::PauseWrites { until: Millis(1) }));
-    applier.carry_out(0, Task::CleanUp(Arc::new(job)));
+    applier.take(0, Task::CleanUp(Arc::new(job)));
+    applier.step(0, &mut None);
     assert_eq!(server.engine.keyspace.peek_len(slot), 1);
 
     applier.tick(Millis(1));
     let last = server.cluster.as_ref().and_then(|cluster| cluster.take_work().pop_back());
     let Some(Work::CleanUp(job)) = last else { panic!("the deletion is forgotten") };
-    applier.carry_out(0, Task::CleanUp(job));
+    applier.take(0, Task::CleanUp(job));
+    applier.step(0, &mut None);
     assert_eq!(server.engine.keyspace.peek_len(slot), 0);
 }
 

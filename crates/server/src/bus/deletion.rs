@@ -1,0 +1,127 @@
+//! Deletes the keys of slots that this node does not serve, here and on its replicas.
+//!
+//! No client can change these keys any more. So the work is done in steps, and the world is never
+//! held for long. A step tells replicas of one slot. The tables of many slots then go together.
+//!
+//! Not here: when a deletion begins, and what must wait for it (`apply.rs`).
+
+use crate::server::Server;
+use crate::share::{Share, Work};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use tessera_engine::{Mode, SlotMigration};
+use tessera_slot::{Slot, SlotSet};
+use tessera_store::Flushed;
+
+/// Slots that are emptied together, with the world locked.
+const SLOTS_AT_ONCE: usize = 256;
+/// Buckets of a slot whose keys replicas are told to delete by one command.
+const BUCKETS_AT_ONCE: usize = 128;
+
+/// A deletion under way.
+pub(super) struct Deletion<'s> {
+    server: &'s Server,
+    /// The shard of the world lock of the thread that deletes.
+    thread: usize,
+    share: Share,
+    /// All its slots, also those that are empty by now.
+    pub(super) slots: SlotSet,
+    /// The failed imports that end with it.
+    pub(super) imports: Vec<Arc<SlotMigration>>,
+    /// The slots that replicas have not been told of.
+    untold: VecDeque<Slot>,
+    /// The slots that replicas have been told of, and that still have their keys here.
+    told: Vec<Slot>,
+}
+
+impl<'s> Deletion<'s> {
+    /// A deletion without slots, for the calling thread.
+    pub(super) fn new(server: &'s Server, thread: usize) -> Deletion<'s> {
+        let (share, slots) = (Share::new(&server.engine, Work::DELETE), SlotSet::EMPTY);
+        let (imports, untold, told) = Default::default();
+        Deletion { server, thread, share, slots, imports, untold, told }
+    }
+
+    pub(super) fn add(&mut self, slots: &SlotSet) {
+        let keyspace = &self.server.engine.keyspace;
+        let is_due = |slot: &Slot| self.slots.insert(*slot) && keyspace.peek_len(*slot) > 0;
+        self.untold.extend(slots.iter().filter(is_due));
+    }
+
+    /// About how many keys are left.
+    pub(super) fn keys(&self) -> usize {
+        self.untold.iter().map(|slot| self.server.engine.keyspace.peek_len(*slot)).sum()
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.untold.is_empty()
+    }
+
+    /// Deletes a little, and rests if clients need the processor.
+    pub(super) fn step_and_rest(&mut self) {
+        self.step();
+        self.share.rest(&self.server.engine);
+    }
+
+    fn step(&mut self) {
+        let Some(slot) = self.untold.pop_front() else { return };
+        let engine = &self.server.engine;
+        // Even a closed log gets the deletion, or its readers would keep the keys.
+        let databases = engine.keyspace.enter(self.thread).lock(slot).databases();
+        (0..databases).for_each(|db| self.tell_replicas(slot, db));
+        self.told.push(slot);
+        if self.told.len() == SLOTS_AT_ONCE || self.untold.is_empty() {
+            self.flush();
+        }
+    }
+
+    /// Deletes all that is left, without rests. Ends the failed imports.
+    pub(super) fn finish(&mut self) {
+        while !self.is_done() {
+            self.step();
+        }
+        let engine = &self.server.engine;
+        engine.stats.thread(self.thread).dirty.fetch_add(1, Relaxed);
+        let world = engine.keyspace.enter(self.thread);
+        self.imports.drain(..).for_each(|job| engine.end_import(&job));
+        drop(world);
+        self.server.feed_replicas(usize::MAX);
+    }
+
+    fn flush(&mut self) {
+        let engine = &self.server.engine;
+        let (mut world, mut flushed) = (engine.keyspace.enter_exclusive(), Flushed::default());
+        self.told.drain(..).for_each(|slot| world.flush_slot(slot, None, &mut flushed));
+        engine.tell_flushed(&mut world);
+        drop(world);
+        engine.keyspace.discards().flushed(flushed);
+        self.server.feed_replicas(usize::MAX);
+    }
+
+    fn tell_replicas(&self, slot: Slot, db: usize) {
+        let engine = &self.server.engine;
+        let verb = tessera_engine::deletion(engine.config().memory.lazyfree_lazy_server_del);
+        let mut cursor = 0;
+        loop {
+            let mut world = engine.keyspace.enter(self.thread);
+            if engine.mode().any(Mode::REPLICA) || !engine.log.is_active() {
+                return;
+            }
+            let (mut bytes, mut ends) = (Vec::new(), vec![0]);
+            let next = world.lock(slot).keys_from(db, cursor, BUCKETS_AT_ONCE, |key| {
+                bytes.extend_from_slice(key);
+                ends.push(bytes.len());
+            });
+            let keys = ends.windows(2).map(|pair| &bytes[pair[0]..pair[1]]);
+            let command: Vec<&[u8]> = std::iter::once(verb).chain(keys).collect();
+            if command.len() > 1 {
+                engine.log.append_command(db as u32, &command);
+            }
+            if next == 0 {
+                return;
+            }
+            cursor = next;
+        }
+    }
+}
