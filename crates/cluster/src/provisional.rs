@@ -28,7 +28,7 @@ use crate::node::Node;
 use crate::nodes::Nodes;
 use crate::rivals::Rivals;
 use crate::slot_sets::minus;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tessera_slot::{Epoch, Millis, NodeId, SlotSet};
 
 /// The epochs that stay free above a reserved one. A node that hands slots over may claim others at
@@ -54,7 +54,7 @@ pub(crate) fn is_passed(nodes: &Nodes, epoch: Epoch) -> bool {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Verdict {
     Accepts,
-    /// It gives no verdicts, and knows a newer epoch since then. That may be an election's.
+    /// A Redis or Valkey voter has answered at this time with a newer epoch, perhaps an election's.
     Unclear(Millis),
 }
 
@@ -63,6 +63,8 @@ enum Verdict {
 pub(crate) struct ProvisionalClaim {
     /// The slots, by the nodes of their former shards. nodes.conf keeps them.
     pub(crate) sources: Rivals,
+    /// The nodes that have handed the slots over, since this node's start.
+    givers: BTreeSet<NodeId>,
     /// The slots are to go back, although this node was not replaced.
     pub(crate) is_withdrawn: bool,
     /// The epoch for the next claim.
@@ -81,7 +83,11 @@ impl ProvisionalClaim {
 
     /// Adds slots that `from` hands over. The voters must answer anew.
     pub(crate) fn add(&mut self, nodes: &Nodes, links: &Links, from: NodeId, slots: &SlotSet) {
-        self.is_withdrawn &= self.is_open();
+        if !self.is_open() {
+            self.is_withdrawn = false;
+            self.givers.clear();
+        }
+        self.givers.insert(from);
         self.sources.add(nodes, from, slots);
         self.earlier_pings = links.iter().map(|(id, link)| (id, link.pings)).collect();
         self.verdicts.clear();
@@ -120,7 +126,9 @@ impl ProvisionalClaim {
         let claimed = self.sources.slots_of(header.sender);
         match (claimed.filter(|_| self.is_foreign(header.sender)), header.primary) {
             (Some(claimed), None) => minus(claimed, &header.slots),
-            (Some(claimed), Some(primary)) if primary == me => claimed.clone(),
+            (Some(claimed), Some(of)) if of == me && self.givers.contains(&header.sender) => {
+                claimed.clone()
+            }
             _ => SlotSet::EMPTY,
         }
     }
@@ -163,7 +171,6 @@ impl ProvisionalClaim {
 mod tests {
     use super::*;
     use crate::testing::three_shards;
-    use std::collections::BTreeSet;
 
     #[test]
     fn nodes_reserve_different_epochs_above_the_current_one() {

@@ -44,7 +44,7 @@ impl Work {
     /// (`tessera-bench moving`).
     pub(crate) const EXPORT: Work =
         Work { least: 0.37, most: 0.37, longest_rest: Duration::from_millis(1), yields: true };
-    /// Deleting the keys of slots that have moved, while nothing waits for it.
+    /// Deleting the keys of slots that have moved. Only their return waits for it.
     pub(crate) const DELETE: Work =
         Work { least: 0.1, most: 0.1, longest_rest: Duration::from_millis(1), yields: false };
     /// Freeing flushed tables. The I/O threads need as long again to take the memory back.

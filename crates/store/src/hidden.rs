@@ -1,5 +1,5 @@
-//! Slots whose keys are here, but are not this node's to show: another node is still handing them
-//! over.
+//! Slots whose keys are here, but are not this node's to show. Another node is still handing them
+//! over, or they have left and their keys are not deleted yet.
 //!
 //! Whatever walks through the keyspace for clients, or chooses keys by itself, passes over them:
 //! counting, SCAN, random keys, eviction, expiry. Commands that name a key are kept out by the

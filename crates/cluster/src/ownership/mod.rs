@@ -304,6 +304,9 @@ impl Ownership<'_> {
         assert_ne!(primary, me, "a node does not replicate itself");
         self.open.has_successor = false;
         self.open.rivals.forget_claims();
+        if !self.nodes.same_shard(primary, me) {
+            self.open.kept = SlotSet::EMPTY;
+        }
         if close_open_slots {
             self.open.end_all();
         }
@@ -391,14 +394,13 @@ impl Ownership<'_> {
         self.around.changed_durably();
     }
 
-    /// Gives up the role, all slots and their moves (CLUSTER RESET). The keys of a replica go too.
+    /// Gives up the role, all slots and their moves (CLUSTER RESET). A replica's keys go too, and
+    /// so do those that a primary is still deleting.
     pub(crate) fn reset(&mut self) {
         let me = self.nodes.me_mut();
         me.had_replicas = false;
-        if me.is_replica() {
-            me.role = Role::Primary;
-            self.around.push(Effect::DropAllKeys);
-        }
+        me.role = Role::Primary;
+        self.around.push(Effect::DropAllKeys);
         *self.open = OpenSlots::default();
         self.nodes.assign(&SlotSet::FULL, None);
     }

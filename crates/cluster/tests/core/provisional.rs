@@ -77,6 +77,15 @@ fn a_source_without_verdicts_confirms_the_claim_by_giving_the_slots_up() {
 }
 
 #[test]
+fn a_replica_of_the_source_confirms_nothing_by_following_the_target() {
+    let (mut node, link) = target_linked_to(17_004);
+    for _ in 0..3 {
+        node.receive(link, Header { primary: Some(id(3)), ..header(4) }, ping(PingKind::Pong));
+    }
+    assert!(answer(&mut node, header(2)).has(MessageFlags::PROVISIONAL));
+}
+
+#[test]
 fn no_command_raises_the_epoch_of_a_provisional_claim() {
     let (mut node, _) = target();
     assert!(node.error("BUMPEPOCH").contains("yet to confirm"));

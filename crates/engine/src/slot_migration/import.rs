@@ -158,10 +158,9 @@ impl Engine {
     /// The slots, of some that this node does not serve, whose keys are to be deleted: not those
     /// whose data is coming.
     pub fn without_coming(&self, slots: &SlotSet) -> SlotSet {
-        let coming = self.slot_migrations.active(Operation::Import);
-        let is_coming = |slot: &Slot| {
-            coming.iter().any(|job| job.phase() != Phase::OnPrimary && job.slots.contains(*slot))
-        };
+        let mut coming = self.slot_migrations.all();
+        coming.retain(|job| job.brings_keys());
+        let is_coming = |slot: &Slot| coming.iter().any(|job| job.slots.contains(*slot));
         slots.iter().filter(|slot| !is_coming(slot)).collect()
     }
 

@@ -201,6 +201,13 @@ impl SlotMigration {
         self.client.is_some() && self.phase() != Phase::OnPrimary
     }
 
+    /// Whether it brings keys to this node, and no view of the cluster has shown its claim yet.
+    pub(super) fn brings_keys(&self) -> bool {
+        let status = self.status.lock();
+        let is_own = self.operation == Operation::Import && status.phase != Phase::OnPrimary;
+        is_own && !status.phase.is_over() && !status.was_provisional
+    }
+
     /// Goes on to another phase. False: it was over, or the slots were claimed.
     pub fn enter(&self, phase: Phase, now: Millis) -> bool {
         self.enter_with(phase, "", now)

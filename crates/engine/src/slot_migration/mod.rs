@@ -41,7 +41,7 @@ use tessera_slot::{Millis, Slot, SlotSet};
 /// This node's migrations, and what tests want of them.
 #[derive(Default)]
 pub struct SlotMigrations {
-    /// The newest first. A leaf.
+    /// The newest first. Only their statuses are locked under it.
     jobs: Mutex<VecDeque<Arc<SlotMigration>>>,
     /// The imports that this node was asked for, newest first. Locked before `jobs`.
     tasks: Mutex<VecDeque<Arc<ImportTask>>>,
@@ -114,8 +114,7 @@ impl Engine {
         self.slot_migrations.add(job);
     }
 
-    /// The cluster has a new view, which the host already gives out. Ends the imports whose claims
-    /// it decides.
+    /// Ends the imports whose claims a new view decides. The host must already route by that view.
     pub fn settle_claims(&self, view: &RoutingView) {
         let now = self.host().now();
         self.slot_migrations.all().iter().for_each(|job| job.settle(view, now));
@@ -130,7 +129,7 @@ impl Engine {
 
     /// Hides the slots whose data is still coming, and those that have left. Shows all others.
     fn hide_moving(&self) {
-        // Two threads must not write what they have seen at different times.
+        // The mutex keeps an older set of hidden slots from replacing a newer one.
         let dropping = self.slot_migrations.dropping.lock();
         let (view, imports) =
             (self.host().routing(), self.slot_migrations.active(Operation::Import));

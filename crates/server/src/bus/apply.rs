@@ -26,7 +26,7 @@ use tessera_engine::{Answer, ClientInfo, Mode, Operation, SlotMigration};
 use tessera_resp::Value;
 use tessera_slot::{Millis, SlotSet, SlotState};
 
-/// So many keys are deleted before the next task. That takes about a millisecond.
+/// A deletion of at most this many keys is finished before the next task.
 const FEW_KEYS: usize = 10_000;
 
 /// One thing to do.
@@ -93,7 +93,7 @@ impl Applier {
     /// leaves it to the other one.
     pub(super) fn take(&self, thread: usize, task: Task) {
         let is_loading = self.server.persistence.loading.is_under_way();
-        // The count is read first: a task that it no longer counts has noted its deletion.
+        // The count is read first. When it is zero, the slots that are being deleted are known.
         if !is_loading && self.cluster.applying.load(Acquire) == 0 && !self.takes_long(&task) {
             return self.carry_out(thread, task);
         }
@@ -169,7 +169,7 @@ impl Applier {
         self.cluster.look();
     }
 
-    /// Gives a failed import back, or keeps it until writes go on.
+    /// Keeps a failed import until writes go on. Returns it if they are not paused.
     fn unless_paused(&self, job: Arc<SlotMigration>) -> Option<Arc<SlotMigration>> {
         let mut pause = self.pause.lock();
         let Some(pause) = pause.as_mut() else { return Some(job) };

@@ -33,6 +33,10 @@ pub(super) struct Deletion<'s> {
     untold: VecDeque<Slot>,
     /// The slots that replicas have been told of, and that still have their keys here.
     told: Vec<Slot>,
+    /// The count of snapshots before the first of these was told.
+    snapshots: u32,
+    /// Slots are told a second time. That takes no rests, so that it ends before the next snapshot.
+    is_hurried: bool,
 }
 
 impl<'s> Deletion<'s> {
@@ -40,13 +44,28 @@ impl<'s> Deletion<'s> {
     pub(super) fn new(server: &'s Server, thread: usize) -> Deletion<'s> {
         let (share, slots) = (Share::new(&server.engine, Work::DELETE), SlotSet::EMPTY);
         let (imports, untold, told) = Default::default();
-        Deletion { server, thread, share, slots, imports, untold, told }
+        Deletion {
+            server,
+            thread,
+            share,
+            slots,
+            imports,
+            untold,
+            told,
+            snapshots: 0,
+            is_hurried: false,
+        }
     }
 
     pub(super) fn add(&mut self, slots: &SlotSet) {
         let keyspace = &self.server.engine.keyspace;
-        let is_due = |slot: &Slot| self.slots.insert(*slot) && keyspace.peek_len(*slot) > 0;
-        self.untold.extend(slots.iter().filter(is_due));
+        let waiting: SlotSet = self.untold.iter().copied().collect();
+        for slot in slots.iter() {
+            self.slots.insert(slot);
+            if !waiting.contains(slot) && keyspace.peek_len(slot) > 0 {
+                self.untold.push_back(slot);
+            }
+        }
     }
 
     /// About how many keys are left.
@@ -61,12 +80,17 @@ impl<'s> Deletion<'s> {
     /// Deletes a little, and rests if clients need the processor.
     pub(super) fn step_and_rest(&mut self) {
         self.step();
-        self.share.rest(&self.server.engine);
+        if !self.is_hurried {
+            self.share.rest(&self.server.engine);
+        }
     }
 
     fn step(&mut self) {
         let Some(slot) = self.untold.pop_front() else { return };
         let engine = &self.server.engine;
+        if self.told.is_empty() {
+            self.snapshots = engine.keyspace.snapshots_begun();
+        }
         // Even a closed log gets the deletion, or its readers would keep the keys.
         let databases = engine.keyspace.enter(self.thread).lock(slot).databases();
         (0..databases).for_each(|db| self.tell_replicas(slot, db));
@@ -92,6 +116,12 @@ impl<'s> Deletion<'s> {
     fn flush(&mut self) {
         let engine = &self.server.engine;
         let (mut world, mut flushed) = (engine.keyspace.enter_exclusive(), Flushed::default());
+        self.is_hurried = engine.keyspace.snapshots_begun() != self.snapshots;
+        if self.is_hurried {
+            // A new snapshot has the keys, and its reader has missed their deletion.
+            self.told.drain(..).for_each(|slot| self.untold.push_front(slot));
+            return;
+        }
         self.told.drain(..).for_each(|slot| world.flush_slot(slot, None, &mut flushed));
         engine.tell_flushed(&mut world);
         drop(world);

@@ -446,11 +446,15 @@ struct KeyspaceView<'a> {
     unsent: &'a link::Unsent,
     /// Counted before the core is locked, which a migration has done that ends just now.
     slot_migrations: usize,
+    /// The slots whose keys are being deleted. Their mutex must not be locked under the core's.
+    dropping: SlotSet,
 }
 
 impl KeyspaceView<'_> {
     fn new<'a>(engine: &'a Engine, unsent: &'a link::Unsent) -> KeyspaceView<'a> {
-        KeyspaceView { engine, unsent, slot_migrations: engine.slot_migrations.active_count() }
+        let migrations = &engine.slot_migrations;
+        let (slot_migrations, dropping) = (migrations.active_count(), migrations.dropping());
+        KeyspaceView { engine, unsent, slot_migrations, dropping }
     }
 }
 
@@ -460,11 +464,10 @@ impl tessera_cluster::Keyspace for KeyspaceView<'_> {
     }
 
     fn is_empty(&self) -> bool {
-        // A background thread may have lost its core with an empty slot locked.
+        // The system may have preempted a background thread that has an empty slot locked.
         const WAIT: std::time::Duration = std::time::Duration::from_millis(100);
         // Whatever depends on the deletion of these keys waits for its end.
-        let dropping = self.engine.slot_migrations.dropping();
-        let mut kept = Slot::all().filter(|slot| !dropping.contains(*slot));
+        let mut kept = Slot::all().filter(|slot| !self.dropping.contains(*slot));
         kept.all(|slot| self.engine.keyspace.peek_len_within(slot, WAIT) == 0)
     }
 

@@ -48,8 +48,9 @@ const MOST: usize = 64;
 const AHEAD: usize = 1 << 20;
 /// How long the thread sleeps when there is nothing to send.
 const NAP: Duration = Duration::from_millis(1);
-/// The same while writes wait for the hand-over, during its first [`BRIEF_PAUSE`] microseconds.
+/// How long the thread sleeps while writes wait for the hand-over.
 const PAUSED_NAP: Duration = Duration::from_micros(100);
+/// After so many microseconds of that wait, the usual nap applies again.
 const BRIEF_PAUSE: u64 = 50_000;
 /// The time between two turns while the snapshot flows, in milliseconds. A turn looks at all slots.
 const TURN_EVERY: u64 = 10;

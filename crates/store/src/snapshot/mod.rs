@@ -530,6 +530,11 @@ impl Snapshot {
 }
 
 impl Keyspace {
+    /// How many snapshots were ever begun. The number changes only with the world alone, and wraps.
+    pub fn snapshots_begun(&self) -> u32 {
+        self.snapshots().begun.load(Ordering::Relaxed)
+    }
+
     /// Whether so many walks have left old marks behind that one through all slots, whoever needs
     /// it, should come before the next one of some.
     pub fn has_old_marks(&self) -> bool {

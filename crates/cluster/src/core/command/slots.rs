@@ -182,7 +182,7 @@ fn parse(
     let action = argv[1].to_ascii_lowercase();
     let (order, options) = match (action.as_slice(), argv.get(2)) {
         (b"migrating", Some(name)) => (target(cluster, slot, name)?, &argv[3..]),
-        (b"importing", Some(name)) => (source(cluster, slot, name)?, &argv[3..]),
+        (b"importing", Some(name)) => (source(cluster, context, slot, name)?, &argv[3..]),
         (b"stable", _) => (Order::Close, &argv[2..]),
         (b"node", Some(name)) => (owner(cluster, context, slot, name)?, &argv[3..]),
         _ => {
@@ -233,15 +233,22 @@ fn target(cluster: &Cluster, slot: Slot, name: &[u8]) -> Result<Order, String> {
     Ok(Order::Migrate(to))
 }
 
-fn source(cluster: &Cluster, slot: Slot, name: &[u8]) -> Result<Order, String> {
+fn source(
+    cluster: &Cluster,
+    context: &CommandContext<'_>,
+    slot: Slot,
+    name: &[u8],
+) -> Result<Order, String> {
     if cluster.nodes.me().slots.contains(slot) {
         return Err(format!("ERR I'm already the owner of hash slot {slot}"));
     }
     let from = peer(cluster, name)?;
-    let is_provisional = cluster.nodes.get(from).is_some_and(|node| node.is_provisional);
-    if is_provisional && cluster.nodes.me().is_primary() && cluster.open.kept.contains(slot) {
+    let is_kept = cluster.nodes.me().is_primary() && cluster.open.kept.contains(slot);
+    if is_kept && context.keyspace.keys_in_slot(slot) > 0 {
         // The keys that this node still has would count as imported.
-        return Err(format!("ERR Hash slot {slot} is still being handed over. Try again later"));
+        return Err(format!(
+            "ERR Hash slot {slot} is being handed over. Try again when its owner has answered"
+        ));
     }
     Ok(Order::Import(from))
 }

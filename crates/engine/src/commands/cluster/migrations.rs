@@ -13,7 +13,7 @@ use tessera_store::{Busy, canonical_integer};
 /// How long this node's replicas may take to have the data of slots that it is about to claim, in
 /// milliseconds. Their clients' writes wait meanwhile.
 const REPLICAS_PATIENCE: u64 = 50;
-/// The same for the snapshot, which may leave them far behind. Clients do not wait for this.
+/// How long the replicas may take to have the snapshot, in milliseconds. No client waits for this.
 const SNAPSHOT_PATIENCE: u64 = 2000;
 
 /// Reads the ranges behind SLOTSRANGE, from the argument `at` on. Gives where they end.

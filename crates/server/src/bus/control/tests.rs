@@ -2,9 +2,11 @@ use super::*;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::{Acquire, Release};
 use tessera_cluster::Cluster;
+use tessera_dataset::{EntryFormat, PreservedEntries};
 use tessera_engine::{Operation, SlotMigration};
 use tessera_log::ReplId;
 use tessera_slot::{NodeId, Slot, SlotRange, SlotSet, SlotState};
+use tessera_store::Snapshot;
 
 /// The control thread of a server in cluster mode, which nobody runs.
 fn control() -> Control {
@@ -105,6 +107,27 @@ fn only_what_depends_on_a_long_deletion_waits_for_it() {
     assert_eq!(cluster.applying.load(Acquire), 1);
     applier.step(0, &mut deletion);
     assert!(keyspace.peek_len(lost) == 0 && !keyspace.is_hidden(lost) && deletion.is_none());
+}
+
+#[test]
+fn the_reader_of_a_snapshot_that_begins_within_a_deletion_hears_of_all_keys() {
+    let control = control();
+    let (server, engine) = (&control.server, &control.server.engine);
+    engine.log.activate(ReplId::from_random([2; 20]));
+    let mut deletion = crate::bus::deletion::Deletion::new(server, 0);
+    deletion.add(&SlotSet::from_iter([server.put(b"first"), server.put(b"second")]));
+    deletion.step_and_rest();
+
+    let format = EntryFormat::of(&engine.config(), &engine.keyspace, Default::default(), Millis(0));
+    let world = engine.keyspace.enter_exclusive();
+    let snapshot =
+        Snapshot::start(&engine.keyspace, &world, Arc::new(PreservedEntries::new(format)));
+    let (_, mut reader) = engine.log.start_full_sync();
+    drop(world);
+    deletion.finish();
+
+    let heard = String::from_utf8_lossy(reader.peek().expect("the history is kept")).into_owned();
+    assert!(snapshot.is_ok() && heard.contains("first") && heard.contains("second"), "{heard}");
 }
 
 #[test]
