@@ -395,6 +395,16 @@ fn the_own_client_mends_what_a_dead_target_has_left() {
 
 #[test]
 fn the_own_client_moves_slots_as_a_whole() {
+    moves_whole_slots(&Cli::own());
+}
+
+#[test]
+fn the_client_of_valkey_moves_slots_as_a_whole() {
+    let Some(valkey) = valkey_server() else { return };
+    moves_whole_slots(&Cli(valkey.with_file_name("valkey-cli")));
+}
+
+fn moves_whole_slots(cli: &Cli) {
     let temp = tempfile::tempdir().expect("a directory");
     let [first, second] = [(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
     join(&[&first, &second]);
@@ -403,11 +413,11 @@ fn the_own_client_moves_slots_as_a_whole() {
     let (from, to) = (id(&first), id(&second));
     let mut options = vec!["--cluster-use-atomic-slot-migration", "--cluster-yes"];
     options.extend(["--cluster-from", &from, "--cluster-to", &to, "--cluster-slots", "100"]);
-    let text = Cli::own().run("reshard", &first, &options);
+    let text = cli.run("reshard", &first, &options);
     assert!(text.contains("Moving slot range 0-99"), "{text}");
     assert_eq!(slots_of(&second), slots + 100);
     assert_eq!(contents(&second), before);
     let options = ["--cluster-use-atomic-slot-migration", "--cluster-threshold", "1"];
-    Cli::own().run("rebalance", &first, &options);
+    cli.run("rebalance", &first, &options);
     assert_eq!(slots_of(&second), slots);
 }

@@ -83,7 +83,8 @@ pub(super) fn migrateslots(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) 
     let last = named.unwrap_or(args.len());
     let (mut orders, mut at, mut all) = (Vec::new(), 2, SlotSet::EMPTY);
     while at < last {
-        if !args.is(at, "slotsrange") {
+        // valkey-cli 9.1.0 sends the word with the zero byte that ends it in C.
+        if !args.is(at, "slotsrange") && args.at(at) != b"SLOTSRANGE\0" {
             return Err(Fail::Syntax);
         }
         let (slots, end) = ranges(args, at + 1)?;
