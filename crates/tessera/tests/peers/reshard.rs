@@ -27,6 +27,13 @@ impl Cli {
         [installed("redis-cli"), valkey].into_iter().flatten().map(Cli).collect()
     }
 
+    /// The same clients, each with the server of its make.
+    fn with_their_servers() -> Vec<(Cli, PathBuf)> {
+        let redis = installed("redis-cli").zip(installed("redis-server"));
+        let valkey = valkey_server().map(|server| (server.with_file_name("valkey-cli"), server));
+        [redis, valkey].into_iter().flatten().map(|(cli, server)| (Cli(cli), server)).collect()
+    }
+
     /// The command-line client of this workspace.
     fn own() -> Cli {
         Cli(own_client("redis-cli"))
@@ -69,6 +76,14 @@ impl Cli {
     }
 }
 
+/// A server of the peer's make, or of this one.
+fn node_of(peer: Option<&Path>, dir: &Path, options: &[&str]) -> Server {
+    match peer {
+        Some(peer) => Server::peer(peer, dir, options),
+        None => Server::tessera(dir, options),
+    }
+}
+
 /// Every value, to the other server and back, while clients write to the same slots.
 #[track_caller]
 fn moves_both_ways(cli: &Cli, peer: Option<&Path>) {
@@ -76,10 +91,7 @@ fn moves_both_ways(cli: &Cli, peer: Option<&Path>) {
     let temp = tempfile::tempdir().expect("a directory");
     // Given: two primaries. The first has values of every type in one of its first slots.
     let ours = Server::tessera(temp.path(), &CLUSTER);
-    let theirs = match peer {
-        Some(peer) => Server::peer(peer, temp.path(), &CLUSTER),
-        None => Server::tessera(temp.path(), &CLUSTER),
-    };
+    let theirs = node_of(peer, temp.path(), &CLUSTER);
     join(&[&ours, &theirs]);
     let tag = tag_in(&[(1, MOVED - 1)]);
     fill(&ours, &format!("{{{tag}}}"));
@@ -139,10 +151,12 @@ fn await_agreement(cli: &Cli, node: &Server) {
     });
 }
 
-/// A primary joins, gets its share, gives it back and leaves; and so does a replica.
-fn grows_and_shrinks(cli: &Cli) {
+/// A primary joins, gets its share, gives it back and leaves; and so does a replica. That primary
+/// is of the peer's make.
+fn grows_and_shrinks(cli: &Cli, peer: Option<&Path>) {
     let temp = tempfile::tempdir().expect("a directory");
-    let [first, second, third, replica] = [(); 4].map(|()| Server::tessera(temp.path(), &CLUSTER));
+    let [first, second, replica] = [(); 3].map(|()| Server::tessera(temp.path(), &CLUSTER));
+    let third = node_of(peer, temp.path(), &CLUSTER);
     join(&[&first, &second]);
     let tags: Vec<String> = (0..8).map(|at| tag_in(&[(at * 2000, at * 2000 + 50)])).collect();
     for tag in &tags {
@@ -203,7 +217,14 @@ fn grows_and_shrinks(cli: &Cli) {
 #[test]
 fn a_cluster_grows_and_shrinks_under_load() {
     for cli in Cli::both() {
-        grows_and_shrinks(&cli);
+        grows_and_shrinks(&cli, None);
+    }
+}
+
+#[test]
+fn a_node_of_redis_or_valkey_joins_and_leaves_under_load() {
+    for (cli, peer) in Cli::with_their_servers() {
+        grows_and_shrinks(&cli, Some(&peer));
     }
 }
 
@@ -212,10 +233,7 @@ fn imports(cli: &Cli, source: Option<&Path>) {
     let temp = tempfile::tempdir().expect("a directory");
     let [first, second] = [(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
     join(&[&first, &second]);
-    let source = match source {
-        Some(peer) => Server::peer(peer, temp.path(), &[]),
-        None => Server::tessera(temp.path(), &[]),
-    };
+    let source = node_of(source, temp.path(), &[]);
     fill(&source, "all");
     let before = contents(&source);
     let from = format!("127.0.0.1:{}", source.port);
@@ -240,8 +258,8 @@ fn data_is_imported_into_a_cluster() {
     for cli in Cli::both() {
         imports(&cli, None);
     }
-    if let (Some(redis), Some(cli)) = (installed("redis-server"), installed("redis-cli")) {
-        imports(&Cli(cli), Some(&redis));
+    for (cli, peer) in Cli::with_their_servers() {
+        imports(&cli, Some(&peer));
     }
 }
 
@@ -357,6 +375,23 @@ fn survives_a_kill(cli: &Cli, kills_target: bool) {
 }
 
 #[test]
+fn slots_that_were_left_open_between_makes_are_mended() {
+    for (cli, peer) in Cli::with_their_servers() {
+        let temp = tempfile::tempdir().expect("a directory");
+        let nodes = [None, Some(&*peer)].map(|make| node_of(make, temp.path(), &CLUSTER));
+        join(&[&nodes[0], &nodes[1]]);
+        fill(&nodes[0], &format!("{{{}}}", tag_in(&[(2, 2)])));
+        let before = contents(&nodes[0]);
+        for (from, to) in [(&nodes[0], &nodes[1]), (&nodes[1], &nodes[0])] {
+            assert_eq!(to.say(&format!("CLUSTER SETSLOT 2 IMPORTING {}", id(from))).text(), "OK");
+            assert_eq!(from.say(&format!("CLUSTER SETSLOT 2 MIGRATING {}", id(to))).text(), "OK");
+            mend(&cli, &format!("127.0.0.1:{}", from.port));
+            assert_eq!(contents(to), before);
+        }
+    }
+}
+
+#[test]
 fn a_source_dies_while_its_slots_move() {
     let Some(cli) = installed("redis-cli") else { return };
     survives_a_kill(&Cli(cli), false);
@@ -375,7 +410,7 @@ fn the_own_client_moves_slots() {
 
 #[test]
 fn the_own_client_makes_a_cluster_larger_and_smaller() {
-    grows_and_shrinks(&Cli::own());
+    grows_and_shrinks(&Cli::own(), None);
 }
 
 #[test]
