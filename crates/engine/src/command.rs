@@ -566,7 +566,6 @@ impl Command {
     pub(crate) fn all_categories(&self) -> Categories {
         let by_flag = [
             (Flags::WRITE, Categories::WRITE),
-            (Flags::READONLY, Categories::READ),
             (Flags::ADMIN, Categories::ADMIN.or(Categories::DANGEROUS)),
             (Flags::PUBSUB, Categories::PUBSUB),
             (Flags::BLOCKING, Categories::BLOCKING),
@@ -577,6 +576,10 @@ impl Command {
             if self.flags.has(flag) {
                 all = all.or(categories);
             }
+        }
+        // The right to read keys does not include the right to run scripts.
+        if self.flags.has(Flags::READONLY) && !self.role.is_script() {
+            all = all.or(Categories::READ);
         }
         if !self.flags.has(Flags::FAST) {
             all = all.or(Categories::SLOW);

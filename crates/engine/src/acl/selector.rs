@@ -166,6 +166,7 @@ impl Selector {
             }
             // Valkey 9.1 says so of users who are not kept to certain databases: everybody here.
             b"alldbs" => {}
+            b"resetdbs" | [b'd', b'b', b'=', ..] => return Err(Fault::Databases),
             b"allcommands" | b"+@all" => self.commands.set_all(true),
             b"nocommands" | b"-@all" => self.commands.set_all(false),
             [b'~' | b'%', ..] if self.all_keys => return Err(Fault::KeysAfterAll),

@@ -20,6 +20,9 @@ pub(crate) enum Fault {
     /// It allows one argument of a subcommand.
     #[error("Allowing first-arg of a subcommand is not supported")]
     ArgumentOfSubcommand,
+    /// It limits the databases, as Valkey 9.1 can.
+    #[error("Users cannot be limited to certain databases here. Limit them by key patterns")]
+    Databases,
     /// It adds keys to all keys.
     #[error(
         "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not have any effect. Try \

@@ -165,7 +165,7 @@ const SUBCOMMANDS: &[Command] = &[
     here(
         "getslotmigrations",
         2,
-        SHOW,
+        SHOW.or(Flags::ADMIN),
         migrations::getslotmigrations,
         "9.0.0",
         "Describes the migrations of slots from and to this node.",

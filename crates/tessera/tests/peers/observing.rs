@@ -160,3 +160,22 @@ fn the_command_log_has_the_same_entries() {
     }
     assert_eq!(own.len(), theirs.len());
 }
+
+#[test]
+fn commands_are_in_the_acl_categories_of_valkey() {
+    let Some(valkey) = crate::common::valkey_server() else { return };
+    let temp = tempfile::tempdir().expect("a directory");
+    let (ours, theirs) =
+        (Server::tessera(temp.path(), &[]), Server::peer(&valkey, temp.path(), &[]));
+    let names = |server: &Server, line: &str| -> std::collections::BTreeSet<String> {
+        server.say(line).array().iter().map(|name| name.text()).collect()
+    };
+    let mut shared = &names(&ours, "COMMAND LIST") & &names(&theirs, "COMMAND LIST");
+    // Valkey leaves this one out of the category of its command.
+    shared.remove("pubsub|help");
+    for category in names(&ours, "ACL CAT") {
+        let members = |server| &names(server, &format!("ACL CAT {category}")) & &shared;
+        let different = &members(&ours) ^ &members(&theirs);
+        assert!(different.is_empty(), "@{category}: {different:?}");
+    }
+}
