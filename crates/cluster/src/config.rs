@@ -41,6 +41,8 @@ pub struct ClusterConfig {
     pub announce_hostname: String,
     /// `cluster-announce-human-nodename`, empty for none.
     pub announce_human_nodename: String,
+    /// `availability-zone`; empty: unknown.
+    pub availability_zone: String,
     /// `cluster-announce-client-ipv4`, `-ipv6`, `-port` and `-tls-port`.
     pub announce_client: ClientAddress,
     /// `cluster-seeds`: host and bus port of each.
@@ -85,6 +87,7 @@ impl Default for ClusterConfig {
             announce_bus_port: 0,
             announce_hostname: String::new(),
             announce_human_nodename: String::new(),
+            availability_zone: String::new(),
             announce_client: ClientAddress::default(),
             seeds: Vec::new(),
             preferred_endpoint: PreferredEndpoint::Ip,

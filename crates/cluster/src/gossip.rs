@@ -35,6 +35,9 @@ pub(crate) fn extensions(
         extensions.extend((!ipv6.is_empty()).then_some(Extension::ClientIpv6(ipv6)));
         extensions.extend((port != 0).then_some(Extension::ClientPort(port)));
         extensions.extend((tls_port != 0).then_some(Extension::ClientTlsPort(tls_port)));
+        if !me.zone.is_empty() {
+            extensions.push(Extension::AvailabilityZone(me.zone.clone()));
+        }
     }
     if !me.hostname.is_empty() {
         extensions.push(Extension::Hostname(me.hostname.clone()));

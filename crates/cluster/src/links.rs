@@ -40,6 +40,9 @@ pub(crate) struct Link {
 pub(crate) struct Stats {
     pub(crate) sent: [u64; MessageType::ALL.len()],
     pub(crate) received: [u64; MessageType::ALL.len()],
+    /// The bytes of these packets.
+    pub(crate) sent_bytes: [u64; MessageType::ALL.len()],
+    pub(crate) received_bytes: [u64; MessageType::ALL.len()],
     /// Links that were closed since too much waited to be sent.
     pub(crate) overfull: u64,
 }
@@ -101,8 +104,9 @@ impl Links {
         &self.stats
     }
 
-    pub(crate) fn count_received(&mut self, kind: MessageType) {
+    pub(crate) fn count_received(&mut self, kind: MessageType, bytes: usize) {
         self.stats.received[kind as usize] += 1;
+        self.stats.received_bytes[kind as usize] += bytes as u64;
     }
 
     pub(crate) fn count_ping(&mut self, link: LinkId) {
@@ -332,6 +336,7 @@ impl Links {
     ) {
         if let Some(kind) = kind {
             self.stats.sent[kind as usize] += 1;
+            self.stats.sent_bytes[kind as usize] += bytes.len() as u64;
         }
         around.push(Effect::Send { link, bytes });
     }

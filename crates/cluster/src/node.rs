@@ -145,6 +145,8 @@ pub(crate) struct Node {
     pub(crate) for_clients: ClientAddress,
     pub(crate) hostname: String,
     pub(crate) human_name: String,
+    /// Its `availability-zone`. Each ping tells it, so nodes.conf does not keep it.
+    pub(crate) zone: String,
     pub(crate) config_epoch: Epoch,
     /// In this node's own record: the epoch of the last election that this process has won.
     pub(crate) elected_in: Option<Epoch>,
@@ -206,6 +208,7 @@ impl Node {
             for_clients: ClientAddress::default(),
             hostname: String::new(),
             human_name: String::new(),
+            zone: String::new(),
             config_epoch: Epoch(0),
             elected_in: None,
             slots: OwnedSlots::none(),

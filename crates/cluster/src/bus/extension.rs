@@ -13,6 +13,7 @@ const CLIENT_IPV4: u16 = 4;
 const CLIENT_IPV6: u16 = 5;
 const CLIENT_PORT: u16 = 6;
 const CLIENT_TLS_PORT: u16 = 7;
+const AVAILABILITY_ZONE: u16 = 8;
 
 /// Length (4), type (2), padding (2).
 const EXTENSION_HEADER: usize = 8;
@@ -48,6 +49,8 @@ pub enum Extension {
     ClientPort(u16),
     /// Type 7 of Valkey 9.1: the same for TLS.
     ClientTlsPort(u16),
+    /// Type 8 of Valkey 9.1: the sender's zone of the data centre.
+    AvailabilityZone(String),
     /// Any other type.
     Other(u16),
 }
@@ -80,6 +83,9 @@ impl Extension {
             CLIENT_PORT | CLIENT_TLS_PORT if data.is_empty() => Extension::Other(kind),
             CLIENT_PORT => Extension::ClientPort(data_reader.u16()?),
             CLIENT_TLS_PORT => Extension::ClientTlsPort(data_reader.u16()?),
+            AVAILABILITY_ZONE => {
+                text(data).map_or(Extension::Other(kind), Extension::AvailabilityZone)
+            }
             other => Extension::Other(other),
         })
     }
@@ -117,6 +123,11 @@ impl Extension {
             Extension::ClientTlsPort(port) => {
                 data.extend_from_slice(&port.to_be_bytes());
                 CLIENT_TLS_PORT
+            }
+            Extension::AvailabilityZone(zone) => {
+                data.extend_from_slice(&zone.as_bytes()[..zone.floor_char_boundary(MAX_TEXT)]);
+                data.push(0);
+                AVAILABILITY_ZONE
             }
             Extension::Other(kind) => *kind,
         };

@@ -154,7 +154,7 @@ impl Cluster {
         self.act_on_claims(vec![outcome]);
     }
 
-    fn end_former_role(&mut self) {
+    pub(super) fn end_former_role(&mut self) {
         self.contested_until = Millis(0);
         self.election = Election::default();
         self.manual.reset(&mut self.around);

@@ -71,7 +71,7 @@ impl Cluster {
     pub(super) fn take_extensions(&mut self, sender: NodeId, extensions: Vec<Extension>) {
         let told = !extensions.is_empty();
         let (mut hostname, mut human_name, mut shard) = (String::new(), String::new(), None);
-        let mut for_clients = ClientAddress::default();
+        let (mut for_clients, mut zone) = (ClientAddress::default(), String::new());
         for extension in extensions {
             match extension {
                 Extension::Hostname(text) => hostname = text,
@@ -82,10 +82,14 @@ impl Cluster {
                 Extension::ClientIpv6(ip) => for_clients.ipv6 = ip,
                 Extension::ClientPort(port) => for_clients.port = port,
                 Extension::ClientTlsPort(port) => for_clients.tls_port = port,
+                Extension::AvailabilityZone(text) => zone = text,
                 Extension::Other(_) => {}
             }
         }
         let Some(node) = self.nodes.get_mut(sender) else { return };
+        if told {
+            node.zone = zone;
+        }
         let known = (&node.hostname, &node.human_name, &node.for_clients);
         if told && known != (&hostname, &human_name, &for_clients) {
             (node.hostname, node.human_name, node.for_clients) =

@@ -241,6 +241,7 @@ impl Cluster {
         me.for_clients = config.announce_client;
         me.hostname = config.announce_hostname;
         me.human_name = config.announce_human_nodename;
+        me.zone = config.availability_zone;
         // Nobody is to wait for a replica of which it is not known yet what it has.
         me.no_failover = config.replica_no_failover || self.lost_data.is_loading();
     }

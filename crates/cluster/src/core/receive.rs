@@ -26,7 +26,7 @@ impl Cluster {
             }
         };
         if let Some(kind) = packet.message_type() {
-            self.links.count_received(kind);
+            self.links.count_received(kind, bytes.len());
         }
         match packet {
             Packet::Light(publish) => self.receive_light(link, publish),

@@ -8,7 +8,7 @@ mod tests;
 
 use crate::bus::{Body, Header, MessageFlags};
 use crate::epochs::Epochs;
-use crate::node::Role;
+use crate::node::{Role, ShardId};
 use crate::nodes::Nodes;
 use crate::open_slots::{Hearsay, OpenSlots};
 use crate::slot_sets::{common, minus};
@@ -394,15 +394,27 @@ impl Ownership<'_> {
         self.around.changed_durably();
     }
 
+    /// This replica becomes an empty primary of a new shard (CLUSTER REPLICATE NO ONE).
+    pub(crate) fn leave_for(&mut self, shard: ShardId) {
+        self.become_empty_primary();
+        self.nodes.set_shard(self.nodes.my_id(), shard);
+        self.around.log(LogLevel::Notice, format!("Moving myself to a new shard {}", shard.0));
+        self.around.changed_durably();
+    }
+
     /// Gives up the role, all slots and their moves (CLUSTER RESET). A replica's keys go too, and
     /// so do those that a primary is still deleting.
     pub(crate) fn reset(&mut self) {
+        self.become_empty_primary();
+        self.nodes.assign(&SlotSet::FULL, None);
+    }
+
+    fn become_empty_primary(&mut self) {
         let me = self.nodes.me_mut();
         me.had_replicas = false;
         me.role = Role::Primary;
         self.around.push(Effect::DropAllKeys);
         *self.open = OpenSlots::default();
-        self.nodes.assign(&SlotSet::FULL, None);
     }
 
     /// Begins again as a node that has heard of no epoch.

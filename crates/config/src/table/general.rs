@@ -264,7 +264,7 @@ family! {
         /// their age or for want of memory. Clients that bring data say CLIENT IMPORT-SOURCE ON.
         import_mode: bool = false, "import-mode", FLAG.effective();
         /// Zone of the data centre, told to clients; empty: unknown.
-        availability_zone: String = String::new(), "availability-zone", TEXT.effective();
+        availability_zone: String = String::new(), "availability-zone", TEXT.takes(Effect::Cluster);
         /// For tests: accept DEBUG ASSERT.
         enable_debug_assert: bool = false,
             "enable-debug-assert", FLAG.immutable().hidden()

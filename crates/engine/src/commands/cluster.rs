@@ -209,7 +209,14 @@ const SUBCOMMANDS: &[Command] = &[
     sub("replicas", 3, ADMIN, "5.0.0", "Describes the replicas of a primary.", "node-id")
         .costs(N_NODES)
         .tips(CHANGING),
-    sub("replicate", 3, CHANGE, "3.0.0", "Makes this node a replica of another.", "node-id"),
+    sub(
+        "replicate",
+        -3,
+        CHANGE,
+        "3.0.0",
+        "Makes this node a replica of another, or of none.",
+        "<node-id|NO ONE>",
+    ),
     sub(
         "reset",
         -2,

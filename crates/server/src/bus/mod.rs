@@ -497,6 +497,7 @@ pub(crate) fn cluster_config(config: &Config) -> ClusterConfig {
         announce_bus_port: cluster.announce_bus_port,
         announce_hostname: cluster.announce_hostname.clone(),
         announce_human_nodename: cluster.announce_human_nodename.clone(),
+        availability_zone: config.general.availability_zone.clone(),
         announce_client: ClientAddress {
             ipv4: cluster.announce_client_ipv4.clone(),
             ipv6: cluster.announce_client_ipv6.clone(),

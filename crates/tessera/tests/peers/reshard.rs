@@ -456,3 +456,39 @@ fn moves_whole_slots(cli: &Cli) {
     cli.run("rebalance", &first, &options);
     assert_eq!(slots_of(&second), slots);
 }
+
+#[test]
+fn a_replica_leaves_its_shard_and_valkey_sees_its_zone() {
+    let Some(valkey) = valkey_server() else { return };
+    let temp = tempfile::tempdir().expect("a directory");
+    let in_zone = |zone| [&CLUSTER[..], &["--availability-zone", zone]].concat();
+    let theirs = Server::peer(&valkey, temp.path(), &in_zone("north"));
+    let ours = Server::tessera(temp.path(), &in_zone("south"));
+    join(&[&theirs]);
+    theirs.say(&format!("CLUSTER MEET 127.0.0.1 {}", ours.port));
+    theirs.say("CONFIG SET repl-diskless-sync-delay 0");
+    await_well(&[&theirs, &ours]);
+    assert_eq!(theirs.say("SET key value").text(), "OK");
+    replicate(&ours, &theirs);
+    assert_eq!(ours.say("DBSIZE").integer(), 1);
+
+    assert_eq!(ours.say("CLUSTER REPLICATE NO ONE").text(), "OK");
+
+    assert_eq!(ours.wire().info("replication", "role"), "master");
+    assert_eq!(ours.say("DBSIZE").integer(), 0);
+    for node in [&ours, &theirs] {
+        eventually("there are two shards, each in its zone", || {
+            let shards = node.say("CLUSTER SHARDS");
+            let zones = shards.array().iter().map(|shard| {
+                let member = shard.array()[3].array()[0].array();
+                member.last().map(Answer::text).unwrap_or_default()
+            });
+            let mut zones: Vec<_> = zones.collect();
+            zones.sort();
+            if zones == ["north", "south"] { Ok(()) } else { Err(format!("{shards:?}")) }
+        });
+    }
+    let info = ours.say("CLUSTER INFO").text();
+    assert!(field_of(&info, "cluster_stats_bytes_received").len() >= 4, "{info}");
+    assert_eq!(field_of(&info, "cluster_stats_pubsub_bytes_received"), "0");
+}

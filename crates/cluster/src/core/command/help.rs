@@ -40,6 +40,7 @@ static TEXT: &[(&str, &str)] = &[
     ("NODES", "All nodes, one a line: id address flags primary ping pong epoch link slots."),
     ("REPLICAS <node-id>", "The replicas of a primary, as in NODES."),
     ("REPLICATE <node-id>", "Make this node a replica of a primary."),
+    ("REPLICATE NO ONE", "Make this replica an empty primary in a shard of its own."),
     ("RESET [HARD|SOFT]", "Forget the cluster; with HARD also this node's name and epochs."),
     ("SAVECONFIG", "Write nodes.conf now."),
     ("SET-CONFIG-EPOCH <epoch>", "Set the config epoch of a node that knows no other."),

@@ -49,7 +49,7 @@ static SUBCOMMANDS: &[Subcommand] = &[
     subcommand("myshardid", 0, 0, report::my_shard_id),
     subcommand("nodes", 0, 0, report::nodes),
     subcommand("replicas", 1, 1, replication::replicas),
-    subcommand("replicate", 1, 1, replication::replicate),
+    subcommand("replicate", 1, 2, replication::replicate),
     subcommand("reset", 0, 1, membership::reset),
     subcommand("saveconfig", 0, 0, membership::save_config),
     subcommand("set-config-epoch", 1, 1, membership::set_config_epoch),

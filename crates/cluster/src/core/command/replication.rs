@@ -1,10 +1,11 @@
 //! REPLICATE, REPLICAS, FAILOVER.
 
-use super::context::{Answer, CommandContext, node_named, ok, unknown_node};
+use super::context::{Answer, CommandContext, arity, node_named, ok, unknown_node};
 use crate::LogLevel;
 use crate::bus::Body;
 use crate::core::Cluster;
 use crate::describe::Reader;
+use crate::node::ShardId;
 use tessera_resp::Value;
 use tessera_slot::NodeId;
 
@@ -13,6 +14,10 @@ pub(super) fn replicate(
     context: &CommandContext<'_>,
     argv: &[&[u8]],
 ) -> Answer {
+    if let [no, one] = argv {
+        let is_no_one = no.eq_ignore_ascii_case(b"no") && one.eq_ignore_ascii_case(b"one");
+        return if is_no_one { leave_shard(cluster) } else { Err(arity("replicate")) };
+    }
     let id = node_named(cluster, argv[0]).ok_or_else(|| unknown_node(argv[0]))?;
     if id == cluster.id() {
         return Err("ERR Can't replicate myself".to_owned());
@@ -27,6 +32,17 @@ pub(super) fn replicate(
     }
     if !me.is_replica_of(id) {
         cluster.become_replica_of(id);
+        cluster.broadcast_pong(|_| true);
+    }
+    ok()
+}
+
+/// A replica drops its keys, and becomes a primary without slots.
+fn leave_shard(cluster: &mut Cluster) -> Answer {
+    if cluster.nodes.me().is_replica() {
+        let shard = ShardId(cluster.around.rng().node_id());
+        cluster.ownership().leave_for(shard);
+        cluster.end_former_role();
         cluster.broadcast_pong(|_| true);
     }
     ok()

@@ -57,6 +57,16 @@ pub(super) fn info(cluster: &mut Cluster, context: &CommandContext<'_>, _: &[&[u
         }
         line(&format!("cluster_stats_messages_{way}"), &counts.iter().sum::<u64>());
     }
+    for (prefix, kinds) in [
+        ("", &MessageType::ALL[..]),
+        ("pubsub_", &[MessageType::Publish, MessageType::PublishShard]),
+        ("module_", &[MessageType::Module]),
+    ] {
+        for (bytes, way) in [(&stats.sent_bytes, "sent"), (&stats.received_bytes, "received")] {
+            let sum: u64 = kinds.iter().map(|kind| bytes[*kind as usize]).sum();
+            line(&format!("cluster_stats_{prefix}bytes_{way}"), &sum);
+        }
+    }
     line("cluster_slot_migration_active_tasks", &context.keyspace.slot_migrations());
     line("total_cluster_links_buffer_limit_exceeded", &stats.overfull);
     Ok(Value::Verbatim("txt", text))

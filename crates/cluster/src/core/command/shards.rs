@@ -63,6 +63,9 @@ fn slots_node(cluster: &Cluster, node: &Node, context: &CommandContext<'_>) -> V
     if preferred != PreferredEndpoint::Hostname && !node.hostname.is_empty() {
         others.push((Value::bulk("hostname"), Value::bulk(node.hostname.as_str())));
     }
+    if !node.zone.is_empty() {
+        others.push((Value::bulk("availability-zone"), Value::bulk(node.zone.as_str())));
+    }
     Value::Array(vec![
         cluster.endpoint_value(node, context.way),
         integer(node.client_port(context.way)),
@@ -116,5 +119,8 @@ fn shards_node(cluster: &Cluster, node: &Node, way: ClientWay) -> Value {
         "online"
     };
     field("health", Value::bulk(health));
+    if !node.zone.is_empty() {
+        field("availability-zone", Value::bulk(node.zone.as_str()));
+    }
     Value::Map(fields)
 }
