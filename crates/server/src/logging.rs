@@ -1,5 +1,5 @@
 //! The log, in the line format that operators and tools of Redis know:
-//! `pid:role date time level message`, or as `key=value` pairs (`log-format`).
+//! `pid:role date time level message`, or as `key=value` pairs or JSON (`log-format`).
 
 use crate::syslog::Syslog;
 use chrono::{DateTime, Local, SecondsFormat};
@@ -216,10 +216,12 @@ impl<S: Subscriber> Layer<S> for Lines {
             syslog.send(level, time, &message);
         }
         let is_replica = IS_REPLICA.load(Relaxed);
-        let line = match FORMAT.load(Relaxed) == LogFormat::Logfmt as u8 {
-            true => logfmt_line(level, time, is_replica, &message),
-            false => legacy_line(level, time, is_replica, &message),
+        let line = match FORMAT.load(Relaxed) {
+            form if form == LogFormat::Logfmt as u8 => logfmt_line,
+            form if form == LogFormat::Json as u8 => json_line,
+            _ => legacy_line,
         };
+        let line = line(level, time, is_replica, &message);
         // A log that cannot be written has nobody to complain to.
         let _ = match FILE.get() {
             Some(file) => file.lock().write_all(line.as_bytes()),
@@ -240,16 +242,29 @@ fn legacy_line(level: LogLevel, time: DateTime<Local>, is_replica: bool, message
 }
 
 fn logfmt_line(level: LogLevel, time: DateTime<Local>, is_replica: bool, message: &str) -> String {
-    let role = if is_replica { "replica" } else { "primary" };
+    let (role, level) = role_and_level(is_replica, level);
+    let (time, message) = (timestamp(time), message.replace('"', "'"));
+    let pid = std::process::id();
+    format!("pid={pid} role={role} timestamp=\"{time}\" level={level} message=\"{message}\"\n")
+}
+
+fn json_line(level: LogLevel, time: DateTime<Local>, is_replica: bool, message: &str) -> String {
+    let (role, level) = role_and_level(is_replica, level);
+    let (pid, time) = (std::process::id(), timestamp(time));
+    let message = serde_json::Value::from(message);
+    let head = format!(r#""pid":{pid},"role":"{role}","timestamp":"{time}","level":"{level}""#);
+    format!("{{{head},\"message\":{message}}}\n")
+}
+
+/// The words for both in structured lines.
+fn role_and_level(is_replica: bool, level: LogLevel) -> (&'static str, &'static str) {
     let level = match level {
         LogLevel::Debug => "debug",
         LogLevel::Verbose => "info",
         LogLevel::Notice => "notice",
         LogLevel::Warning | LogLevel::Nothing => "warning",
     };
-    let (time, message) = (timestamp(time), message.replace('"', "'"));
-    let pid = std::process::id();
-    format!("pid={pid} role={role} timestamp=\"{time}\" level={level} message=\"{message}\"\n")
+    (if is_replica { "replica" } else { "primary" }, level)
 }
 
 fn timestamp(time: DateTime<Local>) -> String {

@@ -29,6 +29,8 @@ choices! {
         Legacy = "legacy",
         /// `key=value` pairs.
         Logfmt = "logfmt",
+        /// One JSON object on each line.
+        Json = "json",
     }
 }
 

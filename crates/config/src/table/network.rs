@@ -49,7 +49,8 @@ family! {
         tcp_keepalive: u32 = 300, "tcp-keepalive", COUNT.effective();
         /// Most clients at a time.
         maxclients: u32 = 10_000, "maxclients", integer(1, UINT_MAX).takes(Effect::Descriptors);
-        /// Threads that serve clients. The default is the number of cores.
+        /// Threads that serve clients. The default is the number of cores. A change needs a
+        /// restart, since each thread has its own share of the locks and queues.
         io_threads: u16 = 1,
             "io-threads", integer(1, IO_THREADS_MAX as i64).immutable().effective();
         /// Read in I/O threads too. They always do here, so `no` has no effect.

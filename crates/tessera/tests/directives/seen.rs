@@ -116,6 +116,8 @@ pub(crate) fn log_lines() {
     let mut wire = server.wire();
     ok(&mut wire, "CONFIG SET log-format logfmt log-timestamp-format iso8601");
     wire.ask(&["DEBUG", "LOG", "a \"b\""]);
+    ok(&mut wire, "CONFIG SET log-format json");
+    wire.ask(&["DEBUG", "LOG", "\\\"json"]);
     ok(&mut wire, "CONFIG SET log-format legacy log-timestamp-format milliseconds");
     ok(&mut wire, "DEBUG LOG last");
     let text = server.log_text();
@@ -124,6 +126,8 @@ pub(crate) fn log_lines() {
     let first = line("level=notice message=\"DEBUG LOG: a 'b'\"");
     let time = first.strip_prefix(&format!("pid={pid} role=primary timestamp=\"")).expect(first);
     assert!(time.starts_with("20") && &time[10..11] == "T" && &time[19..20] == ".", "{first}");
+    let object: serde_json::Value = serde_json::from_str(line("json\"}")).expect("it is JSON");
+    assert!(object["pid"] == pid && object["message"] == "DEBUG LOG: \\\"json", "{object}");
     let last = line(" * DEBUG LOG: last");
     let time = last.strip_prefix(&format!("{pid}:M ")).expect(last).split(' ').next();
     assert!(time.is_some_and(|time| time.parse::<u64>().is_ok_and(|ms| ms > 1 << 40)), "{last}");
