@@ -85,6 +85,8 @@ thread_stats! {
         expired_fields,
         /// Walks in search of expired keys that ended because their time was up.
         expiry_cut_short,
+        /// Microseconds that these walks have taken.
+        expiry_micros,
         /// Keys removed for want of memory.
         evicted,
         /// Error replies.

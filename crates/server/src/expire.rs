@@ -99,7 +99,9 @@ pub(crate) fn run(server: &Server, thread: usize) {
             server.note_delay("expire-cycle", started.elapsed());
             rounds.note(&expired, started);
             let cut_short = u64::from(!expired.complete);
-            server.engine.stats.thread(thread).bump(|stats| &stats.expiry_cut_short, cut_short);
+            let stats = server.engine.stats.thread(thread);
+            stats.bump(|stats| &stats.expiry_cut_short, cut_short);
+            stats.bump(|stats| &stats.expiry_micros, started.elapsed().as_micros() as u64);
             expired
         };
         server.sample();

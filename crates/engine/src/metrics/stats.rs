@@ -111,6 +111,11 @@ pub(crate) const STATS: Metrics = &[
         |source| Whole(source.sum(|thread| &thread.expiry_cut_short)),
     )
     .exported("expired_time_cap_reached_total"),
+    Metric::counter("expire_cycle_cpu_milliseconds", "Time of all these walks.", |source| {
+        Whole(source.sum(|thread| &thread.expiry_micros) / 1000)
+    })
+    .unit(Milliseconds)
+    .exported("expire_cycle_cpu_time_ms_total"),
     Metric::counter("evicted_keys", "Keys removed for want of memory.", |source| {
         Whole(source.sum(|thread| &thread.evicted))
     })
@@ -206,6 +211,16 @@ pub(crate) const STATS: Metrics = &[
     Metric::counter("total_error_replies", "Error replies.", |source| {
         Whole(source.sum(|thread| &thread.errors))
     }),
+    Metric::absent("active_defrag_hits", "Allocations that defragmentation has moved."),
+    Metric::absent("active_defrag_misses", "Allocations that defragmentation has left."),
+    Metric::absent("active_defrag_key_hits", "Keys that defragmentation has moved."),
+    Metric::absent("active_defrag_key_misses", "Keys that defragmentation has left."),
+    Metric::absent("total_active_defrag_time", "Time of all defragmentation.").unit(Milliseconds),
+    Metric::absent("current_active_defrag_time", "Time of the present one.").unit(Milliseconds),
+    Metric::absent("io_threaded_reads_processed", "Reads that a main thread has handed on."),
+    Metric::absent("io_threaded_writes_processed", "Writes that a main thread has handed on."),
+    Metric::absent("reply_buffer_shrinks", "Fixed reply buffers that were made smaller."),
+    Metric::absent("reply_buffer_expands", "Fixed reply buffers that were made larger."),
     Metric::absent("dump_payload_sanitizations", "Payloads that were checked in full."),
     Metric::counter("total_reads_processed", "Reads from clients' sockets.", |source| {
         Whole(source.sum(|thread| &thread.reads))

@@ -76,6 +76,10 @@ pub(crate) struct Shown {
     pub(crate) paused: u64,
     /// Percent of the keys.
     pub(crate) progress: u64,
+    /// The keys that have moved, and all keys. Zero where this node does not know them.
+    pub(crate) keys: (u64, u64),
+    /// On the source: the bytes that were sent, and those of writes that still wait.
+    pub(crate) bytes: (u64, u64),
 }
 
 impl ImportTask {
@@ -207,6 +211,8 @@ impl ImportTask {
             ended,
             paused: 0,
             progress: percent(word, here, state.keys),
+            keys: (if word == "completed" { state.keys } else { here }, state.keys),
+            bytes: (0, 0),
         }
     }
 }
@@ -370,6 +376,8 @@ impl Engine {
                 ended: if status.phase.is_over() { status.updated } else { Millis(0) },
                 paused: status.paused,
                 progress: percent(state, status.keys.0, status.keys.1),
+                keys: status.keys,
+                bytes: (status.sent, status.remaining),
             }
         }));
         all.sort_by_key(|shown| std::cmp::Reverse(shown.created));

@@ -274,6 +274,52 @@ fn what_came_is_deleted_when_a_migration_ends_early() {
 }
 
 #[test]
+fn memory_is_given_back_after_a_cancelled_and_after_a_finished_migration() {
+    const MEGABYTES: i64 = 30;
+    let temp = tempfile::tempdir().expect("a directory");
+    let port = crate::common::free_ports(1);
+    let port_text = port.to_string();
+    let source =
+        Server::tessera(temp.path(), &[&CLUSTER[..], &["--metrics-port", &port_text]].concat());
+    let target = Server::tessera(temp.path(), &CLUSTER);
+    join(&[&source, &target]);
+    let used = |node: &Server| {
+        node.wire().info("memory", "used_memory").parse::<i64>().expect("bytes") >> 20
+    };
+    let before = [used(&source), used(&target)];
+    let await_freed = |node: &Server, before: i64| {
+        eventually("the memory is free", || {
+            // The backlog of the history keeps some.
+            let more = used(node) - before;
+            if more < MEGABYTES / 2 { Ok(()) } else { Err(format!("{more} MiB more")) }
+        });
+    };
+    let (tag, mut wire) = (tag_in(&[(3, 3)]), source.wire());
+    for key in 0..MEGABYTES {
+        wire.say(&format!("SETRANGE {{{tag}}}:{key} {} x", 1 << 20));
+    }
+
+    source.say("DEBUG SLOTMIGRATION PREVENT-PAUSE 1");
+    wire.say(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 3 NODE {}", id(&target)));
+    await_state(source.port, "waiting-to-pause");
+    assert!(used(&target) - before[1] >= MEGABYTES);
+    eventually("monitoring shows the phase", || {
+        let (_, text) = crate::common::http::get(port, "/metrics").map_err(|e| e.to_string())?;
+        let is_shown = |line: &str| {
+            line.starts_with("redis_slot_migration") && line.contains("waiting-to-pause")
+        };
+        if text.lines().any(is_shown) { Ok(()) } else { Err(text) }
+    });
+    wire.say("CLUSTER CANCELSLOTMIGRATIONS");
+    await_state(target.port, "failed");
+    await_freed(&target, before[1]);
+
+    source.say("DEBUG SLOTMIGRATION PREVENT-PAUSE 0");
+    migrate(source.port, target.port, (3, 3));
+    await_freed(&source, before[0]);
+}
+
+#[test]
 fn a_target_that_does_not_claim_the_slots_leaves_them_where_they_are() {
     let (_temp, [source, target]) = begun();
     source.say("CONFIG SET cluster-manual-failover-timeout 100");
@@ -366,6 +412,9 @@ fn a_node_gets_the_slots_that_it_is_told_to_get() {
         assert_eq!(field_of(&node.say("CLUSTER INFO").text(), ACTIVE), "0");
     }
     assert!(task_field(source.port, &id, "write_pause_ms").parse::<u64>().expect("a number") > 0);
+    let figure = |name| task_field(source.port, &id, name).parse::<u64>().expect("a number");
+    assert!(figure("keys_done") > 0 && figure("bytes_done") > figure("keys_done"));
+    assert_eq!([figure("keys_left"), figure("bytes_left")], [0, 0]);
     assert_eq!(target.say("DBSIZE").integer(), 100);
     assert_eq!(target.say("CLUSTER MIGRATION STATUS ALL").array().len(), 2);
 }

@@ -92,6 +92,10 @@ fn status(cx: &mut Cx<'_>, id: Option<&[u8]>) {
             ("end_time", shown.ended.0),
             ("write_pause_ms", shown.paused),
             ("progress", shown.progress),
+            ("keys_done", shown.keys.0),
+            ("keys_left", shown.keys.1.saturating_sub(shown.keys.0)),
+            ("bytes_done", shown.bytes.0),
+            ("bytes_left", shown.bytes.1),
         ];
         cx.reply.map(texts.len() + numbers.len());
         for (name, text) in texts {

@@ -52,6 +52,7 @@ fn server(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     lines.add("server_mode", super::super::mode_name(config));
     lines.add("os", &facts.os);
     lines.add("arch_bits", usize::BITS);
+    lines.add("monotonic_clock", "POSIX clock_gettime");
     lines.add("multiplexing_api", "epoll");
     lines.add("process_id", facts.process_id);
     lines.add("process_supervised", directive(source, "supervised"));
@@ -71,6 +72,14 @@ fn server(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     lines.add("config_file", &facts.config_file);
     lines.add("availability_zone", config.general.availability_zone.replace(['\r', '\n'], " "));
     lines.metrics(metrics::SERVER, source);
+    let binds: String = config.network.bind.0.iter().map(|bind| format!(",bind={bind}")).collect();
+    let on_port = |name, port| (port != 0).then(|| format!("name={name}{binds},port={port}"));
+    let path = &config.network.unixsocket;
+    let unix = (!path.is_empty()).then(|| format!("name=unix,bind={}", path.escape_debug()));
+    let listeners = [on_port("tcp", config.network.port), unix, on_port("tls", config.tls.port)];
+    for (index, listener) in listeners.into_iter().enumerate() {
+        listener.into_iter().for_each(|text| lines.add(format!("listener{index}"), text));
+    }
 }
 
 fn clients(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
@@ -103,6 +112,19 @@ fn memory(db: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     lines.add("used_memory_dataset_perc", share(data, since_startup));
     lines.add("maxmemory_policy", directive(source, "maxmemory-policy"));
     lines.add("mem_allocator", "mimalloc");
+    // The allocator's pages are not counted. All that is resident and not in use shows as its RSS.
+    let resident = source.facts.resident_memory;
+    lines.add("allocator_active", used);
+    lines.add("allocator_resident", resident);
+    for (name, whole, part) in [
+        ("allocator_frag", used, used),
+        ("allocator_rss", resident, used),
+        ("rss_overhead", resident, resident),
+    ] {
+        lines
+            .add(format!("{name}_ratio"), format_args!("{:.2}", whole as f64 / part.max(1) as f64));
+        lines.add(format!("{name}_bytes"), whole as i64 - part as i64);
+    }
 }
 
 fn persistence(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
