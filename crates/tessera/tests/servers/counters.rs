@@ -153,7 +153,7 @@ const MOVES: &[Move] = &[
         scene.say("HPEXPIRE h 1 FIELDS 1 a");
         scene.await_more("expired_fields", &before);
     }),
-    (&["expired_time_cap_reached_count"], |scene| {
+    (&["expired_time_cap_reached_count", "expire_cycle_cpu_milliseconds"], |scene| {
         let before = read(&mut scene.wire);
         // Half a millisecond at a time is not enough for so many.
         scene.say("CONFIG SET hz 500");

@@ -113,7 +113,7 @@ fn memory(db: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     lines.add("maxmemory_policy", directive(source, "maxmemory-policy"));
     lines.add("mem_allocator", "mimalloc");
     // The allocator's pages are not counted. All that is resident and not in use shows as its RSS.
-    let resident = source.facts.resident_memory;
+    let resident = source.facts.resident.unwrap_or(used);
     lines.add("allocator_active", used);
     lines.add("allocator_resident", resident);
     for (name, whole, part) in [
