@@ -12,6 +12,10 @@ use crate::accept::{Listener, Transport};
 use parking_lot::Mutex;
 use socket2::Socket;
 use std::sync::Weak;
+use std::time::{Duration, Instant};
+
+/// How long CONFIG SET waits for a busy thread to close its sockets.
+const CLOSES_WITHIN: Duration = Duration::from_secs(1);
 
 /// The purpose of a listening socket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -36,6 +40,24 @@ impl Doors {
         let mut all = self.0.lock();
         all.retain(|(_, socket)| socket.strong_count() > 0);
         all.extend(listeners.iter().map(|listener| (door, listener.watch())));
+    }
+
+    /// Makes these the only sockets of a door. `hand_over` gives them to the thread that accepts.
+    /// Waits until that thread has closed the former ones, for at most [`CLOSES_WITHIN`].
+    pub(crate) fn replace(
+        &self,
+        door: Door,
+        listeners: Vec<Listener>,
+        hand_over: impl FnOnce(Vec<Listener>),
+    ) {
+        let mut former = self.0.lock().clone();
+        former.retain(|(of, _)| *of == door);
+        self.note(door, &listeners);
+        hand_over(listeners);
+        let deadline = Instant::now() + CLOSES_WITHIN;
+        while former.iter().any(|(_, old)| old.strong_count() > 0) && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(1));
+        }
     }
 
     /// Records the listeners for clients, by transport.
@@ -72,6 +94,19 @@ mod tests {
         let mut config = Config::default();
         config.network.bind.0 = addresses.iter().map(|address| (*address).to_owned()).collect();
         config
+    }
+
+    #[test]
+    fn former_sockets_are_closed_when_they_have_been_replaced() {
+        let old = bind_tcp(&config(&["127.0.0.1"]), 0, Neighbours::None).expect("a port");
+        let (doors, watched) = (Doors::default(), old[0].watch());
+        doors.note(Door::Tcp, &old);
+        let close_late = move || {
+            std::thread::sleep(Duration::from_millis(20));
+            drop(old);
+        };
+        doors.replace(Door::Tcp, Vec::new(), |_| drop(std::thread::spawn(close_late)));
+        assert_eq!(watched.strong_count(), 0);
     }
 
     #[test]

@@ -217,8 +217,9 @@ impl Change {
             Door::Monitoring => return self.monitor(),
         };
         if let Some(listeners) = self.listeners[at].take() {
-            self.server.doors.note(door, &listeners);
-            self.server.mailboxes[thread].send(Message::Listen(transport, listeners));
+            let mailbox = &self.server.mailboxes[thread];
+            let hand_over = |listeners| mailbox.send(Message::Listen(transport, listeners));
+            self.server.doors.replace(door, listeners, hand_over);
         }
     }
 
