@@ -14,6 +14,13 @@ enum Go {
 }
 
 impl Cluster {
+    /// Counts a packet as received that the driver drops on purpose, as Redis does for its tests.
+    pub fn count_dropped(&mut self, bytes: &[u8]) {
+        if let Some(kind) = bus::decode(bytes).ok().and_then(|packet| packet.message_type()) {
+            self.links.count_received(kind, bytes.len());
+        }
+    }
+
     pub(super) fn receive(&mut self, link: LinkId, bytes: &[u8]) {
         if self.links.get(link).is_none() {
             return;

@@ -194,6 +194,9 @@ impl Control {
             Event::Packet { bytes, .. } => cluster.filter.judge(bytes),
             _ => Verdict::Take,
         };
+        if let (Verdict::Drop | Verdict::Close, Event::Packet { bytes, .. }) = (verdict, &event) {
+            cluster.core.lock().count_dropped(bytes);
+        }
         match (verdict, &event) {
             (Verdict::Close, Event::Packet { link, .. }) => {
                 let link = *link;
