@@ -72,9 +72,9 @@ mod tests {
         let looks = Cell::new(0);
         gathering.wait(|| {
             looks.set(looks.get() + 1);
-            2500 + 100 * looks.get()
+            2500 * looks.get()
         });
-        assert_eq!((looks.get(), gathering.at_once), (22, 0));
+        assert_eq!((looks.get(), gathering.at_once), (2, 0));
     }
 
     #[test]
