@@ -11,6 +11,8 @@ use tessera_cluster::{ClientWay, ClusterState, RoutingView};
 use tessera_slot::{Slot, SlotState};
 use tessera_store::{Busy, KeyHash};
 
+const DOWN: &str = "CLUSTERDOWN The cluster is down";
+
 /// The modes in which a command's keys may not be its to use.
 pub(crate) const GUARDED: Mode = Mode::CLUSTER.or(HOLDS);
 /// The modes in which a command is not simply served, though its slot is this node's.
@@ -69,9 +71,7 @@ impl Engine {
             }
         }
         let flags = flags();
-        let Some(routing) = self.host().routing() else {
-            return Some(Fail::text("CLUSTERDOWN The cluster is down"));
-        };
+        let Some(routing) = self.host().routing() else { return Some(Fail::text(DOWN)) };
         if calls.iter().all(|call| call.command.flags.has(Flags::PUBSUB)) {
             return self.redirect_channel(&routing, slot, session.info.way());
         }
@@ -105,11 +105,7 @@ impl Engine {
                 let presence = presence(db, calls);
                 (presence.are_several && presence.missing > 0).then(try_again)
             }
-            // Even a read is refused while the cluster is down, since the wait would have no end.
-            SlotState::Provisional => Some(match routing.state {
-                ClusterState::Ok => Busy::slot(slot).into(),
-                ClusterState::Fail(_) => Fail::text("CLUSTERDOWN The cluster is down"),
-            }),
+            SlotState::Provisional => Some(await_majority(&routing, slot)),
             SlotState::Remote { .. } => moved(),
         }
     }
@@ -124,6 +120,15 @@ impl Engine {
             None if routing.is_of_my_shard(slot) => None,
             None => routing.moved(slot, way).map(Fail::text),
         }
+    }
+}
+
+/// A command waits for the confirmation of its slot. Even a read is refused while the cluster is
+/// down, since the wait would have no end.
+fn await_majority(routing: &RoutingView, slot: Slot) -> Fail {
+    match routing.state {
+        ClusterState::Ok => Busy::slot(slot).into(),
+        ClusterState::Fail(_) => Fail::text(DOWN),
     }
 }
 

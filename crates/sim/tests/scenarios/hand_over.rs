@@ -44,9 +44,18 @@ fn moving(seed: u64) -> World {
 fn within_the_hand_over(seed: u64) -> World {
     let mut world = moving(seed);
     let claim = world.run_while_looking_every(1, 20_000, |world| !owns(world, TARGET));
+    let Some(claim) = claim else {
+        print_log(&world);
+        panic!("seed {seed}: {:?}", world.order(TARGET, "CLUSTER GETSLOTMIGRATIONS"));
+    };
     let mut world = moving(seed);
-    world.run_for(claim.expect("the slot moves") + (5 * seed) % 16 - 4);
+    world.run_for(claim + (5 * seed) % 16 - 4);
     world
+}
+
+fn print_log(world: &World) {
+    let lines = world.log.iter().filter(|(_, host, _)| INVOLVED.contains(host));
+    lines.for_each(|(at, host, text)| eprintln!("{at:>8} host {host}: {text}"));
 }
 
 fn cut_off(world: &mut World, group: &[HostId]) {
@@ -87,8 +96,7 @@ fn must_lose_nothing(mut world: World, doomed: &[HostId]) {
     let is_undone = !world.hand_overs().is_empty() && owners.iter().any(|at| at % SHARDS != TARGET);
     let copies = INVOLVED.iter().filter(|&&host| world.has_key(host, KEY.as_bytes())).count();
     if owners.len() != 1 || !keys.is_empty() || is_undone || !is_served || copies != 2 {
-        let lines = world.log.iter().filter(|(_, host, _)| INVOLVED.contains(host));
-        lines.for_each(|(at, host, text)| eprintln!("{at:>8} host {host}: {text}"));
+        print_log(&world);
         let (seed, lost) = (world.seed, keys.len());
         panic!(
             "seed {seed}: owners {owners:?}, served {is_served}, undone {is_undone}, \
@@ -168,6 +176,8 @@ fn the_target_dies_when_it_has_saved_its_claim() {
 
 /// Runs until the source has heard the target's claim, which no majority confirms.
 fn claim_unheard_by_voters(world: &mut World) {
+    // With slow disks no voter answers before the cut.
+    (2..SHARDS).for_each(|voter| world.set_disk_delay(voter, 20));
     wait(world, |world| owns(world, TARGET));
     (2..SHARDS).for_each(|voter| world.cut(voter, TARGET));
     wait(world, |world| !owns(world, SOURCE));
