@@ -57,7 +57,11 @@ pub(crate) struct Export {
 impl Export {
     fn say(&mut self, word: &str) {
         let words: [&[u8]; 3] = [b"CLUSTER", b"SYNCSLOTS", word.as_bytes()];
-        self.queue.extend_from_slice(&super::encoded(&words));
+        match &mut self.data {
+            // A piece may end within a command.
+            Data::Sending(pieces) => pieces.push_back(super::encoded(&words).to_vec()),
+            _ => self.queue.extend_from_slice(&super::encoded(&words)),
+        }
     }
 
     /// The next piece of the snapshot. True: that was all.
