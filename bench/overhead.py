@@ -157,7 +157,8 @@ def handshakes():
         before = clock()
         said = run(f"openssl s_time -connect 127.0.0.1:{TLS_PORT} -new -time 2")
         count = int(re.search(r"(\d+) connections in", said)[1])
-        print(f"full handshakes per CPU second, openssl: {count / (clock() - before):.0f}")
+        rate, client = count / (clock() - before), " ".join(run("openssl version").split()[:2])
+        print(f"full handshakes per CPU second, {client}: {rate:.0f}")
 
 
 def acl():
