@@ -13,8 +13,9 @@ use std::ffi::{c_int, c_void};
 use std::marker::PhantomData;
 use std::ptr::NonNull;
 
-/// Instructions between two looks at whether others want to run: well below a millisecond.
-const LOOK: c_int = 20_000;
+/// Instructions between two looks at whether others want to run. A loop of quick commands has
+/// some 200 calls in as many, which take well below a millisecond (`bench/overhead.py`).
+const LOOK: c_int = 2_000;
 
 /// After so many scripts some garbage is collected, so that it is done in small steps.
 const COLLECT_EVERY: c_int = 50;
