@@ -1,5 +1,6 @@
 //! The arguments of a command.
 
+use smallvec::SmallVec;
 use tessera_resp::Span;
 
 /// The arguments of a command, its name first: positions in the bytes in which it arrived.
@@ -81,34 +82,39 @@ impl<'a> Args<'a> {
     }
 }
 
-/// A copy of a command's arguments, for a call that runs later.
-#[derive(Clone, PartialEq, Eq, Debug)]
+/// A copy of a command's arguments, for a call that runs later. A short one needs no allocation.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct OwnedArgs {
     /// The arguments, one behind the other.
-    bytes: Box<[u8]>,
-    spans: Box<[Span]>,
+    bytes: SmallVec<[u8; 64]>,
+    spans: SmallVec<[Span; 4]>,
 }
 
 impl OwnedArgs {
     pub(crate) fn new(args: Args<'_>) -> OwnedArgs {
-        let mut bytes = Vec::with_capacity(args.bytes());
-        let spans = args
-            .from(0)
-            .map(|arg| {
-                // Below 4 GiB together: they came as one request, whose positions are 32 bits wide.
-                let span = Span { start: bytes.len() as u32, len: arg.len() as u32 };
-                bytes.extend_from_slice(arg);
-                span
-            })
-            .collect();
-        OwnedArgs { bytes: bytes.into(), spans }
+        let mut owned = OwnedArgs::default();
+        owned.append(args);
+        owned
+    }
+
+    /// Adds copies of these arguments.
+    #[inline]
+    pub(crate) fn append(&mut self, args: Args<'_>) {
+        let OwnedArgs { bytes, spans } = self;
+        bytes.reserve_exact(args.bytes());
+        spans.reserve_exact(args.len());
+        for arg in args.from(0) {
+            // Below 4 GiB together: they came as one request, whose positions are 32 bits wide.
+            spans.push(Span { start: bytes.len() as u32, len: arg.len() as u32 });
+            bytes.extend_from_slice(arg);
+        }
     }
 
     pub(crate) fn args(&self) -> Args<'_> {
         Args::new(&self.bytes, &self.spans)
     }
 
-    /// The bytes of its allocations.
+    /// The bytes of the arguments and of their positions.
     pub(crate) fn memory(&self) -> usize {
         self.bytes.len() + size_of_val(&*self.spans)
     }

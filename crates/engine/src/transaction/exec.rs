@@ -267,11 +267,19 @@ impl Engine {
             .map(|queued| {
                 let args = queued.args();
                 let start = hashes.len();
-                let keys = queued.command.keys.positions(args).map(|positions| {
-                    hashes
-                        .extend(positions.into_iter().map(|at| self.keyspace.locate(args.at(at))));
-                    start..hashes.len()
-                });
+                let found = match (queued.command.keys, queued.first) {
+                    (Keys::Range { first, last, .. }, Some(hash))
+                        if usize::try_from(last) == Ok(first) =>
+                    {
+                        hashes.push(hash);
+                        Ok(())
+                    }
+                    (keys, _) => keys.positions(args).map(|positions| {
+                        let locate = |at| self.keyspace.locate(args.at(at));
+                        hashes.extend(positions.into_iter().map(locate));
+                    }),
+                };
+                let keys = found.map(|()| start..hashes.len());
                 let is_keyless = keys.as_ref().is_ok_and(Range::is_empty);
                 if self.needs_world(queued, is_keyless) {
                     reach = Reach::Everything;

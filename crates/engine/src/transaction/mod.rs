@@ -23,6 +23,11 @@ pub(crate) use watch::Watched;
 use crate::Args;
 use crate::args::OwnedArgs;
 use crate::command::{Command, Flags, Group};
+use crate::execute::Prepared;
+use tessera_store::KeyHash;
+
+/// A queue has room for so many commands from the start.
+const USUAL_LENGTH: usize = 12;
 
 /// A call that is kept: it waits for EXEC.
 pub(crate) struct Queued {
@@ -30,11 +35,13 @@ pub(crate) struct Queued {
     /// The entry's index, for counters.
     pub(crate) index: u32,
     args: OwnedArgs,
+    /// The place of its first key, if that was found when the call was queued.
+    first: Option<KeyHash>,
 }
 
 impl Queued {
     pub(crate) fn new(command: &'static Command, index: u32, args: Args<'_>) -> Queued {
-        Queued { command, index, args: OwnedArgs::new(args) }
+        Queued { command, index, args: OwnedArgs::new(args), first: None }
     }
 
     pub(crate) fn args(&self) -> Args<'_> {
@@ -62,7 +69,7 @@ pub(crate) struct Transaction {
 impl Transaction {
     pub(crate) fn new() -> Transaction {
         Transaction {
-            queue: Vec::new(),
+            queue: Vec::with_capacity(USUAL_LENGTH),
             memory: 0,
             is_broken: false,
             some: Flags::NONE,
@@ -76,11 +83,22 @@ impl Transaction {
     }
 
     /// Keeps a call with these properties.
-    fn push(&mut self, queued: Queued, flags: Flags) {
+    #[inline]
+    fn push(
+        &mut self,
+        command: &'static Command,
+        prepared: Prepared,
+        args: Args<'_>,
+        flags: Flags,
+    ) {
+        let Prepared { index, first, .. } = prepared;
+        // The arguments are copied in place: moving them right after the copy stalls the processor.
+        let queued =
+            self.queue.push_mut(Queued { command, index, args: OwnedArgs::default(), first });
+        queued.args.append(args);
         self.memory += queued.memory();
         self.some = self.some.or(flags);
         self.all = self.all.and(flags);
-        self.queue.push(queued);
     }
 
     /// Whether some of the commands may run for long, and let others run meanwhile.

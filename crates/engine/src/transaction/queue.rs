@@ -1,6 +1,6 @@
 //! Between MULTI and EXEC: commands are checked and kept.
 
-use super::{Queued, Transaction};
+use super::Transaction;
 use crate::command::{Command, Flags, Role};
 use crate::execute::{Prepared, Refusal};
 use crate::observe::monitor::Origin;
@@ -88,7 +88,7 @@ impl Engine {
         }
         let flags = self.flags_of(command, args);
         if let Some(transaction) = &mut session.transaction {
-            transaction.push(Queued::new(command, prepared.index, args), flags);
+            transaction.push(command, prepared, args, flags);
         }
         session.note_queue();
         reply.simple("QUEUED");
