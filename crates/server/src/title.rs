@@ -2,19 +2,24 @@
 //! and where it listens, instead of how it was started.
 //!
 //! `ps` shows the memory in which the kernel has put the process' arguments. The title is written
-//! there, by way of `/proc/self/mem`; what is left is filled with zeros. So a title cannot be
-//! longer than the command line was. Nobody reads the arguments there any more: the program has
-//! taken copies when it began.
+//! there, by way of `/proc/self/mem`; what is left is filled with zeros. Nobody reads the
+//! arguments there any more: the program has taken copies when it began. A title that is longer
+//! than the command line goes on into the environment behind it, which is copied first.
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::sync::OnceLock;
 use tessera_config::Config;
 
-/// The place of `arg_start` among the fields of `/proc/self/stat` behind the process' name; that of
-/// `arg_end` follows (proc_pid_stat(5)).
+/// Places among the fields of `/proc/self/stat` behind the process' name (proc_pid_stat(5)).
+const THREADS: usize = 17;
+/// `arg_end`, `env_start` and `env_end` follow.
 const ARG_START: usize = 45;
+
+/// Whether the environment was copied, so that its first place is free.
+static HAS_COPIED_ENVIRONMENT: OnceLock<bool> = OnceLock::new();
 
 /// By what name the program was started; the title takes its place.
 static CALLED: OnceLock<String> = OnceLock::new();
@@ -61,6 +66,10 @@ fn title(config: &Config, called: &str, config_file: &str) -> String {
 fn write(title: &str) -> io::Result<()> {
     let stat = std::fs::read_to_string("/proc/self/stat")?;
     let (start, end) = arguments(&stat).ok_or(io::ErrorKind::InvalidData)?;
+    let is_free = *HAS_COPIED_ENVIRONMENT.get_or_init(|| copy_environment(&stat));
+    let is_next = field(&stat, ARG_START + 2) == Some(end);
+    let last = field(&stat, ARG_START + 3).filter(|_| is_free && is_next).unwrap_or(end);
+    let end = (start + title.len() as u64 + 1).min(last).max(end);
     let room = usize::try_from(end - start).map_err(io::Error::other)?;
     // The last byte stays zero: else the title would go on with what stands behind it.
     let mut bytes = vec![0; room];
@@ -69,12 +78,29 @@ fn write(title: &str) -> io::Result<()> {
     File::options().write(true).open("/proc/self/mem")?.write_all_at(&bytes, start)
 }
 
-/// Where the arguments begin and end.
-fn arguments(stat: &str) -> Option<(u64, u64)> {
+/// Sets each variable anew, which makes the C library keep a copy. False: other threads run, so
+/// nothing is done.
+fn copy_environment(stat: &str) -> bool {
+    if field(stat, THREADS) != Some(1) {
+        return false;
+    }
+    let is_name = |name: &OsStr| !name.is_empty() && !name.as_encoded_bytes().contains(&b'=');
+    for (name, value) in std::env::vars_os().filter(|(name, _)| is_name(name)) {
+        // SAFETY: this is the only thread of the process, so none reads the environment meanwhile.
+        unsafe { std::env::set_var(name, value) };
+    }
+    true
+}
+
+fn field(stat: &str, place: usize) -> Option<u64> {
     // The name may have blanks and parentheses itself.
     let (_, fields) = stat.rsplit_once(')')?;
-    let mut fields = fields.split_whitespace().skip(ARG_START);
-    let (start, end) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
+    fields.split_whitespace().nth(place)?.parse().ok()
+}
+
+/// Where the arguments begin and end.
+fn arguments(stat: &str) -> Option<(u64, u64)> {
+    let (start, end) = (field(stat, ARG_START)?, field(stat, ARG_START + 1)?);
     (0 < start && start < end).then_some((start, end))
 }
 

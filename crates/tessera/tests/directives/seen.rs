@@ -157,7 +157,11 @@ pub(crate) fn process_title() {
     assert!(title.ends_with(&format!("/tessera 127.0.0.1:{port}")), "{title}");
     ok(&mut server.wire(), "CONFIG SET proc-title-template {port}-{tls-port}");
     assert_eq!(line(&server), format!("{port}-0"));
-    // A title that is too long is cut.
+    // A title may be longer than the command line. One that is too long is cut.
+    let room = std::fs::read(format!("/proc/{}/cmdline", server.pid())).expect("it runs").len();
+    let longer = "y".repeat(room + 20);
+    ok(&mut server.wire(), &format!("CONFIG SET proc-title-template {longer}"));
+    assert_eq!(line(&server), longer);
     let long = "x".repeat(10_000);
     ok(&mut server.wire(), &format!("CONFIG SET proc-title-template {long}"));
     let title = line(&server);
