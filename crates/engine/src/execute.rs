@@ -7,6 +7,7 @@ use crate::db::{Db, ExpiredKeys, Hashes, Locks, Observers};
 use crate::notify::Notifier;
 use crate::redirect::{GUARDED, Holds, cross_slot};
 use crate::script::Reach;
+use crate::stats::CommandStats;
 use crate::turn::{Around, Turn};
 use crate::unit::Unit;
 use crate::{Args, Engine, Fail, Mode, ReplyMode, Session, ThreadStats, commands};
@@ -393,11 +394,7 @@ impl Engine {
             self.note_reads(db, session, command, args);
         }
         let counters = &stats.by_command[index as usize];
-        crate::stats::bump(&counters.calls, 1);
-        // A command that waits is counted by the server when it finishes.
-        if !matches!(outcome, Outcome::Wait(_)) {
-            crate::stats::bump(&session.info.commands, 1);
-        }
+        count_call(counters, session, outcome);
         if let Err(fail) = done {
             reply.buf.truncate(start);
             reply.error(fail.to_string());
@@ -659,6 +656,21 @@ impl Engine {
             transaction.spoil();
         }
         Outcome::Next
+    }
+}
+
+/// Counts a call for its command, and for its client.
+#[inline(always)]
+fn count_call(counters: &CommandStats, session: &Session, outcome: Outcome) {
+    match outcome {
+        // A blocked call counts when it ends (`blocking/cancel.rs`).
+        Outcome::Wait(Park::Blocked { .. }) => {}
+        // The server counts it for its client when it finishes.
+        Outcome::Wait(_) => crate::stats::bump(&counters.calls, 1),
+        _ => {
+            crate::stats::bump(&counters.calls, 1);
+            crate::stats::bump(&session.info.commands, 1);
+        }
     }
 }
 

@@ -20,7 +20,7 @@ pub struct CommandStats {
     timed: AtomicU64,
     /// Their time in nanoseconds.
     nanos: AtomicU64,
-    /// Runs that were refused before the handler.
+    /// Calls that were refused before the handler, or sent away while they were blocked.
     pub rejected: AtomicU64,
     /// Runs that answered an error.
     pub failed: AtomicU64,

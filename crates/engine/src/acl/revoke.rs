@@ -31,9 +31,9 @@ impl Engine {
                     return None;
                 }
                 let denied = denied_wait(user, waiter)?;
-                let command = crate::commands::entry(waiting_entry(client)?);
+                let command = crate::commands::entry(waiter.entry()?);
                 let text = format!("NOPERM {}", denied.in_words(name, command));
-                Some(Ending::Failed(Fail::text(text)))
+                Some(Ending::Denied(Fail::text(text)))
             });
         }
         self.revoke_monitors(name, user);
@@ -83,14 +83,9 @@ impl Engine {
     }
 }
 
-/// The entry of the command in which a client waits.
-fn waiting_entry(client: &ClientInfo) -> Option<u32> {
-    client.last_command.load(Relaxed).checked_sub(1).map(|index| index as u32)
-}
-
 /// Why a user may not wait as this one does.
 fn denied_wait(user: &User, waiter: &Waiter) -> Option<Denied> {
-    let index = waiting_entry(waiter.client())?;
+    let index = waiter.entry()?;
     let command = crate::commands::entry(index);
     let no_args = crate::Args::new(&[], &[]);
     if !user.selectors.iter().any(|selector| selector.commands.allow(index, no_args)) {

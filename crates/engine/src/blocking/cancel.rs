@@ -1,7 +1,11 @@
 //! How waiting ends without being served.
+//!
+//! A blocked call counts in INFO commandstats when it ends, as in Valkey 9.1. The call of a client
+//! that leaves meanwhile does not count.
 
 use super::{Answer, Waiter};
 use crate::chores::Chore;
+use crate::stats::bump;
 use crate::{ClientInfo, Engine, Fail, Session, ThreadStats};
 use std::cell::Cell;
 use std::sync::Arc;
@@ -14,10 +18,27 @@ use tessera_store::World;
 pub(crate) enum Ending {
     /// As if the time were up.
     TimedOut,
-    /// An error.
+    /// An error. The call counts as run and as rejected.
     Failed(Fail),
-    /// An error, and the connection is closed.
+    /// The same, and the connection is closed.
     Closed(Fail),
+    /// The user has lost the right to this call. It counts as rejected only.
+    Denied(Fail),
+}
+
+impl Waiter {
+    /// Counts the call that has waited as run, and as failed if its reply is an error.
+    pub(super) fn count_call(&self, stats: &ThreadStats, reply: &Reply) {
+        let Some(index) = self.entry() else { return };
+        let counters = &stats.by_command[index as usize];
+        bump(&counters.calls, 1);
+        bump(&counters.failed, u64::from(reply.buf.starts_with(b"-")));
+    }
+
+    /// The index of the command that waits. It is the client's last one.
+    pub(crate) fn entry(&self) -> Option<u32> {
+        self.info.last_command.load(Relaxed).checked_sub(1).map(|index| index as u32)
+    }
 }
 
 impl Engine {
@@ -47,32 +68,28 @@ impl Engine {
         let operation = waiter.operation.lock().take()?;
         self.blocking.forget(waiter);
         let mut reply = Reply::new(waiter.protocol);
-        let (fail, close) = match ending {
-            Ending::TimedOut => (None, false),
-            Ending::Failed(fail) => (Some(fail), false),
-            Ending::Closed(fail) => (Some(fail), true),
-        };
-        match fail {
-            None => operation.timed_out(&mut reply),
-            Some(fail) => self.fail_waiter(stats, waiter, &fail, &mut reply),
+        let close = matches!(ending, Ending::Closed(_));
+        match &ending {
+            Ending::TimedOut => {
+                operation.timed_out(&mut reply);
+                waiter.count_call(stats, &reply);
+            }
+            Ending::Failed(fail) | Ending::Closed(fail) | Ending::Denied(fail) => {
+                self.fail_waiter(stats, fail, &mut reply);
+                if let Some(index) = waiter.entry() {
+                    let counters = &stats.by_command[index as usize];
+                    bump(&counters.calls, u64::from(!matches!(ending, Ending::Denied(_))));
+                    bump(&counters.rejected, 1);
+                }
+            }
         }
         Some(Answer { bytes: reply.buf, offset: self.log.offset(), close })
     }
 
-    /// Answers a waiter an error, which counts as a failure of the command that waited.
-    pub(crate) fn fail_waiter(
-        &self,
-        stats: &ThreadStats,
-        waiter: &Waiter,
-        fail: &Fail,
-        reply: &mut Reply,
-    ) {
+    /// Answers a waiter an error, and counts the error's code.
+    pub(super) fn fail_waiter(&self, stats: &ThreadStats, fail: &Fail, reply: &mut Reply) {
         let text = fail.to_string();
         self.stats.note_error(stats, text.as_bytes());
-        // The client's last command is the one that waits.
-        if let Some(index) = waiter.info.last_command.load(Relaxed).checked_sub(1) {
-            crate::stats::bump(&stats.by_command[index].failed, 1);
-        }
         reply.error(text);
     }
 

@@ -229,9 +229,10 @@ impl Engine {
             Ok(Served::No) => return None,
             Err(fail) => {
                 reply.buf.clear();
-                self.fail_waiter(db.told.stats, waiter, &fail, &mut reply);
+                self.fail_waiter(db.told.stats, &fail, &mut reply);
             }
         }
+        waiter.count_call(db.told.stats, &reply);
         Some(Answer { bytes: reply.buf, offset: self.log.offset(), close: false })
     }
 

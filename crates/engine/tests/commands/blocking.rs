@@ -219,8 +219,36 @@ fn client_unblock_ends_waiting() {
     let stats = other.run("info errorstats commandstats");
     assert!(stats.contains("errorstat_UNBLOCKED:count=2|"), "{stats}");
     let waited = stats.split('|').find(|line| line.starts_with("cmdstat_blpop:"));
-    assert!(waited.is_some_and(|line| line.ends_with("failed_calls=1")), "{stats}");
+    assert!(waited.is_some_and(|line| line.ends_with("=1,failed_calls=0")), "{stats}");
     assert_eq!((other.engine.blocked_clients(), other.engine.blocking_keys()), (0, 0));
+}
+
+#[test]
+fn a_blocked_call_counts_when_it_ends() {
+    // Calls, rejected calls and failed calls, as Valkey 9.1 counts them.
+    for (ending, counts) in [
+        (&["ping"][..], None),
+        (&["rpush a x"], Some([1, 0, 0])),
+        (&["config resetstat", "rpush a x"], Some([1, 0, 0])),
+        (&["set b text", "rpush a x"], Some([1, 0, 1])),
+        (&["client unblock ID"], Some([1, 0, 0])),
+        (&["client unblock ID error"], Some([1, 1, 0])),
+        (&["acl setuser default resetkeys"], Some([0, 1, 0])),
+    ] {
+        let mut other = Client::new();
+        let mut client = other.another();
+        assert_eq!(client.run("blmove a b left left 0"), "");
+        for line in ending {
+            other.run(&line.replace("ID", &client.session.info.id.to_string()));
+        }
+        let stats = other.run("info commandstats");
+        let line = stats.split('|').find_map(|line| line.strip_prefix("cmdstat_blmove:"));
+        let expected = counts.map(|[calls, rejected, failed]| {
+            let times = "usec=0,usec_per_call=0.00";
+            format!("calls={calls},{times},rejected_calls={rejected},failed_calls={failed}")
+        });
+        assert_eq!(line, expected.as_deref(), "{ending:?}");
+    }
 }
 
 #[test]

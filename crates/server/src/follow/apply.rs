@@ -1,7 +1,7 @@
 //! Applying the primary's stream.
 
 use super::Follower;
-use crate::io::ticks::{self, Rate, Row};
+use crate::io::ticks::{self, Last, Rate, Row};
 use crate::time;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -60,7 +60,7 @@ impl Applying {
 
     /// Counts the time of the commands in the row. Gives its nanoseconds, if any command has run.
     fn end_row(&mut self, stats: &ThreadStats) -> Option<u64> {
-        let nanos = self.row.end(&self.stopwatch, stats, false);
+        let nanos = self.row.end(&self.stopwatch, stats, Last::Through);
         self.row.stop();
         nanos
     }

@@ -23,6 +23,17 @@ pub(crate) struct Row {
     runs: Runs,
 }
 
+/// How far the last command of a row has come.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Last {
+    /// It has taken its time, and counts as a call.
+    Through,
+    /// It counts as a call. Another thread carries it out, and its time is counted later.
+    Elsewhere,
+    /// It has taken its time, and counts as a call when its client is answered.
+    Blocked,
+}
+
 /// No command, or one that is in no table.
 const NOTHING: u32 = u32::MAX;
 
@@ -57,13 +68,12 @@ impl Row {
     }
 
     /// The commands have run: their time is counted. Gives how long they took together, in
-    /// nanoseconds; `None`: none has run. `waits`: the last one is not through, and is counted
-    /// later. What runs next begins now, if it is the same command.
+    /// nanoseconds; `None`: none has run. What runs next begins now, if it is the same command.
     pub(crate) fn end(
         &mut self,
         stopwatch: &Stopwatch,
         stats: &ThreadStats,
-        waits: bool,
+        last: Last,
     ) -> Option<u64> {
         if self.index == NOTHING {
             stats.slots.end_row(0, 0, 0);
@@ -72,13 +82,13 @@ impl Row {
         let now = now();
         let nanos = stopwatch.nanos(self.began, now);
         let runs = stats.runs(self.index);
-        let calls = runs.since(self.runs);
+        let calls = runs.since(self.runs) + u64::from(last == Last::Blocked);
         (self.began, self.runs) = (now, runs);
         stats.slots.end_row(nanos, calls, now);
         if calls == 0 {
             return None;
         }
-        stats.took(self.index, nanos, calls - u64::from(waits), stopwatch.tracks);
+        stats.took(self.index, nanos, calls - u64::from(last == Last::Elsewhere), stopwatch.tracks);
         stats.bump(|stats| &stats.command_nanos, nanos);
         Some(nanos)
     }

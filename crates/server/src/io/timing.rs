@@ -4,7 +4,7 @@
 
 use super::conns::ConnId;
 use super::thread::IoThread;
-use super::ticks::{Row, now};
+use super::ticks::{Last, Row, now};
 use tessera_engine::{
     Engine, FinishedCall, Outcome, Park, Prepared, Session, SlotCall, SlotUse, Stopwatch, Turn,
     WaitingCall,
@@ -39,7 +39,7 @@ impl IoThread {
     /// them up: the last one stands for it in the log.
     pub(super) fn end_row(&mut self, stopwatch: &Stopwatch, last: usize) {
         let engine = &self.server.engine;
-        let took = self.batch.row.end(stopwatch, engine.stats.thread(self.index), false);
+        let took = self.batch.row.end(stopwatch, engine.stats.thread(self.index), Last::Through);
         self.batch.row.stop();
         let Some(nanos) = took.filter(|&nanos| nanos >= stopwatch.limits.nanos) else { return };
         let Some(request) = self.batch.requests.get(last) else { return };
@@ -139,9 +139,14 @@ pub(super) fn finish(
     outcome: Outcome,
     call: FinishedCall<'_>,
 ) -> Option<Unanswered> {
-    let is_elsewhere = outcome == Outcome::Wait(Park::Elsewhere);
+    let last = match outcome {
+        Outcome::Wait(Park::Elsewhere) => Last::Elsewhere,
+        Outcome::Wait(Park::Blocked { .. }) => Last::Blocked,
+        _ => Last::Through,
+    };
+    let is_elsewhere = last == Last::Elsewhere;
     let stopwatch = turn.beside.stopwatch;
-    let nanos = row.end(stopwatch, engine.stats.thread(turn.thread), is_elsewhere)?;
+    let nanos = row.end(stopwatch, engine.stats.thread(turn.thread), last)?;
     if let Some(call) = &mut session.metered.waiting {
         // Whole microseconds, so that the slot's time is the sum of those that INFO shows.
         call.nanos = nanos / 1000 * 1000;
@@ -151,8 +156,8 @@ pub(super) fn finish(
     let call = FinishedCall { nanos, reply, ..call };
     let stands_out = stopwatch.limits.stands_out(&call);
     // The size of a blocked command's reply is known only when it is served.
-    let may_be_large = matches!(outcome, Outcome::Wait(Park::Blocked { .. }))
-        && turn.config.observe.commandlog_reply_larger_than >= 0;
+    let may_be_large =
+        last == Last::Blocked && turn.config.observe.commandlog_reply_larger_than >= 0;
     match outcome {
         Outcome::Wait(park) if park.runs_again() => None,
         Outcome::Wait(_) => (is_elsewhere || stands_out || may_be_large).then(|| Unanswered {
