@@ -447,7 +447,12 @@ pub trait Host: Send + Sync {
         Err(Fail::text("ERR there is no disk here"))
     }
     /// All data was deleted by a client, which is to show on disk soon where snapshots are written.
-    fn flushed(&self) {}
+    /// `waiting` is that client, if it may wait for this. True: it waits, and gets `OK` as from
+    /// [`Host::answer`].
+    fn flushed(&self, waiting: Option<&Arc<ClientInfo>>) -> bool {
+        let _ = waiting;
+        false
+    }
     /// When the data was saved last, Unix seconds.
     fn last_save(&self) -> u64 {
         0

@@ -181,9 +181,9 @@ impl Host for ServerHost {
         server.persistence.aof.rewrites.in_background(&server, in_transaction)
     }
 
-    fn flushed(&self) {
+    fn flushed(&self, waiting: Option<&Arc<ClientInfo>>) -> bool {
         let server = self.server();
-        server.persistence.saves.note_flushed(&server);
+        server.persistence.saves.note_flushed(&server, waiting)
     }
 
     fn last_save(&self) -> u64 {

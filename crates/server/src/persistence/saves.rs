@@ -49,6 +49,8 @@ pub(crate) struct Saves {
 
 struct State {
     running: Option<Running>,
+    /// The clients whose FLUSHALL waits for a snapshot without the deleted data.
+    flushers: Vec<Arc<ClientInfo>>,
     /// When the data was saved last, Unix seconds. The data that a server starts with counts as
     /// saved then.
     saved_at: u64,
@@ -83,6 +85,7 @@ impl Saves {
     pub(super) fn new() -> Saves {
         let state = State {
             running: None,
+            flushers: Vec::new(),
             saved_at: time::unix().0 / 1000,
             saved_dirty: 0,
             is_outdated: false,
@@ -171,9 +174,20 @@ impl Saves {
 
     /// All data was deleted. A snapshot under way would bring it back; where snapshots are written
     /// by themselves, one without it is to be there soon. Called with locks held.
-    pub(crate) fn note_flushed(&self, server: &Arc<Server>) {
+    ///
+    /// True: the `waiting` client is answered when that snapshot has ended. It does not wait behind
+    /// a rewrite or a full synchronisation, which can take minutes.
+    pub(crate) fn note_flushed(
+        &self,
+        server: &Arc<Server>,
+        waiting: Option<&Arc<ClientInfo>>,
+    ) -> bool {
         let has_rules = !server.engine.config().persistence.save.0.is_empty();
+        let is_behind = server.persistence.aof.rewrites.is_under_way()
+            || server.snapshots.progress.is_for_replicas();
+        let waiting = waiting.filter(|_| has_rules && !is_behind);
         let mut state = self.state.lock();
+        state.flushers.extend(waiting.cloned());
         if let Some(running) = &mut state.running {
             running.cancelled.store(true, Relaxed);
             running.is_followed = has_rules;
@@ -181,6 +195,7 @@ impl Saves {
             drop(state);
             self.begin(server, None);
         }
+        waiting.is_some()
     }
 
     /// A full synchronisation has replaced all data. Save points count no changes for that, so a
@@ -325,6 +340,8 @@ impl Saves {
             Err(_) => state.health = Health::Bad,
         }
         state.took = Some(time::monotonic().since(running.since) / 1000);
+        let flushers =
+            if running.is_followed { Vec::new() } else { std::mem::take(&mut state.flushers) };
         self.ended.notify_all();
         drop(state);
         match outcome {
@@ -339,6 +356,8 @@ impl Saves {
             self.begin(server, None);
         }
         server.persistence.note_disk(server);
+        // Their data is deleted, even if the snapshot has failed.
+        flushers.iter().for_each(|client| server.complete(client, Value::ok()));
         if let Some(client) = running.client {
             let answer = match outcome {
                 Ok(()) => Value::ok(),

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use crate::common::chance::{Chance, rounds};
-use crate::common::server::Server;
+use crate::common::server::{Server, start};
 use crate::common::wire::{Wire, command};
 
 const WRITERS: u64 = 6;
@@ -171,4 +171,33 @@ fn at_most_the_last_second_is_lost_under_everysec() {
         let before = times.iter().rev().find(|(at, _)| *at <= limit);
         before.map_or(account.first.load(Relaxed), |(_, number)| *number)
     });
+}
+
+#[test]
+fn flushall_with_save_points_is_answered_when_the_snapshot_is_empty() {
+    let (_temp, mut server) = start(&["--save", "3600 1"]);
+    let mut wire = server.wire();
+    for round in 0..10 {
+        assert_eq!(wire.say("MSET a 1 b 2 c 3").text(), "OK");
+        assert_eq!(wire.say("SAVE").text(), "OK");
+        if round % 2 == 1 {
+            // This snapshot is given up, and the client waits for the next one.
+            wire.say("BGSAVE");
+        }
+        wire.send(b"FLUSHALL\r\nINFO persistence\r\n").expect("sent");
+        assert_eq!(wire.answer().expect("an answer").text(), "OK");
+        let info = wire.answer().expect("an answer").text();
+        assert!(info.contains("rdb_changes_since_last_save:0\r"), "round {round}: {info}");
+    }
+    server.kill();
+    server.restart();
+    let mut wire = server.wire();
+    assert_eq!(wire.say("DBSIZE").integer(), 0);
+
+    // Transactions and scripts cannot wait.
+    assert_eq!(wire.say("MULTI").text(), "OK");
+    wire.say("FLUSHALL");
+    assert_eq!(wire.say("EXEC").array()[0].text(), "OK");
+    assert_eq!(wire.ask(&["EVAL", "return redis.call('flushall')", "0"]).text(), "OK");
+    assert_eq!(wire.say("PING").text(), "PONG");
 }

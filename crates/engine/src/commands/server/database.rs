@@ -3,7 +3,7 @@
 use super::SERVER;
 use crate::arguments::integer;
 use crate::command::{Categories, Command, Flags};
-use crate::{Args, Cx, Db, Done, Fail, Mode};
+use crate::{Args, Cx, Db, Done, Fail, Mode, Outcome, Park};
 use tessera_store::Busy;
 
 const ALL_SHARDS: &[&str] = &["request_policy:all_shards", "response_policy:all_succeeded"];
@@ -62,18 +62,24 @@ fn flush(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, index: Option<usi
     // Replicas get it even if there was nothing here.
     cx.changed((flushed.keys() as u64).max(1));
     cx.engine.host().free_later(flushed);
-    cx.reply.ok();
     Ok(())
 }
 
 fn flushdb(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let index = db.index;
-    flush(db, cx, args, Some(index))
+    flush(db, cx, args, Some(index))?;
+    cx.reply.ok();
+    Ok(())
 }
 
+/// With save points the client waits until the snapshot on disk is empty, too. Without the wait a
+/// crash could bring back data whose deletion was acknowledged.
 fn flushall(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     flush(db, cx, args, None)?;
-    cx.engine.host().flushed();
+    match cx.engine.host().flushed(cx.may_block.then_some(&cx.session.info)) {
+        true => cx.outcome = Outcome::Wait(Park::Elsewhere),
+        false => cx.reply.ok(),
+    }
     Ok(())
 }
 
