@@ -232,6 +232,8 @@ impl IoThread {
         if self.batch.requests.is_empty() {
             return;
         }
+        // Another thread may have counted too much memory, and not yet evicted its client.
+        self.limit_client_memory();
         self.make_room();
         // Apart from the thread's own: a long command has others use that meanwhile.
         let server = self.long.server.take().unwrap_or_else(|| Arc::clone(&self.server));
@@ -335,6 +337,7 @@ impl IoThread {
             // A broken connection is found again at the end of the turn: what it has asked for is
             // run.
             let _ = conn.send_replies(&mut self.spare);
+            self.server.engine.clients.account(conn.info());
         }
         self.budget.shares = self.budget.shares.saturating_sub(1);
         if is_over || conn.has_had_its_share() || self.budget.shares == 0 {

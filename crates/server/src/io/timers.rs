@@ -79,8 +79,15 @@ impl IoThread {
     pub(super) fn look_at_client_memory(&mut self) {
         // A CONFIG SET of this very turn counts.
         self.load_config();
+        self.limit_client_memory();
+    }
+
+    /// The same, by the configuration that the thread knows.
+    #[inline]
+    pub(super) fn limit_client_memory(&mut self) {
         let limit = self.settings.client_memory_limit;
-        if self.server.engine.clients.memory() > limit
+        if limit != usize::MAX
+            && self.server.engine.clients.memory() > limit
             && self.clock.steady >= self.pace.next_eviction
         {
             self.evict_clients(limit);

@@ -4,8 +4,11 @@ use super::{client, client_from, pending, received, replica, step, thread};
 use crate::io::IoThread;
 use std::io::Write;
 use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
 use tessera_config::value::{Bytes, BytesOrPercent};
+use tessera_engine::ClientInfo;
 
 /// The waiting command, one that would serve it, a question afterwards, and its answer if nothing
 /// was lost.
@@ -112,6 +115,24 @@ fn who_is_evicted_while_it_waits_is_given_nothing() {
         assert_eq!(ask(&mut thread, &mut other, &[question]), nothing_lost, "{wait}");
         assert_eq!(thread.server.engine.stats.sum(|stats| &stats.evicted_clients), 1, "{wait}");
     }
+}
+
+#[test]
+fn who_takes_too_much_on_another_thread_is_in_no_list() {
+    let mut config = Config::default();
+    config.memory.maxmemory_clients = BytesOrPercent::Bytes(Bytes(1 << 20));
+    let mut thread = thread(config);
+    let mut asking = client_from(&mut thread, "asking", b"");
+    // The other thread has counted the memory, and is held up before it evicts its client.
+    let clients = &thread.server.engine.clients;
+    let large =
+        Arc::new(ClientInfo::new(clients.next_id(), "large".into(), "here".into(), 0, 1, 0));
+    large.reply_room.store(2 << 20, Relaxed);
+    clients.add(Arc::clone(&large));
+    clients.account(&large);
+
+    let list = ask(&mut thread, &mut asking, &["CLIENT LIST"]);
+    assert!(list.contains("addr=asking") && !list.contains("addr=large"), "{list}");
 }
 
 #[test]
