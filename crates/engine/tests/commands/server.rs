@@ -171,6 +171,20 @@ fn how_keys_are_used_may_depend_on_the_call() {
 }
 
 #[test]
+fn info_tells_of_the_scripting_engine() {
+    let mut client = Client::new();
+    client.run("eval return(1) 0");
+    let info = client.run("info memory scriptingengines cluster_info");
+    let used = info.split('|').find_map(|line| line.strip_prefix("used_memory_vm_total:"));
+    let used = used.filter(|&used| used != "0").expect("an interpreter takes memory");
+    let sections = format!(
+        "# Cluster Info||# Scripting Engines|engines_count:1|engines_total_used_memory:{used}|\
+         engine_0:name=LUA,used_memory={used}|"
+    );
+    assert!(info.contains(&sections), "{info}");
+}
+
+#[test]
 fn sections_of_info() {
     let mut client = Client::new();
     client.run("set k v EX 10");
@@ -194,7 +208,7 @@ fn sections_of_info() {
     ];
     assert_eq!(headings(client.run("info")), usual);
     assert_eq!(headings(client.run("info DEFAULT")), usual);
-    assert_eq!(headings(client.run("info all")).len(), 14);
+    assert_eq!(headings(client.run("info all")).len(), 16);
     assert_eq!(headings(client.run("info keyspace server")), ["Server", "Keyspace"]);
     assert_eq!(client.run("info nosuch"), "$0|");
     let info = client.run("info");

@@ -437,3 +437,17 @@ fn a_memory_limit_below_the_present_use_is_warned_of() {
         assert_eq!(server.log_text().matches("the new maxmemory value").count(), warnings);
     }
 }
+
+#[test]
+fn info_has_the_lines_of_cluster_info() {
+    let (_temp, server) = start(&["--cluster-enabled", "yes"]);
+    let mut wire = server.wire();
+    assert_eq!(wire.say("CLUSTER ADDSLOTS 1 2 3").text(), "OK");
+    let section = format!("# Cluster Info\r\n{}", wire.say("CLUSTER INFO").text());
+    assert!(section.contains("cluster_slots_assigned:3\r\n"), "{section}");
+    assert_eq!(wire.say("INFO cluster_info").text(), section);
+    assert!(wire.say("INFO everything").text().contains(&section));
+    assert!(!wire.say("INFO").text().contains("# Cluster Info"));
+    let script = "redis.call('ping') return redis.call('info', 'cluster_info')";
+    assert_eq!(wire.ask(&["EVAL", script, "0"]).text(), section);
+}

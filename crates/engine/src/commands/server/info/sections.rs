@@ -3,8 +3,9 @@
 use super::{Lines, Section};
 use crate::metrics::{self, Source};
 use crate::stats::CommandSums;
-use crate::{CertificateFacts, Db, PrimaryFacts};
+use crate::{Args, CertificateFacts, Db, PrimaryFacts};
 use std::time::Duration;
+use tessera_resp::{Protocol, Reply, Span};
 use tessera_store::Counted;
 
 const fn section(
@@ -30,6 +31,8 @@ pub(super) const SECTIONS: &[Section] = &[
     section("errorstats", "Errorstats", true, error_stats),
     section("latencystats", "Latencystats", false, latency_stats),
     section("cluster", "Cluster", true, cluster),
+    section("cluster_info", "Cluster Info", false, cluster_info),
+    section("scriptingengines", "Scripting Engines", false, scripting_engines),
     section("keyspace", "Keyspace", true, keyspace),
 ];
 
@@ -258,6 +261,30 @@ fn latency_stats(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
 
 fn cluster(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     lines.add("cluster_enabled", u8::from(source.config.cluster.enabled));
+}
+
+/// The lines of CLUSTER INFO; none outside cluster mode. No slot is locked while INFO runs.
+fn cluster_info(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
+    if !source.config.cluster.enabled {
+        return;
+    }
+    let words = [Span { start: 0, len: 7 }, Span { start: 8, len: 4 }];
+    let (engine, mut reply) = (source.engine, Reply::new(Protocol::Resp2));
+    engine.host().cluster(&engine.nobody, Args::new(b"CLUSTER INFO", &words), false, &mut reply);
+    // The header of the bulk string has no colon.
+    let text = String::from_utf8_lossy(&reply.buf);
+    for (name, value) in text.lines().filter_map(|line| line.split_once(':')) {
+        lines.add(name, value);
+    }
+}
+
+/// Lua is the only engine. Its memory is that of all threads' interpreters.
+fn scripting_engines(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
+    let stats = &source.engine.stats;
+    let used = stats.sum(|thread| &thread.lua_memory) + stats.sum(|thread| &thread.function_memory);
+    lines.add("engines_count", 1);
+    lines.add("engines_total_used_memory", used);
+    lines.add("engine_0", format_args!("name=LUA,used_memory={used}"));
 }
 
 fn keyspace(db: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
