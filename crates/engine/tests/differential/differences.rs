@@ -290,12 +290,14 @@ const ON_PURPOSE: &[Purpose] = &[
         },
     },
     Purpose {
-        what: "CLIENT LIST and KILL tell of a bad id as Redis does; Valkey 9.1 calls it a syntax error",
-        from: &[Kind::Valkey91],
+        what: "CLIENT LIST and KILL tell of a bad id as Valkey does",
+        from: &[Kind::Redis70],
         holds: |case| {
+            const TOO_LOW: &str = "ERR client-id should be greater than 0";
             case.is("CLIENT")
-                && (case.answers("ERR Invalid client ID", "ERR syntax error")
-                    || case.answers("ERR client-id should be greater than 0", "ERR syntax error"))
+                && (case.answers("ERR syntax error", "ERR Invalid client ID")
+                    || case.answers("ERR syntax error", TOO_LOW)
+                    || word(case.request, 1) == "LIST" && case.answers_with(&[TOO_LOW]))
         },
     },
     Purpose {

@@ -53,7 +53,7 @@ pub(super) fn parse(
             "IDLE" => filter.add(Condition::Idle(seconds(value, "idle")?), true),
             "ID" | "NOT-ID" => {
                 values += args.from(at + 2).take_while(|word| integer(word).is_ok()).count();
-                let ids = args.from(at + 1).take(values).map(|word| id(word, purpose));
+                let ids = args.from(at + 1).take(values).map(id);
                 filter.add(Condition::Ids(ids.collect::<Result<_, _>>()?), must_hold);
             }
             _ => filter.add(condition(cx, &option, value, databases)?, must_hold),
@@ -91,13 +91,12 @@ fn condition(cx: &Cx<'_>, option: &str, value: &[u8], databases: usize) -> Resul
     })
 }
 
-/// Reads an id. The errors are those of Redis, whose CLIENT LIST takes ids that nobody can have.
-fn id(word: &[u8], purpose: Purpose) -> Result<u64, Fail> {
-    match (integer(word), purpose) {
-        (Ok(id @ 1..), _) => Ok(id.unsigned_abs()),
-        (Ok(_), Purpose::List) => Ok(0),
-        (Err(_), Purpose::List) => Err(Fail::text("ERR Invalid client ID")),
-        (_, Purpose::Kill) => Err(Fail::text("ERR client-id should be greater than 0")),
+/// Reads an id.
+fn id(word: &[u8]) -> Result<u64, Fail> {
+    match integer(word) {
+        Ok(id @ 1..) => Ok(id.unsigned_abs()),
+        Ok(_) => Err(Fail::text("ERR client-id should be greater than 0")),
+        Err(_) => Err(Fail::Syntax),
     }
 }
 
