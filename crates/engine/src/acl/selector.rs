@@ -75,12 +75,12 @@ struct KeyPattern {
 }
 
 impl KeyPattern {
-    /// Reads `~pattern`, or `%R~pattern` and the like.
+    /// Reads `~pattern`, or `%R~pattern` and the like. `%R` alone has the empty pattern.
     fn parse(rule: &[u8]) -> Result<KeyPattern, Fault> {
         if let Some(text) = rule.strip_prefix(b"~") {
             return Ok(KeyPattern { pattern: Pattern::new(text)?, access: Access::ALL });
         }
-        let tilde = rule.iter().position(|&byte| byte == b'~').ok_or(Fault::Syntax)?;
+        let tilde = rule.iter().position(|&byte| byte == b'~').unwrap_or(rule.len());
         let mut access = Access::default();
         for letter in &rule[1..tilde] {
             let part = match letter.to_ascii_uppercase() {
@@ -95,7 +95,7 @@ impl KeyPattern {
         if access == Access::default() {
             return Err(Fault::Syntax);
         }
-        Ok(KeyPattern { pattern: Pattern::new(&rule[tilde + 1..])?, access })
+        Ok(KeyPattern { pattern: Pattern::new(rule.get(tilde + 1..).unwrap_or_default())?, access })
     }
 
     fn describe(&self) -> Vec<u8> {

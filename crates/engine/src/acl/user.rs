@@ -329,6 +329,7 @@ mod tests {
             ("on nopass &foo +@all", "on nopass sanitize-payload resetchannels &foo +@all"),
             ("~* &* +@all", "off sanitize-payload ~* &* +@all"),
             ("%R~* %W~* ~a", "off sanitize-payload %RW~* ~a resetchannels -@all"),
+            ("%R", "off sanitize-payload %R~ resetchannels -@all"),
             ("%R~a %W~b %W~a %RW~c", "off sanitize-payload ~a %W~b ~c resetchannels -@all"),
             (
                 "skip-sanitize-payload ~x (+get ~y ) (&z)",
@@ -364,7 +365,7 @@ mod tests {
             ("&* &a", "x '&a': Adding a pattern after the * pattern (or the 'allchannels' flag)"),
             ("%~", "x '%~': Syntax error"),
             ("%RR~a", "x '%RR~a': Syntax error"),
-            ("%R", "x '%R': Syntax error"),
+            ("%", "x '%': Syntax error"),
             ("#12", "x '#12': The password hash must be exactly 64"),
             ("<secret", "x '<': The password you are trying to remove"),
             ("(+get", "Unmatched parenthesis in acl selector starting at '(+get'."),
