@@ -281,11 +281,14 @@ pub(crate) fn listen_for_administrators(config: &Config) -> Result<Vec<Listener>
         0 => Vec::new(),
         port => bind_at_start(config, port)?,
     };
-    let path = &config.network.admin_socket;
-    if !path.is_empty() {
-        listeners.push(bind_unix(Path::new(path), config)?);
-    }
+    listeners.extend(bind_admin_socket(config)?);
     Ok(listeners)
+}
+
+/// The socket of `admin-socket`, if there is to be one.
+pub(crate) fn bind_admin_socket(config: &Config) -> Result<Option<Listener>> {
+    let path = &config.network.admin_socket;
+    (!path.is_empty()).then(|| bind_unix(Path::new(path), config)).transpose()
 }
 
 /// All listening sockets of the clients' ports and the unix socket.

@@ -1,4 +1,4 @@
-//! The TCP sockets on which the server listens, each for its directive.
+//! The sockets on which the server listens, each for its directive.
 //!
 //! CONFIG SET `bind` changes the addresses while the ports stay. The new sockets are bound before
 //! the old ones are closed: so nobody is refused in between, and if one cannot be bound everything
@@ -26,6 +26,8 @@ pub(crate) enum Door {
     Tls,
     /// `admin-port`.
     Administration,
+    /// `admin-socket`.
+    AdministrationSocket,
     /// `metrics-port`.
     Monitoring,
 }
@@ -67,6 +69,17 @@ impl Doors {
                 Transport::Tcp => Door::Tcp,
                 Transport::Tls => Door::Tls,
                 Transport::Unix => continue,
+            };
+            self.note(door, std::slice::from_ref(listener));
+        }
+    }
+
+    /// Records the listeners for administrators, by transport.
+    pub(crate) fn note_administrators(&self, listeners: &[Listener]) {
+        for listener in listeners {
+            let door = match listener.transport() {
+                Transport::Tcp | Transport::Tls => Door::Administration,
+                Transport::Unix => Door::AdministrationSocket,
             };
             self.note(door, std::slice::from_ref(listener));
         }

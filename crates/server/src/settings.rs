@@ -8,7 +8,7 @@
 //!
 //! All of this may block, so it runs on the thread of `deferred.rs` with nothing locked.
 
-use crate::accept::{Listener, Neighbours, Transport, bind_tcp, bind_tls};
+use crate::accept::{Listener, Neighbours, Transport, bind_admin_socket, bind_tcp, bind_tls};
 use crate::descriptors::{self, Raised};
 use crate::doors::Door;
 use crate::io::Message;
@@ -41,8 +41,8 @@ pub(crate) type Refusal = (&'static str, String);
 pub(crate) struct Change {
     server: Arc<Server>,
     changed: Vec<&'static Directive>,
-    /// The listeners for `port`, for `tls-port` and for `admin-port`.
-    listeners: [Option<Vec<Listener>>; 3],
+    /// The listeners for `port`, `tls-port`, `admin-port` and `admin-socket`.
+    listeners: [Option<Vec<Listener>>; 4],
     encryption: Option<Prepared>,
     directory: Option<OwnedFd>,
     raised: Option<Raised>,
@@ -78,7 +78,7 @@ pub(crate) fn prepare(
     let mut change = Change {
         server,
         changed: changed.to_vec(),
-        listeners: [None, None, None],
+        listeners: [None, None, None, None],
         encryption: None,
         directory: None,
         raised: None,
@@ -110,6 +110,10 @@ impl Change {
             Effect::Addresses => self.prepare_addresses(config)?,
             Effect::Encryption => self.prepare_encryption(config)?,
             Effect::Administration => self.prepare_listeners(Door::Administration, config)?,
+            Effect::AdministrationSocket => {
+                let bound = bind_admin_socket(config).map_err(|error| format!("{error:#}"))?;
+                self.listeners[3] = Some(bound.into_iter().collect());
+            }
             Effect::Monitoring => self.prepare_listeners(Door::Monitoring, config)?,
             Effect::OomScore => self.prepare_oom_score(config)?,
             Effect::Directory => self.directory = Some(open_directory(config)?),
@@ -146,12 +150,13 @@ impl Change {
         Ok(())
     }
 
-    /// Binds the sockets of a door, once for all directives that ask for it.
+    /// Binds the TCP sockets of a door, once for all directives that ask for it.
     fn prepare_listeners(&mut self, door: Door, config: &Config) -> Result<(), String> {
         let (port, is_done) = match door {
             Door::Tcp => (config.network.port, self.listeners[0].is_some()),
             Door::Tls => (config.tls.port, self.listeners[1].is_some()),
             Door::Administration => (config.network.admin_port, self.listeners[2].is_some()),
+            Door::AdministrationSocket => unreachable!("a unix socket has no port"),
             Door::Monitoring => (config.observe.metrics_port, self.monitoring.is_some()),
         };
         if is_done {
@@ -163,15 +168,14 @@ impl Change {
         }
         let bind = || match door {
             Door::Tls => bind_tls(config, neighbours),
-            Door::Tcp | Door::Administration | Door::Monitoring => {
-                bind_tcp(config, port, neighbours)
-            }
+            _ => bind_tcp(config, port, neighbours),
         };
         let listeners = if port == 0 { Vec::new() } else { bind_patiently(bind)? };
         match door {
             Door::Tcp => self.listeners[0] = Some(listeners),
             Door::Tls => self.listeners[1] = Some(listeners),
             Door::Administration => self.listeners[2] = Some(listeners),
+            Door::AdministrationSocket => {}
             Door::Monitoring => {
                 let service = Service::start(&self.server, listeners);
                 self.monitoring = Some(service.map_err(|error| words(&error))?);
@@ -214,6 +218,7 @@ impl Change {
             Door::Tcp => (0, Transport::Tcp, 0),
             Door::Tls => (1, Transport::Tls, 0),
             Door::Administration => (2, Transport::Tcp, self.server.io_threads),
+            Door::AdministrationSocket => (3, Transport::Unix, self.server.io_threads),
             Door::Monitoring => return self.monitor(),
         };
         if let Some(listeners) = self.listeners[at].take() {
@@ -242,6 +247,7 @@ impl Change {
             Effect::Listen => self.listen(Door::Tcp),
             Effect::ListenEncrypted => self.listen(Door::Tls),
             Effect::Administration => self.listen(Door::Administration),
+            Effect::AdministrationSocket => self.listen(Door::AdministrationSocket),
             Effect::Monitoring => self.listen(Door::Monitoring),
             Effect::Addresses => DOORS.into_iter().for_each(|door| self.listen(door)),
             Effect::Directory => {

@@ -129,7 +129,7 @@ fn start(args: &[Vec<u8>]) -> Result<()> {
     server.doors.note_clients(&listeners);
     let quit = Arc::new(Flag::default());
     let mut threads = Threads::default();
-    server.doors.note(Door::Administration, &administration);
+    server.doors.note_administrators(&administration);
     let mut listeners = Some(listeners);
     let io_thread =
         |index| IoThread::new(index, Arc::clone(&server), listeners.take().unwrap_or_default());

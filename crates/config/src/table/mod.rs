@@ -63,6 +63,8 @@ pub enum Effect {
     Encryption,
     /// It listens for administrators on another port.
     Administration,
+    /// It listens for administrators on another unix socket.
+    AdministrationSocket,
     /// It answers for monitoring on another port.
     Monitoring,
     /// It works in another directory.

@@ -36,7 +36,8 @@ family! {
         admin_port: u16 = 0, "admin-port", PORT.takes(Effect::Administration);
         /// Path of a unix socket for administrators, with the permissions and the group of
         /// `unixsocket`; empty: none.
-        admin_socket: String = String::new(), "admin-socket", TEXT.immutable().effective();
+        admin_socket: String = String::new(),
+            "admin-socket", TEXT.protected().takes(Effect::AdministrationSocket);
         /// Refuse other machines while no password and no address is configured.
         protected_mode: bool = true, "protected-mode", FLAG.effective();
         /// Let clients connect over several paths at a time (MPTCP).

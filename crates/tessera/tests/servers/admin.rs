@@ -282,3 +282,30 @@ fn the_admin_port_takes_commands_of_administration_only() {
     assert!(server.await_end().success());
     assert!(!socket.exists(), "its file is gone");
 }
+
+#[test]
+fn the_admin_socket_can_move_while_the_server_runs() {
+    let (temp, server) = start(&["--enable-protected-configs", "yes"]);
+    let [first, second] = ["first", "second"].map(|name| temp.path().join(name));
+    let set = |path: &str| server.wire().ask(&["CONFIG", "SET", "admin-socket", path]);
+    assert_eq!(set(&first.display().to_string()).text(), "OK");
+    let mut admin = Wire::connect_unix(&first).expect("it listens");
+    assert!(admin.say("GET k").is_error("ERR GET does not run on the admin port"));
+
+    // A path that cannot be used changes nothing.
+    assert!(set("gone/socket").is_error("ERR CONFIG SET failed"));
+    look_around(&mut Wire::connect_unix(&first).expect("it listens"));
+
+    assert_eq!(set(&second.display().to_string()).text(), "OK");
+    look_around(&mut Wire::connect_unix(&second).expect("it listens"));
+    assert_eq!(set("").text(), "OK");
+    eventually("the files are gone", || match first.exists() || second.exists() {
+        true => Err("one is there".to_owned()),
+        false => Ok(()),
+    });
+    look_around(&mut admin);
+
+    // It makes a file, so it is protected as `dir` is.
+    let (_temp, server) = start(&[]);
+    assert!(server.say("CONFIG SET admin-socket s").is_error("ERR CONFIG SET failed"));
+}
