@@ -268,6 +268,8 @@ pub enum DebugRequest {
     PauseCron(bool),
     /// CONFIG-REWRITE-FORCE-ALL: as CONFIG REWRITE, with all defaults.
     RewriteAll,
+    /// SEGFAULT: the server gets the signal of a bad memory access.
+    Segfault,
     /// PANIC: the server meets a mistake of its own.
     Panic,
     /// AOF-FLUSH-SLEEP: so many microseconds go by before each write to the append-only file.

@@ -447,6 +447,7 @@ impl Host for ServerHost {
                 settings::rewrite(&server, Config::rewrite_all)
                     .map_err(|why| Fail::text(format!("ERR {why}")))?;
             }
+            DebugRequest::Segfault => crate::crash::segfault(),
             DebugRequest::Panic => panic!("DEBUG PANIC"),
             DebugRequest::PauseCron(on) => server.stop.pause(on),
             DebugRequest::AofFlushSleep(micros) => {

@@ -7,7 +7,8 @@ use parking_lot::Mutex;
 use std::fmt::Write as _;
 use std::fs::{File, OpenOptions};
 use std::io::Write;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
+use std::os::fd::{AsRawFd, RawFd};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{LazyLock, OnceLock};
 use std::time::Duration;
@@ -25,6 +26,8 @@ static FORMAT: AtomicU8 = AtomicU8::new(LogFormat::Legacy as u8);
 static TIMES: AtomicU8 = AtomicU8::new(LogTimestampFormat::Legacy as u8);
 static IS_REPLICA: AtomicBool = AtomicBool::new(false);
 static FILE: OnceLock<Mutex<File>> = OnceLock::new();
+/// The descriptor of `FILE`, or of standard output.
+static DESCRIPTOR: AtomicI32 = AtomicI32::new(nix::libc::STDOUT_FILENO);
 static SYSLOG: OnceLock<Syslog> = OnceLock::new();
 
 /// How long the last words of a crash wait for somebody who is writing.
@@ -51,7 +54,8 @@ pub(crate) fn start(general: &General) -> std::io::Result<()> {
     configure(general);
     if !general.logfile.is_empty() {
         let file = OpenOptions::new().create(true).append(true).open(&general.logfile)?;
-        let _ = FILE.set(Mutex::new(file));
+        let file = FILE.get_or_init(|| Mutex::new(file));
+        DESCRIPTOR.store(file.lock().as_raw_fd(), Relaxed);
     }
     if let Some(syslog) = Syslog::of(general) {
         let _ = SYSLOG.set(syslog);
@@ -59,6 +63,11 @@ pub(crate) fn start(general: &General) -> std::io::Result<()> {
     // A second server in one process (in tests) shares the first one's log.
     let _ = tracing_subscriber::registry().with(Lines).try_init();
     Ok(())
+}
+
+/// The log's descriptor, for a signal handler, which must not lock. It is never closed.
+pub(crate) fn descriptor() -> RawFd {
+    DESCRIPTOR.load(Relaxed)
 }
 
 /// Writes a text as it is, whatever is locked: the process ends after it.

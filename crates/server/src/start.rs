@@ -458,15 +458,20 @@ fn spawn_others(
 
 /// SIGTERM and SIGINT stop the server; the second one at once. After SIGHUP certificates are read
 /// again. It stops nothing, as in Redis: a server outlives the terminal that it was started at.
+/// SIGALRM stops nothing either: operators send it to Redis for a stack trace.
 fn watch_signals(server: &Arc<Server>) -> Result<()> {
-    use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
-    let mut signals = signal_hook::iterator::Signals::new([SIGTERM, SIGINT, SIGHUP])?;
+    use signal_hook::consts::{SIGALRM, SIGHUP, SIGINT, SIGTERM};
+    let mut signals = signal_hook::iterator::Signals::new([SIGTERM, SIGINT, SIGHUP, SIGALRM])?;
     let server = Arc::clone(server);
     // The thread is not joined: it ends with the process.
     std::thread::Builder::new().name("signals".to_owned()).spawn(move || {
         for signal in &mut signals {
             if signal == SIGHUP {
                 server.deferred.renew_certificates();
+                continue;
+            }
+            if signal == SIGALRM {
+                tracing::warn!("Received SIGALRM. The server goes on, and writes no stack trace.");
                 continue;
             }
             let general = &server.engine.config().general;

@@ -46,6 +46,7 @@ const CALLS: &[(&str, &str)] = &[
     ("debug loadaof", "-ERR this DEBUG subcommand is not supported here"),
     ("debug config-rewrite-force-all", "-ERR this DEBUG subcommand is not supported here"),
     ("debug panic", "-ERR this DEBUG subcommand is not supported here"),
+    ("debug segfault", "-ERR this DEBUG subcommand is not supported here"),
     ("client import-source off", "+OK"),
     ("debug pause-cron 1", "-ERR this DEBUG subcommand is not supported here"),
     ("publish c m", ":0"),

@@ -451,3 +451,36 @@ fn info_has_the_lines_of_cluster_info() {
     let script = "redis.call('ping') return redis.call('info', 'cluster_info')";
     assert_eq!(wire.ask(&["EVAL", script, "0"]).text(), section);
 }
+
+#[test]
+fn a_fatal_signal_is_reported_once_and_ends_the_server() {
+    use rustix::process::Signal;
+    use std::os::unix::process::ExitStatusExt;
+    let by_us = format!("crashed by signal: 6 (SIGABRT), sent by process {}", std::process::id());
+    for (command, signal, words) in [
+        (None, Signal::ABORT, by_us.as_str()),
+        (Some("DEBUG SEGFAULT\r\n"), Signal::SEGV, "crashed by signal: 11 (SIGSEGV)"),
+        (Some("DEBUG PANIC\r\n"), Signal::ABORT, "has met a mistake of its own"),
+    ] {
+        let (_temp, mut server) = start(&["--enable-debug-command", "yes"]);
+        let mut wire = server.wire();
+        match command {
+            Some(command) => wire.send(command.as_bytes()).expect("sent"),
+            None => server.signal(signal),
+        }
+        assert_eq!(server.await_end().signal(), Some(signal.as_raw()));
+        let log = server.log_text();
+        assert!(log.contains(words) && log.matches("BUG REPORT END").count() == 1, "{log}");
+    }
+}
+
+#[test]
+fn sigalrm_does_not_end_the_server() {
+    let (_temp, server) = start(&[]);
+    server.signal(rustix::process::Signal::ALARM);
+    eventually("it is logged", || {
+        let log = server.log_text();
+        if log.contains("Received SIGALRM") { Ok(()) } else { Err(log) }
+    });
+    assert_eq!(server.say("PING").text(), "PONG");
+}

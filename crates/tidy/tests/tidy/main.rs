@@ -182,6 +182,7 @@ const UNSAFE_ALLOWED: &[(&str, &str)] = &[
     ),
     ("crates/engine/src/wide.rs", "instructions that not every processor has; measured there"),
     ("crates/server/src/io/ticks.rs", "reads the processor's counter, which changes nothing"),
+    ("crates/server/src/crash.rs", "handles fatal signals, which no safe interface offers"),
     ("crates/server/src/title.rs", "sets environment variables while there is one thread"),
     ("crates/script/src/lua/", "calls Lua's C interface; measured (docs/decisions.md)"),
     ("crates/log/src/chunk.rs", "readers copy from a chunk while the writer appends behind them"),

@@ -194,6 +194,13 @@ pub(super) const DEBUG: Command = Command::new("debug", -2, container)
             "Ends the server as a mistake of its own does.",
             "",
         ),
+        Command::new("segfault", 2, segfault).flags(FLAGS).doc(
+            SERVER,
+            "1.0.0",
+            "O(1)",
+            "Ends the server as a bad memory access does.",
+            "",
+        ),
         Command::new("set-disable-deny-scripts", 3, allow_all_in_scripts).flags(FLAGS).doc(
             SERVER,
             "7.0.0",
@@ -321,6 +328,8 @@ fn show_help(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
             "    NOFLUSH drops nothing; MERGE lets what was written win over what is there.",
             "REPLICATE <command> [<argument> ...]",
             "    Tells replicas of a command that is not carried out here: their data differs then.",
+            "SEGFAULT",
+            "    Ends the server as a bad memory access does.",
             "SET-ACTIVE-EXPIRE (0|1)",
             "    Whether expired keys are looked for.",
             "SET-SKIP-CHECKSUM-VALIDATION (0|1)",
@@ -351,6 +360,11 @@ fn log(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 fn rewrite_all(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
     check_allowed(cx)?;
     cx.defer(Task::Debug(DebugRequest::RewriteAll))
+}
+
+fn segfault(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
+    check_allowed(cx)?;
+    cx.defer(Task::Debug(DebugRequest::Segfault))
 }
 
 fn panic(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
