@@ -24,6 +24,8 @@ pub(crate) enum Task {
     SetConfig { pairs: Vec<(Vec<u8>, Vec<u8>)>, loading: bool, local_client: bool },
     /// CONFIG GET of a transaction, which sees what was set before it there.
     GetConfig { patterns: Vec<Vec<u8>> },
+    /// CLUSTER SLOTS and its like of a transaction, which see what CONFIG SET has set before them.
+    DescribeCluster { call: OwnedArgs, client: u64 },
     /// CONFIG REWRITE.
     RewriteConfig,
     /// DEBUG.
@@ -97,6 +99,12 @@ impl Task {
                 reply.ok();
             }
             Task::GetConfig { patterns } => config::show(engine, patterns, reply),
+            Task::DescribeCluster { call, client } => {
+                // A client that is gone reads no answer.
+                let client = engine.clients.get(*client);
+                let client = client.as_ref().unwrap_or(&engine.nobody);
+                engine.host().cluster(client, call.args(), false, reply);
+            }
             Task::RewriteConfig => {
                 let rewritten = engine.host().rewrite_config();
                 rewritten.map_err(|reason| Fail::text(format!("ERR {reason}")))?;

@@ -3,10 +3,11 @@
 use super::scripts::Savepoint;
 use super::{Queued, Transaction};
 use crate::acl::{Context, DeniedCall};
+use crate::args::OwnedArgs;
 use crate::blocking::After;
-use crate::command::{Flags, Group, Keys};
+use crate::command::{Command, Flags, Group, Keys};
 use crate::db::{Db, Hashes, Locks};
-use crate::deferred::{Deferred, Gap};
+use crate::deferred::{Deferred, Gap, Task};
 use crate::execute::Refusal;
 use crate::redirect::{Call, GUARDED, Holds};
 use crate::{Answer, Engine, Fail, FinishedCall, Mode, Outcome, Park, ReplyMode, Session, Turn};
@@ -385,7 +386,8 @@ impl Engine {
         let own_name = session.info.last_command.load(Relaxed);
         reply.array(plan.len());
         let mut before = (turn.beside.stopwatch.ticks)();
-        for (queued, keys) in plan {
+        let mut plan = plan.into_iter();
+        while let Some((queued, keys)) = plan.next() {
             let start = reply.buf.len();
             let allowed = self.check_queued(session, turn, queued, own_name);
             let keys = match allowed.and(keys).and_then(|keys| self.open_world(db, queued, keys)) {
@@ -420,13 +422,14 @@ impl Engine {
                 // EXEC has announced an answer of each.
                 reply.ok();
             }
+            if !all.gaps.is_empty() {
+                describe_later(&mut all.gaps, session, (queued, plan.as_slice()), reply, start);
+            }
             if called.has_changed && mode.any(Mode::REPLICA) && !session.is_primary {
                 self.note_replica_keys(db, queued.command, queued.args());
             }
             has_changed |= called.has_changed;
-            if let Some(after) = called.after {
-                all.add(*after);
-            }
+            called.after.into_iter().for_each(|after| all.add(*after));
             for hash in hashes {
                 self.settle_slot(db, hash.slot(), called.has_changed, &mut all.ready);
             }
@@ -436,6 +439,32 @@ impl Engine {
             session.keep_reply(reply);
         }
         (Ok(outcome), has_changed, all)
+    }
+}
+
+/// Replaces the reply from `start` on by a gap, if it describes the cluster behind a CONFIG SET.
+/// That CONFIG SET runs only after the transaction, and may change how nodes are named. The reply
+/// stays if a `later` command may change the cluster, since it must not show that change.
+#[cold]
+fn describe_later(
+    gaps: &mut Vec<Gap>,
+    session: &Session,
+    (queued, later): (&Queued, &[Planned<'_>]),
+    reply: &mut Reply,
+    start: usize,
+) {
+    let is_cluster = |command: &Command| command.group == Group::Cluster;
+    let may_change = |command: &Command| is_cluster(command) && command.flags.has(Flags::ADMIN);
+    if is_cluster(queued.command)
+        && matches!(queued.command.name, "slots" | "shards" | "nodes")
+        && reply.buf.get(start) != Some(&b'-')
+        && gaps.iter().any(|gap| matches!(gap.task, Task::SetConfig { .. }))
+        && !later.iter().any(|(queued, _)| may_change(queued.command))
+    {
+        reply.buf.truncate(start);
+        let (call, client) = (OwnedArgs::new(queued.args()), session.info.id);
+        let task = Task::DescribeCluster { call, client };
+        gaps.push(Gap { at: start, index: queued.index as usize, task });
     }
 }
 

@@ -127,3 +127,26 @@ fn a_cluster_with_new_addresses_goes_by_edited_files() {
     }
     await_found(&nodes, after);
 }
+
+#[test]
+fn a_transaction_sees_the_host_name_that_it_has_set() {
+    let options = ["--cluster-enabled", "yes", "--cluster-announce-hostname", "old.example"];
+    let (_temp, server) = crate::common::server::start(&options);
+    let mut wire = server.wire();
+    let mut exec = |lines: &[&str]| {
+        wire.say("MULTI");
+        lines.iter().for_each(|line| assert_eq!(wire.say(line).text(), "QUEUED"));
+        wire.say("EXEC").array().iter().map(|answer| answer.text()).collect::<Vec<_>>()
+    };
+    let set = "CONFIG SET cluster-announce-hostname new.example";
+    let answers = exec(&["CLUSTER NODES", set, "CLUSTER NODES", "PING"]);
+    assert!(
+        answers[0].contains("old.example") && answers[2].contains("new.example"),
+        "{answers:?}"
+    );
+    assert_eq!(answers[3], "PONG");
+
+    // No description shows what a later command changes.
+    let answers = exec(&[set, "CLUSTER NODES", "CLUSTER ADDSLOTS 7", "CLUSTER NODES"]);
+    assert!(answers[1].ends_with("connected\n") && answers[3].ends_with(" 7\n"), "{answers:?}");
+}
