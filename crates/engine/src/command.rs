@@ -124,6 +124,8 @@ pub enum KeyPlace {
     At(usize),
     /// The keys behind this position, as many as the number there says.
     Counted(usize),
+    /// The same, with a value behind each key.
+    CountedPairs(usize),
     /// One key behind this word, which is looked for from this position on.
     Behind(&'static str, usize),
     /// The first half of what follows this word, which is looked for from this position on.

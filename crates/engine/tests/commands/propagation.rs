@@ -39,6 +39,10 @@ fn what_depends_on_time_or_state_becomes_what_was_done() {
         ("setnx k v", "setnx k v"),
         ("getset a v", "SET a v"),
         ("getdel a", "DEL a"),
+        ("delifeq f 1.5", "DEL f"),
+        ("msetex 1 k v NX EX 10", "SET k v PXAT 1700000010005"),
+        ("msetex 1 a v KEEPTTL", "SET a v KEEPTTL"),
+        ("msetex 3 a v k v b v PXAT 1", "UNLINK a b"),
         ("getex a EX 10", "PEXPIREAT a 1700000010005"),
         ("getex a PXAT 1", "UNLINK a"),
         ("incr a", "incr a"),
@@ -66,6 +70,12 @@ fn what_depends_on_time_or_state_becomes_what_was_done() {
     ] {
         assert_eq!(history(&[command]), [told], "{command}");
     }
+}
+
+#[test]
+fn msetex_is_one_unit_of_sets() {
+    let told = ["MULTI", "SELECT 0", "SET k v", "SET l w", "EXEC"];
+    assert_eq!(history(&["msetex 2 k v l w"]), told);
 }
 
 #[test]
@@ -99,6 +109,9 @@ fn what_changes_nothing_is_not_told() {
         "getex a",
         "getex a PERSIST",
         "getdel none",
+        "delifeq a other",
+        "msetex 2 a 1 k 2 XX",
+        "msetex 1 k v PXAT 1",
         "setnx a v",
         "msetnx a 1 k 2",
         "del none",

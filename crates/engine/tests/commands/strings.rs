@@ -4,6 +4,40 @@ use crate::harness::{Client, START};
 use tessera_config::Config;
 
 #[test]
+fn delifeq_deletes_only_the_string_that_it_names() {
+    Client::new().expect(&[
+        ("set k 5", "+OK"),
+        ("delifeq k 05", ":0"),
+        ("delifeq k 5", ":1"),
+        ("delifeq k 5", ":0"),
+        ("rpush k 5", ":1"),
+        ("delifeq k 5", "-WRONGTYPE Operation against a key holding the wrong kind of value"),
+    ]);
+}
+
+#[test]
+fn msetex_sets_all_keys_or_none() {
+    Client::new().expect(&[
+        ("msetex 2 a 1 b 2 NX EX 100", ":1"),
+        ("msetex 2 a 3 c 4 NX", ":0"),
+        ("msetex 2 a 3 c 4 XX", ":0"),
+        ("mget a b c", "*3|$1|1|$1|2|$-1"),
+        ("msetex 2 a 3 c 4 KEEPTTL", ":1"),
+        ("ttl a", ":100"),
+        ("ttl c", ":-1"),
+        ("msetex 1 b 5 XX", ":1"),
+        ("ttl b", ":-1"),
+        ("msetex 2 a 1 d 1 PXAT 1", ":1"),
+        ("exists a d", ":0"),
+        ("msetex 0 a 1", "-ERR invalid numkeys value or out of range"),
+        ("msetex 2 a 1 b", "-ERR syntax error"),
+        ("msetex 1 a 1 NX XX", "-ERR syntax error"),
+        ("msetex 1 a 1 EX 0", "-ERR invalid expire time in 'msetex' command"),
+        ("command getkeys msetex 2 a 1 b 2 NX", "*2|$1|a|$1|b"),
+    ]);
+}
+
+#[test]
 fn set_with_conditions() {
     Client::new().expect(&[
         ("set k 5 XX", "$-1"),

@@ -403,6 +403,12 @@ struct Unasked {
 /// The commands that are not sent.
 const UNASKED: &[Unasked] = &[
     Unasked {
+        what: "DELIFEQ and MSETEX came with Valkey 9",
+        from: &[Kind::Redis70],
+        when: When::Always,
+        is: |request| matches!(name(request).as_str(), "DELIFEQ" | "MSETEX"),
+    },
+    Unasked {
         what: "GEOSEARCHSTORE knows polygons, as in Valkey 9",
         from: &[Kind::Redis70],
         when: When::Queued,

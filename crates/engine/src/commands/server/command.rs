@@ -200,6 +200,10 @@ fn searched_spec(reply: &mut Reply, place: KeyPlace, key_use: KeyUse) {
             begin_at(reply, key_use, count);
             find(reply, "keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", 1)]);
         }
+        KeyPlace::CountedPairs(count) => {
+            begin_at(reply, key_use, count);
+            find(reply, "keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", 2)]);
+        }
         KeyPlace::Behind(word, from) => {
             begin_behind(reply, key_use, word, from as i64);
             find_range(reply, 0, 1, 0);
