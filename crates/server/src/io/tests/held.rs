@@ -101,7 +101,10 @@ fn who_waits_at_a_held_slot_can_be_killed_and_is_gone() {
 
 #[test]
 fn a_flush_waits_for_a_long_command_and_nobody_else_does() {
-    let mut thread = thread(Config::default());
+    // No thread writes snapshots here, for which FLUSHALL would wait.
+    let mut config = Config::default();
+    config.persistence.save.0.clear();
+    let mut thread = thread(config);
     let engine = Arc::clone(&thread.server.engine);
     let mut other = client(&mut thread, b"");
     ask(&mut thread, &mut other, "SET key v");
