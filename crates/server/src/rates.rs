@@ -20,6 +20,8 @@ pub(crate) struct Totals {
     /// Turns of I/O threads, and their time in nanoseconds.
     pub(crate) turns: u64,
     pub(crate) turn_nanos: u64,
+    /// Grows whenever CONFIG RESETSTAT sets the others to zero.
+    pub(crate) resets: u64,
 }
 
 /// The samples of the last moments, oldest first, by the monotonic clock.
@@ -30,14 +32,15 @@ impl Sampler {
     /// Takes a sample; what is older than the window goes, but for one sample to compare with.
     pub(crate) fn sample(&self, now: Millis, totals: Totals) {
         let mut samples = self.0.lock();
+        // Counters from before a reset cannot be compared with those after it.
+        samples.retain(|(_, old)| old.resets == totals.resets);
         samples.push_back((now, totals));
         while samples.len() > 2 && now.since(samples[1].0) >= WINDOW {
             samples.pop_front();
         }
     }
 
-    /// The rates between the oldest and the newest sample. Counters that were reset meanwhile count
-    /// as still.
+    /// The rates between the oldest and the newest sample.
     pub(crate) fn rates(&self) -> Rates {
         let samples = self.0.lock();
         let (Some((from, old)), Some((to, new))) = (samples.front(), samples.back()) else {
@@ -77,10 +80,12 @@ mod tests {
     }
 
     #[test]
-    fn a_reset_is_no_rate() {
+    fn rates_begin_anew_after_a_reset() {
         let sampler = Sampler::default();
         sampler.sample(Millis(0), Totals { commands: 100, ..Totals::default() });
-        sampler.sample(Millis(100), Totals::default());
+        sampler.sample(Millis(100), Totals { resets: 1, ..Totals::default() });
         assert_eq!(sampler.rates().commands, 0.0);
+        sampler.sample(Millis(200), Totals { resets: 1, commands: 5, ..Totals::default() });
+        assert_eq!(sampler.rates().commands, 50.0);
     }
 }

@@ -277,6 +277,7 @@ impl Server {
             repl_out,
             turns: stats.sum(|thread| &thread.turns),
             turn_nanos: stats.sum(|thread| &thread.turn_nanos),
+            resets: stats.sum(|thread| &thread.resets),
         };
         self.sampler.sample(crate::time::monotonic(), totals);
     }
