@@ -112,8 +112,8 @@ pub(crate) fn ciphers(text: &str) -> Result<Vec<CipherSuite>, String> {
     }
     let (mut available, mut chosen) = (all(), Vec::<&Cipher>::new());
     for element in text.split([':', ',', ' ', ';']).filter(|element| !element.is_empty()) {
-        let (sign, element) = match element.split_at(1) {
-            (sign @ ("!" | "-" | "+" | "@"), rest) => (sign, rest),
+        let (sign, element) = match element.split_at_checked(1) {
+            Some((sign @ ("!" | "-" | "+" | "@"), rest)) => (sign, rest),
             _ => ("", element),
         };
         match sign {
@@ -200,7 +200,7 @@ mod tests {
         ] {
             assert_eq!(chosen(text), wanted, "{text}");
         }
-        for text in ["AES128-SHA256", "RC4", "DEFAULT:!ALL", "nonsense"] {
+        for text in ["AES128-SHA256", "RC4", "DEFAULT:!ALL", "nonsense", "ünsinn"] {
             let error = ciphers(text).expect_err("rustls has none of them");
             assert!(error.contains(text) && error.contains("ECDHE-RSA-AES128"), "{error}");
         }
