@@ -150,15 +150,21 @@ def tls():
         compare("TLS", clock, lambda _, is_on: TLS if is_on else PLAIN)
 
 
+def openssl_handshakes(clock):
+    before = clock()
+    said = run(f"openssl s_time -connect 127.0.0.1:{TLS_PORT} -new -time 2")
+    return int(re.search(r"(\d+) connections in", said)[1]) / (clock() - before)
+
+
 def handshakes():
     with server(f"{TLS_SERVER} --tls-session-caching no") as clock:
         seconds = timed(clock, bench, f"{TLS} -k 0 -n 4000 -t ping_mbulk")
         print(f"full handshakes per CPU second, tessera bench: {4000 / seconds:.0f}")
-        before = clock()
-        said = run(f"openssl s_time -connect 127.0.0.1:{TLS_PORT} -new -time 2")
-        count = int(re.search(r"(\d+) connections in", said)[1])
-        rate, client = count / (clock() - before), " ".join(run("openssl version").split()[:2])
-        print(f"full handshakes per CPU second, {client}: {rate:.0f}")
+        client = " ".join(run("openssl version").split()[:2])
+        print(f"full handshakes per CPU second, {client}: {openssl_handshakes(clock):.0f}")
+        if say("config get tls-groups").strip():
+            say("config set tls-groups X25519MLKEM768:X25519:P-256")
+            print(f"the same without P-384: {openssl_handshakes(clock):.0f}")
 
 
 def acl():

@@ -1,8 +1,10 @@
-//! The protocols and ciphers of `tls-protocols`, `tls-ciphers` and `tls-ciphersuites`.
+//! The choices of `tls-protocols`, `tls-groups`, `tls-ciphers` and `tls-ciphersuites`.
 //!
 //! The last two are strings of OpenSSL (its manual's page `ciphers(1)`): names, and words that mean
 //! many ciphers. rustls has those alone that are safe today, so most words for old ones mean none.
 
+use rustls::crypto::SupportedKxGroup;
+use rustls::crypto::aws_lc_rs::{DEFAULT_KX_GROUPS, kx_group};
 use rustls::version::{TLS12, TLS13};
 use rustls::{CipherSuite, SupportedProtocolVersion};
 
@@ -56,6 +58,15 @@ const SUITES: [(CipherSuite, &str); 3] = [
     (CipherSuite::TLS13_AES_256_GCM_SHA384, "TLS_AES_256_GCM_SHA384"),
     (CipherSuite::TLS13_AES_128_GCM_SHA256, "TLS_AES_128_GCM_SHA256"),
     (CipherSuite::TLS13_CHACHA20_POLY1305_SHA256, "TLS_CHACHA20_POLY1305_SHA256"),
+];
+
+/// The key exchanges, each with its names in OpenSSL.
+static GROUPS: [(&dyn SupportedKxGroup, &[&str]); 5] = [
+    (kx_group::X25519MLKEM768, &["X25519MLKEM768"]),
+    (kx_group::SECP256R1MLKEM768, &["SecP256r1MLKEM768"]),
+    (kx_group::SECP384R1, &["P-384", "secp384r1"]),
+    (kx_group::X25519, &["X25519"]),
+    (kx_group::SECP256R1, &["P-256", "secp256r1", "prime256v1"]),
 ];
 
 impl Cipher {
@@ -163,6 +174,25 @@ pub(crate) fn suites(text: &str) -> Result<Vec<CipherSuite>, String> {
     names.iter().map(find).collect()
 }
 
+/// The key exchanges of `tls-groups`, in the order that it gives them.
+///
+/// # Errors
+/// The name that means none.
+pub(crate) fn groups(text: &str) -> Result<Vec<&'static dyn SupportedKxGroup>, String> {
+    let mut chosen: Vec<&dyn SupportedKxGroup> = Vec::new();
+    for name in text.split(':').filter(|name| !name.is_empty()) {
+        let is_meant = |names: &[&str]| names.iter().any(|known| known.eq_ignore_ascii_case(name));
+        let Some(&(group, _)) = GROUPS.iter().find(|(_, names)| is_meant(names)) else {
+            let names = GROUPS.map(|(_, names)| names[0]).join(", ");
+            return Err(format!("Failed to configure groups: {text}: '{name}' is none of {names}"));
+        };
+        if !chosen.iter().any(|old| old.name() == group.name()) {
+            chosen.push(group);
+        }
+    }
+    Ok(if chosen.is_empty() { DEFAULT_KX_GROUPS.to_vec() } else { chosen })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -215,6 +245,17 @@ mod tests {
         assert!(
             suites("TLS_AES_128_CCM_SHA256").expect_err("not there").contains("'TLS_AES_128_CCM")
         );
+    }
+
+    #[test]
+    fn groups_are_chosen_by_any_of_their_names() {
+        use rustls::NamedGroup::{X25519, secp256r1};
+        let names = |groups: &[&dyn SupportedKxGroup]| -> Vec<_> {
+            groups.iter().map(|group| group.name()).collect()
+        };
+        assert_eq!(names(&groups("prime256v1:x25519:P-256").expect("known")), [secp256r1, X25519]);
+        assert_eq!(names(&groups("").expect("the usual")), names(&crate::provider().kx_groups));
+        assert!(groups("X25519:X448").expect_err("not there").contains("'X448' is none of X25519"));
     }
 
     #[test]

@@ -249,11 +249,12 @@ fn new_tickets() -> Result<Box<dyn ProducesTickets>, GetRandomFailed> {
     Ok(Box::new(Tickets(tickets)))
 }
 
-/// The cryptography, with the ciphers that the directives choose, in their order.
+/// The cryptography, with the ciphers and key exchanges that the directives choose.
 fn chosen_provider(tls: &Tls) -> Result<CryptoProvider, SetupError> {
     let ciphers = choice::ciphers(&tls.ciphers).map_err(SetupError::Choice)?;
     let suites = choice::suites(&tls.ciphersuites).map_err(SetupError::Choice)?;
     let mut provider = crate::provider();
+    provider.kx_groups = choice::groups(&tls.groups).map_err(SetupError::Choice)?;
     let all = std::mem::take(&mut provider.cipher_suites);
     let chosen = suites.into_iter().chain(ciphers);
     provider.cipher_suites =

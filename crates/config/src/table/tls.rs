@@ -72,6 +72,9 @@ family! {
         ciphers: String = String::new(), "tls-ciphers", begins(TEXT);
         /// Cipher suites of TLS 1.3; empty: the library's choice.
         ciphersuites: String = String::new(), "tls-ciphersuites", begins(TEXT);
+        /// Key exchanges that are allowed, such as "X25519MLKEM768:X25519"; empty: the library's
+        /// choice.
+        groups: String = String::new(), "tls-groups", begins(TEXT);
         /// Choose the cipher by the server's order.
         prefer_server_ciphers: bool = false, "tls-prefer-server-ciphers", begins(FLAG);
         /// Resume sessions.

@@ -34,6 +34,7 @@ const OURS_ONLY: &[&str] = &[
     "cluster-fast-failover",
     "cluster-seeds",
     "metrics-port",
+    "tls-groups",
     "aof-manifest-offsets",
     "rdb-save-version",
 ];

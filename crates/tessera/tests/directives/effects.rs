@@ -129,6 +129,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("tls-protocols", By(IN_TLS, "openssl_gets_the_cipher_that_the_directives_choose")),
     ("tls-ciphers", By(IN_TLS, "openssl_gets_the_cipher_that_the_directives_choose")),
     ("tls-ciphersuites", By(IN_TLS, "openssl_gets_the_cipher_that_the_directives_choose")),
+    ("tls-groups", By(IN_TLS, "openssl_gets_only_the_key_exchanges_that_are_allowed")),
     ("tls-prefer-server-ciphers", By(IN_TLS, "openssl_gets_the_cipher_that_the_directives_choose")),
     ("tls-session-caching", By(IN_TLS, "sessions_are_resumed_for_a_while")),
     (

@@ -396,6 +396,18 @@ fn openssl_gets_the_cipher_that_the_directives_choose() {
 }
 
 #[test]
+fn openssl_gets_only_the_key_exchanges_that_are_allowed() {
+    let Some(openssl) = installed("openssl") else { return };
+    let scene = scene(&["--tls-auth-clients", "no"]);
+    let gets = |group| !scene.session(&openssl, &format!("-tls1_3 -groups {group}")).is_empty();
+    assert_eq!(["P-384", "X25519"].map(gets), [true, true]);
+    scene.set("tls-groups", "X25519MLKEM768:X25519");
+    assert_eq!(["P-384", "X25519"].map(gets), [false, true]);
+    scene.set("tls-groups", "P-384");
+    assert_eq!(["P-384", "X25519"].map(gets), [true, false]);
+}
+
+#[test]
 fn sessions_are_resumed_for_a_while() {
     let Some(openssl) = installed("openssl") else { return };
     let scene = scene(&["--tls-auth-clients", "no"]);
