@@ -11,6 +11,7 @@
 
 pub mod appendfsync;
 pub mod applying;
+pub mod awake;
 pub mod compare;
 pub mod families;
 pub mod growth;

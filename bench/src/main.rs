@@ -234,6 +234,9 @@ struct MovingArgs {
     /// Measure a request from when it is sent, and do not make up for late ones.
     #[arg(long)]
     closed_loop: bool,
+    /// Keep the cores from sleeping, since a virtual machine may wait long to get them back.
+    #[arg(long)]
+    awake: bool,
     /// A redis-cli that moves slots key by key, too.
     #[arg(long)]
     tool: Option<PathBuf>,
@@ -407,6 +410,9 @@ fn run_applying(args: DiskArgs) -> Result<()> {
 
 fn run_moving(args: MovingArgs) -> Result<()> {
     ensure!((1..=5461).contains(&args.slots), "the first node has 5461 slots to give");
+    if args.awake {
+        tessera_bench::awake::keep(&rustix::thread::sched_getaffinity(None)?)?;
+    }
     moving::run(&moving::Plan {
         server_core: args.servers.pin()?,
         programs: std::iter::once(args.servers.ours()).chain(args.servers.peer()).collect(),
