@@ -11,6 +11,7 @@ use crate::open_slots::OpenSlots;
 use crate::rivals::Rivals;
 use crate::rng::Rng;
 use crate::slot_sets::{common, union};
+use crate::vote::Voting;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use tessera_slot::{Epoch, Millis, NodeId, Slot, SlotRange, SlotSet};
@@ -30,6 +31,7 @@ pub(crate) struct Loaded {
     pub(crate) nodes: Nodes,
     pub(crate) epochs: Epochs,
     pub(crate) open: OpenSlots,
+    pub(crate) voting: Voting,
     pub(crate) fresh: bool,
 }
 
@@ -40,12 +42,13 @@ impl Loaded {
         me.role = Role::Primary;
         me.extensions = true;
         let (epochs, open) = (Epochs::new(now, Epoch(0), Epoch(0)), OpenSlots::default());
-        Loaded { nodes: Nodes::new(me), epochs, open, fresh: true }
+        Loaded { nodes: Nodes::new(me), epochs, open, voting: Voting::default(), fresh: true }
     }
 }
 
-/// The content of nodes.conf for the present state. Handshakes are left out.
-pub(crate) fn write(register: Register<'_>, epochs: &Epochs) -> String {
+/// The content of nodes.conf for the present state. Handshakes are left out. `votes` is of
+/// [`Voting::to_text`].
+pub(crate) fn write(register: Register<'_>, epochs: &Epochs, votes: &str) -> String {
     let mut text = String::new();
     for node in register.nodes.iter().filter(|node| !node.in_handshake()) {
         text.push_str(&register.line(node, Reader::File));
@@ -53,6 +56,9 @@ pub(crate) fn write(register: Register<'_>, epochs: &Epochs) -> String {
     }
     let (current, last_vote) = (epochs.current(), epochs.last_vote());
     text.push_str(&format!("vars currentEpoch {current} lastVoteEpoch {last_vote}"));
+    if !votes.is_empty() {
+        text.push_str(&format!(" openVotes {votes}"));
+    }
     let rivals = register.open.rivals.to_text();
     if !rivals.is_empty() {
         text.push_str(&format!(" slotRivals {rivals}"));
@@ -80,6 +86,7 @@ struct Parser<'a> {
     current_epoch: Epoch,
     last_vote: Epoch,
     has_vars: bool,
+    voting: Voting,
     open: OpenSlots,
 }
 
@@ -100,6 +107,7 @@ pub(crate) fn parse(
         current_epoch: Epoch(0),
         last_vote: Epoch(0),
         has_vars: false,
+        voting: Voting::default(),
         open: OpenSlots::default(),
     };
     let mut last = 0;
@@ -145,6 +153,10 @@ impl Parser<'_> {
                     self.open.provisional.sources =
                         Rivals::parse(value).ok_or("provisionalSlots is malformed")?;
                     self.open.provisional.is_withdrawn = true;
+                }
+                "openvotes" => {
+                    self.voting = Voting::parse(value, self.now.mono, self.config.node_timeout)
+                        .ok_or("openVotes is malformed")?;
                 }
                 "slotrivals" => {
                     self.open.rivals = Rivals::parse(value).ok_or("slotRivals is malformed")?;
@@ -353,7 +365,7 @@ impl Parser<'_> {
         }
         let current = self.current_epoch.max(nodes.max_epoch()).max(self.last_vote);
         let epochs = Epochs::new(self.now.mono, current, self.last_vote);
-        Ok(Loaded { nodes, epochs, open: self.open, fresh: false })
+        Ok(Loaded { nodes, epochs, open: self.open, voting: self.voting, fresh: false })
     }
 
     /// A replica whose line names no shard is in its primary's.

@@ -12,9 +12,9 @@
 //! Slots that come as a whole have rivals once their claim is confirmed (`provisional.rs`).
 
 use crate::nodes::Nodes;
-use crate::slot_sets::{common, minus, union};
+use crate::slot_sets::{common, minus, parse_range, union};
 use std::collections::BTreeMap;
-use tessera_slot::{NodeId, Slot, SlotRange, SlotSet};
+use tessera_slot::{NodeId, SlotSet};
 
 /// How often a rival is outbid. Two nodes that were both given a slot must not go on for ever.
 const BIDS: u8 = 8;
@@ -134,12 +134,6 @@ impl Rivals {
 
     /// Reads [`Rivals::to_text`]; `None` if it is malformed.
     pub(crate) fn parse(text: &str) -> Option<Rivals> {
-        let slot = |text: &str| text.parse().ok().and_then(Slot::new);
-        let range = |text: &str| {
-            let (start, end) = text.split_once('-').unwrap_or((text, text));
-            let (start, end) = (slot(start)?, slot(end)?);
-            (start <= end).then_some(SlotRange { start, end })
-        };
         let rival = |text: &str| {
             let (id, ranges) = text.split_once(':')?;
             let mut rival = Rival::default();
@@ -148,7 +142,7 @@ impl Rivals {
                     Some(text) => (&mut rival.claimed, text),
                     None => (&mut rival.slots, text),
                 };
-                *slots = union(slots, &range(text)?.slots().collect());
+                *slots = union(slots, &parse_range(text)?);
             }
             Some((id.parse().ok()?, rival))
         };

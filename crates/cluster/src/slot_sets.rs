@@ -2,6 +2,14 @@
 
 use tessera_slot::{SLOT_COUNT, Slot, SlotRange, SlotSet};
 
+/// The slots of `7` or `9-12`; `None` if the text is malformed.
+pub(crate) fn parse_range(text: &str) -> Option<SlotSet> {
+    let slot = |text: &str| text.parse().ok().and_then(Slot::new);
+    let (start, end) = text.split_once('-').unwrap_or((text, text));
+    let (start, end) = (slot(start)?, slot(end)?);
+    (start <= end).then(|| SlotRange { start, end }.slots().collect())
+}
+
 /// The slots of a node, and beside them their ranges: those are asked for far more often than the
 /// slots change.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -104,7 +104,7 @@ impl Cluster {
             progress: Progress::none(),
             election: Election::default(),
             manual: ManualFailover::default(),
-            voting: Voting::default(),
+            voting: loaded.voting,
             lost_data: LostData::default(),
             strays: Strays::default(),
             published: Published::default(),
@@ -225,7 +225,9 @@ impl Cluster {
     }
 
     fn nodes_conf(&self, durable: bool) -> NodesConf {
-        NodesConf { text: nodes_conf::write(self.register(), &self.epochs), durable }
+        let votes = self.voting.to_text(&self.nodes, self.around.now());
+        let text = nodes_conf::write(self.register(), &self.epochs, &votes);
+        NodesConf { text, durable }
     }
 
     /// Puts what the operator announces into this node's own record.

@@ -9,7 +9,7 @@ use crate::election::better_replica;
 use crate::epochs::Epochs;
 use crate::node::Node;
 use crate::nodes::Nodes;
-use crate::slot_sets::{common, minus};
+use crate::slot_sets::{common, minus, parse_range, union};
 use crate::surroundings::Surroundings;
 use crate::{LogLevel, LogTopic};
 use std::cmp::Reverse;
@@ -39,6 +39,13 @@ struct Cast {
     until: Millis,
 }
 
+impl Cast {
+    /// Whether the candidate may still win by it.
+    fn is_open(&self, nodes: &Nodes, now: Millis) -> bool {
+        now < self.until && self.epoch > nodes.epoch_of(self.candidate)
+    }
+}
+
 /// The state that a voter keeps between two requests.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Voting {
@@ -64,12 +71,36 @@ impl Voting {
         now: Millis,
     ) -> impl Iterator<Item = NodeId> {
         let may_win = move |vote: &&Cast| {
-            now < vote.until
+            vote.is_open(nodes, now)
                 && vote.epoch >= claim.config_epoch
-                && vote.epoch > nodes.epoch_of(vote.candidate)
                 && !common(&vote.slots, &claim.slots).is_empty()
         };
         self.cast.iter().filter(may_win).map(|vote| vote.candidate)
+    }
+
+    /// The open votes for nodes.conf, each as `candidate:epoch:7:9-12`, with commas between them.
+    /// A voter that forgot them at a restart could accept a claim against its own vote.
+    pub(crate) fn to_text(&self, nodes: &Nodes, now: Millis) -> String {
+        let of_one = |vote: &Cast| {
+            let head = format!("{}:{}", vote.candidate, vote.epoch);
+            vote.slots.ranges().fold(head, |text, range| format!("{text}:{range}"))
+        };
+        let open = self.cast.iter().filter(|vote| vote.is_open(nodes, now));
+        open.map(of_one).collect::<Vec<_>>().join(",")
+    }
+
+    /// Reads [`Voting::to_text`]; `None` if it is malformed. The votes count as cast `now`.
+    pub(crate) fn parse(text: &str, now: Millis, node_timeout: u64) -> Option<Voting> {
+        let until = now.plus(node_timeout.saturating_mul(VOTE_PAUSE));
+        let vote = |text: &str| {
+            let mut fields = text.split(':');
+            let candidate = fields.next()?.parse().ok()?;
+            let epoch = Epoch(fields.next()?.parse().ok()?);
+            let add = |all, range| Some(union(&all, &parse_range(range)?));
+            Some(Cast { candidate, epoch, slots: fields.try_fold(SlotSet::EMPTY, add)?, until })
+        };
+        let cast = text.split(',').map(vote).collect::<Option<_>>()?;
+        Some(Voting { cast, ..Voting::default() })
     }
 
     /// The requests that wait, those with the most data first. From here on none waits.

@@ -129,13 +129,16 @@ fn a_voter_disputes_a_claim_while_its_vote_may_give_the_slots_away() {
     let mut node = Node::from_conf(&three_shards(2));
     assert!(answer(&mut node, provisional_claim()).has(MessageFlags::ACCEPTS));
 
-    let mut node = Node::from_conf(&three_shards(2));
-    let (link, message_flags) = (node.accept(), MessageFlags::FORCE_ACK);
-    let request = Header { message_flags, current_epoch: Epoch(11), ..header(4) };
-    node.receive(link, request, Body::AuthRequest);
-    assert!(answer(&mut node, provisional_claim()).has(MessageFlags::DISPUTES));
-    node.pass(4000);
-    assert!(answer(&mut node, provisional_claim()).has(MessageFlags::ACCEPTS));
+    for restarts in [false, true] {
+        let mut node = Node::from_conf(&three_shards(2));
+        let (link, message_flags) = (node.accept(), MessageFlags::FORCE_ACK);
+        let request = Header { message_flags, current_epoch: Epoch(11), ..header(4) };
+        node.receive(link, request, Body::AuthRequest);
+        let mut node = if restarts { restarted(node) } else { node };
+        assert!(answer(&mut node, provisional_claim()).has(MessageFlags::DISPUTES), "{restarts}");
+        node.pass(4000);
+        assert!(answer(&mut node, provisional_claim()).has(MessageFlags::ACCEPTS), "{restarts}");
+    }
 }
 
 #[test]
