@@ -57,7 +57,9 @@ impl Engine {
         if let Some(import) = &session.import {
             return import.refusal(slot);
         }
-        if mode.any(HOLDS) {
+        // A slot that has left is redirected at once, while its migration may still hold it.
+        let has_left = mode.any(Mode::CLUSTER) && matches!(state, SlotState::Remote { .. });
+        if mode.any(HOLDS) && !has_left {
             let busy =
                 |call: &Call<'_>| self.waits_for_held(call.command, call.args, call.hashes, None);
             if let Some(busy) =

@@ -48,10 +48,6 @@ const MOST: usize = 64;
 const AHEAD: usize = 1 << 20;
 /// How long the thread sleeps when there is nothing to send.
 const NAP: Duration = Duration::from_millis(1);
-/// How long the thread sleeps while writes wait for the hand-over.
-const PAUSED_NAP: Duration = Duration::from_micros(100);
-/// After so many microseconds of that wait, the usual nap applies again.
-const BRIEF_PAUSE: u64 = 50_000;
 /// The time between two turns while the snapshot flows, in milliseconds. A turn looks at all slots.
 const TURN_EVERY: u64 = 10;
 
@@ -323,10 +319,6 @@ impl<'a> Export<'a> {
     fn turn(&mut self, wait: Duration) -> Result<(), Over> {
         self.turned_at = time::monotonic();
         self.tell(SourceEvent::Tick)?;
-        let wait = match self.hold {
-            Some((_, since)) if time::monotonic_us() - since < BRIEF_PAUSE => wait.min(PAUSED_NAP),
-            _ => wait,
-        };
         let Some(wire) = &mut self.wire else {
             std::thread::sleep(wait.max(NAP));
             return Ok(());
