@@ -14,6 +14,9 @@ pub struct NodesConf {
     /// anything of [`Batch::then`] is done: it carries a vote, an epoch or a change of role or
     /// slots. False if it may be written at leisure: it is convenience after a restart.
     pub durable: bool,
+    /// True if clients wait for a durable content, during a hand-over of slots. It may then reach
+    /// the disk in another file first, from which a restart gets it.
+    pub is_urgent: bool,
 }
 
 /// The effects of one step, in order. Effects that need a durable nodes.conf are kept apart from

@@ -24,6 +24,8 @@ pub(crate) enum Step {
     Write,
     /// The same as [`Step::View`], with the next tick.
     LaterView,
+    /// Clients wait for what is saved durably in this call.
+    Hurry,
 }
 
 /// A node's environment, such as its configuration, the time and randomness.
@@ -34,7 +36,7 @@ pub(crate) struct Surroundings {
     rng: Rng,
     out: Outbox,
     /// One for each [`Step`].
-    wanted: [bool; 6],
+    wanted: [bool; 7],
     /// A change of nodes.conf that may be written at leisure waits for the next tick: the file
     /// names all nodes, and must not be made anew for each packet.
     unsaved: bool,
@@ -44,7 +46,7 @@ pub(crate) struct Surroundings {
 
 impl Surroundings {
     pub(crate) fn new(config: ClusterConfig, now: Now, rng: Rng) -> Surroundings {
-        let (out, wanted) = (Outbox::default(), [false; 6]);
+        let (out, wanted) = (Outbox::default(), [false; 7]);
         Surroundings { config, now, rng, out, wanted, unsaved: false, guest_saves: (now.mono, 0) }
     }
 

@@ -13,6 +13,7 @@ use crate::bus::{Body, Header, MessageFlags, PingKind};
 use crate::node::Node;
 use crate::provisional::{HEADROOM, epoch_to_reserve, is_passed};
 use crate::slot_sets::minus;
+use crate::surroundings::Step;
 use crate::{LinkId, LogLevel, Now};
 use tessera_slot::{Epoch, Millis, NodeId, SlotSet};
 
@@ -91,6 +92,7 @@ impl Cluster {
             self.broadcast_pong(|node| !node.is_voter() && node.id != from);
             self.ping_all(|node| node.is_voter() || node.id == from);
             self.ask_former_owners();
+            self.around.want(Step::Hurry);
         }
         self.settle();
         epoch.map(drop).ok_or(CannotTake::NotYet)
@@ -110,6 +112,7 @@ impl Cluster {
             let verdict =
                 if self.accepts(header) { MessageFlags::ACCEPTS } else { MessageFlags::DISPUTES };
             self.send_ping_with(link, PingKind::Pong, verdict);
+            self.around.want(Step::Hurry);
         }
     }
 
@@ -174,6 +177,7 @@ impl Cluster {
         self.ping_all(|node| sources.contains(&node.id));
         // After a restart this node must not give back slots whose keys the source has deleted.
         self.around.changed_durably();
+        self.around.want(Step::Hurry);
     }
 
     /// Allows `to` to claim slots of this node. If they have come from there, they are not
@@ -182,6 +186,7 @@ impl Cluster {
         self.around.set_now(now);
         if self.open.rivals.release(to, slots) {
             self.around.save_durably();
+            self.around.want(Step::Hurry);
         }
         self.settle();
     }

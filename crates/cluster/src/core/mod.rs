@@ -206,7 +206,9 @@ impl Cluster {
             let state = self.state.get();
             self.published.publish(&self.nodes, &self.open, state, &mut self.around);
         }
-        let save = self.around.take_save().map(|urgency| self.nodes_conf(urgency == Save::Durable));
+        let is_urgent = self.around.take_wanted(Step::Hurry);
+        let save = self.around.take_save().map(|save| self.nodes_conf(save == Save::Durable));
+        let save = save.map(|save| NodesConf { is_urgent, ..save });
         self.around.close_batch(save);
         if cfg!(debug_assertions) && changed {
             self.validate();
@@ -227,7 +229,7 @@ impl Cluster {
     fn nodes_conf(&self, durable: bool) -> NodesConf {
         let votes = self.voting.to_text(&self.nodes, self.around.now());
         let text = nodes_conf::write(self.register(), &self.epochs, &votes);
-        NodesConf { text, durable }
+        NodesConf { text, durable, is_urgent: false }
     }
 
     /// Puts what the operator announces into this node's own record.

@@ -33,6 +33,8 @@ const TICK: u64 = 100;
 const QUIET_TICK: u64 = 250;
 /// nodes.conf is written at leisure at most this often, milliseconds.
 const LEISURE: u64 = 1000;
+/// nodes.conf follows its journal after so many milliseconds. A hand-over has ended by then.
+const BEHIND_JOURNAL: u64 = 20;
 /// The most events that are taken in before this node does what else is due.
 const EVENTS_IN_A_TURN: usize = 64;
 /// How long after a failure nodes.conf is written again, where nothing can be done before.
@@ -55,7 +57,8 @@ pub(crate) struct Control {
     unsaved: Option<NodesConf>,
     /// The file could not be written when that was tried last.
     save_failed: bool,
-    saved_at: Millis,
+    /// `unsaved` is not written before this time.
+    save_at: Millis,
     /// The state of replication that the core was last told.
     told: (Option<Offset>, Option<PrimaryLink>),
     /// Applies changes to this node's data and role; `None` outside cluster mode.
@@ -111,7 +114,7 @@ impl Control {
             file,
             unsaved: None,
             save_failed: false,
-            saved_at: Millis(0),
+            save_at: Millis(0),
             told: (None, None),
             applier: applier.clone(),
             ping: PingSchedule::new(now, period),
@@ -234,6 +237,7 @@ impl Control {
         let next = cluster.core.lock().next_timeout();
         let at = self.tick_at.map_or(next, |at| at.min(next));
         self.tick_at = Some(at);
+        let at = if self.unsaved.is_some() { at.min(self.save_at) } else { at };
         at.since(time::monotonic()).min(TICK)
     }
 
@@ -402,6 +406,12 @@ impl Control {
             self.unsaved = Some(conf);
             return true;
         }
+        if conf.is_urgent
+            && self.file.as_mut().is_some_and(|file| file.save_in_journal(&conf.text).is_ok())
+        {
+            (self.unsaved, self.save_at) = (Some(conf), time::monotonic().plus(BEHIND_JOURNAL));
+            return true;
+        }
         self.unsaved = None;
         while !self.write(&conf.text, true) {
             if self.quit.is_set() {
@@ -421,11 +431,11 @@ impl Control {
     /// is tried again.
     fn save_unsaved(&mut self, now: bool) {
         let time = time::monotonic();
-        if self.unsaved.is_none() || (!now && time.since(self.saved_at) < LEISURE) {
+        if self.unsaved.is_none() || (!now && time < self.save_at) {
             return;
         }
         let Some(conf) = self.unsaved.take() else { return };
-        self.saved_at = time;
+        self.save_at = time.plus(LEISURE);
         if !self.write(&conf.text, false) {
             self.unsaved = Some(conf);
         }
@@ -433,7 +443,7 @@ impl Control {
 
     /// Writes nodes.conf. The first failure is logged, and the first success after it.
     fn write(&mut self, text: &str, durable: bool) -> bool {
-        let Some(file) = &self.file else { return true };
+        let Some(file) = &mut self.file else { return true };
         let written = file.save(text, durable);
         match &written {
             Err(error) if !self.save_failed => {
@@ -525,7 +535,10 @@ fn last_save(all: &mut VecDeque<Work>) -> Option<NodesConf> {
         if let Work::Batch(batch) = work
             && let Some(mut save) = batch.save.take()
         {
-            save.durable |= last.is_some_and(|before| before.durable);
+            if let Some(before) = last.filter(|before| before.durable) {
+                save.is_urgent = before.is_urgent && (save.is_urgent || !save.durable);
+                save.durable = true;
+            }
             last = Some(save);
         }
     }

@@ -10,6 +10,7 @@ mod control;
 mod deletion;
 mod file;
 mod filter;
+mod journal;
 mod link;
 mod log;
 mod published;

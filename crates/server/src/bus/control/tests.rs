@@ -32,7 +32,7 @@ fn control_with(mut config: Config) -> Control {
         file: None,
         unsaved: None,
         save_failed: false,
-        saved_at: Millis(0),
+        save_at: Millis(0),
         told: (None, None),
         applier: Some(Arc::new(applier)),
         ping: PingSchedule::new(Millis(0), 1000),
@@ -160,7 +160,11 @@ fn file_in_a_missing_dir(root: &std::path::Path) -> (NodesFile, std::path::PathB
 }
 
 fn conf(durable: bool) -> NodesConf {
-    NodesConf { text: "vars currentEpoch 1 lastVoteEpoch 1\n".to_owned(), durable }
+    NodesConf {
+        text: "vars currentEpoch 1 lastVoteEpoch 1\n".to_owned(),
+        durable,
+        is_urgent: false,
+    }
 }
 
 #[test]
@@ -178,6 +182,25 @@ fn what_could_not_be_written_at_leisure_is_written_later() {
     assert!(!control.save_failed);
     let text = std::fs::read_to_string(dir.join("nodes.conf")).expect("it is written");
     assert_eq!(text, conf(false).text);
+}
+
+#[test]
+fn an_urgent_promise_survives_a_crash_before_and_after_the_file_has_it() {
+    let text = |epoch| format!("a :0 myself,master - 0 0 {epoch}\n");
+    for (has_time, in_file) in [(false, 1), (true, 2)] {
+        let temp = tempfile::tempdir().expect("a directory");
+        let path = temp.path().join("nodes.conf");
+        let mut control = control();
+        control.file = Some(NodesFile::open(&path).expect("nobody has it").0);
+        assert!(control.save(NodesConf { text: text(1), ..conf(true) }));
+        assert!(control.save(NodesConf { text: text(2), durable: true, is_urgent: true }));
+        while has_time && control.unsaved.is_some() {
+            control.save_unsaved(false);
+        }
+        drop(control);
+        assert_eq!(std::fs::read_to_string(&path).expect("it is there"), text(in_file));
+        assert_eq!(NodesFile::open(&path).expect("it is free").1, Some(text(2)));
+    }
 }
 
 #[test]
