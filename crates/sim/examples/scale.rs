@@ -3,12 +3,13 @@
 //! For each number of nodes, half of them replicas, on virtual time: how long the nodes take to
 //! agree after CLUSTER MEET, how long after a primary's process has died until writes are taken
 //! again, and until all nodes know it, how long until a node that comes back is one of them again,
-//! and what the bus costs. `docs/scale.md` has the results.
+//! and what the bus costs. A second cluster with data and clients then moves slots as a whole.
+//! `docs/scale.md` has the results.
 
 use tessera_cluster::{Cluster, ClusterConfig};
 use tessera_sim::invariants::agreement::disagreement;
-use tessera_sim::{Setup, World};
-use tessera_slot::Slot;
+use tessera_sim::{DataOptions, Setup, World};
+use tessera_slot::{Slot, SlotSet};
 
 /// The longest time that anything may take, in virtual milliseconds.
 const LIMIT: u64 = 300_000;
@@ -22,10 +23,53 @@ fn main() {
         "| nodes | agreement | writes again | all know | healed | KB/s a node | packets/s a node |"
     );
     println!("| --- | --- | --- | --- | --- | --- | --- |");
-    for argument in std::env::args().skip(1) {
-        let nodes: usize = argument.parse().expect("numbers of nodes");
+    let sizes: Result<Vec<usize>, _> = std::env::args().skip(1).map(|word| word.parse()).collect();
+    let sizes = sizes.expect("numbers of nodes");
+    for nodes in &sizes {
         measure(Setup { shards: nodes / 2, replicas: 1 });
     }
+    println!("\n| nodes | pause of a hand-over | all know |\n| --- | --- | --- |");
+    for nodes in sizes {
+        measure_move(Setup { shards: nodes / 2, replicas: 1 });
+    }
+}
+
+/// Moves a slot that clients use. The oracle judges all that they were told.
+fn measure_move(setup: Setup) {
+    let mut world = setup.resumed_with_data(1, ClusterConfig::default(), DataOptions::default());
+    world.run_for(3000);
+    let slot = world.slots_in_use()[0];
+    let owns =
+        |host: &usize| world.cluster(*host).is_some_and(|it| it.claims().slots.contains(slot));
+    let source = (0..setup.shards).find(owns).expect("all slots are served");
+    let successor = (source + 1) % setup.shards;
+    let target = world.id(successor).expect("it runs");
+    assert!(world.move_slots(source, &SlotSet::from_iter([slot]), target));
+    let deadline = world.now + LIMIT;
+    let is_paused = |answer: String| answer.contains("failover-");
+    while !world.order(source, "CLUSTER GETSLOTMIGRATIONS").is_some_and(is_paused) {
+        assert!(world.now < deadline, "the hand-over does not begin");
+        world.run_for(1);
+    }
+    let paused = world.now;
+    let serves = |world: &World| {
+        let view = world.cluster(successor).and_then(Cluster::routing_view);
+        view.is_some_and(|view| view.is_mine(slot) && !view.provisional.contains(slot))
+    };
+    world.run_while_looking_every(1, LIMIT, |world| !serves(world)).expect("it is confirmed");
+    let served = world.now - paused;
+    let knows = |world: &World, host| {
+        let view = world.cluster(host).and_then(Cluster::routing_view);
+        view.is_some_and(|view| view.owner(slot).is_some_and(|owner| owner.id == target))
+    };
+    let all_know = |world: &World| (0..setup.nodes()).all(|host| knows(world, host));
+    world.run_while_looking_every(1, LIMIT, |world| !all_know(world)).expect("all hear of it");
+    println!("| {} | {served} ms | {} ms |", setup.nodes(), world.now - paused);
+    world.run_for(500);
+    world.stop_clients();
+    world.run_for(500);
+    let (violations, lost) = (world.verdict(), world.lost_writes());
+    assert!(violations.is_empty() && lost.is_empty(), "{violations:?}, lost: {lost:?}");
 }
 
 fn measure(setup: Setup) {
