@@ -60,11 +60,7 @@ impl Engine {
         // A slot that has left is redirected at once, while its migration may still hold it.
         let has_left = mode.any(Mode::CLUSTER) && matches!(state, SlotState::Remote { .. });
         if mode.any(HOLDS) && !has_left {
-            let busy =
-                |call: &Call<'_>| self.waits_for_held(call.command, call.args, call.hashes, None);
-            if let Some(busy) =
-                calls.iter().filter(|call| call.holds == Holds::Await).find_map(busy)
-            {
+            if let Some(busy) = self.first_held(calls) {
                 return Some(busy.into());
             }
             let is_served = state == SlotState::Served && !mode.any(Mode::CLUSTER_DOWN);
@@ -108,12 +104,20 @@ impl Engine {
                 (presence.are_several && presence.missing > 0).then(try_again)
             }
             SlotState::Provisional => Some(await_majority(&routing, slot)),
+            // The routing view follows the slot's state. Until then it would name this very node.
+            SlotState::Remote { .. } if routing.is_mine(slot) => Some(Busy::slot(slot).into()),
             SlotState::Remote { .. } => moved(),
         }
     }
 }
 
 impl Engine {
+    /// The wait of the first command whose keys or slot a migration holds.
+    fn first_held(&self, calls: &[Call<'_>]) -> Option<Busy> {
+        let mut awaiting = calls.iter().filter(|call| call.holds == Holds::Await);
+        awaiting.find_map(|call| self.waits_for_held(call.command, call.args, call.hashes, None))
+    }
+
     /// A shard channel is no key that could be missing, and replicas have its messages too.
     fn redirect_channel(&self, routing: &RoutingView, slot: Slot, way: ClientWay) -> Option<Fail> {
         let serves_when_down = self.config().cluster.allow_pubsubshard_when_down;

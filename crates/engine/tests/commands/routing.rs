@@ -5,8 +5,8 @@ use crate::harness::{Client, START};
 use std::sync::Arc;
 use tessera_cluster::bus::{self, Body, Header, MessageFlags, NodeFlags, Packet, PingKind};
 use tessera_cluster::{Cluster, ClusterConfig, Event, LinkId, Now, RoutingView};
-use tessera_engine::{Mode, Outcome, Park};
-use tessera_slot::{Epoch, Millis, NodeId, Offset, Slot, SlotState};
+use tessera_engine::{Mode, Outcome, Park, SlotHold};
+use tessera_slot::{Epoch, Millis, NodeId, Offset, Slot, SlotSet, SlotState};
 
 /// How long a node that has just started waits before it serves, milliseconds, and some more.
 const SETTLED: u64 = 3000;
@@ -269,6 +269,19 @@ fn a_transaction_in_a_slot_that_is_imported_needs_all_of_its_keys() {
     queue(&mut client, &[&first, &second]);
     let try_again = "-TRYAGAIN Multiple keys request during rehashing of slot";
     client.expect(&[("exec", try_again)]);
+}
+
+#[test]
+fn a_held_slot_is_redirected_as_soon_as_its_new_owner_is_known() {
+    let (mut client, (slot, key)) = (client_of(1, SETTLED), tag(0..8192));
+    let [write, read] = [format!("set {key} v"), format!("get {key}")];
+    let _hold = SlotHold::new(&client.engine, id(9), &SlotSet::from_iter([slot]));
+    client.expect(&[(&write, ""), (&read, "$-1")]);
+    // The routing still names this node, so both wait.
+    set_state(&client, slot, SlotState::Remote { owner: Some(id(2)) });
+    client.expect(&[(&write, ""), (&read, "")]);
+    *client.host.routing.lock().unwrap() = Some(view(2, SETTLED));
+    assert!([write, read].iter().all(|line| client.run(line).starts_with("-MOVED")));
 }
 
 #[test]
