@@ -46,7 +46,7 @@ impl Loaded {
     }
 }
 
-/// The content of nodes.conf for the present state. Handshakes are left out. `votes` is of
+/// The content of nodes.conf for the present state. Handshakes are left out. `votes` comes from
 /// [`Voting::to_text`].
 pub(crate) fn write(register: Register<'_>, epochs: &Epochs, votes: &str) -> String {
     let mut text = String::new();

@@ -143,6 +143,21 @@ fn a_voter_disputes_a_claim_while_its_vote_may_give_the_slots_away() {
 }
 
 #[test]
+fn a_reset_ends_the_votes() {
+    let mut node = Node::from_conf(&three_shards(2));
+    let (link, message_flags) = (node.accept(), MessageFlags::FORCE_ACK);
+    let request = Header { message_flags, current_epoch: Epoch(11), ..header(4) };
+    node.receive(link, request, Body::AuthRequest);
+    let has_votes = |node: &mut Node| {
+        let saved = node.batches().into_iter().rev().find_map(|batch| batch.save);
+        saved.expect("it saves").text.contains("openVotes")
+    };
+    assert!(has_votes(&mut node));
+    node.command("RESET HARD");
+    assert!(!has_votes(&mut node));
+}
+
+#[test]
 fn a_source_keeps_its_keys_until_the_claim_is_confirmed() {
     let mut node = started(1);
     let mut drops = |header| {

@@ -5,6 +5,7 @@ use crate::core::Cluster;
 use crate::epochs::JUMP;
 use crate::node::{Address, ShardId};
 use crate::surroundings::Step;
+use crate::vote::Voting;
 use crate::{ClusterConfig, LogLevel};
 use std::net::IpAddr;
 use tessera_resp::Value;
@@ -109,6 +110,7 @@ pub(super) fn reset(cluster: &mut Cluster, context: &CommandContext<'_>, argv: &
         return Err(text.to_owned());
     }
     cluster.manual.reset(&mut cluster.around);
+    cluster.voting = Voting::default();
     cluster.ownership().reset();
     for id in cluster.nodes.other_ids() {
         cluster.remove_node(id);
