@@ -334,7 +334,7 @@ fn open_cluster(config: &Config, warnings: &mut Vec<String>) -> Result<ClusterPa
         bail!("replicaof directive not allowed in cluster mode");
     }
     let path = Path::new(&config.cluster.config_file);
-    let (file, text) = NodesFile::open(path)?;
+    let (file, text) = NodesFile::open(path, warnings)?;
     if text.as_deref() == Some("") {
         // Other servers make it so before they write it for the first time.
         warnings.push(format!(

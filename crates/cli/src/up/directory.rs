@@ -8,7 +8,7 @@
 //! ├── tls/               certificates, if the cluster speaks TLS
 //! └── 7000/              a node, named by its port
 //!     ├── redis.conf     written once; the user may edit it
-//!     ├── nodes.conf     written by the node
+//!     ├── nodes.conf     written by the node, with a lock and a journal beside it
 //!     └── server.log     what the node prints
 //! ```
 //!

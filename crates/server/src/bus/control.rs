@@ -33,7 +33,8 @@ const TICK: u64 = 100;
 const QUIET_TICK: u64 = 250;
 /// nodes.conf is written at leisure at most this often, milliseconds.
 const LEISURE: u64 = 1000;
-/// nodes.conf follows its journal after so many milliseconds. A hand-over has ended by then.
+/// nodes.conf follows its journal after so many milliseconds. A hand-over has mostly ended by
+/// then (`tessera-bench moving --hand-overs 200`).
 const BEHIND_JOURNAL: u64 = 20;
 /// The most events that are taken in before this node does what else is due.
 const EVENTS_IN_A_TURN: usize = 64;
@@ -535,6 +536,7 @@ fn last_save(all: &mut VecDeque<Work>) -> Option<NodesConf> {
         if let Work::Batch(batch) = work
             && let Some(mut save) = batch.save.take()
         {
+            // A merged save is urgent only if every durable save in it is.
             if let Some(before) = last.filter(|before| before.durable) {
                 save.is_urgent = before.is_urgent && (save.is_urgent || !save.durable);
                 save.durable = true;

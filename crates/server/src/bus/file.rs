@@ -9,6 +9,9 @@ use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
+/// The ending of the journal's name.
+const JOURNAL: &str = "journal";
+
 /// The file of this node. The lock lies on a file beside it, since the file itself is replaced at
 /// every save.
 pub(crate) struct NodesFile {
@@ -19,11 +22,15 @@ pub(crate) struct NodesFile {
 }
 
 impl NodesFile {
-    /// Opens and locks the file; gives its content if it exists.
+    /// Opens and locks the file; gives its content if it exists. A content from the journal is
+    /// told in `warnings`.
     ///
     /// # Errors
     /// If another process has it, or it cannot be read or written.
-    pub(crate) fn open(path: &Path) -> Result<(NodesFile, Option<String>)> {
+    pub(crate) fn open(
+        path: &Path,
+        warnings: &mut Vec<String>,
+    ) -> Result<(NodesFile, Option<String>)> {
         // CONFIG SET dir may take the process elsewhere.
         let path = &*std::path::absolute(path)?;
         let lock_path = beside(path, "lock");
@@ -52,15 +59,22 @@ impl NodesFile {
                 });
             }
         };
-        let journal_path = beside(path, "journal");
+        let journal_path = beside(path, JOURNAL);
         let (journal, newer) = Journal::open(&journal_path)
             .with_context(|| format!("Can't read {}", journal_path.display()))?
             .unzip();
         // The node's first save is durable, and syncs the directory for the journal too.
         let journal = journal.or_else(|| Journal::create(&journal_path).ok());
-        // Somebody may have removed or replaced nodes.conf, to make this another node.
         let content = content.map(|content| match newer.flatten() {
-            Some(newer) if own_name(&newer) == own_name(&content) => newer,
+            Some(newer) if supersedes(&newer, &content) => {
+                warnings.push(format!(
+                    "This node has ended during a hand-over of slots. It continues from {}, and \
+                     replaces {} with that.",
+                    journal_path.display(),
+                    path.display()
+                ));
+                newer
+            }
             _ => content,
         });
         Ok((NodesFile { path: path.to_owned(), _lock: lock, journal }, content))
@@ -79,13 +93,12 @@ impl NodesFile {
     /// only when file and directory are on disk.
     ///
     /// # Errors
-    /// If the file cannot be written. The old file is then still whole.
+    /// If the content may not be the one that counts at the next start. The file is always whole.
     pub(crate) fn save(&mut self, text: &str, durable: bool) -> Result<()> {
         tessera_store::assert_unlocked("nodes.conf");
         let temporary = beside(&self.path, &format!("tmp-{}", std::process::id()));
-        let journal = self.journal.as_mut().filter(|journal| journal.has_text());
         // The file takes the journal's promises over.
-        let durable = durable || journal.is_some();
+        let durable = durable || self.journal.as_ref().is_some_and(Journal::has_text);
         let write = || -> std::io::Result<()> {
             let mut file = File::create(&temporary)?;
             file.write_all(text.as_bytes())?;
@@ -94,15 +107,47 @@ impl NodesFile {
             }
             std::fs::rename(&temporary, &self.path)?;
             if durable {
-                // The path is absolute, so it has a parent.
-                self.path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())?;
+                self.sync_directory()?;
             }
-            journal.map_or(Ok(()), |journal| journal.write(""))
+            Ok(())
         };
         write()
             .inspect_err(|_| drop(std::fs::remove_file(&temporary)))
+            .and_then(|()| self.empty_journal())
             .with_context(|| format!("Could not save {}", self.path.display()))
     }
+
+    /// Empties the journal. A journal that cannot be written is removed.
+    fn empty_journal(&mut self) -> std::io::Result<()> {
+        let journal = self.journal.as_mut().filter(|journal| journal.has_text());
+        if journal.is_some_and(|journal| journal.write("").is_err()) {
+            match std::fs::remove_file(beside(&self.path, JOURNAL)) {
+                Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+                _ => self.sync_directory()?,
+            }
+            self.journal = None;
+        }
+        Ok(())
+    }
+
+    fn sync_directory(&self) -> std::io::Result<()> {
+        // The path is absolute, so it has a parent.
+        self.path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
+    }
+}
+
+/// Whether the journal's text is a later state than the file's. The file may be another node's by
+/// now, or a server without journals may have gone on with it. A power failure may have emptied it.
+fn supersedes(journal: &str, file: &str) -> bool {
+    let is_behind = |name| variable(journal, name) < variable(file, name);
+    let is_stale = is_behind("currentEpoch") || is_behind("lastVoteEpoch");
+    file.is_empty() || own_name(journal) == own_name(file) && !is_stale
+}
+
+/// The number behind a name in the line `vars` of a nodes.conf.
+fn variable(text: &str, name: &str) -> Option<u64> {
+    let vars = text.lines().find(|line| line.starts_with("vars "))?;
+    vars.split_ascii_whitespace().skip_while(|word| *word != name).nth(1)?.parse().ok()
 }
 
 /// The name of the node that a nodes.conf belongs to.
@@ -127,46 +172,67 @@ fn beside(path: &Path, ending: &str) -> PathBuf {
 mod tests {
     use super::*;
 
+    fn open(path: &Path) -> Result<(NodesFile, Option<String>)> {
+        NodesFile::open(path, &mut Vec::new())
+    }
+
     #[test]
     fn names_that_differ_in_their_ending_only_are_two_nodes() {
         let dir = tempfile::tempdir().unwrap();
-        let _first = NodesFile::open(&dir.path().join("nodes.1")).unwrap();
-        assert!(NodesFile::open(&dir.path().join("nodes.2")).is_ok());
+        let _first = open(&dir.path().join("nodes.1")).unwrap();
+        assert!(open(&dir.path().join("nodes.2")).is_ok());
     }
 
     #[test]
     fn one_node_one_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("nodes.conf");
-        let (mut file, content) = NodesFile::open(&path).unwrap();
+        let (mut file, content) = open(&path).unwrap();
         assert_eq!(content, None);
         file.save("vars currentEpoch 0 lastVoteEpoch 0\n", true).unwrap();
-        let error = NodesFile::open(&path).err().unwrap().to_string();
+        let error = open(&path).err().unwrap().to_string();
         assert!(error.contains("already used by a different Cluster node"), "{error}");
         drop(file);
-        let (_, content) = NodesFile::open(&path).unwrap();
+        let (_, content) = open(&path).unwrap();
         assert_eq!(content.as_deref(), Some("vars currentEpoch 0 lastVoteEpoch 0\n"));
     }
 
     #[test]
-    fn the_journal_counts_until_the_file_has_caught_up_or_is_another_nodes() {
+    fn the_journal_counts_until_the_file_has_caught_up_or_has_gone_its_own_way() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("nodes.conf");
-        let open = || NodesFile::open(&path).unwrap();
-        let [old, new, edited] = [1, 2, 3].map(|epoch| format!("a :0 myself,master - 0 0 {epoch}"));
-        open().0.save(&old, true).unwrap();
-        open().0.save_in_journal(&new).unwrap();
-        assert_eq!(open().1.as_ref(), Some(&new));
-
-        let other = "b :0 myself,master - 0 0 1";
-        std::fs::write(&path, other).unwrap();
-        assert_eq!(open().1.as_deref(), Some(other));
+        let start = || open(&path).unwrap();
+        let conf = |name, epoch, vote| {
+            format!("{name} :0 myself,master -\nvars currentEpoch {epoch} lastVoteEpoch {vote}\n")
+        };
+        let [old, new, edited] = [conf("a", 9, 1), conf("a", 10, 1), conf("a", 9, 0)];
+        start().0.save(&old, true).unwrap();
+        start().0.save_in_journal(&new).unwrap();
+        for outdated in [&old, &edited, ""] {
+            std::fs::write(&path, outdated).unwrap();
+            assert_eq!(start().1.as_ref(), Some(&new));
+        }
+        for other in [conf("b", 1, 1), conf("a", 11, 1), conf("a", 10, 10)] {
+            std::fs::write(&path, &other).unwrap();
+            assert_eq!(start().1, Some(other));
+        }
         std::fs::remove_file(&path).unwrap();
-        assert_eq!(open().1, None);
+        assert_eq!(start().1, None);
 
-        open().0.save(&new, false).unwrap();
+        start().0.save(&new, false).unwrap();
         std::fs::write(&path, &edited).unwrap();
-        assert_eq!(open().1, Some(edited));
+        assert_eq!(start().1, Some(edited));
+    }
+
+    #[test]
+    fn a_journal_that_cannot_be_written_is_given_up() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("nodes.conf");
+        std::os::unix::fs::symlink("/dev/full", beside(&path, JOURNAL)).unwrap();
+        let (mut file, _) = open(&path).unwrap();
+        file.save_in_journal("first").unwrap_err();
+        file.save("first", true).unwrap();
+        assert!(!beside(&path, JOURNAL).exists());
     }
 
     #[test]
@@ -174,7 +240,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("nodes.conf");
         std::fs::write(&path, b"h\xe9llo\n\0\0").unwrap();
-        let (_file, content) = NodesFile::open(&path).unwrap();
+        let (_file, content) = open(&path).unwrap();
         assert_eq!(content.as_deref(), Some("h\u{fffd}llo\n\0\0"));
     }
 
@@ -182,7 +248,7 @@ mod tests {
     fn a_write_that_fails_leaves_nothing_behind() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("nodes.conf");
-        let (mut file, _) = NodesFile::open(&path).unwrap();
+        let (mut file, _) = open(&path).unwrap();
         // A directory in its place: the new file is written, and cannot take that place.
         std::fs::create_dir_all(path.join("inside")).unwrap();
         file.save("vars currentEpoch 0 lastVoteEpoch 0\n", true).unwrap_err();

@@ -1,9 +1,9 @@
 //! The journal beside nodes.conf: the way to disk for a promise that clients wait for.
 //!
-//! Replacing a file durably takes about eight waits for the disk. A hand-over of slots needs three
-//! such promises in a row, and writes to the slots wait meanwhile. The journal is overwritten in
-//! place, which takes two waits. nodes.conf follows some milliseconds later, and the journal is
-//! then empty again. So it matters only after a crash within that time.
+//! A hand-over of slots needs three promises on disk in a row, and writes to the slots wait
+//! meanwhile. Overwriting the journal in place is several times faster than replacing nodes.conf
+//! (docs/decisions.md). nodes.conf follows some milliseconds later, and the journal is then empty
+//! again. So it matters only if the node ends before nodes.conf could be written.
 //!
 //! The file has two halves, which are written in turn. A torn write leaves the other one whole.
 //!
@@ -11,7 +11,7 @@
 //! half: checksum (8) | sequence number (8) | length (8) | text of nodes.conf | leftovers
 //! ```
 //!
-//! Numbers are little-endian. The checksum is the CRC-64 of all up to the end of the text. The
+//! Numbers are little-endian. The CRC-64 covers the sequence number, the length and the text. The
 //! valid half with the higher number counts. An empty text says that nodes.conf is up to date.
 
 use std::fs::{File, OpenOptions};
@@ -48,7 +48,8 @@ impl Journal {
         let (number, text) = bytes.chunks(HALF).filter_map(decode).max().unwrap_or_default();
         let text = (!text.is_empty()).then(|| String::from_utf8_lossy(text).into_owned());
         let next = number.wrapping_add(1);
-        Ok(Some((Journal { file, next, has_text: text.is_some() }, text)))
+        // An empty record may not have reached the disk before the last process ended.
+        Ok(Some((Journal { file, next, has_text: true }, text)))
     }
 
     /// Makes an empty journal. All its blocks are written, so that later writes allocate none.
@@ -58,8 +59,8 @@ impl Journal {
     /// If it cannot be written.
     pub(super) fn create(path: &Path) -> io::Result<Journal> {
         let file = File::create(path)?;
-        file.write_all_at(&vec![0; 2 * HALF], 0)?;
-        file.sync_all()?;
+        let written = file.write_all_at(&vec![0; 2 * HALF], 0).and_then(|()| file.sync_all());
+        written.inspect_err(|_| drop(std::fs::remove_file(path)))?;
         Ok(Journal { file, next: 1, has_text: false })
     }
 

@@ -154,7 +154,8 @@ fn a_failed_import_is_deleted_only_when_the_log_is_open_again() {
 fn file_in_a_missing_dir(root: &std::path::Path) -> (NodesFile, std::path::PathBuf) {
     let dir = root.join("dir");
     std::fs::create_dir(&dir).expect("a directory");
-    let (file, _) = NodesFile::open(&dir.join("nodes.conf")).expect("nobody has it");
+    let (file, _) =
+        NodesFile::open(&dir.join("nodes.conf"), &mut Vec::new()).expect("nobody has it");
     std::fs::remove_dir_all(&dir).expect("it is there");
     (file, dir)
 }
@@ -191,7 +192,7 @@ fn an_urgent_promise_survives_a_crash_before_and_after_the_file_has_it() {
         let temp = tempfile::tempdir().expect("a directory");
         let path = temp.path().join("nodes.conf");
         let mut control = control();
-        control.file = Some(NodesFile::open(&path).expect("nobody has it").0);
+        control.file = Some(NodesFile::open(&path, &mut Vec::new()).expect("nobody has it").0);
         assert!(control.save(NodesConf { text: text(1), ..conf(true) }));
         assert!(control.save(NodesConf { text: text(2), durable: true, is_urgent: true }));
         while has_time && control.unsaved.is_some() {
@@ -199,7 +200,7 @@ fn an_urgent_promise_survives_a_crash_before_and_after_the_file_has_it() {
         }
         drop(control);
         assert_eq!(std::fs::read_to_string(&path).expect("it is there"), text(in_file));
-        assert_eq!(NodesFile::open(&path).expect("it is free").1, Some(text(2)));
+        assert_eq!(NodesFile::open(&path, &mut Vec::new()).expect("it is free").1, Some(text(2)));
     }
 }
 
