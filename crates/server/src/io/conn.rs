@@ -64,6 +64,8 @@ pub(crate) struct Conn {
     shares: u32,
     /// Epoll is to tell when the socket can be written to.
     pub(crate) wants_write: bool,
+    /// The input has ended while an answer is on its way, so epoll does not watch it.
+    pub(super) ignores_input: bool,
     /// Among the connections that the turn flushes.
     pub(crate) dirty: bool,
     /// When the client last sent or took something, by the monotonic clock.
@@ -87,6 +89,7 @@ impl Conn {
             output: Output::default(),
             shares: 0,
             wants_write: false,
+            ignores_input: false,
             dirty: false,
             active_at: now,
             unanswered: None,

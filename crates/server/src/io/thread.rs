@@ -470,7 +470,7 @@ impl IoThread {
         match outcome {
             // A step of a handshake may have an answer that is still to be sent.
             Received::Nothing => self.mark_dirty(index),
-            Received::Gone => self.close(index),
+            Received::Gone => self.on_end_of_input(index),
             Received::Faulty => self.refuse(index),
             Received::Bytes(_)
                 if (conn.input_bytes() + conn.session.queued_bytes()) as u64
@@ -493,6 +493,36 @@ impl IoThread {
                 self.lists.ready.push(index);
                 self.lists.touched.push(index);
             }
+        }
+    }
+
+    /// A client may close its side right behind its last command, as `nc -N` does. It is still
+    /// answered if another thread carries a command out, and its later commands still run.
+    #[cold]
+    fn on_end_of_input(&mut self, index: ConnId) {
+        let Some(conn) = self.conns.get_mut(index) else { return };
+        match conn.state {
+            // Only a broken connection is reported while its input is ignored.
+            State::Waiting(Park::Elsewhere) if !conn.ignores_input => {
+                conn.ignores_input = true;
+                self.watch(index);
+            }
+            // Its answer has come in this turn. The next turn finds the end again.
+            State::Open if self.lists.ready.contains(&index) => {}
+            _ => self.close(index),
+        }
+    }
+
+    /// Tells epoll what a connection waits for.
+    pub(super) fn watch(&mut self, index: ConnId) {
+        let Some(conn) = self.conns.get_mut(index) else { return };
+        let mut flags = EventFlags::empty();
+        flags.set(EventFlags::IN, !conn.ignores_input);
+        flags.set(EventFlags::OUT, conn.wants_write);
+        let token = EventData::new_u64(index.token());
+        if let Err(error) = epoll::modify(&self.epoll, conn.fd(), token, flags) {
+            tracing::warn!("epoll_ctl: {error}");
+            self.close(index);
         }
     }
 
@@ -640,13 +670,7 @@ impl IoThread {
         let wants_write = flushed == Flushed::Part;
         if wants_write != conn.wants_write {
             conn.wants_write = wants_write;
-            let mut flags = EventFlags::IN;
-            flags.set(EventFlags::OUT, wants_write);
-            let token = EventData::new_u64(index.token());
-            if let Err(error) = epoll::modify(&self.epoll, conn.fd(), token, flags) {
-                tracing::warn!("epoll_ctl: {error}");
-                self.close(index);
-            }
+            self.watch(index);
         }
     }
 

@@ -158,9 +158,13 @@ impl IoThread {
             conn.session.settle_reply(&mut conn.output.reply, start);
             conn.info().commands.fetch_add(1, Relaxed);
         }
+        let ignored_input = std::mem::take(&mut conn.ignores_input);
         self.unpark(park, index);
         self.lists.ready.push(index);
         self.lists.touched.push(index);
+        if ignored_input {
+            self.watch(index);
+        }
     }
 
     /// Gives a client that waited in a blocking command its answer.

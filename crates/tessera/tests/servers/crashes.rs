@@ -174,6 +174,20 @@ fn at_most_the_last_second_is_lost_under_everysec() {
 }
 
 #[test]
+fn a_client_that_closes_its_side_behind_commands_that_wait_gets_all_answers() {
+    use std::io::{Read, Write};
+    let (_temp, server) = start(&["--save", "3600 1"]);
+    for _ in 0..20 {
+        let mut socket = std::net::TcpStream::connect(("127.0.0.1", server.port)).expect("it runs");
+        socket.write_all(b"FLUSHALL\r\nCONFIG SET hz 11\r\nINCR a\r\n").expect("sent");
+        socket.shutdown(std::net::Shutdown::Write).expect("it is open");
+        let mut answers = String::new();
+        socket.read_to_string(&mut answers).expect("it ends in order");
+        assert_eq!(answers, "+OK\r\n+OK\r\n:1\r\n");
+    }
+}
+
+#[test]
 fn flushall_with_save_points_is_answered_when_the_snapshot_is_empty() {
     let (_temp, mut server) = start(&["--save", "3600 1"]);
     let mut wire = server.wire();
