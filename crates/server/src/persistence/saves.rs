@@ -49,7 +49,7 @@ pub(crate) struct Saves {
 
 struct State {
     running: Option<Running>,
-    /// The clients whose FLUSHALL waits for a snapshot without the deleted data.
+    /// The clients whose FLUSHALL waits for the next snapshot that begins.
     flushers: Vec<Arc<ClientInfo>>,
     /// When the data was saved last, Unix seconds. The data that a server starts with counts as
     /// saved then.
@@ -79,6 +79,8 @@ struct Running {
     dirty: Option<u64>,
     /// The client that waits for it.
     client: Option<Arc<ClientInfo>>,
+    /// The clients whose FLUSHALL waits for it.
+    flushers: Vec<Arc<ClientInfo>>,
 }
 
 impl Saves {
@@ -118,6 +120,7 @@ impl Saves {
         let since = time::monotonic();
         state.tried_at = Some(since);
         state.running = Some(Running {
+            flushers: std::mem::take(&mut state.flushers),
             since,
             is_background,
             is_scheduled,
@@ -189,7 +192,8 @@ impl Saves {
         let mut state = self.state.lock();
         state.flushers.extend(waiting.cloned());
         if let Some(running) = &mut state.running {
-            running.cancelled.store(true, Relaxed);
+            // Otherwise a stream of flushes could keep earlier clients waiting for ever.
+            running.cancelled.fetch_or(running.flushers.is_empty() || !has_rules, Relaxed);
             running.is_followed = has_rules;
         } else if has_rules {
             drop(state);
@@ -325,7 +329,7 @@ impl Saves {
     /// The snapshot under way has ended.
     fn end(&self, server: &Arc<Server>, outcome: std::result::Result<(), String>) {
         let mut state = self.state.lock();
-        let Some(running) = state.running.take() else { return };
+        let Some(mut running) = state.running.take() else { return };
         let is_cancelled = running.cancelled.load(Relaxed);
         match &outcome {
             Ok(()) => {
@@ -340,8 +344,10 @@ impl Saves {
             Err(_) => state.health = Health::Bad,
         }
         state.took = Some(time::monotonic().since(running.since) / 1000);
-        let flushers =
-            if running.is_followed { Vec::new() } else { std::mem::take(&mut state.flushers) };
+        let mut flushers = std::mem::take(&mut running.flushers);
+        if !running.is_followed {
+            flushers.append(&mut state.flushers);
+        }
         self.ended.notify_all();
         drop(state);
         match outcome {
@@ -356,7 +362,7 @@ impl Saves {
             self.begin(server, None);
         }
         server.persistence.note_disk(server);
-        // Their data is deleted, even if the snapshot has failed.
+        // Their data is deleted, even if the snapshot has failed or was cancelled.
         flushers.iter().for_each(|client| server.complete(client, Value::ok()));
         if let Some(client) = running.client {
             let answer = match outcome {
