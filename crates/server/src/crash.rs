@@ -77,6 +77,9 @@ extern "C" fn on_signal(number: c_int, info: *mut siginfo_t, _: *mut c_void) {
         // The instruction runs again, and faults again.
         // SAFETY: this action was installed before, for the same signal.
         (Cause::Fault(_), Some(former)) => _ = unsafe { sigaction(FATAL[at], &former) },
+        // The first process of a container is immune to signals that it sends itself.
+        // SAFETY: `_exit` is async-signal-safe, and has no preconditions.
+        _ if std::process::id() == 1 => unsafe { libc::_exit(128 + number) },
         _ => _ = raise(FATAL[at]),
     }
 }
