@@ -185,7 +185,9 @@ pub struct Runs {
 impl Runs {
     /// How often it has run since an earlier moment.
     pub fn since(self, before: Runs) -> u64 {
-        if self.resets == before.resets { self.calls - before.calls } else { self.calls }
+        // A change of role counts blocked calls from another thread, which can undo an increment.
+        let earlier = if self.resets == before.resets { before.calls } else { 0 };
+        self.calls.saturating_sub(earlier)
     }
 }
 
