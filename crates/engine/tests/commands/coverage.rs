@@ -48,6 +48,7 @@ const CALLS: &[(&str, &str)] = &[
     ("debug panic", "-ERR this DEBUG subcommand is not supported here"),
     ("debug segfault", "-ERR this DEBUG subcommand is not supported here"),
     ("client import-source off", "+OK"),
+    ("debug replybuffer resizing 0", "+OK"),
     ("debug pause-cron 1", "-ERR this DEBUG subcommand is not supported here"),
     ("publish c m", ":0"),
     ("spublish c m", ":0"),

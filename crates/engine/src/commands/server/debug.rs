@@ -240,6 +240,13 @@ pub(super) const DEBUG: Command = Command::new("debug", -2, container)
             "Tells replicas of a command that is not carried out here.",
             "command [argument ...]",
         ),
+        Command::new("replybuffer", 4, reply_buffer).flags(FLAGS).doc(
+            SERVER,
+            "7.0.0",
+            "O(1)",
+            "Does nothing: no timer resizes the buffers of replies.",
+            "RESIZING <0|1>",
+        ),
         Command::new("set-active-expire", 3, set_active_expire).flags(FLAGS).doc(
             SERVER,
             "1.0.0",
@@ -328,6 +335,8 @@ fn show_help(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
             "    NOFLUSH drops nothing; MERGE lets what was written win over what is there.",
             "REPLICATE <command> [<argument> ...]",
             "    Tells replicas of a command that is not carried out here: their data differs then.",
+            "REPLYBUFFER RESIZING (0|1)",
+            "    Does nothing: no timer resizes the buffers of replies.",
             "SEGFAULT",
             "    Ends the server as a bad memory access does.",
             "SET-ACTIVE-EXPIRE (0|1)",
@@ -400,6 +409,17 @@ fn slot_migration(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 fn pause_cron(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     check_allowed(cx)?;
     cx.defer(Task::Debug(DebugRequest::PauseCron(args.at(2) != b"0")))
+}
+
+/// Tests switch the resizing off so that an idle client's memory stays the same. Here it always
+/// does, since a buffer is given back as soon as it is sent.
+fn reply_buffer(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    check_allowed(cx)?;
+    if !args.is(2, "resizing") {
+        return Err(Fail::text("ERR only RESIZING is supported: reply buffers have no peak here"));
+    }
+    cx.reply.ok();
+    Ok(())
 }
 
 fn change_repl_id(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
