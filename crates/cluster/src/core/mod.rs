@@ -160,6 +160,10 @@ impl Cluster {
             }
             Event::WritesPaused { offset } => self.writes_paused(offset),
             Event::ConfigChanged(config) => {
+                if *config != *self.around.config() {
+                    // Clients of other nodes are to get a new name or address soon.
+                    self.around.want(Step::Announce);
+                }
                 self.around.set_config(*config);
                 self.apply_own_config();
                 self.around.changed();
