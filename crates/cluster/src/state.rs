@@ -85,7 +85,11 @@ impl StateTracker {
         if new_state == ClusterState::Ok && failing && primary && too_soon {
             return;
         }
+        let is_new = new_state != self.state;
         self.enter(new_state, around);
+        if let Some(why) = explain(new_state).filter(|_| is_new && nodes.voters() > 0) {
+            around.log(LogLevel::Warning, format!("Cluster is currently down: {why}"));
+        }
     }
 
     fn enter(&mut self, new_state: ClusterState, around: &mut Surroundings) {
@@ -109,6 +113,20 @@ impl StateTracker {
             self.in_minority = Some(around.now());
             self.enter(ClusterState::Fail(FailReason::Settling), around);
         }
+    }
+}
+
+/// The reason of a failure for the log. Valkey's tests look for some of these words.
+fn explain(state: ClusterState) -> Option<&'static str> {
+    match state {
+        ClusterState::Fail(FailReason::Coverage) => Some(
+            "At least one hash slot is not served by any available node. With \
+             'cluster-require-full-coverage no' the other slots would be served.",
+        ),
+        ClusterState::Fail(FailReason::Minority) => {
+            Some("This node is in a minority partition: it does not hear most of the primaries.")
+        }
+        ClusterState::Ok | ClusterState::Fail(FailReason::Settling) => None,
     }
 }
 

@@ -60,11 +60,16 @@ impl<'s> Deletion<'s> {
     pub(super) fn add(&mut self, slots: &SlotSet) {
         let keyspace = &self.server.engine.keyspace;
         let waiting: SlotSet = self.untold.iter().copied().collect();
+        let before = self.untold.len();
         for slot in slots.iter() {
             self.slots.insert(slot);
             if !waiting.contains(slot) && keyspace.peek_len(slot) > 0 {
                 self.untold.push_back(slot);
             }
+        }
+        if let Some(first) = self.untold.get(before) {
+            let more = self.untold.len() - before - 1;
+            tracing::info!("Deleting keys in dirty slot {first} and {more} more: not served here");
         }
     }
 
