@@ -63,7 +63,7 @@ pub(crate) fn section(
 ) -> Vec<Gossip> {
     let worth_telling = |node: &&Node| {
         !node.is_unproven()
-            && node.address.ip.is_some()
+            && (node.address.ip.is_some() || node.has_failed())
             && !node.is_suspected()
             && (node.link.is_some() || !node.slots.is_empty())
             && Some(node.id) != receiver
@@ -73,8 +73,7 @@ pub(crate) fn section(
         true => choose(nodes, around.rng(), wanted, worth_telling),
         false => choose_from_all(nodes, around.rng(), wanted, worth_telling),
     };
-    let is_told = |node: &&Node| !node.is_unproven() && node.address.ip.is_some();
-    chosen.extend(nodes.suspected().filter(is_told));
+    chosen.extend(nodes.suspected().filter(|node| !node.is_unproven()));
     let (config, now) = (around.config(), around.clocks());
     chosen.into_iter().map(|node| entry(node, config, now)).collect()
 }

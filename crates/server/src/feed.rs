@@ -21,7 +21,7 @@ use tessera_replication::{
     Framing, OTHER_HISTORY, ReplicaSession, SessionEffect, SessionEvent, SessionState,
     SyncPermission,
 };
-use tessera_slot::{Millis, Offset};
+use tessera_slot::{Millis, NodeId, Offset};
 
 /// Bytes sent to one replica in one turn, so that its stream does not keep clients waiting.
 const TURN_BYTES: usize = 4 << 20;
@@ -279,8 +279,8 @@ pub(crate) fn command(
     let args: Vec<&[u8]> = command[1..].iter().map(Vec::as_slice).collect();
     let event = match command[0].to_ascii_lowercase().as_slice() {
         b"replconf" => SessionEvent::Replconf(&args),
-        b"psync" => SessionEvent::Psync(&args, permission(server)),
-        _ => SessionEvent::Sync(permission(server)),
+        b"psync" => SessionEvent::Psync(&args, permission(server, feed.session.node_id())),
+        _ => SessionEvent::Sync(permission(server, feed.session.node_id())),
     };
     let mut effects = Vec::new();
     feed.session.handle(now, event, &mut effects);
@@ -289,9 +289,14 @@ pub(crate) fn command(
     }
 }
 
-fn permission(server: &Server) -> SyncPermission {
+/// `replica`: the replica's name in its cluster, if it has told one.
+fn permission(server: &Server, replica: Option<NodeId>) -> SyncPermission {
     if server.handover.is_in_progress() {
         return SyncPermission::FailingOver;
+    }
+    let named = server.cluster.as_ref().zip(replica);
+    if named.is_some_and(|(cluster, replica)| cluster.may_be_mistaken_by(replica)) {
+        return SyncPermission::Mistaken;
     }
     let withholds = server.cluster.as_ref().is_some_and(|cluster| cluster.withholds_data());
     if server.follow.is_link_usable() && !withholds {

@@ -148,4 +148,13 @@ impl Cluster {
     pub fn withholds_data(&self) -> bool {
         self.lost_data.withholds_data(&self.nodes)
     }
+
+    /// Whether a replica of this name may mean another node, which had this address before.
+    ///
+    /// A node that has lost its disk comes back under a new name, without slots. The replicas of
+    /// its former self must not get its empty data, since one of them is to take over.
+    pub fn may_be_mistaken_by(&self, replica: NodeId) -> bool {
+        let me = self.nodes.me();
+        me.is_primary() && me.slots.is_empty() && !self.has_replica(replica)
+    }
 }

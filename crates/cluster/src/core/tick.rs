@@ -134,10 +134,18 @@ impl Cluster {
     /// Pings a node that has not answered for a while, and judges its silence.
     fn watch(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get(id) else { return };
-        if node.in_handshake() || node.address.ip.is_none() {
+        if node.in_handshake() {
             return;
         }
-        let now = self.around.now();
+        let (now, timeout) = (self.around.now(), self.around.config().node_timeout);
+        if node.address.ip.is_none() {
+            // Another node has its address, so it cannot be pinged. If it lives, it pings us.
+            let silent_for = now.since(node.data_received.unwrap_or(node.created));
+            if silent_for > timeout && self.attention.may_suspect(now) {
+                self.suspect(id, false);
+            }
+            return;
+        }
         let pong_age = node.pong_received.map_or(u64::MAX, |pong| now.since(pong));
         if node.ping_sent.is_none() && pong_age > self.ping_interval(node) {
             self.ping(id);
@@ -146,7 +154,6 @@ impl Cluster {
         self.introduce_again(id);
         let Some(node) = self.nodes.get(id) else { return };
         let link = node.link.and_then(|link| self.links.get(link));
-        let timeout = self.around.config().node_timeout;
         match silence_of(node, link, &self.attention, (now, timeout)) {
             Silence::No => {}
             Silence::Reconnect => {

@@ -32,6 +32,8 @@ pub enum SyncPermission {
     OwnLinkDown,
     /// It is handing over to a replica.
     FailingOver,
+    /// The replica is a node of a cluster, and may mean another node that had this address.
+    Mistaken,
 }
 
 /// How the payload's end is made known.
@@ -299,6 +301,11 @@ impl ReplicaSession {
         self.timeout_ms = timeout_ms;
     }
 
+    /// The replica's name in its cluster, if it has told one.
+    pub fn node_id(&self) -> Option<NodeId> {
+        self.announced.node_id
+    }
+
     /// The replica as INFO shows it; `None` while the connection is no replica.
     pub fn status(&self, now: Millis) -> Option<SessionStatus> {
         Some(SessionStatus {
@@ -520,6 +527,9 @@ fn permit(permission: SyncPermission, effects: &mut Vec<SessionEffect>) -> bool 
         SyncPermission::Granted => return true,
         SyncPermission::OwnLinkDown => "Can't SYNC while not connected with my master",
         SyncPermission::FailingOver => "Can't SYNC while failing over",
+        SyncPermission::Mistaken => {
+            "Can't SYNC: I have no slots, and do not know you as my replica"
+        }
     };
     send(effects, format!("-NOMASTERLINK {why_not}\r\n"));
     false

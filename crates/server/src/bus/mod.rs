@@ -170,6 +170,11 @@ impl ClusterHandle {
         self.core.lock().withholds_data()
     }
 
+    /// Whether a replica of this name may mean another node, which had this address before.
+    pub(crate) fn may_be_mistaken_by(&self, replica: NodeId) -> bool {
+        self.core.lock().may_be_mistaken_by(replica)
+    }
+
     /// Lets the core take an event; the control thread does what follows.
     pub(crate) fn event(&self, event: Event) {
         self.event_of(|| event);

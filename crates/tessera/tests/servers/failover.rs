@@ -96,6 +96,24 @@ fn a_primary_that_restarts_at_once_does_not_empty_its_replica() {
 }
 
 #[test]
+fn a_primary_whose_address_a_new_node_has_taken_is_replaced_with_its_keys() {
+    // Given: keys on a primary and its replica. Nobody is suspected before the node timeout.
+    let mut cluster = Cluster::start(&["cluster-fast-failover no", "cluster-node-timeout 2000"]);
+    let shard = cluster.shards().swap_remove(0);
+    let tag = tag_in(&shard.ranges);
+    write_keys(shard.primary, &tag, "kept");
+
+    // When the primary comes back at once without its disk, and so under a new name.
+    cluster.nodes.kill(shard.primary).expect("it runs");
+    std::fs::remove_file(cluster.dir_of(shard.primary).join("nodes.conf")).expect("it is there");
+    cluster.nodes.restart(shard.primary).expect("it starts");
+
+    // Then the replica takes over, and has not synchronised with the empty node.
+    let (serving, _) = await_writable(&shard.replicas, &tag);
+    assert_eq!(missing(serving, &tag, "kept"), 0);
+}
+
+#[test]
 fn a_cluster_whose_nodes_all_restart_serves_without_its_data() {
     let mut cluster = Cluster::start(&[]);
     let ports = cluster.ports();
