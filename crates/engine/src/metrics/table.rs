@@ -175,8 +175,8 @@ pub(crate) const MEMORY: Metrics = &[
     }),
     Metric::bytes(
         "mem_not_counted_for_evict",
-        "Bytes for replicas that are behind, for which no keys are evicted.",
-        |source| Whole(extra_history(source)),
+        "Bytes for replicas, snapshots and slot migrations, for which no keys are evicted.",
+        |source| Whole(source.engine.uncounted_memory()),
     )
     .exported("mem_not_counted_for_eviction_bytes"),
     Metric::bytes("mem_replication_backlog", "Bytes of history kept for replicas.", |source| {

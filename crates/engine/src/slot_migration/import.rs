@@ -14,9 +14,9 @@ use tessera_slot::{Millis, Slot, SlotSet};
 /// The message of an import whose connection has ended.
 const LOST: &str = "Connection lost to source";
 /// The message of an import of a primary that has become a replica.
-const DEMOTED: &str = "I was demoted to a replica";
+const DEMOTED: &str = "A failover occurred during slot import: this node is a replica now";
 /// The message of an import that was another node's, whom this one has replaced.
-const PROMOTED: &str = "A failover occurred during the import";
+const PROMOTED: &str = "A failover occurred during slot import";
 /// The message of an import whose keys a client has deleted.
 const FLUSHED: &str = "Data was flushed";
 

@@ -34,7 +34,7 @@ use hold::HeldSlots;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use tessera_cluster::RoutingView;
 use tessera_slot::{Millis, Slot, SlotSet};
 
@@ -49,6 +49,8 @@ pub struct SlotMigrations {
     /// slots are set.
     dropping: Mutex<SlotSet>,
     pub(crate) held: HeldSlots,
+    /// The bytes of the buffers in which data waits for targets.
+    pub export_buffers: AtomicU64,
     /// DEBUG SLOTMIGRATION PREVENT-PAUSE: no source holds writes back.
     pub prevents_pause: AtomicBool,
     /// DEBUG SLOTMIGRATION PREVENT-FAILOVER: no target claims slots.

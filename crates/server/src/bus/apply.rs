@@ -237,13 +237,7 @@ impl Applier {
                 engine.redirect_blocked(thread);
             }
             Effect::DropKeys(_) => unreachable!("it is done in steps"),
-            Effect::DropAllKeys => {
-                let mut world = engine.keyspace.enter_exclusive();
-                let flushed = world.flush(None);
-                engine.tell_flushed(&mut world);
-                drop(world);
-                engine.keyspace.discards().flushed(flushed);
-            }
+            Effect::DropAllKeys => self.drop_all_keys(),
             Effect::Follow { host, port, from_elsewhere, .. } => {
                 crate::host::follow(&self.server, Some(Primary { host: host.to_string(), port }));
                 self.server.follow.set_other_data(from_elsewhere);
@@ -275,6 +269,20 @@ impl Applier {
             | Effect::Published { .. }
             | Effect::Log { .. } => unreachable!("the control thread keeps it"),
         }
+    }
+
+    /// Empties a replica that has just become a primary without a shard. Its files follow, or a
+    /// restart would bring the keys back.
+    fn drop_all_keys(&self) {
+        let (server, engine) = (&self.server, &self.server.engine);
+        let mut world = engine.keyspace.enter_exclusive();
+        let flushed = world.flush(None);
+        engine.tell_flushed(&mut world);
+        engine.log.append_control(&["FLUSHALL"]);
+        engine.end_inherited_imports(|_| false, &SlotSet::FULL);
+        server.persistence.saves.note_flushed(server, None);
+        drop(world);
+        engine.keyspace.discards().flushed(flushed);
     }
 
     /// Looks whether it is known by now what became of imports that this primary has inherited.

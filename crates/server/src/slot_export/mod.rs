@@ -14,6 +14,7 @@
 //! Not here: what the target does (`tessera_engine`), who owns a slot (`tessera_cluster`).
 
 mod brake;
+mod uncounted;
 mod wire;
 
 use crate::excess::Excess;
@@ -40,6 +41,7 @@ use tessera_engine::{
 };
 use tessera_log::Reader;
 use tessera_slot::{Millis, NodeId, Offset};
+use uncounted::Uncounted;
 use wire::Wire;
 
 /// The most migrations from this node at a time.
@@ -178,6 +180,8 @@ struct Export<'a> {
     /// Writes are held back since then, in microseconds, and the history has to be sent up to here.
     hold: Option<(SlotHold, u64)>,
     drains_to: Option<Offset>,
+    /// The last field, so that it is dropped after the buffers.
+    uncounted: Uncounted<'a>,
 }
 
 impl<'a> Export<'a> {
@@ -205,6 +209,7 @@ impl<'a> Export<'a> {
             brake: Some(Brake::new(&server.engine, job)),
             hold: None,
             drains_to: None,
+            uncounted: Uncounted::new(&server.engine.slot_migrations.export_buffers),
         }
     }
 
@@ -414,10 +419,12 @@ impl<'a> Export<'a> {
                 break;
             }
             let len = bytes.len();
+            self.uncounted.reserve(&mut self.writes, len);
             filter.take(bytes, &mut self.writes).map_err(|why| why.to_string())?;
             reader.advance(len);
         }
         let pending = self.writes.len() as u64 + reader.lag();
+        self.uncounted.set(self.writes.capacity() + self.wire.as_ref().map_or(0, Wire::room));
         self.job.set_remaining(self.lag());
         self.restrain(pending)
     }
@@ -462,6 +469,7 @@ impl<'a> Export<'a> {
     /// Gives the connection what was read of the history.
     fn pass_on(&mut self) {
         if let Some(wire) = self.wire.as_mut().filter(|wire| wire.unsent() < AHEAD) {
+            self.uncounted.reserve(wire.out(), self.writes.len());
             wire.out().append(&mut self.writes);
         }
     }

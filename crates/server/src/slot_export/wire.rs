@@ -64,6 +64,11 @@ impl Wire {
         self.out.len() - self.sent
     }
 
+    /// The bytes that its buffer has allocated.
+    pub(super) fn room(&self) -> usize {
+        self.out.capacity()
+    }
+
     /// Where whole commands are appended, which leave with the next turns.
     pub(super) fn out(&mut self) -> &mut Vec<u8> {
         // A slow target never lets the buffer run empty.

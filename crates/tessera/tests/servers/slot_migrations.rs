@@ -7,6 +7,7 @@ use crate::common::server::Server;
 use crate::common::values::fill;
 use crate::common::wire::{Answer, Wire, field_of};
 use crate::common::{eventually, valkey_server};
+use rustix::process::Signal;
 
 pub(crate) const CLUSTER: [&str; 8] = [
     "--cluster-enabled",
@@ -224,6 +225,45 @@ pub(crate) fn begun() -> (tempfile::TempDir, [Server; 2]) {
     await_state(nodes[0].port, "waiting-to-pause");
     await_keys(nodes[1].port, 3, 100);
     (temp, nodes)
+}
+
+#[test]
+fn no_keys_are_evicted_for_writes_that_wait_for_the_target() {
+    let (_temp, [source, target]) = begun();
+    let used: u64 = field_of(&source.say("INFO memory").text(), "used_memory").parse().unwrap();
+    let limit = used + (20 << 20);
+    let line = format!("CONFIG SET maxmemory-policy allkeys-random maxmemory {limit}");
+    assert_eq!(source.say(&line).text(), "OK");
+
+    // When 50 MB are written to one key, and the target takes nothing.
+    target.signal(Signal::STOP);
+    let (mut wire, value) = (source.wire(), "x".repeat(50_000));
+    let key = format!("{{{}}}:0", tag_in(&[(3, 3)]));
+    (0..1000).for_each(|_| assert_eq!(wire.ask(&["SET", &key, &value]).text(), "OK"));
+    target.signal(Signal::CONT);
+    assert_eq!(keys_in(source.port, 3), 100);
+}
+
+#[test]
+fn a_replica_that_leaves_its_primary_ends_the_import_that_it_has_heard_of() {
+    let (temp, [source, target]) = begun();
+    let replica = Server::tessera(temp.path(), &[&CLUSTER[..], &["--appendonly", "yes"]].concat());
+    replica.say(&format!("CLUSTER MEET 127.0.0.1 {}", target.port));
+    await_well(&[&source, &target, &replica]);
+    replicate(&replica, &target);
+    await_state(replica.port, "occurring-on-primary");
+    eventually("its file has the keys", || {
+        let info = replica.say("INFO persistence").text();
+        let is_done = |name| field_of(&info, name) == "0";
+        let names = ["aof_rewrite_in_progress", "aof_rewrite_scheduled"];
+        if names.into_iter().all(is_done) { Ok(()) } else { Err(info) }
+    });
+
+    assert_eq!(replica.say("CLUSTER REPLICATE NO ONE").text(), "OK");
+    await_state(replica.port, "failed");
+    assert_eq!(keys_in(replica.port, 3), 0);
+    assert_eq!(replica.say("DEBUG LOADAOF").text(), "OK");
+    assert_eq!(keys_in(replica.port, 3), 0, "its file has brought them back");
 }
 
 #[test]

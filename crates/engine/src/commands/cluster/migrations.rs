@@ -350,7 +350,7 @@ fn establish(cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let (source, name, slots) = parse_establish(args)?;
     let view = routing(cx)?;
     if view.myself().role != ViewRole::Primary {
-        return Err(Fail::text("ERR Target node is not a primary"));
+        return Err(Fail::text("ERR Slot migration can only be used on primary nodes"));
     }
     if view.node(source).is_none() {
         return Err(Fail::text("ERR Target node does not know the source node"));
@@ -359,11 +359,7 @@ fn establish(cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     if !slots.iter().all(owns) {
         return Err(Fail::text("ERR Target node does not agree about current slot ownership"));
     }
-    if check_open_slots(cx).is_err() {
-        return Err(Fail::text(
-            "ERR A slot on the target node is being manually imported or migrated",
-        ));
-    }
+    check_open_slots(cx)?;
     if cx.engine.slot_migrations.busy_slot(Operation::Import, &slots).is_some() {
         return Err(Fail::text(
             "ERR Slot is already being imported on the target by a different migration",
