@@ -251,8 +251,10 @@ impl<'a> Replay<'a> {
         'a: 'k,
     {
         self.commands += 1;
-        // Said to replicas. What this node knew of slots is in nodes.conf.
-        if args.is(0, "ping") || args.is(0, "replconf") || args.is(0, "cluster") {
+        // Said to replicas. What this node knew of slots is in nodes.conf. Only the end of an
+        // import counts, since the base may tell of that import.
+        let ends_import = || args.len() > 2 && args.is(1, "syncslots") && args.is(2, "finish");
+        if args.is(0, "ping") || args.is(0, "replconf") || args.is(0, "cluster") && !ends_import() {
             return Ok(());
         }
         if prepared.command.is_none() {

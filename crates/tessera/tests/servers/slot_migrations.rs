@@ -264,6 +264,7 @@ fn a_replica_that_leaves_its_primary_ends_the_import_that_it_has_heard_of() {
     assert_eq!(keys_in(replica.port, 3), 0);
     assert_eq!(replica.say("DEBUG LOADAOF").text(), "OK");
     assert_eq!(keys_in(replica.port, 3), 0, "its file has brought them back");
+    assert_eq!(field(replica.port, "state"), "failed");
 }
 
 #[test]
