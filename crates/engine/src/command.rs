@@ -326,6 +326,8 @@ pub enum Role {
     AtOnce,
     /// ASKING: holds for the next command, which does not take it back.
     Asking,
+    /// SELECT: the commands behind it in a transaction have their keys in another database.
+    Select,
     /// EVAL and the like: run a script, which calls other commands.
     Script(ScriptBy),
     /// MIGRATE: takes keys of slots that are on the move, which of them are here or not.

@@ -4,6 +4,7 @@
 //! Not here: the table of slots (`Routing`, which the host gives), and the redirection of clients
 //! outside cluster mode (`to_primary.rs`).
 
+use crate::arguments::int32;
 use crate::command::{Command, Flags, Role};
 use crate::db::{Db, Hashes, Key};
 use crate::{Args, Engine, Fail, Mode, Session};
@@ -81,6 +82,10 @@ impl Engine {
         if is_open && calls.iter().all(|call| call.command.role == Role::Migrate) {
             return None;
         }
+        // Databases move one after the other: a key could be put where that is over already.
+        if is_open && crosses_databases(db, calls) {
+            return Some(try_again());
+        }
         let state = match state {
             SlotState::Remote { .. } if session.readonly && !flags.has(Flags::WRITE) => {
                 routing.replicated_state(slot)
@@ -89,13 +94,9 @@ impl Engine {
         };
         match state {
             SlotState::Served => None,
-            SlotState::Migrating { to } => match presence(db, calls) {
-                Presence { missing: 0, .. } => None,
-                Presence { found: 0, .. } => {
-                    routing.ask(slot, to, session.info.way()).map(Fail::text)
-                }
-                _ => Some(try_again()),
-            },
+            SlotState::Migrating { to } => {
+                presence(db, calls).at_source(|| routing.ask(slot, to, session.info.way()))
+            }
             SlotState::Importing { .. } => {
                 if !session.asking && !flags.has(Flags::ASKING) {
                     return moved();
@@ -163,21 +164,61 @@ struct Presence {
     are_several: bool,
 }
 
+impl Presence {
+    /// The refusal of a node that the slot leaves. `ask` gives the redirection to the target.
+    fn at_source(self, ask: impl FnOnce() -> Option<String>) -> Option<Fail> {
+        match self {
+            Presence { missing: 0, .. } => None,
+            Presence { found: 0, .. } => ask().map(Fail::text),
+            _ => Some(try_again()),
+        }
+    }
+}
+
 fn presence(db: &mut Db<'_, '_>, calls: &[Call<'_>]) -> Presence {
     let (mut presence, mut first) = (Presence::default(), None);
-    let are_channels = |call: &&Call<'_>| call.command.flags.has(Flags::PUBSUB);
-    for &Call { command, args, hashes, .. } in calls.iter().filter(|call| !are_channels(call)) {
+    let home = db.index;
+    for (index, &Call { command, args, hashes, .. }) in with_databases(db, calls) {
+        if command.flags.has(Flags::PUBSUB) {
+            continue;
+        }
+        db.index = index;
         let positions = command.keys.positions(args).unwrap_or_default();
         for (at, &hash) in positions.into_iter().zip(hashes) {
             let bytes = args.at(at);
-            presence.are_several |= *first.get_or_insert(bytes) != bytes;
+            presence.are_several |= *first.get_or_insert((index, bytes)) != (index, bytes);
             match db.peek(Key { bytes, hash }) {
                 Some(_) => presence.found += 1,
                 None => presence.missing += 1,
             }
         }
     }
+    db.index = home;
     presence
+}
+
+/// Each call with the database in which it will run: a transaction may have SELECT among them.
+fn with_databases<'c, 'a>(
+    db: &Db<'_, '_>,
+    calls: &'c [Call<'a>],
+) -> impl Iterator<Item = (usize, &'c Call<'a>)> + use<'c, 'a> {
+    let (mut index, count) = (db.index, db.keyspace.databases());
+    calls.iter().map(move |call| {
+        if call.command.role == Role::Select {
+            let chosen = int32(call.args.at(1)).ok().and_then(|index| usize::try_from(index).ok());
+            index = chosen.filter(|&chosen| chosen < count).unwrap_or(index);
+        }
+        (index, call)
+    })
+}
+
+/// Whether one of the calls is a COPY or MOVE into another database.
+fn crosses_databases(db: &Db<'_, '_>, calls: &[Call<'_>]) -> bool {
+    with_databases(db, calls).any(|(index, call)| {
+        call.command.flags.has(Flags::OTHER_DATABASE)
+            && crate::commands::destination(call.command, call.args)
+                .is_some_and(|(to, _)| to != index && to < db.keyspace.databases())
+    })
 }
 
 pub(crate) fn cross_slot() -> Fail {

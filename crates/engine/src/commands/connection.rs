@@ -34,13 +34,16 @@ pub(super) const COMMANDS: &[Command] = &[
         "Answers the message it was given.",
         "message",
     ),
-    Command::new("select", 2, select).flags(Flags::LOADING.or(Flags::STALE).or(Flags::FAST)).doc(
-        Group::Connection,
-        "1.0.0",
-        "O(1)",
-        "Chooses the database of the connection.",
-        "index",
-    ),
+    Command::new("select", 2, select)
+        .flags(Flags::LOADING.or(Flags::STALE).or(Flags::FAST))
+        .role(Role::Select)
+        .doc(
+            Group::Connection,
+            "1.0.0",
+            "O(1)",
+            "Chooses the database of the connection.",
+            "index",
+        ),
     Command::new("quit", -1, quit)
         .role(Role::AtOnce)
         .flags(ALWAYS.or(Flags::ALLOW_BUSY).or(Flags::NO_AUTH).or(Flags::IN_PUBSUB))

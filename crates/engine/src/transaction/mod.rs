@@ -61,6 +61,8 @@ pub(crate) struct Transaction {
     memory: usize,
     /// A command could not be queued: EXEC refuses.
     is_broken: bool,
+    /// SELECT is among the commands.
+    selects: bool,
     /// Properties that some of the commands have, and those that all have.
     some: Flags,
     all: Flags,
@@ -72,6 +74,7 @@ impl Transaction {
             queue: Vec::with_capacity(USUAL_LENGTH),
             memory: 0,
             is_broken: false,
+            selects: false,
             some: Flags::NONE,
             all: Flags::LOADING.or(Flags::STALE),
         }

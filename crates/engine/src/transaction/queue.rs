@@ -8,6 +8,7 @@ use crate::redirect::Holds;
 use crate::{Args, Engine, Fail, Mode, Outcome, Session, Turn};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_resp::Reply;
+use tessera_slot::SlotState;
 use tessera_store::World;
 
 /// Whether a command is barred from transactions: by its flag, or because the server carries it out
@@ -88,6 +89,7 @@ impl Engine {
         }
         let flags = self.flags_of(command, args);
         if let Some(transaction) = &mut session.transaction {
+            transaction.selects |= command.role == Role::Select;
             transaction.push(command, prepared, args, flags);
         }
         session.note_queue();
@@ -111,6 +113,14 @@ impl Engine {
         }
         let locks = self.lock(world, turn, prepared.first, command, args)?;
         let mut db = self.db(turn, session, self.mode(), locks, command.flags);
+        // Behind a SELECT only EXEC can tell whether the keys of a slot on the move are here.
+        if session.transaction.as_ref().is_some_and(|transaction| transaction.selects)
+            && let Some(slot) = db.hashes.first().map(|hash| hash.slot())
+            && let SlotState::Migrating { .. } | SlotState::Importing { .. } =
+                db.locks.guard(slot).state()
+        {
+            return Ok(());
+        }
         self.redirect(&mut db, session, command, args, Holds::Await).map_or(Ok(()), Err)
     }
 }

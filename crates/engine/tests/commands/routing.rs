@@ -73,7 +73,9 @@ fn hear_primaries(cluster: &mut Cluster, me: u8, now: Now) {
 
 /// A client of node `me`, whose slots are as the cluster core would have them.
 fn client_of(me: u8, after: u64) -> Client {
-    let client = Client::in_cluster();
+    let mut config = tessera_config::Config::default();
+    (config.cluster.enabled, config.cluster.databases) = (true, 2);
+    let client = Client::with(config);
     let routing = view(me, after);
     let mut world = client.engine.keyspace.enter(1);
     for slot in Slot::all() {
@@ -138,6 +140,35 @@ fn a_slot_that_migrates_serves_what_it_still_has() {
         (&format!("mget {tag}1 {tag}3"), try_again),
         (&format!("del {tag}3 {tag}2"), try_again),
         (&format!("get {tag}2"), "$1|b"),
+    ]);
+}
+
+#[test]
+fn a_transaction_on_a_migrating_slot_looks_for_keys_in_the_database_that_it_selects() {
+    let mut client = client_of(1, SETTLED);
+    let (slot, tag) = tag(0..8192);
+    client.expect(&[("select 1", "+OK"), (&format!("set {tag}1 one"), "+OK"), ("select 0", "+OK")]);
+    client.expect(&[(&format!("set {tag}0 zero"), "+OK")]);
+    set_state(&client, slot, SlotState::Migrating { to: id(2) });
+    let ask = format!("-ASK {slot} 127.0.0.1:7002");
+    for (key, answer) in [(0, ask.as_str()), (1, "*2|+OK|:4")] {
+        let append = format!("append {tag}{key} x");
+        client.expect(&[("multi", "+OK"), ("select 1", "+QUEUED"), (&append, "+QUEUED")]);
+        client.expect(&[("exec", answer)]);
+    }
+}
+
+#[test]
+fn no_key_changes_its_database_while_its_slot_moves() {
+    let mut client = client_of(1, SETTLED);
+    let (slot, tag) = tag(0..8192);
+    client.expect(&[(&format!("mset {tag}1 a {tag}2 b"), "+OK")]);
+    set_state(&client, slot, SlotState::Migrating { to: id(2) });
+    let try_again = "-TRYAGAIN Multiple keys request during rehashing of slot";
+    client.expect(&[
+        (&format!("move {tag}1 1"), try_again),
+        (&format!("copy {tag}1 {tag}2 db 1"), try_again),
+        (&format!("copy {tag}1 {tag}2 db 0 replace"), ":1"),
     ]);
 }
 
