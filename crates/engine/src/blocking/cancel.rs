@@ -5,6 +5,7 @@
 
 use super::{Answer, Waiter};
 use crate::chores::Chore;
+use crate::command::Flags;
 use crate::stats::bump;
 use crate::{ClientInfo, Engine, Fail, Session, ThreadStats};
 use std::cell::Cell;
@@ -33,6 +34,12 @@ impl Waiter {
         let counters = &stats.by_command[index as usize];
         bump(&counters.calls, 1);
         bump(&counters.failed, u64::from(reply.buf.starts_with(b"-")));
+    }
+
+    /// Whether a replica may serve it: the client has said READONLY, and its command only reads.
+    fn suits_replica(&self) -> bool {
+        let writes = |index| crate::commands::entry(index).flags.has(Flags::WRITE);
+        self.readonly && !self.entry().is_none_or(writes)
     }
 
     /// The index of the command that waits. It is the client's last one.
@@ -122,11 +129,15 @@ impl Engine {
         }
     }
 
-    /// Ends all waiting, since this node has become a replica, which cannot serve what changes
-    /// keys.
+    /// Ends the waiting, since this node has become a replica, which cannot serve what changes
+    /// keys. READONLY readers in a cluster stay: [`Engine::redirect_blocked`] decides about them.
     pub fn unblock_all(&self, thread: usize) {
         let text = "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)";
-        self.end_where(thread, |_, _| Some(Ending::Closed(Fail::text(text))));
+        let is_cluster = self.host().routing().is_some();
+        self.end_where(thread, |_, waiter| {
+            let stays = is_cluster && waiter.suits_replica();
+            (!stays).then(|| Ending::Closed(Fail::text(text)))
+        });
     }
 
     /// Sends clients away that wait for keys of slots which this node does not serve any more. To
@@ -146,7 +157,7 @@ impl Engine {
             };
             let SlotState::Remote { .. } = guard.state() else { return None };
             // The routing view follows the slot's state. Until then it would name this very node.
-            if routing.is_mine(slot) || waiter.readonly && routing.is_replicated_here(slot) {
+            if routing.is_mine(slot) || waiter.suits_replica() && routing.is_replicated_here(slot) {
                 return None;
             }
             let unserved = "CLUSTERDOWN Hash slot not served";

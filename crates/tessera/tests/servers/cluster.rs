@@ -318,3 +318,33 @@ fn a_cluster_client_reads_and_writes_through_everything() {
         }
     }
 }
+
+#[test]
+fn a_readonly_client_goes_on_waiting_for_a_stream_when_its_primary_becomes_a_replica() {
+    // Given: two READONLY clients that wait at a primary, one to read and one to write.
+    let mut cluster = Cluster::start(&[]);
+    let shard = cluster.shards().swap_remove(0);
+    let (old, new, key) = (shard.primary, shard.replicas[0], tag_in(&shard.ranges));
+    let lines = [format!("XREAD BLOCK 0 STREAMS {key} 0"), format!("BLPOP {key} 0")];
+    let [mut reading, mut popping] = lines.map(|line| {
+        let mut wire = Wire::connect(old).expect("it runs");
+        assert_eq!(wire.say("READONLY").text(), "OK");
+        wire.send(format!("{line}\r\n").as_bytes()).expect("it is connected");
+        wire
+    });
+    eventually("both wait", || {
+        let count = Wire::connect(old).expect("it runs").info("clients", "blocked_clients");
+        if count == "2" { Ok(()) } else { Err(count) }
+    });
+
+    // When the replica takes over.
+    let mut heir = Wire::connect(new).expect("it runs");
+    assert_eq!(heir.say("CLUSTER FAILOVER").text(), "OK");
+    cluster.await_replica_of(old, new);
+
+    // Then the writer is redirected, and the reader gets what the new primary is given.
+    let answer = popping.answer().expect("it is answered");
+    assert!(answer.is_error("MOVED"), "{answer:?}");
+    assert_eq!(heir.say(&format!("XADD {key} 1-1 field value")).text(), "1-1");
+    assert_eq!(reading.answer().expect("it is answered").array()[0].array()[0].text(), key);
+}
