@@ -239,7 +239,9 @@ fn hand_slots_over(server: &Server, cluster: &ClusterHandle) -> bool {
         let (ip, port) = replica.endpoint();
         let named = replica.status.node_id.filter(|&id| cluster.has_replica(id));
         // Replicas before Valkey 9 do not say their name.
-        named.or_else(|| cluster.replica_at(ip.parse().ok()?, port))
+        let id = named.or_else(|| cluster.replica_at(ip.parse().ok()?, port))?;
+        // A barred replica would ignore the request, and writes would wait for nothing.
+        (!cluster.is_barred(id)).then_some(id)
     });
     let Some(heir) = heir.map(|id| id.to_string()) else { return false };
     tracing::info!("Perform auto failover to replica {heir} on shutdown.");

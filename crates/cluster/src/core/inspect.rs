@@ -100,6 +100,11 @@ impl Cluster {
         self.nodes.replicas_of(self.id()).any(|node| node.id == id)
     }
 
+    /// Whether a node takes over only on an operator's command (`cluster-replica-no-failover`).
+    pub fn is_barred(&self, id: NodeId) -> bool {
+        self.nodes.get(id).is_some_and(|node| node.no_failover)
+    }
+
     /// This node's replica whose clients' port is at this address.
     pub fn replica_at(&self, ip: IpAddr, port: u16) -> Option<NodeId> {
         let mut replicas = self.nodes.replicas_of(self.id());

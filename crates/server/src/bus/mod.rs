@@ -152,6 +152,11 @@ impl ClusterHandle {
         self.core.lock().has_replica(id)
     }
 
+    /// Whether a node takes over only on an operator's command.
+    pub(crate) fn is_barred(&self, id: NodeId) -> bool {
+        self.core.lock().is_barred(id)
+    }
+
     /// The name of this node's replica whose clients' port is at this address.
     pub(crate) fn replica_at(&self, ip: IpAddr, port: u16) -> Option<NodeId> {
         self.core.lock().replica_at(ip, port)

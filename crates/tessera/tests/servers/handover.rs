@@ -166,3 +166,20 @@ fn a_primary_of_a_cluster_that_is_told_to_end_hands_its_slots_over_first() {
     let log = std::fs::read_to_string(cluster.log(new)).expect("it logs");
     assert!(log.contains("Forced failover primary request accepted"), "{log}");
 }
+
+#[test]
+fn a_primary_that_ends_passes_over_a_replica_that_may_not_take_over() {
+    // Given: a primary whose only replica is barred, and a long time limit for hand-overs.
+    let barred = "cluster-replica-no-failover yes";
+    let mut cluster = Cluster::start(&[barred, "cluster-manual-failover-timeout 600000"]);
+    let old = cluster.shards()[0].primary;
+
+    // When it is told to hand its slots over and end.
+    let mut wire = Wire::connect(old).expect("it runs");
+    wire.send(b"SHUTDOWN NOSAVE FAILOVER\r\n").expect("it is connected");
+
+    // Then it does not ask that replica, and does not wait for it.
+    assert!(wire.is_closed_by_peer());
+    let log = std::fs::read_to_string(cluster.log(old)).expect("it logs");
+    assert!(log.contains("No replica has taken over") && !log.contains("auto failover"), "{log}");
+}
