@@ -100,6 +100,10 @@ impl Links {
         self.refused.retain(|id| nodes.get(*id).is_some_and(|node| node.refusals.is_some()));
     }
 
+    pub(crate) fn reset_stats(&mut self) {
+        self.stats = Stats::default();
+    }
+
     pub(crate) fn stats(&self) -> &Stats {
         &self.stats
     }

@@ -410,6 +410,8 @@ pub trait Host: Send + Sync {
         client: &Arc<ClientInfo>,
         answer: crate::Answer,
     ) -> Option<crate::Answer>;
+    /// CONFIG RESETSTAT, for the counters that the engine does not keep. Slots may be locked.
+    fn reset_stats(&self) {}
     /// The view by which commands are routed; `None` outside cluster mode.
     fn routing(&self) -> Option<Arc<RoutingView>>;
     /// The cluster in numbers; `None` outside cluster mode. Called with no slot locked.

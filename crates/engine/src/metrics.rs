@@ -326,6 +326,7 @@ impl Engine {
         self.eviction.reset();
         self.keyspace.discards().reset_freed();
         self.scripts.evicted.store(0, Relaxed);
+        self.host().reset_stats();
     }
 }
 

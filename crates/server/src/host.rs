@@ -141,6 +141,12 @@ impl Host for ServerHost {
         }
     }
 
+    fn reset_stats(&self) {
+        if let Some(cluster) = &self.server().cluster {
+            cluster.reset_stats();
+        }
+    }
+
     fn routing(&self) -> Option<Arc<RoutingView>> {
         let server = self.server();
         server.cluster.as_ref()?.routing()

@@ -34,6 +34,11 @@ pub struct ClusterFigures {
 }
 
 impl Cluster {
+    /// Sets the counters of the bus to zero (CONFIG RESETSTAT).
+    pub fn reset_stats(&mut self) {
+        self.links.reset_stats();
+    }
+
     /// The cluster in numbers.
     pub fn figures(&self) -> ClusterFigures {
         let (mut fine, mut suspected, mut failed) = (0, 0, 0);

@@ -19,11 +19,12 @@ mod secret;
 mod strangers;
 
 use arc_swap::ArcSwapOption;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Acquire};
+use std::sync::atomic::Ordering::{Acquire, Release};
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use tessera_cluster::{
     Batch, CannotTake, ClientAddress, Cluster, ClusterConfig, ClusterFigures, ClusterState,
     CommandContext, Event, FailReason, LinkId, PreferredEndpoint, PrimaryLink, RoutingView,
@@ -91,6 +92,8 @@ pub(crate) struct ClusterHandle {
     /// missed.
     said: ArcSwapOption<RoutingView>,
     pulse: Pulse,
+    /// CONFIG RESETSTAT has come, and the core has not heard of it yet.
+    is_reset_due: AtomicBool,
 }
 
 impl ClusterHandle {
@@ -111,7 +114,23 @@ impl ClusterHandle {
             filter: Default::default(),
             said: ArcSwapOption::empty(),
             pulse: Pulse::default(),
+            is_reset_due: AtomicBool::new(false),
         }
+    }
+
+    /// Has the counters of the bus set to zero before they are used next. The caller may hold
+    /// slots, so it cannot lock the core.
+    pub(crate) fn reset_stats(&self) {
+        self.is_reset_due.store(true, Release);
+    }
+
+    /// Locks the core for a caller that counts packets or reads the counts.
+    fn counting_core(&self) -> MutexGuard<'_, Cluster> {
+        let mut core = self.core.lock();
+        if self.is_reset_due.swap(false, Acquire) {
+            core.reset_stats();
+        }
+        core
     }
 
     /// The view by which commands are routed.
@@ -139,7 +158,7 @@ impl ClusterHandle {
 
     /// The cluster in numbers.
     pub(crate) fn figures(&self) -> ClusterFigures {
-        self.core.lock().figures()
+        self.counting_core().figures()
     }
 
     /// This node's name.
@@ -187,7 +206,7 @@ impl ClusterHandle {
 
     /// Gives the core an event that is made while nobody else gives it one.
     pub(crate) fn event_of(&self, event: impl FnOnce() -> Event) {
-        let mut core = self.core.lock();
+        let mut core = self.counting_core();
         core.handle(crate::time::now(), event());
         self.hand_over(&mut core);
     }
@@ -351,7 +370,7 @@ impl ClusterHandle {
     ) -> Outcome {
         let view = KeyspaceView::new(engine, &self.unsent);
         let context = context(&view, client);
-        let mut core = self.core.lock();
+        let mut core = self.counting_core();
         let value = core.command(crate::time::now(), &context, argv);
         // An answer speaks of the core's state, which the node has only when all that led to it is
         // done: a client that is told `cluster_state:ok` may write at once. An administrator only

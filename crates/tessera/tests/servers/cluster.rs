@@ -348,3 +348,14 @@ fn a_readonly_client_goes_on_waiting_for_a_stream_when_its_primary_becomes_a_rep
     assert_eq!(heir.say(&format!("XADD {key} 1-1 field value")).text(), "1-1");
     assert_eq!(reading.answer().expect("it is answered").array()[0].array()[0].text(), key);
 }
+
+#[test]
+fn resetstat_sets_the_counters_of_the_bus_to_zero() {
+    let cluster = Cluster::start(&[]);
+    let mut wire = Wire::connect(cluster.ports()[0]).expect("it runs");
+    let published = |wire: &mut Wire| wire.say("CLUSTER INFO").text().contains("publish_sent");
+    wire.say("PUBLISH channel message");
+    eventually("it is sent", || if published(&mut wire) { Ok(()) } else { Err("not".to_owned()) });
+    assert_eq!(wire.say("CONFIG RESETSTAT").text(), "OK");
+    assert!(!published(&mut wire));
+}
