@@ -5,6 +5,7 @@ use crate::ClientAddress;
 use crate::bus::{Extension, Gossip, NodeFlags};
 use crate::gossip::address_in;
 use crate::node::{Health, Node, Role, ShardId, Source};
+use crate::surroundings::Step;
 use tessera_slot::NodeId;
 
 impl Cluster {
@@ -94,6 +95,10 @@ impl Cluster {
         if told && known != (&hostname, &human_name, &for_clients) {
             (node.hostname, node.human_name, node.for_clients) =
                 (hostname, human_name, for_clients);
+            if !node.slots.is_empty() {
+                // Redirections must name the address that CLUSTER SLOTS shows from now on.
+                self.around.want(Step::View);
+            }
             self.around.learned();
         }
         // A node that does not speak of shards is in its primary's.

@@ -426,3 +426,17 @@ fn a_repeated_request_for_a_failover_keeps_writes_paused() {
     let last = node.effects().into_iter().rfind(is_switch);
     assert!(matches!(last, Some(Effect::PauseWrites { .. })), "{last:?}");
 }
+
+#[test]
+fn redirections_name_an_owners_new_address_without_waiting_for_a_tick() {
+    let mut node = Node::from_conf(&three_shards(1));
+    let link = node.accept();
+    let (kind, gossip) = (PingKind::Ping, Vec::new());
+    let extensions = vec![Extension::ClientPort(6400)];
+    let peer = Header { message_flags: MessageFlags::EXT_DATA, ..header(2) };
+    node.receive(link, peer, Body::Ping { kind, gossip, extensions });
+
+    let view = node.cluster.routing_view().expect("it has started");
+    let moved = view.moved(Slot::from_low_bits(6000), Default::default());
+    assert_eq!(moved.as_deref(), Some("MOVED 6000 127.0.0.1:6400"));
+}
