@@ -48,11 +48,12 @@ impl Register<'_> {
             push(&mut line, format_args!(" {range}"));
         }
         if is_me {
-            for (slot, to) in self.open.migrating() {
-                push(&mut line, format_args!(" [{slot}->-{to}]"));
-            }
-            for (slot, from) in self.open.importing() {
-                push(&mut line, format_args!(" [{slot}-<-{from}]"));
+            let leaving = self.open.migrating().iter().map(|(slot, to)| (slot, "->-", to));
+            let coming = self.open.importing().iter().map(|(slot, from)| (slot, "-<-", from));
+            let mut open: Vec<_> = leaving.chain(coming).collect();
+            open.sort_by_key(|&(slot, ..)| slot);
+            for (slot, arrow, other) in open {
+                push(&mut line, format_args!(" [{slot}{arrow}{other}]"));
             }
         }
         line

@@ -440,3 +440,13 @@ fn redirections_name_an_owners_new_address_without_waiting_for_a_tick() {
     let moved = view.moved(Slot::from_low_bits(6000), Default::default());
     assert_eq!(moved.as_deref(), Some("MOVED 6000 127.0.0.1:6400"));
 }
+
+#[test]
+fn open_slots_are_listed_in_the_order_of_their_numbers() {
+    let mut node = Node::from_conf(&three_shards(2));
+    for line in [format!("6000 migrating {}", id(3)), format!("7 importing {}", id(1))] {
+        assert_eq!(node.command(&format!("setslot {line}")), Value::ok());
+    }
+    let nodes = text(node.command("nodes"));
+    assert!(nodes.contains(&format!(" [7-<-{}] [6000->-{}]", id(1), id(3))), "{nodes}");
+}
