@@ -223,8 +223,10 @@ impl Cluster {
                 self.membership().learn_own_ip(link, kind);
             }
             // The pong for a provisional claim has a verdict, so it follows the claim.
-            if !is_provisional {
-                self.send_ping(link, PingKind::Pong);
+            match (is_provisional, sender, kind) {
+                (true, _, _) => {}
+                (false, None, PingKind::Ping) => self.answer_stranger(link, header),
+                (false, _, _) => self.send_ping(link, PingKind::Pong),
             }
         }
         if let Some(id) = sender {

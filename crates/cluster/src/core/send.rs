@@ -3,7 +3,10 @@
 use super::Cluster;
 use crate::LinkId;
 use crate::attention::TICK;
-use crate::bus::{self, Body, Header, MessageFlags, Packet, PingKind, Publish};
+use crate::bus::{
+    self, Body, Extension, Header, MessageFlags, NodeFlags, Packet, PingKind, Publish,
+};
+use crate::forgotten::Forgotten;
 use crate::gossip;
 use crate::node::Node;
 use crate::surroundings::Step;
@@ -25,6 +28,30 @@ impl Cluster {
             }
             _ => Vec::new(),
         };
+        self.send_ping_of(link, kind, flags, extensions);
+    }
+
+    /// Answers the ping of a node that this one does not know. After CLUSTER RESET the others still
+    /// know this node, and only this answer tells them its new shard.
+    pub(super) fn answer_stranger(&mut self, link: LinkId, header: &Header) {
+        let mut extensions = Vec::new();
+        if header.message_flags.has(MessageFlags::EXT_DATA) {
+            let knows_clients = header.flags.has(NodeFlags::LIGHT_HEADERS);
+            let (me, now) = (self.nodes.me(), self.around.now());
+            extensions = gossip::extensions(me, &Forgotten::default(), now, knows_clients);
+        }
+        self.send_ping_of(link, PingKind::Pong, MessageFlags::default(), extensions);
+    }
+
+    fn send_ping_of(
+        &mut self,
+        link: LinkId,
+        kind: PingKind,
+        flags: MessageFlags,
+        extensions: Vec<Extension>,
+    ) {
+        let now = self.around.now();
+        let node = self.links.node_of(link);
         if kind == PingKind::Ping
             && let (LinkId::Outgoing(_), Some(node)) = (link, node)
             && let Some(node) = self.nodes.get_mut(node)

@@ -2,7 +2,9 @@
 
 use crate::common::{Node, header, id, sent, three_shards};
 use std::net::SocketAddr;
-use tessera_cluster::bus::{Body, Gossip, Header, NodeFlags, Packet, PingKind};
+use tessera_cluster::bus::{
+    Body, Extension, Gossip, Header, MessageFlags, NodeFlags, Packet, PingKind,
+};
 use tessera_cluster::{Batch, Effect, Event, LinkId, LogTopic};
 use tessera_slot::{Epoch, NodeId, SlotSet};
 
@@ -372,4 +374,21 @@ fn a_flood_of_guests_that_answer_waits_for_the_disk_only_a_few_times_a_second() 
         node.pass(1000);
         assert!(node.batches().iter().any(|batch| batch.save.is_some()), "the rest is saved later");
     }
+}
+
+#[test]
+fn a_replica_that_was_reset_tells_its_former_peers_of_a_new_shard() {
+    let mut node = Node::from_conf(&three_shards(4));
+    node.command("reset soft");
+    let link = node.accept();
+    let mut told_to = |message_flags| {
+        node.receive(link, Header { message_flags, ..header(1) }, ping(PingKind::Ping));
+        match sent(&node.effects()).pop() {
+            Some((_, Packet::Full(_, Body::Ping { extensions, .. }))) => extensions,
+            other => panic!("no pong: {other:?}"),
+        }
+    };
+    let told = told_to(MessageFlags::EXT_DATA);
+    assert!(matches!(told[..], [Extension::ShardId(shard)] if shard != id(0xA1)), "{told:?}");
+    assert_eq!(told_to(MessageFlags::default()), [], "this peer may not know extensions");
 }

@@ -111,6 +111,7 @@ pub(super) fn reset(cluster: &mut Cluster, context: &CommandContext<'_>, argv: &
     }
     cluster.manual.reset(&mut cluster.around);
     cluster.voting = Voting::default();
+    let was_replica = cluster.nodes.me().is_replica();
     cluster.ownership().reset();
     for id in cluster.nodes.other_ids() {
         cluster.remove_node(id);
@@ -118,6 +119,10 @@ pub(super) fn reset(cluster: &mut Cluster, context: &CommandContext<'_>, argv: &
     cluster.forgotten.clear();
     if hard {
         reset_identity(cluster);
+    } else if was_replica {
+        // With its old shard id, this node would be a second primary of that shard.
+        let shard = ShardId(cluster.around.rng().node_id());
+        cluster.nodes.set_shard(cluster.id(), shard);
     }
     cluster.around.changed_durably();
     ok()
