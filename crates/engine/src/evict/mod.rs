@@ -214,8 +214,11 @@ impl Engine {
         // between, it would seem to count, and keys would be evicted for it.
         let freed_later = self.keyspace.discards().pending_bytes().min(limit / FREED_LATER_PART);
         let clients = self.clients.memory().saturating_sub(client_memory_limit(&self.config()));
-        let uncounted = self.uncounted_memory() + (self.pubsub.memory() + clients) as u64;
-        let counted = (used_memory() as u64).saturating_sub(freed_later + uncounted);
+        let (others, before) = ((self.pubsub.memory() + clients) as u64, self.uncounted_memory());
+        let used = used_memory() as u64;
+        // It is also read afterwards, since a large buffer may have been allocated in between.
+        let uncounted = others + before.max(self.uncounted_memory());
+        let counted = used.saturating_sub(freed_later + uncounted);
         match counted.checked_sub(limit) {
             None | Some(0) => Usage::Within(limit.saturating_sub(counted)),
             Some(excess) => Usage::Over(excess),

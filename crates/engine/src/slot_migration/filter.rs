@@ -52,6 +52,13 @@ impl SlotFilter {
         }
     }
 
+    /// The most bytes that [`SlotFilter::take`] appends for `len` more bytes of the history. They
+    /// may complete an earlier command or transaction, and a SELECT may precede that.
+    pub fn most_output(&self, len: usize) -> usize {
+        const FRAMING: usize = 128;
+        len + self.input.len() + self.transaction.as_ref().map_or(0, Vec::len) + FRAMING
+    }
+
     /// Takes the next bytes of the history, and appends the commands that are to be passed on.
     ///
     /// # Errors

@@ -419,7 +419,7 @@ impl<'a> Export<'a> {
                 break;
             }
             let len = bytes.len();
-            self.uncounted.reserve(&mut self.writes, len);
+            self.uncounted.reserve(&mut self.writes, filter.most_output(len));
             filter.take(bytes, &mut self.writes).map_err(|why| why.to_string())?;
             reader.advance(len);
         }
