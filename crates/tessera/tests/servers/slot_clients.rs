@@ -149,19 +149,21 @@ fn one_command_moves_slots_to_several_targets() {
 
 #[test]
 fn a_flood_during_the_snapshot_is_slowed_down_and_the_migration_ends() {
-    // Given: a snapshot that takes a second, and room for a few writes.
+    // Given: a snapshot that lasts until a second after the first write, and room for few writes.
     let temp = tempfile::tempdir().expect("a directory");
     let [source, target] = &[(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
     join(&[source, target]);
     let (mut wire, list) = (source.wire(), key("list"));
     (0..100).for_each(|number| drop(wire.say(&format!("SET {list}:{number} x"))));
-    ok(source, "CONFIG SET rdb-key-save-delay 10000");
+    ok(source, "CONFIG SET rdb-key-save-delay 60000000");
     limit_output(source);
 
     // When a client writes as fast as it can until it is redirected.
     ok(source, &format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 3 NODE {}", id(target)));
     await_state(source.port, "snapshotting");
-    let (value, mut length) = ("x".repeat(20_000), 0);
+    let value = "x".repeat(20_000);
+    let mut length = wire.ask(&["RPUSH", &list, &value]).integer();
+    ok(source, "CONFIG SET rdb-key-save-delay 10000");
     while let Answer::Integer(now) = wire.ask(&["RPUSH", &list, &value]) {
         length = now;
         let pending: u64 = field(source.port, "remaining_repl_size").parse().expect("a number");
