@@ -122,6 +122,8 @@ pub struct ClientInfo {
     pub no_touch: AtomicBool,
     /// CLIENT IMPORT-SOURCE.
     pub(crate) import_source: AtomicBool,
+    /// It is the source of a slot migration.
+    pub(crate) brings_slots: AtomicBool,
     /// CLIENT CAPA redirect.
     pub(crate) takes_redirects: AtomicBool,
     /// READONLY.
@@ -230,6 +232,7 @@ impl ClientInfo {
             no_evict: AtomicBool::new(false),
             no_touch: AtomicBool::new(false),
             import_source: AtomicBool::new(false),
+            brings_slots: AtomicBool::new(false),
             takes_redirects: AtomicBool::new(false),
             readonly: AtomicBool::new(false),
             monitors: AtomicBool::new(false),
@@ -350,10 +353,8 @@ impl ClientInfo {
         if self.multi.load(Relaxed) >= 0 {
             flags.push('x');
         }
-        for (set, letter) in [(&self.blocked, 'b')] {
-            if set.load(Relaxed) {
-                flags.push(letter);
-            }
+        if self.blocked.load(Relaxed) {
+            flags.push('b');
         }
         let tracking = self.tracking.load(Relaxed);
         for (at, letter) in TRACKING_LETTERS.into_iter().enumerate() {
@@ -367,6 +368,7 @@ impl ClientInfo {
             (&self.no_evict, 'e'),
             (&self.no_touch, 'T'),
             (&self.import_source, 'I'),
+            (&self.brings_slots, 'i'),
         ] {
             if set.load(Relaxed) {
                 flags.push(letter);

@@ -7,6 +7,7 @@
 use super::{Operation, Phase, SlotMigration};
 use crate::{Engine, Fail, Mode, ReplyMode, Session};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use tessera_cluster::CannotTake;
 use tessera_resp::Reply;
 use tessera_slot::{Millis, Slot, SlotSet};
@@ -48,6 +49,7 @@ impl Engine {
         self.begin_task(&job)?;
         self.slot_migrations.add(&job);
         self.hide_moving();
+        session.info.brings_slots.store(true, Relaxed);
         session.import = Some(job);
         session.reply_mode = ReplyMode::Off;
         Ok(())
