@@ -14,6 +14,7 @@
 //! Not here: the source's connection and its reading of the history (`server`), who owns a slot
 //! (`cluster`), keys that move one by one (`migration`).
 
+mod catch_up;
 mod filter;
 mod hold;
 mod import;
@@ -21,6 +22,7 @@ mod job;
 mod source;
 mod task;
 
+pub(crate) use catch_up::CatchUp;
 pub use filter::{SlotFilter, Untold};
 pub use hold::SlotHold;
 pub use job::{Operation, Phase, SlotMigration, Status};

@@ -268,6 +268,37 @@ fn a_replica_that_leaves_its_primary_ends_the_import_that_it_has_heard_of() {
 }
 
 #[test]
+fn a_target_waits_for_a_replica_as_long_as_it_catches_up() {
+    // Given: a target whose replica acknowledges only what this test tells it to.
+    let temp = tempfile::tempdir().expect("a directory");
+    let [source, target] = &[(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
+    join(&[source, target]);
+    source.say(&format!("SET {{{}}} {}", tag_in(&[(3, 3)]), "x".repeat(10_000)));
+    let mut replica = target.wire();
+    replica.send(b"PSYNC ? -1\r\n").expect("sent");
+    let mut acknowledge = |offset: u64| {
+        replica.send(format!("REPLCONF ACK {offset}\r\n").as_bytes()).expect("sent");
+    };
+    eventually("the replica is online", || {
+        acknowledge(0);
+        let info = target.say("INFO replication").text();
+        if info.contains("state=online") { Ok(()) } else { Err(info) }
+    });
+
+    // When it takes twice as long as a replica may stand still, the slot stays.
+    source.say(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 3 NODE {}", id(target)));
+    await_keys(target.port, 3, 1);
+    for offset in 1..=40 {
+        acknowledge(offset);
+        std::thread::sleep(std::time::Duration::from_millis(100));
+    }
+    assert_eq!(field(target.port, "state"), "receiving-snapshot");
+
+    // And it moves when the replica stands still.
+    await_state(source.port, "success");
+}
+
+#[test]
 fn what_came_is_deleted_when_a_migration_ends_early() {
     let (_temp, [source, target]) = begun();
     let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3 3 NODE {}", id(&target));
@@ -585,6 +616,7 @@ fn an_import_has_a_thread_until_its_connection_is_killed() {
         establish(&mut wire, source);
         wire.send(format!("SET {{{}}} v\r\n", tag_in(&[(7, 7)])).as_bytes()).expect("sent");
         await_thread(true);
+        assert!(target.say("CLIENT LIST FLAGS i").text().starts_with(&format!("id={client} ")));
         assert_eq!(target.say(&format!("CLIENT KILL ID {client}")).integer(), 1);
         await_thread(false);
         await_state(target.port, "failed");

@@ -2,7 +2,7 @@
 //! nodes send, SYNCSLOTS.
 
 use super::{check_enabled, slots::slot};
-use crate::slot_migration::{GRANT_LASTS, Operation, Phase, SlotMigration};
+use crate::slot_migration::{CatchUp, GRANT_LASTS, Operation, Phase, SlotMigration};
 use crate::{Args, Cx, Db, Done, Fail, Level, Outcome, Park, Promise, SILENT};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -13,8 +13,6 @@ use tessera_store::{Busy, canonical_integer};
 /// How long this node's replicas may take to have the data of slots that it is about to claim, in
 /// milliseconds. Their clients' writes wait meanwhile.
 const REPLICAS_PATIENCE: u64 = 50;
-/// How long the replicas may take to have the snapshot, in milliseconds. No client waits for this.
-const SNAPSHOT_PATIENCE: u64 = 2000;
 
 /// Reads the ranges behind SLOTSRANGE, from the argument `at` on. Gives where they end.
 fn ranges(args: Args<'_>, mut at: usize) -> Result<(SlotSet, usize), Fail> {
@@ -252,16 +250,19 @@ pub(super) fn syncslots(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> 
     job.acknowledge(cx.now);
     match (*word, job.phase()) {
         ("ack", phase) => {
+            say(cx, "ACK");
             if phase == Phase::WaitingForAck {
                 job.enter(Phase::ReceivingSnapshot, cx.now);
+            } else if phase == Phase::ReceivingSnapshot {
+                request_pause_if_due(cx, &job);
             }
-            say(cx, "ACK");
         }
         ("snapshot-eof", Phase::WaitingForAck | Phase::ReceivingSnapshot) => {
-            if !awaits_replicas(cx, SNAPSHOT_PATIENCE) {
-                job.enter(Phase::WaitingForPaused, cx.now);
-                cx.engine.host().expect_slots(&job);
-                say(cx, "REQUEST-PAUSE");
+            let (end, replication) = (cx.engine.log.offset(), cx.engine.host().replication());
+            job.catch_up.lock().get_or_insert(CatchUp::new(end, &replication, cx.now));
+            // Slower replicas are looked at with each ACK, so that the source's writes go on.
+            if !awaits_replicas(cx, CatchUp::PATIENCE) {
+                request_pause_if_due(cx, &job);
             }
         }
         ("paused", Phase::WaitingForPaused) => {
@@ -274,6 +275,17 @@ pub(super) fn syncslots(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> 
         _ => return Err(Fail::text("ERR the source is out of step")),
     }
     Ok(())
+}
+
+/// Asks the source to hold writes back, if the snapshot has ended and no replica is awaited.
+fn request_pause_if_due(cx: &mut Cx<'_>, job: &Arc<SlotMigration>) {
+    let replication = cx.engine.host().replication();
+    let ended = job.catch_up.lock().take_if(|wait| wait.is_over(&replication, cx.now));
+    if ended.is_some() {
+        job.enter(Phase::WaitingForPaused, cx.now);
+        cx.engine.host().expect_slots(job);
+        say(cx, "REQUEST-PAUSE");
+    }
 }
 
 /// Sends a command back to the source, whose own commands are not answered.
