@@ -43,7 +43,7 @@ impl Mode {
     pub(crate) const SCRIPT_BUSY: Mode = Mode(4096);
     /// Keys are on their way to another server, and must not change meanwhile.
     pub(crate) const HOLDS_KEYS: Mode = Mode(8192);
-    /// Some user may not do everything.
+    /// Some user is or was restricted.
     pub(crate) const RESTRICTED: Mode = Mode(16_384);
     /// The data of a full synchronisation is being loaded beside the old data, which is served
     /// still (`repl-diskless-load swapdb`).

@@ -5,8 +5,8 @@
 //! place of the old one, so that every command sees one of them whole.
 //!
 //! Commands are checked when they come ([`access`]), again in EXEC, and when a script calls them.
-//! [`Mode::RESTRICTED`] says that somebody may not do everything: as long as nobody is restricted,
-//! a command pays for none of this.
+//! [`Mode::RESTRICTED`] says that some user is or was restricted. Until then a command pays for
+//! none of this.
 //!
 //! Deliberately not here: files (the host reads and writes them; [`lines`] is their text), and the
 //! commands (`commands/server/acl.rs`).
@@ -265,7 +265,6 @@ impl Engine {
                 deleted += 1;
             }
         }
-        self.note_restrictions(&accounts);
         deleted
     }
 
@@ -302,8 +301,11 @@ impl Engine {
         self.acl.default.user.load().takes_any_password
     }
 
+    /// The mode is never taken back: a client of a deleted user may still run a script or a batch.
     fn note_restrictions(&self, accounts: &Accounts) {
         let is_free = |account: &Arc<Account>| account.is_unrestricted.load(Relaxed);
-        self.set_mode(Mode::RESTRICTED, !accounts.values().all(is_free));
+        if !accounts.values().all(is_free) {
+            self.set_mode(Mode::RESTRICTED, true);
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::common::eventually;
 use crate::common::server::{Server, run_to_end, start};
-use crate::common::wire::{Answer, Wire};
+use crate::common::wire::{Answer, Wire, command};
 use std::path::Path;
 
 fn ok(wire: &mut Wire, line: &str) {
@@ -95,6 +95,31 @@ fn a_rule_that_cannot_be_stops_the_start() {
         assert!(text.contains(reason), "{lines}: {text}");
         assert!(!text.contains(">p") && !text.contains("<p"), "a password is shown: {text}");
     }
+}
+
+#[test]
+fn a_script_gains_no_rights_when_its_user_is_deleted() {
+    // Given: the only restricted user runs a script that tries a forbidden write again and again.
+    let (_temp, server) = start(&["--busy-reply-threshold", "10"]);
+    let (mut admin, mut user) = (server.wire(), server.wire());
+    ok(&mut admin, "ACL SETUSER app on nopass ~own +eval +set");
+    ok(&mut user, "AUTH app x");
+    let script = "repeat until not redis.pcall('set', ARGV[1], 1).err";
+    user.send(&command(&["EVAL", script, "1", "own", "foreign"])).expect("sent");
+    let tries = |admin: &mut Wire| admin.info("stats", "acl_access_denied_key").parse::<u64>();
+    let mut await_tries = |count| {
+        eventually("the script is denied", || match tries(&mut admin) {
+            Ok(tries) if tries > count => Ok(tries),
+            other => Err(format!("{other:?}")),
+        })
+    };
+    await_tries(0);
+
+    // When the user is deleted, the script is still denied.
+    assert_eq!(server.say("ACL DELUSER app").integer(), 1);
+    let before = await_tries(0);
+    await_tries(before + 100);
+    ok(&mut admin, "SCRIPT KILL");
 }
 
 #[test]
