@@ -1,6 +1,7 @@
 //! The commands that a selector allows: one bit for each entry of the command table, and the rules
 //! that have led there, which is what people are shown.
 
+use super::selector::has_spaces;
 use super::user::Fault;
 use crate::Args;
 use crate::command::{Categories, Command};
@@ -89,6 +90,10 @@ impl AllowedCommands {
         // The part after the bar is not a known subcommand.
         let (name, arg) = name.rsplit_once('|').ok_or(Fault::UnknownCommand)?;
         let (index, command) = commands::entry_named(name).ok_or(Fault::UnknownCommand)?;
+        // The rule must stay one word of the ACL file.
+        if has_spaces(arg.as_bytes()) {
+            return Err(Fault::Syntax);
+        }
         if command.name == commands::FREE && !arg.is_empty() {
             return Ok(());
         }

@@ -98,6 +98,16 @@ fn a_rule_that_cannot_be_stops_the_start() {
 }
 
 #[test]
+fn names_and_rules_that_a_file_cannot_hold_are_refused() {
+    let (_temp, server) = start(&[]);
+    let mut admin = server.wire();
+    for [name, rule] in [["", "on"], ["app", "+select|0\nuser evil on"], ["app", "+select|a b"]] {
+        assert!(admin.ask(&["ACL", "SETUSER", name, rule]).is_error("ERR"), "{name} {rule}");
+    }
+    assert_eq!(names(&mut admin), ["default"]);
+}
+
+#[test]
 fn a_script_gains_no_rights_when_its_user_is_deleted() {
     // Given: the only restricted user runs a script that tries a forbidden write again and again.
     let (_temp, server) = start(&["--busy-reply-threshold", "10"]);

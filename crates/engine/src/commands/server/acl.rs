@@ -193,6 +193,9 @@ fn deluser(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 }
 
 fn setuser(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    if args.at(2).is_empty() {
+        return Err(Fail::text("ERR Usernames can't be empty"));
+    }
     if !crate::acl::is_name(args.at(2)) {
         return Err(Fail::text("ERR Usernames can't contain spaces or null characters"));
     }
