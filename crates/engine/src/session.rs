@@ -28,6 +28,8 @@ pub struct Session {
     pub(crate) account: Option<Arc<crate::acl::Account>>,
     /// The account's user, as the last command found it.
     pub(crate) user: crate::acl::CachedUser,
+    /// Until then the logins in its transactions are refused untried, Unix ms.
+    pub(crate) barred_until: tessera_slot::Millis,
     /// READONLY: a replica may answer reads of its primary's slots.
     pub readonly: bool,
     /// ASKING: the next command may use a slot that is being imported.
@@ -89,6 +91,7 @@ impl Session {
             authenticated,
             account: None,
             user: Default::default(),
+            barred_until: tessera_slot::Millis(0),
             readonly: false,
             asking: false,
             is_told: None,

@@ -110,7 +110,7 @@ pub(crate) struct Acl {
 /// The time between the answers to wrong passwords, of all clients, in milliseconds.
 const BETWEEN_REFUSALS: u64 = 10;
 /// The longest time after which a wrong password is answered, in milliseconds.
-const LATEST_REFUSAL: u64 = 1000;
+pub(crate) const LATEST_REFUSAL: u64 = 1000;
 
 impl Acl {
     /// The default user alone, who may do everything, with the password of the configuration.
@@ -161,6 +161,11 @@ impl Acl {
     }
 }
 
+/// The answer to a login that is refused.
+pub(crate) fn wrong_password() -> Fail {
+    Fail::text("WRONGPASS invalid username-password pair or user is disabled.")
+}
+
 /// Whether new users may use all channels.
 pub(crate) fn has_all_channels(config: &Config) -> bool {
     config.general.acl_pubsub_default == AclPubsubDefault::AllChannels
@@ -183,14 +188,13 @@ impl Engine {
         name: &[u8],
         password: &[u8],
     ) -> Result<(), Fail> {
-        let wrong = Fail::text("WRONGPASS invalid username-password pair or user is disabled.");
         let Some(account) = self.acl.get(name) else {
             // It takes as long as with a name that exists.
             User::unrestricted(&Secret::default()).accepts(password);
-            return Err(wrong);
+            return Err(wrong_password());
         };
         if !account.user.load().accepts(password) || !self.act_for(session, account) {
-            return Err(wrong);
+            return Err(wrong_password());
         }
         Ok(())
     }

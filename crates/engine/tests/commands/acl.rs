@@ -305,6 +305,20 @@ fn wrong_passwords_are_answered_one_after_another() {
 }
 
 #[test]
+fn a_transaction_cannot_try_many_passwords() {
+    for (wrong, user) in [(3, "$4|boss"), (200, "$3|app")] {
+        let mut admin = Client::new();
+        admin.run("acl setuser boss on >secret +@all");
+        let mut app = login(&mut admin, "app", "+multi +exec +acl|whoami");
+        app.run("multi");
+        (0..wrong).for_each(|_| app.expect(&[("auth boss wrong", "+QUEUED")]));
+        app.run("auth boss secret");
+        app.run("exec");
+        app.expect(&[("acl whoami", user), ("auth boss secret", "+OK")]);
+    }
+}
+
+#[test]
 fn the_default_user_can_be_closed() {
     let mut admin = Client::new();
     let mut boss = login(&mut admin, "boss", "~* &* +@all");

@@ -1,7 +1,7 @@
 //! The client's identity and protocol: AUTH, HELLO, RESET.
 
 use super::{ALWAYS, set_protocol};
-use crate::acl::DEFAULT;
+use crate::acl::{DEFAULT, LATEST_REFUSAL, wrong_password};
 use crate::arguments::integer;
 use crate::command::{Command, Flags, Group, Role};
 use crate::commands::server;
@@ -47,7 +47,11 @@ fn is_login(args: Args<'_>, at: usize) -> bool {
 /// # Errors
 /// The name or password is wrong.
 fn authenticate(cx: &mut Cx<'_>, command: &[u8], user: &[u8], password: &[u8]) -> Done {
-    cx.engine.authenticate(cx.session, user, password).inspect_err(|_| {
+    let outcome = match !cx.may_block && cx.now < cx.session.barred_until {
+        true => Err(wrong_password()),
+        false => cx.engine.authenticate(cx.session, user, password),
+    };
+    outcome.inspect_err(|_| {
         cx.engine.note_failed_login(cx.session, cx.stats, (command, user), cx.now);
     })
 }
@@ -69,6 +73,10 @@ impl Blocked for Refusal {
 /// Answers a wrong name or password: the sooner after others, the later.
 fn refuse(cx: &mut Cx<'_>, fail: Fail) -> Done {
     let delay = cx.engine.acl.delay_of_refusal(cx.now);
+    // A transaction cannot wait. So its client may not try again while it would have waited.
+    if !cx.may_block && delay == LATEST_REFUSAL && cx.now >= cx.session.barred_until {
+        cx.session.barred_until = cx.now.plus(delay);
+    }
     if delay == 0 || !cx.may_block {
         return Err(fail);
     }
