@@ -25,11 +25,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tessera_config::{Config, Directive, Effect};
-use tessera_engine::{ConfigChange, Mode};
+use tessera_engine::{ConfigChange, Engine, Mode};
 use tessera_store::assert_unlocked;
 
 /// How long the thread that accepts may take to close a socket on which nobody listens any more.
 const CLOSING: Duration = Duration::from_millis(50);
+
+/// How long a change that needs the world alone waits for scripts, in microseconds.
+const SCRIPTS_PATIENCE: u64 = 1_000_000;
 
 /// The doors whose sockets follow `bind`.
 const DOORS: [Door; 4] = [Door::Tcp, Door::Tls, Door::Administration, Door::Monitoring];
@@ -121,6 +124,7 @@ impl Change {
             Effect::AppendOnly => {
                 if config.persistence.appendonly {
                     aof_directory(config)?;
+                    await_scripts(&self.server.engine)?;
                 }
             }
             Effect::Read
@@ -331,6 +335,19 @@ fn aof_directory(config: &Config) -> Result<(), String> {
         }
         _ => Ok(()),
     }
+}
+
+/// Waits for the scripts that run now. One without an end would stop this thread in
+/// [`Change::commit`], and with it each later CONFIG SET and change of users.
+fn await_scripts(engine: &Engine) -> Result<(), String> {
+    let asked = engine.host().clock_us();
+    while engine.slow_script_since().is_some_and(|begun| begun <= asked) {
+        if engine.host().clock_us() - asked > SCRIPTS_PATIENCE {
+            return Err("a slow script is running. Try again when it has ended".to_owned());
+        }
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    Ok(())
 }
 
 /// Binds sockets. A port that a CONFIG SET before this one has freed may be taken for a moment yet.

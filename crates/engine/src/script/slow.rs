@@ -209,6 +209,11 @@ impl Engine {
         self.busy_error(what).is_some()
     }
 
+    /// When the oldest slow script began, in microseconds of the monotonic clock.
+    pub fn slow_script_since(&self) -> Option<u64> {
+        self.scripts.slow.first().map(|script| script.begun)
+    }
+
     /// Microseconds after which a script is an obstacle that others are told of.
     pub(super) fn busy_limit(&self) -> u64 {
         match self.config().general.busy_reply_threshold {

@@ -69,6 +69,9 @@ fn an_administrator_is_answered_while_all_threads_are_busy() {
         if clients.matches(" cmd=eval ").count() == 2 { Ok(()) } else { Err(clients) }
     });
     look_around(&mut admin);
+    let refused = Wire::connect(port).expect("it listens").say("CONFIG SET appendonly yes").text();
+    assert!(refused.contains("a slow script is running"), "{refused}");
+    look_around(&mut admin);
     // Then they can end them.
     eventually("all scripts are killed", || {
         let killed = admin.say("SCRIPT KILL");
