@@ -317,10 +317,16 @@ fn give_to_group(path: &Path, name: &str) -> Result<()> {
     if name.is_empty() {
         return Ok(());
     }
+    Ok(nix::unistd::chown(path, None, Some(group_id(name)?))?)
+}
+
+/// The id of the system's group of this name.
+///
+/// # Errors
+/// If there is none.
+pub(crate) fn group_id(name: &str) -> Result<nix::unistd::Gid> {
     let group = nix::unistd::Group::from_name(name)?;
-    let group = group.with_context(|| format!("there is no group '{name}'"))?;
-    nix::unistd::chown(path, None, Some(group.gid))?;
-    Ok(())
+    Ok(group.with_context(|| format!("there is no group '{name}'"))?.gid)
 }
 
 /// Accepts what waits at a listener, at most `limit` connections. There are to be at most `most`

@@ -5,7 +5,7 @@
 //! file below it. What the file names is looked at as a start would do it: directories,
 //! certificates and users.
 //!
-//! Not here: whether ports are free. This is known when the server starts.
+//! Not here: whether addresses exist and ports are free. This is known when the server starts.
 
 use crate::information::Information;
 use crate::start::{default_config, read_include};
@@ -109,6 +109,17 @@ fn beyond_the_text(checked: &Checked) -> Vec<ParseError> {
     if let Err(error) = crate::tls::prepare(&config) {
         refuse(culprit_of_tls(&config), error.into());
     }
+    let network = &config.network;
+    if !network.unixsocket.is_empty() {
+        if network.admin_socket == network.unixsocket {
+            refuse("admin-socket", anyhow::Error::msg("'unixsocket' uses this path already"));
+        }
+        if !network.unixsocketgroup.is_empty()
+            && let Err(error) = crate::accept::group_id(&network.unixsocketgroup)
+        {
+            refuse("unixsocketgroup", error);
+        }
+    }
     if config.cluster.enabled && crate::bus::cluster_config(&config).bus_port() == 0 {
         let why = "the bus port would be too high: it is the port plus 10000 unless 'cluster-port' is set";
         refuse("port", anyhow::Error::msg(why));
@@ -126,6 +137,9 @@ fn missing_directories(checked: &Checked) -> Vec<ParseError> {
     ];
     let nodes = cluster.enabled.then_some(("cluster-config-file", &cluster.config_file));
     let faults = files.into_iter().chain(nodes).filter_map(|(directive, path)| {
+        if Path::new(path).is_dir() {
+            return Some(checked.refused(directive, format!("{path} is a directory")));
+        }
         let folder = Path::new(path).parent().filter(|folder| !folder.as_os_str().is_empty());
         let missing = folder.filter(|folder| !folder.is_dir())?;
         Some(checked.refused(directive, format!("there is no directory {}", missing.display())))
