@@ -405,7 +405,11 @@ impl SlotSource {
                 self.answer_time = now.since(self.said);
                 self.is_answered = true;
             }
-            TargetWord::RequestPause => self.wants_pause = Some(now),
+            TargetWord::RequestPause => {
+                self.wants_pause = Some(now);
+                // Earlier answers say nothing of the writes that have followed the snapshot.
+                self.answer_time = u64::MAX;
+            }
             TargetWord::RequestFailover => self.wants_slots = true,
         }
         Ok(())

@@ -45,20 +45,25 @@ impl Fixture {
         let mut fixture = Fixture::replicating();
         fixture.view.majority_answered = Some(fixture.view.now);
         fixture.pass(1);
-        let asked = fixture.hear(TargetWord::RequestPause);
-        assert_eq!(asked, [Enter(Phase::WaitingToPause), AskVoters]);
+        assert_eq!(fixture.get_ready(), [AskVoters]);
         fixture
     }
 
     /// The target may claim the slots.
     fn granted() -> Fixture {
         let mut fixture = Fixture::replicating();
-        let paused = fixture.hear(TargetWord::RequestPause);
-        assert_eq!(paused, [Enter(Phase::WaitingToPause), Hold]);
+        assert_eq!(fixture.get_ready(), [Hold]);
         assert_eq!(fixture.tell(SourceEvent::Drained), [Say("PAUSED"), Enter(Phase::Paused)]);
         let granted = fixture.hear(TargetWord::RequestFailover);
         assert_eq!(granted, [Say("FAILOVER-GRANTED"), Enter(Phase::Granted)]);
         fixture
+    }
+
+    /// The target asks for the pause, and then shows that it has run all writes.
+    fn get_ready(&mut self) -> Vec<SourceOrder> {
+        let asked = self.hear(TargetWord::RequestPause);
+        assert_eq!(asked, [Enter(Phase::WaitingToPause), Say("ACK")]);
+        self.hear(TargetWord::Ack)
     }
 
     fn tell(&mut self, event: SourceEvent) -> Vec<SourceOrder> {
@@ -157,7 +162,7 @@ fn before_the_grant_whatever_goes_wrong_ends_it_at_once() {
         assert_eq!(trouble(&mut Fixture::replicating()), [End(end)]);
     }
     let mut fixture = Fixture::replicating();
-    fixture.hear(TargetWord::RequestPause);
+    fixture.get_ready();
     assert_eq!(fixture.pass(5000), []);
     assert_eq!(fixture.pass(1), [End(SourceEnd::failed(UNPAUSED))], "writes have waited too long");
 }
@@ -198,7 +203,7 @@ fn after_the_grant_writes_wait_until_it_is_known_who_has_the_slots() {
 #[test]
 fn an_older_answer_says_nothing_about_the_grant() {
     let mut fixture = Fixture::replicating();
-    fixture.hear(TargetWord::RequestPause);
+    fixture.get_ready();
     fixture.tell(SourceEvent::Drained);
     fixture.view.now = fixture.view.now.plus(SAY_EVERY);
     let asked = fixture.hear(TargetWord::RequestFailover);
