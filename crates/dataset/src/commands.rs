@@ -30,8 +30,10 @@ use tessera_store::Value;
 
 /// Elements that one command adds, as elsewhere.
 const ELEMENTS: usize = 64;
-/// Bytes that are collected before they are written. Clients may wait for the core meanwhile
-/// (`tessera-bench moving`).
+/// Bytes that are collected before they are written. Each portion of a migration costs system calls
+/// and wake-ups on both nodes, and smaller ones raise the clients' p99 (`tessera-bench moving`).
+const PORTION: usize = 64 << 10;
+/// Bytes after which an MSET ends, and after which progress is told.
 const CHUNK: usize = 8 << 10;
 /// The fields of a hash that have not been deleted are written, expired or not: the history says
 /// when they go.
@@ -71,7 +73,8 @@ pub fn translate(
 ) -> Result<u64, TranslateError> {
     let limits = Limits { string: LONGEST_STRING };
     let mut reader = Reader::new(input, limits).map_err(LoadError::from)?;
-    let mut out = Commands { bytes: Vec::with_capacity(2 * CHUNK), pairs: Pairs::default(), write };
+    let mut out =
+        Commands { bytes: Vec::with_capacity(PORTION + 2 * CHUNK), pairs: Pairs::default(), write };
     let (mut keys, mut told) = (0, 0);
     let mut divided: Option<Divided> = None;
     loop {
@@ -198,7 +201,7 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
     /// Ends the MSET that is being collected, and writes the commands if they are enough.
     fn end_command(&mut self) -> IoResult<()> {
         self.pairs.move_to(&mut self.bytes);
-        if self.bytes.len() >= CHUNK { self.flush() } else { Ok(()) }
+        if self.bytes.len() >= PORTION { self.flush() } else { Ok(()) }
     }
 
     /// Makes a string as a part of an MSET.
