@@ -381,6 +381,11 @@ pub trait Host: Send + Sync {
         may_wait: bool,
         reply: &mut Reply,
     ) -> Outcome;
+    /// This thread's CLUSTER commands are one change until [`Host::end_slot_edits`]. Other threads
+    /// that need the cluster core wait meanwhile. Called with the world alone and no slot locked.
+    fn begin_slot_edits(&self) {}
+    /// Lets the commands since [`Host::begin_slot_edits`] take effect.
+    fn end_slot_edits(&self) {}
     /// At how many replicas CLUSTER SETSLOT must be known before it is carried out here, and how
     /// long they may take, in milliseconds (0: any time). `None`: no replica would understand it.
     ///

@@ -110,6 +110,18 @@ impl Host for ServerHost {
         cluster.command(&server.engine, client, &argv, may_wait, reply)
     }
 
+    fn begin_slot_edits(&self) {
+        if let Some(cluster) = &self.server().cluster {
+            cluster.begin_slot_edits();
+        }
+    }
+
+    fn end_slot_edits(&self) {
+        if let Some(cluster) = &self.server().cluster {
+            cluster.end_slot_edits();
+        }
+    }
+
     fn replicas_for_setslot(
         &self,
         client: &Arc<ClientInfo>,

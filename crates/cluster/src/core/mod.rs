@@ -194,8 +194,9 @@ impl Cluster {
         next.max(self.around.now().plus(1))
     }
 
-    /// Takes the steps that the call has made necessary, then closes the batch.
-    fn settle(&mut self) {
+    /// Takes the steps that a call has made necessary, then closes the batch. Every call but
+    /// [`Cluster::command_unsettled`] ends so by itself.
+    pub fn settle(&mut self) {
         if self.around.take_wanted(Step::Election) {
             self.run_election();
         }

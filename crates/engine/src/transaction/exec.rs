@@ -1,6 +1,7 @@
 //! EXEC.
 
 use super::scripts::Savepoint;
+use super::slot_edits::SlotEdits;
 use super::{Queued, Transaction};
 use crate::acl::{Context, DeniedCall};
 use crate::args::OwnedArgs;
@@ -386,7 +387,7 @@ impl Engine {
         let own_name = session.info.last_command.load(Relaxed);
         reply.array(plan.len());
         let mut before = (turn.beside.stopwatch.ticks)();
-        let mut plan = plan.into_iter();
+        let (mut plan, mut edits) = (plan.into_iter(), None);
         while let Some((queued, keys)) = plan.next() {
             let start = reply.buf.len();
             let allowed = self.check_queued(session, turn, queued, own_name);
@@ -399,6 +400,7 @@ impl Engine {
                     continue;
                 }
             };
+            SlotEdits::before(&mut edits, self.host(), queued.command);
             let entry = (queued.command, queued.index);
             let hashes = &turn.hashes[keys];
             db.hashes = Hashes::Found(hashes);

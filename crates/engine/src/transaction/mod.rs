@@ -15,6 +15,7 @@
 mod exec;
 mod queue;
 mod scripts;
+mod slot_edits;
 mod watch;
 
 pub(crate) use exec::aborted;

@@ -7,6 +7,7 @@
 
 mod apply;
 mod control;
+mod core_lock;
 mod deletion;
 mod file;
 mod filter;
@@ -37,6 +38,7 @@ use tessera_slot::{Millis, NodeId, Slot, SlotSet};
 use tokio::sync::Notify;
 
 pub(crate) use control::Control;
+use core_lock::CoreLock;
 pub(crate) use file::NodesFile;
 use pulse::Pulse;
 
@@ -71,7 +73,7 @@ struct Queue {
 /// The cluster core, and the way to the control thread.
 pub(crate) struct ClusterHandle {
     /// The core. A thread that has changed it moves its batches into `work` before it unlocks it.
-    core: Mutex<Cluster>,
+    core: CoreLock,
     /// Where the bus listens, from the start on.
     bus_port: u16,
     /// In the order in which they are to be carried out; locked after `core`.
@@ -104,7 +106,7 @@ impl ClusterHandle {
         }
         ClusterHandle {
             bus_port: core.bus_port(),
-            core: Mutex::new(core),
+            core: CoreLock::new(core),
             work: Mutex::new(Queue { waiting: work, under_way: false }),
             applying: AtomicUsize::new(0),
             wake: Notify::new(),
@@ -371,7 +373,10 @@ impl ClusterHandle {
         let view = KeyspaceView::new(engine, &self.unsent);
         let context = context(&view, client);
         let mut core = self.counting_core();
-        let value = core.command(crate::time::now(), &context, argv);
+        let value = match self.core.is_reserved() {
+            true => core.command_unsettled(crate::time::now(), &context, argv),
+            false => core.command(crate::time::now(), &context, argv),
+        };
         // An answer speaks of the core's state, which the node has only when all that led to it is
         // done: a client that is told `cluster_state:ok` may write at once. An administrator only
         // waits for what they have ordered: the node may have halted, for want of room on the disk.
@@ -388,6 +393,18 @@ impl ClusterHandle {
         drop(core);
         self.wake.notify_one();
         Outcome::Wait(Park::Elsewhere)
+    }
+
+    /// This thread's subcommands are one change from now on, until [`Self::end_slot_edits`].
+    pub(crate) fn begin_slot_edits(&self) {
+        self.core.reserve();
+    }
+
+    /// Lets the subcommands since [`Self::begin_slot_edits`] take effect.
+    pub(crate) fn end_slot_edits(&self) {
+        let mut core = self.core.release();
+        core.settle();
+        self.hand_over(&mut core);
     }
 
     /// Has the control thread give a client its answer when all is done that is waiting now. Gives

@@ -1,5 +1,5 @@
-//! `--cluster fix` of stock clients: it gives slots that nobody serves an owner, in transactions of
-//! CLUSTER commands.
+//! `--cluster fix` of stock clients: it gives slots that nobody serves an owner and closes open
+//! slots, in transactions of CLUSTER commands.
 //!
 //! Skipped where the clients are not installed; under CI that is a failure.
 
@@ -7,7 +7,8 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::common::cluster::seen_by;
+use crate::common::cluster::{seen_by, tag_in};
+use crate::common::primaries::{await_well, id};
 use crate::common::server::Server;
 use crate::common::wire::{Answer, field_of};
 use crate::common::{eventually, installed, own_client, valkey_server};
@@ -51,7 +52,7 @@ fn slots_of(port: u16, asked: u16) -> usize {
 }
 
 #[track_caller]
-fn fix(cli: &Path, port: u16) {
+fn fix(cli: &Path, port: u16, expected: &str) {
     let address = format!("127.0.0.1:{port}");
     let mut client = Command::new(cli)
         .args(["--cluster", "fix", &address, "--cluster-yes"])
@@ -66,7 +67,7 @@ fn fix(cli: &Path, port: u16) {
     let output = client.wait_with_output().expect("it ends");
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{}: {text}", output.status);
-    assert!(text.contains(">>> Covering slot"), "{text}");
+    assert!(text.contains(expected), "{text}");
 }
 
 /// A slot that everybody has deleted gets an owner, and so do those of a primary that is gone.
@@ -78,7 +79,7 @@ fn covers_what_nobody_serves(cli: &Path) {
     }
     await_assigned(&servers.each_ref(), 16_383);
     // When the client fixes it, then all know its owner.
-    fix(cli, servers[1].port);
+    fix(cli, servers[1].port, ">>> Covering slot");
     await_assigned(&servers.each_ref(), 16_384);
 
     // Given: a primary dies and is forgotten, with few slots, since the client gives them away one
@@ -103,7 +104,7 @@ fn covers_what_nobody_serves(cli: &Path) {
     }
     await_assigned(&living, 16_384 - left);
     // When the client fixes that, then the others serve its slots.
-    fix(cli, servers[0].port);
+    fix(cli, servers[0].port, ">>> Covering slot");
     await_assigned(&living, 16_384);
     for server in living {
         let seen = seen_by(server.port).expect("it answers");
@@ -128,6 +129,65 @@ fn valkey_cli_covers_slots_that_nobody_serves() {
 #[test]
 fn the_own_client_covers_slots_that_nobody_serves() {
     covers_what_nobody_serves(&own_client("redis-cli"));
+}
+
+/// Opens a slot of `source` with seven keys, and moves one of them. Gives the keys.
+fn move_one_key(slot: u16, source: &Server, target: &Server) -> [String; 7] {
+    let tag = tag_in(&[(slot, slot)]);
+    let keys = std::array::from_fn(|number| format!("{{{tag}}}:{number}"));
+    for key in &keys {
+        assert_eq!(source.say(&format!("SET {key} v")).text(), "OK");
+    }
+    for (node, line) in [
+        (target, format!("CLUSTER SETSLOT {slot} IMPORTING {}", id(source))),
+        (source, format!("CLUSTER SETSLOT {slot} MIGRATING {}", id(target))),
+        (source, format!("MIGRATE 127.0.0.1 {} {} 0 5000", target.port, keys[0])),
+    ] {
+        assert_eq!(node.say(&line).text(), "OK", "{line}");
+    }
+    keys
+}
+
+#[test]
+fn redis_cli_ends_an_interrupted_move_with_all_keys() {
+    let Some(cli) = installed("redis-cli") else { return };
+    let (_temp, servers) = three_primaries();
+    await_well(&servers.each_ref());
+    for slot in [16_000, 16_001] {
+        let keys = move_one_key(slot, &servers[2], &servers[0]);
+        fix(&cli, servers[2].port, ">>> Fixing open slot");
+        let found =
+            |node: &Server, key| node.say(&format!("GET {key}")) == Answer::Bulk(b"v".into());
+        assert!(keys.iter().all(|key| servers.iter().any(|node| found(node, key))));
+    }
+}
+
+#[test]
+fn nobody_hears_of_a_slot_that_one_transaction_deletes_and_adds() {
+    // Given: a half-moved slot. Its target would take it if the source gave it up.
+    let (_temp, servers) = three_primaries();
+    await_well(&servers.each_ref());
+    let [target, _, source] = &servers;
+    let keys = move_one_key(16_000, source, target);
+
+    // When the source deletes and adds it, for long enough that pings would fall in between.
+    let mut wire = source.wire();
+    for _ in 0..20 {
+        wire.say("MULTI");
+        for _ in 0..20 {
+            wire.say("CLUSTER DELSLOTS 16000");
+            wire.say("CLUSTER ADDSLOTS 16000");
+        }
+        assert!(wire.say("EXEC").array().iter().all(|answer| answer.text() == "OK"));
+    }
+
+    // Then it still has the slot and its keys, after the target has heard it.
+    source.say("CLUSTER DELSLOTS 16001");
+    target.say("CLUSTER DELSLOTS 16001");
+    source.say("CLUSTER ADDSLOTS 16001");
+    await_well(&servers.each_ref());
+    assert_eq!(slots_of(target.port, target.port), 5461);
+    assert_eq!(source.say(&format!("GET {}", keys[1])).text(), "v");
 }
 
 #[test]

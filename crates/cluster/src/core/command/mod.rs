@@ -63,10 +63,21 @@ impl Cluster {
     /// Runs a CLUSTER subcommand; `argv[0]` is its name. Drain [`Cluster::poll_batch`], and carry
     /// the batches out, before the reply is sent.
     pub fn command(&mut self, now: Now, context: &CommandContext<'_>, argv: &[&[u8]]) -> Value {
-        self.around.set_now(now);
-        let answer = self.dispatch(context, argv);
+        let answer = self.command_unsettled(now, context, argv);
         self.settle();
-        answer.unwrap_or_else(Value::Error)
+        answer
+    }
+
+    /// As [`Cluster::command`], but its effects wait for [`Cluster::settle`]. So several
+    /// subcommands are one change for the other nodes and for nodes.conf.
+    pub fn command_unsettled(
+        &mut self,
+        now: Now,
+        context: &CommandContext<'_>,
+        argv: &[&[u8]],
+    ) -> Value {
+        self.around.set_now(now);
+        self.dispatch(context, argv).unwrap_or_else(Value::Error)
     }
 
     fn dispatch(&mut self, context: &CommandContext<'_>, argv: &[&[u8]]) -> Answer {
