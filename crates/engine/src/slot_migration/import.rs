@@ -120,10 +120,12 @@ impl Engine {
         }
     }
 
-    /// A client has deleted all keys: what comes of a migration now is not all that belongs to it.
-    pub(crate) fn fail_flushed_imports(&self) {
+    /// A client has deleted the keys of these slots, so their imports would be incomplete.
+    pub(crate) fn fail_flushed_imports(&self, slots: &SlotSet) {
         for job in self.slot_migrations.active(Operation::Import) {
-            self.fail_import(&job, FLUSHED);
+            if job.slots.iter().any(|slot| slots.contains(slot)) {
+                self.fail_import(&job, FLUSHED);
+            }
         }
     }
 

@@ -310,6 +310,7 @@ fn what_came_is_deleted_when_a_migration_ends_early() {
             "Connection lost to source",
         ),
         (&target, "FLUSHALL", ["failed", "failed"], "Data was flushed"),
+        (&target, "CLUSTER FLUSHSLOT 3", ["failed", "failed"], "Data was flushed"),
         (&target, "CONFIG SET maxmemory 1", ["failed", "failed"], "OOM"),
     ] {
         // When somebody ends it, on either side.

@@ -42,6 +42,10 @@ pub(super) fn flushslot(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) ->
     }
     world.flush_slot(slot, None, &mut flushed);
     cx.engine.tell_flushed(world);
+    // A source may flush its own slots, and go on with the migration.
+    if cx.session.import.is_none() {
+        cx.engine.fail_flushed_imports(&[slot].into_iter().collect());
+    }
     cx.engine.host().free_later(flushed);
     cx.changed(count);
     cx.propagate = Propagate::InDatabases(unit);

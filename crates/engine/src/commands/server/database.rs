@@ -58,7 +58,7 @@ fn flush(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, index: Option<usi
     }
     let flushed = db.exclusive().flush(index);
     cx.engine.tell_flushed(db.exclusive());
-    cx.engine.fail_flushed_imports();
+    cx.engine.fail_flushed_imports(&tessera_slot::SlotSet::FULL);
     // Replicas get it even if there was nothing here.
     cx.changed((flushed.keys() as u64).max(1));
     cx.engine.host().free_later(flushed);
