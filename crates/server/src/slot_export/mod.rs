@@ -320,9 +320,18 @@ impl<'a> Export<'a> {
         }
     }
 
+    /// After CLUSTER FORGET this node would not hear the target's claim, and writes would wait.
+    fn has_forgotten_target(&self) -> bool {
+        let routing = self.server.cluster.as_ref().and_then(|cluster| cluster.routing());
+        routing.is_some_and(|view| view.node(self.job.target).is_none())
+    }
+
     /// One turn of the connection. Waits at most this long if there is nothing to do.
     fn turn(&mut self, wait: Duration) -> Result<(), Over> {
         self.turned_at = time::monotonic();
+        if self.source.is_sending() && self.has_forgotten_target() {
+            self.fail("The target is no longer a node of this cluster")?;
+        }
         self.tell(SourceEvent::Tick)?;
         let Some(wire) = &mut self.wire else {
             std::thread::sleep(wait.max(NAP));

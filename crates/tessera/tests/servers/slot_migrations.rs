@@ -347,6 +347,15 @@ fn what_came_is_deleted_when_a_migration_ends_early() {
 }
 
 #[test]
+fn a_migration_ends_when_its_target_is_forgotten() {
+    let (_temp, [source, target]) = begun();
+    assert_eq!(source.say(&format!("CLUSTER FORGET {}", id(&target))).text(), "OK");
+    await_state(source.port, "failed");
+    await_keys(target.port, 3, 0);
+    assert_eq!(keys_in(source.port, 3), 100);
+}
+
+#[test]
 fn memory_is_given_back_after_a_cancelled_and_after_a_finished_migration() {
     const MEGABYTES: i64 = 30;
     let temp = tempfile::tempdir().expect("a directory");
