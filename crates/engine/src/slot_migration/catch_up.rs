@@ -1,46 +1,50 @@
 //! The target's wait for its replicas to have the snapshot.
 //!
 //! The source's shard deletes its keys after the hand-over. A replica that lacks the snapshot would
-//! lose them all if it took over. So the target waits as long as its replicas catch up. It does not
-//! wait for a replica that stands still, since that would stop every migration.
+//! lose them all if it took over. So the target waits as long as its replicas catch up, also by a
+//! full synchronisation: the import itself may have overrun their output limit. It does not wait
+//! for a replica that stands still or stays away, since that would stop every migration.
 
 use crate::Replication;
 use tessera_slot::{Millis, Offset};
+
+/// How long replicas may stand still, in milliseconds. They acknowledge once a second.
+const PATIENCE: u64 = 2000;
 
 /// How far the target's replicas are with a snapshot.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CatchUp {
     /// Where the snapshot ends in the target's history.
     end: Offset,
-    /// The fewest bytes that the replicas have lacked together.
+    /// How many replicas the target had when the import began.
+    expected: usize,
+    /// Until then a full synchronisation counts as progress, Unix ms.
+    syncs_until: Millis,
+    /// The bytes that the online replicas lacked together at the last look.
     missing: u64,
-    /// When `missing` last fell, Unix ms.
+    /// When the replicas last made progress, Unix ms.
     advanced: Millis,
 }
 
 impl CatchUp {
-    /// How long replicas may stand still, in milliseconds. They acknowledge once a second.
-    pub(crate) const PATIENCE: u64 = 2000;
-
-    /// The snapshot has ended at `end` just now.
-    pub(crate) fn new(end: Offset, replication: &Replication, now: Millis) -> CatchUp {
-        CatchUp { end, missing: missing(end, replication), advanced: now }
+    /// The snapshot has ended at `end` just now. `longest_sync` is in milliseconds.
+    pub(crate) fn new(end: Offset, expected: usize, longest_sync: u64, now: Millis) -> CatchUp {
+        let syncs_until = now.plus(longest_sync);
+        CatchUp { end, expected, syncs_until, missing: u64::MAX, advanced: now }
     }
 
     /// Whether the replicas have the snapshot, or have stood still for too long.
     pub(crate) fn is_over(&mut self, replication: &Replication, now: Millis) -> bool {
-        let missing = missing(self.end, replication);
-        if missing < self.missing {
-            (self.missing, self.advanced) = (missing, now);
+        let online = replication.replicas.iter().filter(|replica| replica.is_online);
+        let missing = online.map(|replica| self.end.0.saturating_sub(replica.offset.0)).sum();
+        let is_syncing = replication.online() < replication.replicas.len();
+        if missing < self.missing || is_syncing && now < self.syncs_until {
+            self.advanced = now;
         }
-        missing == 0 || now.since(self.advanced) >= Self::PATIENCE
+        self.missing = missing;
+        let is_complete = missing == 0 && !is_syncing && replication.online() >= self.expected;
+        is_complete || now.since(self.advanced) >= PATIENCE
     }
-}
-
-/// The bytes before `end` that the online replicas lack together.
-fn missing(end: Offset, replication: &Replication) -> u64 {
-    let online = replication.replicas.iter().filter(|replica| replica.is_online);
-    online.map(|replica| end.0.saturating_sub(replica.offset.0)).sum()
 }
 
 #[cfg(test)]
@@ -48,13 +52,14 @@ mod tests {
     use super::*;
     use crate::ReplicaFacts;
 
-    fn at(offsets: &[u64]) -> Replication {
-        let replica = |&offset| ReplicaFacts {
+    /// Replicas at these offsets. `None` is in a full synchronisation.
+    fn at(offsets: &[Option<u64>]) -> Replication {
+        let replica = |offset: &Option<u64>| ReplicaFacts {
             ip: String::new(),
             port: 0,
-            state: "online",
-            is_online: true,
-            offset: Offset(offset),
+            state: "",
+            is_online: offset.is_some(),
+            offset: Offset(offset.unwrap_or(0)),
             lag: 0,
         };
         Replication { replicas: offsets.iter().map(replica).collect(), ..Replication::default() }
@@ -62,16 +67,31 @@ mod tests {
 
     #[test]
     fn replicas_are_awaited_as_long_as_one_of_them_catches_up() {
-        for (why, first, second, is_over) in [
-            ("both have it", [10, 50], [100, 120], true),
-            ("one advances", [10, 50], [10, 60], false),
-            ("both stand still", [10, 50], [10, 50], true),
-            ("only later writes arrive", [10, 100], [10, 900], true),
-        ] {
-            let mut wait = CatchUp::new(Offset(100), &at(&[0, 0]), Millis(0));
-            assert!(!wait.is_over(&at(&first), Millis(5000)), "{why}");
-            assert_eq!(wait.is_over(&at(&second), Millis(7000)), is_over, "{why}");
+        // Each story has a look every second, and the wait ends at its last one.
+        let stories: [(&str, &[&[Option<u64>]]); 7] = [
+            ("it has the snapshot", &[&[Some(100)]]),
+            ("it is slow", &[&[Some(1)], &[Some(2)], &[Some(3)], &[Some(4)], &[Some(120)]]),
+            ("it stands still", &[&[Some(1)], &[Some(1)], &[Some(1)]]),
+            ("it stays away", &[&[], &[], &[]]),
+            ("it is dropped, and comes back", &[&[], &[], &[None], &[None], &[Some(100)]]),
+            ("its synchronisation never ends", &[&[None][..]; 7]),
+            (
+                "a second one comes",
+                &[
+                    &[Some(1)],
+                    &[Some(2), Some(0)],
+                    &[Some(3), Some(0)],
+                    &[Some(4), Some(0)],
+                    &[Some(100), Some(100)],
+                ],
+            ),
+        ];
+        for (story, looks) in stories {
+            let mut wait = CatchUp::new(Offset(100), 1, 5000, Millis(0));
+            for (second, offsets) in looks.iter().enumerate() {
+                let is_over = wait.is_over(&at(offsets), Millis(second as u64 * 1000));
+                assert_eq!(is_over, second + 1 == looks.len(), "{story}, second {second}");
+            }
         }
-        assert!(CatchUp::new(Offset(100), &at(&[]), Millis(0)).is_over(&at(&[]), Millis(0)));
     }
 }

@@ -44,6 +44,7 @@ impl Engine {
         mut job: SlotMigration,
     ) -> Result<(), Fail> {
         job.client = Some(Arc::clone(&session.info));
+        job.replicas = self.host().replica_count();
         job.is_of_task = self.task_awaiting(&job).is_some();
         let job = Arc::new(job);
         self.begin_task(&job)?;

@@ -145,6 +145,8 @@ pub struct SlotMigration {
     pub(super) client: Option<Arc<ClientInfo>>,
     /// This node was told to get the slots, and shows that task in its place.
     pub(super) is_of_task: bool,
+    /// How many replicas the target had when the import began.
+    pub(crate) replicas: usize,
     /// The target's wait for its replicas, from the end of the snapshot on. A leaf.
     pub(crate) catch_up: Mutex<Option<super::CatchUp>>,
     /// A leaf, but for [`SlotMigration::claim`].
@@ -184,6 +186,7 @@ impl SlotMigration {
             created: now,
             client: None,
             is_of_task: false,
+            replicas: 0,
             catch_up: Mutex::default(),
             status: Mutex::new(status),
         }

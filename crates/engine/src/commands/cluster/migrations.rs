@@ -13,6 +13,9 @@ use tessera_store::{Busy, canonical_integer};
 /// How long this node's replicas may take to have the data of slots that it is about to claim, in
 /// milliseconds. Their clients' writes wait meanwhile.
 const REPLICAS_PATIENCE: u64 = 50;
+/// How long the source's connection waits for the replicas to have the snapshot, in milliseconds.
+/// After that its writes go on, and the replicas are looked at with each ACK.
+const SNAPSHOT_PATIENCE: u64 = 500;
 
 /// Reads the ranges behind SLOTSRANGE, from the argument `at` on. Gives where they end.
 fn ranges(args: Args<'_>, mut at: usize) -> Result<(SlotSet, usize), Fail> {
@@ -258,10 +261,10 @@ pub(super) fn syncslots(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> 
             }
         }
         ("snapshot-eof", Phase::WaitingForAck | Phase::ReceivingSnapshot) => {
-            let (end, replication) = (cx.engine.log.offset(), cx.engine.host().replication());
-            job.catch_up.lock().get_or_insert(CatchUp::new(end, &replication, cx.now));
-            // Slower replicas are looked at with each ACK, so that the source's writes go on.
-            if !awaits_replicas(cx, CatchUp::PATIENCE) {
+            let longest_sync = u64::from(cx.config.replication.repl_timeout) * 1000;
+            let wait = CatchUp::new(cx.engine.log.offset(), job.replicas, longest_sync, cx.now);
+            job.catch_up.lock().get_or_insert(wait);
+            if !awaits_replicas(cx, SNAPSHOT_PATIENCE) {
                 request_pause_if_due(cx, &job);
             }
         }
