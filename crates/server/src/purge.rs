@@ -50,10 +50,10 @@ impl Purge {
 /// `freed` counts the objects freed in the background. `seen` is the thread's own.
 #[inline]
 pub(crate) fn keep_up(freed: u64, seen: &mut u64) {
-    /// The least number of objects for one look.
-    const STEP: u64 = 8192;
+    /// The least number of objects for one look. Clients wait for a cache miss or two for each.
+    const STEP: u64 = 4096;
     /// A look meets each page of the heap. It is worth it for one object in this many bytes.
-    const PAGE: usize = 32 << 10;
+    const PAGE: usize = 64 << 10;
     let new = freed.abs_diff(*seen);
     if new >= STEP && new >= (tessera_store::used_memory() / PAGE) as u64 {
         *seen = freed;
