@@ -163,6 +163,28 @@ fn redis_cli_ends_an_interrupted_move_with_all_keys() {
 }
 
 #[test]
+fn redis_cli_gives_a_slot_to_the_target_that_has_most_of_its_keys() {
+    let Some(cli) = installed("redis-cli") else { return };
+    let (_temp, servers) = three_primaries();
+    await_well(&servers.each_ref());
+    let [target, _, source] = &servers;
+    let is_whole = |&slot: &u16| {
+        let keys = move_one_key(slot, source, target);
+        let more = keys[1..5].join(" ");
+        let line = format!("MIGRATE 127.0.0.1 {} _ 0 5000 KEYS {more}", target.port);
+        let words: Vec<_> = line.split(' ').map(|word| word.trim_matches('_')).collect();
+        assert_eq!(source.wire().ask(&words).text(), "OK");
+        // Announcements have a least distance, which must not hide one.
+        std::thread::sleep(std::time::Duration::from_millis(150));
+        fix(&cli, source.port, ">>> Fixing open slot");
+        target.say(&format!("CLUSTER COUNTKEYSINSLOT {slot}")).integer() == 7
+    };
+    // A regular ping can overtake the client, as in Redis. That is rare.
+    let whole = (16_000..16_010).filter(is_whole).count();
+    assert!(whole >= 7, "{whole} of 10 slots have all their keys");
+}
+
+#[test]
 fn nobody_hears_of_a_slot_that_one_transaction_deletes_and_adds() {
     // Given: a half-moved slot. Its target would take it if the source gave it up.
     let (_temp, servers) = three_primaries();

@@ -11,6 +11,7 @@ mod slots;
 
 use crate::Now;
 use crate::core::Cluster;
+use crate::surroundings::Step;
 use context::{Answer, arity, printable};
 pub use context::{CommandContext, Keyspace};
 use tessera_resp::Value;
@@ -63,13 +64,18 @@ impl Cluster {
     /// Runs a CLUSTER subcommand; `argv[0]` is its name. Drain [`Cluster::poll_batch`], and carry
     /// the batches out, before the reply is sent.
     pub fn command(&mut self, now: Now, context: &CommandContext<'_>, argv: &[&[u8]]) -> Value {
-        let answer = self.command_unsettled(now, context, argv);
+        self.around.set_now(now);
+        let answer = self.dispatch(context, argv);
         self.settle();
-        answer
+        answer.unwrap_or_else(Value::Error)
     }
 
     /// As [`Cluster::command`], but its effects wait for [`Cluster::settle`]. So several
     /// subcommands are one change for the other nodes and for nodes.conf.
+    ///
+    /// The change leaves with the next pings, and is not announced. `redis-cli --cluster fix` takes
+    /// a slot in this way, and then tells the old owner to keep its keys. An announcement would
+    /// come first, and the old owner would delete them.
     pub fn command_unsettled(
         &mut self,
         now: Now,
@@ -77,7 +83,13 @@ impl Cluster {
         argv: &[&[u8]],
     ) -> Value {
         self.around.set_now(now);
-        self.dispatch(context, argv).unwrap_or_else(Value::Error)
+        let was_due = self.around.take_wanted(Step::Announce);
+        let answer = self.dispatch(context, argv);
+        self.around.take_wanted(Step::Announce);
+        if was_due {
+            self.around.want(Step::Announce);
+        }
+        answer.unwrap_or_else(Value::Error)
     }
 
     fn dispatch(&mut self, context: &CommandContext<'_>, argv: &[&[u8]]) -> Answer {
