@@ -46,10 +46,10 @@ impl Work {
         Work { least: 0.22, most: 0.22, longest_rest: Duration::from_millis(2), yields: true };
     /// Deleting the keys of slots that have moved. Only their return waits for it.
     pub(crate) const DELETE: Work =
-        Work { least: 0.1, most: 0.1, longest_rest: Duration::from_millis(1), yields: false };
-    /// Freeing flushed tables. The I/O threads need as long again to take the memory back.
+        Work { least: 0.05, most: 0.05, longest_rest: Duration::from_millis(2), yields: false };
+    /// Freeing flushed tables. The I/O threads need up to twice as long to take the memory back.
     pub(crate) const FREE: Work =
-        Work { least: 0.1, most: 0.1, longest_rest: Duration::from_micros(500), yields: false };
+        Work { least: 0.04, most: 0.04, longest_rest: Duration::from_millis(2), yields: false };
 }
 
 /// A background thread's share of a core.
