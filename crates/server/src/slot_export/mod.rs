@@ -360,6 +360,8 @@ impl<'a> Export<'a> {
 
     /// Sends the slots as they were at one moment, as commands.
     fn send_snapshot(&mut self, pipe: &Pipe) -> Result<(), Over> {
+        // The source's first orders name the phase before the snapshot, so they must come first.
+        self.tell(SourceEvent::Tick)?;
         let start = loop {
             match pipe.take_start() {
                 Some(Ok(start)) => break start,
