@@ -16,6 +16,7 @@ use tessera_cli::client::{Client, ClientError, Reply};
 use tessera_cli::load::{self, Load, Order, Outcome, Pace, Table, ratio, thousands};
 use tessera_slot::Slot;
 
+use crate::compare::median;
 use crate::server::{Program, Server};
 use crate::workload::{Workload, set_all};
 
@@ -24,7 +25,10 @@ const NODES: usize = 3;
 /// How long the slots may take to move.
 const PATIENCE: Duration = Duration::from_secs(600);
 /// How long the same clients are measured without a move.
-const BASELINE: Duration = Duration::from_secs(4);
+const BASELINE: Duration = Duration::from_secs(10);
+/// For how many seconds the cluster's full speed is measured. Single seconds differ by half, with
+/// the cores on which the system places the threads.
+const SPEED_SAMPLES: usize = 5;
 /// Members that are added to the sorted set at once.
 const PORTION: u64 = 1000;
 
@@ -161,7 +165,7 @@ fn measure(plan: &Plan, program: &Program, way: Way) -> Result<Moved> {
         duration: Some(Duration::from_secs(1)),
         ..once
     };
-    let speed = load::run_in_cluster(&targets(plan, &nodes)?, &full)?.throughput();
+    let speed = median_speed(&targets(plan, &nodes)?, &full)?;
     let pace = if plan.closed_loop { Pace::AtMost } else { Pace::Fixed };
     let pace = (!plan.flood).then_some(pace(speed / 2.0));
     let paced = Load { pace, ..full };
@@ -193,6 +197,12 @@ fn measure(plan: &Plan, program: &Program, way: Way) -> Result<Moved> {
         waits,
         throughput: meanwhile.throughput(),
     })
+}
+
+/// Commands a second, as the median of several runs of a load.
+fn median_speed(nodes: &[load::Node], load: &Load) -> Result<f64> {
+    let run = |_| Ok(load::run_in_cluster(nodes, load)?.throughput());
+    Ok(median(&(0..SPEED_SAMPLES).map(run).collect::<Result<Vec<f64>>>()?))
 }
 
 /// The nodes as their slots are now.
@@ -237,12 +247,15 @@ fn beside_load<T>(
     std::thread::scope(|scope| {
         let loaded = scope.spawn(|| -> Result<Outcome> {
             let mut all = load::run_in_cluster(&targets(plan, nodes)?, load)?;
+            let mut seconds = format!("{:.1}", all.latency_us(0.99) / 1000.0);
             while !is_over.load(Relaxed) {
                 let more = load::run_in_cluster(&targets(plan, nodes)?, load)?;
+                seconds += &format!(" {:.1}", more.latency_us(0.99) / 1000.0);
                 all.latencies.add(&more.latencies).context("latencies of the same kind")?;
                 (all.commands, all.elapsed) =
                     (all.commands + more.commands, all.elapsed + more.elapsed);
             }
+            eprintln!("  p99 of each second, ms: {seconds}");
             Ok(all)
         });
         let waiting = scope.spawn(|| time_writes(plan, nodes, &is_over));
