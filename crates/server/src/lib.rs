@@ -34,6 +34,7 @@ mod oom_score;
 mod outgoing;
 mod pace;
 mod persistence;
+mod priority;
 mod purge;
 mod rates;
 mod server;

@@ -4,10 +4,11 @@
 //! cores, the system would give it as much as each of them, and clients would wait. So the thread
 //! rests after each portion of work, as long as it must to leave the I/O threads what they use.
 //!
-//! Not here: a lower priority of the thread. It cannot be taken back, and the thread sometimes
-//! holds what the others wait for.
+//! Not here: a lower priority (`priority.rs`). These threads sometimes hold what clients wait for.
 
 use rustix::time::{ClockId, clock_gettime};
+use std::num::NonZero;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 use tessera_engine::Engine;
 
@@ -19,6 +20,10 @@ const OF_FREE: f64 = 0.7;
 const IDLE: f64 = 0.05;
 /// Shorter rests are added up first.
 const SHORTEST_REST: Duration = Duration::from_micros(150);
+
+/// The cores that the process may use. Finding them reads several files.
+static CORES: LazyLock<f64> =
+    LazyLock::new(|| std::thread::available_parallelism().map_or(1, NonZero::get) as f64);
 
 /// The limits for one kind of background work. They apply while clients are served.
 #[derive(Clone, Copy)]
@@ -54,7 +59,6 @@ impl Work {
 
 /// A background thread's share of a core.
 pub(crate) struct Share {
-    cores: f64,
     work: Work,
     share: f64,
     /// When it was last looked at, and how many nanoseconds the I/O threads had worked by then.
@@ -68,9 +72,7 @@ pub(crate) struct Share {
 impl Share {
     /// The share of work that the calling thread begins now.
     pub(crate) fn new(engine: &Engine, work: Work) -> Share {
-        let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         Share {
-            cores: cores as f64,
             work,
             share: work.most,
             looked: (Instant::now(), worked_by_io_threads(engine)),
@@ -86,7 +88,7 @@ impl Share {
             let now = worked_by_io_threads(engine);
             let busy = now.saturating_sub(self.looked.1) as f64 / elapsed.as_nanos() as f64;
             self.looked = (Instant::now(), now);
-            self.share = share(self.cores, busy, self.work);
+            self.share = share(*CORES, busy, self.work);
         }
         let worked = worked();
         self.due += worked.saturating_sub(self.worked).mul_f64(1.0 / self.share - 1.0);
@@ -130,6 +132,7 @@ mod tests {
             assert!((found - expected).abs() < 1e-9, "{cores} cores, {busy} busy: {found}");
         }
         assert!((share(1.0, 1.0, Work::FULL_SYNC) - 0.3).abs() < 1e-9);
-        assert!(share(8.0, 0.5, Work::EXPORT) < 0.5 && share(8.0, 0.0, Work::EXPORT) >= 1.0);
+        let [beside_clients, alone] = [0.5, 0.0].map(|busy| share(8.0, busy, Work::EXPORT_WALK));
+        assert!(beside_clients < 0.5 && alone >= 1.0);
     }
 }

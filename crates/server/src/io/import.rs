@@ -2,6 +2,7 @@
 //!
 //! The source of a slot migration connects as a client, and then sends commands for seconds. Its
 //! connection moves to an I/O thread of its own, so that no client waits behind these commands.
+//! The snapshot runs with a low priority (`priority.rs`), and the rest with the normal one.
 //! The thread ends with the connection. The allocator then gives its pages to the other threads.
 //!
 //! There is one such thread. Further imports stay on their I/O threads meanwhile, with a budget
@@ -11,10 +12,13 @@ use super::conn::{Conn, State};
 use super::conns::ConnId;
 use super::thread::{EVENTS, IoThread};
 use crate::logging::limited;
+use crate::priority::with_low_priority;
 use rustix::event::epoll::{self, EventData, EventFlags};
+use rustix::io::Errno;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::mpsc::channel;
+use tessera_engine::Session;
 
 impl Conn {
     /// Whether its thread has nothing under way for it.
@@ -61,22 +65,44 @@ impl IoThread {
 
     /// Serves one connection to its end.
     fn import(mut self, conn: Conn) {
-        super::deliver::begin(self.index);
         let index = self.conns.add(conn);
         let conn = self.conns.get_mut(index).expect("just added");
         conn.info().place.store(index.place(), Relaxed);
         let token = EventData::new_u64(index.token());
-        let mut went = epoll::add(&self.epoll, conn.fd(), token, EventFlags::IN);
         // The first turn looks for killed clients. Such news may have gone to the former thread.
-        let mut events = Vec::with_capacity(EVENTS);
-        while went.is_ok() && self.conns.len() > 0 && !self.inbox.quit {
-            went = self.step(&mut events);
-        }
+        let went = epoll::add(&self.epoll, conn.fd(), token, EventFlags::IN)
+            .and_then(|()| self.import_snapshot(index))
+            .and_then(|()| self.serve_while(index, |_| true));
         if let Err(error) = went {
             tracing::warn!("The import of slots cannot go on: epoll: {error}");
         }
         self.close(index);
         self.server.note_parked(self.index, 0);
         self.server.has_import_thread.store(false, Release);
+    }
+
+    /// Serves the connection with a low priority, until the snapshot ends or the thread starves. A
+    /// target that starves would have the source hold its writers back.
+    fn import_snapshot(&mut self, index: ConnId) -> Result<(), Errno> {
+        let served = with_low_priority(|mut starvation| {
+            self.serve_while(index, |session| {
+                session.brings_snapshot() && !starvation.is_starving()
+            })
+        });
+        served.unwrap_or(Ok(()))
+    }
+
+    /// Takes turns on the calling thread, as long as the connection is open and `goes_on` holds.
+    fn serve_while(
+        &mut self,
+        index: ConnId,
+        mut goes_on: impl FnMut(&Session) -> bool,
+    ) -> Result<(), Errno> {
+        super::deliver::begin(self.index);
+        let mut events = Vec::with_capacity(EVENTS);
+        while !self.inbox.quit && self.conns.get_mut(index).is_some_and(|it| goes_on(&it.session)) {
+            self.step(&mut events)?;
+        }
+        Ok(())
     }
 }

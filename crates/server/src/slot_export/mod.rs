@@ -480,8 +480,17 @@ impl<'a> Export<'a> {
     /// Gives the connection what was read of the history.
     fn pass_on(&mut self) {
         if let Some(wire) = self.wire.as_mut().filter(|wire| wire.unsent() < AHEAD) {
-            self.uncounted.reserve(wire.out(), self.writes.len());
-            wire.out().append(&mut self.writes);
+            let out = wire.out();
+            // The writes of a whole snapshot's time are megabytes. A copy of them would take new
+            // pages, which holds the core for milliseconds. So their buffer becomes the wire's.
+            if self.writes.len() > out.capacity() {
+                self.uncounted.reserve(&mut self.writes, out.len());
+                self.writes.splice(..0, out.drain(..));
+                std::mem::swap(out, &mut self.writes);
+            } else {
+                self.uncounted.reserve(out, self.writes.len());
+                out.append(&mut self.writes);
+            }
         }
     }
 
