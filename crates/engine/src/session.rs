@@ -24,6 +24,8 @@ pub struct Session {
     pub db: usize,
     /// Whether the client may run commands that need authentication.
     pub authenticated: bool,
+    /// Whether it was authenticated before a RESET.
+    pub(crate) was_authenticated: bool,
     /// The account for which it acts; `None`: the default one.
     pub(crate) account: Option<Arc<crate::acl::Account>>,
     /// The account's user, as the last command found it.
@@ -89,6 +91,7 @@ impl Session {
         Session {
             db: 0,
             authenticated,
+            was_authenticated: false,
             account: None,
             user: Default::default(),
             barred_until: tessera_slot::Millis(0),

@@ -215,11 +215,17 @@ impl Engine {
         true
     }
 
+    /// Whether a client needs a password, and has never been authenticated.
+    pub fn is_stranger(&self, session: &Session) -> bool {
+        !session.authenticated && !session.was_authenticated && !self.admits_everybody()
+    }
+
     /// The client is as one that has just connected.
     pub(crate) fn be_nobody(&self, session: &mut Session) {
         session.account = None;
         session.user = CachedUser::default();
         session.info.names.lock().user.clear();
+        session.was_authenticated |= session.authenticated;
         session.authenticated = self.admits_everybody();
     }
 

@@ -15,7 +15,7 @@ use rustix::io::Errno;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
-use tessera_engine::{ClientInfo, ClientKind, Kept, Park, Session};
+use tessera_engine::{ClientInfo, ClientKind, Engine, Kept, Park, Session};
 use tessera_log::Log;
 use tessera_resp::{Limits, ProtocolError, Reply, Span};
 use tessera_slot::{Millis, Offset};
@@ -386,6 +386,13 @@ impl Conn {
         if self.output.take_has_taken() {
             self.note_active(now, steady);
         }
+    }
+
+    /// After a flush: whether a client without the password has left too many refusals unread.
+    /// `client-output-buffer-limit` does not stop that, since it has no limit by default.
+    pub(crate) fn is_deaf_stranger(&self, engine: &Engine) -> bool {
+        const MOST_UNSENT: usize = 64 << 10;
+        self.output.pending() > MOST_UNSENT && engine.is_stranger(&self.session)
     }
 
     /// Whether the client has let too much output pile up, by `client-output-buffer-limit`.

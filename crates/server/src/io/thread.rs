@@ -657,7 +657,9 @@ impl IoThread {
             Ok(false) => {}
             Err(_) => flushed = Flushed::End,
         }
-        if conn.is_over_limit(&self.settings.config, self.clock.steady) {
+        if conn.is_over_limit(&self.settings.config, self.clock.steady)
+            || conn.is_deaf_stranger(&self.server.engine)
+        {
             return self.close_over_limit(index);
         }
         if flushed == Flushed::End {

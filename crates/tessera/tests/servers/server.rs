@@ -192,6 +192,31 @@ fn a_password_is_asked_for() {
 }
 
 #[test]
+fn refusals_do_not_pile_up_for_a_client_without_the_password() {
+    let (_temp, server) = start(&["--requirepass", "sesame"]);
+    let (mut stranger, mut known) = (server.wire(), server.wire());
+    // The refusals of these are 34 MB, which the system does not hold.
+    let pings = b"PING\r\n".repeat(1_000_000);
+    let _ = stranger.send(&pings);
+    assert_eq!(known.say("AUTH sesame").text(), "OK");
+    eventually("the stranger is disconnected", || {
+        let count = known.info("stats", "client_output_buffer_limit_disconnections");
+        if count == "1" { Ok(()) } else { Err(count) }
+    });
+
+    // A client that reads gets all refusals of a pipeline.
+    let mut reader = server.wire();
+    reader.send(&b"PING\r\n".repeat(3000)).expect("sent");
+    assert!((0..3000).all(|_| reader.answer().expect("an answer").is_error("NOAUTH")));
+
+    // The answers before a RESET are not lost by it.
+    known.say("SETRANGE large 30000000 x");
+    known.send(b"GET large\r\nRESET\r\n").expect("sent");
+    assert_eq!(known.answer().expect("the value").text().len(), 30_000_001);
+    assert_eq!(known.answer().expect("an answer").text(), "RESET");
+}
+
+#[test]
 fn a_unix_socket_serves_like_a_port() {
     let temp = tempfile::tempdir().expect("a directory");
     let path = temp.path().join("socket");
