@@ -32,6 +32,8 @@ pub(crate) enum Task {
     Debug(DebugRequest),
     /// FAILOVER.
     FailOver(FailoverRequest),
+    /// A line that is in the log before the command is answered with OK.
+    Warn(&'static str),
     /// MIGRATE.
     Migrate(Migration),
     /// INFO keysizes, behind the text of the other sections.
@@ -116,6 +118,10 @@ impl Task {
             }
             Task::FailOver(request) => {
                 engine.host().fail_over(request.clone())?;
+                reply.ok();
+            }
+            Task::Warn(line) => {
+                engine.host().warn(line);
                 reply.ok();
             }
             Task::Migrate(migration) => match engine.host().migrate(thread, migration)? {

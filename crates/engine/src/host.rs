@@ -424,12 +424,17 @@ pub trait Host: Send + Sync {
         None
     }
     /// Starts to shut the server down. The client waits: its answer is that the connection closes,
-    /// or an error as from [`Host::answer`] if the server goes on. With ABORT, ends the shutdown
-    /// that is under way.
+    /// or an error as from [`Host::answer`] if the server goes on.
     ///
     /// # Errors
     /// Why it cannot be shut down.
     fn shutdown(&self, client: &Arc<ClientInfo>, mode: ShutdownMode) -> Result<(), Fail>;
+    /// Ends the shutdown that is under way; false if there is none.
+    fn abort_shutdown(&self) -> bool {
+        false
+    }
+    /// Writes a warning into the log at once. Nothing is locked.
+    fn warn(&self, _line: &str) {}
     /// SAVE: the client waits, and gets `OK` or an error as from [`Host::answer`].
     ///
     /// # Errors

@@ -169,13 +169,16 @@ impl Host for ServerHost {
     }
 
     fn shutdown(&self, client: &Arc<ClientInfo>, mode: ShutdownMode) -> Result<(), Fail> {
-        let server = self.server();
-        if !mode.abort {
-            server.stop.ask(mode, Some(client));
-        } else if !server.stop.abort() {
-            return Err(Fail::text("ERR No shutdown in progress."));
-        }
+        self.server().stop.ask(mode, Some(client));
         Ok(())
+    }
+
+    fn abort_shutdown(&self) -> bool {
+        self.server().stop.abort()
+    }
+
+    fn warn(&self, line: &str) {
+        tracing::warn!("{line}");
     }
 
     fn save(&self, client: &Arc<ClientInfo>) -> Result<(), Fail> {

@@ -157,11 +157,10 @@ pub(crate) fn prepare(server: &Arc<Server>) -> bool {
     let State { clients, is_aborted, .. } =
         std::mem::replace(&mut *state, State { is_paused, ..State::default() });
     drop(state);
-    match is_aborted {
-        true => tracing::warn!("Shutdown manually aborted."),
-        false => tracing::warn!(
+    if !is_aborted {
+        tracing::warn!(
             "Errors trying to shut down the server. Check the logs for more information."
-        ),
+        );
     }
     engine.set_mode(Mode::WRITES_PAUSED, false);
     server.wake_waiting();

@@ -350,7 +350,7 @@ const CALLS: &[(&str, &str)] = &[
     ("setex k 10 v", "+OK"),
     ("setnx k v", ":0"),
     ("setrange k 1 x", ":2"),
-    ("shutdown abort", "+OK"),
+    ("shutdown abort", "-ERR No shutdown in progress."),
     ("sinter s", "*"),
     ("sintercard 1 s", ":"),
     ("sinterstore s2 s s", ":"),

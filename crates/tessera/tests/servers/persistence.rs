@@ -690,10 +690,10 @@ fn a_shutdown_can_be_taken_back() {
     let mut writing = primary.wire();
     writing.send(b"SET k w\r\n").expect("sent");
     ok(&mut wire, "SHUTDOWN ABORT");
+    assert!(primary.log_text().contains("Shutdown manually aborted"));
     assert!(asking.answer().expect("an answer").is_error("ERR Errors trying to SHUTDOWN"));
     assert_eq!(writing.answer().expect("writes go on").text(), "OK");
     replica.signal(Signal::CONT);
-    std::thread::sleep(Duration::ZERO);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use super::{ALWAYS, SERVER};
 use crate::command::{Command, Flags};
+use crate::deferred::Task;
 use crate::{Args, Cx, Db, Done, Fail, Outcome, Park, ShutdownMode};
 
 pub(super) const SHUTDOWN: Command = Command::new("shutdown", -1, shutdown)
@@ -42,16 +43,18 @@ fn parse(args: Args<'_>) -> Result<ShutdownMode, Fail> {
 
 fn shutdown(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let mode = parse(args)?;
-    if mode.save == Some(false) && !mode.abort {
+    if mode.abort {
+        if !cx.engine.host().abort_shutdown() {
+            return Err(Fail::text("ERR No shutdown in progress."));
+        }
+        return cx.defer(Task::Warn("Shutdown manually aborted."));
+    }
+    if mode.save == Some(false) {
         // Nothing that they have written will be there.
         cx.engine.scripts.slow.end_all();
     }
     cx.engine.host().shutdown(&cx.session.info, mode)?;
-    if mode.abort {
-        cx.reply.ok();
-    } else {
-        // The answer is that the connection closes, or why the server goes on.
-        cx.outcome = Outcome::Wait(Park::Elsewhere);
-    }
+    // The answer is that the connection closes, or why the server goes on.
+    cx.outcome = Outcome::Wait(Park::Elsewhere);
     Ok(())
 }
