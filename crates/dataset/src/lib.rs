@@ -26,4 +26,4 @@ pub use load::{
 };
 pub use snapshot::{EncodedBatch, EntryFormat, PreservedEntries, SnapshotEncoder};
 pub use value::{CollectionPayload, LargePayload, Payload, Refused, Thresholds, take_in};
-pub use version::{CannotHold, version_for};
+pub use version::{CannotHold, version_check, version_for};

@@ -14,7 +14,7 @@ use crate::{Refused, Thresholds};
 use std::io::Read;
 use std::ops::ControlFlow;
 use tessera_config::Config;
-use tessera_rdb::Eviction;
+use tessera_rdb::{Eviction, VersionCheck};
 use tessera_slot::{Millis, Slot};
 use tessera_store::{Keyspace, WorldExclusive};
 
@@ -62,6 +62,8 @@ pub struct LoadOptions {
     pub existing: Existing,
     /// The policy for a key that has already expired.
     pub expired: Expired,
+    /// The policy for a snapshot of an unknown version.
+    pub versions: VersionCheck,
 }
 
 impl LoadOptions {
@@ -72,6 +74,7 @@ impl LoadOptions {
             now,
             existing: Existing::Replace,
             expired: Expired::Keep,
+            versions: crate::version_check(config),
         }
     }
 }

@@ -1,7 +1,8 @@
-//! The version of RDB in which a keyspace is written.
+//! The version of RDB in which a keyspace is written, and those that are read.
 
-use tessera_config::table::persistence::RdbSaveVersion;
-use tessera_rdb::Version;
+use tessera_config::Config;
+use tessera_config::table::persistence::{RdbSaveVersion, RdbVersionCheck};
+use tessera_rdb::{Version, VersionCheck};
 
 /// The version that is to be written cannot hold the data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -11,6 +12,14 @@ use tessera_rdb::Version;
     .0.number()
 )]
 pub struct CannotHold(pub Version);
+
+/// How `rdb-version-check` wants the versions of snapshots and payloads checked.
+pub fn version_check(config: &Config) -> VersionCheck {
+    match config.persistence.rdb_version_check {
+        RdbVersionCheck::Strict => VersionCheck::Strict,
+        RdbVersionCheck::Relaxed => VersionCheck::Relaxed,
+    }
+}
 
 /// The version in which a keyspace is written. `has_aging`: fields of some hashes expire, which
 /// only the two newest versions can hold, each in its own form.

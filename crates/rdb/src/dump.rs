@@ -4,7 +4,7 @@
 use crate::crc::Crc64;
 use crate::encoder::{Encode, Encoder, Options};
 use crate::error::Error;
-use crate::format::{Dialect, SourceVersion, ValueType, Version, opcode};
+use crate::format::{Dialect, SourceVersion, ValueType, Version, VersionCheck, opcode};
 use crate::input::Input;
 use crate::module;
 use crate::reader::Limits;
@@ -58,7 +58,7 @@ impl DumpPieces {
     }
 }
 
-/// A payload whose version is known and whose checksum is right: type and value may still be
+/// A payload whose version is accepted and whose checksum is right: type and value may still be
 /// anything.
 #[derive(Clone, Copy, Debug)]
 pub struct DumpBody<'a> {
@@ -70,6 +70,15 @@ impl<'a> DumpBody<'a> {
     /// Checks what stands at a payload's end: the version, and with [`Checksum::On`] the checksum.
     /// A checksum of 0 is wrong here, unlike in files, unless it is the true one.
     pub fn verify(payload: &'a [u8], checksum: Checksum) -> Result<DumpBody<'a>, Error> {
+        DumpBody::verify_with(payload, checksum, VersionCheck::Strict)
+    }
+
+    /// As [`DumpBody::verify`], and the version is checked as is asked.
+    pub fn verify_with(
+        payload: &'a [u8],
+        checksum: Checksum,
+        check: VersionCheck,
+    ) -> Result<DumpBody<'a>, Error> {
         let body_len = payload
             .len()
             .checked_sub(FOOTER_LEN)
@@ -78,7 +87,7 @@ impl<'a> DumpBody<'a> {
         let (body, version) = summed.split_at(body_len);
         let version =
             u16::from_le_bytes(version.try_into().expect("the footer's version is 2 bytes"));
-        let version = SourceVersion::new(version).ok_or(Error::UnknownVersion { version })?;
+        let version = SourceVersion::checked(version, check)?;
         if checksum == Checksum::On {
             let stored = u64::from_le_bytes(sum.try_into().expect("the checksum is 8 bytes"));
             let computed = Crc64::of(summed);

@@ -4,6 +4,8 @@
 //! has forked: Redis went on with 12, Valkey with 80 and a magic word of its own. Some numbers have
 //! another meaning in each: the magic word decides.
 
+use crate::Error;
+
 use std::fmt;
 
 /// The first bytes of a file: five letters and four decimal digits of version.
@@ -131,7 +133,25 @@ pub struct SourceVersion {
     dialect: Dialect,
 }
 
+/// The policy for a version that is newer than all known ones.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum VersionCheck {
+    /// It is refused.
+    Strict,
+    /// It is read as the newest known one of its project. Unknown types are still refused.
+    Relaxed,
+}
+
 impl SourceVersion {
+    /// The version with this number, if it passes the check.
+    pub(crate) fn checked(number: u16, check: VersionCheck) -> Result<SourceVersion, Error> {
+        let dialect = if number < FIRST_VALKEY { Dialect::Redis } else { Dialect::Valkey };
+        let is_tried = check == VersionCheck::Relaxed && number > NEWEST_REDIS;
+        SourceVersion::new(number)
+            .or(is_tried.then_some(SourceVersion { number, dialect }))
+            .ok_or(Error::UnknownVersion { version: number })
+    }
+
     /// The version with this number, or `None` if its layout is not known here.
     pub fn new(number: u16) -> Option<SourceVersion> {
         match number {

@@ -36,7 +36,7 @@ pub use encode::{Eviction, ValueRef, encode_aux, encode_entry, encode_head};
 pub use encoder::{Encode, Encoder, Options};
 pub use envelope::Unwrapped;
 pub use error::Error;
-pub use format::{Dialect, SourceVersion, ValueType, Version};
+pub use format::{Dialect, SourceVersion, ValueType, Version, VersionCheck};
 pub use reader::{Entry, Item, Limits, Packed, PackedEntry, Reader};
 pub use strings::Compression;
 pub use value::{PackedValue, Value};

@@ -8,7 +8,7 @@ use tessera_slot::{Millis, SLOT_COUNT, Slot};
 use crate::encode::Eviction;
 use crate::error::Error;
 use crate::format::{
-    Dialect, HEADER_LEN, MAGIC_REDIS, MAGIC_VALKEY, SourceVersion, ValueType, opcode,
+    Dialect, HEADER_LEN, MAGIC_REDIS, MAGIC_VALKEY, SourceVersion, ValueType, VersionCheck, opcode,
 };
 use crate::input::Input;
 use crate::module;
@@ -160,12 +160,21 @@ struct Attributes {
 }
 
 impl<R: Read> Reader<R> {
-    /// Reads and checks the header.
+    /// Reads and checks the header. Its version must be a known one.
     pub fn new(source: R, limits: Limits) -> Result<Reader<R>, Error> {
+        Reader::with_check(source, limits, VersionCheck::Strict)
+    }
+
+    /// Reads the header, and checks its version as is asked.
+    pub fn with_check(source: R, limits: Limits, check: VersionCheck) -> Result<Reader<R>, Error> {
         let mut input = Input::new(source, limits.string);
-        let number = parse_header(&input.array::<HEADER_LEN>()?).ok_or(Error::NotRdb)?;
-        let version =
-            SourceVersion::new(number).ok_or(Error::UnknownVersion { version: number })?;
+        let header = input.array::<HEADER_LEN>()?;
+        let number = parse_header(&header).ok_or(Error::NotRdb)?;
+        let version = SourceVersion::checked(number, check)?;
+        if header.starts_with(MAGIC_VALKEY) != (version.dialect() == Dialect::Valkey) {
+            // The numbers of some types mean other things in the other project.
+            return Err(Error::UnknownVersion { version: number });
+        }
         let templates = Templates::default();
         Ok(Reader {
             input,

@@ -79,10 +79,10 @@ family! {
         /// and 80 are always that one. With 10 or 11 no snapshot is written while fields expire.
         rdb_save_version: RdbSaveVersion = RdbSaveVersion::Auto,
             "rdb-save-version", choice(RdbSaveVersion::WORDS).effective();
-        /// Whether a snapshot of an unknown version is loaded.
+        /// With relaxed, a snapshot or a payload of a newer version is read if all its types and
+        /// opcodes are known. check-rdb and check-aof still refuse it.
         rdb_version_check: RdbVersionCheck = RdbVersionCheck::Strict,
-            "rdb-version-check", choice(RdbVersionCheck::WORDS)
-                .ignored("unknown versions are always refused");
+            "rdb-version-check", choice(RdbVersionCheck::WORDS).effective();
         /// Refuse writes while snapshots fail.
         stop_writes_on_bgsave_error: bool = true,
             "stop-writes-on-bgsave-error", FLAG.takes(Effect::Disk);

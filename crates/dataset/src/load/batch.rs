@@ -50,7 +50,7 @@ impl<R: Read> BatchReader<R> {
         options: &LoadOptions,
     ) -> Result<BatchReader<R>, LoadError> {
         Ok(BatchReader {
-            reader: Reader::new(input, Limits { string: LONGEST_STRING })?,
+            reader: Reader::with_check(input, Limits { string: LONGEST_STRING }, options.versions)?,
             databases,
             now: options.now,
             drops: options.expired,

@@ -5,6 +5,7 @@ use crate::container::{container, help};
 use crate::script::RestorePolicy;
 use crate::{Args, Cx, Db, Done, Fail};
 use tessera_config::Glob;
+use tessera_dataset::version_check;
 use tessera_rdb::{Checksum, DumpBody, Limits, dump_functions};
 
 const SCRIPTING: Group = Group::Scripting;
@@ -141,12 +142,18 @@ fn restore(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         }
         _ => return Err(wrong_arguments("restore")),
     };
-    let body = DumpBody::verify(args.at(2), Checksum::On)
+    let body = DumpBody::verify_with(args.at(2), Checksum::On, version_check(cx.config))
         .map_err(|_| Fail::text("ERR DUMP payload version or checksum are wrong"))?;
     let codes = body
         .parse_functions(Limits::default())
         .map_err(|error| Fail::text(format!("ERR {error}")))?;
     cx.engine.restore_libraries(&codes, policy)?;
+    // Replicas and the append-only file get a version that they read without being told to.
+    cx.propagate_instead(|| {
+        let mut command: Vec<Vec<u8>> = args.from(0).map(<[u8]>::to_vec).collect();
+        command[2] = dump_functions(&codes);
+        command
+    });
     cx.changed(1);
     cx.reply.ok();
     Ok(())

@@ -171,6 +171,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("save", By(IN_PERSISTENCE, "save_points_write_a_snapshot_by_themselves")),
     ("dbfilename", By(IN_PERSISTENCE, "a_snapshot_that_fails_stops_writes_until_one_succeeds")),
     ("rdb-save-incremental-fsync", Unseen("how steadily the disk works")),
+    ("rdb-version-check", Started(rdb_version_check)),
     (
         "rdb-save-version",
         By(

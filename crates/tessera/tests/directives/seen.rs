@@ -30,6 +30,35 @@ pub(crate) fn databases() {
     assert!(server.say("SELECT 3").is_error("ERR DB index is out of range"));
 }
 
+pub(crate) fn rdb_version_check() {
+    // A file and a payload of version 222, each with one string. A checksum of zeros is none.
+    let file = [&b"VALKEY222\0\x01k\x01v\xff"[..], &[0; 8]].concat();
+    let payload = [&b"\0\x01w\xde\0"[..], &[0; 8]].concat();
+    let (_temp, server) = start(&["--enable-debug-command", "yes"]);
+    let mut wire = server.wire();
+    std::fs::write(server.dir.join("dump.rdb"), file).expect("writable");
+    ok(&mut wire, "DEBUG SET-SKIP-CHECKSUM-VALIDATION 1");
+    for (check, wanted) in [("strict", 0), ("relaxed", 2)] {
+        ok(&mut wire, &format!("CONFIG SET rdb-version-check {check}"));
+        wire.say("DEBUG RELOAD NOSAVE");
+        wire.ask(&[&b"RESTORE"[..], b"other", b"0", &payload]);
+        assert_eq!(wire.say("EXISTS k other").integer(), wanted, "{check}");
+    }
+
+    // A strict replica gets the libraries of such a payload too.
+    let (_temp, replica) = start(&["--replicaof", "127.0.0.1", &server.port.to_string()]);
+    eventually("it follows", || match &*replica.wire().info("replication", "master_link_status") {
+        "up" => Ok(()),
+        other => Err(other.to_owned()),
+    });
+    let code = b"#!lua name=l\nredis.register_function('f', function() end)";
+    let mut payload = [&[0xf5, code.len() as u8][..], code, b"\xde\0"].concat();
+    payload.extend(tessera_rdb::Crc64::of(&payload).to_le_bytes());
+    assert_eq!(wire.ask(&[&b"FUNCTION"[..], b"RESTORE", &payload]).text(), "OK");
+    assert_eq!(wire.say("WAIT 1 5000").integer(), 1);
+    assert_eq!(replica.say("FUNCTION LIST").array().len(), 1);
+}
+
 pub(crate) fn dir() {
     let (temp, server) = start(&["--enable-protected-configs", "yes"]);
     let mut wire = server.wire();

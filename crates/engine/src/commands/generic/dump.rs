@@ -7,7 +7,7 @@ use crate::notify::EventClass;
 use crate::{Args, Cx, Db, Done, Fail};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
-use tessera_dataset::{Payload, Thresholds, take_in};
+use tessera_dataset::{Payload, Thresholds, take_in, version_check};
 use tessera_rdb::{Checksum, Compression, DumpBody, Encode, Encoder, Limits, Version};
 use tessera_slot::Millis;
 use tessera_store::{Entry, Lookup, NewValue, Value};
@@ -115,7 +115,7 @@ impl Options {
 fn parse(cx: &Cx<'_>, payload: &[u8]) -> Result<(Value, bool), Fail> {
     let checksum =
         if cx.engine.skip_checksums.load(Relaxed) { Checksum::Off } else { Checksum::On };
-    let body = DumpBody::verify(payload, checksum)
+    let body = DumpBody::verify_with(payload, checksum, version_check(cx.config))
         .map_err(|_| Fail::text("ERR DUMP payload version or checksum are wrong"))?;
     let limits = Limits { string: cx.config.network.proto_max_bulk_len.0 };
     let value = body.parse(limits).map_err(|_| bad_format())?;
