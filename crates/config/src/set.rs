@@ -33,6 +33,8 @@ pub enum SetError {
     Loading,
 }
 
+const IMMUTABLE: &str = "can't set immutable config";
+
 impl Config {
     /// Sets directives by name, all or none, and gives those that are to take effect anew: their
     /// value has changed, or the files that it names may have.
@@ -46,6 +48,11 @@ impl Config {
         for (directive, (name, value)) in named.iter().zip(pairs) {
             changed_config
                 .set_one(directive, value.as_ref())
+                .and_then(|()| {
+                    let is_allowed =
+                        directive.spec.mutable || directive.same(self, &changed_config);
+                    if is_allowed { Ok(()) } else { Err(IMMUTABLE.to_owned()) }
+                })
                 .map_err(|reason| SetError::Refused { name: spelled(name.as_ref()), reason })?;
         }
         let is_new = |directive: &&Directive| {
@@ -69,8 +76,8 @@ impl Config {
             let refused = |reason: &str| {
                 Err(SetError::Refused { name: spelled(name), reason: reason.to_owned() })
             };
-            if !directive.spec.mutable {
-                return refused("can't set immutable config");
+            if !directive.spec.mutable && !directive.spec.may_be_restated {
+                return refused(IMMUTABLE);
             }
             if directive.spec.protected && !self.protected_allowed(context) {
                 return refused("can't set protected config");
@@ -145,6 +152,10 @@ mod tests {
         assert_eq!(error(&[("hz", "20"), ("timeout", "x")]), failed("timeout", integer));
         let immutable = "can't set immutable config";
         assert_eq!(error(&[("databases", "2")]), failed("databases", immutable));
+        assert_eq!(error(&[("databases", "16")]), failed("databases", immutable));
+        assert_eq!(error(&[("mptcp", "yes")]), failed("mptcp", immutable));
+        let restated = Config::default().set(&[("mptcp", "no")], SetContext::default());
+        assert_eq!(restated.map(|changed| changed.len()), Ok(0));
         assert_eq!(error(&[("dir", "/")]), failed("dir", "can't set protected config"));
         let twice = [("timeout", "1"), ("TIMEOUT", "2")];
         assert_eq!(error(&twice), failed("TIMEOUT", "duplicate parameter"));

@@ -36,7 +36,7 @@ family! {
         enabled: bool = false, "cluster-enabled", FLAG.immutable().effective();
         /// Number of databases in cluster mode, chosen by SELECT.
         databases: u32 = 1,
-            "cluster-databases", integer(1, INT_MAX).immutable().effective();
+            "cluster-databases", integer(1, INT_MAX).recently_immutable().effective();
         /// File in which the node keeps the state of the cluster; not for editing.
         config_file: String = "nodes.conf".to_owned(),
             "cluster-config-file", checked(checks::cluster_config_file).immutable().effective();
@@ -126,6 +126,13 @@ family! {
         /// are held back; -1: any number.
         slot_migration_max_failover_repl_bytes: i64 = 0,
             "slot-migration-max-failover-repl-bytes", integer(-1, i64::MAX).effective();
+        /// Bytes that the target of a migration may lack at the hand-over, in Redis 8.4.
+        handoff_max_lag_bytes: Bytes = Bytes(1 << 20),
+            "cluster-slot-migration-handoff-max-lag-bytes", bytes(0, u64::MAX)
+                .ignored("set slot-migration-max-failover-repl-bytes");
+        /// Milliseconds for which Redis 8.4 holds writes back at a hand-over of slots.
+        write_pause_timeout: u64 = 10_000, "cluster-slot-migration-write-pause-timeout",
+            LONG_COUNT.ignored("set cluster-manual-failover-timeout");
         /// Count use of CPU and network for each slot.
         slot_stats_enabled: bool = false, "cluster-slot-stats-enabled", FLAG.effective();
         /// Percentage of the nodes that a packet gossips about.

@@ -8,7 +8,8 @@ family! {
     Data in data {
         /// A secret by which keys and members have their places in tables; empty: one by chance.
         /// Nodes with the same one understand each other's cursors of SCAN.
-        hash_seed: String = String::new(), "hash-seed", TEXT.immutable().sensitive().effective();
+        hash_seed: String = String::new(),
+            "hash-seed", TEXT.recently_immutable().sensitive().effective();
         /// Fields up to which a hash is a listpack.
         hash_max_listpack_entries: u64 = 512, "hash-max-listpack-entries",
             LONG_COUNT.also(&["hash-max-ziplist-entries"]).effective();

@@ -27,6 +27,8 @@ pub struct Spec {
     pub kind: Kind,
     /// Whether CONFIG SET may change it.
     pub mutable: bool,
+    /// Whether CONFIG SET takes the value that it has, although it is immutable.
+    pub(crate) may_be_restated: bool,
     /// Whether CONFIG GET shows it to its exact name only.
     pub hidden: bool,
     /// Whether its value must not appear in logs.
@@ -101,6 +103,7 @@ impl Spec {
         Spec {
             kind,
             mutable: true,
+            may_be_restated: false,
             hidden: false,
             sensitive: false,
             protected: false,
@@ -113,6 +116,12 @@ impl Spec {
 
     const fn immutable(self) -> Spec {
         Spec { mutable: false, ..self }
+    }
+
+    /// Marks an immutable directive that is newer than Redis 7.2 and Valkey 8. Tools of that time
+    /// write the answer of `CONFIG GET *` back, and leave out only the immutable ones they know.
+    const fn recently_immutable(self) -> Spec {
+        Spec { may_be_restated: true, ..self.immutable() }
     }
 
     const fn hidden(self) -> Spec {

@@ -41,7 +41,8 @@ family! {
         /// Refuse other machines while no password and no address is configured.
         protected_mode: bool = true, "protected-mode", FLAG.effective();
         /// Let clients connect over several paths at a time (MPTCP).
-        mptcp: bool = false, "mptcp", FLAG.immutable().ignored("connections use plain TCP");
+        mptcp: bool = false,
+            "mptcp", FLAG.recently_immutable().ignored("connections use plain TCP");
         /// Connections that may wait to be accepted.
         tcp_backlog: u32 = 511, "tcp-backlog", COUNT.immutable().effective();
         /// Seconds after which an idle client is disconnected; 0: never.

@@ -75,7 +75,7 @@ family! {
             "repl-disable-tcp-nodelay", FLAG.ignored("replicas are always fed without delay");
         /// Connect to the primary over several paths at a time (MPTCP).
         repl_mptcp: bool = false,
-            "repl-mptcp", FLAG.immutable().ignored("connections use plain TCP");
+            "repl-mptcp", FLAG.recently_immutable().ignored("connections use plain TCP");
         /// Send a full sync without writing a file.
         repl_diskless_sync: bool = true, "repl-diskless-sync", FLAG.effective();
         /// Seconds to wait for more replicas before a full sync without a file, so that they share

@@ -25,7 +25,7 @@ const OUR_CHOICE: &[(&str, &str)] = &[
     ("repl-diskless-sync-delay", "a full synchronisation needs no fork that is worth a wait"),
 ];
 
-/// The directives that only this server has.
+/// The directives that none of the peers has. Those of slot migration are from Redis 8.4.
 const OURS_ONLY: &[&str] = &[
     "admin-port",
     "admin-socket",
@@ -35,6 +35,8 @@ const OURS_ONLY: &[&str] = &[
     "cluster-seeds",
     "metrics-port",
     "tls-groups",
+    "cluster-slot-migration-handoff-max-lag-bytes",
+    "cluster-slot-migration-write-pause-timeout",
     "aof-manifest-offsets",
     "rdb-save-version",
 ];
