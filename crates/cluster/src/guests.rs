@@ -78,6 +78,16 @@ pub(crate) fn is_due_for_meet(node: &Node, now: Millis, longest: u64) -> bool {
     node.met_at.is_some_and(|at| now.since(at) >= pause)
 }
 
+/// The link from a node has ended. If it had only one packet in about a handshake's `timeout`, that
+/// node has given its side of the handshake up, and gets another MEET after a pause. A node that
+/// knows this one pings it within half of that time. So only a CLUSTER FORGET before its first
+/// such ping can be mistaken for that.
+pub(crate) fn note_lost_return(node: &mut Node, now: Millis, timeout: u64) {
+    if node.returned_at.take().is_some_and(|at| now.since(at) >= timeout / 4 * 3) {
+        node.met_at = Some(now);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -2,6 +2,7 @@
 
 use crate::bus::MessageType;
 use crate::guests::pause_before_retry;
+use crate::guests::{handshake_timeout, note_lost_return};
 use crate::node::{Address, Node, Refusals};
 use crate::nodes::Nodes;
 use crate::surroundings::Surroundings;
@@ -196,7 +197,7 @@ impl Links {
         }
         let Some(node) = nodes.get_mut(id) else { return };
         let older = node.inbound.replace(link);
-        node.met_at = None;
+        node.returned_at = node.met_at.take().map(|_| around.now());
         node.hung_up = false;
         if let Some(known) = self.table.get_mut(&link) {
             known.node = Some(id);
@@ -275,7 +276,10 @@ impl Links {
         let fast = around.config().fast_failover;
         let Some(node) = nodes.get_mut(id) else { return End::Plain };
         node.hung_up |= known.up && reason == LinkDownReason::Eof;
-        let LinkId::Outgoing(_) = link else { return End::Plain };
+        let LinkId::Outgoing(_) = link else {
+            note_lost_return(node, now, handshake_timeout(around.config()));
+            return End::Plain;
+        };
         let was_up_for = if known.up { now.since(known.created) } else { 0 };
         match reason {
             LinkDownReason::Eof | LinkDownReason::Reset if fast && was_up_for >= RETRY => {

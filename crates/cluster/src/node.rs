@@ -183,6 +183,9 @@ pub(crate) struct Node {
     pub(crate) created: Millis,
     /// When it last got a MEET, as long as it has not opened a link in return.
     pub(crate) met_at: Option<Millis>,
+    /// When it opened that link, as long as it has sent only one packet over it. Its side of the
+    /// handshake may not have ended yet.
+    pub(crate) returned_at: Option<Millis>,
     /// When the oldest unanswered ping was sent.
     pub(crate) ping_sent: Option<Millis>,
     pub(crate) pong_received: Option<Millis>,
@@ -229,6 +232,7 @@ impl Node {
             reached: false,
             created: now,
             met_at: None,
+            returned_at: None,
             ping_sent: None,
             pong_received: None,
             data_received: None,

@@ -100,8 +100,10 @@ impl Cluster {
     /// The known node that speaks: the link's own, or by its name for a link without one.
     fn sender_of(&mut self, link: LinkId, header: &Header) -> Option<NodeId> {
         let bound = self.links.get(link)?.node;
-        let settled = bound.and_then(|id| self.nodes.get(id)).filter(|node| !node.in_handshake());
+        let settled =
+            bound.and_then(|id| self.nodes.get_mut(id)).filter(|node| !node.in_handshake());
         if let Some(node) = settled {
+            node.returned_at.take_if(|_| node.inbound == Some(link));
             // Another node may listen where it was.
             return (node.id == header.sender).then_some(node.id);
         }

@@ -1,11 +1,11 @@
 //! The limits of nodes that are not known, and the packets that end a link.
 
-use crate::common::{Node, header, id, sent, three_shards};
+use crate::common::{Node, config, header, id, sent, three_shards};
 use std::net::SocketAddr;
 use tessera_cluster::bus::{
     Body, Extension, Gossip, Header, MessageFlags, NodeFlags, Packet, PingKind,
 };
-use tessera_cluster::{Batch, Effect, Event, LinkId, LogTopic};
+use tessera_cluster::{Batch, Effect, Event, LinkDownReason, LinkId, LogTopic};
 use tessera_slot::{Epoch, NodeId, SlotSet};
 
 /// More than a node takes in at a time.
@@ -245,6 +245,37 @@ fn a_node_that_was_turned_away_introduces_itself_again() {
         node.receive(link, peer.clone(), ping(PingKind::Pong));
     }
     assert_eq!(meets(&mut node), 0);
+}
+
+#[test]
+fn a_node_that_gives_its_side_of_a_handshake_up_is_met_again() {
+    let timeout = config().node_timeout;
+    for (story, pings, open_for, is_met_again) in [
+        ("its handshake times out", 1, timeout, true),
+        ("it forgets this node at once", 1, 200, false),
+        ("it forgets this node later", 2, timeout, false),
+    ] {
+        let mut node = node();
+        node.command("meet 10.0.0.9 7000");
+        let [(link, _)] = node.connect_all()[..] else { panic!("one link is opened") };
+        let answer_for = |node: &mut Node, millis: u64| {
+            for _ in 0..millis / 100 {
+                node.receive(link, stranger(9), ping(PingKind::Pong));
+                node.pass(100);
+            }
+        };
+        answer_for(&mut node, 100);
+        let inbound = node.accept();
+        (0..pings).for_each(|_| node.receive(inbound, stranger(9), ping(PingKind::Ping)));
+        answer_for(&mut node, open_for);
+        node.handle(Event::LinkDown { link: inbound, reason: LinkDownReason::Eof });
+        node.effects();
+        answer_for(&mut node, 3 * timeout);
+        let is_meet = |(_, packet): &(LinkId, Packet)| {
+            matches!(packet, Packet::Full(_, Body::Ping { kind: PingKind::Meet, .. }))
+        };
+        assert_eq!(sent(&node.effects()).iter().any(is_meet), is_met_again, "{story}");
+    }
 }
 
 #[test]
