@@ -163,6 +163,8 @@ impl Cluster {
                 if *config != *self.around.config() {
                     // Clients of other nodes are to get a new name or address soon.
                     self.around.want(Step::Announce);
+                    // Directives change rarely, so the limit of announcements does not apply.
+                    self.last_announcement = None;
                 }
                 self.around.set_config(*config);
                 self.apply_own_config();
