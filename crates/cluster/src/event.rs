@@ -146,6 +146,8 @@ pub enum Event {
         /// The one that the other node has opened.
         from: bool,
     },
+    /// A test switches the ping of a random node on or off (DEBUG DISABLE-CLUSTER-RANDOM-PING).
+    RandomPings(bool),
     /// A client published a message that the other nodes' subscribers must get.
     Publish {
         /// The channel.

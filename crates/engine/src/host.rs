@@ -253,6 +253,8 @@ pub enum DebugRequest {
     DropPackets(i32),
     /// CLOSE-CLUSTER-LINK-ON-PACKET-DROP: whether a dropped packet ends its link.
     CloseOnDrop(bool),
+    /// DISABLE-CLUSTER-RANDOM-PING: whether a random node is pinged each second.
+    RandomPings(bool),
     /// LOADAOF: drops all data, and loads it from the append-only file.
     LoadAof,
     /// RELOAD, after the data in memory was replaced by itself: writes the snapshot's file.

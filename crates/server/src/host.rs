@@ -479,6 +479,11 @@ impl Host for ServerHost {
                     cluster.filter.drop_type(kind);
                 }
             }
+            DebugRequest::RandomPings(on) => {
+                if let Some(cluster) = &server.cluster {
+                    cluster.event(tessera_cluster::Event::RandomPings(on));
+                }
+            }
             DebugRequest::CloseOnDrop(on) => {
                 if let Some(cluster) = &server.cluster {
                     cluster.filter.close_on_drop(on);

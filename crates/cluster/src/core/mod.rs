@@ -68,8 +68,8 @@ pub struct Cluster {
     search: Search,
     /// Until when a replica of this node may win the election that it has asked for.
     contested_until: Millis,
-    /// When a node chosen at random was pinged last.
-    last_random_ping: Millis,
+    /// When a node chosen at random was pinged last. `None`: a test has switched that off.
+    last_random_ping: Option<Millis>,
     /// When others were last told at once of a change by command.
     last_announcement: Option<Millis>,
 }
@@ -110,7 +110,7 @@ impl Cluster {
             published: Published::default(),
             search: Search::default(),
             contested_until: Millis(0),
-            last_random_ping: now.mono,
+            last_random_ping: Some(now.mono),
             last_announcement: None,
         };
         cluster.apply_own_config();
@@ -171,6 +171,7 @@ impl Cluster {
                 self.around.changed();
             }
             Event::Resolved { addresses } => self.try_addresses(&addresses),
+            Event::RandomPings(on) => self.last_random_ping = on.then_some(now.mono),
             Event::CloseLinks { node, to, from } => self.close_links(node, to, from),
             Event::Publish { channel, message, sharded } => {
                 self.publish(channel, message, sharded);

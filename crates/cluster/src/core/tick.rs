@@ -23,8 +23,8 @@ impl Cluster {
         for id in self.unconnected() {
             self.keep_connected(id);
         }
-        if now.since(self.last_random_ping) >= RANDOM_PING_EVERY {
-            self.last_random_ping = now;
+        if self.last_random_ping.is_some_and(|last| now.since(last) >= RANDOM_PING_EVERY) {
+            self.last_random_ping = Some(now);
             self.ping_someone();
         }
         for id in self.to_watch() {

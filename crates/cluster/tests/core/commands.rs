@@ -352,6 +352,26 @@ fn a_forgotten_node_is_banned_for_as_long_as_is_configured() {
 }
 
 #[test]
+fn a_test_can_switch_random_pings_off() {
+    for is_on in [true, false] {
+        let mut node = Node::from_conf(&three_shards(1));
+        node.handle(Event::ConfigChanged(Box::new(ClusterConfig {
+            node_timeout: 60_000,
+            ..config()
+        })));
+        node.handle(Event::RandomPings(is_on));
+        for (link, address) in node.connect_all() {
+            let pong = Body::Ping { kind: PingKind::Pong, gossip: vec![], extensions: vec![] };
+            node.receive(link, header((address.port() - 17_000) as u8), pong);
+        }
+        node.pass(100);
+        node.effects();
+        node.pass(1500);
+        assert_eq!(!sent(&node.effects()).is_empty(), is_on);
+    }
+}
+
+#[test]
 fn a_manual_failover_is_given_up_after_as_long_as_is_configured() {
     for timeout in [1000, 3000] {
         let mut node = Node::from_conf(&three_shards(4));

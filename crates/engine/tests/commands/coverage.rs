@@ -172,6 +172,7 @@ const CALLS: &[(&str, &str)] = &[
         "-ERR this DEBUG subcommand is not supported here",
     ),
     ("debug clusterlink kill all x", "-ERR Debug option only available for cluster mode"),
+    ("debug disable-cluster-random-ping 1", "-ERR this DEBUG subcommand is not supported here"),
     ("debug drop-cluster-packet-filter 1", "-ERR this DEBUG subcommand is not supported here"),
     ("debug dict-resizing 0", "+OK"),
     ("debug digest", "+"),

@@ -82,6 +82,13 @@ pub(super) const DEBUG: Command = Command::new("debug", -2, container)
             "Ends links of the cluster bus with a node.",
             "KILL <TO|FROM|ALL> node-id",
         ),
+        Command::new("disable-cluster-random-ping", 3, disable_random_ping).flags(FLAGS).doc(
+            SERVER,
+            "8.1.0",
+            "O(1)",
+            "Stops or resumes the ping of a random node each second.",
+            "<0|1>",
+        ),
         Command::new("drop-cluster-packet-filter", 3, drop_packets).flags(FLAGS).doc(
             SERVER,
             "1.0.0",
@@ -451,6 +458,11 @@ fn drop_packets(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let kind =
         i32::try_from(crate::arguments::integer(args.at(2))?).map_err(|_| Fail::NotInteger)?;
     cx.defer(Task::Debug(DebugRequest::DropPackets(kind)))
+}
+
+fn disable_random_ping(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    check_allowed(cx)?;
+    cx.defer(Task::Debug(DebugRequest::RandomPings(args.at(2) == b"0")))
 }
 
 fn close_on_drop(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
