@@ -79,7 +79,8 @@ impl Engine {
         {
             return Err(refusal);
         }
-        let text = if mode.any(Mode::LOADING) && !flags.has(Flags::LOADING)
+        // A load may wait for the end of a script, so the commands that kill one must run.
+        let text = if mode.any(Mode::LOADING) && !flags.any(Flags::LOADING.or(Flags::ALLOW_BUSY))
             || mode.any(Mode::LOADING_BESIDE) && flags.has(Flags::NO_ASYNC_LOADING)
         {
             if self.host().is_load_brief() {

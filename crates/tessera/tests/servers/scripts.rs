@@ -435,3 +435,25 @@ fn scripts_write_to_the_log_by_its_level() {
     let log = server.log_text();
     assert!(log.contains(" * seen 1\n") && !log.contains("hidden"), "{log}");
 }
+
+#[test]
+fn a_script_that_holds_up_a_full_synchronisation_can_be_killed() {
+    let (_temp, primary) = start(&["--enable-debug-command", "yes"]);
+    let port = primary.port.to_string();
+    let (_temp, replica) =
+        start(&["--replicaof", "127.0.0.1", &port, "--busy-reply-threshold", "50"]);
+    let await_info = |section: &str, field: &str, wanted: &str| {
+        eventually(field, || {
+            let found = replica.wire().info(section, field);
+            if found == wanted { Ok(()) } else { Err(found) }
+        });
+    };
+    await_info("replication", "master_link_status", "up");
+    let mut slow = hold(replica.port, &["EVAL_RO", ENDLESS, "1", "held"], "held");
+    primary.say("DEBUG CHANGE-REPL-ID");
+    primary.say("CLIENT KILL TYPE replica");
+    await_info("persistence", "loading", "1");
+    assert_eq!(replica.say("SCRIPT KILL").text(), "OK");
+    assert!(slow.answer().expect("an answer").is_error("ERR Script killed by user"));
+    await_info("replication", "master_link_status", "up");
+}
