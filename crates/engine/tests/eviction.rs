@@ -279,6 +279,15 @@ fn a_replica_leaves_eviction_to_its_primary() {
     assert_eq!((full.left(0, 50), full.evicted()), (0, 50));
 }
 
+#[test]
+fn in_import_mode_writes_are_refused_and_nothing_is_evicted() {
+    let mut full = Full::new("allkeys-lru", 50);
+    full.client.run("config set import-mode yes");
+    full.limit_to(1);
+    assert_eq!(full.client.run("set a 1"), OOM);
+    assert_eq!(full.left(0, 50), 50);
+}
+
 struct Close<'a>(&'a Keyspace);
 
 impl Drop for Close<'_> {

@@ -165,6 +165,8 @@ impl Engine {
         let (room, left) = match self.usage(limit) {
             Usage::Within(left) => (Room::Enough, left / self.eviction.threads.len() as u64),
             Usage::Over(_) if !self.may_evict(now, config) => (Room::Enough, u64::MAX),
+            // Only the source of an import may delete keys, but the limit still holds.
+            Usage::Over(_) if self.mode().any(Mode::IMPORTS) => (Room::None, 0),
             Usage::Over(excess) => {
                 let started = self.host().clock_us();
                 let room = self.evict(world, thread, now, config, excess);
@@ -240,7 +242,7 @@ impl Engine {
         let is_left_to_primary =
             mode.any(Mode::REPLICA) && config.replication.replica_ignore_maxmemory;
         let is_paused = mode.any(Mode::WRITES_PAUSED) || self.pause_end(now).is_some();
-        !(mode.any(Mode::LOADING.or(Mode::IMPORTS)) || is_left_to_primary || is_paused)
+        !(mode.any(Mode::LOADING) || is_left_to_primary || is_paused)
     }
 
     /// Evicts keys until so many bytes are free.
