@@ -257,9 +257,11 @@ impl Group {
             return false;
         }
         match self.entries_read {
-            // Entries that were trimmed between the last one and this one were not read, but count
-            // as passed.
-            Some(read) if self.last_id >= entries.first_id() && !entries.has_gap_from(id) => {
+            // Entries that were trimmed or deleted between the last one and this one were not read,
+            // but count as passed.
+            Some(read)
+                if self.last_id >= entries.first_id() && !entries.has_gap_from(self.last_id) =>
+            {
                 self.entries_read = Some((read + 1).min(entries.added()));
             }
             _ if entries.added() > 0 => self.entries_read = entries.added_until(id),

@@ -536,3 +536,21 @@ fn counters_of_groups_end_where_signed_numbers_do() {
     client.run("xreadgroup group g d streams x 0");
     assert!(client.run("xpending x g - + 10").ends_with(&format!(":{most}")));
 }
+
+#[test]
+fn a_group_that_reads_past_a_deleted_entry_has_no_lag() {
+    let mut client = Client::new();
+    for line in [
+        "xadd s 1 f v",
+        "xadd s 2 f v",
+        "xadd s 3 f v",
+        "xgroup create s g 0",
+        "xreadgroup group g c count 1 streams s >",
+        "xdel s 2",
+        "xreadgroup group g c streams s >",
+    ] {
+        client.run(line);
+    }
+    let groups = client.run("xinfo groups s");
+    assert!(groups.ends_with("entries-read|:3|$3|lag|:0"), "{groups}");
+}
