@@ -55,13 +55,36 @@ pub(crate) fn check_remove(frame: &mut Frame<'_>) -> Outcome {
     check_writable(frame)
 }
 
-/// Counts the elements that Lua moves for the position in argument 2, if that is at least `lowest`.
-/// Lua moves missing elements too, so far more of them than can exist are refused.
-fn count_moves(frame: &mut Frame<'_>, lowest: i32) -> Result<(), Raise> {
+/// Before `table.sort`.
+pub(crate) fn check_sort(frame: &mut Frame<'_>) -> Outcome {
+    count_elements(frame)?;
+    check_writable(frame)
+}
+
+/// Before functions that call another for each index up to a table's length. A C function that is
+/// called so runs no instructions, so nothing could kill the script.
+pub(crate) fn count_elements(frame: &mut Frame<'_>) -> Outcome {
+    let len = if frame.kind(1) == Kind::Table { frame.len(1) } else { 0 };
+    if len > most_elements(frame) {
+        return Err(Raise::Argument(1, "table has too many missing elements".into()));
+    }
+    frame.spend(len)?;
+    Ok(0)
+}
+
+/// The most indexes of a table that one call may visit. A table with 30 elements can have a length
+/// of 2^29, so far more of them than can exist are refused.
+fn most_elements(frame: &mut Frame<'_>) -> usize {
     /// The size of an array's element, in bytes.
     const ELEMENT: usize = 16;
     /// The number of missing elements that is always allowed.
     const MISSING: usize = 1 << 16;
+    MISSING + frame.memory_used() / ELEMENT
+}
+
+/// Counts the elements that Lua moves for the position in argument 2, if that is at least `lowest`.
+/// Lua moves missing elements too.
+fn count_moves(frame: &mut Frame<'_>, lowest: i32) -> Result<(), Raise> {
     // Lua's own function reports wrong types.
     let (Kind::Table, Ok(position)) = (frame.kind(1), frame.expect_number(2)) else {
         return Ok(());
@@ -72,7 +95,7 @@ fn count_moves(frame: &mut Frame<'_>, lowest: i32) -> Result<(), Raise> {
         return Ok(());
     }
     let moves = frame.len(1).saturating_add_signed(-(position as isize));
-    if moves > MISSING + frame.memory_used() / ELEMENT {
+    if moves > most_elements(frame) {
         return Err(Raise::Argument(2, "position out of bounds".into()));
     }
     frame.spend(moves)

@@ -49,7 +49,8 @@ fn replace_functions(frame: &mut Frame<'_>) -> Result<(), Raise> {
     frame.push_field(GLOBALS, "table")?;
     guard(frame, GLOBALS + 1, "insert", base::check_insert)?;
     guard(frame, GLOBALS + 1, "remove", base::check_remove)?;
-    guard(frame, GLOBALS + 1, "sort", base::check_writable)?;
+    guard(frame, GLOBALS + 1, "sort", base::check_sort)?;
+    guard(frame, GLOBALS + 1, "foreachi", base::count_elements)?;
     frame.truncate(GLOBALS);
     frame.push_field(GLOBALS, "coroutine")?;
     guard(frame, GLOBALS + 1, "resume", base::count_resume)?;

@@ -103,6 +103,15 @@ fn billions_of_missing_elements_are_not_moved() {
 }
 
 #[test]
+fn billions_of_missing_elements_are_not_visited() {
+    let fields: String = (0..30).map(|power| format!("[{}] = 1, ", 1 << power)).collect();
+    for (function, callback) in [("foreachi", "math.randomseed"), ("sort", "rawequal")] {
+        let error = eval(&format!("table.{function}({{{fields}}}, {callback})"));
+        assert!(error.contains("too many missing elements"), "{error}");
+    }
+}
+
+#[test]
 fn guarded_functions_work_as_in_lua() {
     for source in [
         "return select(2, xpcall(function() error({6}) end, function(e) return e[1] + 1 end))",
