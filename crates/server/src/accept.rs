@@ -346,7 +346,10 @@ pub(crate) fn accept(
         let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
         let (fd, _) = match acceptfrom_with(listener.descriptor(), flags) {
             Ok(accepted) => accepted,
-            Err(Errno::INTR | Errno::CONNABORTED) => continue,
+            // These concern one connection, and must not pause the listener (accept(2)).
+            Err(Errno::INTR | Errno::CONNABORTED | Errno::PROTO | Errno::NOPROTOOPT) => continue,
+            Err(Errno::NETDOWN | Errno::NETUNREACH | Errno::NONET) => continue,
+            Err(Errno::HOSTDOWN | Errno::HOSTUNREACH | Errno::OPNOTSUPP) => continue,
             Err(Errno::AGAIN) => return Ok(()),
             Err(error) => return Err(error),
         };
