@@ -50,14 +50,14 @@ impl Purge {
 /// `freed` counts the objects freed in the background. `seen` is the thread's own.
 #[inline]
 pub(crate) fn keep_up(freed: u64, seen: &mut u64) {
-    /// The least number of objects for one look. Clients wait for a cache miss or two for each.
-    const STEP: u64 = 4096;
-    /// A look meets each page of the heap. It is worth it for one object in this many bytes.
-    const PAGE: usize = 64 << 10;
+    /// The least number of objects in a step. Clients wait for a few cache misses for each.
+    const STEP: u64 = 512;
+    /// Some steps visit the whole heap. So a step has at least one object for this many bytes.
+    const BYTES: usize = 1 << 20;
     let new = freed.abs_diff(*seen);
-    if new >= STEP && new >= (tessera_store::used_memory() / PAGE) as u64 {
+    if new >= STEP && new >= (tessera_store::used_memory() / BYTES) as u64 {
         *seen = freed;
-        tessera_store::give_back_freed();
+        tessera_store::take_back_freed();
     }
 }
 

@@ -38,8 +38,8 @@ mod traffic;
 
 pub use access::Lfu;
 pub use alloc::{
-    CountingAlloc, HUGE_PAGES, allocator_report, give_back_freed, short_lived, taken_by_thread,
-    used_memory,
+    CountingAlloc, HUGE_PAGES, allocator_report, give_back_freed, short_lived, take_back_freed,
+    taken_by_thread, used_memory,
 };
 pub use discard::Discards;
 pub use entry::{CollectionMut, CollectionRef, Entry, NewValue, StringRef, Value};

@@ -111,6 +111,19 @@ pub fn give_back_freed() {
     unsafe { libmimalloc_sys::mi_collect(false) };
 }
 
+/// Lets the calling thread take back its blocks that other threads have freed. That costs about
+/// half a microsecond for each. Unlike [`give_back_freed`] it visits all pages only once in a
+/// hundred calls.
+pub fn take_back_freed() {
+    // mimalloc 2 has no function for this. It does it once in 100 allocations of more than 1 KiB.
+    const ALLOCATIONS: usize = 100;
+    const SIZE: usize = 2 << 10;
+    for _ in 0..ALLOCATIONS {
+        // SAFETY: the block is freed once, and is not used. Null may be freed too.
+        unsafe { libmimalloc_sys::mi_free(libmimalloc_sys::mi_malloc(SIZE)) };
+    }
+}
+
 /// The allocator's own report, for people.
 pub fn allocator_report() -> String {
     // SAFETY: the allocator calls it, with a text of its own and the argument that is given to it
@@ -435,6 +448,27 @@ mod tests {
                     MiMalloc.dealloc(grown, layout);
                 }
             }
+        }
+    }
+
+    /// It fails if another version of mimalloc does not react to the allocations any more.
+    #[test]
+    fn blocks_that_another_thread_has_freed_are_taken_back() {
+        let layout = Layout::new::<[u64; 8]>();
+        // SAFETY: the layout has a size.
+        let take = |_| unsafe { MiMalloc.alloc(layout) }.expose_provenance();
+        // SAFETY: each address came from `take`, and is given once.
+        let give =
+            |at| unsafe { MiMalloc.dealloc(std::ptr::with_exposed_provenance_mut(at), layout) };
+        for _ in 0..8 {
+            // Only blocks of full pages are freed, where the allocator does not look by itself.
+            let mut kept: Vec<usize> = (0..20_000).map(take).collect();
+            let freed: Vec<usize> = kept.extract_if(..10_000, |at| *at / 64 % 2 == 0).collect();
+            std::thread::scope(|scope| drop(scope.spawn(|| freed.iter().copied().for_each(give))));
+            take_back_freed();
+            let next: Vec<usize> = (0..3000).map(take).collect();
+            assert!(next.iter().any(|at| freed.contains(at)));
+            kept.into_iter().chain(next).for_each(give);
         }
     }
 }
