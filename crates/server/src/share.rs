@@ -48,7 +48,7 @@ impl Work {
     /// Sending slots. The target spends about twice this thread's time on them
     /// (`tessera-bench moving`).
     pub(crate) const EXPORT: Work =
-        Work { least: 0.22, most: 0.22, longest_rest: Duration::from_millis(2), yields: true };
+        Work { least: 0.17, most: 0.17, longest_rest: Duration::from_millis(2), yields: true };
     /// Deleting the keys of slots that have moved. Only their return waits for it.
     pub(crate) const DELETE: Work =
         Work { least: 0.05, most: 0.05, longest_rest: Duration::from_millis(2), yields: false };
