@@ -118,7 +118,7 @@ impl Spec {
         Spec { mutable: false, ..self }
     }
 
-    /// Marks an immutable directive that is newer than Redis 7.2 and Valkey 8. Tools of that time
+    /// Marks an immutable directive that is newer than Redis 7.2 and Valkey 8.0. Tools of that time
     /// write the answer of `CONFIG GET *` back, and leave out only the immutable ones they know.
     const fn recently_immutable(self) -> Spec {
         Spec { may_be_restated: true, ..self.immutable() }

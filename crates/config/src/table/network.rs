@@ -107,10 +107,12 @@ family! {
         rdma_bind: String = String::new(), "rdma-bind", TEXT.ignored("there is no RDMA");
         /// RDMA receive buffer of a connection, in bytes.
         rdma_rx_size: u32 = 1 << 20,
-            "rdma-rx-size", integer(64 * 1024, 16 << 20).immutable().ignored("there is no RDMA");
+            "rdma-rx-size", integer(64 * 1024, 16 << 20).recently_immutable()
+                .ignored("there is no RDMA");
         /// RDMA completion vector; -1: chosen at random.
         rdma_completion_vector: i32 = -1,
-            "rdma-completion-vector", integer(-1, 1024).immutable().ignored("there is no RDMA");
+            "rdma-completion-vector", integer(-1, 1024).recently_immutable()
+                .ignored("there is no RDMA");
         /// Bytes of a snapshot loaded between two looks at the clients.
         loading_process_events_interval_bytes: Bytes = Bytes::mib(2),
             "loading-process-events-interval-bytes", bytes(1024, INT_MAX as u64).hidden()
