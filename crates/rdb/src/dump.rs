@@ -105,7 +105,7 @@ impl<'a> DumpBody<'a> {
 
     /// Reads the value.
     pub fn parse(&self, limits: Limits) -> Result<Value, Error> {
-        let mut input = Input::new(self.body, limits.string);
+        let mut input = Input::of_bytes(self.body, limits.string);
         let dialect = self.version.dialect();
         let mut byte = input.byte()?;
         if (byte, dialect) == (opcode::KEY_META_OR_SLOT_IMPORT, Dialect::Redis) {
@@ -139,7 +139,7 @@ pub fn dump_functions(codes: &[Vec<u8>]) -> Vec<u8> {
 impl DumpBody<'_> {
     /// The source texts of the libraries in a payload of FUNCTION DUMP.
     pub fn parse_functions(&self, limits: Limits) -> Result<Vec<Vec<u8>>, Error> {
-        let mut input = Input::new(self.body, limits.string);
+        let mut input = Input::of_bytes(self.body, limits.string);
         let mut codes = Vec::new();
         while input.offset() < self.body.len() as u64 {
             match input.byte()? {

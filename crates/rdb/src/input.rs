@@ -34,10 +34,21 @@ pub(crate) struct Input<R> {
     limit: u64,
 }
 
+impl<'a> Input<&'a [u8]> {
+    /// As [`Input::new`], with a buffer that is no larger than the bytes. Most payloads are tiny.
+    pub(crate) fn of_bytes(bytes: &'a [u8], limit: u64) -> Input<&'a [u8]> {
+        Input::with_buffer(bytes, limit, bytes.len().min(BUFFER))
+    }
+}
+
 impl<R: Read> Input<R> {
     /// `limit`: longest string in bytes.
     pub(crate) fn new(source: R, limit: u64) -> Input<R> {
-        let buffer = vec![0; BUFFER].into_boxed_slice();
+        Input::with_buffer(source, limit, BUFFER)
+    }
+
+    fn with_buffer(source: R, limit: u64, size: usize) -> Input<R> {
+        let buffer = vec![0; size].into_boxed_slice();
         Input { source, buffer, start: 0, end: 0, taken: 0, crc: Crc64::new(), summed: 0, limit }
     }
 
