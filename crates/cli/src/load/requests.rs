@@ -4,6 +4,7 @@
 //! change, so that making a batch costs a few nanoseconds for each command. Batches whose commands,
 //! values or hash tags differ from time to time are written anew, into the same buffer.
 
+use std::cell::OnceCell;
 use std::sync::Arc;
 
 use tessera_slot::{Slot, SlotSet};
@@ -248,8 +249,9 @@ pub(crate) struct NoKey;
 #[derive(Debug)]
 pub(crate) struct Batch {
     recipe: Arc<Recipe>,
-    /// The slots of the node; `None`: all.
-    slots: Option<(SlotSet, Vec<Slot>)>,
+    /// The slots of the node; `None`: all. Their list is made only if tags are drawn from it, since
+    /// each new map of the slots renews it for all connections.
+    slots: Option<(SlotSet, OnceCell<Vec<Slot>>)>,
     bytes: Vec<u8>,
     commands: Vec<Command>,
     numbers: Vec<(usize, Number)>,
@@ -296,7 +298,10 @@ impl Batch {
 
     fn any_slot(&mut self) -> Slot {
         match &self.slots {
-            Some((_, slots)) => slots[self.random.below(slots.len() as u64) as usize],
+            Some((slots, list)) => {
+                let list = list.get_or_init(|| slots.iter().collect());
+                list[self.random.below(list.len() as u64) as usize]
+            }
             None => Slot::from_low_bits(self.random.below(1 << 14) as u16),
         }
     }
@@ -420,7 +425,7 @@ impl Batch {
 
     /// Takes other slots for those of the node.
     pub(super) fn serve(&mut self, slots: Option<&SlotSet>) {
-        self.slots = slots.map(|slots| (slots.clone(), slots.iter().collect()));
+        self.slots = slots.map(|slots| (slots.clone(), OnceCell::new()));
     }
 
     /// The first `count` commands one by one; those that belong together are one unit.
