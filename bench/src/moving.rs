@@ -369,16 +369,19 @@ fn state_of_first(migrations: &Reply) -> Result<String> {
 fn move_key_by_key(plan: &Plan, nodes: &[Server]) -> Result<()> {
     let tool = plan.tool.as_deref().context("--tool names a redis-cli")?;
     let [source, target] = [id(&nodes[0])?, id(&nodes[1])?];
-    let output = Command::new(tool)
+    // The tool writes a dot for each key. A pipe would wake this thread for every one of them.
+    let log = tempfile::NamedTempFile::new()?;
+    let status = Command::new(tool)
         .args(["--cluster", "reshard", &nodes[0].node().address.to_string()])
         .args(["--cluster-from", &source, "--cluster-to", &target, "--cluster-yes"])
         .args(["--cluster-slots", &plan.slots.to_string()])
         .stdin(Stdio::null())
-        .output()
+        .stdout(log.reopen()?)
+        .status()
         .with_context(|| format!("cannot start {}", tool.display()))?;
-    let said = String::from_utf8_lossy(&output.stdout);
+    let said = std::fs::read_to_string(&log)?;
     let last = said.lines().last().unwrap_or_default();
-    ensure!(output.status.success(), "{} says: {last}", tool.display());
+    ensure!(status.success(), "{} says: {last}", tool.display());
     Ok(())
 }
 
