@@ -49,6 +49,8 @@ struct Connection {
     socket: BufReader<Link>,
     /// The database that was selected there last; `None`: unknown.
     db: Option<i64>,
+    /// The socket's time limits, in milliseconds; 0: they are not set yet.
+    timeout_ms: u64,
     /// It was used before, so the other server may have closed it.
     is_old: bool,
     /// When it was used last, by the monotonic clock.
@@ -96,10 +98,14 @@ impl Connection {
             false => Link::plain(socket),
         };
         let socket = BufReader::new(link);
-        Ok(Connection { socket, db: None, is_old: false, used: time::monotonic() })
+        Ok(Connection { socket, db: None, timeout_ms: 0, is_old: false, used: time::monotonic() })
     }
 
-    fn set_patience(&self, migration: &Migration) -> io::Result<()> {
+    fn set_patience(&mut self, migration: &Migration) -> io::Result<()> {
+        // A connection is not used again after an error.
+        if std::mem::replace(&mut self.timeout_ms, migration.timeout_ms) == migration.timeout_ms {
+            return Ok(());
+        }
         let patience = Some(Duration::from_millis(migration.timeout_ms));
         self.socket.get_ref().socket().set_read_timeout(patience)?;
         self.socket.get_ref().socket().set_write_timeout(patience)
