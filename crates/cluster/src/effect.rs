@@ -14,9 +14,20 @@ pub struct NodesConf {
     /// anything of [`Batch::then`] is done: it carries a vote, an epoch or a change of role or
     /// slots. False if it may be written at leisure: it is convenience after a restart.
     pub durable: bool,
-    /// True if clients wait for a durable content, during a hand-over of slots. It may then reach
-    /// the disk in another file first, from which a restart gets it.
-    pub is_urgent: bool,
+    /// Where a durable content may reach the disk first.
+    pub way: SaveWay,
+}
+
+/// Whether a journal may stand in for nodes.conf for a moment. A journal is faster, and a restart
+/// reads it, but tools do not. Where saves are merged, the greatest way counts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum SaveWay {
+    /// Clients wait for the save, during a hand-over of slots.
+    Journal,
+    /// The file is replaced, unless many saves come in a row.
+    Either,
+    /// The file itself was asked for.
+    File,
 }
 
 /// The effects of one step, in order. Effects that need a durable nodes.conf are kept apart from

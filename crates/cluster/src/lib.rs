@@ -61,7 +61,7 @@ pub use crate::core::{
 };
 pub use client_address::{ClientAddress, ClientWay};
 pub use config::{ClusterConfig, PreferredEndpoint};
-pub use effect::{Batch, Effect, LogLevel, LogTopic, NodesConf};
+pub use effect::{Batch, Effect, LogLevel, LogTopic, NodesConf, SaveWay};
 pub use event::{Event, LinkDownReason, LinkId, Now, PrimaryLink};
 pub use nodes_conf::NodesConfError;
 pub use view::{ClusterState, FailReason, NodeView, RoutingView, ViewRole};

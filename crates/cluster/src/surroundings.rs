@@ -26,6 +26,8 @@ pub(crate) enum Step {
     LaterView,
     /// Clients wait for what is saved durably in this call.
     Hurry,
+    /// A client has asked for nodes.conf itself to be written.
+    WriteFile,
 }
 
 /// A node's environment, such as its configuration, the time and randomness.
@@ -36,7 +38,7 @@ pub(crate) struct Surroundings {
     rng: Rng,
     out: Outbox,
     /// One for each [`Step`].
-    wanted: [bool; 7],
+    wanted: [bool; 8],
     /// A change of nodes.conf that may be written at leisure waits for the next tick: the file
     /// names all nodes, and must not be made anew for each packet.
     unsaved: bool,
@@ -46,7 +48,7 @@ pub(crate) struct Surroundings {
 
 impl Surroundings {
     pub(crate) fn new(config: ClusterConfig, now: Now, rng: Rng) -> Surroundings {
-        let (out, wanted) = (Outbox::default(), [false; 7]);
+        let (out, wanted) = (Outbox::default(), [false; 8]);
         Surroundings { config, now, rng, out, wanted, unsaved: false, guest_saves: (now.mono, 0) }
     }
 

@@ -39,7 +39,7 @@ use crate::state::StateTracker;
 use crate::strays::Strays;
 use crate::surroundings::{Step, Surroundings};
 use crate::vote::{Voter, Voting};
-use crate::{Batch, ClusterConfig, Event, LogLevel, NodesConf, Now, PrimaryLink};
+use crate::{Batch, ClusterConfig, Event, LogLevel, NodesConf, Now, PrimaryLink, SaveWay};
 pub use command::{CommandContext, Keyspace};
 pub use figures::ClusterFigures;
 pub use handover::CannotTake;
@@ -214,9 +214,13 @@ impl Cluster {
             let state = self.state.get();
             self.published.publish(&self.nodes, &self.open, state, &mut self.around);
         }
-        let is_urgent = self.around.take_wanted(Step::Hurry);
+        let way = match [Step::WriteFile, Step::Hurry].map(|step| self.around.take_wanted(step)) {
+            [true, _] => SaveWay::File,
+            [false, true] => SaveWay::Journal,
+            [false, false] => SaveWay::Either,
+        };
         let save = self.around.take_save().map(|save| self.nodes_conf(save == Save::Durable));
-        let save = save.map(|save| NodesConf { is_urgent, ..save });
+        let save = save.map(|save| NodesConf { way, ..save });
         self.around.close_batch(save);
         if cfg!(debug_assertions) && changed {
             self.validate();
@@ -237,7 +241,7 @@ impl Cluster {
     fn nodes_conf(&self, durable: bool) -> NodesConf {
         let votes = self.voting.to_text(&self.nodes, self.around.now());
         let text = nodes_conf::write(self.register(), &self.epochs, &votes);
-        NodesConf { text, durable, is_urgent: false }
+        NodesConf { text, durable, way: SaveWay::Either }
     }
 
     /// Puts what the operator announces into this node's own record.

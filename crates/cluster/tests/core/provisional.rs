@@ -60,7 +60,7 @@ fn a_confirmation_is_on_disk_before_the_slots_are_served() {
     let accepts = Header { message_flags: MessageFlags::ACCEPTS, ..header(2) };
     node.receive(link, accepts, ping(PingKind::Pong));
     let saved = node.batches().into_iter().find_map(|batch| batch.save).expect("it saves");
-    assert!(saved.is_urgent, "clients wait for it");
+    assert_eq!(saved.way, tessera_cluster::SaveWay::Journal, "clients wait for it");
     assert!(saved.durable && !saved.text.contains("provisionalSlots"), "{}", saved.text);
 }
 

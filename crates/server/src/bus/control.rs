@@ -7,7 +7,7 @@ use super::secret::Greeting;
 use super::strangers::Strangers;
 use super::{ClusterHandle, NodesFile, Work};
 use crate::accept::Listener;
-use crate::logging::limited;
+use crate::logging::{Limit, limited};
 use crate::outgoing::Route;
 use crate::server::Server;
 use crate::time;
@@ -15,7 +15,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Acquire;
 use std::time::Duration;
-use tessera_cluster::{Effect, Event, LinkDownReason, LinkId, NodesConf, PrimaryLink};
+use tessera_cluster::{Effect, Event, LinkDownReason, LinkId, NodesConf, PrimaryLink, SaveWay};
 use tessera_config::Config;
 use tessera_config::table::cluster::ClusterConfigSave;
 use tessera_engine::Mode;
@@ -36,6 +36,11 @@ const LEISURE: u64 = 1000;
 /// nodes.conf follows its journal after so many milliseconds. A hand-over has mostly ended by
 /// then (`tessera-bench moving --hand-overs 200`).
 const BEHIND_JOURNAL: u64 = 20;
+/// nodes.conf is replaced for so many durable saves in a row. More go to the journal first: a
+/// reshard causes several for each slot.
+const REPLACED_IN_A_ROW: u64 = 100;
+/// After those, nodes.conf is replaced once in so many milliseconds.
+const REPLACED_EVERY: u64 = 250;
 /// The most events that are taken in before this node does what else is due.
 const EVENTS_IN_A_TURN: usize = 64;
 /// How long after a failure nodes.conf is written again, where nothing can be done before.
@@ -60,6 +65,8 @@ pub(crate) struct Control {
     save_failed: bool,
     /// `unsaved` is not written before this time.
     save_at: Millis,
+    /// Limits how often durable saves replace nodes.conf.
+    replacements: Limit,
     /// The state of replication that the core was last told.
     told: (Option<Offset>, Option<PrimaryLink>),
     /// Applies changes to this node's data and role; `None` outside cluster mode.
@@ -116,6 +123,7 @@ impl Control {
             unsaved: None,
             save_failed: false,
             save_at: Millis(0),
+            replacements: Limit::new(REPLACED_IN_A_ROW, REPLACED_EVERY),
             told: (None, None),
             applier: applier.clone(),
             ping: PingSchedule::new(now, period),
@@ -407,10 +415,17 @@ impl Control {
             self.unsaved = Some(conf);
             return true;
         }
-        if conf.is_urgent
+        let delay = match conf.way {
+            SaveWay::Journal => Some(BEHIND_JOURNAL),
+            SaveWay::Either if self.replacements.admit(time::monotonic()).is_none() => {
+                Some(REPLACED_EVERY)
+            }
+            SaveWay::Either | SaveWay::File => None,
+        };
+        if let Some(delay) = delay
             && self.file.as_mut().is_some_and(|file| file.save_in_journal(&conf.text).is_ok())
         {
-            (self.unsaved, self.save_at) = (Some(conf), time::monotonic().plus(BEHIND_JOURNAL));
+            (self.unsaved, self.save_at) = (Some(conf), time::monotonic().plus(delay));
             return true;
         }
         self.unsaved = None;
@@ -536,9 +551,9 @@ fn last_save(all: &mut VecDeque<Work>) -> Option<NodesConf> {
         if let Work::Batch(batch) = work
             && let Some(mut save) = batch.save.take()
         {
-            // A merged save is urgent only if every durable save in it is.
+            // Only durable saves have a way.
             if let Some(before) = last.filter(|before| before.durable) {
-                save.is_urgent = before.is_urgent && (save.is_urgent || !save.durable);
+                save.way = if save.durable { save.way.max(before.way) } else { before.way };
                 save.durable = true;
             }
             last = Some(save);

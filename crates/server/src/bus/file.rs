@@ -1,6 +1,6 @@
 //! nodes.conf on disk: locked by its node, replaced as a whole.
 //!
-//! For some milliseconds a newer content may be in the journal only (`journal.rs`).
+//! For a moment a newer content may be in the journal only (`journal.rs`).
 
 use super::journal::Journal;
 use anyhow::{Context, Result, bail};
@@ -19,6 +19,8 @@ pub(crate) struct NodesFile {
     _lock: File,
     /// `None`: it could not be made, so every save replaces the file.
     journal: Option<Journal>,
+    /// The file's content, as it was read or written last; `None`: there is no file.
+    content: Option<String>,
 }
 
 impl NodesFile {
@@ -65,10 +67,12 @@ impl NodesFile {
             .unzip();
         // The node's first save is durable, and syncs the directory for the journal too.
         let journal = journal.or_else(|| Journal::create(&journal_path).ok());
+        let file =
+            NodesFile { path: path.to_owned(), _lock: lock, journal, content: content.clone() };
         let content = content.map(|content| match newer.flatten() {
             Some(newer) if supersedes(&newer, &content) => {
                 warnings.push(format!(
-                    "This node has ended during a hand-over of slots. It continues from {}, and \
+                    "This node has ended before it could save a change. It continues from {}, and \
                      replaces {} with that.",
                     journal_path.display(),
                     path.display()
@@ -77,15 +81,18 @@ impl NodesFile {
             }
             _ => content,
         });
-        Ok((NodesFile { path: path.to_owned(), _lock: lock, journal }, content))
+        Ok((file, content))
     }
 
     /// Puts a content on disk in the fastest way. [`NodesFile::save`] is to follow soon.
     ///
     /// # Errors
-    /// If the journal does not take it.
+    /// If the journal does not take it, or if a restart would prefer the file.
     pub(crate) fn save_in_journal(&mut self, text: &str) -> std::io::Result<()> {
         tessera_store::assert_unlocked("nodes.conf");
+        if !self.content.as_ref().is_some_and(|content| supersedes(text, content)) {
+            return Err(ErrorKind::InvalidInput.into());
+        }
         self.journal.as_mut().ok_or(ErrorKind::NotFound)?.write(text)
     }
 
@@ -113,6 +120,7 @@ impl NodesFile {
         };
         write()
             .inspect_err(|_| drop(std::fs::remove_file(&temporary)))
+            .inspect(|()| self.content = Some(text.to_owned()))
             .and_then(|()| self.empty_journal())
             .with_context(|| format!("Could not save {}", self.path.display()))
     }
@@ -229,6 +237,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("nodes.conf");
         std::os::unix::fs::symlink("/dev/full", beside(&path, JOURNAL)).unwrap();
+        std::fs::write(&path, "").unwrap();
         let (mut file, _) = open(&path).unwrap();
         file.save_in_journal("first").unwrap_err();
         file.save("first", true).unwrap();

@@ -96,6 +96,7 @@ pub(super) fn set_config_epoch(
 
 pub(super) fn save_config(cluster: &mut Cluster, _: &CommandContext<'_>, _: &[&[u8]]) -> Answer {
     cluster.around.save_durably();
+    cluster.around.want(Step::WriteFile);
     ok()
 }
 

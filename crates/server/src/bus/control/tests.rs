@@ -33,6 +33,7 @@ fn control_with(mut config: Config) -> Control {
         unsaved: None,
         save_failed: false,
         save_at: Millis(0),
+        replacements: Limit::new(REPLACED_IN_A_ROW, REPLACED_EVERY),
         told: (None, None),
         applier: Some(Arc::new(applier)),
         ping: PingSchedule::new(Millis(0), 1000),
@@ -164,7 +165,7 @@ fn conf(durable: bool) -> NodesConf {
     NodesConf {
         text: "vars currentEpoch 1 lastVoteEpoch 1\n".to_owned(),
         durable,
-        is_urgent: false,
+        way: SaveWay::Either,
     }
 }
 
@@ -194,13 +195,41 @@ fn an_urgent_promise_survives_a_crash_before_and_after_the_file_has_it() {
         let mut control = control();
         control.file = Some(NodesFile::open(&path, &mut Vec::new()).expect("nobody has it").0);
         assert!(control.save(NodesConf { text: text(1), ..conf(true) }));
-        assert!(control.save(NodesConf { text: text(2), durable: true, is_urgent: true }));
+        assert!(control.save(NodesConf { text: text(2), durable: true, way: SaveWay::Journal }));
         while has_time && control.unsaved.is_some() {
             control.save_unsaved(false);
         }
         drop(control);
         assert_eq!(std::fs::read_to_string(&path).expect("it is there"), text(in_file));
         assert_eq!(NodesFile::open(&path, &mut Vec::new()).expect("it is free").1, Some(text(2)));
+    }
+}
+
+#[test]
+fn in_a_burst_of_saves_the_journal_takes_what_a_restart_would_believe() {
+    let text = |name, epoch| format!("{name} :0 myself,master -\nvars currentEpoch {epoch}\n");
+    // The last two are those of CLUSTER RESET HARD.
+    for (last, way, is_in_file) in [
+        (text("a", 3), SaveWay::Either, false),
+        (text("a", 3), SaveWay::File, true),
+        (text("a", 0), SaveWay::Either, true),
+        (text("b", 3), SaveWay::Either, true),
+    ] {
+        let temp = tempfile::tempdir().expect("a directory");
+        let path = temp.path().join("nodes.conf");
+        let in_file = || std::fs::read_to_string(&path).expect("it is there");
+        let mut control = control();
+        control.file = Some(NodesFile::open(&path, &mut Vec::new()).expect("nobody has it").0);
+        control.replacements = Limit::new(2, u64::MAX);
+        for epoch in [1, 2] {
+            assert!(control.save(NodesConf { text: text("a", epoch), ..conf(true) }));
+            assert_eq!(in_file(), text("a", epoch));
+        }
+
+        assert!(control.save(NodesConf { text: last.clone(), durable: true, way }));
+        drop(control);
+        assert_eq!(in_file() == last, is_in_file, "{last} {way:?}");
+        assert_eq!(NodesFile::open(&path, &mut Vec::new()).expect("it is free").1, Some(last));
     }
 }
 
