@@ -17,6 +17,17 @@ pub enum CalledAs {
     Valkey,
 }
 
+impl CalledAs {
+    /// The name of the server that the program stands for.
+    pub(crate) fn server(self) -> &'static str {
+        match self {
+            CalledAs::Tessera => "Tessera",
+            CalledAs::Redis => "Redis",
+            CalledAs::Valkey => "Valkey",
+        }
+    }
+}
+
 /// An answer, and whether the process ends with success.
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) enum Information {
@@ -53,13 +64,15 @@ const NO_MEMORY_TEST: &str = "--test-memory is not available in this version. Us
 /// One line in the form that test harnesses of clients take apart. As a stand-in for another server
 /// the program gives the version that INFO gives as `redis_version`, and its own at the end.
 fn version(name: CalledAs) -> String {
-    let line = |server: &str, version: &str| {
+    let server = name.server();
+    let line = |version: &str| {
         format!("{server} server v={version} sha=00000000:0 malloc=mimalloc bits=64 build=0")
     };
     match name {
-        CalledAs::Tessera => line("Tessera", VERSION),
-        CalledAs::Redis => format!("{} tessera={VERSION}", line("Redis", COMPATIBLE_VERSION)),
-        CalledAs::Valkey => format!("{} tessera={VERSION}", line("Valkey", COMPATIBLE_VERSION)),
+        CalledAs::Tessera => line(VERSION),
+        CalledAs::Redis | CalledAs::Valkey => {
+            format!("{} tessera={VERSION}", line(COMPATIBLE_VERSION))
+        }
     }
 }
 

@@ -46,7 +46,7 @@ pub fn run(name: CalledAs, args: &[Vec<u8>]) -> Result<(), StartError> {
     match information(name, args) {
         Some(Information::Good(text)) => println!("{text}"),
         Some(Information::Bad(text)) => return Err(anyhow::Error::msg(text).into()),
-        None => start(args)?,
+        None => start(name, args)?,
     }
     Ok(())
 }
@@ -93,7 +93,7 @@ pub(crate) fn read_include(path: &str) -> Result<Vec<Source>, IncludeError> {
     }
 }
 
-fn start(args: &[Vec<u8>]) -> Result<()> {
+fn start(name: CalledAs, args: &[Vec<u8>]) -> Result<()> {
     let Settings { mut config, mut warnings, file } = settings(args)?;
     let executable = std::env::current_exe().unwrap_or_default();
     if config.general.disable_thp {
@@ -158,7 +158,7 @@ fn start(args: &[Vec<u8>]) -> Result<()> {
     supervisor.tell_end();
     stop(&server, &quit, threads);
     drop(pid_file);
-    tracing::info!("Tessera is now ready to exit, bye bye...");
+    tracing::info!("{} is now ready to exit, bye bye...", name.server());
     Ok(())
 }
 
