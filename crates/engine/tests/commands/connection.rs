@@ -130,7 +130,7 @@ fn lists_of_clients() {
         ("client list TYPE replica", "$0|"),
         ("client list ID -5", "-ERR client-id should be greater than 0"),
         ("client list TYPE x", "-ERR Unknown client type 'x'"),
-        ("client list ID x", "-ERR syntax error"),
+        ("client list ID x", "-ERR syntax error: client-id should be greater than 0"),
         ("client list ID", "-ERR syntax error"),
     ]);
     drop(others);
@@ -151,7 +151,7 @@ fn killing_clients() {
         ("client kill MAXAGE x", "-ERR maxage is not an integer or out of range"),
         ("client kill USER nobody", "-ERR No such user 'nobody'"),
         ("client kill ID 0", "-ERR client-id should be greater than 0"),
-        ("client kill ID x", "-ERR syntax error"),
+        ("client kill ID x", "-ERR syntax error: client-id should be greater than 0"),
         ("client kill SKIPME maybe", "-ERR syntax error"),
         ("client kill ID", "-ERR No such client"),
         ("client kill TYPE normal LADDR 127.0.0.1:6379 MAXAGE 10", ":1"),

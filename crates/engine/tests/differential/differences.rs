@@ -47,6 +47,8 @@ impl Case<'_> {
     }
 }
 
+const NO_ID: &str = "ERR syntax error: client-id should be greater than 0";
+
 /// The differences on purpose.
 const ON_PURPOSE: &[Purpose] = &[
     Purpose {
@@ -297,8 +299,15 @@ const ON_PURPOSE: &[Purpose] = &[
             case.is("CLIENT")
                 && (case.answers("ERR syntax error", "ERR Invalid client ID")
                     || case.answers("ERR syntax error", TOO_LOW)
+                    || case.answers(NO_ID, "ERR Invalid client ID")
+                    || case.answers(NO_ID, TOO_LOW)
                     || word(case.request, 1) == "LIST" && case.answers_with(&[TOO_LOW]))
         },
+    },
+    Purpose {
+        what: "the syntax error for an id that is no number goes on with the text of Redis 7.2",
+        from: &[Kind::Redis70, Kind::Valkey91],
+        holds: |case| case.is("CLIENT") && case.answers(NO_ID, "ERR syntax error"),
     },
     Purpose {
         what: "a number does not end at a zero byte",

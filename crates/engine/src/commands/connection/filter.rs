@@ -96,7 +96,8 @@ fn id(word: &[u8]) -> Result<u64, Fail> {
     match integer(word) {
         Ok(id @ 1..) => Ok(id.unsigned_abs()),
         Ok(_) => Err(Fail::text("ERR client-id should be greater than 0")),
-        Err(_) => Err(Fail::Syntax),
+        // Clients of Redis 7.2 know the end of this text, and those of Valkey 8.1 its beginning.
+        Err(_) => Err(Fail::text("ERR syntax error: client-id should be greater than 0")),
     }
 }
 
