@@ -531,6 +531,11 @@ impl Command {
         self
     }
 
+    /// Whether any argument can be hidden.
+    pub(crate) fn has_secrets(&self) -> bool {
+        self.secrets.is_some()
+    }
+
     /// Whether the argument at this position is hidden.
     pub(crate) fn hides(&self, args: Args<'_>, at: usize) -> bool {
         self.secrets.is_some_and(|is_secret| is_secret(args, at))

@@ -162,9 +162,9 @@ family! {
         /// The form of times in the log.
         log_timestamp_format: LogTimestampFormat = LogTimestampFormat::Legacy,
             "log-timestamp-format", choice(LogTimestampFormat::WORDS).takes(Effect::Log);
-        /// Keep keys and values of users out of the log.
-        hide_user_data_from_log: bool = true,
-            "hide-user-data-from-log", FLAG.ignored("the log says the same either way");
+        /// Keep keys and values of users out of the log. With `no`, the verbose log shows the
+        /// beginning of a malformed request, unless its command can carry a password.
+        hide_user_data_from_log: bool = true, "hide-user-data-from-log", FLAG.effective();
         /// Log to syslog as well.
         syslog_enabled: bool = false, "syslog-enabled", FLAG.immutable().effective();
         /// The name that syslog shows.

@@ -132,6 +132,14 @@ pub fn find(args: Args<'_>) -> Option<(&'static Command, u32)> {
     find_below(by_name(args.at(0))?, args)
 }
 
+/// Whether a request with this first word may have a password among its arguments. That holds for
+/// unknown names too, since AUTH may have been renamed or mistyped.
+pub fn may_carry_secrets(name: &[u8]) -> bool {
+    by_name(name).map(entry).is_none_or(|command| {
+        std::iter::once(command).chain(command.subcommands).any(Command::has_secrets)
+    })
+}
+
 /// The entry of a request whose first word names the command at `index`.
 #[inline(always)]
 pub(super) fn find_below(index: u32, args: Args<'_>) -> Option<(&'static Command, u32)> {

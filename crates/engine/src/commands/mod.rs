@@ -28,7 +28,7 @@ mod transaction;
 pub use generic::wait::{WITHOUT_AOF, reply_to_wait};
 pub(crate) use generic::{destination, payload_of};
 pub(crate) use index::{FREE, all, counted, entry, entry_named, find_named, joined_name, name_of};
-pub use index::{count, find};
+pub use index::{count, find, may_carry_secrets};
 pub(crate) use pubsub::confirm;
 pub use renamed::check_renamed;
 pub(crate) use renamed::{Renamed, full_name};

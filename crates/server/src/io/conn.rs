@@ -227,24 +227,25 @@ impl Conn {
 
     /// At the end of a turn: drops executed commands from the input, and answers what could not be
     /// parsed.
-    pub(crate) fn finish_input(&mut self, spare: &mut Spare) {
+    pub(crate) fn finish_input(&mut self, spare: &mut Spare, config: &Config) {
         // Otherwise something waits, and the input was rewound to it.
-        if self.may_run()
-            && let Some(error) = self.input.settle()
-        {
-            self.log_protocol_error(error);
-            self.output.take_buffer(spare);
-            self.output.reply.error(format!("ERR Protocol error: {error}"));
-            self.state = State::Closing;
+        if self.may_run() {
+            if let Some((error, request)) = self.input.malformed() {
+                self.log_protocol_error(error, request, config);
+                self.output.take_buffer(spare);
+                self.output.reply.error(format!("ERR Protocol error: {error}"));
+                self.state = State::Closing;
+            }
+            self.input.settle();
         }
         self.shares = 0;
         self.input.end_turn(spare);
         self.note_input();
     }
 
-    /// Logs the kind of a protocol error, without any byte of the request.
+    /// Logs the kind of a protocol error. Its bytes are shown only if that is configured.
     #[cold]
-    fn log_protocol_error(&self, error: ProtocolError) {
+    fn log_protocol_error(&self, error: ProtocolError, request: &[u8], config: &Config) {
         if !crate::logging::is_verbose() {
             return;
         }
@@ -253,7 +254,13 @@ impl Conn {
             other => other,
         };
         let ClientInfo { id, addr, .. } = &**self.info();
-        limited!(debug, "Protocol error ({error}) from client: id={id} addr={addr}");
+        let shows = !config.general.hide_user_data_from_log;
+        let excerpt = shows.then(|| super::malformed::excerpt(request)).flatten();
+        let excerpt = excerpt.as_deref().unwrap_or("*redacted*");
+        limited!(
+            debug,
+            "Protocol error ({error}) from client: id={id} addr={addr}. Query buffer: {excerpt}"
+        );
     }
 
     /// Lets others see how much input waits.

@@ -96,6 +96,11 @@ impl Input {
         self.wrong = Some(error);
     }
 
+    /// The error of a request that could not be parsed, and the input from that request on.
+    pub(super) fn malformed(&self) -> Option<(ProtocolError, &[u8])> {
+        self.wrong.map(|error| (error, &self.buf[self.parsed..]))
+    }
+
     /// Finds the next command and appends its arguments to `spans`.
     #[inline]
     pub(super) fn parse(
@@ -143,14 +148,13 @@ impl Input {
         self.parser = RequestParser::new();
     }
 
-    /// Everything that was parsed has been executed. Gives the error of what could not be parsed:
-    /// all that came after it is dropped.
-    pub(super) fn settle(&mut self) -> Option<ProtocolError> {
+    /// Everything that was parsed has been executed. A request that could not be parsed is
+    /// dropped, with all that came after it.
+    pub(super) fn settle(&mut self) {
+        if self.wrong.take().is_some() {
+            self.parsed = self.buf.len();
+        }
         self.done = self.parsed;
-        let error = self.wrong.take()?;
-        self.done = self.buf.len();
-        self.parsed = self.done;
-        Some(error)
     }
 
     /// At the end of a turn: drops executed commands, and gives an empty buffer back to `spare`.

@@ -22,6 +22,7 @@ mod input;
 mod linger;
 mod long;
 mod mailbox;
+mod malformed;
 mod output;
 mod spare;
 mod thread;

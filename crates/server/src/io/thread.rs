@@ -342,7 +342,7 @@ impl IoThread {
         let mut touched = std::mem::take(&mut self.lists.touched);
         for index in touched.drain(..) {
             if let Some(conn) = self.conns.get_mut(index) {
-                conn.finish_input(&mut self.spare);
+                conn.finish_input(&mut self.spare, &self.settings.config);
             }
             self.mark_dirty(index);
         }

@@ -430,6 +430,18 @@ fn the_verbose_log_has_connections_and_protocol_errors_without_their_data() {
 }
 
 #[test]
+fn a_malformed_request_is_logged_only_if_user_data_is_not_hidden() {
+    let (_temp, server) = start(&["--loglevel", "verbose"]);
+    for (hides, shown) in [("yes", "*redacted*"), ("no", r"*2\r\n$3\r\nGET\r\n$oops\r\n")] {
+        let mut wire = server.wire();
+        ok(&mut wire, &format!("CONFIG SET hide-user-data-from-log {hides}"));
+        wire.send(b"*2\r\n$3\r\nGET\r\n$oops\r\n").expect("it is connected");
+        assert!(wire.answer().expect("an answer").is_error("ERR Protocol error"));
+        assert!(server.log_text().contains(&format!("Query buffer: {shown}\n")), "{hides}");
+    }
+}
+
+#[test]
 fn a_memory_limit_below_the_present_use_is_warned_of() {
     let (_temp, server) = start(&[]);
     for (limit, warnings) in [("10gb", 0), ("0", 0), ("1", 1)] {
