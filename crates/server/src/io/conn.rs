@@ -255,7 +255,8 @@ impl Conn {
         };
         let ClientInfo { id, addr, .. } = &**self.info();
         let shows = !config.general.hide_user_data_from_log;
-        let excerpt = shows.then(|| super::malformed::excerpt(request)).flatten();
+        let excerpt =
+            shows.then(|| super::malformed::excerpt(request, &config.renamed_commands)).flatten();
         let excerpt = excerpt.as_deref().unwrap_or("*redacted*");
         limited!(
             debug,

@@ -356,6 +356,10 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
             "metrics_are_served_where_the_directive_says",
         ),
     ),
+    (
+        "hide-user-data-from-log",
+        By(IN_OBSERVING, "a_malformed_request_is_logged_only_if_user_data_is_not_hidden"),
+    ),
     ("slowlog-log-slower-than", By(IN_OBSERVING, SLOW)),
     ("slowlog-max-len", By(IN_OBSERVING, SLOW)),
     ("commandlog-request-larger-than", By(IN_OBSERVING, LARGE)),

@@ -432,7 +432,7 @@ fn the_verbose_log_has_connections_and_protocol_errors_without_their_data() {
 #[test]
 fn a_malformed_request_is_logged_only_if_user_data_is_not_hidden() {
     let (_temp, server) = start(&["--loglevel", "verbose"]);
-    for (hides, shown) in [("yes", "*redacted*"), ("no", r"*2\r\n$3\r\nGET\r\n$oops\r\n")] {
+    for (hides, shown) in [("yes", "*redacted*"), ("no", r"*2\r\n$3\r\nGET\r\n$oops")] {
         let mut wire = server.wire();
         ok(&mut wire, &format!("CONFIG SET hide-user-data-from-log {hides}"));
         wire.send(b"*2\r\n$3\r\nGET\r\n$oops\r\n").expect("it is connected");
