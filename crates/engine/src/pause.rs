@@ -21,6 +21,8 @@ pub(crate) struct Pause {
     /// Unix ms.
     until: AtomicU64,
     all: AtomicBool,
+    /// When the last pause for a manual failover ends at the latest, Unix ms. Only INFO reads it.
+    failover_until: AtomicU64,
 }
 
 impl Engine {
@@ -31,6 +33,11 @@ impl Engine {
         self.pause.all.store(all, Relaxed);
         self.pause.until.store(until.0.max(present.map_or(0, |present| present.0)), Relaxed);
         self.set_mode(Mode::PAUSED, true);
+    }
+
+    /// Notes for INFO when a manual failover lets writes go on at the latest, in Unix ms.
+    pub fn note_failover_end(&self, until: Millis) {
+        self.pause.failover_until.store(until.0, Relaxed);
     }
 
     /// Ends the pause that clients have asked for.
@@ -58,9 +65,10 @@ impl Engine {
             return ("client_pause", what, until.since(now));
         }
         let mode = self.mode();
+        let failover = Millis(self.pause.failover_until.load(Relaxed)).since(now);
         match shutdown {
             Some(left) => ("shutdown_in_progress", "write", left),
-            None if mode.any(Mode::WRITES_PAUSED) => ("failover_in_progress", "write", 0),
+            None if mode.any(Mode::WRITES_PAUSED) => ("failover_in_progress", "write", failover),
             None if mode.any(Mode::HOLDS_SLOTS) => ("slot_migration_in_progress", "write", 0),
             None => ("none", "none", 0),
         }

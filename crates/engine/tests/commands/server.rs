@@ -252,6 +252,8 @@ fn a_standstill_is_shown_with_its_reason() {
     assert_eq!(shown(&mut client), ["none", "none", "0"]);
     client.engine.set_mode(Mode::WRITES_PAUSED, true);
     assert_eq!(shown(&mut client), ["failover_in_progress", "write", "0"]);
+    client.engine.note_failover_end(START.plus(1700));
+    assert_eq!(shown(&mut client), ["failover_in_progress", "write", "700"]);
 }
 
 #[test]

@@ -17,6 +17,7 @@ use super::ClusterHandle;
 use super::deletion::Deletion;
 use crate::follow::Primary;
 use crate::server::{Flag, Server};
+use crate::time;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -252,6 +253,7 @@ impl Applier {
                 self.server.wake_waiting();
             }
             Effect::PauseWrites { until } => {
+                engine.note_failover_end(time::unix().plus(until.since(time::monotonic())));
                 engine.set_mode(Mode::WRITES_PAUSED, true);
                 self.server.log_closed.store(true, Release);
                 // Whoever was in the middle of a write is through when the world has been alone.
