@@ -19,7 +19,7 @@ pub struct NodesConf {
 }
 
 /// Whether a journal may stand in for nodes.conf for a moment. A journal is faster, and a restart
-/// reads it, but tools do not. Where saves are merged, the greatest way counts.
+/// reads it, but tools do not. Merged saves take the variant that is listed last.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SaveWay {
     /// Clients wait for the save, during a hand-over of slots.

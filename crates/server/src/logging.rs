@@ -138,7 +138,8 @@ pub(crate) fn is_verbose() -> bool {
     LogLevel::Verbose as u8 >= LEAST.load(Relaxed)
 }
 
-/// Limits how many lines of one kind are written, and counts those that are not.
+/// A token bucket. It limits how often something is written, mostly lines of one kind, and counts
+/// how often it was not.
 pub(crate) struct Limit {
     /// How many are written in a row.
     burst: u64,

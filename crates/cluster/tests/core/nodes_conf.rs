@@ -1,8 +1,8 @@
 //! nodes.conf: files of Redis and Valkey are read, what is written is read back, what is malformed
 //! is refused with its line.
 
-use crate::common::{at, config, id, three_shards};
-use tessera_cluster::{Cluster, ClusterConfig, Snapshot, ViewRole};
+use crate::common::{Node, at, config, id, three_shards};
+use tessera_cluster::{Cluster, ClusterConfig, SaveWay, Snapshot, ViewRole};
 use tessera_slot::{Epoch, Slot};
 
 fn load(text: &str) -> Result<Snapshot, String> {
@@ -174,5 +174,16 @@ fn epochs_near_the_end_of_the_range_are_refused() {
     ] {
         let error = load(&text).unwrap_err();
         assert!(error.contains("is too high for a"), "{text}: {error}");
+    }
+}
+
+#[test]
+fn only_saveconfig_insists_on_the_file_itself() {
+    let mut node = Node::from_conf(&three_shards(1));
+    for (command, way) in [("SAVECONFIG", SaveWay::File), ("SETSLOT 0 STABLE", SaveWay::Either)] {
+        node.batches();
+        node.command(command);
+        let saved = node.batches().into_iter().find_map(|batch| batch.save).expect("it saves");
+        assert_eq!((saved.durable, saved.way), (true, way), "{command}");
     }
 }

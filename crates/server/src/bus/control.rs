@@ -39,7 +39,8 @@ const BEHIND_JOURNAL: u64 = 20;
 /// nodes.conf is replaced for so many durable saves in a row. More go to the journal first: a
 /// reshard causes several for each slot.
 const REPLACED_IN_A_ROW: u64 = 100;
-/// After those, nodes.conf is replaced once in so many milliseconds.
+/// After those, nodes.conf is replaced once in so many milliseconds. It also follows the last save
+/// in the journal after that time, so it is behind by twice this at most.
 const REPLACED_EVERY: u64 = 250;
 /// The most events that are taken in before this node does what else is due.
 const EVENTS_IN_A_TURN: usize = 64;
@@ -551,7 +552,7 @@ fn last_save(all: &mut VecDeque<Work>) -> Option<NodesConf> {
         if let Work::Batch(batch) = work
             && let Some(mut save) = batch.save.take()
         {
-            // Only durable saves have a way.
+            // The way of a lazy save is ignored.
             if let Some(before) = last.filter(|before| before.durable) {
                 save.way = if save.durable { save.way.max(before.way) } else { before.way };
                 save.durable = true;

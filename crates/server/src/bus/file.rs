@@ -72,8 +72,8 @@ impl NodesFile {
         let content = content.map(|content| match newer.flatten() {
             Some(newer) if supersedes(&newer, &content) => {
                 warnings.push(format!(
-                    "This node has ended before it could save a change. It continues from {}, and \
-                     replaces {} with that.",
+                    "This node has ended before nodes.conf had its last change. It continues from \
+                     {}, and replaces {} with that.",
                     journal_path.display(),
                     path.display()
                 ));
@@ -145,11 +145,12 @@ impl NodesFile {
 }
 
 /// Whether the journal's text is a later state than the file's. The file may be another node's by
-/// now, or a server without journals may have gone on with it. A power failure may have emptied it.
+/// now, or a server without journals may have gone on with it. A power failure may have emptied it,
+/// or filled it with zeros.
 fn supersedes(journal: &str, file: &str) -> bool {
     let is_behind = |name| variable(journal, name) < variable(file, name);
     let is_stale = is_behind("currentEpoch") || is_behind("lastVoteEpoch");
-    file.is_empty() || own_name(journal) == own_name(file) && !is_stale
+    file.bytes().all(|byte| byte == 0) || own_name(journal) == own_name(file) && !is_stale
 }
 
 /// The number behind a name in the line `vars` of a nodes.conf.
@@ -216,7 +217,7 @@ mod tests {
         let [old, new, edited] = [conf("a", 9, 1), conf("a", 10, 1), conf("a", 9, 0)];
         start().0.save(&old, true).unwrap();
         start().0.save_in_journal(&new).unwrap();
-        for outdated in [&old, &edited, ""] {
+        for outdated in [&old, &edited, "", "\0\0\0"] {
             std::fs::write(&path, outdated).unwrap();
             assert_eq!(start().1.as_ref(), Some(&new));
         }

@@ -234,6 +234,24 @@ fn in_a_burst_of_saves_the_journal_takes_what_a_restart_would_believe() {
 }
 
 #[test]
+fn merged_saves_take_the_strictest_way_of_the_durable_ones() {
+    use SaveWay::{Either, File, Journal};
+    for (saves, expected) in [
+        ([(true, File), (true, Journal)], File),
+        ([(true, Journal), (true, Either)], Either),
+        ([(true, Journal), (false, Either)], Journal),
+        ([(false, Either), (true, Journal)], Journal),
+    ] {
+        let work = saves.map(|(durable, way)| {
+            let save = Some(NodesConf { way, ..conf(durable) });
+            Work::Batch(Box::new(tessera_cluster::Batch { save, then: Vec::new() }))
+        });
+        let merged = last_save(&mut work.into());
+        assert_eq!(merged, Some(NodesConf { way: expected, ..conf(true) }), "{saves:?}");
+    }
+}
+
+#[test]
 fn what_must_be_on_disk_first_waits_for_the_disk() {
     let temp = tempfile::tempdir().expect("a directory");
     let (file, dir) = file_in_a_missing_dir(temp.path());
