@@ -110,6 +110,8 @@ pub struct ClientInfo {
     pub reply_bytes: AtomicUsize,
     /// Bytes that the buffer with these takes.
     pub reply_room: AtomicUsize,
+    /// Bytes of the log that a replica was not sent yet. All replicas share that memory.
+    pub stream_bytes: AtomicUsize,
     /// Bytes received.
     pub total_in: AtomicU64,
     /// Bytes sent.
@@ -225,6 +227,7 @@ impl ClientInfo {
             parsed_bytes: AtomicUsize::new(0),
             query_room: AtomicUsize::new(0),
             reply_bytes: AtomicUsize::new(0),
+            stream_bytes: AtomicUsize::new(0),
             reply_room: AtomicUsize::new(0),
             total_in: AtomicU64::new(0),
             total_out: AtomicU64::new(0),
@@ -303,7 +306,10 @@ impl ClientInfo {
     pub fn line(&self, now: u64) -> String {
         let names = self.names.lock().clone();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let (query, reply) = (self.query_bytes.load(Relaxed), self.reply_bytes.load(Relaxed));
+        let (query, stream) = (self.query_bytes.load(Relaxed), self.stream_bytes.load(Relaxed));
+        let reply = self.reply_bytes.load(Relaxed) + stream;
+        // Other clients' lines stay those of Redis 7.2, which has no such field.
+        let capabilities = if self.takes_redirects.load(Relaxed) { " capa=r" } else { "" };
         let parsed = self.parsed_bytes.load(Relaxed);
         let query_free = self.query_room.load(Relaxed).saturating_sub(query + parsed);
         let reply_room = self.reply_room.load(Relaxed);
@@ -311,7 +317,7 @@ impl ClientInfo {
         let [sub, psub, ssub] = self.subscribed.each_ref().map(|count| count.load(Relaxed));
         let command = crate::commands::name_of(self.last_command.load(Relaxed));
         format!(
-            "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={} db={} sub={sub} psub={psub} ssub={ssub} multi={} watch={} \
+            "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={}{capabilities} db={} sub={sub} psub={psub} ssub={ssub} multi={} watch={} \
              qbuf={query} qbuf-free={query_free} argv-mem={parsed} multi-mem={multi_bytes} rbs={reply_room} rbp={reply_room} obl=0 oll=0 omem={reply} \
              tot-mem={} events=r cmd={command} user={} redir={} resp={} lib-name={} lib-ver={} tot-net-in={} \
              tot-net-out={} tot-cmds={}",
@@ -326,7 +332,7 @@ impl ClientInfo {
             self.db.load(Relaxed),
             self.multi.load(Relaxed),
             self.watching.load(Relaxed),
-            self.memory(),
+            self.memory() + stream,
             text(names.user_name()),
             self.redirect.load(Relaxed),
             self.resp.load(Relaxed),

@@ -169,6 +169,14 @@ fn messages_can_go_to_another_client() {
 }
 
 #[test]
+fn a_capability_is_listed_once_it_is_declared() {
+    let mut client = Client::new();
+    assert!(client.run("client info").contains(" flags=N db=0 "));
+    client.run("client capa redirect");
+    assert!(client.run("client info").contains(" flags=N capa=r db=0 "));
+}
+
+#[test]
 fn a_client_that_can_be_sent_to_the_primary_is() {
     let mut client = Client::new();
     client.engine.set_mode(tessera_engine::Mode::REPLICA, true);

@@ -373,12 +373,14 @@ impl Conn {
         })
     }
 
-    /// Notes what a replica was sent since this was last done, by whichever thread.
+    /// Notes what a replica was sent since this was last done, by whichever thread, and what it
+    /// still lacks.
     pub(crate) fn note_feed(&mut self, spare: &mut Spare) {
         if let Some(feed) = &mut self.feed {
             let (sent, total) = (feed.take_sent(), &self.session.info.total_out);
             total.store(total.load(Relaxed) + sent.bytes, Relaxed);
             spare.sent.to_replicas = spare.sent.to_replicas.and(sent);
+            self.session.info.stream_bytes.store(feed.pending() as usize, Relaxed);
         }
     }
 

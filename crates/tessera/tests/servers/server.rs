@@ -302,6 +302,20 @@ fn a_client_that_does_not_read_is_disconnected() {
 }
 
 #[test]
+fn client_list_shows_what_a_replica_was_not_sent() {
+    let (_temp, server) = start(&[]);
+    let (mut wire, mut deaf) = (server.wire(), server.wire());
+    deaf.send(&command(&["PSYNC", "?", "-1"])).expect("sent");
+    let value = vec![b'v'; 1 << 20];
+    eventually("the stream piles up", || {
+        assert_eq!(wire.ask(&[&b"SET"[..], b"key", &value]).text(), "OK");
+        let line = wire.say("CLIENT LIST TYPE replica").text();
+        let shown = line.split(' ').find_map(|field| field.strip_prefix("omem=")?.parse().ok());
+        if shown > Some(value.len()) { Ok(()) } else { Err(line) }
+    });
+}
+
+#[test]
 fn a_killed_client_goes_though_it_does_not_read() {
     let (_temp, server) = start(&[]);
     let mut wire = server.wire();
