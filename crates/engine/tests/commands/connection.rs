@@ -130,7 +130,7 @@ fn lists_of_clients() {
         ("client list TYPE replica", "$0|"),
         ("client list ID -5", "-ERR client-id should be greater than 0"),
         ("client list TYPE x", "-ERR Unknown client type 'x'"),
-        ("client list ID x", "-ERR syntax error: client-id should be greater than 0"),
+        ("client list ID x", "-ERR syntax error"),
         ("client list ID", "-ERR syntax error"),
     ]);
     drop(others);

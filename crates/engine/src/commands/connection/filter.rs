@@ -53,7 +53,7 @@ pub(super) fn parse(
             "IDLE" => filter.add(Condition::Idle(seconds(value, "idle")?), true),
             "ID" | "NOT-ID" => {
                 values += args.from(at + 2).take_while(|word| integer(word).is_ok()).count();
-                let ids = args.from(at + 1).take(values).map(id);
+                let ids = args.from(at + 1).take(values).map(|word| id(word, purpose));
                 filter.add(Condition::Ids(ids.collect::<Result<_, _>>()?), must_hold);
             }
             _ => filter.add(condition(cx, &option, value, databases)?, must_hold),
@@ -92,10 +92,11 @@ fn condition(cx: &Cx<'_>, option: &str, value: &[u8], databases: usize) -> Resul
 }
 
 /// Reads an id.
-fn id(word: &[u8]) -> Result<u64, Fail> {
+fn id(word: &[u8], purpose: Purpose) -> Result<u64, Fail> {
     match integer(word) {
         Ok(id @ 1..) => Ok(id.unsigned_abs()),
         Ok(_) => Err(Fail::text("ERR client-id should be greater than 0")),
+        Err(_) if purpose == Purpose::List => Err(Fail::Syntax),
         // Clients of Redis 7.2 know the end of this text, and those of Valkey 8.1 its beginning.
         Err(_) => Err(Fail::text("ERR syntax error: client-id should be greater than 0")),
     }
