@@ -332,6 +332,9 @@ pub enum Role {
     Script(ScriptBy),
     /// MIGRATE: takes keys of slots that are on the move, which of them are here or not.
     Migrate,
+    /// DEBUG DIGEST-VALUE and its like: look at this node's own keys, whoever serves their slots.
+    /// `redis-cli --cluster fix` compares a key on two nodes so. They must change nothing.
+    Inspect,
     /// REPLCONF: the server carries it out, so it is no part of a transaction.
     Replconf,
 }

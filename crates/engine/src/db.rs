@@ -378,7 +378,8 @@ impl<'w, 'k> Db<'w, 'k> {
         self.find(key)
     }
 
-    fn peek_hiding<'g>(&'g mut self, key: Key<'_>) -> Option<Found<'g, 'w>>
+    /// As [`Db::peek`], but a key whose time has come is only hidden, never removed.
+    pub(crate) fn peek_hiding<'g>(&'g mut self, key: Key<'_>) -> Option<Found<'g, 'w>>
     where
         'k: 'g,
     {

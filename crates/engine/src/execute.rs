@@ -565,7 +565,7 @@ impl Engine {
         if turn.hashes.iter().all(|hash| hash.slot() == one.slot()) {
             return Ok(Locks::One(world.lock_within(one.slot(), turn.patience)?));
         }
-        if self.mode().any(Mode::CLUSTER) {
+        if self.mode().any(Mode::CLUSTER) && command.role != Role::Inspect {
             debug_assert!(!command.flags.has(Flags::EXCLUSIVE));
             return Err(cross_slot());
         }

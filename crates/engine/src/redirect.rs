@@ -52,7 +52,8 @@ impl Engine {
         let slot = calls.iter().find_map(|call| call.hashes.first())?.slot();
         let state = db.locks.guard(slot).state();
         let mode = self.mode();
-        if (state == SlotState::Served && !mode.any(UNUSUAL)) || session.is_primary {
+        let is_usual = state == SlotState::Served && !mode.any(UNUSUAL);
+        if is_usual || session.is_primary || only_inspect(calls) {
             return None;
         }
         if let Some(import) = &session.import {
@@ -227,4 +228,9 @@ pub(crate) fn cross_slot() -> Fail {
 
 fn try_again() -> Fail {
     Fail::text("TRYAGAIN Multiple keys request during rehashing of slot")
+}
+
+/// Whether all commands with keys only look at this node's own copy.
+fn only_inspect(calls: &[Call<'_>]) -> bool {
+    calls.iter().all(|call| call.hashes.is_empty() || call.command.role == Role::Inspect)
 }

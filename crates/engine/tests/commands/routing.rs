@@ -75,6 +75,7 @@ fn hear_primaries(cluster: &mut Cluster, me: u8, now: Now) {
 fn client_of(me: u8, after: u64) -> Client {
     let mut config = tessera_config::Config::default();
     (config.cluster.enabled, config.cluster.databases) = (true, 2);
+    config.general.enable_debug_command = tessera_config::table::general::ProtectedAction::Yes;
     let client = Client::with(config);
     let routing = view(me, after);
     let mut world = client.engine.keyspace.enter(1);
@@ -100,6 +101,19 @@ fn tag(range: std::ops::Range<u16>) -> (Slot, String) {
     let tag = tags.find(|tag| range.contains(&Slot::of_key(tag.as_bytes()).number()));
     let tag = tag.expect("tags reach every slot");
     (Slot::of_key(tag.as_bytes()), tag)
+}
+
+#[test]
+fn debug_looks_at_the_own_keys_of_any_slots() {
+    let mut client = client_of(1, SETTLED);
+    let ((slot, key), (_, other)) = (tag(0..8192), tag(8192..16_383));
+    client.run(&format!("set {key} v"));
+    let digests = format!("debug digest-value {key} {other}");
+    let expected = client.run(&digests);
+    assert_eq!(expected.matches(&"0".repeat(40)).count(), 1, "{expected}");
+
+    set_state(&client, slot, SlotState::Remote { owner: None });
+    client.expect(&[(&digests, &expected), (&format!("debug object {other}"), "-ERR no such key")]);
 }
 
 #[test]

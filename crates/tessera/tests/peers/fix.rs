@@ -21,6 +21,7 @@ const THIRDS: [(u16, u16); 3] = [(0, 5460), (5461, 10_922), (10_923, 16_383)];
 fn three_primaries() -> (TempDir, [Server; 3]) {
     let temp = tempfile::tempdir().expect("a directory");
     let config = ["--cluster-enabled", "yes", "--cluster-node-timeout", "2000"];
+    let config = [&config[..], &["--enable-debug-command", "yes"]].concat();
     let servers = [(); 3].map(|()| Server::tessera(temp.path(), &config));
     for (at, (server, (first, last))) in servers.iter().zip(THIRDS).enumerate() {
         server.say(&format!("CLUSTER SET-CONFIG-EPOCH {}", at + 1));
@@ -159,6 +160,25 @@ fn redis_cli_ends_an_interrupted_move_with_all_keys() {
         let found =
             |node: &Server, key| node.say(&format!("GET {key}")) == Answer::Bulk(b"v".into());
         assert!(keys.iter().all(|key| servers.iter().any(|node| found(node, key))));
+    }
+}
+
+#[test]
+fn a_move_is_ended_though_a_key_is_on_both_nodes() {
+    let (_temp, servers) = three_primaries();
+    await_well(&servers.each_ref());
+    let [target, _, source] = &servers;
+    let clients = installed("redis-cli").into_iter().chain([own_client("redis-cli")]);
+    for (slot, cli) in (16_000..).zip(clients) {
+        // Given: the answer to a MIGRATE was lost, so the source has kept the key.
+        let keys = move_one_key(slot, source, target);
+        let copy = format!("MIGRATE 127.0.0.1 {} {} 0 5000 COPY", target.port, keys[1]);
+        assert_eq!(source.say(&copy).text(), "OK");
+        // When the client has compared both values, then it goes on.
+        fix(&cli, source.port, "Replacing target keys");
+        let count = |node: &Server| node.say(&format!("CLUSTER COUNTKEYSINSLOT {slot}")).integer();
+        assert_eq!(count(source) + count(target), 7);
+        await_well(&servers.each_ref());
     }
 }
 

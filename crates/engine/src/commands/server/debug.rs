@@ -7,7 +7,7 @@ mod reload;
 mod values;
 
 use super::{ALWAYS, SERVER};
-use crate::command::{Command, Flags, KeyUse};
+use crate::command::{Command, Flags, KeyUse, Role};
 use crate::container::{container, help};
 use crate::deferred::Task;
 use crate::{Args, Cx, Db, DebugRequest, Done, Fail, Mode};
@@ -68,6 +68,7 @@ pub(super) const DEBUG: Command = Command::new("debug", -2, container)
             .flags(FLAGS)
             .keys(2, -1, 1)
             .uses(&[KeyUse::RO])
+            .role(Role::Inspect)
             .doc(
                 SERVER,
                 "5.0.0",
@@ -121,6 +122,7 @@ pub(super) const DEBUG: Command = Command::new("debug", -2, container)
             .flags(FLAGS)
             .keys(2, 2, 1)
             .uses(&[KeyUse::RO])
+            .role(Role::Inspect)
             .doc(
                 SERVER,
                 "5.0.0",
@@ -146,6 +148,7 @@ pub(super) const DEBUG: Command = Command::new("debug", -2, container)
             .flags(FLAGS)
             .keys(2, 2, 1)
             .uses(&[KeyUse::RO])
+            .role(Role::Inspect)
             .doc(SERVER, "7.0.0", "O(1)", "Says whether a value is a listpack.", "key"),
         Command::new("loadaof", 2, load_aof).flags(FLAGS).doc(
             SERVER,
@@ -165,6 +168,7 @@ pub(super) const DEBUG: Command = Command::new("debug", -2, container)
             .flags(FLAGS)
             .keys(2, 2, 1)
             .uses(&[KeyUse::RO])
+            .role(Role::Inspect)
             .doc(SERVER, "1.0.0", "O(1)", "Describes how a key's value is kept.", "key [FAST]"),
         Command::new("slotmigration", 4, slot_migration).flags(FLAGS).doc(
             SERVER,
@@ -226,6 +230,7 @@ pub(super) const DEBUG: Command = Command::new("debug", -2, container)
             .flags(FLAGS)
             .keys(2, 2, 1)
             .uses(&[KeyUse::RO])
+            .role(Role::Inspect)
             .doc(
                 SERVER,
                 "7.0.0",

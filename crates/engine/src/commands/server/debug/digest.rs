@@ -159,7 +159,7 @@ pub(super) fn digest_value(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>)
     cx.reply.array(args.len() - 2);
     for (ordinal, key) in args.from(2).enumerate() {
         let mut digest = Digest::default();
-        if let Some(found) = db.peek(db.key(key, ordinal)) {
+        if let Some(found) = db.peek_hiding(db.key(key, ordinal)) {
             digest.add_value(&found.entry(), now);
         }
         cx.reply.simple(&digest.text());

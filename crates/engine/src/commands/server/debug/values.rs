@@ -56,7 +56,7 @@ fn describe_nodes(text: &mut String, list: &List, config: &Config) {
 /// The elements of a listpack. (Others print its bytes to their terminal, and answer a word.)
 pub(super) fn listpack(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     check_allowed(cx)?;
-    let found = db.peek(db.key(args.at(2), 0)).ok_or(Fail::NoSuchKey)?;
+    let found = db.peek_hiding(db.key(args.at(2), 0)).ok_or(Fail::NoSuchKey)?;
     let entry = found.entry();
     if encoding_name(&entry) != "listpack" {
         return Err(Fail::text("ERR Not a listpack encoded object."));
@@ -67,7 +67,7 @@ pub(super) fn listpack(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> 
 
 pub(super) fn quicklist(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     check_allowed(cx)?;
-    let found = db.peek(db.key(args.at(2), 0)).ok_or(Fail::NoSuchKey)?;
+    let found = db.peek_hiding(db.key(args.at(2), 0)).ok_or(Fail::NoSuchKey)?;
     let entry = found.entry();
     let Some(list) = entry.collection::<List>().filter(|list| matches!(**list, List::Quick(_)))
     else {
@@ -106,7 +106,7 @@ pub(super) fn htstats(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> D
 /// The table of a large set, hash or sorted set.
 pub(super) fn htstats_key(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     check_allowed(cx)?;
-    let found = db.peek(db.key(args.at(2), 0)).ok_or(Fail::NoSuchKey)?;
+    let found = db.peek_hiding(db.key(args.at(2), 0)).ok_or(Fail::NoSuchKey)?;
     let entry = found.entry();
     let any = entry.any_collection().filter(|any| {
         let has_table = matches!(
