@@ -266,6 +266,12 @@ impl Node {
         }
     }
 
+    /// Whether the node is known to tell its replicas of CLUSTER SETSLOT. Valkey began to do so in
+    /// version 8, together with light headers. Redis has neither.
+    pub(crate) fn replicates_open_slots(&self) -> bool {
+        self.light_headers
+    }
+
     /// A primary that serves slots: one of those whose majority decides.
     pub(crate) fn is_voter(&self) -> bool {
         self.is_primary() && !self.slots.is_empty()

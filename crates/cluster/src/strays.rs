@@ -6,11 +6,14 @@
 //!
 //! They are deleted once their slots' owner has said, after this node became a primary, that the
 //! slots are its own. Before that this node cannot know whether it should own them itself.
+//!
+//! Keys that came by MIGRATE are no strays, since they may be the only copy. They stay for
+//! `--cluster fix`, also when their import was closed.
 
 use crate::nodes::Nodes;
 use crate::open_slots::OpenSlots;
 use crate::slot_sets::{common, minus, union};
-use tessera_slot::{Millis, SlotSet};
+use tessera_slot::{Millis, Slot, SlotSet};
 
 /// An answer that comes so long after the question was put, in milliseconds, is one to it.
 const SURE_AFTER: u64 = 1000;
@@ -20,12 +23,26 @@ const SURE_AFTER: u64 = 1000;
 pub(crate) struct Strays {
     /// Since when this node is a primary, and the slots whose owners it has not heard since.
     looking: Option<(Millis, SlotSet)>,
+    /// The slots that this shard began to import key by key, and has not owned since.
+    spared: SlotSet,
 }
 
 impl Strays {
     /// This node is a primary with keys that it may not need.
     pub(crate) fn look(&mut self, now: Millis) {
         self.looking = Some((now, SlotSet::FULL));
+    }
+
+    /// Keys of this slot may have come by MIGRATE.
+    pub(crate) fn spare(&mut self, slot: Slot) {
+        self.spared.insert(slot);
+    }
+
+    /// Imports have ended well for the slots that this shard owns.
+    pub(crate) fn match_owned(&mut self, nodes: &Nodes) {
+        let me = nodes.me();
+        let primary = me.primary().and_then(|id| nodes.get(id)).unwrap_or(me);
+        self.spared = minus(&self.spared, primary.slots.set());
     }
 
     /// Whether owners must still be heard.
@@ -51,7 +68,7 @@ impl Strays {
         if !nodes.others().any(|node| node.slots.meets(left)) {
             self.looking = None;
         }
-        minus(&found, &open.importing().keys().copied().collect())
+        minus(&minus(&found, &self.spared), &open.importing().keys().copied().collect())
     }
 }
 
@@ -65,7 +82,7 @@ mod tests {
         // Given: node 1 has become a primary at 5000, and imports a slot of node 2.
         let (mut nodes, mut open, mut strays) =
             (three_shards(1), OpenSlots::default(), Strays::default());
-        open.import(tessera_slot::Slot::from_low_bits(6000), id(2));
+        open.import(Slot::from_low_bits(6000), id(2));
         strays.look(Millis(5000));
         let answer = |nodes: &mut Nodes, byte, at| {
             nodes.get_mut(id(byte)).expect("it is there").pong_received = Some(Millis(at));
@@ -84,5 +101,14 @@ mod tests {
         answer(&mut nodes, 3, 6500);
         assert_eq!(strays.take_found(&nodes, &open), slots(SLOTS[2].clone()), "each goes once");
         assert!(!strays.is_looking());
+    }
+
+    #[test]
+    fn a_slot_is_spared_until_this_shard_has_owned_it() {
+        let (nodes, mut strays) = (three_shards(1), Strays::default());
+        let [own, other] = [0, 6000].map(Slot::from_low_bits);
+        [own, other].into_iter().for_each(|slot| strays.spare(slot));
+        strays.match_owned(&nodes);
+        assert_eq!(strays.spared, SlotSet::from_iter([other]));
     }
 }

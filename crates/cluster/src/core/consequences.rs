@@ -8,7 +8,7 @@ use crate::guests::{handshake_timeout, place_for};
 use crate::links::End;
 use crate::lost_data::OwnFailure;
 use crate::manual_failover::{ManualFailover, Next};
-use crate::node::Source;
+use crate::node::{Node, Source};
 use crate::ownership::Outcome;
 use crate::surroundings::Step;
 use crate::vote::{Answer, Deferred};
@@ -165,7 +165,10 @@ impl Cluster {
         let Some(former) = self.ownership().replace_primary(elected_in) else { return };
         self.voting.succeed(former, self.around.now());
         self.open.resume_unclaimed(&self.nodes);
-        self.strays.look(self.around.now());
+        // Redis does not tell its replicas of imports, so their keys would pass for strays.
+        if self.nodes.get(former).is_some_and(Node::replicates_open_slots) {
+            self.strays.look(self.around.now());
+        }
         self.end_former_role();
         self.update_state();
         self.broadcast_pong(|_| true);

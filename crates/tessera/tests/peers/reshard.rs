@@ -391,6 +391,53 @@ fn slots_that_were_left_open_between_makes_are_mended() {
     }
 }
 
+/// The replica of a target takes over, and does not know the slot as open: Redis has never told it,
+/// or else the import was closed.
+fn keeps_moved_keys_over_a_failover(redis: Option<&Path>) {
+    // Given: a key has moved to the target and to its replica.
+    let temp = tempfile::tempdir().expect("a directory");
+    let [source, target, replica] =
+        [None, redis, None].map(|of| node_of(of, temp.path(), &CLUSTER));
+    join(&[&source, &target]);
+    source.say(&format!("CLUSTER MEET 127.0.0.1 {}", replica.port));
+    await_well(&[&source, &target, &replica]);
+    replicate(&replica, &target);
+    let key = format!("{{{}}}", tag_in(&[(2, 2)]));
+    for (node, line) in [
+        (&source, format!("SET {key} v")),
+        (&target, format!("CLUSTER SETSLOT 2 IMPORTING {}", id(&source))),
+        (&source, format!("CLUSTER SETSLOT 2 MIGRATING {}", id(&target))),
+        (&source, format!("MIGRATE 127.0.0.1 {} {key} 0 5000", target.port)),
+    ] {
+        assert_eq!(node.say(&line).text(), "OK", "{line}");
+    }
+    if redis.is_none() {
+        assert_eq!(target.say("CLUSTER SETSLOT 2 STABLE").text(), "OK");
+    }
+
+    // When the replica has taken over, and has had the time to delete stray keys.
+    assert_eq!(replica.say("CLUSTER FAILOVER").text(), "OK");
+    eventually("the replica takes over", || {
+        let role = replica.wire().info("replication", "role");
+        if role == "master" { Ok(()) } else { Err(role) }
+    });
+    std::thread::sleep(std::time::Duration::from_secs(4));
+
+    // Then it still has the only copy.
+    assert_eq!(replica.say("CLUSTER COUNTKEYSINSLOT 2").integer(), 1);
+}
+
+#[test]
+fn the_successor_of_a_redis_target_keeps_the_keys_that_have_come() {
+    let Some(redis) = installed("redis-server") else { return };
+    keeps_moved_keys_over_a_failover(Some(&redis));
+}
+
+#[test]
+fn the_keys_of_a_closed_import_survive_a_failover() {
+    keeps_moved_keys_over_a_failover(None);
+}
+
 #[test]
 fn a_source_dies_while_its_slots_move() {
     let Some(cli) = installed("redis-cli") else { return };
