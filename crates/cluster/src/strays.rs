@@ -23,7 +23,7 @@ const SURE_AFTER: u64 = 1000;
 pub(crate) struct Strays {
     /// Since when this node is a primary, and the slots whose owners it has not heard since.
     looking: Option<(Millis, SlotSet)>,
-    /// The slots that this shard began to import key by key, and has not owned since.
+    /// The slots that this shard may have begun to import key by key, and has not owned since.
     spared: SlotSet,
 }
 
@@ -38,10 +38,14 @@ impl Strays {
         self.spared.insert(slot);
     }
 
-    /// Imports have ended well for the slots that this shard owns.
+    /// Imports have ended well for the slots that this shard owns. A Redis primary may import any
+    /// other slot without telling its replicas.
     pub(crate) fn match_owned(&mut self, nodes: &Nodes) {
         let me = nodes.me();
         let primary = me.primary().and_then(|id| nodes.get(id)).unwrap_or(me);
+        if me.is_replica() && primary.data_received.is_some() && !primary.replicates_open_slots() {
+            self.spared = SlotSet::FULL;
+        }
         self.spared = minus(&self.spared, primary.slots.set());
     }
 
@@ -101,6 +105,19 @@ mod tests {
         answer(&mut nodes, 3, 6500);
         assert_eq!(strays.take_found(&nodes, &open), slots(SLOTS[2].clone()), "each goes once");
         assert!(!strays.is_looking());
+    }
+
+    #[test]
+    fn a_replica_of_redis_spares_all_slots_of_other_shards() {
+        for is_redis in [true, false] {
+            let (mut nodes, mut strays) = (three_shards(4), Strays::default());
+            let primary = nodes.get_mut(id(1)).expect("it is there");
+            primary.heard(Millis(1));
+            primary.light_headers = !is_redis;
+            strays.match_owned(&nodes);
+            let others = minus(&SlotSet::FULL, &slots(SLOTS[0].clone()));
+            assert_eq!(strays.spared, if is_redis { others } else { SlotSet::EMPTY });
+        }
     }
 
     #[test]
