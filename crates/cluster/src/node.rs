@@ -163,6 +163,9 @@ pub(crate) struct Node {
     pub(crate) extensions: bool,
     /// Whether the node understands light headers.
     pub(crate) light_headers: bool,
+    /// The node's pings name no shard, as those of Redis 7.0. Every node then makes up an id of its
+    /// own for that shard.
+    pub(crate) names_no_shard: bool,
     /// Whether it has, or had, replicas as a primary.
     pub(crate) had_replicas: bool,
     pub(crate) orphaned_since: Option<Millis>,
@@ -222,6 +225,7 @@ impl Node {
             gave_way_at: None,
             extensions: false,
             light_headers: false,
+            names_no_shard: false,
             had_replicas: false,
             orphaned_since: None,
             link: None,

@@ -88,6 +88,8 @@ impl Cluster {
             }
         }
         let Some(node) = self.nodes.get_mut(sender) else { return };
+        // Nodes with light headers leave the shard out of their first pings only.
+        node.names_no_shard = shard.is_none() && !node.light_headers;
         if told {
             node.zone = zone;
         }
@@ -101,10 +103,16 @@ impl Cluster {
             }
             self.around.learned();
         }
-        // A node that does not speak of shards is in its primary's.
-        let of_primary = self.nodes.get(sender).and_then(Node::primary);
-        let inherited = of_primary.and_then(|id| self.nodes.get(id)).map(|primary| primary.shard);
-        if let Some(shard) = shard.or(inherited)
+        self.take_shard(sender, shard);
+    }
+
+    /// Takes the shard that a node has named. A replica that names none is in its primary's. So is
+    /// one that names a made-up id: its failover would otherwise look like a move of slots.
+    fn take_shard(&mut self, sender: NodeId, named: Option<ShardId>) {
+        let primary = self.nodes.get(sender).and_then(Node::primary);
+        let primary = primary.and_then(|id| self.nodes.get(id));
+        let named = named.filter(|_| !primary.is_some_and(|primary| primary.names_no_shard));
+        if let Some(shard) = named.or(primary.map(|primary| primary.shard))
             && self.nodes.set_shard(sender, shard)
         {
             self.around.learned();

@@ -439,6 +439,40 @@ fn the_keys_of_a_closed_import_survive_a_failover() {
 }
 
 #[test]
+fn a_failover_from_redis_stays_within_its_shard() {
+    // Given: a Redis 7.0 source, which names no shard. It has two replicas that may not leave it.
+    let Some(redis) = installed("redis-server") else { return };
+    let temp = tempfile::tempdir().expect("a directory");
+    let options = [&CLUSTER[..], &["--cluster-allow-replica-migration", "no"]].concat();
+    let [mut source, target, heir, sibling] =
+        [Some(&*redis), None, None, None].map(|make| node_of(make, temp.path(), &options));
+    join(&[&source, &target]);
+    for replica in [&heir, &sibling] {
+        source.say(&format!("CLUSTER MEET 127.0.0.1 {}", replica.port));
+    }
+    await_well(&[&source, &target, &heir, &sibling]);
+    [&heir, &sibling].into_iter().for_each(|replica| replicate(replica, &source));
+    for node in [&target, &sibling] {
+        eventually("both replicas are known", || {
+            let replicas = node.say(&format!("CLUSTER REPLICAS {}", id(&source)));
+            if replicas.array().len() == 2 { Ok(()) } else { Err(format!("{replicas:?}")) }
+        });
+    }
+    assert_eq!(target.say(&format!("CLUSTER SETSLOT 2 IMPORTING {}", id(&source))).text(), "OK");
+
+    // When one replica takes over, then the import and the other replica follow it.
+    source.kill();
+    assert_eq!(heir.say("CLUSTER FAILOVER TAKEOVER").text(), "OK");
+    let heir = id(&heir);
+    for (node, expected) in [(&target, "[2-<-"), (&sibling, "myself,slave ")] {
+        eventually("it follows the new primary", || {
+            let nodes = node.say("CLUSTER NODES").text();
+            if nodes.contains(&format!("{expected}{heir}")) { Ok(()) } else { Err(nodes) }
+        });
+    }
+}
+
+#[test]
 fn a_source_dies_while_its_slots_move() {
     let Some(cli) = installed("redis-cli") else { return };
     survives_a_kill(&Cli(cli), false);
