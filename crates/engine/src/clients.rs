@@ -132,7 +132,7 @@ pub struct ClientInfo {
     pub readonly: AtomicBool,
     /// MONITOR.
     pub monitors: AtomicBool,
-    /// Waiting in a blocking command, or for replicas.
+    /// Waiting in a blocking command, for replicas, or for the end of a pause.
     pub blocked: AtomicBool,
     /// How far waiting for replicas (WAIT) has come, as a number of [`AckWait`].
     ack_wait: AtomicU8,
@@ -265,6 +265,10 @@ impl ClientInfo {
     /// Changes the kind of client.
     pub fn set_kind(&self, kind: ClientKind) {
         self.kind.store(kind as usize, Relaxed);
+        if kind == ClientKind::Primary {
+            // A primary acts for no account, so CLIENT KILL USER must not find it.
+            self.names.lock().user = b"(superuser)".to_vec();
+        }
     }
 
     /// How far waiting for replicas has come.

@@ -145,7 +145,10 @@ impl Engine {
                 Refusal::Fail(fail) => {
                     self.refuse(session, reply, turn, Some(prepared.index), fail)
                 }
-                Refusal::Wait(park) => Outcome::Wait(park),
+                Refusal::Wait(park) => {
+                    session.info.last_command.store(prepared.index as usize + 1, Relaxed);
+                    Outcome::Wait(park)
+                }
             };
         }
         if turn.config.memory.maxmemory.0 != 0

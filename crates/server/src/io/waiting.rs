@@ -99,6 +99,9 @@ impl IoThread {
         }
         let Some(conn) = self.conns.get_mut(index) else { return };
         conn.state = State::Waiting(park);
+        if park == Park::WritesPaused {
+            conn.info().blocked.store(true, Relaxed);
+        }
         if let Some(deadline) = deadline(park) {
             self.waiting.deadlines.insert((deadline, index));
         }

@@ -442,6 +442,33 @@ fn a_malformed_request_is_logged_only_if_user_data_is_not_hidden() {
 }
 
 #[test]
+fn a_paused_client_is_listed_as_blocked_in_its_command() {
+    let (_temp, server) = start(&[]);
+    let (mut wire, mut writer) = (server.wire(), server.wire());
+    ok(&mut wire, "CLIENT PAUSE 100000 WRITE");
+    writer.send(&command(&["SET", "key", "v"])).expect("sent");
+    eventually("it is listed", || {
+        let list = wire.say("CLIENT LIST FLAGS b").text();
+        if list.contains(" cmd=set ") { Ok(()) } else { Err(list) }
+    });
+    ok(&mut wire, "CLIENT UNPAUSE");
+    assert_eq!(writer.answer().expect("an answer").text(), "OK");
+    assert_eq!(wire.say("CLIENT LIST FLAGS b").text(), "");
+}
+
+#[test]
+fn a_link_that_is_not_up_has_no_offset_and_acts_for_no_user() {
+    let (_temp, server) = start(&["--replicaof", "127.0.0.1", "1"]);
+    let mut wire = server.wire();
+    assert_eq!(wire.say("ROLE").array()[4].integer(), -1);
+    eventually("the link is listed", || {
+        let list = wire.say("CLIENT LIST TYPE master").text();
+        if list.contains(" user=(superuser) ") { Ok(()) } else { Err(list) }
+    });
+    assert_eq!(wire.say("CLIENT KILL USER default").integer(), 0);
+}
+
+#[test]
 fn a_memory_limit_below_the_present_use_is_warned_of() {
     let (_temp, server) = start(&[]);
     for (limit, warnings) in [("10gb", 0), ("0", 0), ("1", 1)] {

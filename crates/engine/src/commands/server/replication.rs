@@ -67,7 +67,7 @@ fn role(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
         cx.reply.bulk(primary.host.as_bytes());
         cx.reply.integer(i64::from(primary.port));
         cx.reply.bulk(phase.name().as_bytes());
-        cx.reply.integer(offset);
+        cx.reply.integer(if phase == LinkPhase::Connected { offset } else { -1 });
         return Ok(());
     }
     cx.reply.array(3);
