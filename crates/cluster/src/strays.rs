@@ -13,7 +13,7 @@
 use crate::nodes::Nodes;
 use crate::open_slots::OpenSlots;
 use crate::slot_sets::{common, minus, union};
-use tessera_slot::{Millis, Slot, SlotSet};
+use tessera_slot::{Millis, SlotSet};
 
 /// An answer that comes so long after the question was put, in milliseconds, is one to it.
 const SURE_AFTER: u64 = 1000;
@@ -33,14 +33,10 @@ impl Strays {
         self.looking = Some((now, SlotSet::FULL));
     }
 
-    /// Keys of this slot may have come by MIGRATE.
-    pub(crate) fn spare(&mut self, slot: Slot) {
-        self.spared.insert(slot);
-    }
-
-    /// Imports have ended well for the slots that this shard owns. A Redis primary may import any
-    /// other slot without telling its replicas.
-    pub(crate) fn match_owned(&mut self, nodes: &Nodes) {
+    /// Spares the slots that are being imported, until this shard owns them. A replica of Redis
+    /// spares all other shards' slots, since its primary does not tell it of imports.
+    pub(crate) fn note_imports(&mut self, nodes: &Nodes, open: &OpenSlots) {
+        self.spared = union(&self.spared, &open.importing().keys().copied().collect());
         let me = nodes.me();
         let primary = me.primary().and_then(|id| nodes.get(id)).unwrap_or(me);
         if me.is_replica() && primary.data_received.is_some() && !primary.replicates_open_slots() {
@@ -80,6 +76,7 @@ impl Strays {
 mod tests {
     use super::*;
     use crate::testing::{SLOTS, id, slots, three_shards};
+    use tessera_slot::Slot;
 
     #[test]
     fn the_keys_of_a_slot_go_when_its_owner_has_spoken_since() {
@@ -114,7 +111,7 @@ mod tests {
             let primary = nodes.get_mut(id(1)).expect("it is there");
             primary.heard(Millis(1));
             primary.light_headers = !is_redis;
-            strays.match_owned(&nodes);
+            strays.note_imports(&nodes, &OpenSlots::default());
             let others = minus(&SlotSet::FULL, &slots(SLOTS[0].clone()));
             assert_eq!(strays.spared, if is_redis { others } else { SlotSet::EMPTY });
         }
@@ -124,8 +121,11 @@ mod tests {
     fn a_slot_is_spared_until_this_shard_has_owned_it() {
         let (nodes, mut strays) = (three_shards(1), Strays::default());
         let [own, other] = [0, 6000].map(Slot::from_low_bits);
-        [own, other].into_iter().for_each(|slot| strays.spare(slot));
-        strays.match_owned(&nodes);
+        let mut open = OpenSlots::default();
+        [own, other].into_iter().for_each(|slot| open.import(slot, id(2)));
+        strays.note_imports(&nodes, &open);
+        open.end_all();
+        strays.note_imports(&nodes, &open);
         assert_eq!(strays.spared, SlotSet::from_iter([other]));
     }
 }

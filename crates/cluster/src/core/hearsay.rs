@@ -106,12 +106,18 @@ impl Cluster {
         self.take_shard(sender, shard);
     }
 
-    /// Takes the shard that a node has named. A replica that names none is in its primary's. So is
-    /// one that names a made-up id: its failover would otherwise look like a move of slots.
+    /// Takes the shard that a node has named. A replica that names none is in its primary's.
+    ///
+    /// The replica of a primary that names no shard has made its id up. That id is ignored, or its
+    /// failover would look like a move of slots. A primary that is known only from nodes.conf may
+    /// be such a one.
     fn take_shard(&mut self, sender: NodeId, named: Option<ShardId>) {
         let primary = self.nodes.get(sender).and_then(Node::primary);
         let primary = primary.and_then(|id| self.nodes.get(id));
-        let named = named.filter(|_| !primary.is_some_and(|primary| primary.names_no_shard));
+        let may_name_none = |primary: &Node| {
+            primary.names_no_shard || primary.data_received.is_none() && !primary.is_unproven()
+        };
+        let named = named.filter(|_| !primary.is_some_and(may_name_none));
         if let Some(shard) = named.or(primary.map(|primary| primary.shard))
             && self.nodes.set_shard(sender, shard)
         {

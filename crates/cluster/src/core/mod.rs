@@ -211,7 +211,7 @@ impl Cluster {
         let changed = self.around.take_wanted(Step::View);
         if changed {
             self.open.match_owned(&self.nodes);
-            self.strays.match_owned(&self.nodes);
+            self.strays.note_imports(&self.nodes, &self.open);
             let state = self.state.get();
             self.published.publish(&self.nodes, &self.open, state, &mut self.around);
         }

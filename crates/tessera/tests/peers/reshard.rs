@@ -444,7 +444,7 @@ fn a_failover_from_redis_stays_within_its_shard() {
     let Some(redis) = installed("redis-server") else { return };
     let temp = tempfile::tempdir().expect("a directory");
     let options = [&CLUSTER[..], &["--cluster-allow-replica-migration", "no"]].concat();
-    let [mut source, target, heir, sibling] =
+    let [mut source, mut target, heir, sibling] =
         [Some(&*redis), None, None, None].map(|make| node_of(make, temp.path(), &options));
     join(&[&source, &target]);
     for replica in [&heir, &sibling] {
@@ -462,6 +462,14 @@ fn a_failover_from_redis_stays_within_its_shard() {
 
     // When one replica takes over, then the import and the other replica follow it.
     source.kill();
+    // The target then knows the source from its nodes.conf only.
+    target.kill();
+    target.restart();
+    eventually("the target hears the replica", || {
+        let nodes = target.say("CLUSTER NODES").text();
+        let line = nodes.lines().find(|line| line.starts_with(&id(&heir)));
+        if line.is_some_and(|line| line.ends_with(" connected")) { Ok(()) } else { Err(nodes) }
+    });
     assert_eq!(heir.say("CLUSTER FAILOVER TAKEOVER").text(), "OK");
     let heir = id(&heir);
     for (node, expected) in [(&target, "[2-<-"), (&sibling, "myself,slave ")] {

@@ -146,14 +146,10 @@ pub(super) fn set(cluster: &mut Cluster, context: &CommandContext<'_>, argv: &[&
             let text = format!("Importing slot {slot} from node {}", cluster.nodes.name_of(from));
             cluster.around.log(LogLevel::Notice, text);
             cluster.open.import(slot, from);
-            cluster.strays.spare(slot);
         }
         Order::Close => {
             cluster.around.log(LogLevel::Notice, format!("Marking slot {slot} stable"));
-            // The import may be known from nodes.conf, or from a full synchronisation.
-            if cluster.open.end_import(slot).is_some() {
-                cluster.strays.spare(slot);
-            }
+            cluster.open.end_import(slot);
             cluster.open.end_migration(slot);
         }
         Order::Give(to) => give(cluster, context, slot, to),
