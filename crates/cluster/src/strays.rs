@@ -8,7 +8,8 @@
 //! slots are its own. Before that this node cannot know whether it should own them itself.
 //!
 //! Keys that came by MIGRATE are no strays, since they may be the only copy. They stay for
-//! `--cluster fix`, also when their import was closed.
+//! `--cluster fix`, also when their import was closed. Only a node that has seen the import knows
+//! that, and a restart forgets it.
 
 use crate::nodes::Nodes;
 use crate::open_slots::OpenSlots;
