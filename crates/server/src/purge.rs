@@ -47,15 +47,15 @@ impl Purge {
 
 /// Lets the calling thread take back what the background has freed of its heap, in small steps.
 /// One look after two million keys would stall the thread's clients for a tenth of a second.
-/// `freed` counts the objects freed in the background. `seen` is the thread's own.
+/// `freed` counts the bytes freed in the background. `seen` is the thread's own.
 #[inline]
-pub(crate) fn keep_up(freed: u64, seen: &mut u64) {
-    /// The least number of objects in a step. Clients wait for a few cache misses for each.
-    const STEP: u64 = 512;
-    /// Some steps visit the whole heap. So a step has at least one object for this many bytes.
-    const BYTES: usize = 1 << 20;
+pub(crate) fn keep_up(freed: i64, seen: &mut i64) {
+    /// The least number of bytes in a step. Clients wait for a few cache misses for each block.
+    const STEP: u64 = 64 << 10;
+    /// Some steps visit the whole heap. So the memory in use is taken back in at most so many.
+    const STEPS: usize = 8192;
     let new = freed.abs_diff(*seen);
-    if new >= STEP && new >= (tessera_store::used_memory() / BYTES) as u64 {
+    if new >= STEP && new >= (tessera_store::used_memory() / STEPS) as u64 {
         *seen = freed;
         tessera_store::take_back_freed();
     }

@@ -14,7 +14,7 @@ const AGING: u64 = 4;
 const FLAGS: u64 = 7;
 
 /// An item's pointer with its tag, or a link to an overflow bucket, or nothing. It owns what it
-/// points to, but frees nothing by itself: [`Bucket::clear`] does.
+/// points to, but frees nothing by itself: see [`Word::into_item`].
 pub(super) struct Word<T>(u64, PhantomData<T>);
 
 impl<T: Item> Word<T> {
@@ -59,7 +59,7 @@ impl<T: Item> Word<T> {
         self.0 & AGING != 0
     }
 
-    /// The address of the item, for prefetching only.
+    /// The address of the item, for prefetching and sorting only.
     #[inline]
     pub(super) fn address(&self) -> *const u8 {
         (self.0 & POINTER & !FLAGS) as usize as *const u8
@@ -326,20 +326,20 @@ impl<T: Item> Bucket<T> {
         }
     }
 
-    /// Frees all items and overflow buckets.
-    pub(super) fn clear(&mut self) {
+    /// Takes all items out, and frees the overflow buckets.
+    pub(super) fn drain(&mut self, mut take: impl FnMut(Word<T>)) {
         let mut chain = self.take_overflow();
-        let free = |words: &mut [Word<T>; WORDS]| {
+        let mut drain = |words: &mut [Word<T>; WORDS]| {
             for word in words {
                 if word.is_item() {
-                    drop(std::mem::replace(word, Word::EMPTY).into_item());
+                    take(std::mem::replace(word, Word::EMPTY));
                 }
             }
         };
-        free(&mut self.0);
+        drain(&mut self.0);
         while let Some(mut bucket) = chain {
             chain = bucket.take_overflow();
-            free(&mut bucket.0);
+            drain(&mut bucket.0);
         }
     }
 }

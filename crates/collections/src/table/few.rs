@@ -83,7 +83,7 @@ impl<T: Item> Table<T> {
         old.at_mut(0).for_each_mut(&mut |word| {
             self.push_to_few(std::mem::replace(word, Word::EMPTY));
         });
-        old.at_mut(0).clear();
+        old.at_mut(0).drain(|word| drop(word.into_item()));
     }
 
     /// Frees few items and their words.

@@ -22,6 +22,7 @@ mod buckets;
 mod draw;
 mod elements;
 mod few;
+mod free;
 mod iter;
 
 pub use bucket::{Ref, RefMut};
@@ -723,19 +724,6 @@ fn hasher_agrees<T: Item>(bucket: &Bucket<T>, level: u32, hasher: &KeyHasher) ->
     let mut entries = bucket.words().iter().filter(|word| word.is_item()).map(low);
     let first = entries.next();
     entries.all(|bits| Some(bits) == first)
-}
-
-impl<T: Item> Drop for Table<T> {
-    fn drop(&mut self) {
-        const AHEAD: usize = 8;
-        self.clear_few();
-        for index in 0..self.buckets.len() {
-            if index % AHEAD == 0 {
-                self.prefetch_walk(index..index + AHEAD);
-            }
-            self.buckets.at_mut(index).clear();
-        }
-    }
 }
 
 #[cfg(test)]

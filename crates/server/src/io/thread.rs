@@ -183,8 +183,8 @@ pub(super) struct Pace {
     pub(super) next_eviction: Millis,
     /// The last round of giving memory back that this thread took part in.
     pub(super) purged: u64,
-    /// The objects that the background had freed when this thread last took their memory back.
-    collected: u64,
+    /// The bytes that the background had freed when this thread last took them back.
+    collected: i64,
 }
 
 impl IoThread {
@@ -367,7 +367,7 @@ impl IoThread {
         self.free_elsewhere(Vec::new());
         let discards = self.server.engine.keyspace.discards();
         if discards.pending() > 0 {
-            crate::purge::keep_up(discards.freed(), &mut self.pace.collected);
+            crate::purge::keep_up(discards.freed_bytes(), &mut self.pace.collected);
         }
         self.count_sent();
         if self.has_more_mail() {

@@ -101,6 +101,21 @@ pub fn taken_by_thread() -> i64 {
     USED[index].load(Ordering::Relaxed)
 }
 
+/// One thread's count as in [`taken_by_thread`], which any thread may read.
+#[derive(Clone, Copy)]
+pub(crate) struct ThreadCounter(&'static AtomicI64);
+
+impl ThreadCounter {
+    /// The counter of the calling thread.
+    pub(crate) fn current() -> ThreadCounter {
+        ThreadCounter(&USED[thread_number().min(COUNTERS - 1)])
+    }
+
+    pub(crate) fn taken(self) -> i64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
 /// Gives memory back to the system that was freed a while ago and has not been taken since. The
 /// allocator does that by itself only when something is allocated or freed, which may be never
 /// after a burst.
