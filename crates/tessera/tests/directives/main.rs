@@ -255,6 +255,11 @@ fn a_transaction_may_change_and_rewrite_the_configuration() {
     let mut wire = server.wire();
     let mut bystander = server.wire();
     assert_eq!(bystander.say("CLIENT SETNAME bystander").text(), "OK");
+    // CLIENT KILL would count the connection that checked whether the server has started.
+    eventually("only these two are connected", || {
+        let count = wire.info("clients", "connected_clients");
+        if count == "2" { Ok(()) } else { Err(count) }
+    });
     // As Sentinel has a server follow another, and more in between.
     let port = primary.port;
     wire.send(
