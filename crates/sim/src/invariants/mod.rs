@@ -90,9 +90,7 @@ impl Invariants {
         let Some(process) = &machine.process else { return };
         let claims = process.cluster.claims();
         self.epochs.check(host, &claims, seed);
-        if self.moved == SlotSet::EMPTY {
-            self.owners.check(&claims, seed);
-        }
+        self.owners.check(&claims, &self.moved, seed);
         if !machine.paused {
             self.writers.check(host, process, &self.moved, (now, seed));
         }

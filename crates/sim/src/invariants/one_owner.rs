@@ -1,5 +1,5 @@
-//! No two primaries claim one slot in one config epoch, as long as no operator moves slots: whoever
-//! gets a slot so takes an epoch for which nobody has voted.
+//! No two primaries claim one slot in one config epoch, unless an operator has moved that slot:
+//! whoever gets a slot so takes an epoch for which nobody has voted.
 
 use std::collections::BTreeMap;
 use tessera_cluster::Claims;
@@ -12,7 +12,7 @@ pub(crate) struct OneOwner {
 }
 
 impl OneOwner {
-    pub(crate) fn check(&mut self, claims: &Claims<'_>, seed: u64) {
+    pub(crate) fn check(&mut self, claims: &Claims<'_>, moved: &SlotSet, seed: u64) {
         if !claims.is_primary || claims.slots.is_empty() {
             return;
         }
@@ -21,7 +21,7 @@ impl OneOwner {
             return;
         }
         for (other, slots) in in_epoch.iter().filter(|(other, _)| **other != claims.id) {
-            let is_shared = |slot: &Slot| slots.contains(*slot);
+            let is_shared = |slot: &Slot| slots.contains(*slot) && !moved.contains(*slot);
             if let Some(slot) = claims.slots.iter().find(is_shared) {
                 let (epoch, id) = (claims.config_epoch, claims.id);
                 panic!("slot {slot} is claimed by {id} and {other} in epoch {epoch}, seed {seed}");
