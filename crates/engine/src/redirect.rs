@@ -176,6 +176,23 @@ impl Presence {
     }
 }
 
+impl Engine {
+    /// The redirection of a blocked client whose keys have gone to the target of their slot.
+    #[cold]
+    pub(crate) fn redirect_woken(
+        &self,
+        db: &mut Db<'_, '_>,
+        keys: &[Key<'_>],
+        way: ClientWay,
+    ) -> Option<Fail> {
+        let slot = keys.first()?.hash.slot();
+        let SlotState::Migrating { to } = db.locks.guard(slot).state() else { return None };
+        let found = keys.iter().filter(|key| db.peek(**key).is_some()).count();
+        let presence = Presence { found, missing: keys.len() - found, are_several: keys.len() > 1 };
+        presence.at_source(|| self.host().routing()?.ask(slot, to, way))
+    }
+}
+
 fn presence(db: &mut Db<'_, '_>, calls: &[Call<'_>]) -> Presence {
     let (mut presence, mut first) = (Presence::default(), None);
     let home = db.index;

@@ -228,6 +228,7 @@ impl Engine {
             Ok(Served::Yes) => {}
             Ok(Served::No) => return None,
             Err(fail) => {
+                let fail = self.redirect_woken(db, &keys, waiter.info.way()).unwrap_or(fail);
                 reply.buf.clear();
                 self.fail_waiter(db.told.stats, &fail, &mut reply);
             }

@@ -354,6 +354,24 @@ fn clients_that_wait_for_a_slot_go_with_it() {
 }
 
 #[test]
+fn a_consumer_that_waits_is_sent_after_its_stream() {
+    let (mut client, (slot, key)) = (client_of(1, SETTLED), tag(0..8192));
+    let ask = format!("-ASK {slot} 127.0.0.1:7002");
+    for (state, answer) in
+        [(SlotState::Served, "-NOGROUP"), (SlotState::Migrating { to: id(2) }, &ask)]
+    {
+        client.expect(&[(&format!("xgroup create {key} g $ mkstream"), "+OK")]);
+        let mut consumer = client.another();
+        assert_eq!(consumer.run(&format!("xreadgroup group g c block 0 streams {key} >")), "");
+        set_state(&client, slot, state);
+        client.expect(&[(&format!("del {key}"), ":1")]);
+        let answers = std::mem::take(&mut *client.host.answers.lock().unwrap());
+        let text = String::from_utf8_lossy(&answers[0].1).into_owned();
+        assert!(text.starts_with(answer), "{text}");
+    }
+}
+
+#[test]
 fn shard_channels_belong_to_the_shard_of_their_slot() {
     // Node 3 is a replica of node 1.
     let mut client = client_of(3, SETTLED);
