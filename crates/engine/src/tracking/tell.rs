@@ -6,7 +6,7 @@ use crate::{ClientInfo, Db, Engine};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use tessera_slot::{SLOT_COUNT, Slot};
+use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 use tessera_store::{ChangedKey, WorldExclusive};
 
 /// The number of keys invalidated at once when too many are tracked.
@@ -64,6 +64,23 @@ impl Engine {
         }
         if self.tracking.is_on() {
             self.tell(self.tracking.trackers.read().values(), Invalidated::All);
+        }
+    }
+
+    /// These slots are served elsewhere now: clients forget the keys that they have read in them.
+    /// Nobody knows what BCAST clients have read, so they forget everything if `had_keys`.
+    /// `thread` is the number of the calling thread, which is not inside the world.
+    pub fn tell_moved(&self, thread: usize, slots: &SlotSet, had_keys: bool) {
+        for slot in slots.iter().take_while(|_| self.tracking.keys() > 0) {
+            let mut read = Vec::new();
+            self.keyspace.enter(thread).lock(slot).untrack(usize::MAX, &mut read);
+            if !read.is_empty() {
+                self.tell_changed(None, &read);
+            }
+        }
+        if had_keys {
+            let trackers = self.tracking.trackers.read();
+            self.tell(trackers.values().filter(|tracker| tracker.broadcast), Invalidated::All);
         }
     }
 

@@ -67,6 +67,8 @@ impl<'s> Deletion<'s> {
                 self.untold.push_back(slot);
             }
         }
+        // Caches cannot wait for the deletion: the new owner already takes writes.
+        self.server.engine.tell_moved(self.thread, slots, self.untold.len() > before);
         if let Some(first) = self.untold.get(before) {
             let more = self.untold.len() - before - 1;
             tracing::info!("Deleting keys in dirty slot {first} and {more} more: not served here");
@@ -128,7 +130,6 @@ impl<'s> Deletion<'s> {
             return;
         }
         self.told.drain(..).for_each(|slot| world.flush_slot(slot, None, &mut flushed));
-        engine.tell_flushed(&mut world);
         drop(world);
         engine.keyspace.discards().flushed(flushed);
         self.server.feed_replicas(usize::MAX);

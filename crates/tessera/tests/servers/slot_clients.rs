@@ -62,6 +62,29 @@ fn clients_that_watch_wait_subscribe_or_cache_hear_of_the_hand_over() {
 }
 
 #[test]
+fn caches_forget_the_keys_of_the_slots_that_have_moved_and_no_others() {
+    let (_temp, [source, _target]) = begun();
+    let [mut caching, mut broadcast] = [(); 2].map(|()| source.wire());
+    let (staying, missing) = (tag_in(&[(5000, 6000)]), key("missing"));
+    for line in ["HELLO 3", "CLIENT TRACKING ON", &format!("GET {staying}")] {
+        assert!(!caching.say(line).is_error(""));
+    }
+    caching.say(&format!("GET {missing}"));
+    for line in ["HELLO 3", "CLIENT TRACKING ON BCAST PREFIX other"] {
+        assert!(!broadcast.say(line).is_error(""));
+    }
+
+    hand_over(&source);
+
+    let forgotten = |wire: &mut Wire| wire.answer().expect("it is told").array()[1].clone();
+    assert_eq!(forgotten(&mut broadcast), Answer::Null);
+    assert_eq!(forgotten(&mut caching).array()[0].text(), missing);
+    await_keys(source.port, 3, 0);
+    ok(&source, &format!("SET {staying} x"));
+    assert_eq!(forgotten(&mut caching).array()[0].text(), staying);
+}
+
+#[test]
 fn expiry_and_eviction_at_the_source_reach_the_target() {
     let (_temp, [source, target]) = begun();
     source.say(&format!("PEXPIRE {} 20", key("0")));
