@@ -124,6 +124,8 @@ pub struct Status {
     pub paused: u64,
     /// A view of the cluster has shown the claim. Older views may arrive after it was made.
     was_provisional: bool,
+    /// Somebody has cancelled an export, for this reason. The slots may move all the same.
+    cancelled: Option<&'static str>,
 }
 
 /// A migration of slots.
@@ -176,6 +178,7 @@ impl SlotMigration {
             keys: (0, 0),
             paused: 0,
             was_provisional: false,
+            cancelled: None,
         };
         SlotMigration {
             name,
@@ -228,9 +231,29 @@ impl SlotMigration {
         status.phase = phase;
         status.updated = now;
         if status.message.is_empty() {
+            let why = status.cancelled.filter(|_| phase == Phase::Cancelled).unwrap_or(why);
             why.clone_into(&mut status.message);
         }
         true
+    }
+
+    /// Cancels an export. During the hand-over the target may claim the slots all the same. Then
+    /// the export stays in its phase until the source knows who has them.
+    pub(crate) fn cancel_export(&self, why: &'static str, now: Millis) {
+        let mut status = self.status.lock();
+        if !status.phase.is_active() {
+            return;
+        }
+        status.cancelled = Some(why);
+        if !matches!(status.phase, Phase::Paused | Phase::Granted) {
+            (status.phase, status.updated) = (Phase::Cancelled, now);
+            why.clone_into(&mut status.message);
+        }
+    }
+
+    /// Whether somebody has cancelled this export.
+    pub fn is_cancelled(&self) -> bool {
+        self.status.lock().cancelled.is_some()
     }
 
     /// The source lets this node have the slots: claims them, if the migration is still under way.
@@ -359,6 +382,25 @@ mod tests {
         assert_eq!(read.slots, slots);
         for broken in ["", "x", &field[1..], &format!("{field} 5"), &format!("{field} 5-16384")] {
             assert!(SlotMigration::read_from(broken, Millis(2)).is_none(), "{broken}");
+        }
+    }
+
+    #[test]
+    fn an_export_that_is_cancelled_during_its_hand_over_shows_how_it_has_ended() {
+        let (name, nodes) = (NodeId([3; 20]), (NodeId([1; 20]), NodeId([2; 20])));
+        for (cancelled_in, end, shown) in [
+            (Phase::Replicating, Phase::Failed, (Phase::Cancelled, "enough")),
+            (Phase::Paused, Phase::Cancelled, (Phase::Cancelled, "enough")),
+            (Phase::Paused, Phase::Success, (Phase::Success, "")),
+            (Phase::Granted, Phase::Success, (Phase::Success, "")),
+        ] {
+            let job = SlotMigration::new(name, Operation::Export, SlotSet::FULL, nodes, Millis(1));
+            job.enter(cancelled_in, Millis(2));
+            job.cancel_export("enough", Millis(3));
+            assert!(job.is_cancelled());
+            job.enter(end, Millis(4));
+            let status = job.status();
+            assert_eq!((status.phase, status.message.as_str()), shown, "{cancelled_in:?}");
         }
     }
 

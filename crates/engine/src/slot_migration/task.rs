@@ -58,6 +58,8 @@ struct State {
     ended: Millis,
     /// Keys in the slots when the owner was asked; 0: it has not said.
     keys: u64,
+    /// The most keys that were seen here in this attempt. A locked slot cannot be counted.
+    most_here: u64,
 }
 
 /// A task, or a migration without one, as CLUSTER MIGRATION STATUS shows it.
@@ -93,6 +95,7 @@ impl ImportTask {
             started: Millis(0),
             ended: Millis(0),
             keys: 0,
+            most_here: 0,
         };
         ImportTask { id, slots, created: now, state: Mutex::new(state) }
     }
@@ -106,6 +109,7 @@ impl ImportTask {
         (state.stage, state.source, state.started) = (Stage::Asking, source, now);
         state.is_awaited = true;
         state.attempts += 1;
+        state.most_here = 0;
         true
     }
 
@@ -181,8 +185,12 @@ impl ImportTask {
         }
     }
 
-    fn show(&self, target: NodeId, here: u64) -> Shown {
-        let state = self.state.lock();
+    fn show(&self, target: NodeId, mut here: u64) -> Shown {
+        let mut state = self.state.lock();
+        if let Stage::Coming(_) = state.stage {
+            here = here.max(state.most_here);
+            state.most_here = here;
+        }
         let (mut error, mut ended) = (state.error.clone(), state.ended);
         let word = match &state.stage {
             Stage::Asking if state.attempts == 0 => "none",
@@ -338,9 +346,7 @@ impl Engine {
                 continue;
             }
             match job.operation {
-                Operation::Export => {
-                    job.enter_with(Phase::Cancelled, CANCELLED, now);
-                }
+                Operation::Export => job.cancel_export(CANCELLED, now),
                 Operation::Import => self.fail_import(&job, CANCELLED),
             }
             count += 1;
@@ -419,6 +425,7 @@ mod tests {
         task.set_keys(200);
         let shown = task.show(node(9), 50);
         assert_eq!((shown.state, shown.retries, shown.progress), ("accumulate-buffer", 1, 25));
+        assert_eq!(task.show(node(9), 1).keys, (50, 200), "the progress does not fall");
         job.enter(Phase::Success, Millis(5));
         let shown = task.show(node(9), 0);
         assert_eq!((shown.state, shown.ended, shown.progress), ("completed", Millis(5), 100));

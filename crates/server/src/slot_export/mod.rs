@@ -127,7 +127,7 @@ fn await_consent(
 ) -> Result<(), SourceEnd> {
     let asked = time::monotonic();
     loop {
-        if job.phase() == Phase::Cancelled {
+        if job.is_cancelled() {
             return Err(SourceEnd::Cancelled);
         }
         if time::monotonic().since(asked) > wire.patience {
@@ -308,7 +308,7 @@ impl<'a> Export<'a> {
         SourceView {
             now: time::monotonic(),
             holder: routing.map_or(Holder::Here, |view| self.job.holder(&view)),
-            is_cancelled: self.job.phase() == Phase::Cancelled,
+            is_cancelled: self.job.is_cancelled(),
             lag: self.lag(),
             may_pause: !server.engine.slot_migrations.prevents_pause.load(Relaxed),
             answered: in_doubt.and_then(|cluster| cluster.answered_at(self.job.target)),

@@ -183,7 +183,7 @@ impl Node {
     /// Takes all migrations a step on.
     pub(crate) fn tick_exports(&mut self, ctx: &mut Ctx<'_>) {
         for mut export in std::mem::take(&mut self.exports) {
-            let is_cancelled = export.source.is_none() && export.job.phase() == Phase::Cancelled;
+            let is_cancelled = export.source.is_none() && export.job.is_cancelled();
             if is_cancelled {
                 self.obey(&mut export, SourceOrder::End(SourceEnd::Cancelled), ctx);
             } else if export.source.is_some() {
@@ -240,7 +240,7 @@ impl Node {
         SourceView {
             now: ctx.now.mono,
             holder: view.map_or(Holder::Here, |view| export.job.holder(&view)),
-            is_cancelled: export.job.phase() == Phase::Cancelled,
+            is_cancelled: export.job.is_cancelled(),
             lag: unread + (export.writes.len() + export.queue.len()) as u64,
             may_pause: true,
             answered: self.host.with_core(|core, _| core.answered_at(target)).flatten(),

@@ -220,7 +220,7 @@ pub(super) fn cancelslotmigrations(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<
         return Err(Fail::text("ERR No migrations ongoing"));
     }
     for job in jobs {
-        job.enter(Phase::Cancelled, cx.now);
+        job.cancel_export("", cx.now);
     }
     cx.reply.ok();
     Ok(())
