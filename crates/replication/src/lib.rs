@@ -27,3 +27,6 @@ pub use session::{
     Contents, Framing, OTHER_HISTORY, ReplicaSession, SessionEffect, SessionEvent, SessionFault,
     SessionState, SessionStatus, SyncPermission,
 };
+
+/// The refusal of `REPLCONF primary-node-id` by a server that has another name.
+const WRONG_NODE: &str = "This server is not the node that you follow";

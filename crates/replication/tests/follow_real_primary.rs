@@ -39,6 +39,7 @@ impl Follower {
             listening_port: 7001,
             announce_ip: Some("10.0.0.7".to_owned()),
             node_id: None,
+            primary_id: None,
             user: None,
             password: Some(b"secret".to_vec()),
             version: "8.1.0".to_owned(),

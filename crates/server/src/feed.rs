@@ -83,9 +83,9 @@ impl Feed {
         }
     }
 
-    fn new(now: Millis, timeout_ms: u64) -> Feed {
+    fn new(now: Millis, timeout_ms: u64, own_id: Option<NodeId>) -> Feed {
         Feed {
-            session: ReplicaSession::new(now, timeout_ms),
+            session: ReplicaSession::new(now, timeout_ms).with_own_id(own_id),
             stage: Stage::Talk,
             outbox: Vec::new(),
             outbox_sent: 0,
@@ -275,7 +275,8 @@ pub(crate) fn command(
     command: &[Vec<u8>],
 ) {
     let timeout = timeout_ms(&server.engine.config());
-    let feed = conn.feed.get_or_insert_with(|| Box::new(Feed::new(now, timeout)));
+    let own_id = || server.cluster.as_ref().map(|cluster| cluster.id());
+    let feed = conn.feed.get_or_insert_with(|| Box::new(Feed::new(now, timeout, own_id())));
     let args: Vec<&[u8]> = command[1..].iter().map(Vec::as_slice).collect();
     let event = match command[0].to_ascii_lowercase().as_slice() {
         b"replconf" => SessionEvent::Replconf(&args),

@@ -219,7 +219,7 @@ fn pause_writes(server: &Server) -> Result<Offset, String> {
 fn hand_over(server: &Arc<Server>, request: &FailoverRequest, end: Offset) -> Result<(), String> {
     let to = find_target(server, request, end)?;
     server.handover.advance(Phase::InProgress)?;
-    follow(server, Some(Primary { host: to.0, port: to.1 }));
+    follow(server, Some(Primary { host: to.0, port: to.1, id: None }));
     server.handover.answer()
 }
 

@@ -286,7 +286,7 @@ impl Host for ServerHost {
         if server.handover.is_under_way() {
             return Err(Fail::text("ERR REPLICAOF not allowed while failing over."));
         }
-        let primary = primary.map(|(host, port)| Primary { host: host.to_owned(), port });
+        let primary = primary.map(|(host, port)| Primary { host: host.to_owned(), port, id: None });
         if primary.is_some() {
             // The client's next write is refused already: what it wrote would be lost in the
             // synchronisation.

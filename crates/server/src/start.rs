@@ -243,7 +243,7 @@ fn load_data(server: &Arc<Server>, config: &Config) -> Result<bool> {
         return Err(error);
     }
     if let Some(primary) = &config.replication.replicaof.0 {
-        let primary = Primary { host: primary.host.clone(), port: primary.port };
+        let primary = Primary { host: primary.host.clone(), port: primary.port, id: None };
         crate::host::follow(server, Some(primary));
     }
     if config.network.port != 0 {

@@ -16,11 +16,17 @@ pub(crate) enum Awaited {
     Capabilities,
     Version,
     NodeId,
+    /// Whether the server is the node that this replica follows. This needs no further ACL rights.
+    PrimaryId,
+    /// The first line of the answer to CLUSTER MYID. Redis and Valkey can be asked only so.
+    MyId,
+    /// Its second line, the name.
+    MyIdText,
 }
 
 impl Awaited {
-    /// The answer after this one; `None` if PSYNC is next.
-    pub(crate) fn next(self, config: &LinkConfig) -> Option<Awaited> {
+    /// The answer after this one, which was `line`; `None` if PSYNC is next.
+    pub(crate) fn next(self, line: &[u8], config: &LinkConfig) -> Option<Awaited> {
         match self {
             Awaited::Ping if config.password.is_some() => Some(Awaited::Auth),
             Awaited::Ping | Awaited::Auth => Some(Awaited::ListeningPort),
@@ -28,12 +34,16 @@ impl Awaited {
             Awaited::ListeningPort | Awaited::IpAddress => Some(Awaited::Capabilities),
             Awaited::Capabilities => Some(Awaited::Version),
             Awaited::Version if config.node_id.is_some() => Some(Awaited::NodeId),
-            Awaited::Version | Awaited::NodeId => None,
+            Awaited::Version | Awaited::NodeId => config.primary_id.map(|_| Awaited::PrimaryId),
+            Awaited::PrimaryId => line.starts_with(b"-").then_some(Awaited::MyId),
+            // A server that refuses CLUSTER MYID is taken for the primary.
+            Awaited::MyId => line.starts_with(b"$").then_some(Awaited::MyIdText),
+            Awaited::MyIdText => None,
         }
     }
 
     /// Whether one can go on after this answer.
-    pub(crate) fn check(self, line: &[u8]) -> Result<(), LinkFault> {
+    pub(crate) fn check(self, line: &[u8], config: &LinkConfig) -> Result<(), LinkFault> {
         match self {
             // AUTH follows, so a primary that asks for it is not wrong yet.
             Awaited::Ping if line.starts_with(b"-NOAUTH") || line.starts_with(b"-NOPERM") => Ok(()),
@@ -41,6 +51,15 @@ impl Awaited {
             Awaited::Ping if line.starts_with(b"-LOADING") => Err(LinkFault::NotNow(text(line))),
             Awaited::Ping if !line.starts_with(b"+") => Err(LinkFault::Ping(text(line))),
             Awaited::Auth if line.starts_with(b"-") => Err(LinkFault::Auth(text(line))),
+            Awaited::PrimaryId if line.ends_with(crate::WRONG_NODE.as_bytes()) => {
+                Err(LinkFault::WrongNode)
+            }
+            Awaited::MyId if line.ends_with(b"cluster support disabled") => {
+                Err(LinkFault::WrongNode)
+            }
+            Awaited::MyIdText if config.primary_id.is_some_and(|id| id.to_hex() != line) => {
+                Err(LinkFault::WrongNode)
+            }
             // Primaries differ in the options that they know; none of them is needed.
             _ => Ok(()),
         }
@@ -65,6 +84,9 @@ pub(crate) fn announce(config: &LinkConfig) -> Vec<u8> {
     encode_command(&mut out, &["REPLCONF", "version", &config.version]);
     if let Some(id) = config.node_id {
         encode_command(&mut out, &["REPLCONF", "set-cluster-node-id", &id.to_string()]);
+    }
+    if let Some(id) = config.primary_id {
+        encode_command(&mut out, &["REPLCONF", "primary-node-id", &id.to_string()]);
     }
     out
 }

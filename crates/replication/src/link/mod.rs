@@ -41,6 +41,8 @@ pub struct LinkConfig {
     pub announce_ip: Option<String>,
     /// This node's name in a cluster, by which the primary knows it at any address.
     pub node_id: Option<NodeId>,
+    /// The primary's name in a cluster. Another server that has got its address is not followed.
+    pub primary_id: Option<NodeId>,
     /// User for AUTH (`masteruser`); the default user if absent.
     pub user: Option<String>,
     /// Password for AUTH (`masterauth`); no AUTH if absent.
@@ -152,6 +154,9 @@ pub enum LinkFault {
     /// AUTH was refused.
     #[error("the primary refused AUTH: {0}")]
     Auth(String),
+    /// The server at the primary's address is not the primary.
+    #[error("another server has the primary's address now. This replica keeps its data")]
+    WrongNode,
     /// The primary cannot serve now, but will later.
     #[error("the primary cannot synchronise now: {0}")]
     NotNow(String),
@@ -441,12 +446,17 @@ impl ReplicaLink {
         line: &[u8],
         effects: &mut Vec<LinkEffect>,
     ) -> Result<(), LinkFault> {
-        awaited.check(line)?;
+        awaited.check(line, &self.config)?;
         if awaited == Awaited::Ping {
             effects.push(LinkEffect::Send(handshake::announce(&self.config)));
         }
-        match awaited.next(&self.config) {
-            Some(awaited) => self.state = State::Handshake { awaited },
+        match awaited.next(line, &self.config) {
+            Some(awaited) => {
+                if awaited == Awaited::MyId {
+                    effects.push(send(&[b"CLUSTER", b"MYID"]));
+                }
+                self.state = State::Handshake { awaited };
+            }
             None => {
                 self.state = State::AwaitPsync;
                 effects.push(LinkEffect::Send(handshake::psync(

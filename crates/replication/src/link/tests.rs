@@ -13,6 +13,7 @@ fn config() -> LinkConfig {
         listening_port: 7001,
         announce_ip: None,
         node_id: None,
+        primary_id: None,
         user: None,
         password: None,
         version: "8.1.0".to_owned(),
@@ -127,6 +128,33 @@ fn handshake_with_everything() {
     assert_eq!(trace.receive(answer), []);
     let answer = "-ERR Unrecognized REPLCONF option: set-cluster-node-id\r\n";
     assert_eq!(trace.receive(answer), [sent(&["PSYNC ? -1"])]);
+}
+
+#[test]
+fn only_the_primary_is_asked_for_its_data() {
+    let (name, other) = ("ab".repeat(20), "cd".repeat(20));
+    let unknown = "-ERR Unrecognized REPLCONF option: primary-node-id\r\n";
+    for (answers, is_followed) in [
+        ("+OK\r\n".to_owned(), true),
+        (format!("-ERR {}\r\n", crate::WRONG_NODE), false),
+        (format!("{unknown}$40\r\n{name}\r\n"), true),
+        (format!("{unknown}$40\r\n{other}\r\n"), false),
+        (format!("{unknown}-ERR This instance has cluster support disabled\r\n"), false),
+        (format!("{unknown}-NOPERM this user may not\r\n"), true),
+    ] {
+        let primary_id = Some(NodeId([0xab; 20]));
+        let mut trace = Trace::new(LinkConfig { primary_id, ..config() }, None);
+        trace.tick();
+        trace.on(LinkEvent::Connected);
+        trace.receive("+PONG\r\n+OK\r\n+OK\r\n+OK\r\n");
+        let mut wanted =
+            Vec::from_iter(answers.starts_with(unknown).then(|| sent(&["CLUSTER MYID"])));
+        wanted.push(match is_followed {
+            true => sent(&["PSYNC ? -1"]),
+            false => LinkEffect::Close(LinkFault::WrongNode),
+        });
+        assert_eq!(trace.receive(&answers), wanted, "{answers}");
+    }
 }
 
 #[test]

@@ -234,6 +234,8 @@ impl Default for Announced {
 pub struct ReplicaSession {
     state: SessionState,
     announced: Announced,
+    /// This primary's name in a cluster.
+    own_id: Option<NodeId>,
     timeout_ms: u64,
     /// The replica used SYNC: it gets no +FULLRESYNC and acknowledges nothing.
     old_protocol: bool,
@@ -255,6 +257,7 @@ impl ReplicaSession {
         ReplicaSession {
             state: SessionState::Configuring,
             announced: Announced::default(),
+            own_id: None,
             timeout_ms,
             old_protocol: false,
             acked: Offset(0),
@@ -264,6 +267,11 @@ impl ReplicaSession {
             acked_payload: false,
             handed_over: None,
         }
+    }
+
+    /// Gives this primary's name in a cluster. Replicas check that they have reached their primary.
+    pub fn with_own_id(self, own_id: Option<NodeId>) -> ReplicaSession {
+        ReplicaSession { own_id, ..self }
     }
 
     /// How far the session is.

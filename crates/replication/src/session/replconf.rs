@@ -66,6 +66,10 @@ impl ReplicaSession {
             b"rdb-only" => self.on_rdb_only(value),
             b"rdb-filter-only" => self.on_rdb_filter(value),
             b"set-cluster-node-id" => self.on_node_id(value),
+            b"primary-node-id" => match self.own_id {
+                Some(id) if id.to_hex() == value => Outcome::Next,
+                _ => Outcome::Wrong(crate::WRONG_NODE.to_owned()),
+            },
             b"version" => self.on_version(value),
             _ => Outcome::Wrong(format!("Unrecognized REPLCONF option: {}", shown(option))),
         }

@@ -239,8 +239,9 @@ impl Applier {
             }
             Effect::DropKeys(_) => unreachable!("it is done in steps"),
             Effect::DropAllKeys => self.drop_all_keys(),
-            Effect::Follow { host, port, from_elsewhere, .. } => {
-                crate::host::follow(&self.server, Some(Primary { host: host.to_string(), port }));
+            Effect::Follow { primary, host, port, from_elsewhere } => {
+                let primary = Primary { host: host.to_string(), port, id: Some(primary) };
+                crate::host::follow(&self.server, Some(primary));
                 self.server.follow.set_other_data(from_elsewhere);
             }
             Effect::Promote => crate::host::follow(&self.server, None),

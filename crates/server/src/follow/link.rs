@@ -116,7 +116,8 @@ impl Follower {
         // A primary that grants to continue from there does not select again.
         session.db = log.stream_db() as usize;
         let node_id = server.cluster.as_ref().map(|cluster| cluster.id());
-        let link = ReplicaLink::new(link_config(&server, node_id), position, time::monotonic());
+        let config = link_config(&server, node_id, primary.id);
+        let link = ReplicaLink::new(config, position, time::monotonic());
         Follower {
             server,
             thread,
@@ -180,7 +181,7 @@ impl Follower {
     pub(super) fn step(&mut self) {
         self.server.halt.wait();
         let config = self.link.config_mut();
-        *config = link_config(&self.server, config.node_id);
+        *config = link_config(&self.server, config.node_id, config.primary_id);
         self.server.purge.take_part(&mut self.purged);
         self.event(LinkEvent::Synced(self.server.persistence.aof.synced()), &[]);
         // Before the tick, which may make the next connection.
@@ -359,7 +360,7 @@ impl Follower {
 
     /// Opens a connection to the primary.
     fn open(&self) -> io::Result<Link> {
-        let Primary { host, port } = &self.primary;
+        let Primary { host, port, .. } = &self.primary;
         let mut found = (host.as_str(), *port).to_socket_addrs()?;
         let addr = found.next().ok_or(ErrorKind::NotFound)?;
         let socket = Route::to(addr, &self.server.engine.config()).connect_within(PATIENCE)?;
@@ -449,7 +450,7 @@ fn is_readable(socket: &Link, wait: Duration) -> bool {
     !matches!(rustix::event::poll(&mut polled, Some(&wait)), Ok(0) | Err(Errno::INTR))
 }
 
-fn link_config(server: &Server, node_id: Option<NodeId>) -> LinkConfig {
+fn link_config(server: &Server, node_id: Option<NodeId>, primary_id: Option<NodeId>) -> LinkConfig {
     let config = server.engine.config();
     let replication = &config.replication;
     let (own_port, cluster_port) = match (config.tls.replication, config.tls.port) {
@@ -466,6 +467,7 @@ fn link_config(server: &Server, node_id: Option<NodeId>) -> LinkConfig {
         listening_port,
         announce_ip: some(&replication.replica_announce_ip),
         node_id,
+        primary_id,
         user: some(&replication.masteruser),
         password: replication.masterauth.reveal().map(<[u8]>::to_vec),
         version: crate::server::REPLICA_VERSION.to_owned(),

@@ -467,7 +467,7 @@ mod tests {
         let cluster = Arc::new(ClusterHandle::new(core));
         let server = Server::without_threads(config, Some(cluster));
         let slot = server.put(b"key");
-        let primary = Primary { host: "127.0.0.1".to_owned(), port: 1 };
+        let primary = Primary { host: "127.0.0.1".to_owned(), port: 1, id: None };
         server.follow.set(Some(primary.clone()));
         let version = server.follow.state.lock().version;
         let mut follower = Follower::new(Arc::clone(&server), 0, primary, version);
@@ -485,7 +485,7 @@ mod tests {
         // Given: a full synchronisation was granted, but then nobody was to be followed any more.
         let server = Server::without_threads(tessera_config::Config::default(), None);
         let slot = server.put(b"key");
-        let primary = Primary { host: "127.0.0.1".to_owned(), port: 1 };
+        let primary = Primary { host: "127.0.0.1".to_owned(), port: 1, id: None };
         server.follow.set(Some(primary.clone()));
         let version = server.follow.state.lock().version;
         let mut follower = Follower::new(Arc::clone(&server), 0, primary, version);

@@ -17,7 +17,7 @@ use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
 use tessera_engine::ClientInfo;
 use tessera_replication::{LinkPhase, LinkStatus};
-use tessera_slot::Millis;
+use tessera_slot::{Millis, NodeId};
 
 pub(crate) use link::Follower;
 
@@ -26,6 +26,8 @@ pub(crate) use link::Follower;
 pub(crate) struct Primary {
     pub(crate) host: String,
     pub(crate) port: u16,
+    /// Its name in a cluster.
+    pub(crate) id: Option<NodeId>,
 }
 
 /// A client's REPLICAOF.
@@ -245,7 +247,7 @@ mod tests {
     #[test]
     fn orders_are_carried_out_as_they_were_given_whichever_thread_comes_first() {
         let follow = Follow::default();
-        let primary = |port| Some(Primary { host: "h".to_owned(), port });
+        let primary = |port| Some(Primary { host: "h".to_owned(), port, id: None });
         let client = || Arc::new(ClientInfo::new(1, String::new(), String::new(), 0, 0, 0));
         let order_of = |primary| Order { client: Some(client()), primary };
         let given = [primary(1), None, primary(2), None, primary(3)];

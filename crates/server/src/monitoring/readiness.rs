@@ -44,7 +44,7 @@ fn loading(server: &Server) -> String {
 
 /// The problem with a replica's link to its primary, if any.
 fn lateness(
-    Primary { host, port }: &Primary,
+    Primary { host, port, .. }: &Primary,
     status: Option<&FollowStatus>,
     config: &Replication,
     now: Millis,
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn a_replica_is_late_when_its_link_is_down_silent_or_slow() {
-        let primary = Primary { host: "p".to_owned(), port: 1 };
+        let primary = Primary { host: "p".to_owned(), port: 1, id: None };
         let config = Replication::default();
         assert_eq!((config.min_replicas_max_lag, config.repl_ping_replica_period), (10, 10));
         let status = |phase, last_io: u64, level_at: u64| FollowStatus {

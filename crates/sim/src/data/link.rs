@@ -52,6 +52,7 @@ impl Follower {
             listening_port: crate::net::CLIENT_PORT,
             announce_ip: None,
             node_id: None,
+            primary_id: None,
             user: None,
             password: None,
             version: "7.2.0".to_owned(),
