@@ -133,14 +133,20 @@ impl Membership<'_> {
                 false => self.around.save_durably(),
             }
         } else if id != header.sender {
-            let text = format!("PONG contains mismatching sender ID. About node {id}");
-            self.around.log_limited(LogTopic::Packet, LogLevel::Notice, text);
-            node.address.ip = None;
-            self.links.close(self.nodes, self.around, link);
-            self.around.changed();
+            self.drop_address(id, link);
             return Answerer::Other;
         }
         Answerer::Expected
+    }
+
+    /// Another node has answered on the link to this one, so its address is not known any more.
+    pub(crate) fn drop_address(&mut self, id: NodeId, link: LinkId) {
+        let Some(node) = self.nodes.get_mut(id) else { return };
+        node.address.ip = None;
+        let text = format!("PONG contains mismatching sender ID. About node {id}");
+        self.around.log_limited(LogTopic::Packet, LogLevel::Notice, text);
+        self.links.close(self.nodes, self.around, link);
+        self.around.changed();
     }
 
     /// A node has another name: its record and its links get it.

@@ -117,6 +117,13 @@ impl Address {
     }
 }
 
+/// The text, if it is a host name and no IP address.
+pub(crate) fn host_name(text: &str) -> Option<&str> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.');
+    let has_letter = text.bytes().any(|byte| byte.is_ascii_alphabetic());
+    (has_letter && text.len() < 256 && text.bytes().all(is_allowed)).then_some(text)
+}
+
 /// A process counts as gone when connections were refused for this long, in milliseconds...
 const GONE_AFTER: u64 = 300;
 /// ...and at least this often: one that is restarted at once is not failed over.

@@ -5,7 +5,7 @@ use crate::ClusterConfig;
 use crate::Now;
 use crate::describe::{Reader, Register};
 use crate::epochs::Epochs;
-use crate::node::{FLAG_NAMES, Health, Node, Role, ShardId};
+use crate::node::{self, FLAG_NAMES, Health, Node, Role, ShardId};
 use crate::nodes::Nodes;
 use crate::open_slots::OpenSlots;
 use crate::rivals::Rivals;
@@ -210,8 +210,9 @@ impl Parser<'_> {
         };
         let default_bus = port.checked_add(ClusterConfig::BUS_PORT_OFFSET).unwrap_or(0);
         let base_is_tls = self.config.base_port_is_tls();
-        let hostname = parts.next().unwrap_or_default().to_owned();
-        let ip = ip.parse().ok();
+        // Redis and Valkey write a host name here if `cluster-announce-ip` has one.
+        let hostname = parts.next().filter(|name| !name.is_empty()).or(node::host_name(ip));
+        let (hostname, ip) = (hostname.unwrap_or_default().to_owned(), ip.parse().ok());
         self.edit(id, |node| {
             node.address.ip = ip;
             node.address.bus_port = bus_port.unwrap_or(default_bus);

@@ -58,7 +58,9 @@ impl Search {
 /// Whether it is known who listens at an address of the bus.
 pub(crate) fn is_known(nodes: &Nodes, links: &Links, address: SocketAddr) -> bool {
     let is_there = |node: &Node| node.address.bus() == Some(address);
-    is_there(nodes.me()) || nodes.others().any(|node| is_there(node) && links.to(node).is_some())
+    // The own address is that of before the restart until another node has reached this one.
+    is_there(nodes.me()) && nodes.me().reached
+        || nodes.others().any(|node| is_there(node) && links.to(node).is_some())
 }
 
 #[cfg(test)]

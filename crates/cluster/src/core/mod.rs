@@ -266,6 +266,11 @@ impl Cluster {
         }
         me.for_clients = config.announce_client;
         me.hostname = config.announce_hostname;
+        if me.hostname.is_empty() {
+            crate::node::host_name(&config.announce_ip)
+                .unwrap_or_default()
+                .clone_into(&mut me.hostname);
+        }
         me.human_name = config.announce_human_nodename;
         me.zone = config.availability_zone;
         // Nobody is to wait for a replica of which it is not known yet what it has.

@@ -82,14 +82,18 @@ impl Cluster {
         self.around.push(Effect::Published { channel, message, sharded });
     }
 
-    /// This node was told to meet itself. It answers, so that the handshake ends, and then drops
-    /// the record.
+    /// This node has reached itself, and answers. If it was told to meet itself, it then drops the
+    /// record of the handshake. If it has got the address of another node, that node is elsewhere.
     fn receive_own(&mut self, link: LinkId, body: &Body) {
         match body {
             Body::Ping { kind: PingKind::Pong, .. } => {
-                let node = self.links.node_of(link);
-                if let Some(id) = node.filter(|id| *id != self.id()) {
+                let Some(id) = self.links.node_of(link).filter(|id| *id != self.id()) else {
+                    return;
+                };
+                if self.nodes.get(id).is_some_and(Node::in_handshake) {
                     self.remove_node(id);
+                } else if let LinkId::Outgoing(_) = link {
+                    self.membership().drop_address(id, link);
                 }
             }
             Body::Ping { .. } => self.send_ping(link, PingKind::Pong),

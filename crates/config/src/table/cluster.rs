@@ -55,7 +55,8 @@ family! {
         bus_secret: Secret = Secret::default(), "cluster-bus-secret", SECRET.effective();
         /// Addresses and networks of nodes that need not prove it: those of other makes.
         bus_trusted: Networks = Networks::default(), "cluster-bus-trusted", LIST.effective();
-        /// Address that the node gives as its own; empty: the one others see.
+        /// Address that the node gives as its own; empty: the one others see. A host name here is
+        /// the default of `cluster-announce-hostname`.
         announce_ip: String = String::new(),
             "cluster-announce-ip", super::TEXT.takes(Effect::Cluster);
         /// IPv4 address that clients are told; empty: the node's.

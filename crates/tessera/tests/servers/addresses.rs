@@ -1,9 +1,9 @@
 //! Clusters whose nodes all restart with new addresses at once, as in Kubernetes.
 
-use crate::common::eventually;
 use crate::common::primaries::{await_well, id, join};
 use crate::common::server::Server;
 use crate::common::wire::field_of;
+use crate::common::{eventually, installed};
 
 /// The directives of a node that lives at this address. Tests reach it at 127.0.0.1 too.
 fn home<'a>(ip: &'a str, more: &[&'a str]) -> Vec<&'a str> {
@@ -126,6 +126,71 @@ fn a_cluster_with_new_addresses_goes_by_edited_files() {
         node.restart_with(&home(ip, &[]));
     }
     await_found(&nodes, after);
+}
+
+/// Starts a server that was killed on another port. The port is a part of the address.
+fn restart_at(server: &mut Server, port: u16, more: &[&str]) {
+    server.port = port;
+    server.restart_with(&[&["--port", &port.to_string()], more].concat());
+}
+
+#[test]
+fn nodes_that_exchange_their_addresses_find_each_other() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let ips = ["127.0.0.1"; 3];
+    let mut nodes = cluster(temp.path(), ips, &[]);
+    let seeds = nodes.each_ref().map(|node| format!("127.0.0.1:{}", node.port));
+    let seeds = ["--cluster-seeds", &seeds[0], &seeds[1], &seeds[2]];
+    for order in [[1, 0, 2], [0, 2, 1], [1, 2, 0]] {
+        let ports = order.map(|at| nodes[at].port);
+        nodes.iter().for_each(|node| assert_eq!(node.say("CLUSTER SAVECONFIG").text(), "OK"));
+        nodes.iter_mut().for_each(Server::kill);
+        nodes.iter_mut().zip(ports).for_each(|(node, port)| restart_at(node, port, &seeds));
+        await_found(&nodes, ips);
+    }
+}
+
+#[test]
+fn a_replica_keeps_its_data_while_another_server_has_its_primarys_address() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let [_first, mut primary, replica] = cluster(temp.path(), ["127.0.0.1"; 3], &[]);
+    let mut wire = primary.wire();
+    assert_eq!(wire.say("SET a mine").text(), "OK");
+    assert_eq!(wire.say("WAIT 1 0").integer(), 1);
+    primary.kill();
+    let refusals =
+        || replica.log_text().matches("another server has the primary's address").count();
+    for options in [["--cluster-enabled", "yes"], ["--cluster-enabled", "no"]] {
+        let redis =
+            installed("redis-server").map(|redis| Server::peer(&redis, temp.path(), &options));
+        for mut other in redis.into_iter().chain([Server::tessera(temp.path(), &options)]) {
+            other.kill();
+            let before = refusals();
+            restart_at(&mut other, primary.port, &[]);
+            eventually("the replica has tried it", || {
+                if refusals() > before { Ok(()) } else { Err(replica.log_text()) }
+            });
+            assert_eq!(other.wire().info("stats", "sync_full"), "0");
+            assert_eq!(replica.say("DBSIZE").integer(), 1);
+        }
+    }
+}
+
+#[test]
+fn a_host_name_in_place_of_an_address_leads_to_the_node() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let ips = ["127.0.0.1"; 3];
+    let mut nodes = cluster(temp.path(), ips, &[]);
+    nodes.iter().for_each(|node| assert_eq!(node.say("CLUSTER SAVECONFIG").text(), "OK"));
+    nodes.iter_mut().for_each(Server::kill);
+    for node in &mut nodes {
+        let file = node.dir.join("nodes.conf");
+        let text = std::fs::read_to_string(&file).expect("each node has written it");
+        std::fs::write(&file, text.replace(" 127.0.0.1:", " localhost:")).expect("writable");
+        node.restart_with(&["--cluster-announce-ip", "localhost"]);
+    }
+    await_found(&nodes, ips);
+    assert_eq!(nodes[0].say("CLUSTER NODES").text().matches(",localhost ").count(), 3);
 }
 
 #[test]
