@@ -56,6 +56,9 @@ impl Mode {
     /// Data comes from another server, which knows when keys expire (`import-mode`): here nothing
     /// is removed for its age or for want of memory.
     pub(crate) const IMPORTS: Mode = Mode(262_144);
+    /// This node waits for news of its cluster, and removes no keys meanwhile. The deletions would
+    /// raise its offset, and hide that a replica has more data.
+    pub const SETTLING: Mode = Mode(524_288);
 
     /// The modes that do not restrict the commands of every client.
     const PLAIN: Mode = Mode::CLUSTER
@@ -64,7 +67,8 @@ impl Mode {
         .or(Mode::HOLDS_SLOTS)
         .or(Mode::RESTRICTED)
         .or(Mode::MONITORED)
-        .or(Mode::IMPORTS);
+        .or(Mode::IMPORTS)
+        .or(Mode::SETTLING);
 
     /// Whether any of these is set.
     #[inline]

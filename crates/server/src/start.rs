@@ -220,6 +220,7 @@ fn make_server(config: &Config, core: Option<Cluster>, paths: Paths) -> Result<A
         world.set_states(Slot::all(), SlotState::Remote { owner: None });
         drop(world);
         engine.set_mode(Mode::CLUSTER_DOWN, true);
+        engine.set_mode(Mode::SETTLING, true);
     }
     let follow = Arc::new(Follow::default());
     let server = Arc::new(Server::new(engine, mailboxes, follow, cluster, paths));

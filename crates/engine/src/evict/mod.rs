@@ -242,7 +242,7 @@ impl Engine {
         let is_left_to_primary =
             mode.any(Mode::REPLICA) && config.replication.replica_ignore_maxmemory;
         let is_paused = mode.any(Mode::WRITES_PAUSED) || self.pause_end(now).is_some();
-        !(mode.any(Mode::LOADING) || is_left_to_primary || is_paused)
+        !(mode.any(Mode::LOADING.or(Mode::SETTLING)) || is_left_to_primary || is_paused)
     }
 
     /// Evicts keys until so many bytes are free.

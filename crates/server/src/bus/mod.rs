@@ -494,6 +494,7 @@ impl ClusterHandle {
 
     fn show(&self, engine: &Engine, view: Arc<RoutingView>) {
         let down = view.state != ClusterState::Ok;
+        engine.set_mode(Mode::SETTLING, view.state == ClusterState::Fail(FailReason::Settling));
         self.routing.store(Some(view));
         engine.set_mode(Mode::CLUSTER_DOWN, down);
     }

@@ -287,6 +287,7 @@ fn load_snapshot(server: &Arc<Server>, disk: &OsDisk, name: &str, thread: usize)
         resume_history(server, Identity::new(id), offset, loaded.stream_db as u32);
         if loaded.expired > 0 && !is_replica(server) {
             // Before replicas go on: so they see all of it deleted, or synchronise in full.
+            // A node of a cluster deletes nothing yet: a replica may have more data.
             let now = crate::time::unix();
             server.engine.expire_cycle(thread, now, &mut ExpireCursor::default(), || true);
         }
