@@ -130,8 +130,8 @@ pub enum Effect {
     Follow {
         /// The primary.
         primary: NodeId,
-        /// Its address.
-        host: IpAddr,
+        /// Its address. `None`: it is not known yet, but this node is a replica all the same.
+        host: Option<IpAddr>,
         /// Its clients' port (the TLS port under `tls-replication`).
         port: u16,
         /// This node was in another shard until now. Its data is of no use to this one: until the

@@ -9,7 +9,8 @@
 //!
 //! Silent replicas and elections are awaited for a limited time: a cluster whose nodes have all
 //! lost their data must serve. Two kinds of replica are awaited for as long as they answer
-//! ([`Awaited`]).
+//! ([`Awaited`]). The time does not run before a majority of the primaries has spoken: all nodes
+//! may have new addresses, and this node could not serve before that anyway.
 
 use crate::LogLevel;
 use crate::node::Node;
@@ -123,9 +124,7 @@ impl LostData {
     pub(crate) fn loaded(&mut self, have: Offset, nodes: &Nodes, around: &Surroundings) {
         *self = LostData::No;
         if nodes.me().is_voter() {
-            let longest = around.config().node_timeout.clamp(MIN_ASKING, MAX_ASKING);
-            let has_replicas = nodes.replicas_of(nodes.my_id()).next().is_some();
-            let wait = if has_replicas { longest } else { MIN_ASKING };
+            let wait = if has_replicas(nodes) { time_for_replicas(around) } else { MIN_ASKING };
             *self = LostData::Asking { until: around.now().plus(wait), have, awaited: None };
         }
     }
@@ -173,6 +172,9 @@ impl LostData {
             }
             let until = until.max(now.plus(MIN_ASKING));
             *self = LostData::Asking { until, have, awaited: Some(awaited) };
+        } else if is_cut_off(nodes) {
+            let until = now.plus(time_for_replicas(around));
+            *self = LostData::Asking { until, have, awaited: None };
         } else if now >= until || no_replica_has_more(nodes, have) {
             for replica in nodes.replicas_of(nodes.my_id()).filter(|node| node.offset > have) {
                 let (name, lost) = (nodes.name_of(replica.id), replica.offset.0 - have.0);
@@ -196,6 +198,22 @@ impl LostData {
         let limit = timeout.saturating_mul(GIVES_WAY_FOR).max(MIN_GIVES_WAY);
         *self = LostData::GivesWay { since: now, until: now.plus(limit), tell_at: now };
     }
+}
+
+fn has_replicas(nodes: &Nodes) -> bool {
+    nodes.replicas_of(nodes.my_id()).next().is_some()
+}
+
+/// How long silent replicas are awaited, in milliseconds.
+fn time_for_replicas(around: &Surroundings) -> u64 {
+    around.config().node_timeout.clamp(MIN_ASKING, MAX_ASKING)
+}
+
+/// Whether a replica is silent, and no majority of the voters has spoken since this node started.
+fn is_cut_off(nodes: &Nodes) -> bool {
+    let has_spoken = |node: &Node| node.data_received.is_some();
+    let heard = nodes.others().filter(|node| node.is_voter() && has_spoken(node)).count();
+    heard + 1 < nodes.quorum() && !nodes.replicas_of(nodes.my_id()).all(has_spoken)
 }
 
 /// A replica that has spoken since this node started, and has more than this.
@@ -301,7 +319,11 @@ mod tests {
         let _ = lost.tick(&nodes, &mut around);
         assert!(!lost.withholds_data(&nodes));
 
-        let (mut lost, nodes, mut around) = empty_primary();
+        let (mut lost, mut nodes, mut around) = empty_primary();
+        pass(&mut around, 10 * MAX_ASKING);
+        let _ = lost.tick(&nodes, &mut around);
+        assert!(lost.withholds_data(&nodes), "it has not found its cluster yet");
+        hear(&mut nodes, 2, 0, &around);
         pass(&mut around, MIN_ASKING - 1);
         let _ = lost.tick(&nodes, &mut around);
         assert!(lost.withholds_data(&nodes));

@@ -84,12 +84,8 @@ mod tests {
 
     #[test]
     fn effects_leave_in_the_order_in_which_they_are_safe() {
-        let follow = Effect::Follow {
-            primary: NodeId([1; 20]),
-            host: [127, 0, 0, 1].into(),
-            port: 1,
-            from_elsewhere: false,
-        };
+        let follow =
+            Effect::Follow { primary: NodeId([1; 20]), host: None, port: 1, from_elsewhere: false };
         let log = Effect::Log { level: LogLevel::Notice, text: String::new(), topic: None };
         let send = Effect::Send { link: LinkId::Outgoing(1), bytes: [7].as_slice().into() };
         // Writes that waited run as soon as they may: by then the node must know that it is a

@@ -15,7 +15,7 @@ use tessera_slot::{NodeId, Slot, SlotRange, SlotState};
 pub(crate) struct Published {
     slots: Vec<(SlotRange, SlotState)>,
     view: Option<Arc<RoutingView>>,
-    following: Option<(NodeId, IpAddr, u16)>,
+    following: Option<(NodeId, Option<IpAddr>, u16)>,
     /// The shard whose data this node has. A node that changes its shard has that of the old one
     /// until it is in sync with its new primary.
     data_of: Option<ShardId>,
@@ -74,7 +74,10 @@ impl Published {
             return;
         };
         let Some(node) = nodes.get(primary) else { return };
-        let Some(host) = node.address.ip else { return };
+        let host = node.address.ip;
+        if host.is_none() && self.following.is_some_and(|(followed, ..)| followed == primary) {
+            return;
+        }
         let port = node.address.client_port(around.config().tls_replication);
         let target = (primary, host, port);
         if self.following != Some(target) {

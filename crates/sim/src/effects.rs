@@ -105,7 +105,7 @@ impl World {
             }
             Effect::Follow { host: ip, .. } => {
                 self.data_effect(host, &effect);
-                self.follow(host, net::host_at(ip));
+                self.follow(host, ip.and_then(net::host_at));
             }
             Effect::Routing(ref view) => {
                 self.data_effect(host, &effect);

@@ -21,7 +21,7 @@ impl Cluster {
                 continue;
             };
             let is_unreachable = entry.flags.has(NodeFlags::PFAIL | NodeFlags::FAIL);
-            let is_lost = !node.is_healthy() || node.address.ip.is_none();
+            let is_lost = self.is_lost(node, entry);
             if !is_unreachable && !is_lost && node.reports.is_empty() {
                 continue;
             }
@@ -33,13 +33,20 @@ impl Cluster {
         }
     }
 
+    /// Whether the sender of this entry may know better where the node is. After a restart the
+    /// addresses of nodes.conf may be old ones, so a timeout is not waited for.
+    fn is_lost(&self, node: &Node, entry: &Gossip) -> bool {
+        let was_never_reached = !node.reached && self.links.to(node).is_none();
+        let answers_sender = entry.ping_sent == 0 && entry.pong_received != 0;
+        !node.is_healthy() || node.address.ip.is_none() || was_never_reached && answers_sender
+    }
+
     /// A node that we cannot reach may have moved: others who reach it say where it is.
     fn take_gossiped_address(&mut self, entry: &Gossip) {
         let Some(node) = self.nodes.get(entry.node) else { return };
         let reachable_to_sender = !entry.flags.has(NodeFlags::PFAIL | NodeFlags::FAIL);
         let address = address_in(entry, self.around.config());
-        let lost = !node.is_healthy() || node.address.ip.is_none();
-        if lost && reachable_to_sender && address.ip.is_some() {
+        if self.is_lost(node, entry) && reachable_to_sender && address.ip.is_some() {
             self.links.set_address(&mut self.nodes, &mut self.around, entry.node, address);
         }
     }

@@ -203,7 +203,8 @@ fn a_replica_is_told_whom_to_follow_and_a_reset_ends_it() {
         1,
     )
     .unwrap();
-    let follow = Effect::Follow { primary: id(1), host, port: 7001, from_elsewhere: false };
+    let follow =
+        Effect::Follow { primary: id(1), host: Some(host), port: 7001, from_elsewhere: false };
     let batch = cluster.poll_batch().unwrap();
     assert!(batch.then.contains(&follow), "{:?}", batch.then);
 }

@@ -240,7 +240,8 @@ impl Applier {
             Effect::DropKeys(_) => unreachable!("it is done in steps"),
             Effect::DropAllKeys => self.drop_all_keys(),
             Effect::Follow { primary, host, port, from_elsewhere } => {
-                let primary = Primary { host: host.to_string(), port, id: Some(primary) };
+                let host = host.map_or_else(String::new, |ip| ip.to_string());
+                let primary = Primary { host, port, id: Some(primary) };
                 crate::host::follow(&self.server, Some(primary));
                 self.server.follow.set_other_data(from_elsewhere);
             }

@@ -361,6 +361,9 @@ impl Follower {
     /// Opens a connection to the primary.
     fn open(&self) -> io::Result<Link> {
         let Primary { host, port, .. } = &self.primary;
+        if host.is_empty() {
+            return Err(ErrorKind::AddrNotAvailable.into());
+        }
         let mut found = (host.as_str(), *port).to_socket_addrs()?;
         let addr = found.next().ok_or(ErrorKind::NotFound)?;
         let socket = Route::to(addr, &self.server.engine.config()).connect_within(PATIENCE)?;

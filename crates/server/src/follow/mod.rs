@@ -24,6 +24,7 @@ pub(crate) use link::Follower;
 /// Whom to follow.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Primary {
+    /// Empty while the cluster does not know its address.
     pub(crate) host: String,
     pub(crate) port: u16,
     /// Its name in a cluster.

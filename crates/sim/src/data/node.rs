@@ -99,6 +99,7 @@ impl Node {
         world.set_states(Slot::all(), SlotState::Remote { owner: None });
         drop(world);
         engine.set_mode(Mode::CLUSTER_DOWN, true);
+        engine.set_mode(Mode::SETTLING, true);
         Node {
             engine,
             host,
@@ -217,6 +218,8 @@ impl Node {
     fn show(&mut self, view: Arc<RoutingView>, ctx: &Ctx<'_>) {
         let is_down = view.state != ClusterState::Ok && ctx.bug != Some(Bug::ServesWhenDown);
         self.engine.set_mode(Mode::CLUSTER_DOWN, is_down);
+        self.engine
+            .set_mode(Mode::SETTLING, view.state == ClusterState::Fail(FailReason::Settling));
         self.host.noted().routing = Some(view);
     }
 
@@ -258,7 +261,7 @@ impl Node {
                 self.end_inherited_imports(&SlotSet::EMPTY, ctx);
             }
             Effect::Follow { host, from_elsewhere, .. } => {
-                self.follow(crate::net::host_at(*host), ctx);
+                self.follow(host.and_then(crate::net::host_at), ctx);
                 self.has_other_data = *from_elsewhere;
             }
             Effect::Promote => self.promote(ctx),

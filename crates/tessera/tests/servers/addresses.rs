@@ -3,7 +3,8 @@
 use crate::common::primaries::{await_well, id, join};
 use crate::common::server::Server;
 use crate::common::wire::field_of;
-use crate::common::{eventually, installed};
+use crate::common::{eventually, free_ports, installed};
+use std::time::Duration;
 
 /// The directives of a node that lives at this address. Tests reach it at 127.0.0.1 too.
 fn home<'a>(ip: &'a str, more: &[&'a str]) -> Vec<&'a str> {
@@ -174,6 +175,60 @@ fn a_replica_keeps_its_data_while_another_server_has_its_primarys_address() {
             assert_eq!(replica.say("DBSIZE").integer(), 1);
         }
     }
+}
+
+#[test]
+fn a_replica_that_starts_without_its_primarys_address_is_a_replica() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let [mut first, mut primary, mut replica] = cluster(temp.path(), ["127.0.0.1"; 3], &[]);
+    assert_eq!(replica.say("CLUSTER SAVECONFIG").text(), "OK");
+    [&mut first, &mut primary, &mut replica].into_iter().for_each(Server::kill);
+    let file = replica.dir.join("nodes.conf");
+    let text = std::fs::read_to_string(&file).expect("it has written it");
+    let place = format!(":{}@", primary.port);
+    std::fs::write(&file, text.replace(&format!("127.0.0.1{place}"), &place)).expect("writable");
+    replica.restart();
+    eventually("it is a replica", || match replica.wire().info("replication", "role") {
+        role if role == "slave" => Ok(()),
+        role => Err(role),
+    });
+    assert!(replica.say("FLUSHALL").is_error("READONLY"));
+    primary.restart();
+    await_replica(&replica);
+}
+
+#[test]
+fn a_primary_with_old_data_finds_its_replica_through_one_seed_and_gives_way() {
+    const TTL: Duration = Duration::from_secs(3);
+    let temp = tempfile::tempdir().expect("a directory");
+    let more = ["--appendonly", "yes", "--cluster-node-timeout", "15000"];
+    let mut nodes = cluster(temp.path(), ["127.0.0.1"; 3], &more);
+    // Given: the primary's file lacks the last write, and has keys that expire while it is down.
+    let mut wire = nodes[1].wire();
+    for key in 0..100 {
+        wire.say(&format!("SET {{a}}{key} x PX {}", TTL.as_millis()));
+    }
+    wire.say("WAITAOF 1 1 0");
+    let files = std::fs::read_dir(nodes[1].dir.join("appendonlydir")).expect("it is there");
+    let paths = files.map(|file| file.expect("it is listed").path());
+    let old = Vec::from_iter(paths.map(|path| (std::fs::read(&path).expect("readable"), path)));
+    wire.say("SET a last");
+    wire.say("WAITAOF 1 1 0");
+    nodes.iter().for_each(|node| assert_eq!(node.say("CLUSTER SAVECONFIG").text(), "OK"));
+    nodes.iter_mut().for_each(Server::kill);
+    old.iter().for_each(|(bytes, path)| std::fs::write(path, bytes).expect("writable"));
+    std::thread::sleep(TTL);
+
+    // When all start at new addresses, and know only where the other primary is.
+    let ports = [(); 3].map(|()| free_ports(1));
+    let seed = ["--cluster-seeds", &format!("127.0.0.1:{}", ports[0])];
+    nodes.iter_mut().zip(ports).for_each(|(node, port)| restart_at(node, port, &seed));
+
+    let value = eventually("the replica has taken over", || match nodes[2].say("GET a") {
+        answer if answer.is_error("") => Err(nodes[1].log_text()),
+        answer => Ok(answer.text()),
+    });
+    assert_eq!(value, "last");
 }
 
 #[test]
