@@ -165,7 +165,10 @@ impl LostData {
         // A replica that is loading may have more than any that has spoken.
         let is_one_loading = matches!(awaited, Some(Awaited::Loading(_)));
         if !is_one_loading && let Some(replica) = replica_with_more(nodes, have) {
-            self.give_way_to(replica, nodes, around);
+            // The replica's time would run out while no majority can elect it.
+            if has_heard_majority(nodes) {
+                self.give_way_to(replica, nodes, around);
+            }
         } else if let Some(awaited) = awaited {
             if before != Some(awaited) {
                 around.log(LogLevel::Warning, awaited.warning(nodes));
@@ -209,11 +212,16 @@ fn time_for_replicas(around: &Surroundings) -> u64 {
     around.config().node_timeout.clamp(MIN_ASKING, MAX_ASKING)
 }
 
-/// Whether a replica is silent, and no majority of the voters has spoken since this node started.
+/// Whether a majority of the voters, this one included, has spoken since this node started.
+fn has_heard_majority(nodes: &Nodes) -> bool {
+    let heard = nodes.others().filter(|node| node.is_voter() && node.data_received.is_some());
+    heard.count() + 1 >= nodes.quorum()
+}
+
+/// Whether a replica is silent, and so is the majority.
 fn is_cut_off(nodes: &Nodes) -> bool {
-    let has_spoken = |node: &Node| node.data_received.is_some();
-    let heard = nodes.others().filter(|node| node.is_voter() && has_spoken(node)).count();
-    heard + 1 < nodes.quorum() && !nodes.replicas_of(nodes.my_id()).all(has_spoken)
+    let is_silent = |node: &Node| node.data_received.is_none();
+    !has_heard_majority(nodes) && nodes.replicas_of(nodes.my_id()).any(is_silent)
 }
 
 /// A replica that has spoken since this node started, and has more than this.
@@ -238,9 +246,10 @@ mod tests {
     use super::*;
     use crate::testing::{around, hear, pass, three_shards};
 
-    /// Primary 1, which has started empty.
+    /// Primary 1, which has started empty and has heard a majority.
     fn empty_primary() -> (LostData, Nodes, Surroundings) {
-        let (mut lost, nodes, around) = (LostData::default(), three_shards(1), around());
+        let (mut lost, mut nodes, around) = (LostData::default(), three_shards(1), around());
+        hear(&mut nodes, 2, 0, &around);
         lost.loaded(Offset(0), &nodes, &around);
         (lost, nodes, around)
     }
@@ -249,6 +258,7 @@ mod tests {
     fn while_it_loads_it_waits_and_then_asks_who_has_more() {
         let (mut lost, mut nodes, mut around) = (LostData::default(), three_shards(1), around());
         lost.loading();
+        hear(&mut nodes, 2, 0, &around);
         hear(&mut nodes, 4, 100, &around);
         hear(&mut nodes, 5, 99, &around);
         pass(&mut around, 10 * MAX_ASKING);
@@ -310,6 +320,19 @@ mod tests {
     }
 
     #[test]
+    fn no_time_runs_before_a_majority_has_spoken() {
+        let (mut lost, mut nodes, mut around) = (LostData::default(), three_shards(1), around());
+        lost.loaded(Offset(0), &nodes, &around);
+        pass(&mut around, 10 * MAX_ASKING);
+        let _ = lost.tick(&nodes, &mut around);
+        assert!(lost.withholds_data(&nodes), "it has not found its cluster yet");
+        hear(&mut nodes, 4, 100, &around);
+        assert_eq!(lost.tick(&nodes, &mut around), OwnFailure::Untold, "nobody could vote");
+        hear(&mut nodes, 2, 0, &around);
+        assert_eq!(lost.tick(&nodes, &mut around), OwnFailure::Tell);
+    }
+
+    #[test]
     fn where_nobody_has_data_it_serves() {
         let (mut lost, mut nodes, mut around) = empty_primary();
         hear(&mut nodes, 4, 0, &around);
@@ -319,11 +342,7 @@ mod tests {
         let _ = lost.tick(&nodes, &mut around);
         assert!(!lost.withholds_data(&nodes));
 
-        let (mut lost, mut nodes, mut around) = empty_primary();
-        pass(&mut around, 10 * MAX_ASKING);
-        let _ = lost.tick(&nodes, &mut around);
-        assert!(lost.withholds_data(&nodes), "it has not found its cluster yet");
-        hear(&mut nodes, 2, 0, &around);
+        let (mut lost, nodes, mut around) = empty_primary();
         pass(&mut around, MIN_ASKING - 1);
         let _ = lost.tick(&nodes, &mut around);
         assert!(lost.withholds_data(&nodes));

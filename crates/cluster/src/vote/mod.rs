@@ -15,8 +15,8 @@ use crate::{LogLevel, LogTopic};
 use std::cmp::Reverse;
 use tessera_slot::{Epoch, Millis, NodeId, SlotSet};
 
-/// No second vote about the same primary for this many node timeouts, unless it has won an election
-/// since.
+/// No vote for another replica of the same primary for this many node timeouts, unless the primary
+/// has won an election since.
 const VOTE_PAUSE: u64 = 2;
 /// How long a new primary waits at most for its predecessor to follow it before it votes, in
 /// milliseconds.
@@ -241,7 +241,11 @@ impl Voter<'_> {
         // has been replaced and was elected again, so the vote before is over.
         let voted = primary.voted.filter(|(_, epoch)| primary.config_epoch <= *epoch);
         let age = voted.map(|(at, _)| self.around.now().since(at));
-        if let Some(age) = age.filter(|age| *age < pause) {
+        // A candidate that asks again has not won. Voters that took turns would never elect it.
+        let mut voted_for = self.voting.cast.iter().rev().map(|vote| vote.candidate);
+        let asks_again =
+            voted_for.find(|id| self.nodes.same_shard(*id, candidate)) == Some(candidate);
+        if let Some(age) = age.filter(|age| *age < pause && !asks_again) {
             let left = pause - age;
             return Err(format!("can't vote about this primary before {left} milliseconds"));
         }

@@ -87,9 +87,18 @@ fn a_primary_is_voted_about_once_in_two_timeouts() {
 fn a_primary_that_was_elected_again_is_voted_about_at_once() {
     let mut elector = Elector::after_a_failure();
     assert_eq!(elector.ask(4, 6), Answer::Granted);
-    assert_eq!(elector.ask(4, 7), Answer::Denied);
+    assert_eq!(elector.ask(5, 7), Answer::Denied);
     node(&mut elector.nodes, 1).config_epoch = Epoch(7);
-    assert_eq!(elector.ask(4, 8), Answer::Granted);
+    assert_eq!(elector.ask(5, 8), Answer::Granted);
+    assert_eq!(elector.ask(4, 9), Answer::Denied, "the last vote was for the other");
+}
+
+#[test]
+fn a_candidate_that_asks_again_gets_the_vote_again() {
+    let mut elector = Elector::after_a_failure();
+    assert_eq!(elector.ask(4, 6), Answer::Granted);
+    assert_eq!(elector.ask(4, 7), Answer::Granted);
+    assert_eq!(elector.ask(5, 8), Answer::Denied);
 }
 
 #[test]

@@ -65,7 +65,7 @@ fn no_vote_without_cause() {
 }
 
 #[test]
-fn one_vote_an_epoch_and_a_pause_for_each_primary() {
+fn a_candidate_gets_one_vote_in_each_epoch() {
     let mut node = voter();
     let link = node.accept();
     node.receive(link, request(5), Body::AuthRequest);
@@ -73,9 +73,6 @@ fn one_vote_an_epoch_and_a_pause_for_each_primary() {
     node.receive(link, request(5), Body::AuthRequest);
     assert_eq!(votes(&node.effects()), 0, "twice in one epoch");
     node.receive(link, request(6), Body::AuthRequest);
-    assert_eq!(votes(&node.effects()), 0, "too soon after the last one about this primary");
-    node.now += 4001;
-    node.receive(link, request(7), Body::AuthRequest);
     assert_eq!(votes(&node.effects()), 1);
 }
 
