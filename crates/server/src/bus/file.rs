@@ -42,7 +42,10 @@ impl NodesFile {
             .write(true)
             .open(&lock_path)
             .with_context(|| format!("Can't open {} in order to lock it", lock_path.display()))?;
-        match flock(&lock, FlockOperation::NonBlockingLockExclusive) {
+        // Redis locks the file itself. A copy of its configuration may name that file.
+        let try_lock = |file: &std::fs::File| flock(file, FlockOperation::NonBlockingLockExclusive);
+        let is_free = || std::fs::File::open(path).map_or(Ok(()), |file| try_lock(&file));
+        match try_lock(&lock).and_then(|()| is_free()) {
             Ok(()) => {}
             Err(rustix::io::Errno::WOULDBLOCK) => bail!(
                 "Sorry, the cluster configuration file {} is already used by a different Cluster node. Please \
@@ -190,6 +193,17 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let _first = open(&dir.path().join("nodes.1")).unwrap();
         assert!(open(&dir.path().join("nodes.2")).is_ok());
+    }
+
+    #[test]
+    fn the_file_of_a_running_redis_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("nodes.conf");
+        let redis = std::fs::File::create(&path).unwrap();
+        flock(&redis, FlockOperation::LockExclusive).unwrap();
+        assert!(open(&path).is_err());
+        drop(redis);
+        assert!(open(&path).is_ok());
     }
 
     #[test]

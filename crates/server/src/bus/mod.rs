@@ -158,6 +158,11 @@ impl ClusterHandle {
         matches!(self.core.lock().role(), tessera_cluster::ViewRole::Replica(_))
     }
 
+    /// Whether this node is a replica that knows its primary.
+    pub(crate) fn has_primary(&self) -> bool {
+        matches!(self.core.lock().role(), tessera_cluster::ViewRole::Replica(Some(_)))
+    }
+
     /// Whether this node is a replica whose primary does not answer on the bus.
     pub(crate) fn suspects_primary(&self) -> bool {
         self.core.lock().suspects_primary()
