@@ -58,8 +58,8 @@ pub(crate) fn slots_of(server: &Server) -> usize {
     own.map(|&(first, last)| usize::from(last - first) + 1).sum()
 }
 
-/// Everything there is to know about all keys of a node. Times at which keys expire are a few
-/// milliseconds later after a move, which counts from when a key arrives.
+/// Everything there is to know about all keys of a node. Times at which keys expire are rounded:
+/// MIGRATE sends the time that is left, so they move by some milliseconds in either direction.
 #[track_caller]
 pub(crate) fn contents(server: &Server) -> Vec<(String, Vec<String>)> {
     let mut wire = server.wire();
@@ -67,7 +67,8 @@ pub(crate) fn contents(server: &Server) -> Vec<(String, Vec<String>)> {
     keys.sort();
     let about = |key: String| {
         let mut value = read(&mut wire, &key, true);
-        value[1] = value[1].parse::<i64>().map_or(-1, |time| time.div_euclid(100_000)).to_string();
+        let rounded = |time: i64| if time < 0 { -1 } else { (time + 50_000) / 100_000 };
+        value[1] = value[1].parse().map_or(-1, rounded).to_string();
         (key, value)
     };
     keys.into_iter().map(about).collect()
