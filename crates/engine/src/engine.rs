@@ -59,6 +59,8 @@ impl Mode {
     /// This node waits for news of its cluster, and removes no keys meanwhile. The deletions would
     /// raise its offset, and hide that a replica has more data.
     pub const SETTLING: Mode = Mode(524_288);
+    /// The modes in which keys that have expired are hidden, and not removed.
+    pub(crate) const KEEPS_EXPIRED: Mode = Mode::IMPORTS.or(Mode::SETTLING);
 
     /// The modes that do not restrict the commands of every client.
     const PLAIN: Mode = Mode::CLUSTER

@@ -309,9 +309,10 @@ impl Engine {
     ) -> Db<'w, 'k> {
         // A write that has come so far came before the pause: what it removes, replicas must be
         // told.
-        const KEEPS_KEYS: Mode = Mode::IMPORTS.or(Mode::SETTLING);
-        let is_kept =
-            || !flags.any(TOLD) && (mode.any(KEEPS_KEYS) || self.pause_end(turn.now).is_some());
+        let is_kept = || {
+            !flags.any(TOLD)
+                && (mode.any(Mode::KEEPS_EXPIRED) || self.pause_end(turn.now).is_some())
+        };
         let is_source = session.is_import_source && mode.any(Mode::IMPORTS);
         Db {
             locks,

@@ -66,7 +66,7 @@ impl Engine {
             // whole round.
             let mut world = self.keyspace.enter(thread);
             let mode = self.mode();
-            let keeps_keys = Mode::WRITES_PAUSED.or(Mode::IMPORTS).or(Mode::SETTLING);
+            let keeps_keys = Mode::WRITES_PAUSED.or(Mode::KEEPS_EXPIRED);
             let is_paused = mode.any(keeps_keys) || self.pause_end(now).is_some();
             if !self.active_expiry.load(Relaxed) || is_paused {
                 return Expired { removed, complete: true, any: true };
