@@ -120,6 +120,12 @@ pub(crate) fn valkey_server() -> Option<PathBuf> {
     named.or_else(|| skipped("valkey-server (the environment variable VALKEY_SERVER)"))
 }
 
+/// The Redis 8.8 server that the environment variable `REDIS8_SERVER` names.
+pub(crate) fn redis8_server() -> Option<PathBuf> {
+    let named = std::env::var_os("REDIS8_SERVER").map(PathBuf::from).filter(|path| path.is_file());
+    named.or_else(|| skipped("redis-server 8.8 (the environment variable REDIS8_SERVER)"))
+}
+
 fn skipped(what: &str) -> Option<PathBuf> {
     assert!(std::env::var_os("CI").is_none(), "{what} must be installed under CI");
     // It does not use println: the output of a test that passes is not shown.
