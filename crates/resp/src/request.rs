@@ -70,6 +70,8 @@ pub enum ProtocolError {
     InvalidBulkLength,
     /// A longer argument than a client may announce before it has authenticated.
     UnauthenticatedBulkLength,
+    /// A length or an argument that does not end with CR LF. Most often the length is wrong.
+    InvalidCrlf,
     /// The first bytes of a TLS handshake.
     Tls,
 }
@@ -90,6 +92,7 @@ impl std::fmt::Display for ProtocolError {
             }
             Self::InvalidBulkLength => "invalid bulk length",
             Self::UnauthenticatedBulkLength => "unauthenticated bulk length",
+            Self::InvalidCrlf => "invalid CRLF in request",
             Self::Tls => "TLS handshake on a port without TLS",
         };
         f.write_str(text)
@@ -302,6 +305,9 @@ impl RequestParser {
                 self.bulk = Some(len);
                 return Ok(Found::Incomplete { missing: end - buf.len() });
             }
+            if !ends_line(buf, end) {
+                return Err(ProtocolError::InvalidCrlf);
+            }
             self.bulk = None;
             args.push(Span { start: self.pos as u32, len: len as u32 });
             self.pos = end;
@@ -325,7 +331,7 @@ impl RequestParser {
             && let Some((len, start)) = short_number(b'$', buf, pos)
         {
             let end = start + len as usize + 2;
-            if end > buf.len().min(u32::MAX as usize) {
+            if end > u32::MAX as usize || !ends_line(buf, end) {
                 break;
             }
             args.push(Span { start: start as u32, len });
@@ -357,6 +363,9 @@ impl RequestParser {
             self.scanned = end;
             return Ok(None);
         }
+        if buf[end + 1] != b'\n' {
+            return Err(ProtocolError::InvalidCrlf);
+        }
         self.scanned = 0;
         Ok(Some((parse_strict_i64(&buf[start..end]), end + 2)))
     }
@@ -384,6 +393,12 @@ impl RequestParser {
     }
 }
 
+/// Whether `buf` reaches to `end`, and has CR LF before it.
+#[inline(always)]
+fn ends_line(buf: &[u8], end: usize) -> bool {
+    buf.get(..end).and_then(<[u8]>::last_chunk) == Some(b"\r\n")
+}
+
 /// The number on the line at `pos` behind this mark, and where the next line begins, if the number
 /// has one to three digits and eight bytes are there.
 #[inline(always)]
@@ -394,18 +409,18 @@ fn short_number(mark: u8, buf: &[u8], pos: usize) -> Option<(u32, usize)> {
     if head[0] != mark || first > 9 {
         return None;
     }
-    // As in Redis, any byte behind the carriage return counts as line feed.
-    if head[2] == b'\r' {
+    let is_end = |at: usize| head[at..at + 2] == *b"\r\n";
+    if is_end(2) {
         return Some((first, pos + 4));
     }
     // A number does not begin with a zero: the general way has the error.
     if first == 0 || second > 9 {
         return None;
     }
-    if head[3] == b'\r' {
+    if is_end(3) {
         return Some((first * 10 + second, pos + 5));
     }
-    (third <= 9 && head[4] == b'\r').then_some((first * 100 + second * 10 + third, pos + 6))
+    (third <= 9 && is_end(4)).then_some((first * 100 + second * 10 + third, pos + 6))
 }
 
 /// A decimal 64-bit integer without sign `+`, spaces or leading zeros.
@@ -425,6 +440,25 @@ mod tests {
     use proptest::prelude::*;
 
     const LIMITS: Limits = Limits { max_bulk: 512 << 20, authenticated: true };
+
+    #[test]
+    fn what_does_not_end_with_crlf_is_refused_however_it_arrives() {
+        let long = format!("*1\r\n$1000\r\n{}\r\n", "a".repeat(1001));
+        for request in [
+            "*2\r\n$4\r\nECHO\r\n$3\r\nZoë\r\n",
+            "*2\r\n$5\r\nECHO\r\n$1\r\na\r\n",
+            "*1\r\n$4\r\nPING\rx",
+            "*1\r\n$4\rxPING\r\n",
+            "*1\rx$4\r\nPING\r\n",
+            &long,
+        ] {
+            for size in [1, 9999] {
+                let pieces: Vec<&[u8]> = request.as_bytes().chunks(size).collect();
+                let expected = (Vec::new(), Some(ProtocolError::InvalidCrlf));
+                assert_eq!(feed(&pieces, LIMITS), expected, "{request}");
+            }
+        }
+    }
 
     /// Feeds `bytes` in pieces; gives the commands and the error, if any.
     fn feed(pieces: &[&[u8]], limits: Limits) -> (Vec<Vec<Vec<u8>>>, Option<ProtocolError>) {

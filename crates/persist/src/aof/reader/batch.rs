@@ -44,18 +44,3 @@ impl<'a> Batch<'a> {
         })
     }
 }
-
-/// Whether each line of a command ends with CR and LF: the parser itself looks only for the CR of
-/// its numbers, as servers do for their clients.
-#[inline]
-pub(super) fn has_line_ends(command: &[u8], spans: &[Span]) -> bool {
-    let is_end = |at: usize| command[at..].starts_with(b"\r\n");
-    // The numbers of arguments and of the first one's bytes: `*3`, CR, LF, `$3`, CR, LF.
-    let first = spans[0].start as usize;
-    let count_end = command[..first].iter().position(|&byte| byte == b'\r');
-    count_end.is_some_and(is_end)
-        && spans.iter().all(|span| {
-            let start = span.start as usize;
-            command[start - 1] == b'\n' && is_end(start + span.len as usize)
-        })
-}

@@ -14,10 +14,10 @@ mod zeros;
 pub use batch::{Batch, Command};
 
 use super::mark::{ANNOTATION_MAX, Annotation, HistoryMark, select_command};
-use batch::{Placed, has_line_ends};
+use batch::Placed;
 use std::io::{ErrorKind, Read};
 use tessera_log::Identity;
-use tessera_resp::{Limits, RequestParser, Span, Step};
+use tessera_resp::{Limits, ProtocolError, RequestParser, Span, Step};
 use tessera_slot::Offset;
 
 /// Bytes that are read at a time.
@@ -271,14 +271,14 @@ impl<R: Read> CommandReader<R> {
         }
         match self.parser.next(bytes, self.limits, &mut self.spans) {
             Ok(Step::Incomplete { missing }) => Ok(Found::Incomplete(missing)),
+            Err(ProtocolError::InvalidCrlf) => {
+                Err(self.corrupt("an argument does not end with its line"))
+            }
             Err(error) => Err(self.corrupt(&error.to_string())),
             Ok(Step::Command { len, args }) => {
                 let spans = args.of(&self.spans);
                 if spans.is_empty() {
                     return Err(self.corrupt("a command without a name"));
-                }
-                if !has_line_ends(&bytes[..len], spans) {
-                    return Err(self.corrupt("an argument does not end with its line"));
                 }
                 let placed = Placed { start: self.taken, len, args };
                 self.take_command(placed)?;
