@@ -137,7 +137,9 @@ pub(crate) fn parse(
 
 impl Parser<'_> {
     fn line(&mut self, line: &str) -> Result<(), Problem> {
-        let fields: Vec<&str> = line.split_ascii_whitespace().collect();
+        // No field begins with `#`: that is a comment of somebody who has edited the file.
+        let is_field = |word: &&str| !word.starts_with('#');
+        let fields: Vec<&str> = line.split_ascii_whitespace().take_while(is_field).collect();
         match fields.as_slice() {
             [] => Ok(()),
             [vars, pairs @ ..] if vars.eq_ignore_ascii_case("vars") => self.vars(pairs),

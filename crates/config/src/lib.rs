@@ -13,11 +13,13 @@ mod args;
 mod command_line;
 mod glob;
 mod parse;
+mod redact;
 mod reference;
 mod rewrite;
 mod set;
 pub mod special;
 pub mod table;
+pub mod text;
 pub mod value;
 
 pub use args::{UnbalancedQuotes, quote, split_args};

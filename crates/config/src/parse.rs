@@ -1,10 +1,14 @@
 //! Configuration files: from text to [`Config`].
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 
 use crate::args::split_args;
+use crate::redact::{printable, secret_start};
+use crate::rewrite::SIGNATURE;
+use crate::special::SavePoints;
 use crate::table::{directives, find};
-use crate::value::Kind;
+use crate::text::{LINE_BYTES_MAX, TextError, hidden_cause, shown};
+use crate::value::{Kind, Setting};
 use crate::{Config, Directive};
 
 /// How deep `include` may nest; a file that includes itself ends here.
@@ -12,6 +16,9 @@ const INCLUDE_DEPTH_MAX: usize = 16;
 
 /// The most files that one configuration may consist of.
 const SOURCES_MAX: usize = 1024;
+
+/// The errors after which [`check`] reads no further.
+const ERRORS_MAX: usize = 100;
 
 /// The limits of `hz`; a value beyond them is moved to the nearer one, as in Redis.
 const HZ: std::ops::RangeInclusive<u32> = 1..=500;
@@ -25,7 +32,7 @@ const IGNORED: [&str; 3] =
 pub struct Source {
     /// Its name in errors.
     pub name: String,
-    /// The lines.
+    /// The lines, as [`crate::text::read`] gives them.
     pub text: Vec<u8>,
 }
 
@@ -89,6 +96,10 @@ struct Place {
     source_name: String,
     line_number: usize,
     line: Vec<u8>,
+    /// It stands in a file that is included.
+    is_included: bool,
+    /// CONFIG REWRITE has appended it.
+    is_generated: bool,
 }
 
 impl Place {
@@ -98,6 +109,14 @@ impl Place {
             line_number: self.line_number,
             line: printable(&self.line),
             reason,
+        }
+    }
+
+    /// As [`Place::refused`], and names what an editor hides in the line.
+    fn unreadable(&self, reason: String) -> ParseError {
+        match hidden_cause(&self.line) {
+            Some(cause) => self.refused(format!("{}. {cause}", reason.trim_end_matches('.'))),
+            None => self.refused(reason),
         }
     }
 }
@@ -111,18 +130,75 @@ pub struct Loaded {
     pub warnings: Vec<String>,
 }
 
-/// A source being read: its lines that are left, and how deep it was included.
+impl Directive {
+    /// Takes the arguments of a line. `is_first`: no line before has named this directive.
+    pub(crate) fn read_line(
+        &self,
+        config: &mut Config,
+        mut args: Vec<Vec<u8>>,
+        is_first: bool,
+    ) -> Result<(), String> {
+        let list = self.spec.kind.takes_list();
+        // These judge an empty list themselves: `save` alone says as much as `save ""`, no rules.
+        if args.is_empty() && (self.name == "save" || matches!(self.spec.kind, Kind::Choices(_))) {
+            args.push(Vec::new());
+        }
+        if args.is_empty() || (!list && args.len() != 1) {
+            return Err("wrong number of arguments".to_owned());
+        }
+        // One argument for a list may hold the whole list: --bind "127.0.0.1 ::1".
+        if list && args.len() == 1 && !args[0].is_empty() {
+            args = split_args(&args[0]).map_err(|error| error.to_string())?;
+        }
+        if self.name != "save" {
+            return self.parse(config, &args);
+        }
+        // The first line replaces the default rules, later ones add to it, and `save ""` clears.
+        let rules = &mut config.persistence.save;
+        let more = SavePoints::parse(rules, &args, &self.spec.kind)?;
+        if is_first || more.0.is_empty() {
+            rules.0.clear();
+        }
+        rules.0.extend(more.0);
+        Ok(())
+    }
+}
+
+/// A source being read.
 struct Reading {
-    name: String,
-    lines: VecDeque<(usize, Vec<u8>)>,
+    source: Source,
+    /// Where the next line begins.
+    at: usize,
+    line_number: usize,
+    /// How deep it was included.
     depth: usize,
+    /// The line of [`SIGNATURE`] has been read.
+    is_signed: bool,
 }
 
 impl Reading {
     fn new(source: Source, depth: usize) -> Reading {
-        let lines = source.text.split(|&byte| byte == b'\n').enumerate();
-        let lines = lines.map(|(at, line)| (at + 1, line.trim_ascii().to_vec())).collect();
-        Reading { name: source.name, lines, depth }
+        Reading { source, at: 0, line_number: 0, depth, is_signed: false }
+    }
+
+    /// The next line that is neither empty nor a comment.
+    fn next(&mut self) -> Option<Place> {
+        for line in self.source.text[self.at..].split_inclusive(|&byte| byte == b'\n') {
+            self.at += line.len();
+            self.line_number += 1;
+            let line = line.trim_ascii();
+            self.is_signed |= line == SIGNATURE.as_bytes();
+            if !line.is_empty() && !line.starts_with(b"#") {
+                return Some(Place {
+                    source_name: self.source.name.clone(),
+                    line_number: self.line_number,
+                    line: line[..line.len().min(LINE_BYTES_MAX + 1)].to_vec(),
+                    is_included: self.depth > 0,
+                    is_generated: self.is_signed && self.depth == 0,
+                });
+            }
+        }
+        None
     }
 }
 
@@ -151,14 +227,20 @@ pub fn check(
 ) -> Checked {
     let (mut loader, mut errors) = (Loader::new(base), Vec::new());
     let mut keep = |error| {
+        if errors.len() == ERRORS_MAX {
+            let reason = format!("after {ERRORS_MAX} errors the rest is not checked");
+            return Err(ParseError { reason, ..error });
+        }
         errors.push(error);
         Ok(())
     };
-    loader.read(sources, include, &mut keep).expect("no error ends it");
+    let last = loader.read(sources, include, &mut keep).err();
+    errors.extend(last);
     errors.extend(loader.conflict());
     let places = std::mem::take(&mut loader.places);
     let user_places = std::mem::take(&mut loader.user_places);
-    Checked { config: loader.finish().config, errors, places, user_places }
+    let included_users = std::mem::take(&mut loader.included_users);
+    Checked { config: loader.finish().config, errors, included_users, places, user_places }
 }
 
 /// A configuration of which every line was looked at.
@@ -168,6 +250,8 @@ pub struct Checked {
     pub config: Config,
     /// The lines that are wrong, in order.
     pub errors: Vec<ParseError>,
+    /// The `user` lines of included files, also those that CONFIG REWRITE has overridden.
+    pub included_users: Vec<Vec<Vec<u8>>>,
     /// The last line of each directive that has one.
     places: HashMap<&'static str, Place>,
     /// The lines of [`Config::users`].
@@ -206,53 +290,39 @@ impl Checked {
 fn refused(places: &HashMap<&'static str, Place>, directive: &str, reason: String) -> ParseError {
     let default = || Place {
         source_name: "the defaults".to_owned(),
-        line_number: 0,
         line: directive.as_bytes().to_vec(),
+        ..Place::default()
     };
     places.get(directive).cloned().unwrap_or_else(default).refused(reason)
 }
 
-fn open_include(
-    path: &str,
-    depth: usize,
-    opened: &mut usize,
-    include: &mut dyn FnMut(&str) -> Result<Vec<Source>, IncludeError>,
-) -> Result<Vec<Source>, String> {
-    if depth >= INCLUDE_DEPTH_MAX {
-        return Err(format!("include nests deeper than {INCLUDE_DEPTH_MAX}"));
-    }
-    let sources = include(path).map_err(|error| error.0)?;
-    *opened += sources.len();
-    if *opened > SOURCES_MAX {
-        return Err(format!("more than {SOURCES_MAX} files are included"));
-    }
-    Ok(sources)
-}
-
-/// The line as an error shows it: what follows a sensitive directive is left out.
-fn printable(line: &[u8]) -> String {
-    let name = line.split(u8::is_ascii_whitespace).next().unwrap_or_default();
-    let sensitive = find(name).is_some_and(|directive| directive.spec.sensitive)
-        || name.eq_ignore_ascii_case(b"user");
-    if sensitive {
-        format!("{} (redacted)", String::from_utf8_lossy(name))
-    } else {
-        String::from_utf8_lossy(line).into_owned()
-    }
-}
-
 struct Loader {
     config: Config,
-    /// The first `save` of all sources replaces the default rules, later ones add to it.
-    save_seen: bool,
     /// The last line of each directive.
     places: HashMap<&'static str, Place>,
     user_places: Vec<Place>,
+    /// The place of each name in [`Config::users`].
+    user_indexes: HashMap<Vec<u8>, usize>,
+    included_users: Vec<Vec<Vec<u8>>>,
+    /// The number of included files.
+    opened: usize,
+    /// A line with a secret was refused. The secret may go on in the lines behind it.
+    is_within_secret: bool,
+    warnings: Vec<String>,
 }
 
 impl Loader {
     fn new(config: Config) -> Loader {
-        Loader { config, save_seen: false, places: HashMap::new(), user_places: Vec::new() }
+        Loader {
+            config,
+            places: HashMap::new(),
+            user_places: Vec::new(),
+            user_indexes: HashMap::new(),
+            included_users: Vec::new(),
+            opened: 0,
+            is_within_secret: false,
+            warnings: Vec::new(),
+        }
     }
 
     /// Reads all lines. `refused` gets those that are wrong, and ends the reading by an error.
@@ -266,65 +336,84 @@ impl Loader {
         let mut stack: Vec<Reading> =
             sources.into_iter().map(|source| Reading::new(source, 0)).collect();
         stack.reverse();
-        let mut opened = stack.len();
         while let Some(reading) = stack.last_mut() {
-            let Some((line_number, line)) = reading.lines.pop_front() else {
+            let Some(place) = reading.next() else {
                 stack.pop();
                 continue;
             };
             let depth = reading.depth;
-            let place = Place { source_name: reading.name.clone(), line_number, line };
             let included = self.line(&place).and_then(|path| match path {
-                Some(path) => open_include(&path, depth, &mut opened, include),
+                Some(path) => self.open(&path, depth, include),
                 None => Ok(Vec::new()),
             });
             match included {
                 Ok(sources) => stack.extend(
                     sources.into_iter().rev().map(|source| Reading::new(source, depth + 1)),
                 ),
-                Err(reason) => refused(place.refused(reason))?,
+                Err(reason) => refused(self.error(&place, reason))?,
             }
         }
         Ok(())
     }
 
+    fn error(&mut self, place: &Place, reason: String) -> ParseError {
+        let error = place.unreadable(reason);
+        if self.is_within_secret {
+            return ParseError { line: "(redacted)".to_owned(), ..error };
+        }
+        self.is_within_secret = secret_start(&place.line).is_some();
+        error
+    }
+
+    /// The files of an `include`. A relative path starts at the working directory, or else at the
+    /// `dir` of an earlier line, where Redis looks.
+    fn open(
+        &mut self,
+        path: &str,
+        depth: usize,
+        include: &mut dyn FnMut(&str) -> Result<Vec<Source>, IncludeError>,
+    ) -> Result<Vec<Source>, String> {
+        if depth >= INCLUDE_DEPTH_MAX {
+            return Err(format!("include nests deeper than {INCLUDE_DEPTH_MAX}"));
+        }
+        let mut found = include(path);
+        let is_missing = !found.as_ref().is_ok_and(|sources| !sources.is_empty());
+        if is_missing && !path.starts_with('/') && self.places.contains_key("dir") {
+            found = include(&format!("{}/{path}", self.config.general.dir))
+                .or_else(|error| found.and(Err(error)));
+        }
+        let sources = found.map_err(|error| error.0)?;
+        if sources.is_empty() {
+            self.warnings.push(format!("No file matches 'include {}'", shown(path.as_bytes())));
+        }
+        self.opened += sources.len();
+        if self.opened > SOURCES_MAX {
+            return Err(format!("more than {SOURCES_MAX} files are included"));
+        }
+        Ok(sources)
+    }
+
     /// Takes one line; gives the path of an `include` back to the caller.
     fn line(&mut self, place: &Place) -> Result<Option<String>, String> {
-        let line = place.line.as_slice();
-        if line.first() == Some(&b'#') {
-            return Ok(None);
+        if place.line.len() > LINE_BYTES_MAX {
+            return Err(TextError::LineTooLong.to_string());
         }
-        let mut args = split_args(line).map_err(|error| error.to_string())?;
+        let mut args = split_args(&place.line).map_err(|error| error.to_string())?;
         if args.is_empty() {
             return Ok(None);
         }
         let name = args.remove(0).to_ascii_lowercase();
-        match find(&name) {
-            Some(directive) => {
-                self.places.insert(directive.name, place.clone());
-                self.directive(directive, args).map(|()| None)
-            }
-            None => self.other(&name, args, place),
+        let Some(directive) = find(&name) else { return self.other(&name, args, place) };
+        self.is_within_secret = false;
+        let is_first = self.places.insert(directive.name, place.clone()).is_none();
+        directive.read_line(&mut self.config, args, is_first)?;
+        if place.line.windows(2).any(|pair| pair[0].is_ascii_whitespace() && pair[1] == b'#')
+            && !place.line.ends_with(b"\"")
+        {
+            let name = directive.name;
+            self.warnings.push(format!("The # behind '{name}' is part of its value, no comment"));
         }
-    }
-
-    fn directive(&mut self, directive: &Directive, args: Vec<Vec<u8>>) -> Result<(), String> {
-        let list = directive.spec.kind.takes_list();
-        // These judge an empty list themselves: `save` alone says as much as `save ""`, no rules.
-        let judges = directive.name == "save" || matches!(directive.spec.kind, Kind::Choices(_));
-        let args = if args.is_empty() && judges { vec![Vec::new()] } else { args };
-        if args.is_empty() || (!list && args.len() != 1) {
-            return Err("wrong number of arguments".to_owned());
-        }
-        if directive.name == "save" && !std::mem::replace(&mut self.save_seen, true) {
-            self.config.persistence.save.0.clear();
-        }
-        // One argument for a list may hold the whole list: --bind "127.0.0.1 ::1".
-        if list && args.len() == 1 && !args[0].is_empty() {
-            let split = split_args(&args[0]).map_err(|error| error.to_string())?;
-            return directive.parse(&mut self.config, &split);
-        }
-        directive.parse(&mut self.config, &args)
+        Ok(None)
     }
 
     /// Lines that are no settings.
@@ -343,15 +432,7 @@ impl Loader {
                 let (from, to, place) = (from.clone(), to.clone(), place.clone());
                 self.config.renamed_commands.push(RenamedCommand { from, to, place });
             }
-            (b"user", [user, ..]) => {
-                if self.config.users.iter().any(|known| known[0] == *user) {
-                    let twice =
-                        "Duplicate user found. A user can only be defined once in config files";
-                    return Err(twice.to_owned());
-                }
-                self.config.users.push(args);
-                self.user_places.push(place.clone());
-            }
+            (b"user", [_, ..]) => self.user(args, place)?,
             (b"loadmodule", [_, ..]) => {
                 return Err("modules are not available in this version".to_owned());
             }
@@ -362,6 +443,28 @@ impl Loader {
             _ => return Err("Bad directive or wrong number of arguments".to_owned()),
         }
         Ok(None)
+    }
+
+    /// A user has one line. Only one that CONFIG REWRITE has appended may meet another: it
+    /// overrides an included file, and yields to the command line.
+    fn user(&mut self, args: Vec<Vec<u8>>, place: &Place) -> Result<(), String> {
+        if place.is_included {
+            self.included_users.push(args.clone());
+        }
+        let at = *self.user_indexes.entry(args[0].clone()).or_insert(self.user_places.len());
+        let Some(known) = self.user_places.get_mut(at) else {
+            self.config.users.push(args);
+            self.user_places.push(place.clone());
+            return Ok(());
+        };
+        if known.source_name == place.source_name || known.is_generated == place.is_generated {
+            let twice = "Duplicate user found. A user can only be defined once in config files";
+            return Err(twice.to_owned());
+        }
+        if !place.is_included {
+            (*known, self.config.users[at]) = (place.clone(), args);
+        }
+        Ok(())
     }
 
     /// Settings that exclude each other, once all are read.
@@ -378,11 +481,26 @@ impl Loader {
         None
     }
 
+    /// One warning for all directives without effect whose lines say their defaults.
+    fn ineffective_defaults(&self) -> Option<String> {
+        let defaults = self.config.defaults();
+        let is_named = |directive: &&Directive| {
+            self.places.contains_key(directive.name)
+                && !directive.is_effective()
+                && directive.same(&self.config, &defaults)
+        };
+        let names: Vec<&str> = directives().filter(is_named).map(|one| one.name).collect();
+        let head = "These directives have their default values here, and no effect";
+        (!names.is_empty()).then(|| format!("{head}: {}", names.join(", ")))
+    }
+
     /// Completes the configuration with the checks that involve several settings.
     fn finish(mut self) -> Loaded {
         let config = &mut self.config;
         config.general.hz = config.general.hz.clamp(*HZ.start(), *HZ.end());
         let mut warnings = self.config.warnings();
+        warnings.extend(self.ineffective_defaults());
+        warnings.append(&mut self.warnings);
         if self.config.cluster.enabled && self.config.general.databases > 1 {
             // The default of 16 is nothing to be told about.
             if self.config.general.databases != Config::default().general.databases {
@@ -402,7 +520,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::value::{Bytes, Setting as _};
+    use crate::value::Bytes;
 
     fn no_include(path: &str) -> Result<Vec<Source>, IncludeError> {
         Err(IncludeError(format!("no file {path}")))
@@ -476,6 +594,49 @@ mod tests {
     fn an_error_does_not_show_a_password() {
         let error = read("requirepass hunter2 extra").expect_err("two arguments");
         assert!(!error.to_string().contains("hunter2"), "{error}");
+    }
+
+    #[test]
+    fn a_check_does_not_show_a_secret_that_goes_on_in_the_next_line() {
+        let text = "requirepass\nhunter2\nport x\n-----BEGIN PRIVATE KEY-----\nhunter3\n";
+        let checked = check(Config::default(), [Source::new("a", text)], &mut no_include);
+        let lines: Vec<&str> = checked.errors.iter().map(|error| error.line.as_str()).collect();
+        let (password, key) = ("requirepass (redacted)", "-----BEGIN (redacted)");
+        assert_eq!(lines, [password, "(redacted)", "port x", key, "(redacted)"]);
+    }
+
+    #[test]
+    fn a_comment_behind_a_value_is_named_for_every_directive() {
+        for directive in directives() {
+            let value = crate::reference::line(directive, &Config::default());
+            for comment in ["# note", "#note", "# don't change"] {
+                let error = read(&format!("{value} {comment}")).expect_err(&value);
+                assert!(error.reason.contains("A comment must stand"), "{error}");
+            }
+        }
+        let loaded = read("requirepass #1").expect("a password");
+        assert_eq!(loaded.config.general.requirepass.reveal(), Some(&b"#1"[..]));
+        assert!(loaded.warnings[0].contains("no comment"), "{:?}", loaded.warnings);
+    }
+
+    #[test]
+    fn what_is_too_much_is_refused_in_few_words() {
+        let long = read(&"a ".repeat(LINE_BYTES_MAX)).expect_err("too long").to_string();
+        assert!(long.len() < 400 && long.ends_with("the limit of 4 MiB"), "{long}");
+        let many = check(Config::default(), [Source::new("a", "a\n".repeat(999))], &mut no_include);
+        assert_eq!(many.errors.len(), ERRORS_MAX + 1);
+    }
+
+    #[test]
+    fn an_include_may_start_at_dir() {
+        let mut include = |path: &str| match path {
+            "/data/*.conf" => Ok(vec![Source::new("b.conf", "port 2")]),
+            _ => Ok(Vec::new()),
+        };
+        let source = Source::new("a.conf", "include *.conf\ndir /data\ninclude *.conf");
+        let loaded = load(Config::default(), [source], &mut include).expect("good lines");
+        assert_eq!(loaded.config.network.port, 2);
+        assert_eq!(loaded.warnings, ["No file matches 'include *.conf'"]);
     }
 
     #[test]

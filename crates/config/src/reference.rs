@@ -61,7 +61,7 @@ fn explanation(directive: &Directive) -> String {
 }
 
 /// The line that sets a directive to its default.
-fn line(directive: &Directive, defaults: &Config) -> String {
+pub(crate) fn line(directive: &Directive, defaults: &Config) -> String {
     let value = match directive.lines(defaults).as_slice() {
         [line] => line.clone(),
         // A replica has no default primary, and limits at their defaults need no line.

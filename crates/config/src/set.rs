@@ -110,9 +110,6 @@ impl Config {
             // Split at each blank without any quoting, as Redis does.
             value.split(|&byte| byte == b' ').map(<[u8]>::to_vec).collect()
         };
-        if directive.name == "save" {
-            self.persistence.save.0.clear();
-        }
         directive.parse(self, &args)?;
         if directive.name == "hz" {
             self.general.hz = self.general.hz.clamp(1, 500);

@@ -43,14 +43,12 @@ impl Default for SavePoints {
 }
 
 impl Setting for SavePoints {
-    /// Adds to the previous rules: each `save` line of a file is one more rule. A caller that wants
-    /// to replace them (CONFIG SET, the first line of a file) clears them before.
-    fn parse(previous: &Self, args: &[Vec<u8>], _: &Kind) -> Result<Self, Refused> {
+    fn parse(_: &Self, args: &[Vec<u8>], _: &Kind) -> Result<Self, Refused> {
         if is_cleared(args) {
             return Ok(SavePoints(Vec::new()));
         }
         let refused = || "Invalid save parameters".to_owned();
-        let mut rules = previous.0.clone();
+        let mut rules = Vec::new();
         let (pairs, []) = args.as_chunks::<2>() else { return Err(refused()) };
         for [seconds, changes] in pairs {
             let number = |text: &[u8]| strict_integer(text).and_then(|n| u64::try_from(n).ok());
@@ -184,8 +182,9 @@ impl Setting for BindAddresses {
         if is_cleared(args) {
             return Ok(BindAddresses(Vec::new()));
         }
-        let address = |text: &Vec<u8>| {
-            String::from_utf8(text.clone()).map_err(|_| "argument is not valid UTF-8".to_owned())
+        let address = |text: &Vec<u8>| match String::from_utf8(text.clone()) {
+            Ok(text) if text.contains('#') => Err("an address has no #".to_owned()),
+            text => text.map_err(|_| "argument is not valid UTF-8".to_owned()),
         };
         args.iter().map(address).collect::<Result<_, _>>().map(BindAddresses)
     }
@@ -218,7 +217,7 @@ impl Setting for Networks {
             return Ok(Networks::default());
         }
         let network = |text: &Vec<u8>| {
-            let text = String::from_utf8_lossy(text);
+            let text = crate::text::shown(text);
             let address = text.parse::<IpAddr>().map(IpNet::from);
             address.or_else(|_| text.parse::<IpNet>()).map_err(|_| {
                 format!("'{text}' is neither an IP address nor a network such as 10.0.0.0/8")
@@ -270,7 +269,8 @@ fn place(seed: &str) -> Option<(String, u16)> {
     let port = if port.is_empty() { SEED_PORT } else { port.parse().ok()? };
     let bus = if bus.is_empty() { port.checked_add(BUS_OFFSET)? } else { bus.parse().ok()? };
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-    (!host.is_empty()).then(|| (host.to_owned(), bus))
+    let is_in_host = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:%".contains(&byte);
+    (!host.is_empty() && host.bytes().all(is_in_host)).then(|| (host.to_owned(), bus))
 }
 
 impl Setting for ClusterSeeds {
@@ -472,6 +472,42 @@ impl Setting for ShutdownOptions {
         ];
         let set = words(flags.iter().filter(|(_, set)| *set).map(|(word, _)| (*word).to_owned()));
         if set.is_empty() { b"default".to_vec() } else { set }
+    }
+}
+
+/// The statistics that are kept for each slot: `yes` or `no`, or the words of Redis 8.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SlotStats(u8);
+
+impl SlotStats {
+    /// The words that a configuration may use. Bit n belongs to word n.
+    pub const WORDS: &'static [&'static str] = &["cpu", "net", "mem", "yes", "no"];
+    const ALL: u8 = 0b111;
+
+    /// Whether use of CPU and network is counted. One is not counted without the other.
+    #[inline]
+    pub fn is_on(self) -> bool {
+        self.0 != 0
+    }
+}
+
+impl Setting for SlotStats {
+    fn parse(_: &Self, args: &[Vec<u8>], _: &Kind) -> Result<Self, Refused> {
+        let refused = || "argument must be 'yes' or 'no'".to_owned();
+        let bits = |word: &Vec<u8>| {
+            let at = Self::WORDS.iter().position(|one| one.as_bytes().eq_ignore_ascii_case(word));
+            at.map(|at| [1, 2, 4, Self::ALL, 0][at])
+        };
+        let all = args.iter().try_fold(0, |all, word| Some(all | bits(word)?));
+        all.filter(|_| !args.is_empty()).map(SlotStats).ok_or_else(refused)
+    }
+
+    fn show(&self) -> Vec<u8> {
+        match self.0 {
+            0 => b"no".to_vec(),
+            Self::ALL => b"yes".to_vec(),
+            bits => words((0..3).filter(|at| bits >> at & 1 == 1).map(|at| Self::WORDS[at].into())),
+        }
     }
 }
 

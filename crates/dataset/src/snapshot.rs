@@ -85,6 +85,7 @@ impl EntryFormat {
             clock: match (keyspace.lfu(), policy) {
                 (Some(lfu), _) => Clock::Frequency(lfu),
                 (None, MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::VolatileLru) => Clock::Idle,
+                (None, policy) if !policy.counts_reads() => Clock::Idle,
                 (None, _) => Clock::Unused,
             },
             now,

@@ -160,6 +160,8 @@ pub struct Db<'w, 'k> {
     pub(crate) patience: &'w Patience,
     pub(crate) access: u32,
     pub(crate) touch: bool,
+    /// Reads touch it as writes do: the policy of eviction is not LRM.
+    pub(crate) counts_reads: bool,
     pub(crate) expired: ExpiredKeys,
     pub(crate) told: Observers<'w>,
     /// The changed keys that clients may have cached.
@@ -337,7 +339,7 @@ impl<'w, 'k> Db<'w, 'k> {
     where
         'k: 'g,
     {
-        let (access, touch) = (self.access, self.touch);
+        let (access, touch) = (self.access, self.touch & self.counts_reads);
         let mut found = self.look(key)?;
         if touch {
             found.touch(access);

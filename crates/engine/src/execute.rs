@@ -221,7 +221,7 @@ impl Engine {
             session.last_write = self.log.offset();
         }
         self.note_dependence(&mut db.locks, session, command.flags, called.has_changed);
-        if turn.config.cluster.slot_stats_enabled {
+        if turn.config.cluster.slot_stats_enabled.is_on() {
             let lens = (args.wire_len(), reply.buf.len().saturating_sub(start));
             self.meter(&db, session, lens, called.outcome);
         }
@@ -324,6 +324,7 @@ impl Engine {
             patience: turn.patience,
             access: self.keyspace.fresh_access(turn.now),
             touch: !session.no_touch,
+            counts_reads: turn.config.memory.maxmemory_policy.counts_reads(),
             expired: expired_keys(session.follows() || is_source, mode, is_kept),
             told: self.told(self.stats.thread(turn.thread), turn.config),
             changed: Vec::new(),

@@ -8,7 +8,8 @@
 //! Not here: whether addresses exist and ports are free. This is known when the server starts.
 
 use crate::information::Information;
-use crate::start::{default_config, read_include};
+use crate::sources::{read_include, read_text};
+use crate::start::default_config;
 use std::path::Path;
 use tessera_config::{Checked, Config, ParseError, Source, check};
 use tessera_engine::Users;
@@ -59,7 +60,7 @@ impl Report {
 }
 
 fn check_file(path: &str) -> Report {
-    let text = match std::fs::read(path) {
+    let text = match read_text(path) {
         Ok(text) => text,
         Err(error) => {
             let (source_name, reason) = (path.to_owned(), format!("it can't be read: {error}"));
@@ -68,7 +69,7 @@ fn check_file(path: &str) -> Report {
         }
     };
     let sources = [Source::new(path, text)];
-    let checked = check(default_config(), sources, &mut read_include);
+    let checked = check(default_config(), sources, &mut |path| read_include(Path::new(""), path));
     let mut errors = checked.errors.clone();
     errors.extend(check_renamed(&checked.config.renamed_commands).err());
     errors.extend(wrong_users(&checked));
@@ -83,9 +84,7 @@ fn check_file(path: &str) -> Report {
 fn wrong_users(checked: &Checked) -> Vec<ParseError> {
     let users = checked.config.users.iter().enumerate();
     let faults = users.filter_map(|(index, user)| {
-        let mut alone = checked.config.clone();
-        alone.users = vec![user.clone()];
-        let fault = Users::of_config(&alone).err()?;
+        let fault = Users::normal_line(user, &checked.config).err()?;
         Some(checked.refused_user(index, fault.trim()))
     });
     faults.collect()

@@ -413,7 +413,7 @@ impl Host for ServerHost {
 
     fn rewrite_config(&self) -> Result<(), String> {
         let server = self.server();
-        settings::rewrite(&server, Config::rewrite)
+        settings::rewrite(&server, false)
     }
 
     fn load_users(&self) -> Result<Users, String> {
@@ -488,8 +488,7 @@ impl Host for ServerHost {
                 })?;
             }
             DebugRequest::RewriteAll => {
-                settings::rewrite(&server, Config::rewrite_all)
-                    .map_err(|why| Fail::text(format!("ERR {why}")))?;
+                settings::rewrite(&server, true).map_err(|why| Fail::text(format!("ERR {why}")))?;
             }
             DebugRequest::Segfault => crate::crash::segfault(),
             DebugRequest::Panic => panic!("DEBUG PANIC"),

@@ -45,6 +45,7 @@ mod slot_export;
 mod slot_import;
 mod snapshots;
 mod socket;
+mod sources;
 mod start;
 mod stream;
 mod supervisor;

@@ -78,6 +78,8 @@ pub(crate) struct Server {
 /// Files that the server was started with.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Paths {
+    /// The working directory at the start, where relative paths of `include` begin.
+    pub(crate) started_in: std::path::PathBuf,
     pub(crate) executable: String,
     pub(crate) config_file: Option<String>,
 }

@@ -15,6 +15,7 @@ use crate::io::Message;
 use crate::monitoring::Service;
 use crate::oom_score::Before;
 use crate::server::Server;
+use crate::sources::{read_include, read_text};
 use crate::tls::Prepared;
 use rustix::fd::OwnedFd;
 use rustix::fs::{Mode as FileMode, OFlags, open, openat};
@@ -24,7 +25,7 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt, f
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tessera_config::{Config, Directive, Effect};
+use tessera_config::{Config, Directive, Effect, Source, check};
 use tessera_engine::{ConfigChange, Engine, Mode};
 use tessera_store::assert_unlocked;
 
@@ -397,16 +398,17 @@ fn descriptors_for_clients(config: &Config) -> Result<Raised, String> {
     })
 }
 
-/// CONFIG REWRITE: writes the configuration back to its file, as a whole.
+/// CONFIG REWRITE: writes the configuration back to its file, as a whole. `says_defaults`: every
+/// directive gets a line.
 ///
 /// # Errors
 /// Why it could not be written; the old file is then still whole.
-pub(crate) fn rewrite(server: &Server, write: fn(&Config, &[u8]) -> Vec<u8>) -> Result<(), String> {
+pub(crate) fn rewrite(server: &Server, says_defaults: bool) -> Result<(), String> {
     assert_unlocked("CONFIG REWRITE");
     let path = server.paths.config_file.as_ref();
     let path = Path::new(path.ok_or("The server is running without a config file")?);
     let failed = |error: io::Error| format!("Rewriting config file: {}", words(&error));
-    let old = match std::fs::read(path) {
+    let old = match read_text(path) {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
         Err(error) => return Err(failed(error)),
@@ -414,15 +416,23 @@ pub(crate) fn rewrite(server: &Server, write: fn(&Config, &[u8]) -> Vec<u8>) -> 
     let mut config = (*server.engine.config()).clone();
     // REPLICAOF changes it, too.
     config.replication.replicaof = server.followed();
+    let mut include = |path: &str| read_include(&server.paths.started_in, path);
+    let read = check(config.defaults(), [Source::new("", old.clone())], &mut include);
     if config.general.aclfile.is_empty() {
-        config.users = server.engine.config_users();
+        config.users = crate::users::lines_beside(server, &read.included_users);
     }
-    replace(path, &write(&config, &old)).map_err(failed)
+    let text = match says_defaults {
+        true => config.rewrite_all(&old),
+        false => config.rewrite_over(&old, &read.config),
+    };
+    replace(path, &text).map_err(failed)
 }
 
 /// Writes a new file and renames it over the old one. Returns when both are on disk. The path is
 /// absolute.
 pub(crate) fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
+    // The next start would refuse it.
+    tessera_config::text::check_limits(text)?;
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(format!(".tmp-{}", std::process::id()));
     let write = || {

@@ -11,6 +11,7 @@ use crate::io::{IoThread, Mailbox, Message};
 use crate::monitoring::Service;
 use crate::server::{Flag, Paths, Server, random_bytes, random_id};
 use crate::share::{Share, Work};
+use crate::sources::{read_include, read_text};
 use crate::supervisor::Supervisor;
 use crate::tls::Prepared;
 use crate::{deferred, expire, logging, time};
@@ -19,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use tessera_cluster::{Cluster, Event};
-use tessera_config::{Config, IncludeError, Source, command_line, load};
+use tessera_config::{Config, Source, command_line, load};
 use tessera_engine::commands::check_renamed;
 use tessera_engine::{Engine, EngineOptions, Mode, Users};
 use tessera_slot::{Slot, SlotState};
@@ -63,18 +64,18 @@ fn settings(args: &[Vec<u8>]) -> Result<Settings> {
     let mut sources = Vec::new();
     let mut file = None;
     if let Some(path) = &line.file {
-        let text = std::fs::read(path)
+        let text = read_text(path)
             .with_context(|| format!("Fatal error, can't open config file '{path}'"))?;
         file = Some(std::path::absolute(path)?);
         sources.push(Source::new(path.clone(), text));
     }
     if line.stdin {
-        let mut text = Vec::new();
-        std::io::Read::read_to_end(&mut std::io::stdin(), &mut text)?;
+        let text = tessera_config::text::read(std::io::stdin())
+            .context("Fatal error, can't read the configuration from standard input")?;
         sources.push(Source::new("stdin", text));
     }
     sources.push(line.options);
-    let loaded = load(default_config(), sources, &mut read_include)
+    let loaded = load(default_config(), sources, &mut |path| read_include(Path::new(""), path))
         .map_err(|error| anyhow::anyhow!("{error}"))?;
     check_renamed(&loaded.config.renamed_commands).map_err(|error| anyhow::anyhow!("{error}"))?;
     Ok(Settings { config: loaded.config, warnings: loaded.warnings, file })
@@ -85,17 +86,10 @@ pub(crate) fn default_config() -> Config {
     Config::for_cores(std::thread::available_parallelism().map_or(1, std::num::NonZero::get))
 }
 
-/// The file of an `include` line.
-pub(crate) fn read_include(path: &str) -> Result<Vec<Source>, IncludeError> {
-    match std::fs::read(path) {
-        Ok(text) => Ok(vec![Source::new(path, text)]),
-        Err(error) => Err(IncludeError(format!("can't open config file '{path}': {error}"))),
-    }
-}
-
 fn start(name: CalledAs, args: &[Vec<u8>]) -> Result<()> {
     let Settings { mut config, mut warnings, file } = settings(args)?;
     let executable = std::env::current_exe().unwrap_or_default();
+    let started_in = std::env::current_dir().unwrap_or_default();
     if config.general.disable_thp {
         let _ = nix::sys::prctl::set_thp_disable(true);
     }
@@ -114,6 +108,7 @@ fn start(name: CalledAs, args: &[Vec<u8>]) -> Result<()> {
     let io_threads = usize::from(config.network.io_threads);
     let paths = Paths {
         executable: executable.display().to_string(),
+        started_in,
         config_file: file.map(|file| file.display().to_string()),
     };
     crate::title::set(&config, paths.config_file.as_deref());

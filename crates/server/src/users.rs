@@ -2,6 +2,7 @@
 
 use crate::server::Server;
 use anyhow::{Context, Result};
+use std::collections::BTreeMap;
 use std::path::Path;
 use tessera_config::Config;
 use tessera_engine::Users;
@@ -31,7 +32,7 @@ pub(crate) fn announce(users: &Users) {
 
 fn read(config: &Config) -> Result<Users, String> {
     let path = &config.general.aclfile;
-    let text = std::fs::read(path)
+    let text = crate::sources::read_text(path)
         .map_err(|error| format!("Error loading ACLs, opening file '{path}': {error}"))?;
     Users::of_file(path, &text, config)
 }
@@ -47,6 +48,21 @@ pub(crate) fn load(server: &Server) -> Result<Users, String> {
             "{errors} WARNING: ACL errors detected, no change to the previously active ACL rules was performed"
         )
     })
+}
+
+/// The `user` lines that the configuration file needs beside those of the files that it includes.
+/// A user of theirs that was deleted gets a line that takes all its rights.
+pub(crate) fn lines_beside(server: &Server, included: &[Vec<Vec<u8>>]) -> Vec<Vec<Vec<u8>>> {
+    let config = server.engine.config();
+    let mut included: BTreeMap<&[u8], _> = included
+        .iter()
+        .map(|line| (&line[0][..], Users::normal_line(line, &config).ok()))
+        .collect();
+    let mut lines = server.engine.config_users();
+    lines.retain(|line| included.remove(&line[0][..]).flatten().as_ref() != Some(line));
+    let deleted = included.into_keys().filter(|name| *name != b"default");
+    lines.extend(deleted.map(|name| vec![name.to_vec(), b"reset".to_vec()]));
+    lines
 }
 
 /// ACL SAVE: writes the ACL file as a whole.

@@ -13,6 +13,8 @@ static VALID: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
         "user default on nopass ~* +@all\nuser eve off\nrename-command CONFIG \"\"\n\
          loadmodule /x.so a b\nreplicaof 10.0.0.1 6379\nnotify-keyspace-events Kg$\n\
          oom-score-adj-values 0 200 800\nlatency-tracking-info-percentiles 50 99.9\n",
+        "\u{feff}port 1\rtimeout 2\r",
+        "p\0o\0r\0t\0 \0\x31\0\n\0",
         "include other.conf\nloglevel verbose\nlogfile \"\\x41\\n\"\n",
     ]
     .map(|text| text.as_bytes().to_vec())
@@ -43,6 +45,7 @@ fn read(text: &[u8]) -> Result<Config, ParseError> {
 /// Texts of redis.conf.
 pub fn config_text(bytes: &[u8]) {
     let input = Vary::new(bytes).input(&VALID);
+    let Ok(input) = tessera_config::text::read(&input[..]) else { return };
     let config = match read(&input) {
         Ok(config) => config,
         Err(error) => {

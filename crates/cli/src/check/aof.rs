@@ -346,7 +346,9 @@ fn starts_with_rdb(path: &Path) -> Result<bool, Stop> {
 /// Whether the first line that is no comment describes a file.
 fn is_manifest(path: &Path) -> Result<bool, Stop> {
     let start = first_bytes(path, 64 << 10)?;
-    let mut lines = start.split(|&byte| byte == b'\n').filter(|line| !line.starts_with(b"#"));
+    let start = tessera_config::text::decode(&start).unwrap_or_default();
+    let lines = start.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii);
+    let mut lines = lines.filter(|line| !matches!(line, [] | [b'#', ..]));
     Ok(lines.next().is_some_and(|line| line.starts_with(b"file")))
 }
 

@@ -1,11 +1,11 @@
 //! Cluster mode.
 
 use super::{
-    COUNT, Effect, FLAG, INT_MAX, LIST, LONG_COUNT, PORT, SECRET, bytes, checked, checks, choice,
-    family, integer,
+    COUNT, Effect, FLAG, INT_MAX, LIST, LONG_COUNT, PORT, SECRET, Spec, bytes, checked, checks,
+    choice, family, integer,
 };
-use crate::special::{ClusterSeeds, Networks};
-use crate::value::{Bytes, Secret, choices};
+use crate::special::{ClusterSeeds, Networks, SlotStats};
+use crate::value::{Bytes, Kind, Secret, choices};
 
 choices! {
     /// The address of a node that clients are told.
@@ -134,8 +134,19 @@ family! {
         /// Milliseconds for which Redis 8.4 holds writes back at a hand-over of slots.
         write_pause_timeout: u64 = 10_000, "cluster-slot-migration-write-pause-timeout",
             LONG_COUNT.ignored("set cluster-manual-failover-timeout");
-        /// Count use of CPU and network for each slot.
-        slot_stats_enabled: bool = false, "cluster-slot-stats-enabled", FLAG.effective();
+        /// Ended migrations of slots that Redis 8 still shows.
+        max_archived_tasks: u32 = 32, "cluster-slot-migration-max-archived-tasks",
+            integer(1, INT_MAX).hidden().ignored("set cluster-slot-migration-log-max-len");
+        /// Milliseconds for which Redis 8 waits until the target of a migration has caught up.
+        sync_buffer_drain_timeout: u64 = 60_000,
+            "cluster-slot-migration-sync-buffer-drain-timeout",
+            LONG_COUNT.hidden().ignored("it tunes the migrations of Redis");
+        /// Percentage of commands that Redis 8 checks for whether they would work in a cluster.
+        compatibility_sample_ratio: u32 = 0, "cluster-compatibility-sample-ratio",
+            integer(0, 100).ignored("commands are not sampled");
+        /// Count use of CPU and network for each slot. Every word but `no` turns both on.
+        slot_stats_enabled: SlotStats = SlotStats::default(), "cluster-slot-stats-enabled",
+            Spec::new(Kind::Choices(SlotStats::WORDS)).effective();
         /// Percentage of the nodes that a packet gossips about.
         message_gossip_perc: u32 = 10,
             "cluster-message-gossip-perc", integer(1, 100).hidden()

@@ -1,6 +1,6 @@
 //! How data is kept: thresholds between encodings of data types, and the seed of tables.
 
-use super::{COUNT, INT_MAX, LONG_COUNT, SIZE_MAX, TEXT, bytes, family, integer};
+use super::{COUNT, FLAG, INT_MAX, LONG_COUNT, SIZE_MAX, TEXT, bytes, family, integer};
 use crate::value::Bytes;
 
 family! {
@@ -38,8 +38,26 @@ family! {
             "stream-node-max-bytes", bytes(0, SIZE_MAX).effective();
         /// Most entries of a stream's node; 0: without limit.
         stream_node_max_entries: u64 = 100, "stream-node-max-entries", LONG_COUNT.effective();
+        /// Seconds for which a stream remembers the ids of idempotent producers.
+        stream_idmp_duration: u32 = 100,
+            "stream-idmp-duration", integer(1, 86_400).ignored("set it by XCFGSET");
+        /// Ids that a stream remembers of each idempotent producer.
+        stream_idmp_maxsize: u32 = 100,
+            "stream-idmp-maxsize", integer(1, 10_000).ignored("set it by XCFGSET");
         /// Bytes up to which a HyperLogLog is sparse.
         hll_sparse_max_bytes: Bytes = Bytes(3000),
             "hll-sparse-max-bytes", bytes(0, SIZE_MAX).effective();
+        /// Elements of a slice of an array.
+        array_slice_size: u32 = 4096,
+            "array-slice-size", integer(256, 65_536).ignored("there are no arrays");
+        /// Elements up to which a slice of an array is sparse.
+        array_sparse_kmax: u32 = 10,
+            "array-sparse-kmax", integer(0, 256).ignored("there are no arrays");
+        /// Elements at which a slice of an array becomes sparse again.
+        array_sparse_kmin: u32 = 5,
+            "array-sparse-kmin", integer(0, 256).ignored("there are no arrays");
+        /// Run the commands of vector sets without further threads.
+        vset_single_threaded: bool = false,
+            "vset-force-single-threaded-execution", FLAG.ignored("there are no vector sets");
     }
 }

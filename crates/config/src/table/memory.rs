@@ -14,14 +14,26 @@ choices! {
         VolatileRandom = "volatile-random",
         /// The key that expires next.
         VolatileTtl = "volatile-ttl",
+        /// The least recently modified of the keys that expire.
+        VolatileLrm = "volatile-lrm",
         /// The least recently used key.
         AllkeysLru = "allkeys-lru",
         /// The least often used key.
         AllkeysLfu = "allkeys-lfu",
         /// Any key.
         AllkeysRandom = "allkeys-random",
+        /// The least recently modified key.
+        AllkeysLrm = "allkeys-lrm",
         /// No keys: writes are refused.
         Noeviction = "noeviction",
+    }
+}
+
+impl MaxmemoryPolicy {
+    /// Whether a read counts as a use of its key.
+    #[inline]
+    pub fn counts_reads(self) -> bool {
+        !matches!(self, MaxmemoryPolicy::VolatileLrm | MaxmemoryPolicy::AllkeysLrm)
     }
 }
 
@@ -92,5 +104,8 @@ family! {
         active_defrag_max_scan_fields: u64 = 1000,
             "active-defrag-max-scan-fields", integer(1, i64::MAX)
                 .ignored("there is no defragmentation");
+        /// Let commands such as SCAN remove expired keys inside a transaction or a script.
+        lazyexpire_nested_arbitrary_keys: bool = true, "lazyexpire-nested-arbitrary-keys",
+            FLAG.hidden().ignored("it tunes the expiry of Redis");
     }
 }

@@ -405,9 +405,6 @@ mod tests {
             } else {
                 vec![shown]
             };
-            if directive.name == "save" {
-                config.persistence.save.0.clear();
-            }
             if directive.name != "replicaof" {
                 assert_eq!(directive.parse(&mut config, &args), Ok(()), "{}", directive.name);
             }

@@ -1,6 +1,6 @@
 //! Slow log, latency, notifications, statistics.
 
-use super::{Effect, FLAG, LIST, LONG_COUNT, PORT, Spec, family, integer};
+use super::{Effect, FLAG, INT_MAX, LIST, LONG_COUNT, PORT, Spec, family, integer};
 use crate::special::{KeyspaceEvents, Percentiles};
 use crate::value::Kind;
 
@@ -16,6 +16,14 @@ family! {
         /// Entries kept of slow commands.
         slowlog_max_len: u64 = 128, "slowlog-max-len",
             LONG_COUNT.also(&["commandlog-slow-execution-max-len"]).effective();
+        /// Arguments that an entry of the slow log keeps.
+        slowlog_entry_max_argc: u32 = 32, "slowlog-entry-max-argc", integer(2, INT_MAX).effective();
+        /// Bytes of each argument that an entry of the slow log keeps.
+        slowlog_entry_max_string_len: u64 = 128,
+            "slowlog-entry-max-string-len", integer(1, i64::MAX).effective();
+        /// Keep histograms of the memory of keys.
+        key_memory_histograms: bool = false,
+            "key-memory-histograms", FLAG.ignored("INFO has no histograms of memory");
         /// Bytes from which a request is logged as large; -1: none.
         commandlog_request_larger_than: i64 = 1 << 20,
             "commandlog-request-larger-than", integer(-1, i64::MAX).effective();

@@ -109,6 +109,9 @@ family! {
             "auto-aof-rewrite-min-size", bytes(0, SIZE_MAX).effective();
         /// Start with an append-only file that ends in the middle of a command.
         aof_load_truncated: bool = true, "aof-load-truncated", FLAG.effective();
+        /// Damaged bytes at the end of the append-only file that Redis 8 cuts off at the start.
+        aof_load_corrupt_tail_max_size: u64 = 0, "aof-load-corrupt-tail-max-size",
+            integer(0, i64::MAX).ignored("damage stops the start; run tessera check-aof --fix");
         /// Begin a rewritten append-only file with a snapshot.
         aof_use_rdb_preamble: bool = true, "aof-use-rdb-preamble", FLAG.effective();
         /// Put times into the append-only file.

@@ -17,6 +17,8 @@ choices! {
         Swapdb = "swapdb",
         /// The old data is dropped first, and no file is needed.
         FlushBeforeLoad = "flush-before-load",
+        /// The same, by its name in Redis 8.
+        Flushdb = "flushdb",
     }
 }
 
@@ -91,6 +93,12 @@ family! {
         dual_channel_replication_enabled: bool = false,
             "dual-channel-replication-enabled", FLAG
                 .ignored("a full synchronisation takes one connection");
+        /// Send snapshot and stream of a full sync side by side, as Redis 8 does.
+        repl_rdb_channel: bool = true,
+            "repl-rdb-channel", FLAG.hidden().ignored("a full synchronisation takes one connection");
+        /// Bytes of the stream that a replica of Redis 8 keeps during a full sync.
+        replica_full_sync_buffer_limit: Bytes = Bytes(0), "replica-full-sync-buffer-limit",
+            bytes(0, SIZE_MAX).ignored("a full synchronisation takes one connection");
         /// Replicas without which writes are refused; 0: none.
         min_replicas_to_write: u32 = 0,
             "min-replicas-to-write",

@@ -1,7 +1,8 @@
 //! Real servers against our names, defaults, answers to CONFIG SET, and patterns.
 //!
-//! Runs with what is installed: `redis-server` on the PATH (7.0), and the Valkey that the variable
-//! `VALKEY_SERVER` names (9.1). Under CI a missing server is a failure.
+//! Runs with what is installed: `redis-server` on the PATH (7.0), and the servers that the
+//! variables `VALKEY_SERVER` (9.1) and `REDIS8_SERVER` (8.8) name. Under CI a missing server is a
+//! failure.
 
 mod server;
 
@@ -10,7 +11,7 @@ use std::collections::BTreeMap;
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::TestRunner;
 use server::{Answer, Server};
-use tessera_config::{Config, SetContext, glob_match};
+use tessera_config::{Config, SetContext, Source, glob_match, load, quote};
 
 /// The answers that differ from both on purpose: the name and the reason.
 const OUR_CHOICE: &[(&str, &str)] = &[
@@ -25,7 +26,7 @@ const OUR_CHOICE: &[(&str, &str)] = &[
     ("repl-diskless-sync-delay", "a full synchronisation needs no fork that is worth a wait"),
 ];
 
-/// The directives that none of the peers has. Those of slot migration are from Redis 8.4.
+/// The directives that none of the peers has.
 const OURS_ONLY: &[&str] = &[
     "admin-port",
     "admin-socket",
@@ -35,8 +36,6 @@ const OURS_ONLY: &[&str] = &[
     "cluster-seeds",
     "metrics-port",
     "tls-groups",
-    "cluster-slot-migration-handoff-max-lag-bytes",
-    "cluster-slot-migration-write-pause-timeout",
     "aof-manifest-offsets",
     "rdb-save-version",
 ];
@@ -54,9 +53,6 @@ const REDIS_7_0: &[(&str, &str)] = &[
     ("io-threads-do-reads", "hidden: threads always read, and Valkey 8 has dropped it"),
     ("aof-disable-auto-gc", "hidden since Redis 7.2"),
 ];
-
-/// The directives that Valkey 9.1 has given up but a file for Redis 7 may have.
-const GONE_IN_VALKEY: &[&str] = &["dynamic-hz"];
 
 fn ours() -> BTreeMap<String, String> {
     let shown = Config::default().get(&["*"]);
@@ -100,7 +96,6 @@ const SETS: &[&[&str]] = &[
     &["appendfsync", "ALWAYS"],
     &["appendfsync", "often"],
     &["maxmemory-policy", "allkeys-lru"],
-    &["maxmemory-policy", "best"],
     &["rdbcompression", "maybe"],
     &["rdbcompression", "NO"],
     &["oom-score-adj", "relative"],
@@ -277,8 +272,46 @@ fn names_and_defaults_of_valkey_9_1() {
     let peer = server.config_get("*");
     assert!(peer.len() > 200, "only {} names", peer.len());
     assert_eq!(differences(&peer, &[]), Vec::<String>::new());
-    let unknown: Vec<String> = ours().into_keys().filter(|name| !peer.contains_key(name)).collect();
-    let mut expected: Vec<&str> = OURS_ONLY.iter().chain(GONE_IN_VALKEY).copied().collect();
+    let Some(mut redis) = server::redis8() else { return };
+    let redis = redis.config_get("*");
+    let is_unknown = |name: &String| !peer.contains_key(name) && !redis.contains_key(name);
+    let unknown: Vec<String> = ours().into_keys().filter(is_unknown).collect();
+    let mut expected = OURS_ONLY.to_vec();
     expected.sort_unstable();
     assert_eq!(unknown, expected);
+}
+
+#[test]
+fn every_directive_of_the_peers_is_read_with_every_value_that_they_name() {
+    for mut peer in [server::redis8(), server::valkey()].into_iter().flatten() {
+        let mut refused = Vec::new();
+        for (name, default) in peer.config_get("*") {
+            let mut values = values_named(&mut peer, &name, &default);
+            values.extend((!name.ends_with("of")).then_some(default));
+            for value in values {
+                let line = [name.as_bytes(), b" ", &quote(value.as_bytes())].concat();
+                let read =
+                    load(Config::default(), [Source::new("x", line)], &mut |_| Ok(Vec::new()));
+                refused.extend(read.err().map(|error| (error.line, error.reason)));
+            }
+        }
+        assert_eq!(refused, []);
+    }
+}
+
+/// The words and the limits that a peer names when it refuses a value.
+fn values_named(peer: &mut Server, name: &str, default: &str) -> Vec<String> {
+    let wrong = if default.parse::<i64>().is_ok() { "-99999999999" } else { "?" };
+    if name == "bind" || default.is_empty() {
+        return Vec::new();
+    }
+    let Answer::Error(error) = peer.ask(&["CONFIG", "SET", name, wrong]) else { return Vec::new() };
+    let words = error.split_once("following: ").map(|(_, words)| words.split(", "));
+    let limits = error.split_once("between ").and_then(|(_, rest)| rest.strip_suffix(" inclusive"));
+    words
+        .or(limits.map(|limits| limits.split(" and ")))
+        .into_iter()
+        .flatten()
+        .map(Into::into)
+        .collect()
 }

@@ -123,6 +123,13 @@ pub(crate) fn valkey() -> Option<Server> {
     program.map(|program| Server::start(&program, None))
 }
 
+/// Redis 8.8, or `None` after saying that the test is skipped.
+pub(crate) fn redis8() -> Option<Server> {
+    let program = std::env::var_os("REDIS8_SERVER").map(PathBuf::from);
+    let program = installed(program, "Redis 8 (variable REDIS8_SERVER)");
+    program.map(|program| Server::start(&program, None))
+}
+
 fn installed(program: Option<PathBuf>, what: &str) -> Option<PathBuf> {
     let found = program.filter(|path| {
         let version = Command::new(path).arg("--version").stdout(Stdio::null()).status();

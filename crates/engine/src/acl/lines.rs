@@ -5,6 +5,10 @@ use super::{DEFAULT, has_all_channels, selector::has_spaces};
 use crate::Engine;
 use std::collections::BTreeMap;
 use tessera_config::Config;
+use tessera_config::text::{LINE_BYTES_MAX, TextError, hidden_cause, shown};
+
+/// The most lines of an ACL file that an error names.
+const ERRORS_MAX: usize = 20;
 
 /// Users that were read and are good.
 #[derive(Debug, Default)]
@@ -16,50 +20,54 @@ impl Users {
     /// # Errors
     /// The first rule that cannot be, and why.
     pub fn of_config(config: &Config) -> Result<Users, String> {
-        let mut users = Users::default();
-        for line in &config.users {
-            users.add(line, config).map_err(|fault| {
-                let name = String::from_utf8_lossy(&line[0]).into_owned();
-                fault.in_words(&format!("Error in user declaration '{name}', at rule"))
-            })?;
-        }
-        Ok(users)
+        let user = |line: &Vec<Vec<u8>>| Ok((line[0].as_slice().into(), declared(line, config)?));
+        config.users.iter().map(user).collect::<Result<_, _>>().map(Users)
+    }
+
+    /// A `user` line of the configuration in the words of [`Engine::config_users`].
+    ///
+    /// # Errors
+    /// The first rule that cannot be, and why.
+    pub fn normal_line(line: &[Vec<u8>], config: &Config) -> Result<Vec<Vec<u8>>, String> {
+        Ok(words(&line[0], &declared(line, config)?.describe()))
     }
 
     /// The users of an ACL file with this path and text.
     ///
     /// # Errors
-    /// All lines that cannot be, and why.
+    /// The first lines that cannot be, and why.
     pub fn of_file(path: &str, text: &[u8], config: &Config) -> Result<Users, String> {
         let mut users = Users::default();
-        let mut errors = Vec::new();
-        for (number, line) in (1..).zip(text.split(|&byte| byte == b'\n')) {
-            let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
-            let Some(first) = words.next() else { continue };
-            let words: Vec<Vec<u8>> = words.map(<[u8]>::to_vec).collect();
-            let place = format!("{path}:{number}");
-            let Some(name) = words.first().filter(|_| first == b"user") else {
-                errors.push(format!(
-                    "{place} should start with user keyword followed by the username."
-                ));
-                continue;
-            };
-            if users.0.contains_key(name.as_slice()) {
-                let name = String::from_utf8_lossy(name);
-                errors.push(format!("{place}: Duplicate user '{name}' found."));
-            } else if let Err(fault) = users.add(&words, config) {
-                errors.push(fault.in_words(&format!("{place}: Error in applying operation")));
-            }
-        }
+        let lines = (1..).zip(text.split(|&byte| byte == b'\n'));
+        let faults = lines.filter_map(|(number, line)| {
+            let fault = users.add(line.trim_ascii(), config).err()?;
+            Some(match hidden_cause(line) {
+                Some(cause) => format!("{path}:{number}{}. {cause}.", fault.trim_end_matches('.')),
+                None => format!("{path}:{number}{fault}"),
+            })
+        });
+        let errors: Vec<String> = faults.take(ERRORS_MAX).collect();
         if errors.is_empty() { Ok(users) } else { Err(errors.join(" ")) }
     }
 
-    /// Adds the user of a line: the name, and the rules.
-    fn add(&mut self, line: &[Vec<u8>], config: &Config) -> Result<(), RuleFault> {
-        let all_channels = has_all_channels(config);
-        let mut user = User::new(all_channels);
-        user.apply(&line[1..], all_channels)?;
-        self.0.insert(line[0].as_slice().into(), user);
+    /// Adds the user of a line of an ACL file. An error is to follow the line's number.
+    fn add(&mut self, line: &[u8], config: &Config) -> Result<(), String> {
+        if line.is_empty() || line.starts_with(b"#") {
+            return Ok(());
+        }
+        if line.len() > LINE_BYTES_MAX {
+            return Err(format!(": {}.", TextError::LineTooLong));
+        }
+        let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
+        let (Some(b"user"), Some(name)) = (words.next(), words.next()) else {
+            return Err(" should start with user keyword followed by the username.".to_owned());
+        };
+        if self.0.contains_key(name) {
+            return Err(format!(": Duplicate user '{}' found.", shown(name)));
+        }
+        let user = with_rules(&words.map(<[u8]>::to_vec).collect::<Vec<_>>(), config);
+        let user = user.map_err(|fault| fault.in_words(": Error in applying operation"))?;
+        self.0.insert(name.into(), user);
         Ok(())
     }
 
@@ -81,6 +89,29 @@ impl Users {
         self.0.entry(DEFAULT.into()).or_insert_with(|| User::unrestricted(password));
         self.0
     }
+}
+
+fn with_rules(rules: &[Vec<u8>], config: &Config) -> Result<User, RuleFault> {
+    let all_channels = has_all_channels(config);
+    let mut user = User::new(all_channels);
+    user.apply(rules, all_channels)?;
+    Ok(user)
+}
+
+/// The user of a `user` line of the configuration: the name, and the rules.
+fn declared(line: &[Vec<u8>], config: &Config) -> Result<User, String> {
+    with_rules(&line[1..], config).map_err(|fault| {
+        let text =
+            fault.in_words(&format!("Error in user declaration '{}', at rule", shown(&line[0])));
+        match hidden_cause(&line[1..].join(&b' ')) {
+            Some(cause) => format!("{text}. {cause}"),
+            None => text,
+        }
+    })
+}
+
+fn words(name: &[u8], rules: &[u8]) -> Vec<Vec<u8>> {
+    std::iter::once(name).chain(rules.split(|&byte| byte == b' ')).map(<[u8]>::to_vec).collect()
 }
 
 fn line(name: &[u8], user: &User) -> Vec<u8> {
@@ -108,8 +139,7 @@ impl Engine {
         for account in self.acl.all() {
             let rules = account.user().describe();
             if *account.name != *DEFAULT || has_line || rules != usual {
-                let rules = rules.split(|&byte| byte == b' ').map(<[u8]>::to_vec);
-                users.push(std::iter::once(account.name.to_vec()).chain(rules).collect());
+                users.push(words(&account.name, &rules));
             }
         }
         users

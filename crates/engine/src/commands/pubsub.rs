@@ -279,7 +279,7 @@ fn publish(cx: &mut Cx<'_>, args: Args<'_>, sharded: bool) -> Done {
     };
     if !cx.config.cluster.enabled {
         cx.tell_replicas();
-    } else if sharded && cx.config.cluster.slot_stats_enabled {
+    } else if sharded && cx.config.cluster.slot_stats_enabled.is_on() {
         let each = encoded_len([b"smessage", channel, message].into_iter());
         let (slot, reply) = (Slot::of_key(channel), receivers * each);
         cx.stats.slots.add(&SlotCall { slot, nanos: 0, request: 0, reply });

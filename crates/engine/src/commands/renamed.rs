@@ -35,7 +35,10 @@ impl Renamed {
 
     fn set(&mut self, name: &[u8], entry: Option<u32>) {
         self.0.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
-        self.0.push((name.to_vec(), entry));
+        // Only a usual name must be remembered as free. So the list is bounded by the table.
+        if entry.is_some() || by_name(name).is_some() {
+            self.0.push((name.to_vec(), entry));
+        }
     }
 
     /// The entry that has this name here.

@@ -36,10 +36,12 @@ impl Policy {
     pub(super) fn of(memory: &Memory) -> Option<Policy> {
         let (among, by) = match memory.maxmemory_policy {
             MaxmemoryPolicy::Noeviction => return None,
-            MaxmemoryPolicy::AllkeysLru => (Among::All, By::Idleness),
+            MaxmemoryPolicy::AllkeysLru | MaxmemoryPolicy::AllkeysLrm => (Among::All, By::Idleness),
             MaxmemoryPolicy::AllkeysLfu => (Among::All, By::Frequency),
             MaxmemoryPolicy::AllkeysRandom => (Among::All, By::Chance),
-            MaxmemoryPolicy::VolatileLru => (Among::Expiring, By::Idleness),
+            MaxmemoryPolicy::VolatileLru | MaxmemoryPolicy::VolatileLrm => {
+                (Among::Expiring, By::Idleness)
+            }
             MaxmemoryPolicy::VolatileLfu => (Among::Expiring, By::Frequency),
             MaxmemoryPolicy::VolatileRandom => (Among::Expiring, By::Chance),
             MaxmemoryPolicy::VolatileTtl => (Among::Expiring, By::Expiry),

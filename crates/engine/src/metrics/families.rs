@@ -260,7 +260,8 @@ fn cluster(engine: &Engine, out: &mut Exposition) {
 /// on: there may be thousands.
 fn slots(engine: &Engine, out: &mut Exposition) {
     let config = engine.config();
-    let Some(routing) = engine.host().routing().filter(|_| config.cluster.slot_stats_enabled)
+    let Some(routing) =
+        engine.host().routing().filter(|_| config.cluster.slot_stats_enabled.is_on())
     else {
         return;
     };

@@ -1,17 +1,12 @@
 //! The command log: calls that took long (the slow log), and those with much to ask or to answer.
 //!
-//! An entry keeps at most 32 arguments of 128 bytes each, and none that is secret.
+//! An entry keeps the first arguments and their first bytes, and nothing that is secret.
 
 use crate::Args;
 use crate::command::Command;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use tessera_config::table::observe::Observe;
-
-/// The maximum number of arguments kept for a call.
-const ARGUMENTS: usize = 32;
-/// The maximum number of bytes kept for an argument.
-const BYTES: usize = 128;
 
 /// The kind of call that a log records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -111,14 +106,16 @@ impl CommandLog {
 }
 
 /// The arguments of a call as people may see them.
-pub(crate) fn shown(command: &Command, args: Args<'_>) -> Vec<Vec<u8>> {
-    let (all, mut shown) = (args.len(), Vec::with_capacity(args.len().min(ARGUMENTS)));
-    let kept = if all > ARGUMENTS { ARGUMENTS - 1 } else { all };
+pub(crate) fn shown(command: &Command, args: Args<'_>, config: &Observe) -> Vec<Vec<u8>> {
+    let most = config.slowlog_entry_max_argc as usize;
+    let bytes = usize::try_from(config.slowlog_entry_max_string_len).unwrap_or(usize::MAX);
+    let (all, mut shown) = (args.len(), Vec::with_capacity(args.len().min(most)));
+    let kept = if all > most { most - 1 } else { all };
     for (at, arg) in args.range(0, kept).enumerate() {
-        shown.push(match arg.len().checked_sub(BYTES) {
+        shown.push(match arg.len().checked_sub(bytes) {
             _ if command.hides(args, at) => super::REDACTED.to_vec(),
             None | Some(0) => arg.to_vec(),
-            Some(more) => [&arg[..BYTES], format!("... ({more} more bytes)").as_bytes()].concat(),
+            Some(more) => [&arg[..bytes], format!("... ({more} more bytes)").as_bytes()].concat(),
         });
     }
     if all > kept {

@@ -206,7 +206,7 @@ impl Engine {
                 id: 0,
                 time: now.0 / 1000,
                 value,
-                args: command_log::shown(command, call.args),
+                args: command_log::shown(command, call.args, &config.observe),
                 addr: client.addr.clone(),
                 name: client.names.lock().name.clone(),
             };

@@ -230,7 +230,7 @@ impl Engine {
     /// Charges a slot for what replicas are sent of a write, if that is counted.
     #[inline]
     pub(crate) fn charge_replicas(&self, cx: &Cx<'_>, db: &Db<'_, '_>, args: Args<'_>) {
-        if cx.config.cluster.slot_stats_enabled {
+        if cx.config.cluster.slot_stats_enabled.is_on() {
             self.count_told(cx, db, args);
         }
     }

@@ -194,7 +194,7 @@ impl Engine {
             session.last_write = self.log.offset();
         }
         self.note_dependence(&mut db.locks, session, transaction.flags(), has_changed);
-        if turn.config.cluster.slot_stats_enabled {
+        if turn.config.cluster.slot_stats_enabled.is_on() {
             // In a cluster all keys are in one slot.
             session.metered.slot = turn.hashes.first().map(|hash| hash.slot());
         }

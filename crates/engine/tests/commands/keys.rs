@@ -270,6 +270,15 @@ fn idle_time_and_touch() {
 }
 
 #[test]
+fn under_lrm_only_writes_end_the_idle_time() {
+    let mut client = Client::new();
+    client.expect(&[("config set maxmemory-policy allkeys-lrm", "+OK"), ("hset k f v", ":1")]);
+    client.now = START.plus(60_000);
+    client.expect(&[("hget k f", "$1|v"), ("object idletime k", ":60")]);
+    client.expect(&[("hset k f w", ":0"), ("object idletime k", ":0")]);
+}
+
+#[test]
 fn memory_grows_with_the_value() {
     let mut client = Client::new();
     let mut usage = |value: &str| {

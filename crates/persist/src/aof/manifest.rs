@@ -55,13 +55,15 @@ pub struct ManifestError {
 }
 
 const EMPTY: &str = "Found an empty AOF manifest";
-const TOO_LONG: &str = "The AOF manifest file contains too long line";
+const TOO_LONG: &str = "The AOF manifest file contains too long line, or one without a line feed";
 const INVALID: &str = "Invalid AOF manifest file format";
 const A_PATH: &str = "File can't be a path, just a filename";
 const SECOND_BASE: &str = "Found duplicate base file information";
 const NOT_RISING: &str = "Found a non-monotonic sequence number";
 const UNKNOWN_TYPE: &str = "Unknown AOF file type";
 const TWICE: &str = "Found the same file twice";
+const ENCODING: &str = "The AOF manifest is UTF-32, or broken UTF-16. Save it as UTF-8";
+const COMMENT: &str = "A comment in the AOF manifest must stand on a line of its own";
 
 impl Manifest {
     /// Reads a manifest.
@@ -69,8 +71,10 @@ impl Manifest {
     /// # Errors
     /// [`ManifestError`] at the first line that is wrong.
     pub fn parse(text: &[u8]) -> Result<Manifest, ManifestError> {
-        if text.is_empty() {
-            return Err(ManifestError { line: 0, what: EMPTY, text: String::new() });
+        let whole = |what| ManifestError { line: 0, what, text: String::new() };
+        let text = tessera_config::text::decode(text).map_err(|_| whole(ENCODING))?;
+        if text.trim_ascii().is_empty() {
+            return Err(whole(EMPTY));
         }
         let mut manifest = Manifest::default();
         for (at, line) in text.split_inclusive(|&byte| byte == b'\n').enumerate() {
@@ -79,11 +83,14 @@ impl Manifest {
                 let text = text.chars().take(LINE_MAX).collect();
                 ManifestError { line: at + 1, what, text }
             };
-            if line[0] == b'#' {
+            if matches!(line.trim_ascii(), [] | [b'#', ..]) {
                 continue;
             }
             if line.len() > LINE_MAX || !line.ends_with(b"\n") {
                 return Err(complain(TOO_LONG));
+            }
+            if has_comment(line) {
+                return Err(complain(COMMENT));
             }
             manifest.take_line(line).map_err(complain)?;
         }
@@ -141,6 +148,13 @@ impl Manifest {
     pub(crate) fn live(&self) -> impl Iterator<Item = &ManifestFile> {
         self.base.iter().chain(&self.increments)
     }
+}
+
+/// Whether a `#` follows the type. Before that it may be part of the file's name.
+fn has_comment(line: &[u8]) -> bool {
+    let behind_name = line.rsplit(|&byte| byte == b'"').next().unwrap_or(line);
+    let words = behind_name.split(u8::is_ascii_whitespace);
+    words.skip_while(|word| *word != b"type").any(|word| word.starts_with(b"#"))
 }
 
 /// Reads one line: the file, and the letter of its type.
@@ -254,6 +268,20 @@ mod tests {
     }
 
     #[test]
+    fn a_manifest_as_editors_save_it() {
+        let text = "file #a seq 1 type b\n\nfile b seq 1 type i\n";
+        let plain = Manifest::parse(text.as_bytes()).expect("it is one");
+        assert_eq!(plain.live().count(), 2);
+        let marked = format!("\u{feff}{text}");
+        let utf16 = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for saved in [marked.into_bytes(), text.replace('\n', "\r").into_bytes(), utf16] {
+            assert_eq!(Manifest::parse(&saved).as_ref(), Ok(&plain));
+        }
+        let commented = Manifest::parse(b"file a seq 1 type b # was seq 5\n");
+        assert_eq!(commented.expect_err("a comment").what, COMMENT);
+    }
+
+    #[test]
     fn the_order_is_base_history_increments() {
         let manifest = Manifest {
             base: Some(file("a.2.base.aof", 2)),
@@ -273,7 +301,7 @@ mod tests {
         let long = format!("file a seq 1 type b x {}\n", "y".repeat(1010));
         for (text, line, what) in [
             ("", 0, EMPTY),
-            ("file a seq 1 type b\n\n", 2, INVALID),
+            ("\n\n", 0, EMPTY),
             ("file a seq 1 type b", 1, TOO_LONG),
             (&long, 1, TOO_LONG),
             ("#\nfilx a seq 1 type b\n", 2, INVALID),

@@ -285,7 +285,7 @@ impl Follower {
             if is_timed && applying.row.ends_before(&prepared) {
                 applying.row.begin(&prepared, &applying.stopwatch.limits, stats);
             }
-            let began = config.cluster.slot_stats_enabled.then(ticks::now);
+            let began = config.cluster.slot_stats_enabled.is_on().then(ticks::now);
             engine.execute(world, &mut turn, session, prepared, args, reply);
             if let Some(began) = began {
                 charge(session, stats, len, applying.stopwatch.nanos(began, ticks::now()));

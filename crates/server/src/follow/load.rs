@@ -187,7 +187,7 @@ impl Follower {
             return Way::Direct;
         }
         match server.engine.config().replication.repl_diskless_load {
-            ReplDisklessLoad::FlushBeforeLoad => Way::Direct,
+            ReplDisklessLoad::FlushBeforeLoad | ReplDisklessLoad::Flushdb => Way::Direct,
             ReplDisklessLoad::Disabled | ReplDisklessLoad::OnEmptyDb => Way::File,
             ReplDisklessLoad::Swapdb => Way::Beside,
         }

@@ -90,7 +90,7 @@ pub(super) fn charge(
 ) {
     let metered = &session.metered;
     if (metered.slot.is_some() || metered.queued > 0 || session.is_in_transaction())
-        && turn.config.cluster.slot_stats_enabled
+        && turn.config.cluster.slot_stats_enabled.is_on()
     {
         charge_rarely(&engine.stats.thread(turn.thread).slots, session, lens, outcome);
     }

@@ -103,7 +103,7 @@ struct Disk {
 
 impl Files for Disk {
     fn read(&self, path: &str) -> io::Result<Vec<u8>> {
-        let bytes = std::fs::read(path)?;
+        let bytes = crate::sources::read_text(path)?;
         bytes.hash(&mut *self.read.borrow_mut());
         Ok(bytes)
     }

@@ -362,6 +362,8 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ),
     ("slowlog-log-slower-than", By(IN_OBSERVING, SLOW)),
     ("slowlog-max-len", By(IN_OBSERVING, SLOW)),
+    ("slowlog-entry-max-argc", Running(slowlog_entries)),
+    ("slowlog-entry-max-string-len", Running(slowlog_entries)),
     ("commandlog-request-larger-than", By(IN_OBSERVING, LARGE)),
     ("commandlog-large-request-max-len", By(IN_OBSERVING, LARGE)),
     ("commandlog-reply-larger-than", By(IN_OBSERVING, LARGE)),

@@ -71,12 +71,16 @@ fn no_code_reads_a_directive_that_is_said_to_have_no_effect() {
 }
 
 #[test]
-fn hidden_directives_of_valkey_are_known() {
-    let Some(valkey) = common::valkey_server() else { return };
+fn hidden_directives_of_the_peers_are_known() {
+    let peers = [common::valkey_server(), common::redis8_server()];
+    peers.iter().flatten().for_each(|peer| knows_hidden_directives(peer));
+}
+
+fn knows_hidden_directives(peer: &Path) {
     let (temp, ours) = start(&[]);
-    let theirs = Server::peer(&valkey, temp.path(), &[]);
+    let theirs = Server::peer(peer, temp.path(), &[]);
     // No pattern shows a hidden directive, but its name is a string in the program.
-    let program = std::fs::read(&valkey).expect("readable");
+    let program = std::fs::read(peer).expect("readable");
     let is_name = |word: &&[u8]| {
         word.contains(&b'-')
             && word.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'-')
@@ -86,7 +90,7 @@ fn hidden_directives_of_valkey_are_known() {
     let [ours, theirs] = [ours, theirs].map(|server| -> HashSet<String> {
         server.wire().ask(&request).array().iter().step_by(2).map(Answer::text).collect()
     });
-    assert!(theirs.contains("lua-enable-insecure-api"));
+    assert!(theirs.contains("rdb-key-save-delay"));
     assert_eq!(&theirs - &ours, HashSet::new());
 }
 

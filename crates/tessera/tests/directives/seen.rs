@@ -24,6 +24,15 @@ pub(crate) fn acl_pubsub_default(wire: &mut Wire) {
     }
 }
 
+pub(crate) fn slowlog_entries(wire: &mut Wire) {
+    ok(wire, "CONFIG SET slowlog-entry-max-argc 3 slowlog-entry-max-string-len 4");
+    ok(wire, "CONFIG SET slowlog-log-slower-than 0");
+    ok(wire, "MSET abcdef 1 b 2");
+    let log = wire.say("SLOWLOG GET 1");
+    let args: Vec<String> = log.array()[0].array()[3].array().iter().map(|a| a.text()).collect();
+    assert_eq!(args, ["MSET", "abcd... (2 more bytes)", "... (3 more arguments)"]);
+}
+
 pub(crate) fn databases() {
     let (_temp, server) = start(&["--databases", "3"]);
     ok(&mut server.wire(), "SELECT 2");

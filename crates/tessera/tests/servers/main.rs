@@ -14,6 +14,7 @@ mod counters;
 mod crashes;
 mod failover;
 mod faults;
+mod files;
 mod firewall;
 mod full_sync;
 mod gauges;

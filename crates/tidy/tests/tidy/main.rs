@@ -45,7 +45,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("rdb", &["slot", "collections"]),
     ("dataset", &["slot", "config", "collections", "store", "rdb"]),
     ("log", &["slot", "collections"]),
-    ("persist", &["slot", "resp", "log"]),
+    ("persist", &["slot", "resp", "config", "log"]),
     ("cluster", &["slot", "resp"]),
     ("replication", &["slot", "resp", "log"]),
     ("script", &["resp", "collections"]),

@@ -73,7 +73,7 @@ fn counted(cx: &Cx<'_>, slots: impl Iterator<Item = Slot>) -> Vec<Figures> {
 
 /// The metrics that count.
 fn metrics(cx: &Cx<'_>) -> &'static [&'static str] {
-    if cx.config.cluster.slot_stats_enabled { &METRICS } else { &METRICS[..1] }
+    if cx.config.cluster.slot_stats_enabled.is_on() { &METRICS } else { &METRICS[..1] }
 }
 
 pub(super) fn slot_stats(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
