@@ -80,7 +80,7 @@ impl FunctionInterpreter {
         self.show(true);
         let mut frame = self.state.frame();
         if frame.compile(code, c"@user_function").is_err() {
-            let text = String::from_utf8_lossy(&message(&frame, frame.top())).into_owned();
+            let text = String::from_utf8_lossy(&message(&mut frame)).into_owned();
             self.state.clean_up();
             self.show(false);
             return Err(format!("Error compiling function: {text}"));

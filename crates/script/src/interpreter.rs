@@ -56,7 +56,7 @@ impl Interpreter {
         match frame.compile(source, c"@user_script") {
             Ok(()) => Ok(Compiled(self.state.keep())),
             Err(_) => {
-                let text = message(&frame, frame.top());
+                let text = message(&mut frame);
                 self.state.clean_up();
                 Err(String::from_utf8_lossy(&text).into_owned())
             }
@@ -157,11 +157,14 @@ pub(crate) fn push_list<'a>(
     Ok(())
 }
 
-/// The text of an error value.
-pub(crate) fn message(frame: &Frame<'_>, at: i32) -> Vec<u8> {
+/// The text of the last value, an error. It ends at a NUL byte, as in Redis.
+pub(crate) fn message(frame: &mut Frame<'_>) -> Vec<u8> {
+    let at = frame.top();
     match frame.kind(at) {
-        Kind::String => frame.bytes(at).unwrap_or_default().to_vec(),
-        Kind::Number => frame.number(at).unwrap_or_default().to_string().into(),
+        Kind::String | Kind::Number => {
+            let text = frame.expect_bytes(at).unwrap_or_default();
+            text[..memchr::memchr(0, text).unwrap_or(text.len())].to_vec()
+        }
         Kind::Boolean => frame.truth(at).to_string().into(),
         kind => kind.name().into(),
     }
@@ -171,12 +174,12 @@ pub(crate) fn message(frame: &Frame<'_>, at: i32) -> Vec<u8> {
 pub(crate) fn coded_text(frame: &mut Frame<'_>) -> (Vec<u8>, bool) {
     let at = frame.top();
     if frame.kind(at) != Kind::Table {
-        return ([b"ERR ", &*message(frame, at)].concat(), false);
+        return ([b"ERR ", &*message(frame)].concat(), false);
     }
-    let mut text = Vec::new();
-    if let Ok(Kind::String | Kind::Number) = frame.push_field(at, "err") {
-        text = message(frame, at + 1);
-    }
+    let text = match frame.push_field(at, "err") {
+        Ok(Kind::String | Kind::Number) => message(frame),
+        _ => b"ERR unknown error".into(),
+    };
     frame.truncate(at);
     let is_counted =
         frame.push_field(at, "ignore_error_stats_update").is_ok() && frame.truth(at + 1);
@@ -185,9 +188,8 @@ pub(crate) fn coded_text(frame: &mut Frame<'_>) -> (Vec<u8>, bool) {
 
 /// The error that the client gets for the last value, which a script has raised.
 fn error(frame: &mut Frame<'_>, name: &[u8], failed: Failed) -> ScriptError {
-    let at = frame.top();
     let Some((source, line)) = failed.origin else {
-        let text = [b"ERR Error running script ", name, b", ", &message(frame, at)].concat();
+        let text = [b"ERR Error running script ", name, b", ", &message(frame)].concat();
         return ScriptError { text, is_counted: false };
     };
     let (mut text, is_counted) = coded_text(frame);

@@ -150,3 +150,43 @@ fn strings() {
         ("('x'):rep(3)", "xxx"),
     ]);
 }
+
+#[test]
+fn any_value_can_be_an_error() {
+    expect(&[
+        ("error({code = 1})", "-ERR unknown error"),
+        ("error({})", "-ERR unknown error"),
+        ("error({err = {}})", "-ERR unknown error"),
+        ("error({err = true})", "-ERR unknown error"),
+        ("error({err = 1.5})", "-1.5"),
+        (r"error({err = 'A b\0c'})", "-A b"),
+        ("error()", "-ERR nil"),
+        ("error(true)", "-ERR true"),
+        ("error(1e100, 0)", "-ERR 1e+100"),
+    ]);
+}
+
+/// A table is traversed in the order of its keys' hashes. Keys that all have one hash are traversed
+/// in an order that does not depend on their text.
+#[test]
+fn every_byte_of_a_string_counts_for_its_hash() {
+    let ignored_bytes = "(function()
+        local function order(len, at, first)
+            local keys, seen = {}, {}
+            for number = 1, 16 do
+                local byte = string.char(first + number * number % 97)
+                keys[('x'):rep(at - 1) .. byte .. ('x'):rep(len - at)] = number
+            end
+            for _, number in pairs(keys) do seen[#seen + 1] = number end
+            return table.concat(seen, ' ')
+        end
+        local ignored = 0
+        for _, len in ipairs({ 31, 32, 98, 128, 129, 135, 500 }) do
+            for at = 1, len do
+                if order(len, at, 0) == order(len, at, 101) then ignored = ignored + 1 end
+            end
+        end
+        return ignored
+    end)()";
+    expect(&[(ignored_bytes, ":0")]);
+}

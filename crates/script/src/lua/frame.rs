@@ -3,7 +3,7 @@
 use super::native::Raise;
 use super::state::Shared;
 use crate::Caller;
-use mlua::ffi;
+use mlua_sys as ffi;
 use std::ffi::{CStr, c_int};
 use std::marker::PhantomData;
 

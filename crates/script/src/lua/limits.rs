@@ -5,7 +5,7 @@
 
 use super::frame::Frame;
 use super::native::Raise;
-use mlua::ffi;
+use mlua_sys as ffi;
 
 /// Steps between two looks at whether others want to run. A step is about one byte's work.
 const LOOK: usize = 100_000;

@@ -2,7 +2,7 @@
 
 use super::frame::{Frame, Kind};
 use super::state::Shared;
-use mlua::ffi;
+use mlua_sys as ffi;
 use std::borrow::Cow;
 use std::ffi::{CStr, c_char, c_int};
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -6,7 +6,7 @@ use super::native::{self, Raise};
 use crate::api::Scratch;
 use crate::random::Generator;
 use crate::{Caller, Compiled, Control, Registered, ScriptFlags, json};
-use mlua::ffi;
+use mlua_sys as ffi;
 use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::ffi::{c_int, c_void};
@@ -47,7 +47,7 @@ pub(super) struct Shared {
     panic: RefCell<Option<Box<dyn Any + Send>>>,
     generator: Cell<Generator>,
     /// The functions of the library that is being loaded.
-    registered: RefCell<Option<Vec<Registered>>>,
+    registered: RefCell<Option<Registering>>,
     json: Cell<json::Settings>,
     /// Room for commands; empty while one is made.
     scratch: Cell<Option<Box<Scratch>>>,
@@ -90,6 +90,15 @@ pub(crate) enum Library {
     String,
     Math,
     Os,
+}
+
+/// The functions that a library has registered so far.
+#[derive(Default)]
+struct Registering {
+    functions: Vec<Registered>,
+    names: std::collections::BTreeSet<Vec<u8>>,
+    /// The memory of their names and descriptions, which Lua does not count.
+    bytes: usize,
 }
 
 /// A function that an interpreter keeps.
@@ -198,12 +207,12 @@ impl State {
 
     /// From now on functions can be registered.
     pub(crate) fn begin_registering(&mut self) {
-        *self.shared.registered.borrow_mut() = Some(Vec::new());
+        *self.shared.registered.borrow_mut() = Some(Registering::default());
     }
 
     /// Ends registration and returns the registered functions.
     pub(crate) fn end_registering(&mut self) -> Vec<Registered> {
-        self.shared.registered.borrow_mut().take().unwrap_or_default()
+        self.shared.registered.borrow_mut().take().unwrap_or_default().functions
     }
 
     /// Pushes the table of globals.
@@ -384,16 +393,21 @@ impl Frame<'_> {
         let registered = unsafe { &Shared::of(self.raw()).registered };
         let mut registered = registered.borrow_mut();
         let Some(registered) = &mut *registered else { return Ok(false) };
-        if registered.iter().any(|other| other.name == name) {
+        if registered.names.contains(&name) {
             return Ok(false);
         }
-        let size =
-            |other: &Registered| other.name.len() + other.description.as_ref().map_or(0, Vec::len);
-        self.check_room(registered.iter().map(size).sum())?;
+        self.check_room(registered.bytes)?;
         self.push_copy(function)?;
         // SAFETY: there is a value, which is taken off.
         let kept = Function(unsafe { ffi::luaL_ref(self.raw(), ffi::LUA_REGISTRYINDEX) });
-        registered.push(Registered { name, description, flags, function: Compiled(kept) });
+        registered.bytes += 2 * name.len() + description.as_ref().map_or(0, Vec::len);
+        registered.names.insert(name.clone());
+        registered.functions.push(Registered {
+            name,
+            description,
+            flags,
+            function: Compiled(kept),
+        });
         Ok(true)
     }
 

@@ -185,6 +185,7 @@ const UNSAFE_ALLOWED: &[(&str, &str)] = &[
     ("crates/server/src/crash.rs", "handles fatal signals, which no safe interface offers"),
     ("crates/server/src/title.rs", "sets environment variables while there is one thread"),
     ("crates/script/src/lua/", "calls Lua's C interface; measured (docs/decisions.md)"),
+    ("crates/script/build.rs", "sets a variable for the C compiler while there is one thread"),
     ("crates/log/src/chunk.rs", "readers copy from a chunk while the writer appends behind them"),
     ("fuzz/src/memory.rs", "an allocator that measures what the code under test takes"),
 ];
