@@ -57,10 +57,18 @@ impl Script {
 /// Tells servers in one process apart.
 static NUMBERS: AtomicUsize = AtomicUsize::new(1);
 
+/// The scripts that can be called.
+#[derive(Default)]
+struct Known {
+    by_digest: HashMap<Digest, Arc<Script>>,
+    /// The scripts that came by EVAL. Their number has a limit, unlike that of the others.
+    evaluated: Vec<Arc<Script>>,
+}
+
 /// The scripts of a server.
 pub(crate) struct Scripts {
     pub(super) number: usize,
-    known: Mutex<HashMap<Digest, Arc<Script>>>,
+    known: Mutex<Known>,
     /// Counts uses of scripts that may be forgotten.
     uses: AtomicU64,
     /// Scripts that were forgotten for others.
@@ -106,8 +114,8 @@ impl Scripts {
     #[cold]
     pub(super) fn reach_of(&self, name: &[u8]) -> Reach {
         let known = self.known.lock();
-        let named = digest_of(name).and_then(|digest| known.get(&digest));
-        if let Some(script) = named.or_else(|| known.get(&hex_digest(name))) {
+        let named = digest_of(name).and_then(|digest| known.by_digest.get(&digest));
+        if let Some(script) = named.or_else(|| known.by_digest.get(&hex_digest(name))) {
             return Reach::known(&script.reach);
         }
         drop(known);
@@ -118,7 +126,7 @@ impl Scripts {
 
     /// The script with this digest.
     pub(crate) fn get(&self, digest: &Digest) -> Option<Arc<Script>> {
-        self.known.lock().get(digest).cloned()
+        self.known.lock().by_digest.get(digest).cloned()
     }
 
     /// Keeps a script that compiles, and gives the one that is kept. `is_loaded`: by SCRIPT LOAD.
@@ -145,34 +153,32 @@ impl Scripts {
             self.has_walkers.store(true, Relaxed);
         }
         let mut known = self.known.lock();
-        if let Some(before) = known.get(&script.digest) {
+        if let Some(before) = known.by_digest.get(&script.digest) {
             let before = Arc::clone(before);
             if is_loaded {
                 before.used.store(0, Relaxed);
             }
             return before;
         }
+        let script = Arc::new(script);
         if !is_loaded {
             self.make_room(&mut known);
             script.used.store(self.uses.fetch_add(1, Relaxed) + 1, Relaxed);
+            known.evaluated.push(Arc::clone(&script));
         }
-        let script = Arc::new(script);
-        known.insert(script.digest, Arc::clone(&script));
+        known.by_digest.insert(script.digest, Arc::clone(&script));
         script
     }
 
     /// Forgets the script of EVAL that was not used for longest, if there are too many.
-    fn make_room(&self, known: &mut HashMap<Digest, Arc<Script>>) {
-        let evaluated = || known.values().filter(|script| script.used.load(Relaxed) > 0);
-        if evaluated().count() < EVALUATED {
-            return;
-        }
-        let Some(oldest) = evaluated().min_by_key(|script| script.used.load(Relaxed)) else {
-            return;
-        };
+    fn make_room(&self, Known { by_digest, evaluated }: &mut Known) {
+        // SCRIPT LOAD has made some of them stay.
+        evaluated.retain(|script| script.used.load(Relaxed) > 0);
+        let oldest = (0..evaluated.len()).min_by_key(|&at| evaluated[at].used.load(Relaxed));
+        let Some(oldest) = oldest.filter(|_| evaluated.len() >= EVALUATED) else { return };
+        let oldest = evaluated.swap_remove(oldest);
         oldest.is_gone.store(true, Relaxed);
-        let digest = oldest.digest;
-        known.remove(&digest);
+        by_digest.remove(&oldest.digest);
         self.evicted.fetch_add(1, Relaxed);
     }
 
@@ -189,13 +195,13 @@ impl Scripts {
     /// SCRIPT FLUSH.
     pub(crate) fn flush(&self) {
         let flushed = std::mem::take(&mut *self.known.lock());
-        flushed.values().for_each(|script| script.is_gone.store(true, Relaxed));
+        flushed.by_digest.values().for_each(|script| script.is_gone.store(true, Relaxed));
         self.generation.fetch_add(1, Relaxed);
     }
 
     /// How many scripts there are, and the bytes of their texts.
     pub(crate) fn size(&self) -> (usize, usize) {
-        let known = self.known.lock();
+        let known = &self.known.lock().by_digest;
         let bytes = known.values().map(|script| script.body.len() + size_of::<Script>()).sum();
         (known.len(), bytes)
     }

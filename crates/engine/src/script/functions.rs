@@ -113,8 +113,8 @@ pub struct StagedLibraries(Libraries);
 #[derive(Default)]
 pub(crate) struct Functions {
     all: ArcSwap<Libraries>,
-    /// Held while they are changed.
-    changing: Mutex<()>,
+    /// A second copy, which is changed while threads read the first. Locked during a change.
+    spare: Mutex<Arc<Libraries>>,
 }
 
 /// The policy for existing libraries when others are restored.
@@ -248,19 +248,23 @@ impl Engine {
     pub fn load_library(&self, code: &[u8], may_replace: bool) -> Result<Vec<u8>, Fail> {
         let library = self.read_library(code, LOAD_TIME)?;
         let name = library.name.clone();
-        self.change_libraries(|libraries| libraries.add(library, may_replace))?;
+        self.change_libraries(|libraries| libraries.add(Arc::clone(&library), may_replace))?;
         Ok(name)
     }
 
+    /// Changes the spare copy, exchanges the two, and changes the other. Copying all libraries for
+    /// each change would make loading N of them take N² steps.
     fn change_libraries(
         &self,
-        change: impl FnOnce(&mut Libraries) -> Result<(), Fail>,
+        change: impl Fn(&mut Libraries) -> Result<(), Fail>,
     ) -> Result<(), Fail> {
-        let _changing = self.functions.changing.lock();
-        let mut libraries = Libraries::clone(&self.libraries());
-        change(&mut libraries)?;
-        self.functions.all.store(Arc::new(libraries));
-        Ok(())
+        let mut spare = self.functions.spare.lock();
+        if let Err(fail) = change(Arc::make_mut(&mut spare)) {
+            *spare = self.functions.all.load_full();
+            return Err(fail);
+        }
+        *spare = self.functions.all.swap(Arc::clone(&spare));
+        change(Arc::make_mut(&mut spare))
     }
 
     /// FUNCTION DELETE.
@@ -273,8 +277,7 @@ impl Engine {
 
     /// Forgets all libraries.
     pub fn flush_libraries(&self) {
-        let _changing = self.functions.changing.lock();
-        self.functions.all.store(Arc::default());
+        self.replace_libraries(StagedLibraries::default());
     }
 
     /// Checks a library of a snapshot, and adds it to `staged`.
@@ -287,8 +290,9 @@ impl Engine {
 
     /// Replaces all libraries at once.
     pub fn replace_libraries(&self, staged: StagedLibraries) {
-        let _changing = self.functions.changing.lock();
-        self.functions.all.store(Arc::new(staged.0));
+        let mut spare = self.functions.spare.lock();
+        *spare = Arc::new(staged.0);
+        self.functions.all.store(Arc::clone(&spare));
     }
 
     /// FUNCTION RESTORE.
@@ -314,7 +318,7 @@ impl Engine {
                     libraries.remove(&library.name);
                 }
             }
-            restored.by_name.into_values().try_for_each(|library| libraries.add(library, false))
+            restored.by_name.values().cloned().try_for_each(|library| libraries.add(library, false))
         })
     }
 }

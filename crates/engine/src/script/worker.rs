@@ -185,7 +185,7 @@ impl Worker {
                 .map(|(digest, _)| *digest)
                 .collect();
             gone.iter().for_each(|digest| self.forget(digest));
-            self.look_at = self.compiled.len() + MANY;
+            self.look_at = self.compiled.len() + MANY.max(self.compiled.len() / 4);
         }
         let digest = script.digest;
         self.forget(&digest);
@@ -226,15 +226,17 @@ impl FunctionWorker {
         all: &Libraries,
         library: &Arc<Library>,
     ) -> Result<(), Fail> {
-        // Unload the libraries that were deleted or replaced.
+        /// With more libraries, the search for deleted ones waits until their number has doubled.
+        const FEW: usize = 64;
         let interpreter = &mut self.interpreter;
-        self.loaded.retain(|_, (loaded, registered)| {
-            let stays = all.has(loaded);
-            if !stays {
-                registered.drain(..).for_each(|function| interpreter.forget(function));
-            }
-            stays
-        });
+        let mut gone = Vec::from_iter(self.loaded.remove(&library.name));
+        if self.loaded.len() < FEW || self.loaded.len().is_power_of_two() {
+            let deleted = self.loaded.extract_if(|_, (loaded, _)| !all.has(loaded));
+            gone.extend(deleted.map(|(_, entry)| entry));
+        }
+        for function in gone.into_iter().flat_map(|(_, registered)| registered) {
+            interpreter.forget(function);
+        }
         let registered = load_into(engine, interpreter, library.source(), LOAD_TIME)?;
         self.loaded.insert(library.name.clone(), (Arc::clone(library), registered));
         Ok(())

@@ -307,3 +307,14 @@ fn rev_is_said_once() {
         ("zrangestore y z 0 -1 rev rev", "-ERR syntax error"),
     ]);
 }
+
+#[test]
+fn a_difference_leaves_out_the_members_of_small_and_of_large_inputs() {
+    let mut client = Client::new();
+    let members: String = (0..20).map(|number| format!(" {number} {number}")).collect();
+    client.run(&format!("zadd first{members}"));
+    client.run("zadd small 1 0 1 x");
+    client.run("sadd numbers 1 2");
+    client.run("sadd large 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 x");
+    assert_eq!(client.run("zdiff 5 first small none numbers large"), "*2|$1|3|$2|19");
+}

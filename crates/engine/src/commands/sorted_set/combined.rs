@@ -161,9 +161,21 @@ impl<'a> Combined<'a> {
     pub(super) fn difference(inputs: &'a [Input<'_>]) -> Combined<'a> {
         let mut members = Vec::new();
         let Some((first, others)) = inputs.split_first() else { return Combined(members) };
+        // Asking each of many small inputs for each member would take quadratic time.
+        let is_small = |other: &&Input<'_>| other.source.len() < first.source.len() / 4;
+        let (small, large): (Vec<_>, Vec<_>) = others.iter().partition(is_small);
+        let mut excluded = std::collections::HashSet::new();
+        for other in small {
+            other.source.each(|member, _| {
+                excluded.insert(text(member));
+                true
+            });
+        }
         first.source.each(|member, score| {
             let mut probe = Probe::of(member);
-            if others.iter().all(|other| other.source.score(&mut probe).is_none()) {
+            if (excluded.is_empty() || !excluded.contains(&text(member)))
+                && large.iter().all(|other| other.source.score(&mut probe).is_none())
+            {
                 members.push((text(member), score));
             }
             true
