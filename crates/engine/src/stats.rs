@@ -5,6 +5,7 @@ use crate::observe::histogram::{Distribution, Histogram};
 use crate::observe::slot_use::SlotUse;
 use crossbeam_utils::CachePadded;
 use parking_lot::Mutex;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::OnceLock;
@@ -250,6 +251,20 @@ pub struct Stats {
 /// so further ones share one counter.
 const ERROR_CODES_MAX: usize = 128;
 const OTHER_ERROR_CODES: &str = "ERRORSTATS_OVERFLOW";
+/// The length of the longest error code, in bytes.
+const ERROR_CODE_BYTES_MAX: usize = 30;
+
+/// The first word of an error, fit for a field name of INFO. An error of one word, or with a very
+/// long first word, counts as `ERR`, as in Redis.
+fn error_code(text: &[u8]) -> Cow<'_, str> {
+    let mut line = text.iter().take(ERROR_CODE_BYTES_MAX + 1).take_while(|&&byte| byte != b'\r');
+    let Some(end) = line.position(|&byte| byte == b' ') else { return "ERR".into() };
+    let code = String::from_utf8_lossy(&text[..end]);
+    let is_odd = |c: char| {
+        matches!(c, ':' | '#' | char::REPLACEMENT_CHARACTER) || c.is_control() || c.is_whitespace()
+    };
+    if code.contains(is_odd) { code.replace(is_odd, "_").into() } else { code }
+}
 
 impl Stats {
     /// Counters for this many threads.
@@ -306,13 +321,12 @@ impl Stats {
     /// `most`: a new code word is counted by itself only if there are fewer.
     fn note_code(&self, thread: &ThreadStats, text: &[u8], most: usize) {
         thread.bump(|stats| &stats.errors, 1);
-        let code = text.split(|byte| matches!(byte, b' ' | b'\r')).next().unwrap_or_default();
-        let Ok(code) = std::str::from_utf8(code) else { return };
+        let code = error_code(text);
         let mut codes = self.error_codes.lock();
-        if let Some(count) = codes.get_mut(code) {
+        if let Some(count) = codes.get_mut(&*code) {
             *count += 1;
         } else if codes.len() < most {
-            codes.insert(code.to_owned(), 1);
+            codes.insert(code.into_owned(), 1);
         } else {
             *codes.entry(OTHER_ERROR_CODES.to_owned()).or_default() += 1;
         }

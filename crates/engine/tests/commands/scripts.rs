@@ -358,3 +358,20 @@ fn memory_stats_counts_scripts_and_libraries() {
     client.command(&["function", "load", library]);
     assert_eq!(are_empty(&mut client), [false, false]);
 }
+
+#[test]
+fn no_error_code_breaks_a_line_of_info() {
+    let mut client = Client::new();
+    for (text, code) in [
+        ("a:b#c d", "a_b_c"),
+        (r"a\tb\255 d", "a_b_"),
+        (r"a\nb", "a"),
+        ("alone", "ERR"),
+        ("0123456789012345678901234567890 d", "ERR"),
+    ] {
+        client.run("config resetstat");
+        client.command(&["eval", &format!("return {{err = '{text}'}}"), "0"]);
+        let info = client.run("info errorstats");
+        assert!(info.contains(&format!("Errorstats|errorstat_{code}:count=1|")), "{text}: {info}");
+    }
+}
