@@ -105,6 +105,8 @@ impl Engine {
         } else if flags.has(Flags::WRITE)
             && mode.any(Mode::FEW_REPLICAS)
             && !mode.any(Mode::REPLICA)
+            // The source of a slot migration has accepted these writes already.
+            && !session.brings_slots()
         {
             "NOREPLICAS Not enough good replicas to write."
         } else if mode.any(Mode::PAUSED)
