@@ -237,7 +237,7 @@ impl Cx<'_> {
         }
         let db = self.session.db;
         let keys = keys.iter().map(|&key| ReadyKey::of(db, key)).collect();
-        let request = Request { keys, operation: Box::new(operation) };
+        let request = Request { keys, operation: Box::new(operation), is_tracked: false };
         self.after.get_or_insert_default().request = Some(request);
         self.outcome = Outcome::Wait(Park::Blocked { deadline });
     }

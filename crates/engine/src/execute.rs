@@ -116,6 +116,9 @@ impl Engine {
             // ASKING is for one command, or for one transaction.
             session.asking &=
                 session.transaction.is_some() || prepared.command.is_some_and(is_asking);
+            if session.has_tracking() {
+                session.end_caching(prepared.command);
+            }
         }
         outcome
     }
@@ -392,12 +395,15 @@ impl Engine {
                 self.record(&mut cx, db, args);
             }
         }
-        let Cx { outcome, after, error_is_counted, .. } = cx;
+        let Cx { outcome, mut after, error_is_counted, .. } = cx;
         if self.mode().any(Mode::MONITORED) {
             self.tell_of_call(db, session, command, args, (outcome, now));
         }
-        if session.tracking.is_some() {
-            self.note_reads(db, session, command, args);
+        if session.has_tracking()
+            && self.note_reads(db, session, (command, args), has_changed)
+            && let Some(request) = after.as_mut().and_then(|after| after.request.as_mut())
+        {
+            request.is_tracked = true;
         }
         let counters = &stats.by_command[index as usize];
         count_call(counters, session, outcome);

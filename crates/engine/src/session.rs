@@ -1,6 +1,7 @@
 //! The state of one client, beside its bytes.
 
 use crate::ClientInfo;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The choice of CLIENT REPLY.
@@ -67,7 +68,7 @@ pub struct Session {
     /// The command was rolled back. It runs again with the turn, or an undo log of so many bytes.
     pub(crate) undo_needs: usize,
     /// Keys of WATCH.
-    pub(crate) watched: Vec<crate::transaction::Watched>,
+    pub(crate) watched: BTreeMap<crate::blocking::ReadyKey, crate::transaction::Watched>,
     /// The client's subscriptions; `None`: it has none.
     pub(crate) subscriptions: Option<Box<crate::pubsub::Subscriptions>>,
     /// Client-side caching; `None`: the client has none.
@@ -110,7 +111,7 @@ impl Session {
             transaction: None,
             undo: None,
             undo_needs: 0,
-            watched: Vec::new(),
+            watched: BTreeMap::new(),
             subscriptions: None,
             tracking: None,
             is_told_to_monitors: false,

@@ -177,7 +177,7 @@ impl SlotGuard<'_> {
 
     /// As the part of [`SlotGuard::settle`] that is about tracked keys.
     #[cold]
-    pub(crate) fn settle_tracked(&mut self, has_changed: bool, changed: &mut Vec<ChangedKey>) {
+    pub fn settle_tracked(&mut self, has_changed: bool, changed: &mut Vec<ChangedKey>) {
         if let Some(tracked) = self.data.tracked_mut() {
             tracked.settle(has_changed, self.keyspace.hasher(), changed);
             self.data.update_touched();

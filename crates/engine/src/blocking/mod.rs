@@ -26,6 +26,7 @@ pub use timeout::deadline_in_seconds;
 use crate::db::{Db, Key};
 use crate::{ClientInfo, Cx, Fail, Session};
 use parking_lot::Mutex;
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -121,10 +122,24 @@ impl ReadyKey {
     }
 }
 
+impl Ord for ReadyKey {
+    fn cmp(&self, other: &ReadyKey) -> Ordering {
+        (self.db, &self.bytes).cmp(&(other.db, &other.bytes))
+    }
+}
+
+impl PartialOrd for ReadyKey {
+    fn partial_cmp(&self, other: &ReadyKey) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
 /// A client's wish to wait.
 pub(crate) struct Request {
     pub(crate) keys: Vec<ReadyKey>,
     pub(crate) operation: Box<dyn Blocked>,
+    /// The client may cache the reply (CLIENT TRACKING).
+    pub(crate) is_tracked: bool,
 }
 
 /// The work after a command.
@@ -159,6 +174,7 @@ pub struct Waiter {
     protocol: Protocol,
     no_touch: bool,
     readonly: bool,
+    is_tracked: bool,
     /// Out: the client has been answered, or is gone.
     operation: Mutex<Option<Box<dyn Blocked>>>,
 }
@@ -205,7 +221,7 @@ fn keep_first_of_each(keys: &mut Vec<ReadyKey>) {
         return;
     }
     let mut seen = BTreeSet::new();
-    let is_first: Vec<bool> = keys.iter().map(|key| seen.insert((key.db, &key.bytes))).collect();
+    let is_first: Vec<bool> = keys.iter().map(|key| seen.insert(key)).collect();
     let mut is_first = is_first.into_iter();
     keys.retain(|_| is_first.next() == Some(true));
 }
@@ -272,7 +288,7 @@ impl Blocking {
         protocol: Protocol,
         request: Request,
     ) {
-        let Request { mut keys, operation } = request;
+        let Request { mut keys, operation, is_tracked } = request;
         keep_first_of_each(&mut keys);
         let id = self.next.fetch_add(1, Relaxed) << 1 | u64::from(operation.wants_deletion());
         self.clients.fetch_add(1, Relaxed);
@@ -294,6 +310,7 @@ impl Blocking {
             protocol,
             no_touch: session.no_touch,
             readonly: session.readonly,
+            is_tracked,
             operation: Mutex::new(Some(operation)),
         });
         session.info.blocked.store(true, Relaxed);

@@ -6,12 +6,12 @@ use crate::command::Flags;
 use crate::cx::Propagate;
 use crate::db::{Db, Key, Locks};
 use crate::{Beside, Cx, Engine, Outcome, Session, Turn};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use tessera_config::Config;
 use tessera_resp::Reply;
 use tessera_slot::{Millis, Slot};
-use tessera_store::{Patience, WaiterId, World};
+use tessera_store::{Patience, SlotGuard, WaiterId, World};
 
 /// The waiters that could not be served under a command's own locks.
 #[derive(Default)]
@@ -20,6 +20,9 @@ pub(crate) struct Unserved {
     keys: Vec<Overdue>,
     /// Waiters which were answered and stand in queues of slots that were not locked.
     leaving: Vec<Arc<Waiter>>,
+    /// Waiters that have tried all their locked keys in vain since the last change. Without this a
+    /// command that touches N keys of one waiter would have it try N keys N times.
+    refused: BTreeSet<WaiterId>,
 }
 
 /// A key whose next waiter needs slots that were not locked.
@@ -59,7 +62,7 @@ impl Engine {
         has_changed: bool,
         after: After,
     ) -> Unserved {
-        let mut left = Unserved { keys: Vec::new(), leaving: after.leaving };
+        let mut left = Unserved { leaving: after.leaving, ..Unserved::default() };
         let mut work = VecDeque::from(after.ready);
         self.settle(db, has_changed, &mut work);
         self.serve_work(db, config, work, &mut left);
@@ -154,6 +157,9 @@ impl Engine {
         work: &mut VecDeque<ReadyKey>,
         left: &mut Unserved,
     ) -> Attempt {
+        if left.refused.contains(&id) {
+            return Attempt::Waits;
+        }
         let Some(waiter) = self.blocking.get(id) else { return Attempt::Through };
         if waiter.also.is_some_and(|slot| !db.locks.covers(slot)) {
             return Attempt::Later(waiter);
@@ -166,8 +172,10 @@ impl Engine {
             return Attempt::Through;
         }
         let Some(answer) = self.attempt(db, config, &waiter, &mut **present, key, work) else {
+            left.refused.insert(id);
             return Attempt::Waits;
         };
+        left.refused.clear();
         *operation = None;
         drop(operation);
         self.blocking.forget(&waiter);
@@ -245,10 +253,19 @@ impl Engine {
             if !db.locks.covers(slot) {
                 others = true;
             } else {
-                self.blocking.leave_key(db.locks.guard(slot), key, waiter.id);
+                self.leave_key(db.locks.guard(slot), key, waiter);
             }
         }
         others
+    }
+
+    /// Takes a waiter out of one queue. Its reply counts as a read of the key: the change that has
+    /// served it has ended the tracking from before the wait.
+    fn leave_key(&self, guard: &mut SlotGuard<'_>, key: &ReadyKey, waiter: &Waiter) {
+        self.blocking.leave_key(guard, key, waiter.id);
+        if waiter.is_tracked {
+            self.tracking.note_read(guard, key.key(), waiter.info.id);
+        }
     }
 
     /// Takes a waiter out of all queues. It may be in them no longer.
@@ -256,7 +273,7 @@ impl Engine {
         let mut has_left = true;
         for key in &waiter.keys {
             match world.try_lock(key.hash.slot()) {
-                Some(mut guard) => self.blocking.leave_key(&mut guard, key, waiter.id),
+                Some(mut guard) => self.leave_key(&mut guard, key, waiter),
                 None => has_left = false,
             }
         }
@@ -277,11 +294,12 @@ impl Engine {
                 slots.extend(waiter.also);
                 let Ok(locked) = world.lock_many_within(&mut slots, turn.patience) else {
                     let keys = vec![Overdue { key, waiter, behind }];
-                    self.leave_chore(Chore::Serve(Unserved { keys, leaving: Vec::new() }));
+                    self.leave_chore(Chore::Serve(Unserved { keys, ..Unserved::default() }));
                     continue;
                 };
                 let mut db = self.db_for_waiters(turn, Locks::Many(locked));
                 let mut work = VecDeque::new();
+                left.refused.clear();
                 self.settle(&mut db, false, &mut work);
                 self.serve_key(&mut db, turn.config, (key, behind), &mut work, &mut left);
                 self.serve_work(&mut db, turn.config, work, &mut left);

@@ -29,6 +29,12 @@ impl ClientInfo {
 }
 
 impl Session {
+    /// Whether the client gets messages or invalidations among its own replies.
+    #[inline]
+    pub fn takes_pushes(&self) -> bool {
+        self.subscriptions.is_some() || self.has_tracking() && self.info.resp.load(Relaxed) > 2
+    }
+
     /// The number that the client is told with a name that it subscribes to.
     pub(crate) fn subscription_count(&self, space: Space) -> usize {
         self.subscriptions.as_ref().map_or(0, |subscriptions| subscriptions.count(space))
@@ -163,6 +169,15 @@ impl Engine {
             for name in session.subscribed_names(space) {
                 self.unsubscribe(session, space, &name);
             }
+        }
+    }
+
+    /// Writes a client's queued messages and invalidations, so that they come before its next
+    /// reply. Its own thread calls this before each of its commands.
+    #[inline]
+    pub fn write_pushes(&self, session: &mut Session, reply: &mut Reply) {
+        if session.takes_pushes() {
+            self.catch_up(session, reply);
         }
     }
 

@@ -69,8 +69,15 @@ pub struct Mail {
 impl Mail {
     /// The messages.
     pub fn deliveries(&self) -> impl Iterator<Item = Delivery<'_>> {
-        let mut start = 0;
-        (self.before..).zip(&self.letters).map(move |(number, letter)| {
+        self.deliveries_from(0)
+    }
+
+    /// The messages from the one with the number `first` on.
+    fn deliveries_from(&self, first: u64) -> impl Iterator<Item = Delivery<'_>> {
+        let first = first.clamp(self.before, self.next_number());
+        let (passed, letters) = self.letters.split_at((first - self.before) as usize);
+        let mut start = passed.last().map_or(0, |letter| letter.end);
+        (first..).zip(letters).map(move |(number, letter)| {
             let bytes = &self.bytes[start..letter.end];
             start = letter.end;
             Delivery { number, kind: letter.kind, bytes, to: &letter.to }
@@ -105,7 +112,7 @@ impl Mail {
 
     fn miss(&mut self, to: &Arc<Vec<Subscriber>>) {
         // One list stands for all that its clients miss: they change it in their own thread alone.
-        if !self.missed.iter().any(|list| Arc::ptr_eq(list, to)) {
+        if !self.missed.contains(to) {
             self.missed.push(Arc::clone(to));
         }
     }
@@ -294,9 +301,8 @@ impl Fanout {
         }
         let mail = self.mail.lock();
         let client = session.info.id;
-        for delivery in mail.deliveries() {
-            let is_due = delivery.number >= session.mail_seen;
-            if is_due && delivery.to.binary_search_by_key(&client, |to| to.client).is_ok() {
+        for delivery in mail.deliveries_from(session.mail_seen) {
+            if delivery.to.binary_search_by_key(&client, |to| to.client).is_ok() {
                 delivery.put(session, reply);
             }
         }

@@ -15,14 +15,15 @@ mod tell;
 
 use crate::ClientInfo;
 use crate::command::{Command, Flags, Group};
-use crate::db::Db;
+use crate::db::{Db, Key};
 use crate::pubsub::name_memory;
 use crate::{Args, Engine, Session};
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use tessera_store::{ChangedKey, Tracking as Added};
+use tessera_store::{ChangedKey, SlotGuard, Tracking as Added};
 
 /// Which of its reads a client wants to be told about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -106,6 +107,17 @@ impl Tracking {
         self.prefixes.read().len()
     }
 
+    /// A client has read a key of a locked slot, and is to hear of its next change.
+    pub(crate) fn note_read(&self, guard: &mut SlotGuard<'_>, key: Key<'_>, client: u64) {
+        let added = guard.track(key.bytes, key.hash, client);
+        if added != Added::Known {
+            self.items.fetch_add(1, Relaxed);
+        }
+        if added == Added::Key {
+            self.keys.fetch_add(1, Relaxed);
+        }
+    }
+
     /// These are tracked no longer.
     fn forget(&self, changed: &[ChangedKey]) {
         let items: usize = changed.iter().map(|changed| changed.readers.len()).sum();
@@ -121,20 +133,45 @@ impl Session {
     pub fn has_tracking(&self) -> bool {
         self.tracking.is_some()
     }
+
+    /// Whether the keys that the present command reads are tracked for the client.
+    pub(crate) fn tracks_reads(&self) -> bool {
+        self.tracking.as_ref().is_some_and(|mode| match mode.choice {
+            Choice::All => mode.prefixes.is_none(),
+            Choice::OptIn => mode.caching,
+            Choice::OptOut => !mode.caching,
+        })
+    }
+
+    /// A command has ended, or was refused; `None`: it is unknown. CLIENT CACHING holds for one
+    /// command that is not CLIENT, or for one transaction.
+    #[cold]
+    pub(crate) fn end_caching(&mut self, command: Option<&'static Command>) {
+        let is_client = |command: &'static Command| {
+            command.group == Group::Connection
+                && crate::commands::full_name(command).starts_with("client|")
+        };
+        if let Some(mode) = &mut self.tracking
+            && mode.caching
+            && self.transaction.is_none()
+        {
+            mode.caching = command.is_some_and(is_client);
+        }
+    }
 }
 
 impl Engine {
     /// Begins or changes a client's tracking. With BCAST the prefixes come to those it has.
     pub(crate) fn track(&self, session: &mut Session, mut mode: Mode) {
-        if let (Some(new), Some(old)) = (&mut mode.prefixes, &session.tracking) {
-            new.extend(old.prefixes.iter().flatten().cloned());
-        }
         let id = session.info.id;
-        note_memory(session, &mode);
-        if let Some(prefixes) = &mode.prefixes {
+        if let Some(prefixes) = &mut mode.prefixes {
+            let old = session.tracking.take().and_then(|old| old.prefixes);
             let mut all = self.tracking.prefixes.write();
-            for prefix in prefixes {
-                all.entry(prefix.clone()).or_default().insert(id);
+            for prefix in std::mem::replace(prefixes, old.unwrap_or_default()) {
+                if all.entry(prefix.clone()).or_default().insert(id) {
+                    session.info.subscribed_bytes.fetch_add(name_memory(&prefix), Relaxed);
+                }
+                prefixes.insert(prefix);
             }
             self.keyspace.hear_all_changes(true);
         }
@@ -154,12 +191,12 @@ impl Engine {
 
     /// Ends a client's tracking. The keys that it has read are forgotten when they change.
     pub(crate) fn untrack(&self, session: &mut Session) {
-        note_memory(session, &Mode::default());
         let Some(mode) = session.tracking.take() else { return };
         let id = session.info.id;
         if let Some(prefixes) = &mode.prefixes {
             let mut all = self.tracking.prefixes.write();
             for prefix in prefixes {
+                session.info.subscribed_bytes.fetch_sub(name_memory(prefix), Relaxed);
                 if let Some(clients) = all.get_mut(prefix) {
                     clients.remove(&id);
                     if clients.is_empty() {
@@ -177,65 +214,92 @@ impl Engine {
     }
 
     /// A client with tracking has run a command, whose slots are still locked: it may have cached
-    /// what it read.
+    /// what it read. Gives whether the command's keys are tracked.
     #[cold]
     pub(crate) fn note_reads(
         &self,
         db: &mut Db<'_, '_>,
-        session: &mut Session,
-        command: &'static Command,
-        args: Args<'_>,
-    ) {
-        let Some(mode) = &mut session.tracking else { return };
-        let is_wanted = match mode.choice {
-            Choice::All => true,
-            Choice::OptIn => mode.caching,
-            Choice::OptOut => !mode.caching,
-        };
-        // CLIENT CACHING is about the next command that is not CLIENT.
-        let is_client = || {
-            command.group == Group::Connection
-                && crate::commands::full_name(command).starts_with("client|")
-        };
-        let is_single = db.unit.is_none() && session.transaction.is_none();
-        if mode.caching && is_single && !is_client() {
-            mode.caching = false;
-        }
+        session: &Session,
+        (command, args): (&'static Command, Args<'_>),
+        has_changed: bool,
+    ) -> bool {
         // A script's reads are tracked by the commands that it calls.
         let is_read = command.flags.has(Flags::READONLY)
             && !command.flags.has(Flags::PUBSUB)
             && !command.role.is_script();
-        if !is_wanted || !is_read || mode.prefixes.is_some() {
-            return;
+        if !is_read || !session.tracks_reads() {
+            return false;
         }
-        let id = session.info.id;
+        let mut note = |ordinal: usize, at: usize| {
+            let key = match db.hashes.get(ordinal) {
+                Some(&hash) => Key { bytes: args.at(at), hash },
+                // A command under the global lock has not hashed its keys.
+                None => db.place(args.at(at)),
+            };
+            self.note_read(db, key, session.info.id, has_changed);
+        };
         if command.keys.is_one() {
-            let at = command.keys.first().unwrap_or_default();
-            return self.note_read(db, 0, args.at(at), id);
+            note(0, command.keys.first().unwrap_or_default());
+        } else {
+            let positions = command.keys.positions(args).unwrap_or_default();
+            positions.into_iter().enumerate().for_each(|(ordinal, at)| note(ordinal, at));
         }
-        for (ordinal, at) in command.keys.positions(args).unwrap_or_default().iter().enumerate() {
-            self.note_read(db, ordinal, args.at(*at), id);
-        }
+        true
     }
 
-    fn note_read(&self, db: &mut Db<'_, '_>, ordinal: usize, key: &[u8], client: u64) {
-        let Some(hash) = db.hashes.get(ordinal) else { return };
-        let added = db.locks.guard(hash.slot()).track(key, *hash, client);
-        if added != Added::Known {
-            self.tracking.items.fetch_add(1, Relaxed);
+    /// Tracks one key that a command has read. `has_changed`: the command has changed something.
+    pub(crate) fn note_read(
+        &self,
+        db: &mut Db<'_, '_>,
+        key: Key<'_>,
+        client: u64,
+        has_changed: bool,
+    ) {
+        // An earlier change, by the script or by PFCOUNT itself, must not end this tracking.
+        let may_have_changed = has_changed || db.is_in_script();
+        let guard = db.locks.guard(key.hash.slot());
+        if may_have_changed {
+            guard.settle_tracked(true, &mut db.changed);
         }
-        if added == Added::Key {
-            self.tracking.keys.fetch_add(1, Relaxed);
-        }
+        self.tracking.note_read(guard, key, client);
     }
 }
 
-/// A client is about to have other prefixes, which take memory.
-fn note_memory(session: &Session, new: &Mode) {
-    let memory = |mode: &Mode| -> usize {
-        mode.prefixes.iter().flatten().map(|prefix| name_memory(prefix)).sum()
-    };
-    let old = session.tracking.as_deref().map_or(0, memory);
-    let bytes = &session.info.subscribed_bytes;
-    bytes.fetch_add(memory(new).wrapping_sub(old), Relaxed);
+/// The `prefixes` that `key` begins with, the longest first.
+fn prefixes_of<'p, V>(
+    prefixes: &'p BTreeMap<Box<[u8]>, V>,
+    key: &[u8],
+) -> impl Iterator<Item = &'p [u8]> {
+    // All prefixes that are still to be found are prefixes of `rest`.
+    let mut rest = Some(key);
+    std::iter::from_fn(move || {
+        loop {
+            let (below, _) = prefixes.range::<[u8], _>((Unbounded, Included(rest?))).next_back()?;
+            let common = below.iter().zip(key).take_while(|(a, b)| a == b).count();
+            if common == below.len() {
+                rest = common.checked_sub(1).map(|len| &key[..len]);
+                return Some(&**below);
+            }
+            rest = Some(&key[..common]);
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn all_prefixes_of_a_key_are_found(
+            all in prop::collection::vec("[ab]{0,4}", 0..12),
+            key in "[ab]{0,5}",
+        ) {
+            let all: BTreeMap<Box<[u8]>, ()> =
+                all.iter().map(|prefix| (prefix.as_bytes().into(), ())).collect();
+            let fitting = all.keys().rev().filter(|prefix| key.as_bytes().starts_with(prefix));
+            prop_assert!(prefixes_of(&all, key.as_bytes()).eq(fitting.map(|prefix| &**prefix)));
+        }
+    }
 }

@@ -1,9 +1,9 @@
 //! Telling clients what they should forget.
 
-use super::Tracker;
+use super::{Tracker, prefixes_of};
 use crate::pubsub::{Kind, Subscriber};
 use crate::{ClientInfo, Db, Engine};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
@@ -39,16 +39,17 @@ impl Engine {
                 trackers.filter(|tracker| !tracker.broadcast && !tracker.knows_of_changes(by));
             self.tell(told, Invalidated::Keys(&[key]));
         }
-        for (prefix, clients) in &*self.tracking.prefixes.read() {
-            let fits = |changed: &&ChangedKey| changed.key.starts_with(prefix);
-            // A transaction may have changed one several times.
-            let keys: BTreeSet<&[u8]> =
-                changed.iter().filter(fits).map(|changed| &*changed.key).collect();
-            let keys = Vec::from_iter(keys);
-            if keys.is_empty() {
-                continue;
+        let prefixes = self.tracking.prefixes.read();
+        // A transaction may have changed a key several times.
+        let mut by_prefix = BTreeMap::<&[u8], BTreeSet<&[u8]>>::new();
+        for ChangedKey { key, .. } in changed {
+            for prefix in prefixes_of(&prefixes, key) {
+                by_prefix.entry(prefix).or_default().insert(key);
             }
-            let trackers = clients.iter().filter_map(|client| trackers.get(client));
+        }
+        for (prefix, keys) in by_prefix {
+            let keys = Vec::from_iter(keys);
+            let trackers = prefixes[prefix].iter().filter_map(|client| trackers.get(client));
             let told = trackers.filter(|tracker| !tracker.knows_of_changes(by));
             self.tell(told, Invalidated::Keys(&keys));
         }

@@ -58,7 +58,6 @@ impl Engine {
         }
         let start = reply.buf.len();
         session.set_transaction(None);
-        let caching = session.tracking.as_ref().is_some_and(|mode| mode.caching);
         session.info.last_command.store(index as usize + 1, Relaxed);
         let ran = match transaction.is_broken {
             true => {
@@ -71,12 +70,6 @@ impl Engine {
         if is_over && !session.watched.is_empty() {
             let world = world.get_or_insert_with(|| self.keyspace.enter(turn.thread));
             self.unwatch_all(world, session);
-        }
-        if is_over
-            && caching
-            && let Some(mode) = &mut session.tracking
-        {
-            mode.caching = false;
         }
         // The queued commands have left their own names there.
         session.info.last_command.store(index as usize + 1, Relaxed);
@@ -479,7 +472,7 @@ fn lock_slots<'w, 'k>(
 ) -> Result<Locks<'w, 'k>, Fail> {
     turn.slots.clear();
     turn.slots.extend(turn.hashes.iter().map(|hash| hash.slot()));
-    turn.slots.extend(session.watched.iter().map(|watched| watched.slot()));
+    turn.slots.extend(session.watched.keys().map(|key| key.hash.slot()));
     turn.slots.sort_unstable();
     turn.slots.dedup();
     Ok(match turn.slots[..] {

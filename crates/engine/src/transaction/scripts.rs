@@ -104,9 +104,9 @@ impl Engine {
         undo.roll_back(db, session);
         (session.db, session.lacks_memory) = (savepoint.db, savepoint.lacks_memory);
         session.is_told_to_monitors = false;
-        for watched in &mut session.watched {
-            self.settle_slot(db, watched.slot(), false, &mut after.ready);
-            watched.renew(db.locks.guard(watched.slot()), db.now);
+        for (key, watched) in &mut session.watched {
+            self.settle_slot(db, key.hash.slot(), false, &mut after.ready);
+            *watched = watched.renewed(db.locks.guard(key.hash.slot()), key, db.now);
         }
     }
 }

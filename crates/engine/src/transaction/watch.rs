@@ -4,13 +4,12 @@ use crate::blocking::ReadyKey;
 use crate::chores::Chore;
 use crate::db::{Db, Key};
 use crate::{Engine, Session};
-use tessera_slot::{Millis, Slot};
+use tessera_slot::Millis;
 use tessera_store::{Lookup, SlotGuard, Version, World};
 
-/// A key that a client watches.
+/// The state of a key that a client watches.
 #[derive(Debug)]
 pub(crate) struct Watched {
-    key: ReadyKey,
     /// The version when the client began.
     version: Version,
     before: Before,
@@ -46,21 +45,21 @@ fn is_due(guard: &mut SlotGuard<'_>, key: &ReadyKey, now: Millis) -> Option<bool
 }
 
 impl Watched {
-    /// The slot of the key.
-    pub(crate) fn slot(&self) -> Slot {
-        self.key.hash.slot()
-    }
-
-    /// Watches the key as it is now. The client's own writes were undone, and are no change.
-    pub(super) fn renew(&mut self, guard: &mut SlotGuard<'_>, now: Millis) {
-        self.before = Before::of(guard, &self.key, now);
-        self.version = guard.version(self.key.db, &self.key.bytes).unwrap_or(self.version);
+    /// The key as it is now. The client's own writes were undone, and are no change.
+    pub(super) fn renewed(
+        &self,
+        guard: &mut SlotGuard<'_>,
+        key: &ReadyKey,
+        now: Millis,
+    ) -> Watched {
+        let version = guard.version(key.db, &key.bytes).unwrap_or(self.version);
+        Watched { version, before: Before::of(guard, key, now) }
     }
 
     /// Whether somebody has changed the key, or its time has come.
-    fn has_changed(&self, guard: &mut SlotGuard<'_>, now: Millis) -> bool {
-        let version = guard.version(self.key.db, &self.key.bytes);
-        let due = is_due(guard, &self.key, now);
+    fn has_changed(&self, guard: &mut SlotGuard<'_>, key: &ReadyKey, now: Millis) -> bool {
+        let version = guard.version(key.db, &key.bytes);
+        let due = is_due(guard, key, now);
         if version == Some(self.version) {
             return due == Some(true) && self.before == Before::Value;
         }
@@ -73,7 +72,7 @@ impl Db<'_, '_> {
     /// The client watches a key of the command from now on.
     pub(crate) fn watch(&mut self, session: &mut Session, key: Key<'_>) {
         let key = ReadyKey::of(self.index, key);
-        if session.watched.iter().any(|watched| watched.key == key) {
+        if session.watched.contains_key(&key) {
             return;
         }
         let now = self.now;
@@ -81,7 +80,7 @@ impl Db<'_, '_> {
         let before = Before::of(guard, &key, now);
         let version = guard.watch(key.db, &key.bytes);
         session.info.note_watched(key.bytes.len());
-        session.watched.push(Watched { key, version, before });
+        session.watched.insert(key, Watched { version, before });
     }
 
     /// Whether a key that the client watches has changed. Their slots are locked.
@@ -90,12 +89,12 @@ impl Db<'_, '_> {
         session
             .watched
             .iter()
-            .any(|watched| watched.has_changed(self.locks.guard(watched.slot()), now))
+            .any(|(key, watched)| watched.has_changed(self.locks.guard(key.hash.slot()), key, now))
     }
 
     /// The client watches nothing any more. The slots are locked.
     pub(crate) fn unwatch_all(&mut self, session: &mut Session) {
-        for Watched { key, .. } in std::mem::take(&mut session.watched) {
+        for key in std::mem::take(&mut session.watched).into_keys() {
             self.locks.guard(key.hash.slot()).unwatch(key.db, &key.bytes);
         }
         session.info.note_unwatched();
@@ -105,7 +104,7 @@ impl Db<'_, '_> {
 impl Engine {
     /// The client watches nothing any more.
     pub(crate) fn unwatch_all(&self, world: &mut World<'_>, session: &mut Session) {
-        for Watched { key, .. } in std::mem::take(&mut session.watched) {
+        for key in std::mem::take(&mut session.watched).into_keys() {
             self.unwatch(world, key);
         }
         session.info.note_unwatched();

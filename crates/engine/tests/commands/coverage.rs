@@ -4,7 +4,7 @@ use crate::harness::Client;
 use tessera_resp::Protocol;
 
 /// One call of every command, with the beginning of its reply.
-const CALLS: &[(&str, &str)] = &[
+pub(crate) const CALLS: &[(&str, &str)] = &[
     ("acl cat", "*21"),
     ("acl setuser u on", "+OK"),
     ("acl dryrun u get k", "$"),

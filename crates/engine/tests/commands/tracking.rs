@@ -1,5 +1,6 @@
 //! Client-side caching without sockets: who is told to forget which keys.
 
+use crate::coverage::CALLS;
 use crate::harness::{Client, START};
 use tessera_engine::Mail;
 use tessera_resp::Reply;
@@ -189,4 +190,137 @@ fn a_client_that_can_be_sent_to_the_primary_is() {
         ("readonly", "+OK"),
         ("get k", "$-1"),
     ]);
+}
+
+/// The commands that run `call` on each path: alone, in a transaction, from scripts.
+fn paths(call: &str) -> [Vec<String>; 5] {
+    let lines = |lines: &[&str]| lines.iter().map(|line| (*line).to_owned()).collect();
+    let script = format!("eval return(redis.pcall(unpack(ARGV))) 0 {call}");
+    [
+        lines(&[call]),
+        lines(&["multi", call, "exec"]),
+        // DBSIZE makes the transaction take the global lock.
+        lines(&["multi", "dbsize", call, "exec"]),
+        lines(&[&script]),
+        lines(&["multi", &script, "exec"]),
+    ]
+}
+
+/// Asserts that a change of each of these keys is told to a client that has run `call`.
+#[track_caller]
+fn assert_tracked(client: &mut Client, other: &mut Client, call: &str, keys: &[&str]) {
+    for path in paths(call) {
+        other.run("flushall");
+        other.run("rpush sorted 1 2");
+        path.iter().for_each(|line| drop(client.run(line)));
+        told([&mut *client]);
+        for key in keys {
+            other.run(&format!("set {key} 1"));
+            let expected = format!("!*1|${}|{key}|", key.len());
+            assert_eq!(told([&mut *client]), [expected], "{path:?}");
+        }
+    }
+}
+
+/// Every command of the table has a call in `CALLS`.
+#[test]
+fn every_command_that_only_reads_is_tracked_on_every_path() {
+    let (mut client, mut other) = tracking("");
+    let mut reads = 0;
+    for (call, _) in CALLS {
+        let found = other.run(&format!("command getkeys {call}"));
+        let mut keys: Vec<&str> = found.split('|').skip(2).step_by(2).collect();
+        keys.sort_unstable();
+        keys.dedup();
+        let words: Vec<&str> = call.split(' ').take(2).collect();
+        let mut info = other.run(&format!("command info {}", words.join("|")));
+        if !info.contains("|+") {
+            info = other.run(&format!("command info {}", words[0]));
+        }
+        if info.contains("|+readonly|") && !info.contains("|+@scripting") && !keys.is_empty() {
+            assert_tracked(&mut client, &mut other, call, &keys);
+            reads += 1;
+        }
+    }
+    assert!(reads > 70, "{reads}");
+}
+
+#[test]
+fn sort_reads_the_keys_that_its_patterns_name() {
+    let (mut client, mut other) = tracking("");
+    let call = "sort_ro sorted by w_* limit 0 1 get # get h_*->f";
+    assert_tracked(&mut client, &mut other, call, &["w_1", "w_2", "h_1", "sorted"]);
+}
+
+#[test]
+fn a_read_that_has_waited_is_tracked() {
+    let (mut client, mut other) = tracking("");
+    client.run("xread block 0 streams s t $ $");
+    other.run("xadd s 1 f v");
+    assert_eq!(other.host.answers.lock().expect("not poisoned").len(), 1);
+    told([&mut client]);
+    for key in ["s", "t"] {
+        other.run(&format!("xadd {key} 2 f v"));
+        assert_eq!(told([&mut client]), [format!("!*1|$1|{key}|")]);
+    }
+}
+
+#[test]
+fn an_own_change_before_a_read_does_not_end_its_tracking() {
+    let (mut client, mut other) = tracking("noloop");
+    for read in ["pfcount k", "eval redis.call('pfadd','k','c')return(redis.call('get','k')) 1 k"] {
+        other.run("del k");
+        other.run("pfadd k a");
+        client.run("exists k");
+        client.run(read);
+        told([&mut client]);
+        other.run("pfadd k b");
+        assert_eq!(told([&mut client]), ["!*1|$1|k|"], "{read}");
+    }
+}
+
+#[test]
+fn client_caching_holds_for_one_command_whatever_becomes_of_it() {
+    let (mut client, mut other) = tracking("optout");
+    for between in [
+        &["nonsense"][..],
+        &["get"],
+        &["client nonsense"],
+        &["select x"],
+        &["multi", "discard"],
+        &["multi", "get", "exec"],
+        &["ping", "multi", "client caching no", "exec"],
+        &["eval return(1) 0"],
+    ] {
+        client.run("client caching no");
+        between.iter().for_each(|line| drop(client.run(line)));
+        client.run("get k");
+        other.run("incr k");
+        assert_eq!(told([&mut client]), ["!*1|$1|k|"], "{between:?}");
+    }
+}
+
+#[test]
+fn swapped_databases_invalidate_everything() {
+    let (mut client, mut other) = tracking("");
+    client.run("get k");
+    other.run("swapdb 0 1");
+    assert_eq!(told([&mut client]), ["!_|"]);
+}
+
+#[test]
+fn the_prefixes_of_a_client_do_not_overlap() {
+    let (mut client, _) = tracking("bcast prefix ab prefix c");
+    for (prefixes, refusal) in [
+        ("a", "'a' overlaps with an existing prefix 'ab'"),
+        ("abc", "'abc' overlaps with an existing prefix 'ab'"),
+        ("c", "'c' overlaps with an existing prefix 'c'"),
+        ("xy prefix z prefix x", "'xy' overlaps with another provided prefix 'x'"),
+        ("x prefix xy", "'x' overlaps with another provided prefix 'xy'"),
+    ] {
+        let reply = client.run(&format!("client tracking on bcast prefix {prefixes}"));
+        assert!(reply.starts_with(&format!("-ERR Prefix {refusal}.")), "{reply}");
+    }
+    assert_eq!(client.run("client tracking on bcast prefix aa"), "+OK");
+    assert!(client.run("client trackinginfo").ends_with("*3|$2|aa|$2|ab|$1|c"));
 }

@@ -86,6 +86,8 @@ pub(super) struct Batch {
     ahead: Vec<(KeyHash, MemberHash)>,
     /// The first keys of requests whose clients have tracking on.
     tracked: Vec<KeyHash>,
+    /// A client of the batch gets messages or invalidations among its replies.
+    has_listeners: bool,
     /// The commands that are being timed.
     pub(super) row: Row,
 }
@@ -95,6 +97,7 @@ impl Batch {
     fn clear(&mut self) {
         self.requests.clear();
         self.tracked.clear();
+        self.has_listeners = false;
         if self.spans.capacity() > KEEP_SPANS {
             self.spans = Vec::new();
         }
@@ -109,6 +112,7 @@ impl Batch {
         } else {
             usize::MAX
         };
+        self.has_listeners |= conn.session.takes_pushes();
         while self.requests.len() < BATCH && self.spans.len() < most_spans {
             if !conn.may_parse() {
                 return false;
@@ -235,6 +239,10 @@ impl IoThread {
         // Another thread may have counted too much memory, and not yet evicted its client.
         self.limit_client_memory();
         self.make_room();
+        if self.batch.has_listeners {
+            // Each of them searches the queue before its commands, so the queue must be short.
+            self.deliver();
+        }
         // Apart from the thread's own: a long command has others use that meanwhile.
         let server = self.long.server.take().unwrap_or_else(|| Arc::clone(&self.server));
         let run = self.run_requests(&server);
@@ -272,6 +280,8 @@ impl IoThread {
             // CLIENT KILL earlier in this batch counts.
             let may_run = |conn: &&mut Conn| conn.may_run() && !conn.info().killed.load(Relaxed);
             let Some(conn) = self.conns.get_mut(request.conn).filter(may_run) else { continue };
+            conn.output.take_buffer(&mut self.spare);
+            engine.write_pushes(&mut conn.session, &mut conn.output.reply);
             if request.prepared.yields() && conn.session.runs_now(&request.prepared) {
                 run += 1;
                 if self.run_long(server, &mut world, at - 1, &stopwatch) {
@@ -281,7 +291,6 @@ impl IoThread {
                 return run;
             }
             last = at - 1;
-            conn.output.take_buffer(&mut self.spare);
             let (bytes, session, reply) = conn.parts(request.start, request.len);
             let mut turn = Turn {
                 thread: self.index,
@@ -316,8 +325,7 @@ impl IoThread {
             conn.executed(request.end());
             if conn.output.is_much() {
                 row.stop();
-                let index = request.conn;
-                self.send_much(index, &mut world);
+                self.send_much(self.batch.requests[last].conn, &mut world);
             }
         }
         self.end_row(&stopwatch, last);

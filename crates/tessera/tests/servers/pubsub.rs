@@ -227,3 +227,18 @@ fn clients_of_a_replica_hear_of_replicated_writes_and_of_a_full_synchronisation(
     replica.say(&format!("REPLICAOF 127.0.0.1 {}", another.port));
     assert_eq!(reader.answer().expect("a message").array()[1], Answer::Null, "all keys are void");
 }
+
+#[test]
+fn a_client_gets_its_own_pushes_before_its_next_reply() {
+    use std::io::{Read as _, Write as _};
+    let (_dir, server) = start(&[]);
+    let mut socket = std::net::TcpStream::connect(("127.0.0.1", server.port)).expect("it listens");
+    let pipeline = "HELLO 3\nCLIENT TRACKING ON\nGET k\nSET k 1\nPING first\nCLIENT TRACKING OFF\n\
+                    SUBSCRIBE c\nPUBLISH c m\nEVAL return(7) 0\nQUIT\n";
+    socket.write_all(pipeline.as_bytes()).expect("it reads");
+    let mut replies = String::new();
+    socket.read_to_string(&mut replies).expect("it ends the connection");
+    let replies = replies.replace("\r\n", "|");
+    assert!(replies.contains("|+OK|>2|$10|invalidate|*1|$1|k|$5|first|"), "{replies}");
+    assert!(replies.ends_with("|:1|>3|$7|message|$1|c|$1|m|:7|+OK|"), "{replies}");
+}

@@ -4,6 +4,7 @@ use crate::arguments::integer;
 use crate::tracking::{Choice, Mode};
 use crate::{Args, Cx, Db, Done, Fail};
 use std::collections::BTreeSet;
+use std::ops::Bound::{Included, Unbounded};
 use std::sync::atomic::Ordering::Relaxed;
 
 const SWITCHED_BCAST: &str = "ERR You can't switch BCAST mode on/off before disabling tracking for this client, \
@@ -83,23 +84,22 @@ impl<'a> Options<'a> {
     /// A key must have one of the client's prefixes at the most.
     fn check_prefixes(&self, old: Option<&BTreeSet<Box<[u8]>>>) -> Done {
         let shown = |text: &[u8]| String::from_utf8_lossy(text).into_owned();
-        let overlap = |a: &[u8], b: &[u8]| a.starts_with(b) || b.starts_with(a);
-        for (at, &prefix) in self.prefixes.iter().enumerate() {
-            if let Some(other) = old.into_iter().flatten().find(|other| overlap(other, prefix)) {
-                return Err(Fail::text(format!(
-                    "ERR Prefix '{}' overlaps with an existing prefix '{}'. Prefixes for a single client must not overlap.",
-                    shown(prefix),
-                    shown(other)
-                )));
+        let refuse = |prefix: &[u8], which: &str, other: &[u8]| {
+            Err(Fail::text(format!(
+                "ERR Prefix '{}' overlaps with {which} prefix '{}'. Prefixes for a single client must not overlap.",
+                shown(prefix),
+                shown(other)
+            )))
+        };
+        let mut earlier = BTreeSet::new();
+        for &prefix in &self.prefixes {
+            if let Some(other) = old.and_then(|old| overlapping(old, prefix)) {
+                return refuse(prefix, "an existing", other);
             }
-            if let Some(other) = self.prefixes[at + 1..].iter().find(|other| overlap(other, prefix))
-            {
-                return Err(Fail::text(format!(
-                    "ERR Prefix '{}' overlaps with another provided prefix '{}'. Prefixes for a single client must not overlap.",
-                    shown(prefix),
-                    shown(other)
-                )));
+            if let Some(other) = overlapping(&earlier, prefix) {
+                return refuse(other, "another provided", prefix);
             }
+            earlier.insert(prefix.into());
         }
         Ok(())
     }
@@ -117,6 +117,15 @@ impl<'a> Options<'a> {
         let (redirect, noloop) = (self.redirect, self.noloop);
         Mode { redirect, choice, noloop, prefixes, caching: false }
     }
+}
+
+/// One of `prefixes` that begins with `prefix`, or that `prefix` begins with. They do not overlap
+/// each other, so only its two neighbours can.
+fn overlapping<'p>(prefixes: &'p BTreeSet<Box<[u8]>>, prefix: &[u8]) -> Option<&'p [u8]> {
+    let below = prefixes.range::<[u8], _>((Unbounded, Included(prefix))).next_back();
+    let above = prefixes.range::<[u8], _>((Included(prefix), Unbounded)).next();
+    let below = below.filter(|below| prefix.starts_with(below));
+    below.or(above.filter(|above| above.starts_with(prefix))).map(|other| &**other)
 }
 
 pub(super) fn tracking(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {

@@ -104,6 +104,8 @@ struct Options<'a> {
     unsorted: bool,
     get: Vec<Pattern<'a>>,
     store: Option<&'a [u8]>,
+    /// The client may cache the reply, which depends on the keys that BY and GET name.
+    is_tracked: bool,
 }
 
 fn options<'a>(cx: &Cx<'_>, args: Args<'a>, may_store: bool) -> Result<Options<'a>, Fail> {
@@ -115,6 +117,7 @@ fn options<'a>(cx: &Cx<'_>, args: Args<'a>, may_store: bool) -> Result<Options<'
         unsorted: false,
         get: Vec::new(),
         store: None,
+        is_tracked: !may_store && cx.session.tracks_reads(),
     };
     let mut at = 2;
     while at < args.len() {
@@ -197,16 +200,31 @@ fn sort_ro(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 
 fn sort_and_answer(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, may_store: bool) -> Done {
     let mut options = options(cx, args, may_store)?;
-    let rows = rows(db, args, &mut options)?;
+    let rows = rows(db, cx, args, &mut options)?;
     match options.store {
         Some(key) => store(db, cx, key, &rows, &options.get),
         None => answer(db, cx, &rows, &options.get),
     }
+    if options.is_tracked {
+        options.get.iter().for_each(|pattern| track(db, cx, &rows, pattern));
+    }
     Ok(())
 }
 
+/// Tracks the keys that a pattern has named.
+fn track(db: &mut Db<'_, '_>, cx: &Cx<'_>, rows: &[Row], pattern: &Pattern<'_>) {
+    for key in rows.iter().filter_map(|row| pattern.key_of(&row.element)) {
+        cx.engine.note_read(db, db.place(&key), cx.session.info.id, false);
+    }
+}
+
 /// The elements that are asked for, in order.
-fn rows(db: &mut Db<'_, '_>, args: Args<'_>, options: &mut Options<'_>) -> Result<Vec<Row>, Fail> {
+fn rows(
+    db: &mut Db<'_, '_>,
+    cx: &Cx<'_>,
+    args: Args<'_>,
+    options: &mut Options<'_>,
+) -> Result<Vec<Row>, Fail> {
     let is_in_script = db.is_in_script();
     let Some(found) = db.read(db.place(args.at(1))) else { return Ok(Vec::new()) };
     let entry = found.entry();
@@ -233,6 +251,9 @@ fn rows(db: &mut Db<'_, '_>, args: Args<'_>, options: &mut Options<'_>) -> Resul
             rows.sort_unstable_by(|a, b| a.element.cmp(&b.element));
         }
         order::weigh(db, &mut rows, options.by.as_ref(), sorting)?;
+        if let Some(by) = options.by.as_ref().filter(|_| options.is_tracked) {
+            track(db, cx, &rows, by);
+        }
         order::sort(&mut rows, wanted.clone(), sorting, options.by.is_some());
     }
     rows.truncate(wanted.end);

@@ -106,6 +106,9 @@ fn swapdb(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     };
     let now = db.now;
     db.exclusive().swap(a, b, now);
+    if a != b {
+        cx.engine.tell_flushed(db.exclusive());
+    }
     cx.changed(1);
     cx.reply.ok();
     Ok(())

@@ -68,6 +68,11 @@ impl<'a> Pattern<'a> {
         }
     }
 
+    /// The key that it names with this element.
+    pub(super) fn key_of(&self, element: &[u8]) -> Option<Vec<u8>> {
+        self.key.as_ref().map(|Around { before, behind, .. }| [before, element, behind].concat())
+    }
+
     /// Shows the value that it stands for with this element; `None`: there is no such value. If the
     /// outcome is stored (`is_stored`), a field that has expired is removed first: replicas, which
     /// run the command too, would still see it.
@@ -81,8 +86,9 @@ impl<'a> Pattern<'a> {
         if self.is_element() {
             return show(Some(element));
         }
-        let Some(Around { before, behind, field }) = &self.key else { return show(None) };
-        let key = [before, element, behind].concat();
+        let (Some(Around { field, .. }), Some(key)) = (&self.key, self.key_of(element)) else {
+            return show(None);
+        };
         let as_of = db.field_time();
         let place = db.place(&key);
         if is_stored && let Some(field) = *field {
