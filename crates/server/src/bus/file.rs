@@ -99,8 +99,8 @@ impl NodesFile {
         self.journal.as_mut().ok_or(ErrorKind::NotFound)?.write(text)
     }
 
-    /// Replaces the content: a new file is written and renamed over the old one. `durable`: return
-    /// only when file and directory are on disk.
+    /// Replaces the content: a new file is written, synced and renamed over the old one.
+    /// `durable`: return only when the rename is on disk too.
     ///
     /// # Errors
     /// If the content may not be the one that counts at the next start. The file is always whole.
@@ -112,9 +112,8 @@ impl NodesFile {
         let write = || -> std::io::Result<()> {
             let mut file = File::create(&temporary)?;
             file.write_all(text.as_bytes())?;
-            if durable {
-                file.sync_all()?;
-            }
+            // A power failure may keep the rename and lose a content that was not synced.
+            file.sync_all()?;
             std::fs::rename(&temporary, &self.path)?;
             if durable {
                 self.sync_directory()?;
