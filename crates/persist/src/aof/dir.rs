@@ -318,6 +318,16 @@ impl<D: Disk> AofDir<D> {
         Ok(files)
     }
 
+    /// Whether every file is there that would be loaded.
+    pub(super) fn has_all_files(&self) -> Result<bool, Fault> {
+        for file in self.manifest.live() {
+            if self.len(&self.names.within(&file.name))?.is_none() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// Bytes of a file, if it is there.
     pub(super) fn len(&self, name: &str) -> Result<Option<u64>, Fault> {
         match self.disk.len(name) {

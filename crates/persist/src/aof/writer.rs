@@ -224,6 +224,11 @@ impl<D: Disk> AofWriter<D> {
         self.durable
     }
 
+    /// Whether files that the manifest names are gone. Only a rewrite mends that.
+    pub fn has_lost_files(&self) -> bool {
+        matches!(self.dir.has_all_files(), Ok(false))
+    }
+
     /// Whether a base is needed before anything is durable.
     pub fn is_without_base(&self) -> bool {
         self.stage == Stage::WithoutBase
@@ -262,7 +267,8 @@ impl<D: Disk> AofWriter<D> {
 
     /// A rewrite begins with a snapshot of this moment, which is where the writer stands: the
     /// increment is closed, and another one takes its place in a new manifest. Without a base
-    /// before, the increment begins again at this moment, which may be ahead of the writer.
+    /// before, the increment begins again at this moment, which may be ahead of the writer. So it
+    /// does if somebody has removed files that the manifest names.
     ///
     /// # Errors
     /// [`Fault`]; the increment stays in use.
@@ -270,7 +276,7 @@ impl<D: Disk> AofWriter<D> {
     /// # Panics
     /// If there is a base, and `start` is not at [`AofWriter::written`].
     pub fn rotate(&mut self, start: HistoryMark) -> Result<(), Fault> {
-        if self.stage == Stage::WithoutBase {
+        if self.stage == Stage::WithoutBase || !self.dir.has_all_files()? {
             let mut renames = self.marks_ahead();
             renames.retain(|(at, _)| *at > start.offset);
             self.start_over(start);

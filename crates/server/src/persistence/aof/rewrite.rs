@@ -56,6 +56,8 @@ struct Running {
     /// It began behind a snapshot that was under way, and has not come to its turn.
     is_scheduled: bool,
     cancelled: Arc<AtomicBool>,
+    /// Why it was cancelled, if a fault is the reason.
+    fault: Option<String>,
 }
 
 impl Rewrites {
@@ -72,7 +74,7 @@ impl Rewrites {
         let cancelled = Arc::new(AtomicBool::new(false));
         let since = time::monotonic();
         let flag = Arc::clone(&cancelled);
-        state.running = Some(Running { since, is_scheduled, cancelled: flag });
+        state.running = Some(Running { since, is_scheduled, cancelled: flag, fault: None });
         drop(state);
         let owner = BaseFile::of(server, Arc::clone(&cancelled));
         server.snapshots.request_file(Box::new(owner), cancelled);
@@ -114,6 +116,14 @@ impl Rewrites {
         let Some(running) = &state.running else { return false };
         running.cancelled.store(true, Relaxed);
         true
+    }
+
+    /// Gives up the rewrite under way, which counts as a failure.
+    pub(super) fn fail(&self, fault: String) {
+        if let Some(running) = &mut self.state.lock().running {
+            running.fault = Some(fault);
+            running.cancelled.store(true, Relaxed);
+        }
     }
 
     /// The rewrite's turn has come.
@@ -168,7 +178,8 @@ impl Rewrites {
     pub(super) fn end(&self, server: &Arc<Server>, size: std::result::Result<u64, String>) {
         let mut state = self.state.lock();
         let Some(running) = state.running.take() else { return };
-        let is_cancelled = running.cancelled.load(Relaxed);
+        let is_cancelled = running.cancelled.load(Relaxed) && running.fault.is_none();
+        let size = running.fault.map_or(size, Err);
         state.took = Some(time::monotonic().since(running.since) / 1000);
         match &size {
             Ok(size) => {

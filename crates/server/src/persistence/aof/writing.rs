@@ -233,7 +233,7 @@ impl Writing {
                     file.writer.start_over(mark);
                 } else if let Err(fault) = file.writer.rotate(mark) {
                     file.expects_base = false;
-                    self.server.persistence.aof.rewrites.cancel();
+                    self.server.persistence.aof.rewrites.fail(fault.to_string());
                     return Err(fault);
                 }
                 Ok(())
@@ -326,6 +326,10 @@ impl Writing {
         match &installed {
             Ok(()) => rewrites.end(&server, Ok(file.writer.total_size())),
             Err(fault) => rewrites.end(&server, Err(fault.to_string())),
+        }
+        if file.writer.has_lost_files() && !file.writer.is_without_base() {
+            // They were removed during the rewrite, so nothing that is written is kept.
+            rewrites.ask(&server);
         }
         installed
     }
