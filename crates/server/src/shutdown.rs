@@ -4,6 +4,9 @@
 //! role over to one of them if that is wanted. Then it brings the data to disk, as the
 //! configuration or the request wants it. If that fails, the server goes on, unless FORCE says
 //! otherwise. Everything up to the last step can be ended by SHUTDOWN ABORT.
+//!
+//! SHUTDOWN NOSAVE does not wait for a slow script, and does not end it either. The script keeps
+//! its locks until the process is gone. So no client, replica or file gets a part of its writes.
 
 use crate::bus::ClusterHandle;
 use crate::handover::Handover;
@@ -18,11 +21,14 @@ use tessera_config::special::ShutdownOptions;
 use tessera_engine::{ClientInfo, Level, Mode, Promise, ShutdownMode};
 use tessera_resp::Value;
 use tessera_slot::{Millis, Offset};
+use tessera_store::Patience;
 
 /// How often it is looked whether the replicas have everything.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 /// How long the disk may take for the rest of the append-only file.
 const DISK_PATIENCE: Duration = Duration::from_secs(60);
+/// How long SHUTDOWN NOSAVE waits for slow scripts, in milliseconds.
+const SCRIPT_TIMEOUT: u64 = 200;
 /// The error that a client gets when its SHUTDOWN fails.
 const REFUSED: &str = "ERR Errors trying to SHUTDOWN. Check logs.";
 
@@ -49,12 +55,13 @@ struct State {
 }
 
 impl Stop {
-    /// Asks the server to stop. A second request, too, may say that nothing is to be waited for.
+    /// Asks the server to stop. A second request may still ask not to wait, or not to save.
     pub(crate) fn ask(&self, mode: ShutdownMode, client: Option<&Arc<ClientInfo>>) {
         let mut state = self.state.lock();
         state.clients.extend(client.cloned());
         match &mut state.request {
             Some(request) => {
+                request.save = mode.save.filter(|&save| !save).or(request.save);
                 request.now |= mode.now;
                 request.force |= mode.force;
                 request.failover |= mode.failover;
@@ -138,19 +145,43 @@ impl Stop {
     }
 }
 
-/// Does what is to be done before the server ends. False: it goes on.
-pub(crate) fn prepare(server: &Arc<Server>) -> bool {
+/// How the server ends.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Ending {
+    /// Every command has ended, and the threads can be joined.
+    Orderly,
+    /// A script still runs. Nothing may wait for the global lock, or for a thread.
+    DuringScript,
+}
+
+/// Waits until somebody has asked the server to stop, and all is ready for that.
+pub(crate) fn await_end(server: &Arc<Server>) -> Ending {
+    loop {
+        server.stop.wait();
+        if let Some(ending) = prepare(server) {
+            return ending;
+        }
+    }
+}
+
+/// Does what is to be done before the server ends. `None`: it goes on.
+fn prepare(server: &Arc<Server>) -> Option<Ending> {
     tracing::warn!("User requested shutdown...");
     let engine = &server.engine;
-    if server.stop.current().is_some_and(|request| request.failover) && server.cluster.is_none() {
+    let is_busy = engine.slow_script_since().is_some();
+    let hands_over =
+        |request: ShutdownMode| request.failover && !(is_busy && request.save == Some(false));
+    if server.stop.current().is_some_and(hands_over) && server.cluster.is_none() {
         Handover::to_any(server);
     }
     engine.set_mode(Mode::WRITES_PAUSED, true);
-    // Whoever was in the middle of a write is through when the world has been alone.
-    drop(engine.keyspace.enter_exclusive());
-    if await_replicas(server) && leave_cluster(server) && bring_to_disk(server) {
+    if let Some(ending) = await_commands(server)
+        && await_replicas(server, ending)
+        && leave_cluster(server, ending)
+        && bring_to_disk(server, ending)
+    {
         server.stop.set_over();
-        return true;
+        return Some(ending);
     }
     let mut state = server.stop.state.lock();
     let is_paused = state.is_paused;
@@ -167,12 +198,28 @@ pub(crate) fn prepare(server: &Arc<Server>) -> bool {
     for client in clients {
         server.complete(&client, Value::Error(REFUSED.to_owned()));
     }
-    false
+    None
+}
+
+/// Waits for the commands that are under way. `None`: the shutdown was taken back.
+fn await_commands(server: &Server) -> Option<Ending> {
+    let (engine, since) = (&server.engine, time::monotonic());
+    while engine.keyspace.enter_exclusive_within(&Patience::for_turn()).is_err() {
+        if server.stop.current()?.save == Some(false)
+            && time::monotonic().since(since) >= SCRIPT_TIMEOUT
+            && engine.slow_script_since().is_some()
+        {
+            tracing::warn!("A script is still running. None of its writes will be kept.");
+            return Some(Ending::DuringScript);
+        }
+        std::thread::sleep(LOOK_EVERY);
+    }
+    Some(Ending::Orderly)
 }
 
 /// Lets the replicas have what was written, for at most `shutdown-timeout` seconds. False: the
 /// shutdown was taken back.
-fn await_replicas(server: &Server) -> bool {
+fn await_replicas(server: &Server, ending: Ending) -> bool {
     let engine = &server.engine;
     let online = || server.replicas.all().iter().filter(|replica| replica.online).count();
     if online() == 0 || engine.mode().any(Mode::REPLICA) {
@@ -184,11 +231,11 @@ fn await_replicas(server: &Server) -> bool {
     let mut is_told = false;
     loop {
         let Some(request) = server.stop.current() else { return false };
-        let world = engine.keyspace.enter_exclusive();
+        let world = (ending == Ending::Orderly).then(|| engine.keyspace.enter_exclusive());
         let replicas = online();
         let promise = Promise { level: Level::Received, replicas, offset };
         // A question would be part of the history, which a replica goes on with after the restart.
-        let acknowledged = match request.now {
+        let acknowledged = match request.now || world.is_none() {
             true => server.replicas.reached(promise),
             false => server.acknowledged(promise),
         };
@@ -209,12 +256,12 @@ fn await_replicas(server: &Server) -> bool {
 
 /// Hands this node's slots over, if the request wants that. False: the node serves slots, and is
 /// not to end then.
-fn leave_cluster(server: &Server) -> bool {
+fn leave_cluster(server: &Server, ending: Ending) -> bool {
     let Some(request) = server.stop.current() else { return false };
     let Some(cluster) = server.cluster.as_ref().filter(|cluster| cluster.serves_slots()) else {
         return true;
     };
-    if request.failover && !hand_slots_over(server, cluster) {
+    if request.failover && (ending != Ending::Orderly || !hand_slots_over(server, cluster)) {
         tracing::warn!("No replica has taken over: the others elect one when this node is gone.");
     }
     if !request.safe || !cluster.serves_slots() {
@@ -278,7 +325,7 @@ fn warn_of_lagging(server: &Server, offset: Offset) {
 
 /// Writes the last snapshot, if the request or the configuration wants one. False: it cannot be
 /// written, and the server is not to end without it.
-fn bring_to_disk(server: &Arc<Server>) -> bool {
+fn bring_to_disk(server: &Arc<Server>, ending: Ending) -> bool {
     let Some(request) = server.stop.current() else { return false };
     if server.follow.is_incomplete() {
         tracing::warn!(
@@ -303,7 +350,7 @@ fn bring_to_disk(server: &Arc<Server>) -> bool {
     let saves = &server.persistence.saves;
     let has_rules = !server.engine.config().persistence.save.0.is_empty();
     if !request.save.unwrap_or(has_rules) {
-        if saves.cancel() {
+        if saves.cancel() && ending == Ending::Orderly {
             tracing::warn!("A snapshot is being written. It is given up.");
             saves.wait();
         }

@@ -144,14 +144,11 @@ fn start(name: CalledAs, args: &[Vec<u8>]) -> Result<()> {
     }
     supervisor.tell_ready();
 
-    loop {
-        server.stop.wait();
-        if crate::shutdown::prepare(&server) {
-            break;
-        }
-    }
+    let ending = crate::shutdown::await_end(&server);
     supervisor.tell_end();
-    stop(&server, &quit, threads);
+    if ending == crate::shutdown::Ending::Orderly {
+        stop(&server, &quit, threads);
+    }
     drop(pid_file);
     tracing::info!("{} is now ready to exit, bye bye...", name.server());
     Ok(())

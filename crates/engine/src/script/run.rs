@@ -338,7 +338,12 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         if let Err(text) = self.check((command, index), args) {
             return self.refuse(Some(index), text);
         }
-        self.has_written |= command.flags.has(Flags::WRITE);
+        if command.flags.has(Flags::WRITE) && !self.has_written {
+            if let Some(slow) = self.slow.as_ref().filter(|slow| !slow.may_write()) {
+                return Err(Refusal::End(slow.last_words()));
+            }
+            self.has_written = true;
+        }
         self.place_keys(command, args)?;
         self.db.index = self.cx.session.db;
         if Reach::known(self.about.reach) != Reach::Declared || self.undo.is_some() {
@@ -543,12 +548,13 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
                 begun: self.others_ran,
                 is_function: self.about.is_function,
                 is_from_primary: self.cx.session.is_primary,
+                has_written: self.has_written,
                 thread: self.db.thread,
             }));
             engine.scripts.slow.add(Arc::clone(&slow));
             slow
         });
-        slow.update(&mut self.db.locks, self.has_written);
+        slow.update(&mut self.db.locks);
         if engine.scripts.reaching.is_mine() {
             slow.note_turn();
         }
@@ -676,11 +682,7 @@ impl Caller for Run<'_, '_, '_, '_> {
         }
         self.cx.let_others_run();
         self.others_ran = self.cx.engine.host().clock_us();
-        match slow.is_killed() {
-            true if slow.is_function => Control::Kill("Script killed by user with FUNCTION KILL."),
-            true => Control::Kill("Script killed by user with SCRIPT KILL."),
-            false => Control::Continue,
-        }
+        if slow.is_killed() { Control::Kill(slow.last_words()) } else { Control::Continue }
     }
 
     fn log(&mut self, level: u8, text: &str) {

@@ -7,13 +7,17 @@ use crate::db::Locks;
 use crate::{Engine, Fail, Mode};
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering::Relaxed};
 use tessera_slot::Slot;
 use tessera_store::Busy;
 
 /// The bytes that large undo logs may copy for each microsecond that a slow script has run. Without
 /// this limit, repeated copies would take the threads' time from the script and from all clients.
 const COPY_RATE: usize = 128;
+
+const UNDECIDED: u8 = 0;
+const HAS_WRITTEN: u8 = 1;
+const KILLED: u8 = 2;
 
 /// A script that runs for long.
 #[derive(Debug)]
@@ -31,8 +35,8 @@ pub(crate) struct Slow {
     has_turn: AtomicBool,
     /// The bytes that undo logs were granted in order to pass it.
     granted: AtomicUsize,
-    has_written: AtomicBool,
-    is_killed: AtomicBool,
+    /// [`UNDECIDED`], until it writes or is killed. Only one of the two can happen.
+    fate: AtomicU8,
     /// It holds more than the slots of its keys.
     holds_all: AtomicBool,
     slots: Mutex<Vec<Slot>>,
@@ -52,12 +56,14 @@ pub(super) struct Description {
     pub(super) begun: u64,
     pub(super) is_function: bool,
     pub(super) is_from_primary: bool,
+    pub(super) has_written: bool,
     pub(super) thread: usize,
 }
 
 impl Slow {
     pub(super) fn new(of: Description) -> Slow {
-        let Description { name, command, begun, is_function, is_from_primary, thread } = of;
+        let Description { name, command, begun, is_function, is_from_primary, has_written, thread } =
+            of;
         Slow {
             name,
             command,
@@ -67,18 +73,35 @@ impl Slow {
             thread,
             has_turn: AtomicBool::new(false),
             granted: AtomicUsize::new(0),
-            has_written: AtomicBool::new(false),
-            is_killed: AtomicBool::new(false),
+            fate: AtomicU8::new(if has_written { HAS_WRITTEN } else { UNDECIDED }),
             holds_all: AtomicBool::new(false),
             slots: Mutex::default(),
         }
     }
 
-    /// Records the slots that the script holds now, and whether it has written.
-    pub(super) fn update(&self, locks: &mut Locks<'_, '_>, has_written: bool) {
+    /// Records the slots that the script holds now.
+    pub(super) fn update(&self, locks: &mut Locks<'_, '_>) {
         *self.slots.lock() = locks.slots();
         self.holds_all.store(matches!(locks, Locks::All(_)), Relaxed);
-        self.has_written.store(has_written, Relaxed);
+    }
+
+    /// Records that the script is about to write. False: it was killed, and must not.
+    pub(super) fn may_write(&self) -> bool {
+        self.decide(HAS_WRITTEN)
+    }
+
+    /// False if the script's fate is another one already.
+    fn decide(&self, fate: u8) -> bool {
+        let before = self.fate.compare_exchange(UNDECIDED, fate, Relaxed, Relaxed);
+        before.is_ok() || before == Err(fate)
+    }
+
+    /// The error of the script, once it is killed.
+    pub(super) fn last_words(&self) -> &'static str {
+        match self.is_function {
+            true => "Script killed by user with FUNCTION KILL.",
+            false => "Script killed by user with SCRIPT KILL.",
+        }
     }
 
     /// Records that the script has the turn. It keeps the turn to its end.
@@ -94,7 +117,7 @@ impl Slow {
     }
 
     pub(super) fn is_killed(&self) -> bool {
-        self.is_killed.load(Relaxed)
+        self.fate.load(Relaxed) == KILLED
     }
 
     fn holds(&self, what: Busy) -> bool {
@@ -134,11 +157,6 @@ impl SlowScripts {
         self.running.lock().iter().min_by_key(|script| script.begun).cloned()
     }
 
-    /// Ends all, whatever they have written: the server is about to end.
-    pub(crate) fn end_all(&self) {
-        self.running.lock().iter().for_each(|script| script.is_killed.store(true, Relaxed));
-    }
-
     /// SCRIPT KILL, or FUNCTION KILL (`function`).
     ///
     /// # Errors
@@ -147,7 +165,7 @@ impl SlowScripts {
         let running = self.running.lock();
         let same = running.iter().filter(|script| script.is_function == function);
         // One that was ended may have to wait for another, which its thread has begun since.
-        let order = |script: &&Arc<Slow>| (script.is_killed.load(Relaxed), script.begun);
+        let order = |script: &&Arc<Slow>| (script.is_killed(), script.begun);
         let Some(script) = same.min_by_key(order).or(running.first()) else {
             return Err(Fail::text("NOTBUSY No scripts in execution right now."));
         };
@@ -157,18 +175,15 @@ impl SlowScripts {
                  replication and cannot be killed.",
             ));
         }
-        if script.has_written.load(Relaxed) {
+        let is_meant = script.is_function == function;
+        if script.fate.load(Relaxed) == HAS_WRITTEN || is_meant && !script.decide(KILLED) {
             return Err(Fail::text(
                 "UNKILLABLE Sorry the script already executed write commands against the dataset. \
                  You can either wait the script termination or kill the server in a hard way using \
                  the SHUTDOWN NOSAVE command.",
             ));
         }
-        if script.is_function != function {
-            return Err(script.error());
-        }
-        script.is_killed.store(true, Relaxed);
-        Ok(())
+        if is_meant { Ok(()) } else { Err(script.error()) }
     }
 }
 

@@ -49,10 +49,6 @@ fn shutdown(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         }
         return cx.defer(Task::Warn("Shutdown manually aborted."));
     }
-    if mode.save == Some(false) {
-        // Nothing that they have written will be there.
-        cx.engine.scripts.slow.end_all();
-    }
     cx.engine.host().shutdown(&cx.session.info, mode)?;
     // The answer is that the connection closes, or why the server goes on.
     cx.outcome = Outcome::Wait(Park::Elsewhere);
