@@ -244,6 +244,19 @@ impl Log {
         self.shared.inner.lock().limit
     }
 
+    /// Says whether this node is a replica, or has had one lately. Otherwise only a part of a large
+    /// backlog is kept.
+    pub fn set_replicated(&self, is_replicated: bool) {
+        self.shared.inner.lock().is_replicated = is_replicated;
+    }
+
+    /// Bytes of memory that the history takes beyond the backlog. Without replication that is all.
+    pub fn bytes_beyond_backlog(&self) -> u64 {
+        let inner = self.shared.inner.lock();
+        let backlog = if inner.is_replicated { inner.limit } else { 0 };
+        (inner.allocated + self.shared.dropped.load(Ordering::Relaxed)).saturating_sub(backlog)
+    }
+
     /// Changes how many bytes are kept; surplus ones are freed at once.
     pub fn set_backlog_limit(&self, bytes: u64) {
         self.shared.change(|inner| {

@@ -14,6 +14,9 @@ pub(crate) const CHUNK: usize = 64 * 1024;
 /// Size of a chunk where little is to be kept: as much as whole chunks allow.
 const SMALL_CHUNK: usize = 16 * 1024;
 
+/// The most bytes that a node without replicas keeps for them. After a restart they come back soon.
+const BACKLOG_WITHOUT_REPLICAS: u64 = 10 << 20;
+
 /// A reader's position; shared with the reader, which moves it without the mutex.
 pub(crate) type Position = Arc<AtomicU64>;
 
@@ -29,6 +32,8 @@ pub(crate) struct Inner {
     pub(crate) end: u64,
     /// Bytes to keep for replicas that come back.
     pub(crate) limit: u64,
+    /// Whether this node is a replica, or has had one lately.
+    pub(crate) is_replicated: bool,
     /// Bytes allocated for chunks.
     pub(crate) allocated: u64,
     /// Oldest first, each ending where the next one starts; the last one is the writer's.
@@ -48,6 +53,7 @@ impl Inner {
             select_next: true,
             end: 0,
             limit,
+            is_replicated: false,
             allocated: 0,
             chunks: VecDeque::new(),
             tail: None,
@@ -131,7 +137,8 @@ impl Inner {
     /// The oldest offset that the backlog or a reader needs.
     fn needed_from(&self) -> u64 {
         let readers = self.readers.iter().map(|at| at.load(Ordering::Acquire));
-        readers.fold(self.end.saturating_sub(self.limit), u64::min)
+        let most = if self.is_replicated { u64::MAX } else { BACKLOG_WITHOUT_REPLICAS };
+        readers.fold(self.end.saturating_sub(self.limit.min(most)), u64::min)
     }
 
     /// Takes the oldest chunk, if it ends at `offset` or before. The writer's chunk stays.

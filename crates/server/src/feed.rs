@@ -510,6 +510,7 @@ fn become_replica(server: &Server, conn: &mut Conn, thread: usize) {
     if conn.info().kind() != ClientKind::Replica {
         conn.info().set_kind(ClientKind::Replica);
         server.note_feeder(thread, true);
+        server.engine.log.set_replicated(true);
     }
 }
 

@@ -306,16 +306,25 @@ impl Server {
     }
 
     /// Frees the history of a primary which has had no replica for `ttl` milliseconds; 0: never.
+    /// If the append-only file still reads it, its backlog only stops counting for `maxmemory`.
     fn expire_history(&self, ttl: u64, now: Millis) {
-        let is_unread = || {
-            let log = &self.engine.log;
+        let log = &self.engine.log;
+        let is_alone = || {
             let is_primary = !self.engine.mode().any(Mode::REPLICA);
-            is_primary && log.is_active() && log.reader_count() == 0
+            is_primary && log.is_active() && self.replicas.count() == 0
         };
+        let is_unread = || is_alone() && log.reader_count() == 0;
         let mut since = self.unread_since.lock();
-        if ttl == 0 || !is_unread() {
+        if ttl == 0 || !is_alone() {
             *since = None;
+            if self.replicas.count() > 0 || self.engine.mode().any(Mode::REPLICA) {
+                log.set_replicated(true);
+            }
         } else if now.since(*since.get_or_insert(now)) >= ttl {
+            log.set_replicated(false);
+            if !is_unread() {
+                return;
+            }
             // Where a command runs for long, the next second will do.
             let patience = Patience::none();
             let Ok(world) = self.engine.keyspace.enter_exclusive_within(&patience) else { return };

@@ -227,11 +227,11 @@ impl Engine {
         }
     }
 
-    /// Bytes that `maxmemory` does not count: what the log keeps beyond the backlog for replicas
-    /// that are behind, what waits for the targets of slot migrations, and large values that were
-    /// deleted, and are kept for a snapshot.
+    /// Bytes that `maxmemory` does not count: what the log keeps for the append-only file and for
+    /// replicas that are behind, what waits for the targets of slot migrations, and large values
+    /// that were deleted, and are kept for a snapshot.
     pub(crate) fn uncounted_memory(&self) -> u64 {
-        let behind = self.log.bytes().saturating_sub(self.log.backlog_limit());
+        let behind = self.log.bytes_beyond_backlog();
         let exported = self.slot_migrations.export_buffers.load(Relaxed);
         behind + exported + self.keyspace.kept_for_snapshot()
     }
