@@ -336,6 +336,12 @@ impl SlotSource {
         )
     }
 
+    /// Whether the target has been told that it has everything. Keys may still expire or be evicted
+    /// after that. The target is not told: it expires them itself, and may keep the others.
+    pub fn is_drained(&self) -> bool {
+        !matches!(self.stage, Stage::Sending | Stage::Replicating | Stage::Draining(_))
+    }
+
     /// Whether writes are about to be held back, as soon as the target lacks little.
     pub fn is_catching_up(&self) -> bool {
         self.stage == Stage::Replicating && self.wants_pause.is_some()

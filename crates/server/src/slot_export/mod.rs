@@ -498,6 +498,9 @@ impl<'a> Export<'a> {
     fn send_writes(&mut self) -> Result<(), Over> {
         if self.source.is_sending() {
             self.read_history()?;
+            if self.source.is_drained() {
+                self.writes.clear();
+            }
             self.pass_on();
             let is_read = |end| self.history.as_ref().is_none_or(|(from, _)| from.offset() >= end);
             if self.drains_to.is_some_and(is_read) && self.writes.is_empty() {

@@ -201,6 +201,8 @@ impl Node {
         if export.source.as_ref().is_some_and(SlotSource::is_sending) {
             if let Err(why) = export.read_history() {
                 self.tell(&mut export, SourceEvent::Failed(why), ctx);
+            } else if export.source.as_ref().is_some_and(SlotSource::is_drained) {
+                export.writes.clear();
             } else if export.pass_on() {
                 self.tell(&mut export, SourceEvent::Drained, ctx);
             }

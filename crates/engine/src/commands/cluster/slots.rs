@@ -8,7 +8,7 @@ use crate::unit::Unit;
 use crate::{Args, Cx, Db, Done, Fail};
 use std::cmp::Reverse;
 use tessera_slot::{SLOT_COUNT, Slot};
-use tessera_store::Flushed;
+use tessera_store::{Busy, Flushed};
 
 /// Keys that replicas are told to delete with one command.
 const KEYS_AT_ONCE: usize = 1000;
@@ -27,6 +27,10 @@ pub(super) fn flushslot(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) ->
         _ => return Err(Fail::Syntax),
     }
     let slot = slot(args.at(2))?;
+    if cx.engine.slot_migrations.held.has(slot) {
+        // The target would not hear of it any more.
+        return Err(Busy::slot(slot).into());
+    }
     let verb = deletion(cx.config.memory.lazyfree_lazy_user_flush);
     let (mut flushed, mut unit, mut count) = (Flushed::default(), Unit::default(), 0);
     let world = db.exclusive();
