@@ -22,7 +22,7 @@ mod version;
 pub use commands::{Strings, TranslateError, translate};
 pub use load::{
     Batch, BatchReader, Existing, Expired, LoadError, LoadOptions, Loaded, Notice, OWN_CHANGES,
-    Observer, Origin, Progress, Target, load,
+    Observer, Origin, Progress, Target, WRITER, load,
 };
 pub use snapshot::{EncodedBatch, EntryFormat, PreservedEntries, SnapshotEncoder};
 pub use value::{CollectionPayload, LargePayload, Payload, Refused, Thresholds, take_in};

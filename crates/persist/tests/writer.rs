@@ -328,18 +328,12 @@ fn what_cannot_be_opened_says_why() {
 fn leftovers_are_removed_and_nothing_else() {
     let disk = SimulatedDisk::new(1);
     drop(installed(&disk));
-    let leftovers = [
-        "appendonlydir/temp-appendonly.aof.incr",
-        "appendonlydir/temp-appendonly.aof.manifest",
-        "appendonlydir/temp-rewriteaof-bg-77.aof",
-        "temp-77.rdb",
-        "temp-rewriteaof-bg-77.aof",
-    ];
-    let others = ["appendonlydir/temp-other.txt", "dump.rdb", "temp-mine.aof"];
+    let leftovers =
+        ["appendonlydir/temp-appendonly.aof.incr", "appendonlydir/temp-appendonly.aof.manifest"];
+    let others = ["appendonlydir/temp-other.txt", "dump.rdb", "temp-77.rdb"];
     leftovers.iter().chain(&others).for_each(|name| disk.put(name, b"x"));
     let mut removed = open(&disk).remove_leftovers().unwrap();
     removed.sort();
-    assert_eq!(open(&disk).temporary_base(77), leftovers[4]);
     assert_eq!(removed, leftovers);
     assert!(others.iter().all(|name| disk.content(name).is_some()));
     assert_eq!(open(&disk).files().len(), 2);

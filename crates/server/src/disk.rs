@@ -1,6 +1,6 @@
 //! The file system as the [`Disk`] of data files.
 
-use rustix::fs::{Advice, fadvise};
+use rustix::fs::{Advice, FlockOperation, fadvise, flock};
 use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, Read, Result, Seek, SeekFrom, Write};
 use std::num::NonZero;
@@ -33,7 +33,7 @@ impl Disk for OsDisk {
         tessera_store::assert_unlocked("a data file");
         let mut options = OpenOptions::new();
         options.write(true).create(true).truncate(true);
-        options.open(self.path(name)).map(OsFile)
+        options.open(self.path(name)).inspect(mark_in_use).map(OsFile)
     }
 
     fn append(&self, name: &str) -> Result<OsFile> {
@@ -93,6 +93,12 @@ impl Disk for OsDisk {
         tessera_store::assert_unlocked("a directory");
         File::open(self.path(dir))?.sync_all()
     }
+}
+
+/// Keeps a server that starts in the same directory from removing a file, while that is open.
+pub(crate) fn mark_in_use(file: &File) {
+    // Some file systems have no locks.
+    let _ = flock(file, FlockOperation::NonBlockingLockExclusive);
 }
 
 /// An open file.

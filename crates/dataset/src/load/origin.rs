@@ -11,6 +11,9 @@ const VERSION_MAX: usize = 64;
 /// changed it by itself. Other servers pass over it.
 pub const OWN_CHANGES: &str = "tessera-own-changes";
 
+/// The auxiliary field with the version of the Tessera server that has written a file.
+pub const WRITER: &str = "tessera-ver";
+
 /// The auxiliary fields of a file. A field that is missing, or is not what it should be, is `None`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Origin {

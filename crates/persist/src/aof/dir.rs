@@ -86,14 +86,8 @@ impl Names {
     /// Whether a file of the directory is what an interrupted change has left.
     fn is_temporary(&self, file: &str) -> bool {
         let own = [format!("temp-{}.manifest", self.base), format!("temp-{}.incr", self.base)];
-        own.iter().any(|name| name == file) || is_temporary_base(file)
+        own.iter().any(|name| name == file)
     }
-}
-
-/// Whether this is a base that was not finished, or was not put in place.
-fn is_temporary_base(file: &str) -> bool {
-    let is_rewrite = file.starts_with("temp-rewriteaof-") && file.ends_with(".aof");
-    is_rewrite || (file.starts_with("temp-") && file.ends_with(".rdb"))
 }
 
 /// The result of installing a new manifest.
@@ -228,31 +222,24 @@ impl<D: Disk> AofDir<D> {
         Ok(start.starts_with(b"REDIS") || start.starts_with(b"VALKEY"))
     }
 
-    /// Removes what interrupted changes have left: temporary files of the append-only file in its
-    /// directory, and bases under their temporary names in the data directory. Gives their names.
+    /// Removes the temporary files that interrupted changes have left in the append-only file's own
+    /// directory. Gives their names.
     ///
     /// Nobody may be writing such a file.
     ///
     /// # Errors
     /// [`Fault`]; what is left is removed by the next call.
     pub fn remove_leftovers(&mut self) -> Result<Vec<String>, Fault> {
-        let mut found: Vec<String> = self
+        let found: Vec<String> = self
             .list()?
             .iter()
             .filter(|file| self.names.is_temporary(file))
             .map(|file| self.names.within(file))
             .collect();
-        let others = self.disk.list("").map_err(fault(Action::List, ""))?;
-        found.extend(others.into_iter().filter(|file| is_temporary_base(file)));
         for name in &found {
             self.remove(name)?;
         }
         Ok(found)
-    }
-
-    /// A name for a base that is being written, in the data directory.
-    pub fn temporary_base(&self, number: u32) -> String {
-        format!("temp-rewriteaof-bg-{number}.aof")
     }
 
     /// Makes a base all that there is, while nobody writes an append-only file: it was written and

@@ -6,6 +6,7 @@
 use super::aof::directory;
 use super::fill::{Into, Watch, fill};
 use super::replay::{Replayed, replay};
+use super::temporary::{note_removed, remove_leftovers};
 use crate::disk::OsDisk;
 use crate::server::{Server, random_id};
 use anyhow::{Context, Result};
@@ -34,6 +35,8 @@ pub(crate) fn load(server: &Arc<Server>, thread: usize) -> Result<()> {
     let engine = &server.engine;
     let config = engine.config();
     let wants_aof = config.persistence.appendonly;
+    let disk = OsDisk::at(&config.general.dir);
+    remove_leftovers(&disk, &config.persistence.dbfilename);
     let replayed = match wants_aof {
         true => replay(server, thread)
             .context("Fatal error loading the DB from the append only file")?,
@@ -42,7 +45,6 @@ pub(crate) fn load(server: &Arc<Server>, thread: usize) -> Result<()> {
     let writer = match replayed {
         Some(replayed) => Some(go_on(server, replayed)?),
         None => {
-            let disk = OsDisk::at(&config.general.dir);
             let name = &config.persistence.dbfilename;
             load_snapshot(server, &disk, name, thread).with_context(|| {
                 format!("Fatal error loading the DB from {}", disk.path(name).display())
@@ -55,7 +57,7 @@ pub(crate) fn load(server: &Arc<Server>, thread: usize) -> Result<()> {
         let is_new = writer.is_none();
         if is_new {
             // Before the first rewrite begins.
-            directory(&config)?.remove_leftovers()?;
+            directory(&config)?.remove_leftovers()?.iter().for_each(|name| note_removed(name));
         }
         let mut world = engine.keyspace.enter_exclusive();
         match writer {
@@ -183,7 +185,7 @@ fn go_on(server: &Arc<Server>, Replayed { mut dir, tail }: Replayed) -> Result<A
             drop(world);
         }
     }
-    dir.remove_leftovers()?;
+    dir.remove_leftovers()?.iter().for_each(|name| note_removed(name));
     let log = &server.engine.log;
     let now = HistoryMark { identity: log.identity(), offset: log.offset(), db: log.stream_db() };
     AofWriter::resume(dir, &tail, now).context("the append only file cannot be continued")

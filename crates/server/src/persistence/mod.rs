@@ -12,12 +12,14 @@ mod load;
 mod loading;
 mod replay;
 mod saves;
+mod temporary;
 
 pub(crate) use aof::{Aof, run as run_aof};
 pub(crate) use fill::{Into, Watch, fill};
 pub(crate) use load::{has_keys, load, reload, reload_snapshot};
 pub(crate) use loading::Loading;
 pub(crate) use saves::{NOT_WHOLE, Saved, Saves};
+pub(crate) use temporary::temporary_name;
 
 use crate::server::Server;
 use parking_lot::Mutex;

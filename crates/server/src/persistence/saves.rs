@@ -411,7 +411,7 @@ impl RdbFile {
 impl FileOwner for RdbFile {
     fn open(&mut self) -> Result<SnapshotFile> {
         tracing::info!("Background saving started");
-        let temporary = format!("temp-{}.rdb", std::process::id());
+        let temporary = super::temporary::snapshot_name();
         DataFile::create(self.disk.clone(), &temporary, self.in_portions).inspect_err(|error| {
             tracing::warn!(
                 "Failed opening the temp RDB file {temporary} (in server root dir {}) for saving: {error}",

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tessera_config::table::persistence::RdbSaveVersion::Auto;
 use tessera_dataset::{
-    EncodedBatch, EntryFormat, OWN_CHANGES, PreservedEntries, SnapshotEncoder, version_for,
+    EncodedBatch, EntryFormat, OWN_CHANGES, PreservedEntries, SnapshotEncoder, WRITER, version_for,
 };
 use tessera_engine::{Engine, Mode};
 use tessera_rdb::{Checksum, Compression, Version, Writer};
@@ -48,6 +48,7 @@ pub(super) fn begin_payload(
     let mut fields = vec![
         ("redis-ver", crate::server::REDIS_VERSION.to_owned()),
         ("redis-bits", "64".to_owned()),
+        (WRITER, crate::VERSION.to_owned()),
         ("ctime", (crate::time::unix().0 / 1000).to_string()),
         ("used-mem", used.to_string()),
     ];
@@ -174,10 +175,13 @@ impl Job {
     fn walk(&mut self, thread: usize, others_wait: &dyn Fn() -> bool, progress: &Progress) -> bool {
         let begun = begin_payload(&self.engine, self.version, &self.moment, &self.functions);
         let Some(mut writer) = begun else { return false };
-        if self.write_slot_sizes(thread, &mut writer).is_none() {
+        // The head goes out at once: it shows whose file this is.
+        let head = std::mem::take(writer.get_mut());
+        let head_len = head.len();
+        if !self.push(head, others_wait) || self.write_slot_sizes(thread, &mut writer).is_none() {
             return false;
         }
-        let (mut keys, mut bytes) = (0, writer.get_mut().len());
+        let (mut keys, mut bytes) = (0, head_len + writer.get_mut().len());
         let mut encoder = match self.sinks.iter().all(|sink| sink.is_for_commands()) {
             true => SnapshotEncoder::for_commands(self.preserved.format(), &mut self.snapshot),
             false => SnapshotEncoder::new(self.preserved.format()),

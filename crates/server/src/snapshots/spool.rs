@@ -63,9 +63,10 @@ impl Spool {
     /// As there.
     pub(crate) fn create_kept(dir: &Path) -> Result<Spool> {
         static NUMBER: AtomicU64 = AtomicU64::new(0);
-        let name = format!("temp-sync-{}-{}.rdb", std::process::id(), NUMBER.fetch_add(1, Relaxed));
-        let path = dir.join(name);
+        let ending = format!("sync-{}.rdb", NUMBER.fetch_add(1, Relaxed));
+        let path = dir.join(crate::persistence::temporary_name(&ending));
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
+        crate::disk::mark_in_use(&file);
         Ok(Spool { file, length: 0, kept: Some(KeptFile { path: Some(path) }) })
     }
 

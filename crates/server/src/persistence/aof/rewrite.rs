@@ -2,7 +2,7 @@
 
 use super::{Order, directory};
 use crate::disk::OsDisk;
-use crate::persistence::NOT_WHOLE;
+use crate::persistence::{NOT_WHOLE, temporary_name};
 use crate::server::Server;
 use crate::snapshots::{FileOwner, Moment, SnapshotFile};
 use crate::time;
@@ -264,7 +264,7 @@ impl BaseFile {
         let base = Base {
             server: Arc::downgrade(server),
             disk: OsDisk::at(&config.general.dir),
-            temporary: format!("temp-rewriteaof-bg-{}.aof", std::process::id()),
+            temporary: temporary_name("base.aof"),
             kind: if persistence.aof_use_rdb_preamble { BaseKind::Rdb } else { BaseKind::Aof },
             cancelled,
             has_begun: false,
