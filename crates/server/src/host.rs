@@ -59,7 +59,7 @@ pub(crate) fn follow(server: &Server, primary: Option<Primary>) {
                 aof.note_renamed(server, &mut world);
             }
         }
-        for mode in [Mode::REPLICA, Mode::READ_ONLY, Mode::STALE] {
+        for mode in [Mode::REPLICA, Mode::READ_ONLY] {
             engine.set_mode(mode, false);
         }
         drop(world);
@@ -84,7 +84,6 @@ pub(crate) fn follow(server: &Server, primary: Option<Primary>) {
     crate::logging::set_role(true);
     server.adjust_oom_score();
     server.follow.set(Some(primary));
-    server.note_stale();
 }
 
 impl EventSink for ServerHost {

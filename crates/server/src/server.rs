@@ -92,6 +92,7 @@ impl Server {
         cluster: Option<Arc<ClusterHandle>>,
         paths: Paths,
     ) -> Server {
+        follow.report_to(&engine);
         Server {
             io_threads: usize::from(engine.config().network.io_threads),
             engine,
@@ -282,12 +283,6 @@ impl Server {
             resets: stats.sum(|thread| &thread.resets),
         };
         self.sampler.sample(crate::time::monotonic(), totals);
-    }
-
-    /// Has commands know whether this node's data may be old, since it follows a primary without a
-    /// link to it.
-    pub(crate) fn note_stale(&self) {
-        self.follow.tell_stale(|is_stale| self.engine.set_mode(Mode::STALE, is_stale));
     }
 
     /// Once a second or so: who counts as a good replica, and the PING that keeps replicas' links

@@ -308,7 +308,6 @@ impl Control {
                 self.server.deferred.renew_certificates();
             }
         }
-        self.server.note_stale();
         if self.ping.poll(now) || self.is_unproven() {
             self.ping_replicas();
         }

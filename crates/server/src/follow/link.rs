@@ -407,6 +407,7 @@ impl Follower {
             });
             let is_streaming = state.status.as_ref().is_some_and(FollowStatus::is_up);
             state.has_other_data &= !is_streaming;
+            self.handle().note_stale(&state);
             drop(state);
             self.handle().gauges.set_streaming(is_streaming && !self.held_back);
             if is_new && let Some(cluster) = &self.server.cluster {

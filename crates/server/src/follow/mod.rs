@@ -14,8 +14,8 @@ mod load;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::net::{Shutdown, TcpStream};
-use std::sync::Arc;
-use tessera_engine::ClientInfo;
+use std::sync::{Arc, OnceLock};
+use tessera_engine::{ClientInfo, Engine, Mode};
 use tessera_replication::{LinkPhase, LinkStatus};
 use tessera_slot::{Millis, NodeId};
 
@@ -62,6 +62,9 @@ impl FollowStatus {
 #[derive(Default)]
 struct State {
     wanted: Option<Primary>,
+    /// Orders of clients that wait for them, oldest first, with the one that is being carried out:
+    /// [`Follow::order`].
+    orders: VecDeque<Order>,
     /// Raised whenever `wanted` changes.
     version: u64,
     /// The version that the thread has taken up: what was wanted before does not run any more.
@@ -86,6 +89,14 @@ struct State {
 }
 
 impl State {
+    /// Whom this node follows, from the moment in which a client has ordered it, and how it goes.
+    fn shown(&self) -> Option<(&Primary, Option<&FollowStatus>)> {
+        match self.orders.back() {
+            Some(order) if order.primary != self.wanted => Some((order.primary.as_ref()?, None)),
+            _ => Some((self.wanted.as_ref()?, self.status.as_ref())),
+        }
+    }
+
     fn is_link_usable(&self) -> bool {
         match (&self.wanted, &self.status) {
             (None, _) => true,
@@ -102,9 +113,8 @@ pub(crate) struct Follow {
     changed: Condvar,
     /// How far the stream is applied.
     pub(crate) gauges: gauge::Gauges,
-    /// Orders of clients that wait for them, oldest first, with the one that is being carried out:
-    /// [`Follow::order`].
-    orders: Mutex<VecDeque<Order>>,
+    /// The engine that is told when the data is stale.
+    engine: OnceLock<Arc<Engine>>,
     /// Held while an order is carried out.
     carrying_out: Mutex<()>,
 }
@@ -119,6 +129,20 @@ impl State {
 }
 
 impl Follow {
+    /// Keeps [`Mode::STALE`] of this engine in step with the link from now on.
+    pub(crate) fn report_to(&self, engine: &Arc<Engine>) {
+        self.engine.get_or_init(|| Arc::clone(engine));
+    }
+
+    /// Tells commands whether the data may be old. The state is still locked after its change, so
+    /// INFO never shows a link that commands do not know of yet.
+    fn note_stale(&self, state: &State) {
+        let is_up = |status: Option<&FollowStatus>| status.is_some_and(FollowStatus::is_up);
+        if let Some(engine) = self.engine.get() {
+            engine.set_mode(Mode::STALE, state.shown().is_some_and(|(_, status)| !is_up(status)));
+        }
+    }
+
     /// Says whom to follow, nobody for `None`. Returns when nothing more is applied or loaded of
     /// what was followed before.
     pub(crate) fn set(&self, primary: Option<Primary>) {
@@ -134,6 +158,7 @@ impl Follow {
         state.version += 1;
         let version = state.version;
         state.status = None;
+        self.note_stale(&state);
         state.hang_up();
         self.changed.notify_all();
         while (state.applying || state.loading) && state.taken < version && !state.quit {
@@ -148,9 +173,10 @@ impl Follow {
         order: Order,
         start: impl FnOnce() -> Result<(), E>,
     ) -> Result<(), E> {
-        let mut orders = self.orders.lock();
+        let mut state = self.state.lock();
         start()?;
-        orders.push_back(order);
+        state.orders.push_back(order);
+        self.note_stale(&state);
         Ok(())
     }
 
@@ -158,10 +184,12 @@ impl Follow {
     /// comes first.
     pub(crate) fn carry_out(&self, how: impl FnOnce(Order)) {
         let _turn = self.carrying_out.lock();
-        let oldest = self.orders.lock().front().cloned();
+        let oldest = self.state.lock().orders.front().cloned();
         if let Some(order) = oldest {
             how(order);
-            self.orders.lock().pop_front();
+            let mut state = self.state.lock();
+            state.orders.pop_front();
+            self.note_stale(&state);
         }
     }
 
@@ -207,26 +235,12 @@ impl Follow {
     /// Whom this node follows, as clients are shown it: from the moment in which one has ordered
     /// it. And how it goes.
     pub(crate) fn shown(&self) -> Option<(Primary, Option<FollowStatus>)> {
-        let orders = self.orders.lock();
-        let state = self.state.lock();
-        match orders.back() {
-            Some(order) if order.primary != state.wanted => {
-                order.primary.clone().map(|primary| (primary, None))
-            }
-            _ => state.wanted.clone().map(|primary| (primary, state.status.clone())),
-        }
+        self.state.lock().shown().map(|(primary, status)| (primary.clone(), status.cloned()))
     }
 
     /// Whether this node may serve replicas: it is a primary, or its own link is up.
     pub(crate) fn is_link_usable(&self) -> bool {
         self.state.lock().is_link_usable()
-    }
-
-    /// Says whether this node follows somebody without a link to it. No change of either comes
-    /// between.
-    pub(crate) fn tell_stale(&self, tell: impl FnOnce(bool)) {
-        let state = self.state.lock();
-        tell(state.wanted.is_some() && !state.is_link_usable());
     }
 
     /// A replica of this replica wants to know how far everybody is: passed on upwards.

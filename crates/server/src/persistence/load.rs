@@ -80,11 +80,15 @@ pub(crate) fn load(server: &Arc<Server>, thread: usize) -> Result<()> {
     }
     if let Some(cluster) = &server.cluster {
         cluster.event(Event::Loaded { offset: engine.log.offset() });
-        // The order to follow is carried out only after the load. No write may come before it.
-        if cluster.has_primary() {
-            engine.set_mode(Mode::REPLICA, true);
-            engine.set_mode(Mode::READ_ONLY, engine.config().replication.replica_read_only);
-        }
+    }
+    // The order to follow is carried out only after the load. No command may come before it.
+    let follows = match &server.cluster {
+        Some(cluster) => cluster.has_primary(),
+        None => is_replica(server),
+    };
+    if follows {
+        engine.set_mode(Mode::REPLICA.or(Mode::STALE), true);
+        engine.set_mode(Mode::READ_ONLY, engine.config().replication.replica_read_only);
     }
     server.persistence.saves.note_loaded(server);
     engine.set_mode(Mode::LOADING, false);
