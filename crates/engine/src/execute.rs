@@ -252,7 +252,7 @@ impl Engine {
         args: Args<'_>,
     ) -> Result<Locks<'w, 'k>, Refusal> {
         if !self.runs_alone(command, args) {
-            return Ok(self.lock(world, turn, prepared.first, command, args)?);
+            return Ok(self.lock(world, turn, session, prepared.first, command, args)?);
         }
         let needs = (command.keys, self.flags_of(command, args), false);
         let alone = self.be_alone(world, turn, session, needs)?;
@@ -458,6 +458,7 @@ impl Engine {
         &'k self,
         world: &'w mut Option<World<'k>>,
         turn: &mut Turn<'_>,
+        session: &Session,
         first: Option<KeyHash>,
         command: &Command,
         args: Args<'_>,
@@ -470,7 +471,7 @@ impl Engine {
                 Ok(Locks::One(world.lock_within(hash.slot(), turn.patience)?))
             }
             (_, Keys::None) => Ok(Locks::World(world)),
-            (first, keys) => self.lock_keys(world, turn, command, keys, first, args),
+            (first, keys) => self.lock_keys(world, turn, session, command, (keys, first), args),
         }
     }
 
@@ -550,9 +551,9 @@ impl Engine {
         &'k self,
         world: &'w mut World<'k>,
         turn: &mut Turn<'_>,
+        session: &Session,
         command: &Command,
-        keys: Keys,
-        first: Option<KeyHash>,
+        (keys, first): (Keys, Option<KeyHash>),
         args: Args<'_>,
     ) -> Result<Locks<'w, 'k>, Fail> {
         let place = |at: usize| self.keyspace.locate(args.at(at));
@@ -577,7 +578,8 @@ impl Engine {
         if turn.hashes.iter().all(|hash| hash.slot() == one.slot()) {
             return Ok(Locks::One(world.lock_within(one.slot(), turn.patience)?));
         }
-        if self.mode().any(Mode::CLUSTER) && command.role != Role::Inspect {
+        // The append-only file may be that of a server outside a cluster.
+        if self.mode().any(Mode::CLUSTER) && command.role != Role::Inspect && !session.is_primary {
             debug_assert!(!command.flags.has(Flags::EXCLUSIVE));
             return Err(cross_slot());
         }

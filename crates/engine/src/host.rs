@@ -187,6 +187,8 @@ pub struct PrimaryFacts {
     pub link: Option<LinkStatus>,
     /// The link is up, and the data complete.
     pub is_up: bool,
+    /// Why this replica cannot apply the primary's commands or data.
+    pub error: Option<String>,
 }
 
 impl PrimaryFacts {

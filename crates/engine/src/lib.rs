@@ -39,6 +39,7 @@ mod host;
 mod metrics;
 mod migration;
 mod missing;
+mod not_applied;
 mod notify;
 mod observe;
 mod outbox;
@@ -84,6 +85,7 @@ pub use host::{
 };
 pub use metrics::{Exposition, Metric, MetricKind, MetricValue, Metrics, Unit};
 pub use migration::{LargeParcel, Login, Migration, Packed, Parcel, Piece, Undelivered};
+pub use not_applied::{Cause, NotApplied};
 pub use notify::{Event, EventClass, EventSink};
 pub use observe::peak::RecentPeak;
 pub use observe::slot_use::{Metered, SlotCall, SlotUse};

@@ -63,6 +63,8 @@ pub struct Session {
     pub depends: tessera_slot::Offset,
     /// The commands since MULTI.
     pub(crate) transaction: Option<Box<crate::transaction::Transaction>>,
+    /// See [`Session::take_failed_in_exec`].
+    pub(crate) failed_in_exec: Vec<(usize, crate::NotApplied)>,
     /// The undo log of the transaction that is running, if it has one.
     pub(crate) undo: Option<Box<crate::script::UndoLog>>,
     /// The command was rolled back. It runs again with the turn, or an undo log of so many bytes.
@@ -109,6 +111,7 @@ impl Session {
             last_write: tessera_slot::Offset(0),
             depends: tessera_slot::Offset(0),
             transaction: None,
+            failed_in_exec: Vec::new(),
             undo: None,
             undo_needs: 0,
             watched: BTreeMap::new(),

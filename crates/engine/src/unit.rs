@@ -1,6 +1,6 @@
 //! Writes that replicas must apply as one.
 
-use tessera_log::Log;
+use tessera_log::{Log, is_for_nodes};
 
 /// From this size on (bytes) a unit is encoded before the log is locked: other writers must not
 /// wait while it is copied.
@@ -56,7 +56,7 @@ impl Unit {
     fn append_many(&self, log: &Log) {
         // MULTI comes before the SELECT of the first write, as in Redis' own stream.
         let bytes: usize = self.writes.iter().flat_map(|(_, command)| command).map(Vec::len).sum();
-        if bytes < ENCODE_BEFOREHAND {
+        if bytes < ENCODE_BEFOREHAND || self.commands().any(|command| is_for_nodes(command)) {
             log.append(|to| {
                 to.control(&["MULTI"]);
                 self.writes.iter().for_each(|(db, command)| to.command(*db, command));

@@ -1,6 +1,7 @@
 //! Commands in the form in which replicas receive them.
 
 use crate::inner::Inner;
+use crate::omission::{Omission, is_for_nodes};
 
 /// Adds to the history while its mutex is held. Everything that one [`crate::Log::append`] adds
 /// becomes visible to readers at once.
@@ -23,12 +24,28 @@ impl<'a> Appender<'a> {
 
     /// A command that belongs to no database, such as PING or REPLCONF GETACK.
     pub fn control<A: AsRef<[u8]>>(&mut self, args: &[A]) {
+        if is_for_nodes(args) {
+            self.omit_next(args);
+        }
         if let Some(space) = self.inner.space(most_encoded_len(args)) {
             let len = encode_into(space, args);
             self.inner.commit(len);
         } else {
             frame_command(args, |bytes| self.inner.put(bytes));
         }
+    }
+
+    #[cold]
+    fn omit_next<A: AsRef<[u8]>>(&mut self, args: &[A]) {
+        self.omit(Omission::of(args, 0..encoded_len(args) as u64));
+    }
+
+    /// Has the append-only file leave out a command of the bytes that are added next. The range
+    /// counts from their beginning, and stands behind those of earlier calls.
+    pub fn omit(&mut self, mut omission: Omission) {
+        let end = self.inner.end;
+        omission.range = end + omission.range.start..end + omission.range.end;
+        self.inner.omissions.push_back(omission);
     }
 
     /// Bytes of the primary's stream, as they are, after which it stands in database `db`. The next
@@ -40,7 +57,7 @@ impl<'a> Appender<'a> {
     }
 
     /// Whole commands in database `db`, encoded by [`encode_command`] beforehand: they become part
-    /// of the history without being copied.
+    /// of the history without being copied. None of them [`is_for_nodes`].
     pub fn encoded(&mut self, db: u32, commands: Vec<u8>) {
         if self.inner.select_next || self.inner.stream_db != db {
             self.select(db);

@@ -10,6 +10,7 @@ use tessera_slot::Offset;
 use crate::append::{Appender, encode_command, encoded_len, most_encoded_len};
 use crate::identity::{CannotServe, Identity, ReplId};
 use crate::inner::{CHUNK, Inner};
+use crate::omission::is_for_nodes;
 use crate::reader::Reader;
 
 /// The state that readers and appenders share.
@@ -104,7 +105,8 @@ impl Log {
         if !self.is_active() {
             return self.offset();
         }
-        if most_encoded_len(args) < ENCODE_BEFOREHAND || encoded_len(args) < ENCODE_BEFOREHAND {
+        let is_short = |len| len < ENCODE_BEFOREHAND;
+        if is_short(most_encoded_len(args)) || is_short(encoded_len(args)) || is_for_nodes(args) {
             return self.append(|to| to.command(db, args));
         }
         let mut encoded = Vec::with_capacity(encoded_len(args));

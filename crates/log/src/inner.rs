@@ -8,6 +8,7 @@ use tessera_slot::Offset;
 
 use crate::chunk::{Chunk, ChunkWriter};
 use crate::identity::{CannotServe, Identity};
+use crate::omission::Omission;
 
 /// Size of an ordinary chunk in bytes.
 pub(crate) const CHUNK: usize = 64 * 1024;
@@ -40,6 +41,8 @@ pub(crate) struct Inner {
     chunks: VecDeque<Arc<Chunk>>,
     tail: Option<ChunkWriter>,
     readers: Vec<Position>,
+    /// The commands that the append-only file leaves out, oldest first. They go with their chunks.
+    pub(crate) omissions: VecDeque<Omission>,
     /// Dropped chunks, to be freed when the mutex is no longer held.
     garbage: Vec<Arc<Chunk>>,
 }
@@ -58,6 +61,7 @@ impl Inner {
             chunks: VecDeque::new(),
             tail: None,
             readers: Vec::new(),
+            omissions: VecDeque::new(),
             garbage: Vec::new(),
         }
     }
@@ -132,6 +136,8 @@ impl Inner {
         while let Some(chunk) = self.pop_before(needed_from) {
             self.garbage.push(chunk);
         }
+        let first = self.first();
+        while self.omissions.pop_front_if(|omission| omission.range.end <= first).is_some() {}
     }
 
     /// The oldest offset that the backlog or a reader needs.
@@ -163,6 +169,7 @@ impl Inner {
         self.garbage.extend(self.chunks.drain(..));
         self.tail = None;
         self.readers.clear();
+        self.omissions.clear();
         self.allocated = 0;
         self.stream_db = 0;
         self.select_next = true;

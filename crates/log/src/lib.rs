@@ -25,9 +25,11 @@ mod chunk;
 mod history;
 mod identity;
 mod inner;
+mod omission;
 mod reader;
 
 pub use append::{Appender, encode_command};
 pub use history::Log;
 pub use identity::{CannotServe, Identity, ParseReplIdError, ReplId, SecondId};
+pub use omission::{Omission, ends_import, import_end_in, is_for_nodes};
 pub use reader::{HistoryReplaced, Reader};

@@ -9,6 +9,7 @@ use tessera_slot::Offset;
 use crate::chunk::Chunk;
 use crate::history::Shared;
 use crate::inner::Position;
+use crate::omission::Omission;
 
 /// The history that the reader follows has been dropped or replaced: it needs a full resync.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -114,6 +115,17 @@ impl Reader {
             "advanced beyond what was read"
         );
         self.position.store(next.0, Ordering::Release);
+    }
+
+    /// The next command that the append-only file leaves out. The reader may stand within it.
+    pub fn next_omission(&self) -> Result<Option<Omission>, HistoryReplaced> {
+        let inner = self.shared.inner.lock();
+        if self.shared.generation.load(Ordering::Acquire) != self.generation {
+            return Err(HistoryReplaced);
+        }
+        let at = self.offset().0;
+        let passed = inner.omissions.partition_point(|omission| omission.range.end <= at);
+        Ok(inner.omissions.get(passed).cloned())
     }
 
     fn find_chunk(&mut self, at: u64) -> Result<(), HistoryReplaced> {

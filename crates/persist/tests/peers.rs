@@ -217,7 +217,8 @@ fn files_are_valid_as_far_as_redis_says() {
         std::fs::write(&file, &bytes).unwrap();
         let output = Command::new(&checker).arg(&file).output().unwrap();
         let text = String::from_utf8_lossy(&output.stdout);
-        let check = check_commands(&bytes[..], Start::of(bytes.len() as u64), None).unwrap();
+        let check =
+            check_commands(&bytes[..], Start::of(bytes.len() as u64), None, |_| ()).unwrap();
         let (valid, line) = (check.valid_up_to, check.line);
         let expected = format!("ok_up_to={valid}, ok_up_to_line={line}, ");
         assert!(text.contains(&expected), "{}\n{text}\n{check:?}", bytes.escape_ascii());

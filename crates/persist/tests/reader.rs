@@ -260,7 +260,8 @@ fn a_file_is_cut_at_a_time() {
         (Some(20), up_to(4)),
         (Some(30), None),
     ] {
-        let check = check_commands(&bytes[..], Start::of(bytes.len() as u64), until).unwrap();
+        let check =
+            check_commands(&bytes[..], Start::of(bytes.len() as u64), until, |_| ()).unwrap();
         assert_eq!((check.cut, check.fault), (cut, None), "{until:?}");
         assert_eq!(check.valid_up_to, cut.unwrap_or(bytes.len() as u64));
     }
@@ -269,13 +270,13 @@ fn a_file_is_cut_at_a_time() {
 #[test]
 fn lines_are_counted_as_the_protocol_has_them() {
     let bytes = [&file(&["#TS:1", "SET foo hello"])[..], b"!!!"].concat();
-    let check = check_commands(&bytes[..], Start::of(bytes.len() as u64), None).unwrap();
+    let check = check_commands(&bytes[..], Start::of(bytes.len() as u64), None, |_| ()).unwrap();
     assert_eq!(check.line, 8);
     let (at, what) = check.fault.expect("it is wrong");
     assert_eq!((at, check.valid_up_to), (40, 40));
     assert!(what.contains("'!'"), "{what}");
     let open = file(&["SET a 1", "MULTI", "SET b 1"]);
-    let check = check_commands(&open[..], Start::of(open.len() as u64), None).unwrap();
+    let check = check_commands(&open[..], Start::of(open.len() as u64), None, |_| ()).unwrap();
     assert_eq!(
         check.fault.map(|(_, what)| what).as_deref(),
         Some("Reached EOF before reading EXEC for MULTI")

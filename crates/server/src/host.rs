@@ -541,6 +541,7 @@ fn replication(server: &Server) -> Replication {
         port: primary.port,
         link: status.as_ref().map(|status| status.link),
         is_up: status.as_ref().is_some_and(FollowStatus::is_up),
+        error: server.follow.error(),
     });
     let replicas = server.replicas.all().into_iter().map(|replica| {
         let (ip, port) = replica.endpoint();

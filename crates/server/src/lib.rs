@@ -56,5 +56,6 @@ mod tls;
 mod users;
 
 pub use information::{CalledAs, NO_SENTINEL};
+pub use persistence::CommandTrial;
 pub use start::{StartError, VERSION, run};
 pub use tessera_engine::COMPATIBLE_VERSION;

@@ -127,6 +127,26 @@ impl Server {
         }
     }
 
+    /// The shared state of a server that runs no threads, for tests and trials.
+    pub(crate) fn with_mailboxes(
+        config: tessera_config::Config,
+        cluster: Option<Arc<ClusterHandle>>,
+        mailboxes: Vec<Arc<Mailbox>>,
+    ) -> Arc<Server> {
+        let engine = Arc::new(Engine::new(tessera_engine::EngineOptions {
+            config,
+            threads: 2,
+            seed: 1,
+            replication_id: ReplId::from_random([1; 20]),
+            now: crate::time::unix(),
+        }));
+        let follow = Arc::new(Follow::default());
+        let server = Server::new(engine, mailboxes, follow, cluster, Paths::default());
+        let server = Arc::new(server);
+        server.engine.set_host(Arc::new(crate::host::ServerHost::of(&server)));
+        server
+    }
+
     /// Notes for LATENCY how long some work took, if that was long.
     pub(crate) fn note_delay(&self, event: &'static str, took: Duration) {
         let config = self.engine.config();
@@ -488,26 +508,6 @@ impl Server {
         cluster: Option<Arc<ClusterHandle>>,
     ) -> Arc<Server> {
         Self::with_mailboxes(config, cluster, Vec::new())
-    }
-
-    /// The same, with the mailboxes of I/O threads.
-    pub(crate) fn with_mailboxes(
-        config: tessera_config::Config,
-        cluster: Option<Arc<ClusterHandle>>,
-        mailboxes: Vec<Arc<Mailbox>>,
-    ) -> Arc<Server> {
-        let engine = Arc::new(Engine::new(tessera_engine::EngineOptions {
-            config,
-            threads: 2,
-            seed: 1,
-            replication_id: ReplId::from_random([1; 20]),
-            now: crate::time::unix(),
-        }));
-        let follow = Arc::new(Follow::default());
-        let server = Server::new(engine, mailboxes, follow, cluster, Paths::default());
-        let server = Arc::new(server);
-        server.engine.set_host(Arc::new(crate::host::ServerHost::of(&server)));
-        server
     }
 
     /// Puts a key into its slot, which is served from then on; gives the slot.

@@ -9,7 +9,7 @@ use clap::{Parser, Subcommand};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::process::ExitCode;
-use tessera_server::CalledAs;
+use tessera_server::{CalledAs, CommandTrial};
 
 #[global_allocator]
 static ALLOCATOR: tessera_store::CountingAlloc = tessera_store::CountingAlloc;
@@ -81,7 +81,10 @@ fn main() -> ExitCode {
         name @ ("redis-benchmark" | "valkey-benchmark") => return bench(name, args.collect()),
         name @ ("redis-check-aof" | "valkey-check-aof") => {
             let args: Vec<OsString> = args.collect();
-            return tessera_cli::check::aof::main_as(name, &args, tessera_server::VERSION);
+            let (version, mut trial) = (tessera_server::VERSION, CommandTrial::default());
+            return tessera_cli::check::aof::main_as(name, &args, version, &mut |command| {
+                trial.objection(command)
+            });
         }
         name @ ("redis-check-rdb" | "valkey-check-rdb" | "tessera-check-rdb") => {
             let args: Vec<OsString> = args.collect();
@@ -99,7 +102,10 @@ fn main() -> ExitCode {
         Command::Cluster { args } => tessera_cli::console::cluster_main(args, &client_version()),
         Command::Bench { args } => bench("tessera", args),
         Command::Up(args) => up(args),
-        Command::CheckAof(args) => tessera_cli::check::aof::main(&args),
+        Command::CheckAof(args) => {
+            let mut trial = CommandTrial::default();
+            tessera_cli::check::aof::main(&args, &mut |command| trial.objection(command))
+        }
         Command::CheckRdb { file } => tessera_cli::check::rdb::main(&file),
         Command::Health(args) => tessera_cli::health::main(&args),
         Command::Version => {

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Parser;
-use tessera_persist::{CommandCheck, Manifest, ManifestFile, Start, check_commands};
+use tessera_persist::{Command, CommandCheck, Manifest, ManifestFile, Start, check_commands};
 use tessera_rdb::{Item, Limits, Reader};
 
 /// The longest string of an RDB file: what a server can hold.
@@ -17,6 +17,9 @@ const LONGEST_STRING: u64 = u32::MAX as u64;
 
 /// The longest manifest that is read, in bytes.
 const MANIFEST_MAX: u64 = 64 << 20;
+
+/// Says why the server could not apply a command; `None`: it could.
+pub type Objection<'a> = &'a mut dyn FnMut(Command<'_>) -> Option<String>;
 
 /// The command's arguments.
 #[derive(Clone, Debug, clap::Args)]
@@ -56,9 +59,9 @@ fn stop<T>(message: impl Into<String>) -> Result<T, Stop> {
 }
 
 /// Runs the command; its answer goes to the standard output.
-pub fn main(args: &CheckAofArgs) -> ExitCode {
+pub fn main(args: &CheckAofArgs, objection: Objection<'_>) -> ExitCode {
     let (mut out, mut input) = (io::stdout().lock(), io::stdin().lock());
-    match run(args, &mut out, &mut input) {
+    match run(args, objection, &mut out, &mut input) {
         Ok(()) => ExitCode::SUCCESS,
         Err(stop) => {
             // A closed pipe takes nothing, and nobody reads it.
@@ -70,7 +73,12 @@ pub fn main(args: &CheckAofArgs) -> ExitCode {
 
 /// Runs the command under a name of another make, such as `redis-check-aof`, with what stands
 /// behind that name. `version`: what `--version` says.
-pub fn main_as(name: &str, args: &[std::ffi::OsString], version: &str) -> ExitCode {
+pub fn main_as(
+    name: &str,
+    args: &[std::ffi::OsString],
+    version: &str,
+    objection: Objection<'_>,
+) -> ExitCode {
     if let [only] = args
         && (only == "-v" || only == "--version")
     {
@@ -79,7 +87,7 @@ pub fn main_as(name: &str, args: &[std::ffi::OsString], version: &str) -> ExitCo
     }
     let words = std::iter::once(name.into()).chain(args.iter().cloned());
     match Renamed::try_parse_from(words) {
-        Ok(renamed) => main(&renamed.args),
+        Ok(renamed) => main(&renamed.args, objection),
         Err(_) => {
             println!(
                 "Usage: {name} [--fix|--truncate-to-timestamp $timestamp] \
@@ -108,14 +116,20 @@ struct Part<'a> {
 
 struct Check<'a> {
     args: &'a CheckAofArgs,
+    objection: Objection<'a>,
     out: &'a mut dyn Write,
     input: &'a mut dyn BufRead,
     /// The increment before.
     before: Option<CommandCheck>,
 }
 
-fn run(args: &CheckAofArgs, out: &mut dyn Write, input: &mut dyn BufRead) -> Result<(), Stop> {
-    let mut check = Check { args, out, input, before: None };
+fn run(
+    args: &CheckAofArgs,
+    objection: Objection<'_>,
+    out: &mut dyn Write,
+    input: &mut dyn BufRead,
+) -> Result<(), Stop> {
+    let mut check = Check { args, objection, out, input, before: None };
     let path = &args.file;
     if is_manifest(path)? { check.set(path) } else { check.single(path) }
 }
@@ -192,12 +206,22 @@ impl Check<'_> {
         let history = self.before.as_ref().and_then(|before| before.history);
         let start = Start { from, history, ..Start::of(size) };
         let source = Cursor::new(ahead).chain(file);
-        let check = check_commands(source, start, self.args.truncate_to_timestamp)?;
+        let mut objection = None;
+        let check = check_commands(source, start, self.args.truncate_to_timestamp, |command| {
+            if objection.is_none() {
+                objection = (self.objection)(command).map(|why| (command.at, why));
+            }
+        })?;
         self.before = Some(check.clone());
-        if let Some(cut) = check.cut {
-            return self.cut_to_time(part, cut);
+        let outcome = match check.cut {
+            Some(cut) => self.cut_to_time(part, cut)?,
+            None => self.report(part, size, &check)?,
+        };
+        // Such a command is no damage, so --fix does not cut the file there.
+        match objection.filter(|(at, _)| *at < check.valid_up_to) {
+            Some((_, why)) => stop(format!("AOF {} cannot be applied in full. {why}.", part.name)),
+            None => Ok(outcome),
         }
-        self.report(part, size, &check)
     }
 
     /// Reads the RDB part of a file; gives its length, and what was read beyond it.

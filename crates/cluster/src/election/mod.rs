@@ -137,7 +137,10 @@ impl Candidacy<'_> {
             // It does not stand on command either: the data that only the primary has would be
             // lost.
             if node.has_failed() || self.manual.can_start() {
-                self.complain("The data is not whole: a full synchronisation has not ended well.");
+                self.complain(
+                    "The data is not whole: a full synchronisation has not ended well, or a \
+                     command of the primary could not be applied.",
+                );
             }
             return None;
         }

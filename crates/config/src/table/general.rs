@@ -121,11 +121,13 @@ choices! {
 choices! {
     /// The reaction when a replicated command fails.
     PropagationErrorBehavior {
-        /// It is counted.
+        /// A replica stops following, and a start ends.
+        Halt = "halt",
+        /// The command is logged, counted and skipped.
         Ignore = "ignore",
-        /// The server aborts.
+        /// A replica aborts, and a start ends.
         Panic = "panic",
-        /// A replica aborts.
+        /// The same.
         PanicOnReplicas = "panic-on-replicas",
     }
 }
@@ -255,10 +257,11 @@ family! {
         enable_module_command: ProtectedAction = ProtectedAction::No,
             "enable-module-command", choice(ProtectedAction::WORDS).immutable()
                 .ignored("there are no modules");
-        /// The reaction when a replicated command fails.
-        propagation_error_behavior: PropagationErrorBehavior = PropagationErrorBehavior::Ignore,
-            "propagation-error-behavior", choice(PropagationErrorBehavior::WORDS)
-                .ignored("such an error is always logged, and the replica goes on");
+        /// The reaction when a command of the primary or of the append-only file fails here. With
+        /// halt a replica stops following, and with panic it aborts. With either the start ends.
+        /// With ignore the command is skipped, and the data then differs.
+        propagation_error_behavior: PropagationErrorBehavior = PropagationErrorBehavior::Halt,
+            "propagation-error-behavior", choice(PropagationErrorBehavior::WORDS).effective();
         /// Call itself Redis in replies that name the server.
         extended_redis_compatibility: bool = false,
             "extended-redis-compatibility", FLAG.ignored("replies always use the name Redis");

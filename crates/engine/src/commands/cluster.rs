@@ -56,6 +56,16 @@ pub(super) const COMMANDS: &[Command] = &[
         "Has a replica redirect this connection's reads.",
         "",
     ),
+    Command::new("trimslots", -5, slots::trimslots)
+        .flags(Flags::WRITE.or(Flags::EXCLUSIVE))
+        .categories(Categories::KEYSPACE.or(Categories::DANGEROUS))
+        .doc(
+            Group::Server,
+            "8.4.0",
+            "O(N) where N is the number of keys in the slots",
+            "Deletes the keys of slots that this node does not serve.",
+            "RANGES numranges <startslot endslot>...",
+        ),
     Command::new("cluster", -2, container)
         .doc(CLUSTER, "3.0.0", "Depends on subcommand.", "The cluster.", "")
         .subcommands(SUBCOMMANDS),

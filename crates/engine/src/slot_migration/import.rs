@@ -60,13 +60,12 @@ impl Engine {
     /// A command of a source has been answered: an error ends its migration. True: the connection
     /// is to be closed.
     #[cold]
-    pub(crate) fn judge_import(&self, session: &Session, reply: &Reply, start: usize) -> bool {
+    pub(crate) fn judge_import(&self, session: &mut Session, reply: &Reply, start: usize) -> bool {
+        let in_exec = session.take_failed_in_exec().into_iter().next();
         let Some(job) = &session.import else { return false };
-        let Some(error) = reply.buf.get(start..).and_then(|answer| answer.strip_prefix(b"-"))
-        else {
-            return false;
-        };
-        let text = String::from_utf8_lossy(error);
+        let error = reply.buf.get(start..).and_then(|answer| answer.strip_prefix(b"-"));
+        let text = error.map(|error| String::from_utf8_lossy(error).into_owned());
+        let Some(text) = text.or(in_exec.map(|(_, failure)| failure.error)) else { return false };
         self.fail_import(job, text.trim_end());
         true
     }

@@ -10,7 +10,7 @@ use crate::blocking::After;
 use crate::command::{Command, Flags, Group, Keys};
 use crate::db::{Db, Hashes, Locks};
 use crate::deferred::{Deferred, Gap, Task};
-use crate::execute::Refusal;
+use crate::execute::{Called, Refusal};
 use crate::redirect::{Call, GUARDED, Holds};
 use crate::{Answer, Engine, Fail, FinishedCall, Mode, Outcome, Park, ReplyMode, Session, Turn};
 use std::ops::Range;
@@ -381,15 +381,17 @@ impl Engine {
         let own_name = session.info.last_command.load(Relaxed);
         reply.array(plan.len());
         let mut before = (turn.beside.stopwatch.ticks)();
-        let (mut plan, mut edits, mut broadcasts) = (plan.into_iter(), None, None);
+        let (count, mut plan) = (plan.len(), plan.into_iter());
+        let (mut edits, mut broadcasts) = (None, None);
         while let Some((queued, keys)) = plan.next() {
-            let start = reply.buf.len();
+            let (start, position) = (reply.buf.len(), count - plan.len() - 1);
             let allowed = self.check_queued(session, turn, queued, own_name);
             let keys = match allowed.and(keys).and_then(|keys| self.open_world(db, queued, keys)) {
                 Ok(keys) => keys,
                 Err(fail) => {
                     self.stats.count_error(turn.thread, fail.to_string().as_bytes());
                     reply.error(fail.to_string());
+                    session.note_exec_reply(position, queued.args(), &reply.buf[start..]);
                     continue;
                 }
             };
@@ -412,12 +414,8 @@ impl Engine {
                 Outcome::Wait(_) | Outcome::Replication | Outcome::Next => {}
                 Outcome::Foreign => unreachable!("no such command is queued"),
             }
-            let is_deferred = called.after.as_ref().is_some_and(|after| !after.gaps.is_empty());
-            if reply.buf.len() == start && !is_deferred {
-                // It goes on elsewhere and nobody waits for it, or it has switched replies off.
-                // EXEC has announced an answer of each.
-                reply.ok();
-            }
+            session.note_exec_reply(position, queued.args(), &reply.buf[start..]);
+            ensure_reply(&called, reply, start);
             if !all.gaps.is_empty() {
                 describe_later(&mut all.gaps, session, (queued, plan.as_slice()), reply, start);
             }
@@ -435,6 +433,16 @@ impl Engine {
             session.keep_reply(reply);
         }
         (Ok(outcome), has_changed, all)
+    }
+}
+
+/// EXEC has announced a reply to each command. One that gives none goes on elsewhere with nobody
+/// waiting for it, or has switched replies off.
+#[inline]
+fn ensure_reply(called: &Called, reply: &mut Reply, start: usize) {
+    let is_deferred = called.after.as_ref().is_some_and(|after| !after.gaps.is_empty());
+    if reply.buf.len() == start && !is_deferred {
+        reply.ok();
     }
 }
 

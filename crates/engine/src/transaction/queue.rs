@@ -23,6 +23,11 @@ impl Session {
         self.transaction.as_ref().map_or(0, |transaction| transaction.memory)
     }
 
+    /// Ends the transaction of another server without running it.
+    pub fn discard_transaction(&mut self) {
+        self.set_transaction(None);
+    }
+
     /// Begins a transaction, or ends it without running it.
     pub(crate) fn set_transaction(&mut self, transaction: Option<Box<Transaction>>) {
         self.transaction = transaction;
@@ -111,7 +116,7 @@ impl Engine {
             // The error itself belongs to the command's own reply.
             return Ok(());
         }
-        let locks = self.lock(world, turn, prepared.first, command, args)?;
+        let locks = self.lock(world, turn, session, prepared.first, command, args)?;
         let mut db = self.db(turn, session, self.mode(), locks, command.flags);
         // Behind a SELECT only EXEC can tell whether the keys of a slot on the move are here.
         if session.transaction.as_ref().is_some_and(|transaction| transaction.selects)

@@ -274,7 +274,8 @@ fn replication_is_shown_from_both_sides() {
         down_seconds: None,
         transfer: None,
     };
-    let primary = PrimaryFacts { host: "p".to_owned(), port: 9, link: Some(link), is_up: true };
+    let primary =
+        PrimaryFacts { host: "p".to_owned(), port: 9, link: Some(link), is_up: true, error: None };
     *client.host.replication.lock().unwrap() = Replication { replicas, ..Replication::default() };
     client.expect(&[("role", "*3|$6|master|:0|*1|*3|$8|10.0.0.2|$1|1|$2|70")]);
     let info = client.run("info replication");

@@ -1,6 +1,6 @@
 //! Checking a file of commands, for `check-aof`.
 
-use super::reader::{CommandReader, Event, ReadError, Start};
+use super::reader::{Command, CommandReader, Event, ReadError, Start};
 use std::io::{Error, Read};
 use tessera_log::Identity;
 use tessera_slot::Offset;
@@ -26,7 +26,7 @@ pub struct CommandCheck {
 }
 
 /// Reads a file of commands to its end, to the first fault, or to the first annotation of a time
-/// later than `until`, Unix seconds.
+/// later than `until`, Unix seconds. `see` gets each command.
 ///
 /// # Errors
 /// Any error of the source.
@@ -34,6 +34,7 @@ pub fn check_commands(
     source: impl Read,
     start: Start,
     until: Option<u64>,
+    mut see: impl FnMut(Command<'_>),
 ) -> Result<CommandCheck, Error> {
     let mut reader = CommandReader::new(source, start);
     let (mut line, mut fault, mut cut) = (1, None, None);
@@ -42,6 +43,7 @@ pub fn check_commands(
         match reader.next(BATCH) {
             Ok(None) => break,
             Ok(Some(Event::Commands(batch))) => {
+                batch.commands().for_each(&mut see);
                 line += batch.commands().map(|it| 1 + 2 * it.spans.len() as u64).sum::<u64>();
             }
             Ok(Some(Event::Time(seconds))) if until.is_some_and(|until| seconds > until) => {

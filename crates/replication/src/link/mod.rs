@@ -257,6 +257,11 @@ impl ReplicaLink {
         self.position
     }
 
+    /// Has the next connection ask for a full resync.
+    pub fn forget_position(&mut self) {
+        self.position = None;
+    }
+
     /// Takes an event and appends what is to be done to `effects`.
     pub fn handle(&mut self, now: Millis, event: LinkEvent<'_>, effects: &mut Vec<LinkEffect>) {
         match event {

@@ -322,8 +322,8 @@ impl Control {
             self.told.0 = Some(offset);
             cluster.event(Event::ReplicationOffset(offset));
         }
-        let is_incomplete = self.server.follow.is_incomplete();
-        let link = status.map(|status| match (is_incomplete, status.is_up()) {
+        let is_unfit = self.server.follow.is_unfit();
+        let link = status.map(|status| match (is_unfit, status.is_up()) {
             (true, _) => PrimaryLink::Incomplete,
             (false, true) => PrimaryLink::Up { heard: status.last_io.unwrap_or(now) },
             (false, false) => {
@@ -337,7 +337,7 @@ impl Control {
             self.told.1 = Some(link);
             // Looked at anew under the core's lock: a full synchronisation that drops this node's
             // data has told the core so, and this must not say otherwise.
-            cluster.event_of(|| match self.server.follow.is_incomplete() {
+            cluster.event_of(|| match self.server.follow.is_unfit() {
                 true => Event::PrimaryLink(PrimaryLink::Incomplete),
                 false => Event::PrimaryLink(link),
             });

@@ -1,15 +1,16 @@
 //! Applying the primary's stream.
 
 use super::Follower;
+use super::halt::{Halt, Verdict};
 use crate::io::ticks::{self, Last, Rate, Row};
 use crate::time;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
 use tessera_engine::{
-    Args, Beside, Engine, FinishedCall, Mode, Prepared, Session, SlotCall, Stopwatch, ThreadStats,
-    Turn,
+    Args, Beside, Engine, FinishedCall, Mode, NotApplied, Prepared, Session, SlotCall, Stopwatch,
+    ThreadStats, Turn,
 };
+use tessera_log::{Omission, is_for_nodes};
 use tessera_replication::LinkEvent;
 use tessera_resp::{ArgRange, Limits, ProtocolError, Reply, RequestParser, Span, Step};
 use tessera_slot::{Millis, Slot};
@@ -39,6 +40,8 @@ struct Applying {
     row_goes_on: bool,
     /// The messages to log after the world lock is released.
     complaints: Vec<String>,
+    /// The command before which this replica stops.
+    halt: Option<Halt>,
 }
 
 impl Applying {
@@ -55,6 +58,7 @@ impl Applying {
             row: Row::default(),
             row_goes_on: false,
             complaints: Vec::new(),
+            halt: None,
         }
     }
 
@@ -63,6 +67,29 @@ impl Applying {
         let nanos = self.row.end(&self.stopwatch, stats, Last::Through);
         self.row.stop();
         nanos
+    }
+
+    /// Counts and judges a command that has failed. `is_partial`: the other commands of its
+    /// transaction have run.
+    #[cold]
+    fn judge(
+        &mut self,
+        engine: &Engine,
+        thread: usize,
+        failure: NotApplied,
+        is_partial: bool,
+    ) -> Verdict {
+        engine.stats.thread(thread).bump(|stats| &stats.unexpected_errors, 1);
+        self.complaints.push(format!(
+            "== CRITICAL == This replica is sending an error to its primary: '-{}' after \
+             processing the command '{}'",
+            failure.error, failure.command
+        ));
+        let verdict = Verdict::of(&failure, engine, &self.config);
+        if verdict == Verdict::Halt {
+            self.halt.get_or_insert(Halt { failure, is_partial });
+        }
+        verdict
     }
 
     /// Logs what has gone wrong. Called when the world is left.
@@ -170,6 +197,10 @@ impl Follower {
                 let next = ahead.commands.get(at + 1).map(|next| next.prepared.index);
                 applying.row_goes_on = next == Some(planned.prepared.index);
                 self.take(&server.engine, &mut world, &mut applying, raw, args, planned.prepared);
+                if applying.halt.is_some() {
+                    applying.end_row(stats);
+                    break 'all;
+                }
                 done += planned.len;
                 if done - world_since >= WORLD_BYTES && self.transaction.is_none() {
                     applying.end_row(stats);
@@ -194,16 +225,24 @@ impl Follower {
             }
         }
         drop(world);
-        applying.log_complaints();
         input.drain(..done);
         self.unparsed = input;
-        let offset = server.engine.log.offset();
-        let fsynced = server.persistence.aof.synced();
+        self.report(applying);
+    }
+
+    /// Tells the link how far the history is applied. Called when the world is left.
+    fn report(&mut self, mut applying: Applying) {
+        applying.log_complaints();
+        let offset = self.server.engine.log.offset();
+        let fsynced = self.server.persistence.aof.synced();
         self.event(LinkEvent::Applied { offset, fsynced }, &[]);
         if applying.ack_requested {
             self.event(LinkEvent::AckRequested, &[]);
         }
-        server.feed_replicas(usize::MAX);
+        self.server.feed_replicas(usize::MAX);
+        if let Some(halt) = applying.halt {
+            self.halt(halt);
+        }
     }
 
     /// Whether this command, and what follows, waits for the end of CLIENT PAUSE, or for the disk.
@@ -234,28 +273,74 @@ impl Follower {
                 self.transaction = Some(vec![raw.to_vec()]);
             } else {
                 // Without leaving the world in between.
-                self.execute(engine, world, applying, args, prepared, raw.len());
-                engine.log.append_raw(self.session.db as u32, raw);
+                let failure = self.execute(engine, world, applying, args, prepared, raw.len());
+                let verdict = failure.map(|it| applying.judge(engine, self.thread, it, false));
+                let omission = omission(args, 0, raw.len(), verdict == Some(Verdict::Skip));
+                if applying.halt.is_none() {
+                    self.append(engine, raw, omission);
+                }
             }
             return;
         };
         commands.push(raw.to_vec());
-        if !args.is(0, "exec") {
-            return;
+        if args.is(0, "exec") {
+            let commands = self.transaction.take().unwrap_or_default();
+            self.take_transaction(engine, world, applying, commands);
         }
-        // The world stays entered from MULTI to EXEC, so no snapshot stands in between; the engine
-        // runs what lies between as one.
-        let commands = self.transaction.take().unwrap_or_default();
+    }
+
+    /// Runs the commands from MULTI to EXEC. The world stays entered meanwhile, so no snapshot
+    /// stands in between, and the engine runs them as one.
+    fn take_transaction<'k>(
+        &mut self,
+        engine: &'k Engine,
+        world: &mut Option<World<'k>>,
+        applying: &mut Applying,
+        mut commands: Vec<Vec<u8>>,
+    ) {
         applying.row_goes_on = false;
-        for mut command in commands.clone() {
-            let mut spans = Vec::new();
-            if RequestParser::new().next(&mut command, LIMITS, &mut spans).is_ok() {
-                let args = Args::new(&command, &spans);
-                let prepared = engine.prepare_replicated(args);
-                self.execute(engine, world, applying, args, prepared, command.len());
+        let (bytes, last) = (commands.concat(), commands.len() - 1);
+        let (mut spans, mut start) = (Vec::new(), 0);
+        let (mut queued, mut omissions) = (Vec::new(), Vec::new());
+        for (at, command) in commands.iter_mut().enumerate() {
+            spans.clear();
+            let parsed = RequestParser::new().next(command, LIMITS, &mut spans);
+            debug_assert!(parsed.is_ok(), "it was parsed before");
+            let (args, len) = (Args::new(command, &spans), command.len());
+            let (prepared, before) = (engine.prepare_replicated(args), self.session.queued_bytes());
+            let failure = self.execute(engine, world, applying, args, prepared, len);
+            let verdict = failure.map(|it| applying.judge(engine, self.thread, it, false));
+            if applying.halt.is_some() {
+                return self.session.discard_transaction();
+            }
+            if self.session.queued_bytes() > before {
+                queued.push((start, len));
+            }
+            match verdict == Some(Verdict::Skip) {
+                // A failed EXEC has run nothing.
+                true if at == last => omissions = vec![skipped(0, bytes.len())],
+                is_skipped => omissions.extend(omission(args, start, len, is_skipped)),
+            }
+            start += len;
+        }
+        for (position, failure) in self.session.take_failed_in_exec() {
+            if applying.judge(engine, self.thread, failure, true) == Verdict::Skip {
+                omissions.extend(queued.get(position).map(|&(start, len)| skipped(start, len)));
             }
         }
-        engine.log.append_raw(self.session.db as u32, &commands.concat());
+        if applying.halt.is_none() {
+            omissions.sort_by_key(|omission| omission.range.start);
+            self.append(engine, &bytes, omissions);
+        }
+    }
+
+    /// Appends commands of the primary to the log, with those of them that the file leaves out.
+    #[inline]
+    fn append(&self, engine: &Engine, raw: &[u8], omissions: impl IntoIterator<Item = Omission>) {
+        engine.log.append(|to| {
+            omissions.into_iter().for_each(|omission| to.omit(omission));
+            to.raw(self.session.db as u32, raw);
+        });
     }
 
     /// Runs one command, which came in `len` bytes; between MULTI and EXEC the engine keeps it.
@@ -267,12 +352,12 @@ impl Follower {
         args: Args<'_>,
         prepared: Prepared,
         len: usize,
-    ) {
+    ) -> Option<NotApplied> {
+        let mut failure = None;
         if args.is(0, "replconf") {
             applying.ack_requested |= args.is(1, "getack");
         } else if !args.is(0, "ping") {
             let stats = engine.stats.thread(self.thread);
-            let errors = stats.errors.load(Relaxed);
             let (patience, config) = (Patience::unlimited(), &applying.config);
             let (hashes, slots) = (&mut applying.hashes, &mut applying.slots);
             let beside = Beside { others: None, stopwatch: &applying.stopwatch };
@@ -290,15 +375,7 @@ impl Follower {
             if let Some(began) = began {
                 charge(session, stats, len, applying.stopwatch.nanos(began, ticks::now()));
             }
-            if stats.errors.load(Relaxed) != errors {
-                stats.bump(|stats| &stats.unexpected_errors, 1);
-                applying.complaints.push(format!(
-                    "== CRITICAL == This replica is sending an error to its primary: '{}' after \
-                     processing the command '{}'",
-                    String::from_utf8_lossy(&reply.buf).trim_end(),
-                    String::from_utf8_lossy(args.at(0))
-                ));
-            }
+            failure = NotApplied::of(args, &reply.buf);
             if (!applying.row_goes_on || applying.row.times(len))
                 && let Some(nanos) = applying.end_row(stats)
             {
@@ -310,5 +387,19 @@ impl Follower {
                 }
             }
         }
+        failure
     }
+}
+
+/// The omission of a command that begins at `start`, if the append-only file leaves it out.
+#[inline]
+fn omission(args: Args<'_>, start: usize, len: usize, is_skipped: bool) -> Option<Omission> {
+    let words = (is_skipped || args.is(0, "cluster")).then(|| args.to_vec())?;
+    let range = start as u64..(start + len) as u64;
+    (is_skipped || is_for_nodes(&words)).then(|| Omission::of(&words, range))
+}
+
+/// The omission of bytes that had no effect.
+fn skipped(start: usize, len: usize) -> Omission {
+    Omission::of::<&[u8]>(&[], start as u64..(start + len) as u64)
 }

@@ -63,6 +63,8 @@ pub(crate) struct Follower {
     pub(super) is_loading: bool,
     /// Received bytes wait for the end of CLIENT PAUSE, or for the disk.
     pub(super) held_back: bool,
+    /// A command of the primary has failed: no connection is made (`halt.rs`).
+    pub(super) is_halted: bool,
     /// The last round of giving memory back that this thread took part in.
     purged: u64,
     /// When nearly all was applied that had come.
@@ -111,8 +113,8 @@ impl Follower {
         let log = &server.engine.log;
         // This node's writes as a primary are history too: the new primary may know it. So it is at
         // its very beginning: the data to which nothing was added yet goes by its name too.
-        let position =
-            log.is_active().then(|| Position { id: log.identity().id, offset: log.offset() });
+        let may_resume = log.is_active() && server.follow.state.lock().halted.is_none();
+        let position = may_resume.then(|| Position { id: log.identity().id, offset: log.offset() });
         // A primary that grants to continue from there does not select again.
         session.db = log.stream_db() as usize;
         let node_id = server.cluster.as_ref().map(|cluster| cluster.id());
@@ -137,6 +139,7 @@ impl Follower {
             is_receiving: false,
             is_loading: false,
             held_back: false,
+            is_halted: false,
             purged: 0,
             rate: Rate::default(),
             level_at: time::monotonic(),
@@ -184,11 +187,15 @@ impl Follower {
         *config = link_config(&self.server, config.node_id, config.primary_id);
         self.server.purge.take_part(&mut self.purged);
         self.event(LinkEvent::Synced(self.server.persistence.aof.synced()), &[]);
-        // Before the tick, which may make the next connection.
-        if self.session.info.killed.swap(false, Relaxed) && self.is_connected() {
-            self.lost("closed by CLIENT KILL");
+        if self.is_halted {
+            self.resume_if_asked();
+        } else {
+            // Before the tick, which may make the next connection.
+            if self.session.info.killed.swap(false, Relaxed) && self.is_connected() {
+                self.lost("closed by CLIENT KILL");
+            }
+            self.event(LinkEvent::Tick, &[]);
         }
-        self.event(LinkEvent::Tick, &[]);
         if std::mem::take(&mut self.handle().state.lock().ack_requested) {
             self.event(LinkEvent::AckRequested, &[]);
         }
@@ -197,7 +204,8 @@ impl Follower {
         }
         self.publish();
         let Some(socket) = &mut self.socket else {
-            let wait = self.link.deadline().map_or(50, |at| at.since(time::monotonic())).min(50);
+            let deadline = self.link.deadline().filter(|_| !self.is_halted);
+            let wait = deadline.map_or(50, |at| at.since(time::monotonic())).min(50);
             let mut state = self.server.follow.state.lock();
             if state.version == self.version && !state.quit {
                 let wait = Duration::from_millis(wait.max(1));

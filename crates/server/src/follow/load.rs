@@ -260,7 +260,7 @@ impl Follower {
                 LinkEvent::Loaded
             }
             Err(error) => {
-                tracing::warn!("Failed trying to load the PRIMARY synchronization DB: {error}");
+                self.note_not_loaded(error);
                 drop_data(&server);
                 LinkEvent::LoadFailed
             }
@@ -309,8 +309,7 @@ impl Follower {
                 LinkEvent::Loaded
             }
             loaded => {
-                let why = loaded.err().unwrap_or_else(|| ELECTED.to_owned());
-                tracing::warn!("Failed trying to load the PRIMARY synchronization DB: {why}");
+                self.note_not_loaded(loaded.err().unwrap_or_else(|| ELECTED.to_owned()));
                 server.follow.end_applying();
                 let loaded = beside.enter_exclusive().flush(None);
                 engine.keyspace.discards().flushed(loaded);
@@ -340,6 +339,15 @@ impl Follower {
         }
     }
 
+    /// Logs why a payload was not loaded. INFO shows it too, unless the transfer was cut off.
+    fn note_not_loaded(&self, why: String) {
+        tracing::warn!("Failed trying to load the PRIMARY synchronization DB: {why}");
+        if self.is_wanted() && (self.payload_ended || self.is_connected()) {
+            let why = why.replace(char::is_control, " ");
+            self.server.follow.state.lock().load_error = Some(format!("its data cannot be loaded: {why}"));
+        }
+    }
+
     /// The data is the primary's. `needs_base`: the append-only file has no copy of it.
     fn end_well(&mut self, loaded: &Loaded, started: std::time::Instant, needs_base: bool) {
         tracing::info!(
@@ -358,7 +366,9 @@ impl Follower {
             let imports = loaded.origin.slot_imports.as_deref().unwrap_or_default();
             self.server.engine.adopt_imports(imports);
         }
-        self.server.follow.set_incomplete(false);
+        let mut state = self.server.follow.state.lock();
+        (state.incomplete, state.halted, state.load_error) = (false, None, None);
+        drop(state);
         if needs_base {
             self.server.persistence.aof.rewrites.ask(&self.server);
         }

@@ -8,6 +8,7 @@
 
 mod apply;
 mod gauge;
+mod halt;
 mod link;
 mod load;
 
@@ -82,6 +83,10 @@ struct State {
     /// The data is not whole: a full synchronisation has begun to replace it and has not ended
     /// well.
     incomplete: bool,
+    /// Why this replica has halted (`halt.rs`). It holds until the data is replaced.
+    halted: Option<String>,
+    /// Why the payload of the last full synchronisation could not be loaded.
+    load_error: Option<String>,
     /// The data is that of another shard: the link to this one's primary was not up yet.
     has_other_data: bool,
     ack_requested: bool,
@@ -147,7 +152,7 @@ impl Follow {
     /// what was followed before.
     pub(crate) fn set(&self, primary: Option<Primary>) {
         let mut state = self.state.lock();
-        if state.wanted == primary && primary.is_some() {
+        if state.wanted == primary && primary.is_some() && state.halted.is_none() {
             return;
         }
         if primary.is_none() {
@@ -163,6 +168,10 @@ impl Follow {
         self.changed.notify_all();
         while (state.applying || state.loading) && state.taken < version && !state.quit {
             self.changed.wait(&mut state);
+        }
+        state.load_error = None;
+        if state.wanted.is_none() {
+            state.halted = None;
         }
     }
 
@@ -215,6 +224,18 @@ impl Follow {
     /// ended well.
     pub(crate) fn is_incomplete(&self) -> bool {
         self.state.lock().incomplete
+    }
+
+    /// Whether this replica must not be elected: its data is not whole, or it has halted.
+    pub(crate) fn is_unfit(&self) -> bool {
+        let state = self.state.lock();
+        state.incomplete || state.halted.is_some()
+    }
+
+    /// Why this replica cannot apply its primary's commands or data.
+    pub(crate) fn error(&self) -> Option<String> {
+        let state = self.state.lock();
+        state.load_error.clone().or_else(|| state.halted.clone())
     }
 
     /// Notes whether the data is whole.

@@ -22,6 +22,9 @@ pub(super) fn obstacles(server: &Server) -> Vec<String> {
     if mode.any(Mode::LOADING) {
         all.push(loading(server));
     }
+    if let Some(error) = server.follow.error() {
+        all.push(format!("this replica cannot apply what its primary sends: {error}"));
+    }
     if let Some((primary, status)) = server.follow.shown() {
         let replication = &server.engine.config().replication;
         all.extend(lateness(&primary, status.as_ref(), replication, time::monotonic()));

@@ -7,6 +7,7 @@
 //! Deliberately not here: formats, and what a replica receives.
 
 mod aof;
+mod file_client;
 mod fill;
 mod load;
 mod loading;
@@ -15,6 +16,7 @@ mod saves;
 mod temporary;
 
 pub(crate) use aof::{Aof, run as run_aof};
+pub use file_client::CommandTrial;
 pub(crate) use fill::{Into, Watch, fill};
 pub(crate) use load::{has_keys, load, reload, reload_snapshot};
 pub(crate) use loading::Loading;

@@ -2,6 +2,7 @@
 //! keys are prefetched together.
 
 use super::aof::directory;
+use super::file_client::FileClient;
 use super::fill::Into;
 use super::load::{AtStart, options};
 use crate::disk::{OsDisk, beginning};
@@ -10,18 +11,16 @@ use crate::time;
 use anyhow::{Context, Result, bail};
 use std::fs::File;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 use tessera_config::Config;
+use tessera_config::table::general::PropagationErrorBehavior;
 use tessera_dataset::{Expired, LoadOptions};
-use tessera_engine::{Args, ClientInfo, ClientKind, Outcome, Prepared, Session, Turn};
+use tessera_engine::{Args, Cause, NotApplied, Prepared};
 use tessera_log::{Identity, ReplId};
 use tessera_persist::{
     AofDir, AofFile, Batch, Command, CommandReader, Disk, Event, FileKind, ReadError, Start, Tail,
 };
-use tessera_resp::Reply;
-use tessera_slot::{Offset, Slot};
-use tessera_store::{KeyHash, Patience, World};
+use tessera_slot::Offset;
 
 /// Commands that are looked up and prefetched together.
 const BATCH: usize = 32;
@@ -93,10 +92,7 @@ struct Replay<'a> {
     disk: OsDisk,
     into: Into<'a>,
     config: Arc<Config>,
-    session: Session,
-    reply: Reply,
-    hashes: Vec<KeyHash>,
-    slots: Vec<Slot>,
+    client: FileClient,
     prepared: Vec<Prepared>,
     commands: u64,
     complaints: u64,
@@ -104,21 +100,12 @@ struct Replay<'a> {
 
 impl<'a> Replay<'a> {
     fn new(server: &'a Arc<Server>, thread: usize, config: Arc<Config>) -> Replay<'a> {
-        let id = server.engine.clients.next_id();
-        let now = time::unix().0;
-        let info = ClientInfo::new(id, String::new(), String::new(), -1, usize::MAX, now);
-        info.set_kind(ClientKind::Primary);
-        let mut session = Session::new(Arc::new(info), true);
-        session.is_primary = true;
         Replay {
             server,
             disk: OsDisk::at(&config.general.dir),
             into: Into { keyspace: &server.engine.keyspace, thread },
             config,
-            session,
-            reply: Reply::default(),
-            hashes: Vec::new(),
-            slots: Vec::new(),
+            client: FileClient::new(&server.engine, thread),
             prepared: Vec::new(),
             commands: 0,
             complaints: 0,
@@ -139,7 +126,7 @@ impl<'a> Replay<'a> {
             }
         }
         // Each file begins in database 0.
-        self.session.db = 0;
+        self.client.session.db = 0;
         let source = self.disk.read(&file.name, start.from)?;
         let mut reader = CommandReader::new(source, start);
         match self.commands(&mut reader) {
@@ -153,10 +140,7 @@ impl<'a> Replay<'a> {
                  directory, then use: tessera check-aof --fix {}",
                 self.disk.path(&file.name).display()
             ),
-            Err(Fault::Unknown(name)) => bail!(
-                "Unknown command '{name}' reading the append only file: it was written by a \
-                 server that has more commands than this one"
-            ),
+            Err(Fault::NotApplied(at, failure)) => bail!("{}", explain(at, &failure)),
             Err(Fault::Stopped) => bail!("the server was told to stop"),
         }
     }
@@ -164,7 +148,7 @@ impl<'a> Replay<'a> {
     /// A file that ends within a command is taken as far as it goes, if the configuration says so.
     fn cut_short(&mut self, file: &AofFile, valid_up_to: u64) -> Result<()> {
         // A transaction that was not finished.
-        self.server.engine.forget(self.into.thread, &mut self.session);
+        self.server.engine.forget(self.into.thread, &mut self.client.session);
         let name = self.disk.path(&file.name);
         if !self.config.persistence.aof_load_truncated {
             bail!(
@@ -233,69 +217,55 @@ impl<'a> Replay<'a> {
         engine.keyspace.prefetch_entries(firsts);
         let mut world = Some(engine.keyspace.enter(self.into.thread));
         let now = time::unix();
-        for (at, command) in batch.commands().enumerate() {
-            let prepared = self.prepared[at];
-            self.run(&mut world, now, prepared, Args::new(command.bytes, command.spans))?;
+        let mut failures = Vec::new();
+        for (command, &prepared) in batch.commands().zip(&self.prepared) {
+            self.client.run(engine, &mut world, now, (command, prepared), &mut failures);
         }
-        Ok(())
+        drop(world);
+        self.commands += self.prepared.len() as u64;
+        failures.into_iter().try_for_each(|(at, failure)| self.judge(at, failure))
     }
 
-    fn run<'k>(
-        &mut self,
-        world: &mut Option<World<'k>>,
-        now: tessera_slot::Millis,
-        prepared: Prepared,
-        args: Args<'_>,
-    ) -> Result<(), Fault>
-    where
-        'a: 'k,
-    {
-        self.commands += 1;
-        // Said to replicas. What this node knew of slots is in nodes.conf. Only the end of an
-        // import counts, since the base may tell of that import.
-        let ends_import = || args.len() > 2 && args.is(1, "syncslots") && args.is(2, "finish");
-        if args.is(0, "ping") || args.is(0, "replconf") || args.is(0, "cluster") && !ends_import() {
-            return Ok(());
+    /// Decides whether the load goes on behind a command that has failed at this byte.
+    fn judge(&mut self, at: u64, failure: NotApplied) -> Result<(), Fault> {
+        let is_tolerated = match failure.cause {
+            Cause::Harmless => true,
+            // Clients had written to this replica, so the command has failed before too.
+            Cause::State if self.server.engine.has_own_changes() => true,
+            // Bases of version 0.1.0 set a stream's counters twice, and the first time may fail.
+            Cause::State if failure.error.contains("entries_added specified in XSETID") => true,
+            _ => self.config.general.propagation_error_behavior == PropagationErrorBehavior::Ignore,
+        };
+        if !is_tolerated {
+            return Err(Fault::NotApplied(at, failure));
         }
-        if prepared.command.is_none() {
-            let name = args.at(0);
-            return Err(Fault::Unknown(name[..name.len().min(64)].escape_ascii().to_string()));
-        }
-        let engine = &self.server.engine;
-        let stats = engine.stats.thread(self.into.thread);
-        let errors = stats.errors.load(Relaxed);
-        let patience = Patience::unlimited();
-        let mut turn = Turn::apart(
-            self.into.thread,
-            now,
-            &self.config,
-            &patience,
-            &mut self.hashes,
-            &mut self.slots,
-        );
-        self.reply.buf.clear();
-        let (session, reply) = (&mut self.session, &mut self.reply);
-        let outcome = engine.execute(world, &mut turn, session, prepared, args, reply);
-        debug_assert!(matches!(outcome, Outcome::Next), "nothing waits while it loads");
-        if stats.errors.load(Relaxed) != errors {
-            self.complaints += 1;
-            if self.complaints <= MOST_COMPLAINTS {
-                *world = None;
-                tracing::warn!(
-                    "A command of the append only file failed: {}: {}",
-                    args.at(0).escape_ascii(),
-                    String::from_utf8_lossy(&self.reply.buf).trim_end()
-                );
-                *world = Some(self.server.engine.keyspace.enter(self.into.thread));
-            }
+        self.complaints += 1;
+        if self.complaints <= MOST_COMPLAINTS {
+            tracing::warn!("Skipped at byte {at} of the append only file: {failure}");
         }
         Ok(())
     }
 }
 
+/// Why a file cannot be loaded in full, and the ways out.
+pub(super) fn explain(at: u64, failure: &NotApplied) -> String {
+    // Tools look for Redis' words.
+    let what = match failure.error.starts_with("ERR unknown command") {
+        true => format!("Unknown command '{}' reading the append only file", failure.command),
+        false => format!("Error reading the append only file: {failure}"),
+    };
+    format!(
+        "{what}, at byte {at}. You can: 1) Start the server that has written the file, delete \
+         keys of types that Tessera lacks, and run BGREWRITEAOF. 2) Make a backup of the \
+         directory, and start with 'propagation-error-behavior ignore', which skips such commands \
+         and loses their writes. Then run BGREWRITEAOF"
+    )
+}
+
 /// Why commands are not loaded.
 enum Fault {
     Read(ReadError),
-    Unknown(String),
+    /// The command at this byte has failed.
+    NotApplied(u64, NotApplied),
     Stopped,
 }

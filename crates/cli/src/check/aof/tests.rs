@@ -51,7 +51,7 @@ impl Files {
         words.push(self.0.path().join(file).display().to_string());
         let args = Renamed::try_parse_from(words).expect("the arguments are right").args;
         let mut out = Vec::new();
-        let result = run(&args, &mut out, &mut answer.as_bytes());
+        let result = run(&args, &mut |_| None, &mut out, &mut answer.as_bytes());
         if let Err(stop) = &result {
             writeln!(out, "{stop}").expect("a vector takes all bytes");
         }

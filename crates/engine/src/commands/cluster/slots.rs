@@ -1,14 +1,14 @@
-//! Commands on the contents of one node's slots: FLUSHSLOT, SLOT-STATS.
+//! Commands on the contents of one node's slots: FLUSHSLOT, TRIMSLOTS, SLOT-STATS.
 
 use super::{check_enabled, integer};
 use crate::cx::Propagate;
 use crate::db::deletion;
 use crate::notify::EventClass;
 use crate::unit::Unit;
-use crate::{Args, Cx, Db, Done, Fail};
+use crate::{Args, Cx, Db, Done, Fail, Mode};
 use std::cmp::Reverse;
-use tessera_slot::{SLOT_COUNT, Slot};
-use tessera_store::{Busy, Flushed};
+use tessera_slot::{SLOT_COUNT, Slot, SlotRange, SlotSet};
+use tessera_store::{Busy, Flushed, Lookup, WorldExclusive};
 
 /// Keys that replicas are told to delete with one command.
 const KEYS_AT_ONCE: usize = 1000;
@@ -18,43 +18,99 @@ pub(crate) fn slot(arg: &[u8]) -> Result<Slot, Fail> {
     number.and_then(Slot::new).ok_or(Fail::text("ERR Invalid or out of range slot"))
 }
 
-/// Deletes the keys of a slot. Replicas are told so key by key: old ones do not know the command.
+/// Outside a cluster only a copy of a node's data gets these commands, from its primary or file.
+fn check_may_flush(cx: &Cx<'_>) -> Done {
+    if cx.session.is_primary { Ok(()) } else { check_enabled(cx) }
+}
+
 pub(super) fn flushslot(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    check_enabled(cx)?;
+    check_may_flush(cx)?;
     match args.len() {
         3 => {}
         4 if args.is(3, "async") || args.is(3, "sync") => {}
         _ => return Err(Fail::Syntax),
     }
-    let slot = slot(args.at(2))?;
-    if cx.engine.slot_migrations.held.has(slot) {
+    flush_slots(db, cx, &[slot(args.at(2))?].into_iter().collect())
+}
+
+/// `RANGES count start end [start end ...]`, of slots that this node does not serve.
+pub(super) fn trimslots(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    check_may_flush(cx)?;
+    if !args.is(1, "ranges") {
+        return Err(Fail::text("ERR missing ranges argument"));
+    }
+    if integer(args.at(2))?.checked_mul(2) != Some(args.len() as i64 - 3) {
+        return Err(Fail::text("ERR invalid number of ranges"));
+    }
+    let mut slots = SlotSet::EMPTY;
+    for at in (3..args.len()).step_by(2) {
+        let (start, end) = (slot(args.at(at))?, slot(args.at(at + 1))?);
+        if start > end {
+            return Err(Fail::text(format!(
+                "ERR start slot number {start} is greater than end slot number {end}"
+            )));
+        }
+        if let Some(twice) = (SlotRange { start, end }).slots().find(|&slot| !slots.insert(slot)) {
+            return Err(Fail::text(format!("ERR Slot {twice} specified multiple times")));
+        }
+    }
+    let routing = cx.engine.host().routing().filter(|_| !cx.session.is_primary);
+    if let Some(served) = routing.and_then(|view| slots.iter().find(|&slot| view.is_mine(slot))) {
+        return Err(Fail::text(format!("ERR the slot {served} is served by this node")));
+    }
+    flush_slots(db, cx, &slots)
+}
+
+/// Deletes the keys of slots. Replicas are told so key by key: old ones know neither command.
+fn flush_slots(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, slots: &SlotSet) -> Done {
+    if let Some(slot) = slots.iter().find(|&slot| cx.engine.slot_migrations.held.has(slot)) {
         // The target would not hear of it any more.
         return Err(Busy::slot(slot).into());
     }
     let verb = deletion(cx.config.memory.lazyfree_lazy_user_flush);
     let (mut flushed, mut unit, mut count) = (Flushed::default(), Unit::default(), 0);
+    let is_cluster = cx.engine.mode().any(Mode::CLUSTER);
     let world = db.exclusive();
-    let databases = world.lock(slot).databases();
-    for db in 0..databases {
-        let mut keys = Vec::new();
-        world.lock(slot).keys(db, usize::MAX, |key| keys.push(key.to_vec()));
-        keys.iter().for_each(|key| cx.notify_in(db, EventClass::Generic, "del", key));
-        count += keys.len() as u64;
-        for keys in keys.chunks(KEYS_AT_ONCE) {
-            unit.push(db, [&[verb.to_vec()], keys].concat());
+    // Outside a cluster the keys of a hash slot may be anywhere.
+    for place in if is_cluster { slots.iter() } else { SlotSet::FULL.iter() } {
+        let databases = world.lock(place).databases();
+        for db in 0..databases {
+            let mut keys = Vec::new();
+            world.lock(place).keys(db, usize::MAX, |key| {
+                keys.extend(
+                    (is_cluster || slots.contains(Slot::of_key(key))).then(|| key.to_vec()),
+                );
+            });
+            keys.iter().for_each(|key| cx.notify_in(db, EventClass::Generic, "del", key));
+            count += keys.len() as u64;
+            for keys in keys.chunks(KEYS_AT_ONCE) {
+                unit.push(db, [&[verb.to_vec()], keys].concat());
+            }
+            if !is_cluster {
+                keys.iter().for_each(|key| delete(world, cx, db, key));
+            }
+        }
+        if is_cluster {
+            world.flush_slot(place, None, &mut flushed);
         }
     }
-    world.flush_slot(slot, None, &mut flushed);
     cx.engine.tell_flushed(world);
     // A source may flush its own slots, and go on with the migration.
     if cx.session.import.is_none() {
-        cx.engine.fail_flushed_imports(&[slot].into_iter().collect());
+        cx.engine.fail_flushed_imports(slots);
     }
     cx.engine.host().free_later(flushed);
     cx.changed(count);
     cx.propagate = Propagate::InDatabases(unit);
     cx.reply.ok();
     Ok(())
+}
+
+fn delete(world: &mut WorldExclusive<'_>, cx: &Cx<'_>, db: usize, key: &[u8]) {
+    let hash = cx.engine.keyspace.locate(key);
+    if let Lookup::Found(found) = world.lock(hash.slot()).lookup(db, key, hash) {
+        found.delete();
+    }
 }
 
 /// The metrics of a slot, in the order shown. Only the first is available without

@@ -17,6 +17,8 @@ pub struct Command<'a> {
     pub bytes: &'a [u8],
     /// Its arguments, as positions in its bytes. There is at least one.
     pub spans: &'a [Span],
+    /// Where it begins in its file, in bytes.
+    pub at: u64,
 }
 
 impl<'a> Command<'a> {
@@ -32,6 +34,8 @@ pub struct Batch<'a> {
     pub(super) bytes: &'a [u8],
     pub(super) spans: &'a [Span],
     pub(super) commands: &'a [Placed],
+    /// Where `bytes` begin in the file.
+    pub(super) at: u64,
 }
 
 impl<'a> Batch<'a> {
@@ -41,6 +45,7 @@ impl<'a> Batch<'a> {
         self.commands.iter().map(move |placed| Command {
             bytes: &self.bytes[placed.start..][..placed.len],
             spans: placed.args.of(self.spans),
+            at: self.at + placed.start as u64,
         })
     }
 }

@@ -211,7 +211,12 @@ impl<R: Read> CommandReader<R> {
             return Ok(event);
         }
         let (bytes, spans) = (&self.buffer[..self.filled], &self.spans);
-        Ok(Some(Event::Commands(Batch { bytes, spans, commands: &self.commands })))
+        Ok(Some(Event::Commands(Batch {
+            bytes,
+            spans,
+            commands: &self.commands,
+            at: self.buffer_at,
+        })))
     }
 
     /// Takes commands until there are `most`, or what follows is an annotation, or is not in the

@@ -7,6 +7,7 @@ use crate::disk::OsDisk;
 use crate::logging::limited;
 use crate::server::Server;
 use crate::time;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{Ordering, fence};
 use std::time::{Duration, Instant};
@@ -351,10 +352,10 @@ impl Writing {
         if sleep > 0 && file.writer.written() < end {
             std::thread::sleep(Duration::from_micros(sleep));
         }
+        let mut placeholder = None;
         while !file.is_cut_off && file.writer.written() < end {
             file.realign();
-            let left = end.0 - file.writer.written().0;
-            let Ok(bytes) = file.reader.peek() else {
+            let Ok(bytes) = next_bytes(&mut file.reader, &mut placeholder, end) else {
                 file.is_cut_off = true;
                 return Ok(());
             };
@@ -362,9 +363,8 @@ impl Writing {
                 // The end is that of a longer history, which was replaced since.
                 return Ok(());
             }
-            let count = bytes.len().min(usize::try_from(left).unwrap_or(usize::MAX));
             let started = Instant::now();
-            let written = file.writer.write(&bytes[..count]);
+            let written = file.writer.write(bytes);
             self.server.note_delay("aof-write", started.elapsed());
             let done = file.writer.written().0 - file.reader.offset().0;
             file.reader.advance(done as usize);
@@ -569,6 +569,27 @@ impl File {
     fn keep_from_synced(&mut self) {
         advance_to(&mut self.kept, self.writer.synced());
     }
+}
+
+/// The next bytes for the file, before `end`: those of the log, or of the placeholder for a command
+/// that is left out. `placeholder` keeps the latest one, with its offset.
+fn next_bytes<'a>(
+    reader: &'a mut Reader,
+    placeholder: &'a mut Option<(u64, Option<Vec<u8>>)>,
+    end: Offset,
+) -> Result<&'a [u8], HistoryReplaced> {
+    let (at, omission) = (reader.offset().0, reader.next_omission()?);
+    let bytes = reader.peek()?;
+    let count = |until: u64| (bytes.len() as u64).min(until.min(end.0) - at) as usize;
+    let Some(omission) = omission else { return Ok(&bytes[..count(end.0)]) };
+    let Range { start, end } = omission.range;
+    if at < start {
+        return Ok(&bytes[..count(start)]);
+    }
+    placeholder.take_if(|(of, _)| *of != start);
+    let (_, command) = placeholder.get_or_insert_with(|| (start, omission.placeholder()));
+    let bytes = command.as_ref().map_or(bytes, |command| &command[(at - start) as usize..]);
+    Ok(&bytes[..count(end)])
 }
 
 /// Moves a reader forward, if its history is still there.

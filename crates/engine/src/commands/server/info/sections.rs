@@ -198,7 +198,13 @@ fn follow_lines(source: &Source<'_>, primary: &PrimaryFacts, lines: &mut Lines) 
         let down = link.and_then(|link| link.down_seconds);
         lines.add("master_link_down_since_seconds", seconds(down));
     }
-    lines.add("slave_priority", source.config.replication.replica_priority);
+    // A Sentinel never promotes a replica whose priority is 0.
+    let mut priority = source.config.replication.replica_priority;
+    if let Some(error) = &primary.error {
+        lines.add("replica_apply_error", error);
+        priority = 0;
+    }
+    lines.add("slave_priority", priority);
     lines.add("slave_read_only", u8::from(source.config.replication.replica_read_only));
     lines.add("replica_announced", u8::from(source.config.replication.replica_announced));
 }
