@@ -14,6 +14,7 @@
 
 mod commands;
 mod load;
+mod neutral;
 mod pieces;
 mod snapshot;
 mod value;
@@ -21,9 +22,10 @@ mod version;
 
 pub use commands::{Strings, TranslateError, translate};
 pub use load::{
-    Batch, BatchReader, Existing, Expired, LoadError, LoadOptions, Loaded, Notice, OWN_CHANGES,
-    Observer, Origin, Progress, Target, WRITER, load,
+    Batch, BatchReader, Existing, Expired, LoadError, LoadOptions, Loaded, Notice, OF_REDIS,
+    OWN_CHANGES, Observer, Origin, Progress, Target, WRITER, load,
 };
+pub use neutral::{field_expiries, neutral_payload, split_aging};
 pub use snapshot::{EncodedBatch, EntryFormat, PreservedEntries, SnapshotEncoder};
 pub use value::{CollectionPayload, LargePayload, Payload, Refused, Thresholds, take_in};
-pub use version::{CannotHold, version_check, version_for};
+pub use version::{CannotHold, Versions, version_check};

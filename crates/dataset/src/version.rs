@@ -21,22 +21,36 @@ pub fn version_check(config: &Config) -> VersionCheck {
     }
 }
 
-/// The version in which a keyspace is written. `has_aging`: fields of some hashes expire, which
-/// only the two newest versions can hold, each in its own form.
-///
-/// # Errors
-/// [`CannotHold`] if a fixed version would lose the times of fields: it is refused rather than done
-/// in silence.
-pub fn version_for(wanted: RdbSaveVersion, has_aging: bool) -> Result<Version, CannotHold> {
-    let version = match (wanted, has_aging) {
-        (RdbSaveVersion::Auto, false) | (RdbSaveVersion::Redis7_0, _) => Version::V10,
-        (RdbSaveVersion::Auto, true) | (RdbSaveVersion::Valkey9_0, _) => Version::V80,
-        (RdbSaveVersion::Redis7_2, _) => Version::V11,
-        (RdbSaveVersion::Redis7_4, _) => Version::V12,
-    };
-    match version {
-        Version::V10 | Version::V11 if has_aging => Err(CannotHold(version)),
-        version => Ok(version),
+/// The versions in which a keyspace is written for some reader.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Versions {
+    /// The version while no field of a hash expires.
+    pub plain: Version,
+    /// The version otherwise: Redis and Valkey each have a form of their own for such fields.
+    /// `None`: the reader has none.
+    pub aging: Option<Version>,
+}
+
+impl Versions {
+    /// The versions that `rdb-save-version` asks for. `is_of_redis`: the data has come from Redis.
+    pub fn of(wanted: RdbSaveVersion, is_of_redis: bool) -> Versions {
+        let (plain, aging) = match wanted {
+            RdbSaveVersion::Auto if is_of_redis => (Version::V10, Some(Version::V12)),
+            RdbSaveVersion::Auto => (Version::V10, Some(Version::V80)),
+            RdbSaveVersion::Redis7_0 => (Version::V10, None),
+            RdbSaveVersion::Redis7_2 => (Version::V11, None),
+            RdbSaveVersion::Redis7_4 => (Version::V12, Some(Version::V12)),
+            RdbSaveVersion::Valkey9_0 => (Version::V80, Some(Version::V80)),
+        };
+        Versions { plain, aging }
+    }
+
+    /// The version for a keyspace. `has_aging`: fields of some hashes expire.
+    ///
+    /// # Errors
+    /// [`CannotHold`] if the times of fields would be lost.
+    pub fn choose(self, has_aging: bool) -> Result<Version, CannotHold> {
+        if has_aging { self.aging.ok_or(CannotHold(self.plain)) } else { Ok(self.plain) }
     }
 }
 
@@ -47,17 +61,19 @@ mod tests {
     #[test]
     fn the_oldest_version_that_holds_the_data_or_the_fixed_one() {
         use RdbSaveVersion::*;
-        for (wanted, without, with) in [
-            (Auto, Version::V10, Some(Version::V80)),
-            (Redis7_0, Version::V10, None),
-            (Redis7_2, Version::V11, None),
-            (Redis7_4, Version::V12, Some(Version::V12)),
-            (Valkey9_0, Version::V80, Some(Version::V80)),
+        for (wanted, is_of_redis, without, with) in [
+            (Auto, false, Version::V10, Some(Version::V80)),
+            (Auto, true, Version::V10, Some(Version::V12)),
+            (Redis7_0, true, Version::V10, None),
+            (Redis7_2, false, Version::V11, None),
+            (Redis7_4, false, Version::V12, Some(Version::V12)),
+            (Valkey9_0, true, Version::V80, Some(Version::V80)),
         ] {
-            assert_eq!(version_for(wanted, false), Ok(without), "{wanted:?}");
-            assert_eq!(version_for(wanted, true), with.ok_or(CannotHold(without)), "{wanted:?}");
+            let versions = Versions::of(wanted, is_of_redis);
+            assert_eq!(versions.choose(false), Ok(without), "{wanted:?}");
+            assert_eq!(versions.choose(true), with.ok_or(CannotHold(without)), "{wanted:?}");
         }
-        let refused = version_for(Redis7_0, true).expect_err("it cannot hold them");
+        let refused = Versions::of(Redis7_0, false).choose(true).expect_err("it cannot hold them");
         assert!(refused.to_string().starts_with("fields of hashes have a time to live"));
     }
 }

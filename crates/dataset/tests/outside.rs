@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 use tessera_config::Config;
 use tessera_config::table::persistence::RdbSaveVersion;
-use tessera_dataset::{EntryFormat, Expired, LoadOptions, Target, load, version_for};
+use tessera_dataset::{EntryFormat, Expired, LoadOptions, Target, Versions, load};
 use tessera_rdb::{Checksum, Writer};
 use tessera_slot::{Millis, Slot};
 use tessera_store::{Keyspace, KeyspaceOptions, Placement};
@@ -60,7 +60,8 @@ fn through_us(file: &[u8], wanted: RdbSaveVersion) -> Result<(u64, Vec<u8>), Str
     let mut world = keyspace.enter_exclusive();
     let loaded = load(file, &mut Target::Alone(&mut world), &options, &mut ())
         .map_err(|error| error.to_string())?;
-    let version = version_for(wanted, world.has_aging()).map_err(|error| error.to_string())?;
+    let version =
+        Versions::of(wanted, false).choose(world.has_aging()).map_err(|error| error.to_string())?;
     let format = EntryFormat::of(&config, &keyspace, version, now());
     let mut writer = Writer::new(Vec::new(), version, Checksum::On).expect("memory");
     for db in 0..keyspace.databases() {

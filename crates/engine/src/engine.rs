@@ -6,6 +6,7 @@ use sha2::{Digest, Sha256};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use tessera_config::Config;
+use tessera_dataset::Versions;
 use tessera_log::{Log, ReplId};
 use tessera_slot::Millis;
 use tessera_store::{Keyspace, KeyspaceOptions, Placement};
@@ -126,6 +127,8 @@ pub struct Engine {
     pub(crate) list_packed_threshold: AtomicUsize,
     /// DEBUG SET-SKIP-CHECKSUM-VALIDATION: RESTORE takes payloads with wrong checksums.
     pub(crate) skip_checksums: AtomicBool,
+    /// The last snapshot that was loaded has come from Redis. So the data may go back there.
+    pub is_of_redis: AtomicBool,
     pub(crate) slot_offsets: crate::durable::SlotOffsets,
     pub(crate) pause: crate::pause::Pause,
     pub(crate) blocking: crate::blocking::Blocking,
@@ -201,6 +204,7 @@ impl Engine {
             active_expiry: AtomicBool::new(true),
             list_packed_threshold: AtomicUsize::new(0),
             skip_checksums: AtomicBool::new(false),
+            is_of_redis: AtomicBool::new(false),
             slot_offsets: crate::durable::SlotOffsets::new(),
             pause: Default::default(),
             blocking: Default::default(),
@@ -247,6 +251,11 @@ impl Engine {
     /// The configuration.
     pub fn config(&self) -> Arc<Config> {
         self.config.load_full()
+    }
+
+    /// The versions of RDB for files, and for readers of which nothing is known.
+    pub fn rdb_versions(&self, config: &Config) -> Versions {
+        Versions::of(config.persistence.rdb_save_version, self.is_of_redis.load(Relaxed))
     }
 
     /// Changes whenever the configuration does.

@@ -130,6 +130,7 @@ pub struct Reader<R> {
     key_len: Option<usize>,
     is_checked: bool,
     rest: Option<Rest>,
+    value_type: ValueType,
 }
 
 /// The unread rest of a value that [`Reader::next_part`] gives in parts.
@@ -184,6 +185,7 @@ impl<R: Read> Reader<R> {
             key_len: None,
             is_checked: false,
             rest: None,
+            value_type: ValueType::String,
         })
     }
 
@@ -224,6 +226,11 @@ impl<R: Read> Reader<R> {
     /// [`Reader::is_within_value`] holds.
     pub fn next_part(&mut self) -> Result<Item, Error> {
         self.next_divided(part_len)
+    }
+
+    /// The type of the entry that [`Reader::next_item`] or [`Reader::next_part`] has given last.
+    pub fn value_type(&self) -> ValueType {
+        self.value_type
     }
 
     /// Whether more parts follow of the entry that was read last.
@@ -272,6 +279,7 @@ impl<R: Read> Reader<R> {
             Next::Entry(offset, kind) => (offset, kind),
             Next::Item(item) => return Ok(item),
         };
+        self.value_type = kind;
         let key = self.input.string()?;
         if let Some(part_len) = part_len(kind) {
             let left = self.input.plain_length()?;

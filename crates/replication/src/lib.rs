@@ -25,7 +25,7 @@ pub use link::{
 pub use ping::PingSchedule;
 pub use session::{
     Contents, Framing, OTHER_HISTORY, ReplicaSession, SessionEffect, SessionEvent, SessionFault,
-    SessionState, SessionStatus, SyncPermission,
+    SessionState, SessionStatus, Software, SyncPermission,
 };
 
 /// The refusal of `REPLCONF primary-node-id` by a server that has another name.

@@ -7,7 +7,7 @@
 use crate::io::Conn;
 use crate::logging::limited;
 use crate::server::Server;
-use crate::snapshots::{Pipe, PipeContent};
+use crate::snapshots::{Pipe, PipeContent, versions_for};
 use crate::socket::ClientSocket;
 use crate::stream::{Progress, Sent, Stream, StreamState};
 use rustix::io::Errno;
@@ -400,11 +400,11 @@ fn carry_out(
                 server.engine.stats.thread(thread).bump(|stats| &stats.full_syncs, 1);
                 limited!(info, "Full resync requested by replica {addr}");
                 let mailbox = Arc::clone(&server.mailboxes[thread]);
-                let version = feed.session.version();
                 // Without a mark at its end the payload goes through a file.
                 let config = server.engine.config();
                 let is_direct = eof_capable && config.replication.repl_diskless_sync;
-                let pipe = server.snapshots.request(is_direct, contents, version, mailbox);
+                let versions = versions_for(feed.session.software(), &server.engine, &config);
+                let pipe = server.snapshots.request(is_direct, contents, versions, mailbox);
                 feed.stage = Stage::Wanted(pipe);
                 become_replica(server, conn, thread);
             }

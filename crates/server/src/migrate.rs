@@ -5,6 +5,9 @@
 //! for answers, then each is deleted here when the answer says that it is there. The connection is
 //! kept for the next MIGRATE.
 //!
+//! Redis and Valkey refuse each other's form of a hash whose fields expire, and nothing tells which
+//! of them listens. So such a hash is sent a second time, in the other form, if it is refused.
+//!
 //! Not here: what a key looks like on its way, and that nobody changes it meanwhile
 //! ([`Engine::pack`]).
 //!
@@ -21,6 +24,7 @@ use std::net::ToSocketAddrs;
 use std::time::Duration;
 use tessera_engine::{Fail, LargeParcel, Migration, Packed, Parcel, Piece, Undelivered};
 use tessera_log::encode_command;
+use tessera_rdb::Version;
 use tessera_slot::Millis;
 use tessera_store::Busy;
 
@@ -51,6 +55,8 @@ struct Connection {
     db: Option<i64>,
     /// The socket's time limits, in milliseconds; 0: they are not set yet.
     timeout_ms: u64,
+    /// The form in which hashes with fields that expire are sent.
+    aging: Version,
     /// It was used before, so the other server may have closed it.
     is_old: bool,
     /// When it was used last, by the monotonic clock.
@@ -98,7 +104,8 @@ impl Connection {
             false => Link::plain(socket),
         };
         let socket = BufReader::new(link);
-        Ok(Connection { socket, db: None, timeout_ms: 0, is_old: false, used: time::monotonic() })
+        let (aging, used) = (Version::V80, time::monotonic());
+        Ok(Connection { socket, db: None, timeout_ms: 0, aging, is_old: false, used })
     }
 
     fn set_patience(&mut self, migration: &Migration) -> io::Result<()> {
@@ -148,7 +155,14 @@ impl Broken {
 /// # Errors
 /// Why some, or all, have stayed.
 pub(crate) fn migrate(server: &Server, thread: usize, migration: &Migration) -> Result<bool, Fail> {
-    let mut way = Way { server, thread, migration, any: false, refused: None };
+    let mut way = Way {
+        server,
+        thread,
+        migration,
+        any: false,
+        refused: None,
+        in_wrong_form: Some(Vec::new()),
+    };
     let sent = way.send_all();
     server.feed_replicas(usize::MAX);
     match (way.refused, sent) {
@@ -169,6 +183,8 @@ struct Way<'a> {
     any: bool,
     /// The first error of the other server.
     refused: Option<String>,
+    /// The keys that are to be sent again in the other form; `None` while they are.
+    in_wrong_form: Option<Vec<Vec<u8>>>,
 }
 
 impl<'a> Way<'a> {
@@ -188,6 +204,13 @@ impl<'a> Way<'a> {
             {
                 connection = self.connect()?;
                 sent = self.send(&mut connection, window)?;
+            }
+            if let Some(keys) = self.in_wrong_form.take_if(|keys| !keys.is_empty() && sent.is_ok())
+            {
+                let is_valkeys = connection.aging == Version::V80;
+                connection.aging = if is_valkeys { Version::V12 } else { Version::V80 };
+                sent = self.send(&mut connection, &keys)?;
+                self.in_wrong_form = Some(Vec::new());
             }
             if let Err(Broken { doing, .. }) = sent {
                 let text = format!("IOERR error or timeout {doing} to target instance");
@@ -233,6 +256,13 @@ impl<'a> Way<'a> {
                 Err(error) => return Ok(Err(Broken::of("reading", greetings + at > 0)(error))),
             };
             match refused {
+                Some(text)
+                    if (text.contains("payload version") || text.contains("Bad data format"))
+                        && let Some(key) = parcel.aging_key()
+                        && let Some(keys) = &mut self.in_wrong_form =>
+                {
+                    keys.push(key.to_vec());
+                }
                 Some(text) => {
                     connection.db = None;
                     self.refused.get_or_insert(text);
@@ -265,7 +295,7 @@ impl<'a> Way<'a> {
         }
         let mut parcels = Vec::new();
         for key in keys {
-            match self.pack(key, &mut out) {
+            match self.pack(key, connection.aging, &mut out) {
                 Packed::Nothing => {}
                 Packed::Whole(parcel) => parcels.push(parcel),
                 Packed::Large(parcel, mut large) => {
@@ -288,9 +318,9 @@ impl<'a> Way<'a> {
         Ok((greetings, parcels))
     }
 
-    fn pack(&self, key: &[u8], out: &mut Vec<u8>) -> Packed<'a> {
+    fn pack(&self, key: &[u8], aging: Version, out: &mut Vec<u8>) -> Packed<'a> {
         let engine = &self.server.engine;
-        patiently(|| engine.pack(self.thread, time::unix(), self.migration, key, out))
+        patiently(|| engine.pack(self.thread, time::unix(), self.migration, key, aging, out))
     }
 
     /// Writes the command for a large value. False: the value has vanished before that.

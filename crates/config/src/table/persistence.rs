@@ -75,8 +75,9 @@ family! {
         /// Flush a snapshot to disk in portions while it is written.
         rdb_save_incremental_fsync: bool = true, "rdb-save-incremental-fsync", FLAG.effective();
         /// Version of RDB in which snapshots are written: `auto` is 10, which all servers since
-        /// Redis 7.0 read, or 80 (Valkey 9) while fields of hashes expire; 10, 11, 12 (Redis 7.4)
-        /// and 80 are always that one. With 10 or 11 no snapshot is written while fields expire.
+        /// Redis 7.0 read. While fields of hashes expire it is 12 (Redis 7.4) if the data has come
+        /// from Redis, else 80 (Valkey 9). 10, 11, 12 and 80 are always that one. With 10 or 11 no
+        /// snapshot is written while fields expire. DUMP of such a hash follows this directive.
         rdb_save_version: RdbSaveVersion = RdbSaveVersion::Auto,
             "rdb-save-version", choice(RdbSaveVersion::WORDS).effective();
         /// With relaxed, a snapshot or a payload of a newer version is read if all its types and

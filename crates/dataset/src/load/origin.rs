@@ -14,6 +14,9 @@ pub const OWN_CHANGES: &str = "tessera-own-changes";
 /// The auxiliary field with the version of the Tessera server that has written a file.
 pub const WRITER: &str = "tessera-ver";
 
+/// The auxiliary field of Tessera's files that says whether the data has come from Redis.
+pub const OF_REDIS: &str = "tessera-of-redis";
+
 /// The auxiliary fields of a file. A field that is missing, or is not what it should be, is `None`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Origin {
@@ -44,9 +47,18 @@ pub struct Origin {
     pub slot_imports: Option<String>,
     /// [`OWN_CHANGES`].
     pub own_changes: bool,
+    /// [`OF_REDIS`].
+    pub of_redis: Option<bool>,
 }
 
 impl Origin {
+    /// Whether the data has come from a Redis that knows fields which expire: 7.4 or later.
+    pub fn is_of_redis(&self) -> bool {
+        let numbers = self.redis_version.iter().flat_map(|version| version.split('.'));
+        let is_new = numbers.map_while(|number| number.parse::<u32>().ok()).ge([7, 4]);
+        self.of_redis.unwrap_or(is_new && self.valkey_version.is_none())
+    }
+
     /// Notes an import of Valkey 9 as `cluster-slot-imports` would. Valkey names neither node.
     pub(super) fn note_import(&mut self, name: &[u8], ranges: &[(Slot, Slot)]) {
         let (name, nobody) = (String::from_utf8_lossy(name), NodeId::default());
@@ -72,6 +84,7 @@ impl Origin {
             b"cluster-slot-rivals" => self.slot_rivals = String::from_utf8(value.to_vec()).ok(),
             b"cluster-slots-spared" => self.spared_slots = String::from_utf8(value.to_vec()).ok(),
             b"cluster-slot-imports" => self.slot_imports = String::from_utf8(value.to_vec()).ok(),
+            name if name == OF_REDIS.as_bytes() => self.of_redis = Some(number(value) == Some(1)),
             name if name == OWN_CHANGES.as_bytes() => self.own_changes = number(value) == Some(1),
             _ => {}
         }

@@ -91,7 +91,7 @@ impl Encode for CollectionPayload<'_> {
 }
 
 /// Appends an element of a listpack as a string.
-fn put_element(encoder: &mut Encoder<'_>, element: Element<'_>) {
+pub(crate) fn put_element(encoder: &mut Encoder<'_>, element: Element<'_>) {
     match element {
         Element::Integer(number) => encoder.integer(number),
         Element::Bytes(text) => encoder.string(text),

@@ -29,6 +29,8 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use tessera_collections::table::Item;
+use tessera_rdb::Version;
 use tessera_resp::Protocol;
 use tessera_slot::{Millis, Slot};
 use tessera_store::{Busy, KeyHash, Patience};
@@ -120,6 +122,14 @@ pub struct Parcel<'e> {
     engine: &'e Engine,
     db: usize,
     key: Vec<u8>,
+    is_aging: bool,
+}
+
+impl Parcel<'_> {
+    /// The key, if it is a hash whose fields expire. Redis and Valkey need different forms of that.
+    pub fn aging_key(&self) -> Option<&[u8]> {
+        self.is_aging.then_some(&self.key)
+    }
 }
 
 impl Drop for Parcel<'_> {
@@ -137,7 +147,7 @@ impl Drop for Parcel<'_> {
 impl Engine {
     /// Holds a key, and appends the command by which another server takes it; that of a large value
     /// follows piece by piece. `thread` is the number of the calling thread, which is not inside
-    /// the world.
+    /// the world. A hash whose fields expire gets the form of the version `aging`.
     ///
     /// # Errors
     /// If its slot is locked for longer than a thread waits: it is to be tried again.
@@ -147,6 +157,7 @@ impl Engine {
         now: Millis,
         migration: &Migration,
         key: &[u8],
+        aging: Version,
         out: &mut Vec<u8>,
     ) -> Result<Packed<'e>, Busy> {
         let hash = self.keyspace.locate(key);
@@ -155,7 +166,7 @@ impl Engine {
         let mut guard = world.lock_within(hash.slot(), &patience)?;
         // No script that may use the key is running: it would have the slot, or the turn.
         let turn = self.scripts.reaching.turn().ok_or(Busy::slot(hash.slot()))?;
-        let parcel = self.hold(migration.db, key, hash);
+        let mut parcel = self.hold(migration.db, key, hash);
         drop(turn);
         let entry = guard.entry(migration.db, key, hash);
         let Some(expiry) = entry.as_ref().map(|entry| entry.expiry()) else {
@@ -176,7 +187,8 @@ impl Engine {
             ));
         }
         let entry = guard.entry(migration.db, key, hash).expect("it was just there");
-        let payload = payload_of(&entry, &config);
+        let payload = payload_of(&entry, &config, Some(aging));
+        parcel.is_aging = entry.is_aging();
         drop(guard);
         drop(world);
         order.begin(key, payload.len(), out);
@@ -190,7 +202,7 @@ impl Engine {
         keys.insert(key.to_vec());
         self.held_keys.slots.fetch_or(bit(hash.slot()), Relaxed);
         self.set_mode(Mode::HOLDS_KEYS, true);
-        Parcel { engine: self, db, key: key.to_vec() }
+        Parcel { engine: self, db, key: key.to_vec(), is_aging: false }
     }
 
     /// Deletes a key that the other server has. The caller lets go of the parcel after that, and

@@ -22,7 +22,14 @@ fn migration(replace: bool) -> Migration {
 /// Packs a key with a small value; gives what is sent, with spaces between the parts.
 fn pack<'c>(client: &'c Client, key: &str, replace: bool) -> (Option<Parcel<'c>>, String) {
     let mut out = Vec::new();
-    let packed = client.engine.pack(1, client.now, &migration(replace), key.as_bytes(), &mut out);
+    let packed = client.engine.pack(
+        1,
+        client.now,
+        &migration(replace),
+        key.as_bytes(),
+        tessera_rdb::Version::V80,
+        &mut out,
+    );
     let parcel = match packed.expect("nobody has the slot locked") {
         Packed::Nothing => None,
         Packed::Whole(parcel) => Some(parcel),
@@ -169,9 +176,14 @@ fn a_large_value_is_sent_piece_by_piece() {
     let mut client = Client::new();
     for key in large_values(&mut client) {
         let mut out = Vec::new();
-        let Ok(Packed::Large(parcel, mut large)) =
-            client.engine.pack(1, client.now, &migration(true), key.as_bytes(), &mut out)
-        else {
+        let Ok(Packed::Large(parcel, mut large)) = client.engine.pack(
+            1,
+            client.now,
+            &migration(true),
+            key.as_bytes(),
+            tessera_rdb::Version::V80,
+            &mut out,
+        ) else {
             panic!("{key} is large")
         };
         let mut writer = client.another();
@@ -209,7 +221,14 @@ fn a_large_value_may_vanish_on_its_way() {
         client.run(&format!("set string {}", "x".repeat(300_000)));
         let mut another = client.another();
         let mut out = Vec::new();
-        let packed = client.engine.pack(1, client.now, &migration(true), b"string", &mut out);
+        let packed = client.engine.pack(
+            1,
+            client.now,
+            &migration(true),
+            b"string",
+            tessera_rdb::Version::V80,
+            &mut out,
+        );
         let Ok(Packed::Large(_parcel, mut large)) = packed else { panic!("it is large") };
         for _ in 0..steps {
             assert_eq!(large.write_on(&mut out), Ok(Piece::More));

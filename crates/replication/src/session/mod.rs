@@ -199,6 +199,19 @@ pub struct SessionStatus {
     pub version: Option<[u8; 3]>,
 }
 
+/// The software of a replica, as far as its handshake shows it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Software {
+    /// Valkey from 8.0 on, or Tessera. It says its version: `[major, minor, patch]`.
+    Valkey([u8; 3]),
+    /// Redis from 8.0 on, which offers to take the snapshot over a second connection.
+    Redis8,
+    /// Some other server: mostly Redis up to 7.4, or Valkey 7.2.
+    Unknown,
+    /// No server: it fetches a snapshot, or watches the stream.
+    Tool,
+}
+
 /// The replica's description of itself.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Announced {
@@ -207,6 +220,7 @@ struct Announced {
     port: u16,
     eof: bool,
     psync2: bool,
+    rdb_channel: bool,
     version: Option<[u8; 3]>,
     rdb_only: bool,
     contents: Contents,
@@ -222,6 +236,7 @@ impl Default for Announced {
             port: 0,
             eof,
             psync2,
+            rdb_channel: false,
             version: None,
             rdb_only,
             contents,
@@ -294,9 +309,14 @@ impl ReplicaSession {
         self.fsynced
     }
 
-    /// The replica's version as it said, `[major, minor, patch]`.
-    pub fn version(&self) -> Option<[u8; 3]> {
-        self.announced.version
+    /// The replica's software, as far as its handshake shows it.
+    pub fn software(&self) -> Software {
+        match &self.announced {
+            Announced { version: Some(version), .. } => Software::Valkey(*version),
+            Announced { rdb_channel: true, .. } => Software::Redis8,
+            Announced { psync2: true, rdb_only: false, .. } => Software::Unknown,
+            _ => Software::Tool,
+        }
     }
 
     /// Whole seconds since the replica acknowledged.
@@ -324,7 +344,7 @@ impl ReplicaSession {
             offset: self.acked,
             fsynced: self.fsynced,
             lag_seconds: if self.is_online() { self.lag_seconds(now) } else { 0 },
-            version: self.version(),
+            version: self.announced.version,
         })
     }
 

@@ -51,6 +51,7 @@ impl ReplicaSession {
                 match value.to_ascii_lowercase().as_slice() {
                     b"eof" => self.announced.eof = true,
                     b"psync2" => self.announced.psync2 = true,
+                    b"rdb-channel-repl" => self.announced.rdb_channel = true,
                     _ => {}
                 }
                 Outcome::Next

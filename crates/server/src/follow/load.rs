@@ -17,6 +17,7 @@ use std::io::{self, ErrorKind, Read};
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use tessera_cluster::Event;
 use tessera_config::table::replication::ReplDisklessLoad;
 use tessera_dataset::{LoadOptions, Loaded, Progress};
@@ -355,6 +356,7 @@ impl Follower {
             loaded.keys,
             started.elapsed().as_millis()
         );
+        self.server.engine.is_of_redis.store(loaded.origin.is_of_redis(), Relaxed);
         if loaded.origin.own_changes {
             self.server.engine.note_own_changes();
         }

@@ -206,6 +206,8 @@ impl IoThread {
                 taken += 1;
                 let Some(conn) = self.conns.get_mut(index) else { continue };
                 let (is_import, spans) = (conn.session.brings_slots(), self.batch.spans.len());
+                // The source of a slot migration may have a higher limit than this node.
+                let max_bulk = if is_import { u32::MAX.into() } else { max_bulk };
                 let has_no_budget = match is_import {
                     true => self.budget.imported >= IMPORTED_PER_TURN,
                     false => self.budget.shares == 0 && conn.is_behind(),

@@ -14,6 +14,7 @@ use std::fs::File;
 use std::io::ErrorKind;
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use tessera_cluster::Event;
 use tessera_dataset::{Existing, Expired, LoadOptions, Loaded, Progress};
@@ -322,6 +323,7 @@ fn note_loaded(server: &Server, loaded: &Loaded) {
     if let Some(imports) = origin.slot_imports.as_ref().filter(|_| server.cluster.is_some()) {
         server.engine.adopt_imports(imports);
     }
+    server.engine.is_of_redis.store(origin.is_of_redis(), Relaxed);
     if origin.own_changes {
         server.engine.note_own_changes();
     }

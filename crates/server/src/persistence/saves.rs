@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use tessera_config::Config;
 use tessera_config::special::SavePoint;
-use tessera_config::table::persistence::RdbSaveVersion;
+use tessera_dataset::Versions;
 use tessera_engine::{BackgroundSave, ClientInfo, Fail, Health, Mode, SaveFacts};
 use tessera_persist::DataFile;
 use tessera_resp::Value;
@@ -392,7 +392,7 @@ struct RdbFile {
     disk: OsDisk,
     name: String,
     in_portions: bool,
-    version: RdbSaveVersion,
+    versions: Versions,
 }
 
 impl RdbFile {
@@ -403,7 +403,7 @@ impl RdbFile {
             disk: OsDisk::at(&config.general.dir),
             name: config.persistence.dbfilename.clone(),
             in_portions: config.persistence.rdb_save_incremental_fsync,
-            version: config.persistence.rdb_save_version,
+            versions: server.engine.rdb_versions(&config),
         }
     }
 }
@@ -424,8 +424,8 @@ impl FileOwner for RdbFile {
         false
     }
 
-    fn version(&self) -> RdbSaveVersion {
-        self.version
+    fn versions(&self) -> Versions {
+        self.versions
     }
 
     fn begun(&mut self, moment: &Moment) {

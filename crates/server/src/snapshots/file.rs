@@ -5,10 +5,9 @@ use crate::disk::OsDisk;
 use std::io::Result;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use tessera_config::table::persistence::RdbSaveVersion;
+use tessera_dataset::Versions;
 use tessera_engine::Engine;
 use tessera_persist::DataFile;
-use tessera_rdb::Version;
 
 /// A file that is written by a snapshot.
 pub(crate) type SnapshotFile = DataFile<OsDisk>;
@@ -24,8 +23,8 @@ pub(crate) trait FileOwner: Send {
     /// Whether the history must be kept from the moment of the snapshot on.
     fn needs_history(&self) -> bool;
 
-    /// The version that the file is to have.
-    fn version(&self) -> RdbSaveVersion;
+    /// The versions that the file may have.
+    fn versions(&self) -> Versions;
 
     /// The snapshot stands at this moment. The caller has the world alone: this must not block.
     fn begun(&mut self, moment: &Moment);
@@ -73,12 +72,8 @@ impl FileSink {
 const CANCELLED: &str = "it was cancelled";
 
 impl Sink for FileSink {
-    fn version(&self) -> Option<Version> {
-        None
-    }
-
-    fn wanted_version(&self) -> RdbSaveVersion {
-        self.owner.version()
+    fn versions(&self) -> Versions {
+        self.owner.versions()
     }
 
     fn refuse(&mut self, reason: &str) {

@@ -2,13 +2,15 @@
 
 use super::progress::Progress;
 use super::sink::{Moment, Sink, SinkPatience};
+use crate::logging::limited;
 use crate::server::random_id;
 use crate::share::{Share, Work};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tessera_config::table::persistence::RdbSaveVersion::Auto;
 use tessera_dataset::{
-    EncodedBatch, EntryFormat, OWN_CHANGES, PreservedEntries, SnapshotEncoder, WRITER, version_for,
+    EncodedBatch, EntryFormat, OF_REDIS, OWN_CHANGES, PreservedEntries, SnapshotEncoder, Versions,
+    WRITER,
 };
 use tessera_engine::{Engine, Mode};
 use tessera_rdb::{Checksum, Compression, Version, Writer};
@@ -20,8 +22,23 @@ const CHUNK: usize = 64 << 10;
 /// Bytes encoded before the walk may rest: some 0.1 ms of work, which clients may have to wait for.
 const PORTION: usize = 16 << 10;
 
+const UNDER_WAY: &str = "another snapshot is under way";
+const OLD_REPLICA: &str = "fields of hashes have a time to live, which a replica before Redis 7.4 \
+    or Valkey 9 cannot hold. Redis 7.4 does not tell its version: for such a replica set \
+    'rdb-save-version 12'";
+
+/// Tells sinks why they get no snapshot.
+fn refuse(sinks: Vec<Box<dyn Sink>>, for_files: &str, for_replicas: &str) -> Option<Job> {
+    for mut sink in sinks {
+        let reason = if sink.is_for_replicas() { for_replicas } else { for_files };
+        limited!(warn, "No snapshot can be taken: {reason}");
+        sink.refuse(reason);
+    }
+    None
+}
+
 /// The present moment of the history. The caller has the world alone.
-pub(super) fn moment(engine: &Engine) -> Moment {
+pub(super) fn moment(engine: &Engine, has_aging: bool) -> Moment {
     let log = &engine.log;
     Moment {
         place: log.is_active().then(|| (log.identity(), log.offset())),
@@ -29,6 +46,7 @@ pub(super) fn moment(engine: &Engine) -> Moment {
         stream_db: log.stream_db(),
         dirty: engine.stats.sum(|thread| &thread.dirty),
         has_own_changes: engine.has_own_changes(),
+        has_aging,
     }
 }
 
@@ -49,6 +67,7 @@ pub(super) fn begin_payload(
         ("redis-ver", crate::server::REDIS_VERSION.to_owned()),
         ("redis-bits", "64".to_owned()),
         (WRITER, crate::VERSION.to_owned()),
+        (OF_REDIS, u8::from(engine.is_of_redis.load(Relaxed)).to_string()),
         ("ctime", (crate::time::unix().0 / 1000).to_string()),
         ("used-mem", used.to_string()),
     ];
@@ -97,51 +116,54 @@ pub(super) struct Job {
 }
 
 impl Job {
-    /// Starts a snapshot of these slots; the libraries of functions are only in one of all. If that
-    /// cannot be, the sinks are given back, with the reason.
+    /// Starts a snapshot of these slots; the libraries of functions are only in one of all. It is
+    /// for the first of the `waiting` sinks, and for all that can read the same. They are taken out
+    /// of the list. `None`: they were refused.
     pub(super) fn start(
         engine: &Arc<Engine>,
         slots: &SlotSet,
-        mut sinks: Vec<Box<dyn Sink>>,
+        waiting: &mut Vec<Box<dyn Sink>>,
         stall: Duration,
-    ) -> Result<Job, (Vec<Box<dyn Sink>>, String)> {
-        let mut wanted = sinks.iter().map(|sink| sink.wanted_version());
-        let wanted = wanted.find(|&wanted| wanted != Auto).unwrap_or(Auto);
-        // Use the newest version that all sinks accept, unless the data needs a later one. Only the
-        // newest versions can hold fields that expire.
-        let newest = sinks.iter().filter_map(|sink| sink.version()).min();
-        let version = |has_aging: bool| match newest {
-            Some(newest) if !has_aging && wanted == Auto => Ok(newest),
-            _ => version_for(wanted, has_aging),
-        };
+    ) -> Option<Job> {
         let (config, now) = (engine.config(), crate::time::unix());
-        let without_aging = version(false).unwrap_or_default();
-        let mut format = EntryFormat::of(&config, &engine.keyspace, without_aging, now);
+        let mut world = engine.keyspace.enter_exclusive();
+        let has_aging = world.has_aging();
+        let first = waiting.first()?.versions();
+        let is_alike =
+            |sink: &mut Box<dyn Sink>| !has_aging || sink.versions().aging == first.aging;
+        let mut sinks: Vec<_> = waiting.extract_if(.., is_alike).collect();
+        let plain = sinks.iter().map(|sink| sink.versions().plain).min()?;
+        let version = match (Versions { plain, ..first }).choose(has_aging) {
+            Ok(version) => version,
+            Err(cannot) => {
+                drop(world);
+                return refuse(sinks, &cannot.to_string(), OLD_REPLICA);
+            }
+        };
+        // Redis' form of fields that expire is written only in its own version.
+        let types = if version == Version::V12 { version } else { plain };
+        let mut format = EntryFormat::of(&config, &engine.keyspace, types, now);
         let is_whole = *slots == SlotSet::FULL;
         if !is_whole {
             // A snapshot of some slots is turned into commands before it leaves the process.
             format.options.compression = Compression::Off;
         }
         let preserved = Arc::new(PreservedEntries::new(format));
-        let mut world = engine.keyspace.enter_exclusive();
-        let version = match version(world.has_aging()) {
-            Ok(version) => version,
-            Err(reason) => return Err((sinks, reason.to_string())),
-        };
         if sinks.iter().any(|sink| sink.needs_history()) {
             // The history begins, if it did not yet, exactly where the snapshot stands.
             engine.log.activate(random_id());
         }
         let kept: Arc<dyn SnapshotSink> = Arc::clone(&preserved) as Arc<dyn SnapshotSink>;
         let Ok(snapshot) = Snapshot::start_of(&engine.keyspace, &world, slots, kept) else {
-            return Err((sinks, "another snapshot is under way".to_owned()));
+            drop(world);
+            return refuse(sinks, UNDER_WAY, UNDER_WAY);
         };
         let functions = if is_whole { engine.function_codes() } else { Vec::new() };
-        let moment = moment(engine);
+        let moment = moment(engine, has_aging);
         sinks.iter_mut().for_each(|sink| sink.begin(engine, &moment));
         drop(world);
         let engine = Arc::clone(engine);
-        Ok(Job {
+        Some(Job {
             engine,
             sinks,
             stall,

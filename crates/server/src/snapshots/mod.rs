@@ -14,7 +14,7 @@ mod sink;
 mod spool;
 
 pub(crate) use file::{FileOwner, SnapshotFile};
-pub(crate) use pipe::{Pipe, PipeContent};
+pub(crate) use pipe::{Pipe, PipeContent, versions_for};
 pub(crate) use progress::Progress;
 pub(crate) use sink::Moment;
 pub(crate) use spool::{KeptFile, Spool, Spooled};
@@ -29,9 +29,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use tessera_config::table::persistence::RdbSaveVersion;
 use tessera_config::table::replication::Replication;
+use tessera_dataset::Versions;
 use tessera_engine::Engine;
+use tessera_rdb::Version;
 use tessera_replication::Contents;
 use tessera_slot::SlotSet;
 
@@ -101,15 +102,15 @@ pub(crate) struct SnapshotService {
 
 impl SnapshotService {
     /// Asks for a snapshot for a replica. `eof_capable`: the replica needs no length first.
-    /// `contents`: what is to be in it. `replica`: its version, if it said so.
+    /// `contents`: what is to be in it. `versions`: what it reads.
     pub(crate) fn request(
         &self,
         eof_capable: bool,
         contents: Contents,
-        replica: Option<[u8; 3]>,
+        versions: Versions,
         mailbox: Arc<Mailbox>,
     ) -> Arc<Pipe> {
-        let pipe = Arc::new(Pipe::new(!eof_capable, contents.data, replica, mailbox));
+        let pipe = Arc::new(Pipe::new(!eof_capable, contents.data, versions, mailbox));
         self.waiting.lock().pipes.push(Arc::clone(&pipe));
         self.wanted.notify_one();
         pipe
@@ -117,7 +118,8 @@ impl SnapshotService {
 
     /// Asks for a snapshot of some slots, for the node that they move to.
     pub(crate) fn request_slots(&self, slots: SlotSet, mailbox: Arc<Mailbox>) -> Arc<Pipe> {
-        let mut pipe = Pipe::new(false, true, Some([7, 2, 0]), mailbox);
+        let versions = Versions { plain: Version::V11, aging: Some(Version::V80) };
+        let mut pipe = Pipe::new(false, true, versions, mailbox);
         pipe.for_commands = true;
         let pipe = Arc::new(pipe);
         self.waiting.lock().moves.push((slots, Arc::clone(&pipe)));
@@ -155,9 +157,9 @@ impl SnapshotService {
             let files = files.into_iter().filter_map(|(owner, cancelled)| {
                 FileSink::open(owner, cancelled).map(|file| Box::new(file) as Box<dyn Sink>)
             });
-            // A file of a fixed version is no payload for replicas, and does not wait for them.
+            // A file of a fixed, newer version is no payload for replicas.
             let (fixed, shared): (Vec<_>, Vec<_>) =
-                files.partition(|file| file.wanted_version() != RdbSaveVersion::Auto);
+                files.partition(|file| file.versions().plain != Version::V10);
             self.walk(engine, thread, &SlotSet::FULL, fixed);
             let shared = sinks(pipes).into_iter().chain(shared).collect();
             self.walk(engine, thread, &SlotSet::FULL, shared);
@@ -191,34 +193,30 @@ impl SnapshotService {
         self.walk(engine, thread, slots, vec![Box::new(pipe)]);
     }
 
-    /// Takes a snapshot of these slots for these sinks.
+    /// Takes a snapshot of these slots for these sinks, or one for each version that they need.
     fn walk(
         &self,
         engine: &Arc<Engine>,
         thread: usize,
         slots: &SlotSet,
-        sinks: Vec<Box<dyn Sink>>,
+        mut sinks: Vec<Box<dyn Sink>>,
     ) {
-        if sinks.is_empty() {
-            return;
-        }
-        let others_wait = || !self.waiting.lock().is_empty();
-        match Job::start(engine, slots, sinks, STALL) {
-            Ok(job) => job.run(thread, &others_wait, &self.progress),
-            Err((mut sinks, reason)) => {
-                tracing::warn!("No snapshot can be taken: {reason}");
-                sinks.iter_mut().for_each(|sink| sink.refuse(&reason));
-            }
+        while !sinks.is_empty() {
+            let job = Job::start(engine, slots, &mut sinks, STALL);
+            let has_more = !sinks.is_empty();
+            let others_wait = || has_more || !self.waiting.lock().is_empty();
+            job.into_iter().for_each(|job| job.run(thread, &others_wait, &self.progress));
         }
     }
 }
 
-/// The sinks of these replicas: a file for all that must know the length first.
+/// The sinks of these replicas. Those that must know the length first share files.
 fn sinks(pipes: Vec<Arc<Pipe>>) -> Vec<Box<dyn Sink>> {
-    let (whole, pipes): (Vec<_>, Vec<_>) = pipes.into_iter().partition(|pipe| pipe.whole);
+    let (mut whole, pipes): (Vec<_>, Vec<_>) = pipes.into_iter().partition(|pipe| pipe.whole);
     let mut sinks: Vec<Box<dyn Sink>> = Vec::new();
-    if !whole.is_empty() {
-        sinks.push(Box::new(SpoolSink::new(whole, Path::new("."))));
+    whole.sort_by_key(|pipe| pipe.versions.aging);
+    for alike in whole.chunk_by(|one, other| one.versions.aging == other.versions.aging) {
+        sinks.push(Box::new(SpoolSink::new(alike.to_vec(), Path::new("."))));
     }
     sinks.extend(pipes.into_iter().map(|pipe| Box::new(pipe) as Box<dyn Sink>));
     sinks
@@ -226,11 +224,11 @@ fn sinks(pipes: Vec<Arc<Pipe>>) -> Vec<Box<dyn Sink>> {
 
 /// Sends a whole payload in which there are no keys; no walk is needed for it.
 fn send_without_keys(engine: &Engine, pipe: Arc<Pipe>) {
-    let version = pipe.version;
+    let version = pipe.versions.plain;
     for mut sink in sinks(vec![pipe]) {
         let world = engine.keyspace.enter_exclusive();
         engine.log.activate(random_id());
-        let moment = job::moment(engine);
+        let moment = job::moment(engine, false);
         sink.begin(engine, &moment);
         drop(world);
         let head = begin_payload(engine, version, &moment, &engine.function_codes());

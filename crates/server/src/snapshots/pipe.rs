@@ -9,8 +9,13 @@ use crate::io::Mailbox;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::sync::Arc;
+use tessera_config::Config;
+use tessera_config::table::persistence::RdbSaveVersion;
+use tessera_dataset::Versions;
+use tessera_engine::Engine;
 use tessera_log::{Reader, ReplId};
 use tessera_rdb::Version;
+use tessera_replication::Software;
 
 /// Bytes that a pipe holds at most before the walk waits for its replica.
 pub(super) const PIPE_BYTES: usize = 8 << 20;
@@ -56,8 +61,8 @@ pub(crate) struct Pipe {
     mailbox: Arc<Mailbox>,
     /// The replica must know the length first: it gets the payload once that is complete.
     pub(super) whole: bool,
-    /// The newest version of the format that the replica reads for sure.
-    pub(super) version: Version,
+    /// The versions of the format that the replica reads for sure.
+    pub(super) versions: Versions,
     /// Whether the payload has keys. Without them there is nothing in it, since there are no
     /// functions.
     pub(super) with_keys: bool,
@@ -66,16 +71,15 @@ pub(crate) struct Pipe {
 }
 
 impl Pipe {
-    /// An empty pipe. `replica`: the replica's version, if it said so. `whole`: it must know the
-    /// length first.
+    /// An empty pipe. `whole`: the replica must know the length first.
     pub(super) fn new(
         whole: bool,
         with_keys: bool,
-        replica: Option<[u8; 3]>,
+        versions: Versions,
         mailbox: Arc<Mailbox>,
     ) -> Pipe {
-        let (state, room, version) = (Mutex::default(), Condvar::new(), newest_read_by(replica));
-        Pipe { state, room, mailbox, whole, version, with_keys, for_commands: false }
+        let (state, room) = (Mutex::default(), Condvar::new());
+        Pipe { state, room, mailbox, whole, versions, with_keys, for_commands: false }
     }
 
     /// The payload's start, once it is known; an error if there will be none.
@@ -183,12 +187,19 @@ impl Pipe {
     }
 }
 
-/// The newest version of the format that every replica of this version reads: 11, which has the
-/// times at which consumers of streams were active, since 7.2. Redis 7.0 does not say its version,
-/// and reads no more than 10.
-fn newest_read_by(replica: Option<[u8; 3]>) -> Version {
-    match replica {
-        Some(replica) if replica >= [7, 2, 0] => Version::V11,
-        _ => Version::V10,
-    }
+/// The versions of the format that a replica reads for sure. Version 11 has the times at which
+/// consumers of streams were active. A replica drops its data before it finds that it cannot read a
+/// snapshot, so it gets none rather than a doubtful one.
+pub(crate) fn versions_for(replica: Software, engine: &Engine, config: &Config) -> Versions {
+    let of_files = engine.rdb_versions(config).aging;
+    let is_chosen = config.persistence.rdb_save_version != RdbSaveVersion::Auto;
+    let (plain, aging) = match replica {
+        Software::Valkey(version) if version >= [9, 0, 0] => (Version::V11, Some(Version::V80)),
+        Software::Valkey(version) if version >= [7, 2, 0] => (Version::V11, None),
+        Software::Valkey(_) => (Version::V10, None),
+        Software::Redis8 => (Version::V11, Some(Version::V12)),
+        Software::Unknown => (Version::V10, of_files.filter(|&it| is_chosen || it == Version::V12)),
+        Software::Tool => (Version::V10, of_files.or(Some(Version::V80))),
+    };
+    Versions { plain, aging }
 }

@@ -11,9 +11,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tessera_config::table::persistence::RdbSaveVersion;
+use tessera_dataset::Versions;
 use tessera_engine::Engine;
 use tessera_log::Identity;
-use tessera_rdb::Version;
 use tessera_slot::Offset;
 
 /// How long a sink may hold a snapshot back.
@@ -35,17 +35,14 @@ pub(crate) struct Moment {
     pub(crate) dirty: u64,
     /// The data holds changes that a replica has made by itself: the history does not tell of them.
     pub(crate) has_own_changes: bool,
+    /// Fields of some hashes expire.
+    pub(crate) has_aging: bool,
 }
 
 /// Where the bytes of a snapshot go.
 pub(super) trait Sink {
-    /// The newest version of the format that it takes for sure; `None`: any.
-    fn version(&self) -> Option<Version>;
-
-    /// The version that its file is to have (`rdb-save-version`).
-    fn wanted_version(&self) -> RdbSaveVersion {
-        RdbSaveVersion::Auto
-    }
+    /// The versions of the format that it takes. An older plain one serves too.
+    fn versions(&self) -> Versions;
 
     /// There will be no snapshot, for this reason.
     fn refuse(&mut self, _reason: &str) {
@@ -93,8 +90,8 @@ impl Sink for Arc<Pipe> {
         self.for_commands
     }
 
-    fn version(&self) -> Option<Version> {
-        Some(self.version)
+    fn versions(&self) -> Versions {
+        self.versions
     }
 
     fn needs_history(&self) -> bool {
@@ -127,8 +124,8 @@ impl Sink for Arc<Pipe> {
 pub(super) struct Nobody;
 
 impl Sink for Nobody {
-    fn version(&self) -> Option<Version> {
-        None
+    fn versions(&self) -> Versions {
+        Versions::of(RdbSaveVersion::Auto, false)
     }
 
     fn needs_history(&self) -> bool {
@@ -161,7 +158,8 @@ pub(super) struct SpoolSink {
 }
 
 impl SpoolSink {
-    /// For these replicas, of which there is at least one; the file is in the directory `dir`.
+    /// For one or more replicas that read the same form of fields that expire. The file is in the
+    /// directory `dir`.
     pub(super) fn new(pipes: Vec<Arc<Pipe>>, dir: &Path) -> SpoolSink {
         let spool = Spool::create(dir).inspect_err(complain).ok();
         SpoolSink { pipes, spool }
@@ -173,8 +171,9 @@ impl Sink for SpoolSink {
         true
     }
 
-    fn version(&self) -> Option<Version> {
-        self.pipes.iter().map(|pipe| pipe.version).min()
+    fn versions(&self) -> Versions {
+        let all = self.pipes.iter().map(|pipe| pipe.versions);
+        all.min_by_key(|versions| versions.plain).expect("there is a replica")
     }
 
     fn needs_history(&self) -> bool {

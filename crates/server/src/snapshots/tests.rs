@@ -3,15 +3,13 @@
 use super::pipe::PIPE_BYTES;
 use super::*;
 use crate::server::Server;
-use tessera_rdb::Version;
+use tessera_replication::Software;
 
 const ALL: Contents = Contents { data: true, functions: true };
+const OLD: Versions = Versions { plain: Version::V10, aging: None };
 
 fn start(server: &Server, pipes: Vec<Arc<Pipe>>, stall: Duration) -> Job {
-    let Ok(job) = Job::start(&server.engine, &SlotSet::FULL, sinks(pipes), stall) else {
-        panic!("it starts")
-    };
-    job
+    Job::start(&server.engine, &SlotSet::FULL, &mut sinks(pipes), stall).expect("it starts")
 }
 
 /// All has come.
@@ -23,8 +21,8 @@ fn end(mut job: Job) {
 struct Memory(Arc<parking_lot::Mutex<(Vec<u8>, Option<bool>)>>);
 
 impl Sink for Memory {
-    fn version(&self) -> Option<Version> {
-        Some(Version::V11)
+    fn versions(&self) -> Versions {
+        Versions { plain: Version::V11, aging: None }
     }
 
     fn needs_history(&self) -> bool {
@@ -55,13 +53,11 @@ fn sinks_of_several_kinds_share_one_walk_and_get_the_same() {
     }
     let mailbox = Arc::new(Mailbox::new().expect("an event descriptor"));
     let [reading, waiting] =
-        [true, false].map(|eof| server.snapshots.request(eof, ALL, None, Arc::clone(&mailbox)));
+        [true, false].map(|eof| server.snapshots.request(eof, ALL, OLD, Arc::clone(&mailbox)));
     let kept = Arc::default();
     let mut all = sinks(vec![Arc::clone(&reading), Arc::clone(&waiting)]);
     all.push(Box::new(Memory(Arc::clone(&kept))));
-    let Ok(job) = Job::start(&server.engine, &SlotSet::FULL, all, STALL) else {
-        panic!("it starts")
-    };
+    let job = Job::start(&server.engine, &SlotSet::FULL, &mut all, STALL).expect("it starts");
     job.run(0, &|| false, &Progress::default());
 
     let (file, ended) = kept.lock().clone();
@@ -92,7 +88,7 @@ fn a_stalled_replica_does_not_hold_back_the_others_of_its_snapshot() {
     let server = Server::without_threads(tessera_config::Config::default(), None);
     let mailbox = Arc::new(Mailbox::new().expect("an event descriptor"));
     let [reading, stalled] =
-        [(); 2].map(|()| server.snapshots.request(true, ALL, None, Arc::clone(&mailbox)));
+        [(); 2].map(|()| server.snapshots.request(true, ALL, OLD, Arc::clone(&mailbox)));
     let pipes = vec![Arc::clone(&reading), Arc::clone(&stalled)];
     let stall = Duration::from_millis(20);
     let mut job = start(&server, pipes.clone(), stall);
@@ -119,7 +115,11 @@ fn a_snapshot_has_the_version_that_all_its_replicas_read() {
         (&[Some([8, 1, 0]), None], Version::V10),
         (&[Some([7, 0, 15])], Version::V10),
     ] {
-        let request = |&replica| server.snapshots.request(true, ALL, replica, Arc::clone(&mailbox));
+        let request = |replica: &Option<[u8; 3]>| {
+            let software = replica.map_or(Software::Unknown, Software::Valkey);
+            let versions = versions_for(software, &server.engine, &server.engine.config());
+            server.snapshots.request(true, ALL, versions, Arc::clone(&mailbox))
+        };
         let pipes = replicas.iter().map(request).collect();
         let job = start(&server, pipes, STALL);
         assert_eq!(job.version, version, "{replicas:?}");
@@ -131,7 +131,7 @@ fn a_snapshot_has_the_version_that_all_its_replicas_read() {
 fn a_replica_that_comes_back_to_reading_in_time_loses_nothing() {
     let server = Server::without_threads(tessera_config::Config::default(), None);
     let mailbox = Arc::new(Mailbox::new().expect("an event descriptor"));
-    let pipe = server.snapshots.request(true, ALL, None, mailbox);
+    let pipe = server.snapshots.request(true, ALL, OLD, mailbox);
     let chunk = Arc::new(vec![0; PIPE_BYTES]);
     assert!(pipe.add(&chunk, &SinkPatience { stall: Duration::ZERO, others_wait: &|| true }));
     std::thread::scope(|scope| {
@@ -154,7 +154,7 @@ fn replicas_that_wait_for_the_length_share_one_file_and_take_no_memory() {
     let server = Server::without_threads(tessera_config::Config::default(), None);
     let mailbox = Arc::new(Mailbox::new().expect("an event descriptor"));
     let pipes: Vec<Arc<Pipe>> = (0..REPLICAS)
-        .map(|_| server.snapshots.request(false, ALL, None, Arc::clone(&mailbox)))
+        .map(|_| server.snapshots.request(false, ALL, OLD, Arc::clone(&mailbox)))
         .collect();
     let mut job = start(&server, pipes.clone(), STALL);
     for number in 0..PAYLOAD {
@@ -185,7 +185,7 @@ fn replicas_that_wait_for_the_length_share_one_file_and_take_no_memory() {
 fn a_stalled_replica_does_not_hold_back_those_that_ask_later() {
     let server = Server::without_threads(tessera_config::Config::default(), None);
     let mailbox = Arc::new(Mailbox::new().expect("an event descriptor"));
-    let pipe = server.snapshots.request(true, ALL, None, mailbox);
+    let pipe = server.snapshots.request(true, ALL, OLD, mailbox);
     let stall = Duration::from_millis(20);
     let mut job = start(&server, vec![pipe], stall);
     // When it takes nothing and nobody else asks, then it is waited for; until somebody does.

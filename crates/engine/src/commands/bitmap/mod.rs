@@ -45,7 +45,7 @@ fn bit_offset(cx: &Cx<'_>, arg: &[u8]) -> Result<u64, Fail> {
 }
 
 fn is_within_limit(cx: &Cx<'_>, offset: u64) -> bool {
-    cx.session.is_primary || offset / 8 < cx.config.network.proto_max_bulk_len.0
+    cx.session.follows() || offset / 8 < cx.config.network.proto_max_bulk_len.0
 }
 
 fn bad_offset() -> Fail {

@@ -6,8 +6,11 @@ use crate::command::{Categories, Command, Flags, KeyUse};
 use crate::notify::EventClass;
 use crate::{Args, Cx, Db, Done, Fail};
 use std::sync::atomic::Ordering::Relaxed;
+use tessera_collections::table::Item;
 use tessera_config::Config;
-use tessera_dataset::{Payload, Thresholds, take_in, version_check};
+use tessera_dataset::{
+    Payload, Thresholds, field_expiries, neutral_payload, take_in, version_check,
+};
 use tessera_rdb::{Checksum, Compression, DumpBody, Encode, Encoder, Limits, Version};
 use tessera_slot::Millis;
 use tessera_store::{Entry, Lookup, NewValue, Value};
@@ -48,9 +51,12 @@ fn compression(config: &Config) -> Compression {
     if config.persistence.rdbcompression { Compression::Lzf } else { Compression::Off }
 }
 
-/// The bytes that DUMP answers for an entry.
-pub(crate) fn payload_of(entry: &Entry, config: &Config) -> Vec<u8> {
-    tessera_rdb::dump(Payload::of(entry), compression(config))
+/// The bytes that DUMP answers for an entry: RDB 10, unless it is a hash whose fields expire. That
+/// has the form of the version `aging`.
+pub(crate) fn payload_of(entry: &Entry, config: &Config, aging: Option<Version>) -> Vec<u8> {
+    let version = aging.filter(|_| entry.is_aging()).unwrap_or_default();
+    let options = tessera_rdb::Options { version, compression: compression(config) };
+    tessera_rdb::dump(Payload::of(entry), options)
 }
 
 /// Bytes of an entry's value in an RDB file.
@@ -61,8 +67,9 @@ pub(crate) fn serialized_length(entry: &Entry, config: &Config) -> usize {
 }
 
 fn dump(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    let aging = cx.engine.rdb_versions(cx.config).aging;
     match db.read(db.key(args.at(1), 0)) {
-        Some(found) => cx.reply.bulk(&payload_of(&found.entry(), cx.config)),
+        Some(found) => cx.reply.bulk(&payload_of(&found.entry(), cx.config, aging)),
         None => cx.reply.null(),
     }
     Ok(())
@@ -117,7 +124,8 @@ fn parse(cx: &Cx<'_>, payload: &[u8]) -> Result<(Value, bool), Fail> {
         if cx.engine.skip_checksums.load(Relaxed) { Checksum::Off } else { Checksum::On };
     let body = DumpBody::verify_with(payload, checksum, version_check(cx.config))
         .map_err(|_| Fail::text("ERR DUMP payload version or checksum are wrong"))?;
-    let limits = Limits { string: cx.config.network.proto_max_bulk_len.0 };
+    let longest = cx.config.network.proto_max_bulk_len.0;
+    let limits = Limits { string: if cx.session.follows() { u32::MAX.into() } else { longest } };
     let value = body.parse(limits).map_err(|_| bad_format())?;
     let value = take_in(value, &Thresholds::of(cx.config)).map_err(|_| bad_format())?;
     Ok((value, body.version().number() <= Version::V10.number()))
@@ -167,7 +175,7 @@ fn restore(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         Lookup::Vacant(vacant) => vacant.fill(NewValue::Owned(value), expiry, access),
     };
     // Replicas get the moment of the expiry, and what the oldest of them can read.
-    cx.propagate_instead(|| {
+    cx.propagate_many(|| {
         let mut command: Vec<Vec<u8>> = args.from(0).map(<[u8]>::to_vec).collect();
         if let Some(at) = expiry {
             command[2] = at.to_string().into_bytes();
@@ -175,10 +183,18 @@ fn restore(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
                 command.push(b"ABSTTL".to_vec());
             }
         }
-        if !is_old {
-            command[3] = payload_of(&found.entry(), config);
+        let (entry, mut commands) = (found.entry(), vec![command]);
+        match entry.any_collection() {
+            _ if is_old => {}
+            None => commands[0][3] = payload_of(&entry, config, None),
+            Some(collection) => {
+                commands[0][3] = neutral_payload(&collection, compression(config).into());
+                field_expiries(key.bytes, &collection, |words| {
+                    commands.push(words.iter().map(|word| word.to_vec()).collect());
+                });
+            }
         }
-        command
+        commands
     });
     cx.notify(EventClass::Generic, "restore", key.bytes);
     cx.changed(1);

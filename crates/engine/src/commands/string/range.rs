@@ -60,9 +60,7 @@ pub(super) const SETRANGE: Command = Command::new("setrange", 4, setrange)
 fn check_length(cx: &Cx<'_>, start: usize, more: usize) -> Result<usize, Fail> {
     start
         .checked_add(more)
-        .filter(|&len| {
-            cx.session.is_primary || len as u64 <= cx.config.network.proto_max_bulk_len.0
-        })
+        .filter(|&len| cx.session.follows() || len as u64 <= cx.config.network.proto_max_bulk_len.0)
         .ok_or(Fail::StringTooLong)
 }
 

@@ -7,14 +7,14 @@ use crate::server::Server;
 use crate::snapshots::{FileOwner, Moment, SnapshotFile};
 use crate::time;
 use parking_lot::Mutex;
-use std::io::Result;
+use std::io::{BufReader, Result};
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tessera_config::Config;
 use tessera_config::table::persistence::RdbSaveVersion;
-use tessera_dataset::{LoadOptions, Observer, Progress, Strings, translate};
+use tessera_dataset::{LoadOptions, Observer, Progress, Strings, Versions, split_aging, translate};
 use tessera_engine::{AofFacts, Fail, Health};
 use tessera_persist::{BaseKind, DataFile, Disk, HistoryMark, OWN_CHANGES};
 use tessera_slot::Millis;
@@ -255,6 +255,8 @@ struct Base {
     is_alone: bool,
     /// The data holds changes that the history does not tell.
     has_own_changes: bool,
+    /// Fields of some hashes expire. Redis and Valkey both read these only as commands.
+    has_aging: bool,
 }
 
 impl BaseFile {
@@ -270,6 +272,7 @@ impl BaseFile {
             has_begun: false,
             is_alone: !server.persistence.aof.is_on(),
             has_own_changes: false,
+            has_aging: false,
         };
         BaseFile { base, in_portions: persistence.aof_rewrite_incremental_fsync }
     }
@@ -304,30 +307,39 @@ impl Base {
         placed.map(|()| size).map_err(|fault| fault.to_string())
     }
 
-    /// Writes the base anew, as commands.
-    fn translate(&self) -> std::result::Result<(), String> {
+    /// Writes the base anew: as commands, or as RDB with commands behind it.
+    fn translate(&mut self) -> std::result::Result<(), String> {
         let Some(server) = self.server.upgrade() else { return Ok(()) };
         let config = server.engine.config();
-        let snapshot = format!("{}.rdb", self.temporary.trim_end_matches(".aof"));
-        let written = self.write_commands(&config, &snapshot);
+        let parts = [temporary_name("base.rdb"), temporary_name("hashes.rdb")];
+        let written = self.write_commands(&config, &parts);
         // A leftover file is removed at the next start.
-        let _ = self.disk.remove(&snapshot);
+        parts.iter().for_each(|name| drop(self.disk.remove(name)));
+        self.kind = BaseKind::Aof;
         written.map_err(|error| error.to_string())
     }
 
-    fn write_commands(&self, config: &Config, snapshot: &str) -> anyhow::Result<()> {
-        self.disk.rename(&self.temporary, snapshot)?;
+    fn write_commands(&self, config: &Config, [whole, hashes]: &[String; 2]) -> anyhow::Result<()> {
+        self.disk.rename(&self.temporary, whole)?;
         let in_portions = config.persistence.aof_rewrite_incremental_fsync;
         let mut file = DataFile::create(self.disk.clone(), &self.temporary, in_portions)?;
-        if config.persistence.aof_timestamp_enabled {
-            file.write(format!("#TS:{}\r\n", time::unix().0 / 1000).as_bytes())?;
-        }
-        if self.has_own_changes {
-            file.write(OWN_CHANGES)?;
+        let mut wanted = WhileWanted(&self.cancelled);
+        let mut input = self.disk.read(whole, 0)?;
+        if self.kind == BaseKind::Rdb {
+            let mut aging = DataFile::create(self.disk.clone(), hashes, false)?;
+            let twice = (input, BufReader::new(self.disk.read(whole, 0)?));
+            let mut write = |bytes: &[u8]| file.write(bytes);
+            split_aging(twice, &mut write, &mut |bytes| aging.write(bytes), &mut wanted)?;
+            input = self.disk.read(hashes, 0)?;
+        } else {
+            if config.persistence.aof_timestamp_enabled {
+                file.write(format!("#TS:{}\r\n", time::unix().0 / 1000).as_bytes())?;
+            }
+            if self.has_own_changes {
+                file.write(OWN_CHANGES)?;
+            }
         }
         let options = LoadOptions::of(config, time::unix());
-        let input = self.disk.read(snapshot, 0)?;
-        let mut wanted = WhileWanted(&self.cancelled);
         translate(input, &mut |bytes| file.write(bytes), &options, Strings::Single, &mut wanted)?;
         Ok(file.keep()?)
     }
@@ -361,14 +373,13 @@ impl FileOwner for BaseFile {
         !self.base.is_alone
     }
 
-    fn version(&self) -> RdbSaveVersion {
-        // Whatever snapshots are to be read by, this is for this server.
-        RdbSaveVersion::Auto
+    fn versions(&self) -> Versions {
+        Versions::of(RdbSaveVersion::Auto, false)
     }
 
     fn begun(&mut self, moment: &Moment) {
         let base = &mut self.base;
-        base.has_own_changes = moment.has_own_changes;
+        (base.has_own_changes, base.has_aging) = (moment.has_own_changes, moment.has_aging);
         let Some(server) = base.server.upgrade() else { return };
         let aof = &server.persistence.aof;
         aof.rewrites.note_begun();
@@ -394,14 +405,18 @@ impl FileOwner for BaseFile {
 
     fn complete(&mut self, file: SnapshotFile) -> Result<()> {
         file.keep()?;
-        let base = self.base.clone();
-        if base.kind == BaseKind::Rdb {
+        let mut base = self.base.clone();
+        if base.kind == BaseKind::Rdb && !base.has_aging {
             base.conclude(Ok(()));
             return Ok(());
         }
         // Others that share the walk do not wait for this.
         let translating = std::thread::Builder::new().name("aof-base".to_owned());
-        translating.spawn(move || base.conclude(base.translate())).map(drop)
+        let translate = move || {
+            let written = base.translate();
+            base.conclude(written);
+        };
+        translating.spawn(translate).map(drop)
     }
 
     fn ended(&mut self, outcome: std::result::Result<(), String>) {
