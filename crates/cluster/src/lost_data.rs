@@ -194,8 +194,11 @@ impl LostData {
     fn give_way_to(&mut self, replica: NodeId, nodes: &Nodes, around: &mut Surroundings) {
         let now = around.now();
         let name = nodes.name_of(replica);
-        let text =
-            format!("I have started with less data than replica {name} has: it is to take over.");
+        let text = format!(
+            "I have started with less data than replica {name} has: it is to take over, and THE \
+             DATA THAT I HAVE LOADED IS GIVEN UP for its data. To restore a backup, stop the whole \
+             shard and remove the data files of its replicas too."
+        );
         around.log(LogLevel::Warning, text);
         let timeout = around.config().node_timeout;
         let limit = timeout.saturating_mul(GIVES_WAY_FOR).max(MIN_GIVES_WAY);

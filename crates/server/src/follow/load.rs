@@ -10,7 +10,7 @@
 //! first. The append-only file begins anew with the payload as its base, if it could be kept.
 
 use super::Follower;
-use crate::persistence::{Into, Watch, fill, has_keys};
+use crate::persistence::{Into, Watch, count_keys, fill};
 use crate::server::{Server, random_id};
 use crate::snapshots::{KeptFile, Spool, Spooled};
 use std::io::{self, ErrorKind, Read};
@@ -184,7 +184,7 @@ impl Follower {
 
     fn way(&self) -> Way {
         let server = &self.server;
-        if server.follow.is_incomplete() || !has_keys(server, server.mailboxes.len()) {
+        if server.follow.is_incomplete() || count_keys(server, server.mailboxes.len()) == 0 {
             return Way::Direct;
         }
         match server.engine.config().replication.repl_diskless_load {
@@ -345,7 +345,8 @@ impl Follower {
         tracing::warn!("Failed trying to load the PRIMARY synchronization DB: {why}");
         if self.is_wanted() && (self.payload_ended || self.is_connected()) {
             let why = why.replace(char::is_control, " ");
-            self.server.follow.state.lock().load_error = Some(format!("its data cannot be loaded: {why}"));
+            self.server.follow.state.lock().load_error =
+                Some(format!("its data cannot be loaded: {why}"));
         }
     }
 
@@ -404,6 +405,12 @@ fn gives_up_data(server: &Server) -> bool {
     let gives_up = server.cluster.as_ref().is_none_or(|cluster| cluster.gives_up_data());
     if !gives_up {
         server.follow.set_incomplete(was_incomplete);
+    } else if let keys @ 1.. = count_keys(server, server.mailboxes.len()) {
+        tracing::warn!(
+            "THE DATA OF THIS NODE IS GIVEN UP: a full synchronisation replaces its {keys} keys by \
+             those of its primary. If they were a backup, restore that on the shard's present \
+             primary, and remove the data files of its replicas."
+        );
     }
     gives_up
 }

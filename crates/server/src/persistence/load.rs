@@ -69,7 +69,8 @@ pub(crate) fn load(server: &Arc<Server>, thread: usize) -> Result<()> {
         if is_new {
             aof.rewrites.ask(server);
             // Where there is no data that takes no time, and then all is as it will be.
-            let (deadline, is_empty) = (Instant::now() + FIRST_BASE, !has_keys(server, thread));
+            let (deadline, is_empty) =
+                (Instant::now() + FIRST_BASE, count_keys(server, thread) == 0);
             while aof.is_without_base()
                 && engine.stats.sum(|thread| &thread.dirty) == 0
                 && is_empty
@@ -98,12 +99,12 @@ pub(crate) fn load(server: &Arc<Server>, thread: usize) -> Result<()> {
     Ok(())
 }
 
-/// Whether there is any key. `thread` is a shard of the world lock that nobody else uses.
-pub(crate) fn has_keys(server: &Server, thread: usize) -> bool {
+/// The number of keys. `thread` is a shard of the world lock that nobody else uses.
+pub(crate) fn count_keys(server: &Server, thread: usize) -> usize {
     let keyspace = &server.engine.keyspace;
     let dbs = 0..keyspace.databases();
     let counted = keyspace.enter(thread).count(dbs, &Patience::none());
-    counted.iter().any(|db| db.keys > 0)
+    counted.iter().map(|db| db.keys).sum()
 }
 
 /// DEBUG LOADAOF: drops all data, and loads it from the append-only file.
