@@ -126,6 +126,7 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("cluster failover", "+CORE"),
     ("cluster flushslot 0", "+OK"),
     ("cluster flushslots", "+CORE"),
+    ("trimslots ranges 1 0 1", "-ERR This instance has cluster support disabled"),
     ("cluster slot-stats slotsrange 0 9", "*0"),
     ("cluster forget x", "+CORE"),
     ("cluster getkeysinslot 1 1", "*0"),

@@ -37,6 +37,20 @@ pub(crate) fn join(primaries: &[&Server]) {
     await_well(primaries);
 }
 
+/// Makes a cluster of one primary and its replica.
+#[track_caller]
+pub(crate) fn shard(primary: &Server, replica: &Server) {
+    join(&[primary]);
+    primary.say(&format!("CLUSTER MEET 127.0.0.1 {}", replica.port));
+    await_well(&[primary, replica]);
+    eventually("the primary knows its replica", || {
+        replica.say(&format!("CLUSTER REPLICATE {}", id(primary)));
+        let nodes = primary.say("CLUSTER NODES").text();
+        if nodes.contains("slave") { Ok(()) } else { Err(nodes) }
+    });
+    replica.await_info("master_link_status", "up");
+}
+
 /// Waits until all of these nodes know each other, and an owner of each slot.
 #[track_caller]
 pub(crate) fn await_well(nodes: &[&Server]) {

@@ -141,6 +141,41 @@ impl Server {
         self.wire().say(line)
     }
 
+    /// Waits until a field of its INFO has this value.
+    #[track_caller]
+    pub(crate) fn await_info(&self, field: &str, wanted: &str) {
+        eventually(field, || {
+            let mut wire = Wire::connect(self.port).map_err(|error| error.to_string())?;
+            let info = wire.try_ask(&["INFO"]).map_err(|error| error.to_string())?.text();
+            if info.contains(&format!("\n{field}:{wanted}\r")) { Ok(()) } else { Err(info) }
+        });
+    }
+
+    /// Waits until its log has this text.
+    #[track_caller]
+    pub(crate) fn await_log(&self, text: &str) {
+        eventually(text, || {
+            Some(self.log_text()).filter(|log| !log.contains(text)).map_or(Ok(()), Err)
+        });
+    }
+
+    /// Runs commands that must not fail, on one connection.
+    #[track_caller]
+    pub(crate) fn run_all(&self, lines: &[&str]) {
+        let mut wire = self.wire();
+        for line in lines {
+            let answer = wire.say(line);
+            assert!(!answer.is_error(""), "{line}: {answer:?}");
+        }
+    }
+
+    /// Has it follow a primary outside a cluster, and waits until it has the data.
+    #[track_caller]
+    pub(crate) fn follow(&self, primary: &Server) {
+        self.run_all(&[&format!("REPLICAOF 127.0.0.1 {}", primary.port)]);
+        self.await_info("master_link_status", "up");
+    }
+
     /// Its process id.
     pub(crate) fn pid(&self) -> u32 {
         self.child.id()

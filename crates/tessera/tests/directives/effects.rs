@@ -52,6 +52,13 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
             "a_slow_script_holds_its_own_keys_and_nobody_else",
         ),
     ),
+    (
+        "propagation-error-behavior",
+        By(
+            "crates/tessera/tests/peers/redis8.rs",
+            "a_replica_halts_before_a_write_that_it_cannot_apply",
+        ),
+    ),
     ("hz", Started(hz)),
     ("supervised", Started(supervised)),
     ("loglevel", Started(loglevel)),

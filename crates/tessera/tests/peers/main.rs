@@ -12,6 +12,7 @@ mod mixed;
 mod observing;
 mod operators;
 mod pubsub;
+mod redis8;
 mod redis_cli;
 mod reshard;
 mod sentinel;

@@ -169,9 +169,10 @@ const MOVES: &[Move] = &[
     (&["evicted_keys"], |scene| {
         let value = "x".repeat(100_000);
         (0..20).for_each(|number| scene.say(&format!("SET big{number} {value}")));
-        let used: u64 = scene.wire.info("memory", "used_memory").parse().expect("a number");
+        let [used, uncounted] = ["used_memory", "mem_not_counted_for_evict"]
+            .map(|field| scene.wire.info("memory", field).parse::<u64>().expect("a number"));
         scene.say("CONFIG SET maxmemory-policy allkeys-lru");
-        scene.say(&format!("CONFIG SET maxmemory {}", used - 500_000));
+        scene.say(&format!("CONFIG SET maxmemory {}", used - uncounted - 500_000));
         scene.say("SET k v");
     }),
     (&["evicted_scripts"], |scene| {

@@ -1,23 +1,13 @@
 //! A primary restarts without the data that its replica has.
 
 use crate::common::eventually;
-use crate::common::primaries::{await_well, id, join};
+use crate::common::primaries::shard;
 use crate::common::server::{Server, start};
-use crate::common::wire::Wire;
 
 const KEYS: i64 = 100;
 
-#[track_caller]
-fn await_info(server: &Server, field: &str, wanted: &str) {
-    eventually(field, || {
-        let mut wire = Wire::connect(server.port).map_err(|error| error.to_string())?;
-        let found = wire.info("default", field);
-        if found == wanted { Ok(()) } else { Err(found) }
-    });
-}
-
 fn write_to_both(primary: &Server, replica: &Server) {
-    await_info(replica, "master_link_status", "up");
+    replica.await_info("master_link_status", "up");
     let mut wire = primary.wire();
     (0..KEYS).for_each(|key| assert_eq!(wire.say(&format!("SET k{key} v")).text(), "OK"));
     assert_eq!(wire.say("WAIT 1 0").integer(), 1);
@@ -28,14 +18,7 @@ fn a_replica_that_is_still_loading_its_files_takes_over_afterwards() {
     // Given: a shard of which only the replica has files.
     let config = ["--cluster-enabled", "yes", "--cluster-node-timeout", "2000"];
     let [(_first, mut primary), (_second, mut replica)] = [(); 2].map(|()| start(&config));
-    join(&[&primary]);
-    primary.say(&format!("CLUSTER MEET 127.0.0.1 {}", replica.port));
-    await_well(&[&primary, &replica]);
-    eventually("the primary knows its replica", || {
-        replica.say(&format!("CLUSTER REPLICATE {}", id(&primary)));
-        let nodes = primary.say("CLUSTER NODES").text();
-        if nodes.contains("slave") { Ok(()) } else { Err(nodes) }
-    });
+    shard(&primary, &replica);
     write_to_both(&primary, &replica);
     assert_eq!(primary.say("CLUSTER SAVECONFIG").text(), "OK");
     assert_eq!(replica.say("SAVE").text(), "OK");
@@ -44,11 +27,11 @@ fn a_replica_that_is_still_loading_its_files_takes_over_afterwards() {
     replica.kill();
     primary.kill();
     replica.respawn_with(&["--key-load-delay", "50000"]);
-    await_info(&replica, "loading", "1");
+    replica.await_info("loading", "1");
     primary.restart();
 
     // Then the roles are exchanged, and both have the data.
-    await_info(&primary, "master_link_status", "up");
+    primary.await_info("master_link_status", "up");
     for node in [&primary, &replica] {
         assert_eq!(node.say("DBSIZE").integer(), KEYS);
     }
@@ -67,4 +50,49 @@ fn outside_a_cluster_the_primary_warns_of_what_its_replica_loses() {
         let log = primary.log_text();
         if log.contains("DATA LOSS: replica") { Ok(()) } else { Err(log) }
     });
+}
+
+/// The steps of "Restoring a shard" in docs/persistence.md.
+#[test]
+fn a_backup_is_restored_on_a_shard_whose_replica_has_newer_data() {
+    // Given: a shard with a backup, whose keys were deleted since.
+    let config =
+        ["--cluster-enabled", "yes", "--cluster-node-timeout", "2000", "--appendonly", "yes"];
+    let [(_first, mut primary), (_second, mut replica)] = [(); 2].map(|()| start(&config));
+    shard(&primary, &replica);
+    write_to_both(&primary, &replica);
+    primary.run_all(&["SAVE"]);
+    let backup = std::fs::read(primary.dir.join("dump.rdb")).expect("it was saved");
+    primary.run_all(&["FLUSHALL", "WAIT 1 0"]);
+    let stop = |node: &mut Server| {
+        node.signal(rustix::process::Signal::TERM);
+        node.await_end();
+    };
+    let remove_data = |node: &Server| {
+        std::fs::remove_dir_all(node.dir.join("appendonlydir")).expect("it is there");
+        let _ = std::fs::remove_file(node.dir.join("dump.rdb"));
+    };
+    let put_backup = |node: &Server| {
+        remove_data(node);
+        std::fs::write(node.dir.join("dump.rdb"), &backup).expect("there is room");
+    };
+
+    // When the replica keeps its files, then it wins, and the log says what that means.
+    [&mut replica, &mut primary].into_iter().for_each(stop);
+    put_backup(&primary);
+    [&mut replica, &mut primary].into_iter().for_each(Server::restart);
+    primary.await_info("master_link_status", "up");
+    primary.await_log("THE DATA THAT I HAVE LOADED IS GIVEN UP");
+    primary.await_log("a full synchronisation replaces its 100 keys");
+
+    // When the steps are followed, then both have the keys.
+    let (mut primary, mut replica) = (replica, primary);
+    [&mut replica, &mut primary].into_iter().for_each(stop);
+    put_backup(&primary);
+    remove_data(&replica);
+    [&mut replica, &mut primary].into_iter().for_each(Server::restart);
+    replica.await_info("master_link_status", "up");
+    for node in [&primary, &replica] {
+        assert_eq!(node.say("DBSIZE").integer(), KEYS);
+    }
 }

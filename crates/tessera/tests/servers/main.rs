@@ -12,6 +12,7 @@ mod client_memory;
 mod cluster;
 mod counters;
 mod crashes;
+mod data_files;
 mod failover;
 mod faults;
 mod files;

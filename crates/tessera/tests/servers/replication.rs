@@ -398,13 +398,9 @@ fn a_replica_keeps_its_data_until_the_new_is_whole() {
 fn a_replica_says_which_command_of_its_primary_has_failed() {
     let (temp, primary) = start(&["--enable-debug-command", "yes"]);
     let port = primary.port.to_string();
-    let replica = Server::tessera(temp.path(), &["--replicaof", "127.0.0.1", &port]);
-    eventually("the link is up", || {
-        match replica.wire().info("replication", "master_link_status") {
-            up if up == "up" => Ok(()),
-            other => Err(other),
-        }
-    });
+    let more = ["--replicaof", "127.0.0.1", &port, "--propagation-error-behavior", "ignore"];
+    let replica = Server::tessera(temp.path(), &more);
+    replica.await_info("master_link_status", "up");
     assert_eq!(primary.say("DEBUG REPLICATE nonsense 1").text(), "OK");
     assert_eq!(primary.say("DEBUG REPLICATE SET elsewhere 1").text(), "OK");
     eventually("the next command is applied", || match replica.say("GET elsewhere") {
