@@ -1,10 +1,9 @@
 //! A snapshot as commands: the form that the base of an append-only file has with
 //! `aof-use-rdb-preamble no`.
 //!
-//! The commands are those that Redis and Valkey write, so that any of their tools and older
-//! versions read them. What commands cannot say is lost, as it is there: the eviction policy's
-//! knowledge about keys, and when consumers of streams were seen. Pending entries that are deleted
-//! from their stream are not: they are added, claimed, and deleted again.
+//! The commands are mostly those that Redis and Valkey write, and all of them since Redis 7.0 read
+//! them. RESTORE brings what other commands cannot say: the consumer groups of a stream
+//! (`stream.rs`), and in a slot migration the eviction policy's knowledge about a key.
 //!
 //! An RDB stream is read value by value. So a walk through the keyspace encodes nothing but RDB,
 //! and this is done when nobody waits for it. Large lists, sets, sorted sets and hashes are read
@@ -12,19 +11,22 @@
 //! were written in pieces (`pieces.rs`), except for their consumer groups.
 
 mod pairs;
+mod stream;
 
 use crate::load::LONGEST_STRING;
+use crate::neutral::{field_expiries, neutral_payload};
 use crate::value::take_in_stream;
 use crate::{LoadError, LoadOptions, Notice, Observer, Progress, Refused, pieces, take_in};
 use pairs::Pairs;
-use std::collections::BTreeSet;
 use std::io::{Read, Result as IoResult};
 use std::ops::ControlFlow;
 use tessera_collections::{
-    AnyCollection, Collection, Digits, Direction, DoubleText, Element, FieldRef, Group, Hash,
-    Stream, StreamId,
+    AnyCollection, Collection, Digits, Direction, DoubleText, Element, FieldRef, Hash, Stream,
 };
-use tessera_rdb::{Entry, Item, Limits, Reader, Value as RdbValue};
+use tessera_rdb::{
+    Compression, Entry, Eviction, Item, Limits, Options, Reader, Value as RdbValue, ValueRef,
+    Version,
+};
 use tessera_slot::{Millis, Slot};
 use tessera_store::Value;
 
@@ -39,13 +41,13 @@ const CHUNK: usize = 8 << 10;
 /// when they go.
 const ALL: u64 = 0;
 
-/// How strings are written.
+/// The use of the commands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Strings {
-    /// One SET for each, as in the files of Redis.
-    Single,
-    /// One MSET for neighbours of the same slot, which takes less time to run.
-    BySlot,
+pub enum Purpose {
+    /// The base of an append-only file. Each string is one SET, as in the files of Redis.
+    File,
+    /// A slot migration. Strings of one slot share an MSET, which takes less time to run.
+    Migration,
 }
 
 /// Why there are no commands.
@@ -68,17 +70,17 @@ pub fn translate(
     input: impl Read,
     write: &mut impl FnMut(&[u8]) -> IoResult<()>,
     options: &LoadOptions,
-    strings: Strings,
+    purpose: Purpose,
     observer: &mut impl Observer,
 ) -> Result<u64, TranslateError> {
     let limits = Limits { string: LONGEST_STRING };
     let mut reader = Reader::new(input, limits).map_err(LoadError::from)?;
-    let mut out =
-        Commands { bytes: Vec::with_capacity(PORTION + 2 * CHUNK), pairs: Pairs::default(), write };
+    let bytes = Vec::with_capacity(PORTION + 2 * CHUNK);
+    let mut out = Commands { bytes, pairs: Pairs::default(), purpose, write };
     let (mut keys, mut told) = (0, 0);
     let mut divided: Option<Divided> = None;
     loop {
-        let offset = reader.offset();
+        let (offset, is_first) = (reader.offset(), !reader.is_within_value());
         match reader.next_part().map_err(LoadError::from)? {
             Item::SelectDb(db) => out.command(&[b"SELECT", db.to_string().as_bytes()])?,
             Item::Function(code) => out.command(&[b"FUNCTION", b"LOAD", &code])?,
@@ -93,18 +95,22 @@ pub fn translate(
             Item::Entry(piece) if let Some(value) = &mut divided => {
                 out.piece(value, piece, offset)?;
             }
-            Item::Entry(Entry { key, expires_at, value: RdbValue::String(text), .. })
-                if strings == Strings::BySlot && text.len() < CHUNK =>
-            {
+            Item::Entry(Entry {
+                key,
+                expires_at,
+                value: RdbValue::String(text),
+                eviction: None,
+            }) if purpose == Purpose::Migration && text.len() < CHUNK => {
                 out.pair(&key, &text, expires_at)?;
                 keys += 1;
             }
-            Item::Entry(Entry { key, expires_at, value, .. }) => {
+            Item::Entry(Entry { key, expires_at, value, eviction }) => {
                 // An expiry that has passed would delete the parts before it, and no others.
                 let is_last = !reader.is_within_value();
                 let expires_at = expires_at.filter(|_| is_last);
+                let eviction = eviction.filter(|_| is_first && purpose == Purpose::Migration);
                 match take_in(value, &options.thresholds) {
-                    Ok(value) => out.key(&key, &value, expires_at)?,
+                    Ok(value) => out.key(&key, value, eviction, expires_at)?,
                     Err(Refused::Empty) => observer.notice(Notice::EmptyKey(&key)),
                     Err(reason) => return Err(LoadError::Value { key, offset, reason }.into()),
                 }
@@ -133,29 +139,12 @@ pub fn translate(
 struct Divided {
     key: Vec<u8>,
     expiry: Option<Millis>,
-    /// The bytes of a string, and how many of them are written.
+    /// The bytes of a string.
     len: usize,
+    /// The bytes of a string, or the entries of a stream, that are written.
     written: usize,
-    /// A stream's groups with the entries of its latest piece.
-    stream: Option<(Stream, StandIns)>,
-}
-
-/// Finds the pending entries that are not in their stream any more, while its entries are written.
-/// A consumer can only get such an entry while it is there, so a stand-in is added.
-struct StandIns {
-    /// The pending ids behind the entries that are written.
-    ahead: BTreeSet<StreamId>,
-    added: Vec<StreamId>,
-    /// The first entry of the stream, once it is written.
-    first: Option<StreamId>,
-}
-
-impl StandIns {
-    fn of(stream: &Stream) -> StandIns {
-        let groups = (&stream.groups).into_iter().map(|(_, group)| group);
-        let pending = groups.flat_map(|group| group.pending_from(StreamId::MIN));
-        StandIns { ahead: pending.map(|(id, _)| id).collect(), added: Vec::new(), first: None }
-    }
+    /// The latest piece of a stream. The last one has its history.
+    stream: Option<Stream>,
 }
 
 #[inline]
@@ -185,6 +174,7 @@ struct Commands<'w, W> {
     bytes: Vec<u8>,
     /// The strings that come after `bytes`.
     pairs: Pairs,
+    purpose: Purpose,
     write: &'w mut W,
 }
 
@@ -232,17 +222,55 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
         arguments.iter().try_for_each(|argument| self.argument(argument))
     }
 
-    /// Makes a key.
-    fn key(&mut self, key: &[u8], value: &Value, expiry: Option<Millis>) -> IoResult<()> {
+    /// Makes a key, or adds the next part to it.
+    fn key(
+        &mut self,
+        key: &[u8],
+        value: Value,
+        eviction: Option<Eviction>,
+        expiry: Option<Millis>,
+    ) -> IoResult<()> {
         match value {
             Value::Integer(number) => {
-                self.command(&[b"SET", key, Digits::default().format(*number)])?;
+                self.string(key, Digits::default().format(number), eviction)?
             }
-            Value::Bytes(text, _) => self.command(&[b"SET", key, text])?,
-            Value::Boxed(text) => self.command(&[b"SET", key, text])?,
-            Value::Collection(collection) => self.collection(key, collection)?,
+            Value::Bytes(text, _) => self.string(key, &text, eviction)?,
+            Value::Boxed(text) => self.string(key, &text, eviction)?,
+            Value::Collection(collection) => self.collection(key, collection, eviction)?,
         }
         self.expiry(key, expiry)
+    }
+
+    fn string(&mut self, key: &[u8], text: &[u8], eviction: Option<Eviction>) -> IoResult<()> {
+        if eviction.is_none() {
+            return self.command(&[b"SET", key, text]);
+        }
+        self.restore(key, &tessera_rdb::dump(ValueRef::String(text), Compression::Off), eviction)
+    }
+
+    /// Makes a key of a payload.
+    fn restore(&mut self, key: &[u8], payload: &[u8], eviction: Option<Eviction>) -> IoResult<()> {
+        let (option, number): (&[u8], _) = match eviction {
+            None => return self.command(&[b"RESTORE", key, b"0", payload]),
+            Some(Eviction::Idle(seconds)) => (b"IDLETIME", seconds),
+            Some(Eviction::Frequency(counter)) => (b"FREQ", counter.into()),
+        };
+        self.command(&[b"RESTORE", key, b"0", payload, option, number.to_string().as_bytes()])
+    }
+
+    /// Makes a collection by RESTORE. The times of a hash's fields are still to be set.
+    fn restore_collection(
+        &mut self,
+        key: &[u8],
+        collection: &AnyCollection,
+        eviction: Option<Eviction>,
+    ) -> IoResult<()> {
+        // RDB 11 has the times at which consumers were active, and Redis 7.0 does not read it.
+        let is_stream = matches!(collection, AnyCollection::Stream(_));
+        let is_new = is_stream && self.purpose == Purpose::Migration;
+        let version = if is_new { Version::V11 } else { Version::V10 };
+        let options = Options { version, compression: Compression::Off };
+        self.restore(key, &neutral_payload(collection, options), eviction)
     }
 
     /// Writes the next piece of a value. `offset` is its place in the input.
@@ -254,7 +282,7 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
     ) -> Result<(), TranslateError> {
         (value.key, value.expiry) = (piece.key, piece.expires_at);
         let loaded = match piece.value {
-            RdbValue::String(text) => return Ok(self.text_piece(value, &text)?),
+            RdbValue::String(text) => return Ok(self.text_piece(value, &text, piece.eviction)?),
             RdbValue::Stream(mut stream) => {
                 // Without counters the entries of a node are counted.
                 stream.counters.take_if(|_| !stream.nodes.is_empty());
@@ -263,23 +291,27 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
             _ => Err(Refused::Corrupt("a piece of neither a string nor a stream")),
         };
         let refused = |reason| LoadError::Value { key: value.key.clone(), offset, reason };
-        let mut piece = loaded.map_err(refused)?;
-        let Some((stream, stand_ins)) = &mut value.stream else {
-            let stand_ins = StandIns::of(&piece);
-            value.stream = Some((piece, stand_ins));
-            return Ok(());
-        };
-        std::mem::swap(&mut stream.entries, &mut piece.entries);
-        Ok(self.stream_entries(&value.key, stream, stand_ins)?)
+        let mut stream = loaded.map_err(refused)?;
+        if value.stream.is_none() {
+            self.stream_groups(&value.key, &mut stream, piece.eviction)?;
+        }
+        value.written += self.stream_entries(&value.key, &stream)?;
+        value.stream = Some(stream);
+        Ok(())
     }
 
-    fn text_piece(&mut self, value: &mut Divided, text: &[u8]) -> IoResult<()> {
+    fn text_piece(
+        &mut self,
+        value: &mut Divided,
+        text: &[u8],
+        eviction: Option<Eviction>,
+    ) -> IoResult<()> {
         let (key, at) = (&value.key, value.written);
         value.written += text.len();
         if at > 0 {
             return self.command(&[b"SETRANGE", key, at.to_string().as_bytes(), text]);
         }
-        self.command(&[b"SET", key, text])?;
+        self.string(key, text, eviction)?;
         if value.written < value.len {
             // The string gets its length at once. Growing piece by piece would copy it many times.
             self.command(&[b"SETRANGE", key, (value.len - 1).to_string().as_bytes(), b"\0"])?;
@@ -288,8 +320,8 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
     }
 
     fn end_pieces(&mut self, value: Divided) -> IoResult<()> {
-        if let Some((stream, stand_ins)) = value.stream {
-            self.end_stream(&value.key, &stream, stand_ins)?;
+        if let Some(stream) = value.stream {
+            self.stream_history(&value.key, &stream, value.written)?;
         }
         self.expiry(&value.key, value.expiry)
     }
@@ -301,7 +333,29 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
         }
     }
 
-    fn collection(&mut self, key: &[u8], collection: &AnyCollection) -> IoResult<()> {
+    fn collection(
+        &mut self,
+        key: &[u8],
+        collection: AnyCollection,
+        eviction: Option<Eviction>,
+    ) -> IoResult<()> {
+        if let AnyCollection::Stream(stream) = collection {
+            return self.stream(key, stream, eviction);
+        }
+        match eviction {
+            Some(_) => self.restore_collection(key, &collection, eviction)?,
+            None => self.elements(key, &collection)?,
+        }
+        let mut written = Ok(());
+        field_expiries(key, &collection, |command| {
+            if written.is_ok() {
+                written = self.command(command);
+            }
+        });
+        written
+    }
+
+    fn elements(&mut self, key: &[u8], collection: &AnyCollection) -> IoResult<()> {
         match collection {
             AnyCollection::List(list) => {
                 let mut adding = Adding::new(b"RPUSH", key, list.len(), 1);
@@ -327,7 +381,7 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
                 })
             }
             AnyCollection::Hash(hash) => self.hash(key, hash),
-            AnyCollection::Stream(stream) => self.stream(key, stream),
+            AnyCollection::Stream(stream) => self.stream_entries(key, stream).map(drop),
         }
     }
 
@@ -340,136 +394,7 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
                 written = added.and_then(|()| self.element(value));
             }
         });
-        written?;
-        if !hash.is_aging() {
-            return Ok(());
-        }
-        let mut written = Ok(());
-        hash.for_each(ALL, |FieldRef { name, expiry, .. }| {
-            if let Some(at) = expiry.filter(|_| written.is_ok()) {
-                let (mut digits, at) = (Digits::default(), at.to_string());
-                let name = name.text(&mut digits);
-                written = self.command(&[b"HPEXPIREAT", key, at.as_bytes(), b"FIELDS", b"1", name]);
-            }
-        });
         written
-    }
-
-    fn stream(&mut self, key: &[u8], stream: &Stream) -> IoResult<()> {
-        let mut stand_ins = StandIns::of(stream);
-        self.stream_entries(key, stream, &mut stand_ins)?;
-        self.end_stream(key, stream, stand_ins)
-    }
-
-    fn stream_entries(
-        &mut self,
-        key: &[u8],
-        stream: &Stream,
-        stand_ins: &mut StandIns,
-    ) -> IoResult<()> {
-        for entry in stream.entries.range(StreamId::MIN, StreamId::MAX) {
-            while let Some(&id) = stand_ins.ahead.first().filter(|id| **id <= entry.id) {
-                stand_ins.ahead.pop_first();
-                if id < entry.id {
-                    self.stand_in(key, id)?;
-                    stand_ins.added.push(id);
-                }
-            }
-            stand_ins.first.get_or_insert(entry.id);
-            self.begin(3 + 2 * entry.len())?;
-            self.argument(b"XADD")?;
-            self.argument(key)?;
-            self.argument(entry.id.to_string().as_bytes())?;
-            for (field, value) in entry.pairs() {
-                self.element(field)?;
-                self.element(value)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Writes the history and the groups of a stream whose entries are written.
-    fn end_stream(&mut self, key: &[u8], stream: &Stream, stand_ins: StandIns) -> IoResult<()> {
-        let StandIns { ahead, added: mut deleted, first } = stand_ins;
-        ahead.iter().try_for_each(|&id| self.stand_in(key, id))?;
-        deleted.extend(ahead);
-        if first.is_none() && deleted.is_empty() {
-            // An entry that is trimmed at once leaves an empty stream.
-            self.command(&[b"XADD", key, b"MAXLEN", b"0", b"0-1", b"x", b"y"])?;
-        }
-        self.stream_ids(key, stream)?;
-        for (name, group) in &stream.groups {
-            let read = group.entries_read.map_or_else(|| "-1".to_owned(), |read| read.to_string());
-            let last_id = group.last_id.to_string();
-            self.command(&[
-                b"XGROUP",
-                b"CREATE",
-                key,
-                name,
-                last_id.as_bytes(),
-                b"ENTRIESREAD",
-                read.as_bytes(),
-            ])?;
-            self.consumers(key, name, group)?;
-        }
-        if deleted.is_empty() {
-            return Ok(());
-        }
-        // XDEL would raise `max-deleted-entry-id`, and XSETID cannot set it back to 0-0.
-        match first {
-            Some(id) => self.command(&[b"XTRIM", key, b"MINID", id.to_string().as_bytes()])?,
-            None => self.command(&[b"XTRIM", key, b"MAXLEN", b"0"])?,
-        }
-        for id in deleted.into_iter().filter(|id| first.is_some_and(|first| *id > first)) {
-            self.command(&[b"XDEL", key, id.to_string().as_bytes()])?;
-        }
-        self.stream_ids(key, stream)
-    }
-
-    /// An entry that is deleted again.
-    fn stand_in(&mut self, key: &[u8], id: StreamId) -> IoResult<()> {
-        self.command(&[b"XADD", key, id.to_string().as_bytes(), b"x", b"y"])
-    }
-
-    fn stream_ids(&mut self, key: &[u8], stream: &Stream) -> IoResult<()> {
-        let entries = &stream.entries;
-        self.command(&[
-            b"XSETID",
-            key,
-            entries.last_id().to_string().as_bytes(),
-            b"ENTRIESADDED",
-            entries.added().to_string().as_bytes(),
-            b"MAXDELETEDID",
-            entries.max_deleted_id().to_string().as_bytes(),
-        ])
-    }
-
-    fn consumers(&mut self, key: &[u8], name: &[u8], group: &Group) -> IoResult<()> {
-        for consumer in group.iter() {
-            let mut is_made = false;
-            for id in consumer.pending_from(StreamId::MIN) {
-                let Some(pending) = group.pending_at(id) else { continue };
-                is_made = true;
-                self.command(&[
-                    b"XCLAIM",
-                    key,
-                    name,
-                    consumer.name(),
-                    b"0",
-                    id.to_string().as_bytes(),
-                    b"TIME",
-                    pending.time.to_string().as_bytes(),
-                    b"RETRYCOUNT",
-                    pending.count.to_string().as_bytes(),
-                    b"JUSTID",
-                    b"FORCE",
-                ])?;
-            }
-            if !is_made {
-                self.command(&[b"XGROUP", b"CREATECONSUMER", key, name, consumer.name()])?;
-            }
-        }
-        Ok(())
     }
 }
 
@@ -512,7 +437,7 @@ mod tests {
     use super::*;
     use std::io::Write as _;
     use tessera_config::Config;
-    use tessera_rdb::{Checksum, Encoder, Options, ValueType, Writer, encode_head};
+    use tessera_rdb::{Checksum, Encoder, ValueType, Writer, encode_head};
 
     const MEMBERS: usize = 50_000;
 
@@ -530,8 +455,13 @@ mod tests {
 
     fn translated(file: &[u8]) -> (Option<u64>, String) {
         let (mut out, options) = (Vec::new(), LoadOptions::of(&Config::default(), Millis(1)));
-        let keys =
-            translate(file, &mut |bytes| out.write_all(bytes), &options, Strings::BySlot, &mut ());
+        let keys = translate(
+            file,
+            &mut |bytes| out.write_all(bytes),
+            &options,
+            Purpose::Migration,
+            &mut (),
+        );
         (keys.ok(), String::from_utf8(out).unwrap())
     }
 

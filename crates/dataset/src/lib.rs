@@ -20,7 +20,7 @@ mod snapshot;
 mod value;
 mod version;
 
-pub use commands::{Strings, TranslateError, translate};
+pub use commands::{Purpose, TranslateError, translate};
 pub use load::{
     Batch, BatchReader, Existing, Expired, LoadError, LoadOptions, Loaded, Notice, OF_REDIS,
     OWN_CHANGES, Observer, Origin, Progress, Target, WRITER, load,

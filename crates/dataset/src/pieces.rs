@@ -11,7 +11,7 @@
 use crate::value::{large_value_type, put_part};
 use tessera_collections::capture::Part;
 use tessera_collections::{StreamHistory, StreamId};
-use tessera_rdb::{Compression, Encoder, Options, encode_aux, encode_head};
+use tessera_rdb::{Compression, Encoder, Eviction, Options, encode_aux, encode_head};
 use tessera_store::LargeHead;
 
 /// Stands before the pieces. Its value is the length of a string in decimal.
@@ -25,6 +25,7 @@ const OPEN: StreamHistory = StreamHistory { len: 0, last_id: StreamId::MAX, coun
 /// A value that is being written in pieces.
 pub(crate) struct Pieces {
     pub(crate) head: LargeHead,
+    eviction: Option<Eviction>,
     options: Options,
     /// The groups that have been shown, encoded, and their number.
     groups: Vec<u8>,
@@ -32,11 +33,16 @@ pub(crate) struct Pieces {
 }
 
 impl Pieces {
-    pub(crate) fn begin(out: &mut Vec<u8>, head: &LargeHead, options: Options) -> Pieces {
+    pub(crate) fn begin(
+        out: &mut Vec<u8>,
+        head: &LargeHead,
+        eviction: Option<Eviction>,
+        options: Options,
+    ) -> Pieces {
         // Pieces are written with their slot locked, and are read again at once.
         let options = Options { compression: Compression::Off, ..options };
         encode_aux(out, BEGIN, head.len.to_string().as_bytes(), options);
-        Pieces { head: head.clone(), options, groups: Vec::new(), group_count: 0 }
+        Pieces { head: head.clone(), eviction, options, groups: Vec::new(), group_count: 0 }
     }
 
     pub(crate) fn text(&self, out: &mut Vec<u8>, bytes: &[u8]) {
@@ -83,7 +89,7 @@ impl Pieces {
 
     fn entry<'o>(&self, out: &'o mut Vec<u8>) -> Encoder<'o> {
         let value_type = large_value_type(&self.head, self.options.version);
-        encode_head(out, &self.head.key, self.head.expiry, None, value_type, self.options);
+        encode_head(out, &self.head.key, self.head.expiry, self.eviction, value_type, self.options);
         Encoder::new(out, self.options)
     }
 }

@@ -201,7 +201,8 @@ impl SnapshotEncoder {
             {
                 batch.keys += 1;
                 batch.add(head.db, |out| {
-                    self.pieces = Some(Pieces::begin(out, head, format.options))
+                    self.pieces =
+                        Some(Pieces::begin(out, head, format.eviction(head.access), format.options))
                 });
             }
             (Shown::Entry(db, entry), _) => {

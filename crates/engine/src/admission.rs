@@ -3,6 +3,7 @@
 //!
 //! Not here: memory (`evict`), and whether this node serves the slot (`redirect.rs`).
 
+use crate::acl::Denied;
 use crate::command::{Command, Flags, Keys, Role};
 use crate::execute::{Refusal, TOLD};
 use crate::{Args, ClientKind, Engine, Fail, Mode, Park, Session, Turn, commands};
@@ -35,6 +36,8 @@ impl Engine {
         let mode = self.mode();
         if mode.any(Mode::RESTRICTED)
             && let Err(denied) = self.check_access(session, entry, args)
+            // A source may write, but need not have @dangerous, to which RESTORE belongs.
+            && !(session.brings_slots() && command.name == "restore" && denied == Denied::Command)
         {
             let stats = self.stats.thread(turn.thread);
             return Err(self.deny(session, stats, denied, entry, args, turn.now).into());

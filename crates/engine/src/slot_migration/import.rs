@@ -54,6 +54,8 @@ impl Engine {
         session.info.brings_slots.store(true, Relaxed);
         session.import = Some(job);
         session.reply_mode = ReplyMode::Off;
+        // The later parts of a value are no uses of its key.
+        session.no_touch = true;
         Ok(())
     }
 

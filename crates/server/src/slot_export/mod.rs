@@ -34,7 +34,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tessera_dataset::{LoadOptions, Observer, Progress, Strings, translate};
+use tessera_dataset::{LoadOptions, Observer, Progress, Purpose, translate};
 use tessera_engine::{
     Holder, Operation, Phase, SILENT, SlotFilter, SlotHold, SlotMigration, SlotSource, SourceEnd,
     SourceEvent, SourceOrder, SourceView, TargetWord, may_lack,
@@ -377,7 +377,7 @@ impl<'a> Export<'a> {
         let payload = Payload { pipe, export: &shared, chunk: Arc::default(), taken: 0 };
         let mut write = |bytes: &[u8]| shared.borrow_mut().send(bytes).map_err(stopped);
         let mut sent = Sent { job, all: job.status().keys.1 };
-        let translated = translate(payload, &mut write, &options, Strings::BySlot, &mut sent);
+        let translated = translate(payload, &mut write, &options, Purpose::Migration, &mut sent);
         let export = shared.into_inner();
         match translated {
             Ok(keys) => {

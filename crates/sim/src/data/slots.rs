@@ -11,7 +11,7 @@ use super::{Ctx, Output};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use tessera_cluster::LinkId;
-use tessera_dataset::{LoadOptions, Strings, translate};
+use tessera_dataset::{LoadOptions, Purpose, translate};
 use tessera_engine::{
     Holder, Phase, SlotFilter, SlotHold, SlotMigration, SlotSource, SourceEnd, SourceEvent,
     SourceOrder, SourceView, TargetWord, may_lack,
@@ -326,7 +326,7 @@ impl Node {
             commands.extend_from_slice(bytes);
             Ok(())
         };
-        translate(payload, &mut write, &options, Strings::BySlot, &mut ())
+        translate(payload, &mut write, &options, Purpose::Migration, &mut ())
             .expect("it was just written");
         let size = commands.len() / (1 + ctx.rng.below(PIECES) as usize);
         export.data = Data::Sending(commands.chunks(size.max(1)).map(<[u8]>::to_vec).collect());

@@ -37,6 +37,7 @@ mod slot_faults;
 mod slot_migrations;
 mod slot_pieces;
 mod slot_stats;
+mod slot_values;
 mod start;
 mod tls;
 mod tls_nodes;

@@ -266,6 +266,7 @@ pub(super) fn syncslots(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> 
             }
         }
         ("snapshot-eof", Phase::WaitingForAck | Phase::ReceivingSnapshot) => {
+            cx.session.no_touch = false;
             let longest_sync = u64::from(cx.config.replication.repl_timeout) * 1000;
             let wait = CatchUp::new(cx.engine.log.offset(), job.replicas, longest_sync, cx.now);
             job.catch_up.lock().get_or_insert(wait);

@@ -14,7 +14,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tessera_config::Config;
 use tessera_config::table::persistence::RdbSaveVersion;
-use tessera_dataset::{LoadOptions, Observer, Progress, Strings, Versions, split_aging, translate};
+use tessera_dataset::{LoadOptions, Observer, Progress, Purpose, Versions, split_aging, translate};
 use tessera_engine::{AofFacts, Fail, Health};
 use tessera_persist::{BaseKind, DataFile, Disk, HistoryMark, OWN_CHANGES};
 use tessera_slot::Millis;
@@ -340,7 +340,7 @@ impl Base {
             }
         }
         let options = LoadOptions::of(config, time::unix());
-        translate(input, &mut |bytes| file.write(bytes), &options, Strings::Single, &mut wanted)?;
+        translate(input, &mut |bytes| file.write(bytes), &options, Purpose::File, &mut wanted)?;
         Ok(file.keep()?)
     }
 }
