@@ -2,10 +2,13 @@
 
 use rustls::pki_types::CertificateDer;
 use x509_cert::der::asn1::{AnyRef, ObjectIdentifier};
-use x509_cert::der::oid::db::{rfc4519, rfc5280};
+use x509_cert::der::oid::db::{rfc4519, rfc5280, rfc5912};
 use x509_cert::der::{Decode, Encode, Error, Reader, SliceReader};
 use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, KeyUsage, SubjectAltName};
+use x509_cert::ext::pkix::{
+    AuthorityKeyIdentifier, BasicConstraints, ExtendedKeyUsage, KeyUsage, NameConstraints,
+    SubjectAltName, SubjectKeyIdentifier,
+};
 use x509_cert::{Version, certificate::CertificateInner};
 
 /// A certificate that can be read.
@@ -92,6 +95,54 @@ impl Certificate {
             Ok(None) => self.is_self_issued() && signs == Some(true),
             Err(_) => false,
         }
+    }
+
+    /// Whether `other` names it as its issuer. No signature is verified.
+    pub(crate) fn is_issuer_of(&self, other: &Certificate) -> bool {
+        let (own, other) = (&self.inner.tbs_certificate, &other.inner.tbs_certificate);
+        let own_key = own.get::<SubjectKeyIdentifier>().ok().flatten().map(|(_, key)| key.0);
+        let named = other.get::<AuthorityKeyIdentifier>().ok().flatten();
+        let named = named.and_then(|(_, key)| key.key_identifier);
+        own.subject == other.issuer && own_key.zip(named).is_none_or(|(own, named)| own == named)
+    }
+
+    /// Whether it may stand in a chain above so many other intermediates, and has no constraint
+    /// that would need more checks.
+    pub(crate) fn is_plain_intermediate(&self, below: usize) -> bool {
+        let tbs = &self.inner.tbs_certificate;
+        let Ok(Some((_, BasicConstraints { path_len_constraint, .. }))) = tbs.get() else {
+            return false;
+        };
+        let checked = [
+            rfc5280::ID_CE_BASIC_CONSTRAINTS,
+            rfc5280::ID_CE_KEY_USAGE,
+            rfc5280::ID_CE_EXT_KEY_USAGE,
+        ];
+        self.may_issue()
+            && path_len_constraint.is_none_or(|most| below <= usize::from(most))
+            && tbs.extensions.iter().flatten().all(|one| {
+                one.extn_id != rfc5280::ID_CE_NAME_CONSTRAINTS
+                    && (!one.critical || checked.contains(&one.extn_id))
+            })
+    }
+
+    /// Whether it has `CA:TRUE`.
+    pub(crate) fn is_ca(&self) -> bool {
+        matches!(self.inner.tbs_certificate.get(), Ok(Some((_, BasicConstraints { ca: true, .. }))))
+    }
+
+    /// Whether its key is bound to RSA-PSS, which rustls does not take.
+    pub(crate) fn has_pss_key(&self) -> bool {
+        self.inner.tbs_certificate.subject_public_key_info.algorithm.oid == rfc5912::ID_RSASSA_PSS
+    }
+
+    /// Whether it has name constraints by dirName, under which webpki refuses every certificate.
+    pub(crate) fn constrains_directory_names(&self) -> bool {
+        let Ok(Some((_, all))) = self.inner.tbs_certificate.get::<NameConstraints>() else {
+            return false;
+        };
+        let mut subtrees = all.permitted_subtrees.iter().chain(&all.excluded_subtrees).flatten();
+        subtrees.any(|subtree| matches!(subtree.base, GeneralName::DirectoryName(_)))
     }
 
     /// Whether it may be used for a purpose (RFC 5280, section 4.2.1.12).

@@ -16,8 +16,18 @@ struct Cipher {
 }
 
 /// The words that mean all of them.
-const ALL: &[&str] =
-    &["ALL", "DEFAULT", "HIGH", "ECDHE", "EECDH", "kECDHE", "kEECDH", "TLSv1.2", "COMPLEMENTOFALL"];
+const ALL: &[&str] = &[
+    "ALL",
+    "DEFAULT",
+    "HIGH",
+    "ECDHE",
+    "EECDH",
+    "kECDHE",
+    "kEECDH",
+    "ECDH",
+    "TLSv1.2",
+    "PROFILE=SYSTEM",
+];
 
 /// In the order of rustls' own preference.
 const CIPHERS: [Cipher; 6] = [
@@ -112,6 +122,26 @@ pub(crate) fn protocols(
     Ok((wanted, missing))
 }
 
+/// The elements of a string of ciphers. A command that begins with `@` needs no separator.
+fn elements(text: &str) -> Vec<String> {
+    let text = text.replace('@', ":@");
+    text.split([':', ',', ' ', ';']).filter(|one| !one.is_empty()).map(str::to_owned).collect()
+}
+
+fn suite_names(text: &str) -> impl Iterator<Item = &str> {
+    text.split(':').map(str::trim).filter(|name| !name.is_empty())
+}
+
+/// Warnings about what `tls-ciphers` and `tls-ciphersuites` ask for in vain.
+pub(crate) fn unavailable(ciphers: &str, suites: &str) -> Vec<String> {
+    let level = |one: &String| one.strip_prefix("@SECLEVEL=")?.parse::<u8>().ok();
+    let level = elements(ciphers).iter().rev().find_map(level).filter(|level| *level > 2);
+    let level = level.map(|level| format!("tls-ciphers: @SECLEVEL={level} counts as level 2"));
+    let missing = suite_names(suites).filter(|name| SUITES.iter().all(|(_, known)| known != name));
+    let missing = missing.map(|name| format!("tls-ciphersuites: {name} is not available"));
+    missing.chain(level).collect()
+}
+
 /// The ciphers of `tls-ciphers`, in the order that it gives them.
 ///
 /// # Errors
@@ -122,10 +152,10 @@ pub(crate) fn ciphers(text: &str) -> Result<Vec<CipherSuite>, String> {
         return Ok(all().into_iter().map(|cipher| cipher.suite).collect());
     }
     let (mut available, mut chosen) = (all(), Vec::<&Cipher>::new());
-    for element in text.split([':', ',', ' ', ';']).filter(|element| !element.is_empty()) {
+    for element in elements(text) {
         let (sign, element) = match element.split_at_checked(1) {
             Some((sign @ ("!" | "-" | "+" | "@"), rest)) => (sign, rest),
-            _ => ("", element),
+            _ => ("", element.as_str()),
         };
         match sign {
             "!" => {
@@ -137,7 +167,7 @@ pub(crate) fn ciphers(text: &str) -> Result<Vec<CipherSuite>, String> {
             "@" if element == "STRENGTH" => {
                 chosen.sort_by_key(|cipher| cipher.words.contains(&"AES128"));
             }
-            // `@SECLEVEL`: rustls' level is 2 or higher, always.
+            // `@SECLEVEL`: rustls' level is 2, always.
             "@" => {}
             _ => {
                 let is_new = |cipher: &&&Cipher| {
@@ -158,20 +188,23 @@ pub(crate) fn ciphers(text: &str) -> Result<Vec<CipherSuite>, String> {
 /// The suites of `tls-ciphersuites`, in the order that it gives them.
 ///
 /// # Errors
-/// The name that means none.
+/// If no suite is left.
 pub(crate) fn suites(text: &str) -> Result<Vec<CipherSuite>, String> {
-    let names: Vec<&str> = text.split(':').filter(|name| !name.is_empty()).collect();
-    if names.is_empty() {
+    let Some(first) = suite_names(text).next() else {
         return Ok(SUITES.map(|(suite, _)| suite).to_vec());
-    }
-    let find = |name: &&str| {
-        let found = SUITES.iter().find(|(_, known)| known == name);
-        found.map(|&(suite, _)| suite).ok_or_else(|| {
-            let names = SUITES.map(|(_, name)| name).join(", ");
-            format!("Failed to configure ciphersuites: {text}: '{name}' is none of {names}")
-        })
     };
-    names.iter().map(find).collect()
+    let mut chosen = Vec::new();
+    for name in suite_names(text) {
+        let found = SUITES.iter().find(|(suite, known)| *known == name && !chosen.contains(suite));
+        chosen.extend(found.map(|&(suite, _)| suite));
+    }
+    if chosen.is_empty() {
+        let names = SUITES.map(|(_, name)| name).join(", ");
+        return Err(format!(
+            "Failed to configure ciphersuites: {text}: '{first}' is none of {names}"
+        ));
+    }
+    Ok(chosen)
 }
 
 /// The key exchanges of `tls-groups`, in the order that it gives them.
@@ -212,6 +245,9 @@ mod tests {
         for (text, wanted) in [
             ("DEFAULT", all.as_str()),
             ("HIGH:!aNULL:!MD5:@SECLEVEL=2", &all),
+            ("DEFAULT@SECLEVEL=2", &all),
+            ("ALL:!COMPLEMENTOFALL", &all),
+            ("ECDH+AESGCM+aRSA+AES128", "RSA-AES128-GCM-SHA256"),
             ("DEFAULT:-AES128-SHA256", &all),
             ("ECDHE-RSA-AES128-GCM-SHA256", "RSA-AES128-GCM-SHA256"),
             // In its order, each once.
@@ -242,6 +278,9 @@ mod tests {
         let [first, second] = [2, 1].map(|at: usize| SUITES[at].0);
         assert_eq!(both, [first, second]);
         assert_eq!(suites("").expect("all").len(), 3);
+        let mixed = "TLS_AES_128_CCM_SHA256:TLS_AES_128_GCM_SHA256";
+        assert_eq!(suites(mixed), Ok(vec![second]));
+        assert_eq!(unavailable("ALL@SECLEVEL=3", mixed).len(), 2);
         assert!(
             suites("TLS_AES_128_CCM_SHA256").expect_err("not there").contains("'TLS_AES_128_CCM")
         );

@@ -5,14 +5,13 @@ use crate::verify::Verifier;
 use crate::{Certificate, choice, keys};
 use rustls::client::Resumption;
 use rustls::crypto::{CryptoProvider, GetRandomFailed};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 use rustls::server::{NoClientAuth, NoServerSessionStorage, ProducesTickets};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::ticketer::TicketRotator;
 use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
 use std::sync::Arc;
 use tessera_config::table::tls::{Tls, TlsAuthClients};
+use tessera_config::text::shown;
 use tessera_config::value::Secret;
 
 /// Where certificates and keys are.
@@ -82,25 +81,29 @@ impl Contexts {
     /// # Errors
     /// The file or directive that cannot be used, and why.
     pub fn new(tls: &Tls, files: &dyn Files) -> Result<Contexts, SetupError> {
-        let own = identity(files, &tls.cert_file, &tls.key_file, &tls.key_file_pass)?;
+        let mut own = identity(files, &tls.cert_file, &tls.key_file, &tls.key_file_pass)?;
         let has_other = !tls.client_cert_file.is_empty() && !tls.client_key_file.is_empty();
         let other = has_other.then(|| {
             let password = &tls.client_key_file_pass;
             identity(files, &tls.client_cert_file, &tls.client_key_file, password)
         });
-        let other = other.transpose()?;
+        let mut other = other.transpose()?;
         let authorities = authorities(tls, files)?;
         let needs_authority =
             tls.auth_clients != TlsAuthClients::No || tls.cluster || tls.replication;
         if needs_authority && authorities.is_none() {
             return Err(SetupError::NoAuthority);
         }
+        if let Some(found) = &authorities {
+            other.iter_mut().chain([&mut own]).for_each(|one| found.complete(&mut one.cert));
+        }
         let basis = basis(tls)?;
         // Seeding the generator takes a tenth of a second. The first handshake must not do that.
         basis.provider.secure_random.fill(&mut [0]).map_err(|error| unusable(error.into()))?;
 
         let newest = authorities.as_ref().and_then(|found| found.first_to_expire());
-        let mut warnings: Vec<String> = basis.missing.iter().map(|name| warning(name)).collect();
+        let mut warnings = basis.warnings.clone();
+        warnings.extend(other.iter().chain([&own]).find_map(warning_of_ca));
         warnings.extend(authorities.iter().flat_map(|found| found.warnings.clone()));
         let authorities = authorities.map(Arc::new);
         let verifier = |must| authorities.clone().map(|all| Arc::new(Verifier::new(all, must)));
@@ -151,28 +154,36 @@ impl Contexts {
     }
 }
 
-fn warning(protocol: &str) -> String {
-    format!("tls-protocols: {protocol} is not safe and not available; clients need a newer one")
+/// A warning if the own certificate is one that other nodes refuse.
+fn warning_of_ca(identity: &CertifiedKey) -> Option<String> {
+    let own = Certificate::read(&identity.cert[0]).ok()?;
+    let text = "This server's certificate has CA:TRUE, so Tessera's nodes and client refuse it. \
+                Issue it with CA:FALSE";
+    (own.is_ca() && !own.is_self_issued()).then(|| text.to_owned())
 }
 
 /// The settings that both sides of a connection have in common.
 pub(crate) struct Basis {
     pub(crate) provider: Arc<CryptoProvider>,
     pub(crate) protocols: Vec<&'static SupportedProtocolVersion>,
-    /// The protocols that are asked for and not available.
-    missing: Vec<String>,
+    /// Warnings about choices that are not available.
+    warnings: Vec<String>,
 }
 
 pub(crate) fn basis(tls: &Tls) -> Result<Basis, SetupError> {
     let (protocols, missing) = choice::protocols(&tls.protocols).map_err(SetupError::Choice)?;
-    Ok(Basis { provider: Arc::new(chosen_provider(tls)?), protocols, missing })
+    let old = "is not safe and not available; clients need a newer one";
+    let mut warnings: Vec<_> =
+        missing.iter().map(|name| format!("tls-protocols: {name} {old}")).collect();
+    warnings.extend(choice::unavailable(&tls.ciphers, &tls.ciphersuites));
+    Ok(Basis { provider: Arc::new(chosen_provider(tls)?), protocols, warnings })
 }
 
 impl Basis {
     fn server(
         &self,
         tls: &Tls,
-        identity: &Arc<CertifiedKey>,
+        identity: &CertifiedKey,
         verifier: Option<Arc<Verifier>>,
     ) -> Result<ServerConfig, SetupError> {
         let builder = ServerConfig::builder_with_provider(Arc::clone(&self.provider))
@@ -201,7 +212,7 @@ impl Basis {
 
     fn client(
         &self,
-        identity: &Arc<CertifiedKey>,
+        identity: &CertifiedKey,
         verifier: Arc<Verifier>,
     ) -> Result<ClientConfig, SetupError> {
         let identity = SingleCertAndKey::from(CertifiedKey::clone(identity));
@@ -267,7 +278,7 @@ pub(crate) fn identity(
     certificate: &str,
     key: &str,
     password: &Secret,
-) -> Result<Arc<CertifiedKey>, SetupError> {
+) -> Result<CertifiedKey, SetupError> {
     if certificate.is_empty() {
         return Err(SetupError::NoCertificate);
     }
@@ -291,7 +302,12 @@ fn load<T>(
     let text = files.read(path).map_err(|error| error.to_string());
     text.and_then(|text| read(&text)).map_err(|reason| SetupError::File {
         what,
-        path: path.to_owned(),
+        // The content of a key file may have been given in the place of its path.
+        path: if path.contains("-----") {
+            "(PEM, and no path)".to_owned()
+        } else {
+            shown(path.as_bytes())
+        },
         reason,
     })
 }
@@ -307,7 +323,7 @@ pub(crate) fn authorities(tls: &Tls, files: &dyn Files) -> Result<Option<Authori
     let mut found = Authorities::default();
     if !file.is_empty() {
         load(files, AUTHORITIES, file, |text| {
-            keys::certificates(text)?.into_iter().try_for_each(|one| found.add(one))?;
+            keys::with_trust(text)?.into_iter().for_each(|(one, trust)| found.add(one, &trust));
             if found.is_empty() { Err(found.warnings.join(". ")) } else { Ok(()) }
         })?;
     }
@@ -317,9 +333,8 @@ pub(crate) fn authorities(tls: &Tls, files: &dyn Files) -> Result<Option<Authori
         let paths = files.list(directory).map_err(|error| failed(error.to_string()))?;
         // Other files may be there, too.
         for text in paths.iter().filter_map(|path| files.read(path).ok()) {
-            CertificateDer::pem_slice_iter(&text).flatten().for_each(|one| {
-                let _ = found.add(one);
-            });
+            let all = keys::with_trust(&text).unwrap_or_default();
+            all.into_iter().for_each(|(one, trust)| found.add(one, &trust));
         }
         if found.is_empty() {
             return Err(failed("no file in it holds a certificate in PEM".to_owned()));

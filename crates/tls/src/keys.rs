@@ -1,29 +1,41 @@
 //! Certificates and private keys from files in PEM.
 
-use pkcs8::der::pem;
 use pkcs8::{EncryptedPrivateKeyInfo, PrivateKeyInfo};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
-use std::sync::Arc;
+use x509_cert::der::{Reader, SliceReader};
 
 use crate::certificate::Certificate;
+use crate::pem::sections;
 
-/// The heading of an encrypted key, PKCS #8.
-const ENCRYPTED: &str = "-----BEGIN ENCRYPTED PRIVATE KEY-----";
-/// The header of a key that is encrypted in OpenSSL's legacy format.
-const ENCRYPTED_BEFORE: &str = "Proc-Type: 4,ENCRYPTED";
+const CERTIFICATES: [&str; 3] = ["CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE"];
+const ENCRYPTED: &str = "ENCRYPTED PRIVATE KEY";
+const RSA: &str = "RSA PRIVATE KEY";
+const EC: &str = "EC PRIVATE KEY";
+
+/// All certificates of a file, each with the bytes behind it: OpenSSL's settings of trust.
+///
+/// # Errors
+/// Why there is none.
+pub(crate) fn with_trust(text: &[u8]) -> Result<Vec<(CertificateDer<'static>, Vec<u8>)>, String> {
+    let found = sections(text, &CERTIFICATES).map_err(|error| error.to_string())?;
+    if found.is_empty() {
+        return Err("it holds no certificate in PEM".to_owned());
+    }
+    let split = |(_, mut bytes): (_, Vec<u8>)| {
+        let first = SliceReader::new(&bytes).and_then(|mut reader| reader.tlv_bytes());
+        let trust = bytes.split_off(first.map_or(bytes.len(), <[u8]>::len));
+        (bytes.into(), trust)
+    };
+    Ok(found.into_iter().map(split).collect())
+}
 
 /// All certificates of a file.
 ///
 /// # Errors
-/// Why there is none.
+/// Why there is none, or why one cannot be read.
 pub(crate) fn certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    let found = CertificateDer::pem_slice_iter(text).collect::<Result<Vec<_>, _>>();
-    let found = found.map_err(|error| format!("it is no PEM file: {error}"))?;
-    if found.is_empty() {
-        return Err("it holds no certificate in PEM".to_owned());
-    }
+    let found: Vec<_> = with_trust(text)?.into_iter().map(|(bytes, _)| bytes).collect();
     for (at, one) in found.iter().enumerate() {
         Certificate::read(one)
             .map_err(|error| format!("certificate {} of it cannot be read: {error}", at + 1))?;
@@ -39,35 +51,27 @@ pub(crate) fn private_key(
     text: &[u8],
     password: Option<&[u8]>,
 ) -> Result<PrivateKeyDer<'static>, String> {
-    let readable = String::from_utf8_lossy(text);
-    if let Some(start) = readable.find(ENCRYPTED) {
-        return decrypt(&readable[start..], password);
-    }
-    if readable.contains(ENCRYPTED_BEFORE) {
-        return Err(
-            "it is encrypted in an old form of OpenSSL, which is not safe. 'openssl pkcs8 -topk8 \
-             -in OLD -out NEW' gives it today's"
-                .to_owned(),
-        );
-    }
-    PrivateKeyDer::from_pem_slice(text)
-        .map_err(|error| format!("it holds no private key in PEM: {error}"))
+    let found = sections(text, &["PRIVATE KEY", ENCRYPTED, RSA, EC]);
+    let first = found.map_err(|error| error.to_string())?.into_iter().next();
+    let (label, bytes) = first.ok_or("it holds no private key in PEM")?;
+    Ok(match label {
+        ENCRYPTED => PrivateKeyDer::Pkcs8(decrypt(&bytes, password)?.into()),
+        RSA => PrivateKeyDer::Pkcs1(bytes.into()),
+        EC => PrivateKeyDer::Sec1(bytes.into()),
+        _ => PrivateKeyDer::Pkcs8(bytes.into()),
+    })
 }
 
-fn decrypt(text: &str, password: Option<&[u8]>) -> Result<PrivateKeyDer<'static>, String> {
+fn decrypt(bytes: &[u8], password: Option<&[u8]>) -> Result<Vec<u8>, &'static str> {
     let password = password.ok_or("it is encrypted, and no password is given")?;
-    let end = text.find("-----END").and_then(|at| text[at..].find('\n').map(|line| at + line));
-    let text = &text[..end.map_or(text.len(), |end| end + 1)];
-    let (_, bytes) = pem::decode_vec(text.as_bytes())
-        .map_err(|error| format!("its encrypted key is no PEM: {error}"))?;
-    let encrypted = EncryptedPrivateKeyInfo::try_from(bytes.as_slice())
-        .map_err(|error| format!("its encrypted key cannot be read: {error}"))?;
+    let unknown = "its encryption is unknown. 'openssl pkcs8 -topk8 -in OLD -out NEW' changes that";
+    let encrypted = EncryptedPrivateKeyInfo::try_from(bytes).map_err(|_| unknown)?;
     let refused = "the password does not open it, or its encryption is unknown";
     let key = encrypted.encryption_algorithm.decrypt(password, encrypted.encrypted_data);
     let key = key.map_err(|_| refused)?;
     // One wrong password in 256 gives bytes that look decrypted.
     PrivateKeyInfo::try_from(key.as_slice()).map_err(|_| refused)?;
-    Ok(PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key)))
+    Ok(key)
 }
 
 /// A chain of certificates with the private key of the first.
@@ -77,16 +81,18 @@ fn decrypt(text: &str, password: Option<&[u8]>) -> Result<PrivateKeyDer<'static>
 pub(crate) fn certified(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
-) -> Result<Arc<CertifiedKey>, String> {
-    let key = crate::provider()
-        .key_provider
-        .load_private_key(key)
-        .map_err(|error| format!("its kind of key cannot be used: {error}"))?;
-    let certificate = Certificate::read(&chain[0]).and_then(|first| first.key_info());
-    let certificate = certificate.map_err(|error| error.to_string())?;
+) -> Result<CertifiedKey, String> {
+    let first = Certificate::read(&chain[0]).map_err(|error| error.to_string())?;
+    let key = crate::provider().key_provider.load_private_key(key).map_err(|_| {
+        let kind = if first.has_pss_key() { "an RSA-PSS key" } else { "its kind of key" };
+        format!(
+            "{kind} cannot be used. Take RSA of 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519"
+        )
+    })?;
+    let certificate = first.key_info().map_err(|error| error.to_string())?;
     // rustls compares them too, but only for certificates of version 3.
     if key.public_key().is_some_and(|own| own.as_ref() != certificate.as_slice()) {
         return Err("it is not the key of the certificate".to_owned());
     }
-    Ok(Arc::new(CertifiedKey::new(chain, key)))
+    Ok(CertifiedKey::new(chain, key))
 }

@@ -16,6 +16,7 @@ mod certificate;
 mod choice;
 mod contexts;
 mod keys;
+mod pem;
 mod records;
 mod session;
 mod tool;

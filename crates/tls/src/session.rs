@@ -30,8 +30,16 @@ pub enum Fault {
     #[error("the client does not speak TLS")]
     NotTls,
     /// The peer has broken the protocol, is not trusted, or has said that it gives up.
-    #[error("{0}")]
+    #[error("{}{}", .0, hint(.0))]
     Protocol(Error),
+}
+
+/// OpenSSL silently leaves out a certificate whose kind of key the server has not offered to take.
+fn hint(error: &Error) -> &'static str {
+    match error {
+        Error::NoCertificatesPresented => " (it has none, or one with an RSA-PSS key)",
+        _ => "",
+    }
 }
 
 /// The state of one connection.

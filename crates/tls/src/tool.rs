@@ -5,7 +5,7 @@ use crate::contexts::{Files, authorities, basis, identity, unusable};
 use crate::verify::Verifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 use std::sync::Arc;
 use tessera_config::table::tls::Tls;
@@ -20,12 +20,13 @@ pub fn tool_config(
     trusts_all: bool,
     files: &dyn Files,
 ) -> Result<ClientConfig, SetupError> {
-    let verifier: Arc<dyn ServerCertVerifier> = match trusts_all {
-        true => Arc::new(Anybody),
-        false => {
-            let trusted = authorities(tls, files)?.ok_or(SetupError::NoAuthority)?;
-            Arc::new(Verifier::new(Arc::new(trusted), true))
-        }
+    let trusted = match trusts_all {
+        true => authorities(tls, files).unwrap_or_default().map(Arc::new),
+        false => Some(Arc::new(authorities(tls, files)?.ok_or(SetupError::NoAuthority)?)),
+    };
+    let verifier: Arc<dyn ServerCertVerifier> = match trusted.clone().filter(|_| !trusts_all) {
+        Some(trusted) => Arc::new(Verifier::new(trusted, true)),
+        None => Arc::new(Anybody),
     };
     let basis = basis(tls)?;
     let builder = ClientConfig::builder_with_provider(basis.provider)
@@ -36,8 +37,9 @@ pub fn tool_config(
     if tls.cert_file.is_empty() && tls.key_file.is_empty() {
         return Ok(builder.with_no_client_auth());
     }
-    let own = identity(files, &tls.cert_file, &tls.key_file, &tls.key_file_pass)?;
-    let own = SingleCertAndKey::from(CertifiedKey::clone(&own));
+    let mut own = identity(files, &tls.cert_file, &tls.key_file, &tls.key_file_pass)?;
+    trusted.iter().for_each(|trusted| trusted.complete(&mut own.cert));
+    let own = SingleCertAndKey::from(own);
     Ok(builder.with_client_cert_resolver(Arc::new(own)))
 }
 

@@ -2,12 +2,13 @@
 //!
 //! Redis and Valkey use this rule, also between nodes, whose addresses change. webpki verifies the
 //! certificates, but refuses those of version 1. Many Redis installations have them, because
-//! OpenSSL made them by default. They are verified here, if an authority has signed them directly.
+//! OpenSSL made them by default. They are verified here, with intermediates that have no name
+//! constraints.
 //!
 //! A peer may also show a self-signed certificate that is itself among the authorities. Like every
 //! peer, it must then sign the handshake with the key of that certificate.
 
-use crate::authorities::Authorities;
+use crate::authorities::{Authorities, CHAIN_MAX};
 use crate::certificate::{Certificate, signed_part};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
@@ -18,7 +19,7 @@ use rustls::pki_types::{CertificateDer, ServerName, TrustAnchor, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore,
     SignatureScheme,
 };
 use std::sync::Arc;
@@ -48,55 +49,83 @@ impl Verifier {
     fn verify(
         &self,
         certificate: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
         purpose: ObjectIdentifier,
         now: UnixTime,
         webpki: impl FnOnce(Arc<RootCertStore>) -> Result<(), Error>,
     ) -> Result<(), Error> {
+        if chain.iter().chain([certificate]).any(|one| self.authorities.rejects(one, purpose)) {
+            return Err(CertificateError::InvalidPurpose.into());
+        }
         if let Some(configured) = self.authorities.self_signed(certificate) {
             return match configured.is_for(purpose) {
                 true => check_validity(configured, now),
                 false => Err(CertificateError::InvalidPurpose.into()),
             };
         }
-        let issuers = Arc::new(self.authorities.issuers(now));
+        let issuers = Arc::new(self.authorities.issuers(purpose, now));
         webpki(Arc::clone(&issuers)).or_else(|error| match Certificate::read(certificate) {
-            Ok(old) if old.is_of_version_1() => self.verify_old(&old, certificate, &issuers, now),
-            _ => Err(error),
+            Ok(old) if old.is_of_version_1() => {
+                self.verify_old((old, certificate), chain, &issuers, purpose, now)
+            }
+            _ => Err(explained(error)),
         })
     }
 
-    /// Verifies a certificate of version 1.
-    fn verify_old(
+    /// Verifies a certificate of version 1: it walks up the chain until an authority has signed.
+    fn verify_old<'a>(
         &self,
-        old: &Certificate,
-        bytes: &CertificateDer<'_>,
+        mut lowest: (Certificate, &'a CertificateDer<'a>),
+        chain: &'a [CertificateDer<'a>],
         issuers: &RootCertStore,
+        purpose: ObjectIdentifier,
         now: UnixTime,
     ) -> Result<(), Error> {
-        check_validity(old, now)?;
-        let unreadable = |_| Error::from(CertificateError::BadEncoding);
-        let issuer = old.issuer().map_err(unreadable)?;
-        let algorithm = old.signature_algorithm().map_err(unreadable)?;
-        let signed = signed_part(bytes).map_err(unreadable)?;
-        // An authority for some names only has none to judge here.
-        let may_sign = |one: &&TrustAnchor<'_>| {
-            one.subject.as_ref() == issuer && one.name_constraints.is_none()
-        };
-        let mut authorities = issuers.roots.iter().filter(may_sign);
-        let has_signed = |authority: &TrustAnchor<'_>| {
-            let key = authority_key(authority);
-            key.is_some_and(|(key_algorithm, key)| {
-                self.algorithms.all.iter().any(|one| {
-                    one.signature_alg_id().as_ref() == algorithm
-                        && one.public_key_alg_id().as_ref() == key_algorithm
-                        && one.verify_signature(key, signed, old.signature()).is_ok()
-                })
-            })
-        };
-        match authorities.any(has_signed) {
-            true => Ok(()),
-            false => Err(CertificateError::UnknownIssuer.into()),
+        check_validity(&lowest.0, now)?;
+        // Each is used once, which bounds the number of signatures to verify.
+        let read = |bytes| Some((Certificate::read(bytes).ok()?, bytes));
+        let mut left: Vec<_> = chain.iter().take(CHAIN_MAX).filter_map(read).collect();
+        for below in 0.. {
+            let issuer = lowest.0.issuer().map_err(|_| CertificateError::BadEncoding)?;
+            // An authority for some names only has none to judge here.
+            let is_authority = |one: &TrustAnchor<'_>| {
+                one.subject.as_ref() == issuer
+                    && one.name_constraints.is_none()
+                    && authority_key(one).is_some_and(|key| self.has_signed(key, &lowest))
+            };
+            if issuers.roots.iter().any(is_authority) {
+                return Ok(());
+            }
+            let is_next = |(one, _): &(Certificate, _)| {
+                one.is_issuer_of(&lowest.0)
+                    && one.is_plain_intermediate(below)
+                    && one.is_for(purpose)
+                    && check_validity(one, now).is_ok()
+                    && one
+                        .key_algorithm()
+                        .is_ok_and(|of| self.has_signed((&of, one.key()), &lowest))
+            };
+            let Some(at) = left.iter().position(is_next) else { break };
+            lowest = left.remove(at);
         }
+        Err(CertificateError::UnknownIssuer.into())
+    }
+
+    /// Whether a key, given by its algorithm and its bytes, has signed a certificate.
+    fn has_signed(
+        &self,
+        (key_algorithm, key): (&[u8], &[u8]),
+        (certificate, bytes): &(Certificate, &CertificateDer<'_>),
+    ) -> bool {
+        let (Ok(algorithm), Ok(signed)) = (certificate.signature_algorithm(), signed_part(bytes))
+        else {
+            return false;
+        };
+        self.algorithms.all.iter().any(|one| {
+            one.signature_alg_id().as_ref() == algorithm
+                && one.public_key_alg_id().as_ref() == key_algorithm
+                && one.verify_signature(key, signed, certificate.signature()).is_ok()
+        })
     }
 
     /// Verifies what the owner of a certificate of version 1 has signed in the handshake.
@@ -160,6 +189,37 @@ impl Verifier {
     }
 }
 
+/// Why a certificate is refused that OpenSSL may take. rustls shows it by `Debug`.
+#[derive(thiserror::Error)]
+#[error("{0}")]
+struct Unsupported(&'static str);
+
+impl std::fmt::Debug for Unsupported {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(self.0)
+    }
+}
+
+/// Puts the cause in the place of a name of webpki's, which rustls does not export.
+fn explained(error: Error) -> Error {
+    const CAUSES: [(&str, &str); 3] = [
+        ("CaUsedAsEndEntity", "the peer's own certificate has CA:TRUE. Issue it with CA:FALSE"),
+        (
+            "NameConstraintViolation",
+            "name constraints of an authority are violated, or are by dirName or URI, which is not \
+             supported",
+        ),
+        (
+            "UnsupportedSignatureAlgorithm",
+            "an authority signs in an unsupported way, such as with SHA-1 or an RSA-PSS key",
+        ),
+    ];
+    let name = format!("{error:?}");
+    CAUSES.iter().find(|(known, _)| name.contains(known)).map_or(error, |&(_, cause)| {
+        CertificateError::Other(OtherError(Arc::new(Unsupported(cause)))).into()
+    })
+}
+
 fn check_validity(certificate: &Certificate, now: UnixTime) -> Result<(), Error> {
     let validity = certificate.validity();
     if now.as_secs() < *validity.start() {
@@ -196,7 +256,7 @@ impl ClientCertVerifier for Verifier {
         chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.verify(certificate, ID_KP_CLIENT_AUTH, now, |issuers| {
+        self.verify(certificate, chain, ID_KP_CLIENT_AUTH, now, |issuers| {
             let provider = Arc::clone(&self.provider);
             let webpki = WebPkiClientVerifier::builder_with_provider(issuers, provider).build();
             // Building fails only if there are no issuers.
@@ -238,7 +298,7 @@ impl ServerCertVerifier for Verifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.verify(certificate, ID_KP_SERVER_AUTH, now, |issuers| {
+        self.verify(certificate, chain, ID_KP_SERVER_AUTH, now, |issuers| {
             let (parsed, all) = (ParsedCertificate::try_from(certificate)?, self.algorithms.all);
             verify_server_cert_signed_by_trust_anchor(&parsed, &issuers, chain, now, all)
         })?;
