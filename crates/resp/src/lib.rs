@@ -11,6 +11,6 @@ mod request;
 mod split;
 mod value;
 
-pub use reply::{Protocol, Reply, encode_parts};
+pub use reply::{Protocol, Reply, encode_parts, without_arguments};
 pub use request::{ArgRange, Limits, ProtocolError, RequestParser, Span, Step};
 pub use value::Value;

@@ -236,6 +236,12 @@ fn double_text(number: f64) -> String {
     format!("{number}")
 }
 
+/// The error of another server, without the arguments that it repeats of a command that it does not
+/// know. Those of a renamed AUTH are a password.
+pub fn without_arguments(error: &str) -> &str {
+    error.split(", with args beginning with").next().unwrap_or(error)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -167,6 +167,7 @@ pub(crate) fn migrate(server: &Server, thread: usize, migration: &Migration) -> 
     server.feed_replicas(usize::MAX);
     match (way.refused, sent) {
         (Some(text), _) => {
+            let text = tessera_resp::without_arguments(&text);
             Err(Fail::text(format!("ERR Target instance replied with error: {text}")))
         }
         (None, Err(fail)) => Err(fail),

@@ -143,7 +143,7 @@ fn say(link: &mut BufReader<Link>, words: &[&[u8]]) -> io::Result<Result<String,
     let text = line.strip_suffix(b"\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;
     let text = String::from_utf8_lossy(text).into_owned();
     Ok(match text.strip_prefix('-') {
-        Some(error) => Err(error.to_owned()),
+        Some(error) => Err(tessera_resp::without_arguments(error).to_owned()),
         None => Ok(text.get(1..).unwrap_or_default().to_owned()),
     })
 }

@@ -175,7 +175,8 @@ fn parse_number(digits: &[u8]) -> Option<u64> {
 }
 
 fn text(line: &[u8]) -> String {
-    String::from_utf8_lossy(line.strip_prefix(b"-").unwrap_or(line)).into_owned()
+    let text = String::from_utf8_lossy(line.strip_prefix(b"-").unwrap_or(line));
+    tessera_resp::without_arguments(&text).to_owned()
 }
 
 #[cfg(test)]

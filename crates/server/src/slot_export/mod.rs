@@ -137,7 +137,10 @@ fn await_consent(
         match wire.next().map_err(|error| lost(&error))? {
             None => {}
             Some(TargetWord::Ok) => return Ok(()),
-            Some(TargetWord::Refused(error)) => return Err(failed(format!("{context}{error}"))),
+            Some(TargetWord::Refused(error)) => {
+                let error = tessera_resp::without_arguments(&error);
+                return Err(failed(format!("{context}{error}")));
+            }
             Some(_) => return Err(lost(&io::ErrorKind::InvalidData.into())),
         }
     }

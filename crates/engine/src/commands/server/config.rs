@@ -51,10 +51,15 @@ pub(super) const CONFIG: Command = Command::new("config", -2, container)
         ),
     ]);
 
-/// Whether an argument of CONFIG SET is the value of a directive that nobody may read.
+/// Whether an argument of CONFIG SET may be a secret. Only what is known to be none is shown, since
+/// a name may be misspelt, and a password without quotes may be many arguments.
 fn is_secret(args: Args<'_>, at: usize) -> bool {
-    let directive = if at % 2 == 1 && at > 2 { args.get(at - 1) } else { None };
-    directive.and_then(tessera_config::find).is_some_and(|directive| directive.spec.sensitive)
+    let directive = |at| tessera_config::find(args.at(at));
+    match at {
+        ..=2 => false,
+        _ if at % 2 == 1 => directive(at - 1).is_none_or(|directive| directive.spec.sensitive),
+        _ => directive(at).is_none(),
+    }
 }
 
 fn show_help(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
