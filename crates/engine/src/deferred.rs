@@ -45,7 +45,7 @@ pub(crate) enum Task {
     /// ACL LOAD, for this client.
     LoadUsers { client: u64 },
     /// ACL LIST and its like in a transaction, which see the changes before them there.
-    QueryUsers(UserQuery, OwnedArgs),
+    QueryUsers(UserQuery, OwnedArgs, crate::acl::Selected),
     /// ACL SAVE.
     SaveUsers,
 }
@@ -149,7 +149,7 @@ impl Task {
                 reply.ok();
                 return Ok(disconnect_users(engine, &gone, *client));
             }
-            Task::QueryUsers(query, call) => query.answer(engine, call.args(), reply)?,
+            Task::QueryUsers(query, call, db) => query.answer(engine, call.args(), *db, reply)?,
             Task::SaveUsers => {
                 let saved = engine.host().save_users(&engine.user_lines());
                 saved.map_err(|reason| Fail::text(format!("ERR {reason}")))?;

@@ -130,6 +130,8 @@ thread_stats! {
         denied_keys,
         /// Commands refused because their client's user may not use a channel.
         denied_channels,
+        /// Commands refused because their client's user may not use a database.
+        denied_databases,
         /// Clients whose certificate has no user's name.
         denied_certificates,
         /// Full synchronisations of replicas begun.

@@ -10,6 +10,7 @@ static VALID: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
         "user default on nopass ~* &* +@all\nuser app on >p ~app:* %R~all:* -@all +get +@hash\n",
         "user a off resetpass (+get ~a*) (%RW~b* &c.* +@all -@dangerous)\n\n  user b +select|0\r\n",
         "user c on #ca978112ca1bbdcafac231b39a23dc4da786eff8147c4e72b9807785afee48bb allkeys\n",
+        "# a comment\nuser e db=0,2 +@array (resetdbs -json.get) (alldbs)\n",
         "user d +config|get -config +client -client|kill resetchannels &d reset skip-sanitize-payload",
     ]
     .map(|text| text.as_bytes().to_vec())

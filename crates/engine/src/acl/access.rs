@@ -1,5 +1,6 @@
 //! Whether a client may run a call, and what it is told if not.
 
+use super::Selected;
 use super::log::{Context, Entry, Reason};
 use crate::command::Command;
 use crate::{Args, Engine, Fail, Session, ThreadStats};
@@ -9,6 +10,8 @@ use tessera_slot::Millis;
 /// Why a call is not allowed. The later ones came closer to being allowed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Denied {
+    /// The database that the argument at this place names; 0: the call names none.
+    Database(usize),
     /// The command itself.
     Command,
     /// The key at this place.
@@ -20,6 +23,7 @@ pub(crate) enum Denied {
 impl Denied {
     fn reason(self) -> Reason {
         match self {
+            Denied::Database(_) => Reason::Database,
             Denied::Command => Reason::Command,
             Denied::Key(_) => Reason::Key,
             Denied::Channel(_) => Reason::Channel,
@@ -29,8 +33,10 @@ impl Denied {
     /// The name of the object to which access was denied.
     fn object(self, command: &'static Command, args: Args<'_>) -> Vec<u8> {
         match self {
-            Denied::Command => crate::commands::full_name(command).into_bytes(),
-            Denied::Key(at) | Denied::Channel(at) => args.at(at).to_vec(),
+            Denied::Command | Denied::Database(0) => {
+                crate::commands::full_name(command).into_bytes()
+            }
+            Denied::Database(at) | Denied::Key(at) | Denied::Channel(at) => args.at(at).to_vec(),
         }
     }
 
@@ -42,6 +48,7 @@ impl Denied {
                 String::from_utf8_lossy(user),
                 crate::commands::full_name(command)
             ),
+            Denied::Database(_) => "No permissions to access database".to_owned(),
             Denied::Key(_) => "No permissions to access a key".to_owned(),
             Denied::Channel(_) => "No permissions to access a channel".to_owned(),
         }
@@ -51,6 +58,10 @@ impl Denied {
     pub(crate) fn in_full(self, user: &[u8], command: &'static Command, args: Args<'_>) -> Vec<u8> {
         let kind: &[u8] = match self {
             Denied::Command => return self.in_words(user, command).into_bytes(),
+            Denied::Database(at) => {
+                let words = b" has no permissions to access database ";
+                return [b"User ", user, words, args.at(at)].concat();
+            }
             Denied::Key(_) => b"key",
             Denied::Channel(_) => b"channel",
         };
@@ -61,6 +72,7 @@ impl Denied {
     /// For a command of a transaction that was allowed when it was queued.
     pub(crate) fn since_queued(self) -> Fail {
         let reason = match self {
+            Denied::Database(_) => "no permission",
             Denied::Command => "no permission to execute the command or subcommand",
             Denied::Key(_) => "no permission to touch the specified keys",
             Denied::Channel(_) => "no permission to access one of the channels used as arguments",
@@ -97,7 +109,14 @@ impl Engine {
         if session.is_primary || account.is_unrestricted.load(Relaxed) {
             return Ok(());
         }
-        session.user.with(account, |user| user.check(entry, args))
+        session.user.with(account, |user| user.check(entry, args, self.selected(session)))
+    }
+
+    /// The database of the client's next call. In a transaction that may follow a queued SELECT.
+    #[inline]
+    pub(crate) fn selected(&self, session: &Session) -> Selected {
+        let queued = session.transaction.as_ref().and_then(|transaction| transaction.selected);
+        Selected { index: queued.unwrap_or(session.db), count: self.keyspace.databases() }
     }
 
     /// Counts and logs a denied call.
@@ -112,6 +131,7 @@ impl Engine {
         let DeniedCall { command, args, context, now } = call;
         stats.bump(
             |stats| match denied {
+                Denied::Database(_) => &stats.denied_databases,
                 Denied::Command => &stats.denied_commands,
                 Denied::Key(_) => &stats.denied_keys,
                 Denied::Channel(_) => &stats.denied_channels,
@@ -183,5 +203,5 @@ pub(crate) fn may_read_all(engine: &Engine, session: &Session, args: Args<'_>) -
     // The one that runs.
     let index = session.info.last_command.load(Relaxed).saturating_sub(1) as u32;
     let entry = (crate::commands::entry(index), index);
-    account.user.load().allows_with_all_keys(entry, args)
+    account.user.load().allows_with_all_keys(entry, args, engine.selected(session))
 }

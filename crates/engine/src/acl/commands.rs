@@ -1,12 +1,14 @@
 //! The commands that a selector allows: one bit for each entry of the command table, and the rules
 //! that have led there, which is what people are shown.
 
+use super::absent::is_absent;
+use super::ordered::Ordered;
 use super::selector::has_spaces;
 use super::user::Fault;
 use crate::Args;
 use crate::command::{Categories, Command};
 use crate::commands;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The commands that are allowed.
 #[derive(Clone, Debug)]
@@ -18,9 +20,9 @@ pub(crate) struct AllowedCommands {
     /// By the entry's index in the command table.
     bits: Box<[u64]>,
     /// Commands of which only calls with these first arguments are allowed.
-    first_args: BTreeMap<u32, Vec<Box<[u8]>>>,
-    /// The rules since `+@all` or `-@all`, each with its sign.
-    rules: Vec<String>,
+    first_args: BTreeMap<u32, BTreeSet<Box<[u8]>>>,
+    /// The rules since `+@all` or `-@all`, each with whether it allows.
+    rules: Ordered<String, bool>,
 }
 
 impl AllowedCommands {
@@ -31,7 +33,7 @@ impl AllowedCommands {
             begins_with_all: false,
             bits: vec![0; commands::count().div_ceil(64)].into(),
             first_args: BTreeMap::new(),
-            rules: Vec::new(),
+            rules: Ordered::new(),
         }
     }
 
@@ -66,7 +68,9 @@ impl AllowedCommands {
     pub(super) fn set(&mut self, rule: &[u8], allowed: bool) -> Result<(), Fault> {
         let Ok(text) = std::str::from_utf8(rule) else { return Err(Fault::UnknownCommand) };
         let name = text.to_ascii_lowercase();
-        if name.starts_with('@') {
+        if is_absent(&name) && commands::entry_named(&name).is_none() {
+            self.are_all &= allowed;
+        } else if name.starts_with('@') {
             let known = Categories::WORDS.iter().find(|&&(_, word)| word == name);
             let &(category, _) = known.ok_or(Fault::UnknownCommand)?;
             let is_in = |command: &Command| command.all_categories().has(category);
@@ -106,10 +110,7 @@ impl AllowedCommands {
         if arg.is_empty() {
             return Err(Fault::Syntax);
         }
-        let args = self.first_args.entry(index).or_default();
-        if !args.iter().any(|known| **known == *arg.as_bytes()) {
-            args.push(arg.as_bytes().into());
-        }
+        self.first_args.entry(index).or_default().insert(arg.as_bytes().into());
         Ok(())
     }
 
@@ -129,19 +130,17 @@ impl AllowedCommands {
     /// Keeps a rule in place of those that it makes pointless: the same with either sign, and
     /// those of its subcommands.
     fn note(&mut self, name: &str, allowed: bool) {
-        self.rules.retain(|rule| {
-            let rest = rule[1..].strip_prefix(name);
-            !rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('|'))
-        });
-        self.rules.push(format!("{}{name}", if allowed { '+' } else { '-' }));
+        self.rules.remove(name);
+        // `}` follows `|` in ASCII.
+        self.rules.remove_range(format!("{name}|")..format!("{name}}}"));
+        self.rules.add(name.to_owned(), allowed);
     }
 
     /// The rules: `-@all +get`.
     pub(crate) fn describe(&self) -> String {
         let mut text = if self.begins_with_all { "+@all" } else { "-@all" }.to_owned();
-        for rule in &self.rules {
-            text.push(' ');
-            text.push_str(rule);
+        for (name, allowed) in self.rules.in_order() {
+            text.extend([if *allowed { " +" } else { " -" }, name]);
         }
         text
     }

@@ -7,6 +7,7 @@ use tessera_slot::Millis;
 /// The kind of access that was denied.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Reason {
+    Database,
     Command,
     Key,
     Channel,
@@ -17,6 +18,7 @@ pub(crate) enum Reason {
 impl Reason {
     pub(crate) fn word(self) -> &'static str {
         match self {
+            Reason::Database => "database",
             Reason::Command => "command",
             Reason::Key => "key",
             Reason::Channel => "channel",

@@ -1,4 +1,4 @@
-//! Access control: which client may run which commands, on which keys and channels.
+//! Access control: which client may run which commands, on which databases, keys and channels.
 //!
 //! A connection acts for an [`Account`]: the default one, until it authenticates as another. The
 //! account has a [`User`], who has passwords and [`Selector`]s. A change puts another user in the
@@ -11,16 +11,20 @@
 //! Deliberately not here: files (the host reads and writes them; [`lines`] is their text), and the
 //! commands (`commands/server/acl.rs`).
 
+mod absent;
 mod access;
 mod certificate;
 mod commands;
+mod databases;
 mod lines;
 mod log;
+mod ordered;
 mod revoke;
 mod selector;
 mod user;
 
 pub(crate) use access::{Denied, DeniedCall, may_read_all};
+pub(crate) use databases::Selected;
 pub use lines::Users;
 pub(crate) use lines::is_name;
 pub(crate) use log::{Context, Log};
@@ -249,18 +253,14 @@ impl Engine {
         };
         user.apply(rules, all_channels)
             .map_err(|fault| fault.in_words("Error in ACL SETUSER modifier"))?;
-        let user_now = user.clone();
-        match account {
-            Some(account) => account.set(user),
-            None => {
-                accounts.insert(name.into(), Arc::new(Account::new(name, user)));
-            }
-        }
-        self.note_restrictions(&accounts);
+        self.note_restrictions(&user);
+        let Some(account) = account else {
+            accounts.insert(name.into(), Arc::new(Account::new(name, user)));
+            return Ok(());
+        };
+        account.set(user);
         drop(accounts);
-        if before.is_some() {
-            self.revoke(thread, name, &user_now);
-        }
+        self.revoke(thread, name, &account.user());
         Ok(())
     }
 
@@ -284,13 +284,14 @@ impl Engine {
         let mut accounts = self.acl.accounts.lock();
         let (mut kept, mut gone) = (Vec::new(), Vec::new());
         let mut users = users.into_map(&self.config());
+        users.values().for_each(|user| self.note_restrictions(user));
         accounts.retain(|name, account| {
             let Some(user) = users.remove(name) else {
                 account.is_gone.store(true, Relaxed);
                 gone.push(name.clone());
                 return false;
             };
-            kept.push((name.clone(), user.clone()));
+            kept.push(Arc::clone(account));
             account.set(user);
             true
         });
@@ -298,10 +299,10 @@ impl Engine {
             let account = Arc::new(Account::new(&name, user));
             accounts.insert(name, account);
         }
-        self.note_restrictions(&accounts);
         drop(accounts);
-        for (name, user) in kept {
-            self.revoke(thread, &name, &user);
+        let connected = self.connected_users();
+        for account in kept.iter().filter(|account| connected.contains(&*account.name)) {
+            self.revoke(thread, &account.name, &account.user());
         }
         gone
     }
@@ -312,9 +313,8 @@ impl Engine {
     }
 
     /// The mode is never taken back: a client of a deleted user may still run a script or a batch.
-    fn note_restrictions(&self, accounts: &Accounts) {
-        let is_free = |account: &Arc<Account>| account.is_unrestricted.load(Relaxed);
-        if !accounts.values().all(is_free) {
+    fn note_restrictions(&self, user: &User) {
+        if !user.is_unrestricted() {
             self.set_mode(Mode::RESTRICTED, true);
         }
     }

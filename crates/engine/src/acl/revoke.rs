@@ -7,16 +7,23 @@ use crate::blocking::Ending;
 use crate::command::KeyUse;
 use crate::pubsub::{Space, Subscribers};
 use crate::{ClientInfo, Engine, Fail, Waiter};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 impl Engine {
     /// The clients that have authenticated as one of these, by id.
     pub(crate) fn clients_of(&self, names: &[&[u8]]) -> BTreeMap<u64, Arc<ClientInfo>> {
-        let is_of = |client: &ClientInfo| names.contains(&client.names.lock().user_name());
+        let names: BTreeSet<&[u8]> = names.iter().copied().collect();
+        let is_of = |client: &ClientInfo| names.contains(client.names.lock().user_name());
         let clients = self.clients.by_id.lock();
         clients.iter().filter(|(_, client)| is_of(client)).map(|(id, c)| (*id, c.clone())).collect()
+    }
+
+    /// The names of the users that have clients.
+    pub(super) fn connected_users(&self) -> BTreeSet<Vec<u8>> {
+        let clients = self.clients.by_id.lock();
+        clients.values().map(|client| client.names.lock().user_name().to_vec()).collect()
     }
 
     /// Takes from the clients of a user what the user, as it is now, does not allow.
@@ -88,10 +95,15 @@ fn denied_wait(user: &User, waiter: &Waiter) -> Option<Denied> {
     let index = waiter.entry()?;
     let command = crate::commands::entry(index);
     let no_args = crate::Args::new(&[], &[]);
-    if !user.selectors.iter().any(|selector| selector.commands.allow(index, no_args)) {
+    let database = waiter.database()?;
+    let selectors = || user.selectors.iter().filter(|one| one.databases.contains(database));
+    if selectors().next().is_none() {
+        return Some(Denied::Database(0));
+    }
+    if !selectors().any(|selector| selector.commands.allow(index, no_args)) {
         return Some(Denied::Command);
     }
-    let may_use = |key: &[u8], key_use: KeyUse| user.allows_key(key, key_use);
+    let may_use = |key: &[u8], key_use: KeyUse| selectors().any(|one| one.allows_key(key, key_use));
     let is_denied = waiter.keys().any(|key| !may_use(key, command.key_use(0)))
         || waiter.other_key().is_some_and(|key| !may_use(&key, command.key_use(1)));
     is_denied.then_some(Denied::Key(0))

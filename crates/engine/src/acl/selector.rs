@@ -1,10 +1,12 @@
-//! A selector: commands, together with the keys and channels on which they are allowed.
+//! A selector: commands, together with the databases, keys and channels on which they are allowed.
 
 use super::access::Denied;
 use super::commands::AllowedCommands;
+use super::databases::{Databases, Selected};
 use super::user::Fault;
 use crate::Args;
 use crate::command::{ChannelUse, Command, Flags, KeyUse, Keys, range_end};
+use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 use tessera_config::Glob;
@@ -114,6 +116,7 @@ impl KeyPattern {
 #[derive(Clone, Debug)]
 pub(crate) struct Selector {
     pub(crate) commands: AllowedCommands,
+    pub(crate) databases: Databases,
     all_keys: bool,
     keys: Vec<KeyPattern>,
     all_channels: bool,
@@ -121,10 +124,11 @@ pub(crate) struct Selector {
 }
 
 impl Selector {
-    /// Nothing, but all channels if new users have them.
+    /// Nothing, but all databases, and all channels if new users have them.
     pub(super) fn new(all_channels: bool) -> Selector {
         Selector {
             commands: AllowedCommands::none(),
+            databases: Databases::All,
             all_keys: false,
             keys: Vec::new(),
             all_channels,
@@ -141,10 +145,11 @@ impl Selector {
             [.., b')'] => Err(Fault::Syntax),
             rule => selector.set(rule),
         })?;
+        selector.merge_patterns();
         Ok(selector)
     }
 
-    /// Takes one rule.
+    /// Takes one rule. [`Selector::merge_patterns`] is to follow the last.
     pub(super) fn set(&mut self, rule: &[u8]) -> Result<(), Fault> {
         let lower = rule.to_ascii_lowercase();
         match lower.as_slice() {
@@ -164,39 +169,40 @@ impl Selector {
                 self.all_channels = false;
                 self.channels.clear();
             }
-            // Valkey 9.1 says so of users who are not kept to certain databases: everybody here.
-            b"alldbs" => {}
-            b"resetdbs" | [b'd', b'b', b'=', ..] => return Err(Fault::Databases),
+            b"alldbs" => self.databases = Databases::All,
+            b"resetdbs" => self.databases = Databases::Only([].into()),
+            [b'd', b'b', b'=', list @ ..] => self.databases = Databases::parse(list)?,
             b"allcommands" | b"+@all" => self.commands.set_all(true),
             b"nocommands" | b"-@all" => self.commands.set_all(false),
             [b'~' | b'%', ..] if self.all_keys => return Err(Fault::KeysAfterAll),
-            [b'~' | b'%', ..] => self.add_keys(KeyPattern::parse(rule)?),
+            [b'~' | b'%', ..] => self.keys.push(KeyPattern::parse(rule)?),
             [b'&', ..] if self.all_channels => return Err(Fault::ChannelsAfterAll),
-            [b'&', ..] => {
-                let pattern = Pattern::new(&rule[1..])?;
-                if !self.channels.iter().any(|known| known.text == pattern.text) {
-                    self.channels.push(pattern);
-                }
-            }
+            [b'&', ..] => self.channels.push(Pattern::new(&rule[1..])?),
             [sign @ (b'+' | b'-'), ..] => self.commands.set(&rule[1..], *sign == b'+')?,
             _ => return Err(Fault::Syntax),
         }
         Ok(())
     }
 
-    fn add_keys(&mut self, new: KeyPattern) {
-        let known = self.keys.iter_mut().find(|known| known.pattern.text == new.pattern.text);
-        match known {
-            Some(known) => {
-                known.access.reads |= new.access.reads;
-                known.access.writes |= new.access.writes;
+    /// Makes one of the patterns that have the same text, in the place of the first.
+    pub(super) fn merge_patterns(&mut self) {
+        let mut places = HashMap::new();
+        for new in std::mem::take(&mut self.keys) {
+            let at = *places.entry(new.pattern.text.clone()).or_insert(self.keys.len());
+            match self.keys.get_mut(at) {
+                Some(known) => {
+                    known.access.reads |= new.access.reads;
+                    known.access.writes |= new.access.writes;
+                }
+                None => self.keys.push(new),
             }
-            None => self.keys.push(new),
         }
+        let mut seen = HashSet::new();
+        self.channels.retain(|pattern| seen.insert(pattern.text.clone()));
     }
 
     pub(super) fn is_unrestricted(&self) -> bool {
-        self.commands.are_all && self.all_keys && self.all_channels
+        self.commands.are_all && self.all_keys && self.all_channels && self.databases.are_all()
     }
 
     /// Whether it allows a call of the most common kind: one key, which has an allowed prefix.
@@ -207,6 +213,7 @@ impl Selector {
         let allows =
             |keys: &KeyPattern| keys.access == Access::ALL && keys.pattern.is_prefix_of(key);
         command.keys.is_one()
+            && self.databases.are_all()
             && command.channels == ChannelUse::None
             && self.commands.allow(index, args)
             && (self.all_keys || self.keys.iter().any(allows))
@@ -221,7 +228,11 @@ impl Selector {
         &self,
         (command, index): (&Command, u32),
         args: Args<'_>,
+        selected: Selected,
     ) -> Result<(), Denied> {
+        if !self.databases.are_all() {
+            self.databases.check(command, args, selected)?;
+        }
         if !self.commands.allow(index, args) && !command.flags.has(Flags::NO_AUTH) {
             return Err(Denied::Command);
         }
@@ -332,6 +343,12 @@ impl Selector {
         if !channels.is_empty() {
             text.extend(channels);
             text.push(b' ');
+        }
+        // Redis does not know `alldbs`, so it is left unsaid.
+        match self.databases.describe().as_str() {
+            "alldbs" => {}
+            "" => text.extend(b"resetdbs "),
+            rule => text.extend([rule.as_bytes(), b" "].concat()),
         }
         text.extend_from_slice(self.commands.describe().as_bytes());
         text

@@ -1,11 +1,13 @@
 //! A user: the passwords, and the rules.
 
-use super::Denied;
+use super::ordered::Ordered;
 use super::selector::Selector;
+use super::{Denied, Selected};
 use crate::Args;
-use crate::command::{Command, KeyUse};
+use crate::command::Command;
 use sha2::{Digest, Sha256};
 use std::borrow::Cow;
+use tessera_config::text::shown;
 use tessera_config::value::Secret;
 
 /// Why a rule cannot be. The texts are Redis' own, since programs match on them.
@@ -20,9 +22,9 @@ pub(crate) enum Fault {
     /// It allows one argument of a subcommand.
     #[error("Allowing first-arg of a subcommand is not supported")]
     ArgumentOfSubcommand,
-    /// It limits the databases, as Valkey 9.1 can.
-    #[error("Users cannot be limited to certain databases here. Limit them by key patterns")]
-    Databases,
+    /// It names a database that no server can have.
+    #[error("The provided database ID is out of range")]
+    DatabaseOutOfRange,
     /// It adds keys to all keys.
     #[error(
         "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not have any effect. Try \
@@ -59,20 +61,30 @@ impl RuleFault {
     pub(crate) fn in_words(&self, tried: &str) -> String {
         match self {
             RuleFault::Rule(rule, fault) => {
-                // No password is told to a log, or to whoever looks over a shoulder.
-                let shown = if matches!(rule[..], [b'>' | b'<', ..]) { &rule[..1] } else { rule };
-                format!("{tried} '{}': {fault}", String::from_utf8_lossy(shown))
+                format!("{tried} '{}': {fault}", without_password(rule))
             }
             RuleFault::Unmatched(rule) => format!(
                 "Unmatched parenthesis in acl selector starting at '{}'.",
-                String::from_utf8_lossy(rule)
+                without_password(rule)
             ),
         }
     }
 }
 
+/// A rule or a selector, up to the mark of a password or of a hash. Either may stand in quotes.
+fn without_password(rule: &[u8]) -> String {
+    /// So few bytes behind `#` or `!` give no password away.
+    const HARMLESS: usize = 4;
+    let is_mark = |&at: &usize| {
+        let begins_rule = at == 0 || b" (\"'".contains(&rule[at - 1]);
+        let is_hash = b"#!".contains(&rule[at]) && rule.len() - at > HARMLESS;
+        begins_rule && (b"><".contains(&rule[at]) || is_hash)
+    };
+    shown((0..rule.len()).find(is_mark).map_or(rule, |at| &rule[..=at]))
+}
+
 /// The SHA-256 hash of a password.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct PasswordHash([u8; 32]);
 
 impl PasswordHash {
@@ -118,7 +130,7 @@ pub(crate) struct User {
     pub(super) takes_any_password: bool,
     /// RESTORE trusts the payloads of this user. Here all payloads are checked.
     skips_sanitizing: bool,
-    pub(crate) passwords: Vec<PasswordHash>,
+    pub(crate) passwords: Ordered<PasswordHash, ()>,
     /// The permissions: a call needs one selector that allows all of it. The first one is made by
     /// the rules that stand outside of parentheses.
     pub(crate) selectors: Vec<Selector>,
@@ -131,7 +143,7 @@ impl User {
             is_on: false,
             takes_any_password: false,
             skips_sanitizing: false,
-            passwords: Vec::new(),
+            passwords: Ordered::new(),
             selectors: vec![Selector::new(all_channels)],
         }
     }
@@ -147,15 +159,18 @@ impl User {
     }
 
     pub(super) fn set_only_password(&mut self, password: &Secret) {
-        self.passwords = password.reveal().map(PasswordHash::of).into_iter().collect();
-        self.takes_any_password = self.passwords.is_empty();
+        self.passwords.clear();
+        self.takes_any_password = true;
+        if let Some(password) = password.reveal() {
+            self.add_password(PasswordHash::of(password));
+        }
     }
 
     /// Whether this is the password of one who may log in.
     pub(super) fn accepts(&self, password: &[u8]) -> bool {
         let given = PasswordHash::of(password);
         // All are compared, however early one fits.
-        let matches = self.passwords.iter().filter(|known| known.is(&given)).count();
+        let matches = self.passwords.keys().filter(|known| known.is(&given)).count();
         self.is_on && (self.takes_any_password || matches > 0)
     }
 
@@ -171,6 +186,7 @@ impl User {
         for rule in join_selectors(rules)? {
             self.set(&rule, all_channels).map_err(|fault| RuleFault::Rule(rule.into(), fault))?;
         }
+        self.selectors[0].merge_patterns();
         Ok(())
     }
 
@@ -204,15 +220,11 @@ impl User {
 
     fn add_password(&mut self, hash: PasswordHash) {
         self.takes_any_password = false;
-        if !self.passwords.contains(&hash) {
-            self.passwords.push(hash);
-        }
+        self.passwords.add(hash, ());
     }
 
     fn remove_password(&mut self, hash: PasswordHash) -> Result<(), Fault> {
-        let at = self.passwords.iter().position(|known| *known == hash);
-        self.passwords.remove(at.ok_or(Fault::NoSuchPassword)?);
-        Ok(())
+        if self.passwords.remove(&hash) { Ok(()) } else { Err(Fault::NoSuchPassword) }
     }
 
     /// Whether a call is allowed.
@@ -220,13 +232,18 @@ impl User {
     /// # Errors
     /// The obstacle in the selector that comes closest.
     #[inline]
-    pub(crate) fn check(&self, entry: (&Command, u32), args: Args<'_>) -> Result<(), Denied> {
+    pub(crate) fn check(
+        &self,
+        entry: (&Command, u32),
+        args: Args<'_>,
+        selected: Selected,
+    ) -> Result<(), Denied> {
         if self.selectors.first().is_some_and(|root| root.allows_quickly(entry, args)) {
             return Ok(());
         }
-        let mut closest = Denied::Command;
+        let mut closest = Denied::Database(0);
         for selector in &self.selectors {
-            match selector.check(entry, args) {
+            match selector.check(entry, args, selected) {
                 Ok(()) => return Ok(()),
                 Err(denied) => closest = closest.max(denied),
             }
@@ -235,14 +252,16 @@ impl User {
     }
 
     /// Whether a call is allowed that reads any key beside those that it names.
-    pub(super) fn allows_with_all_keys(&self, entry: (&Command, u32), args: Args<'_>) -> bool {
-        let allows =
-            |selector: &Selector| selector.reads_all_keys() && selector.check(entry, args).is_ok();
+    pub(super) fn allows_with_all_keys(
+        &self,
+        entry: (&Command, u32),
+        args: Args<'_>,
+        selected: Selected,
+    ) -> bool {
+        let allows = |selector: &Selector| {
+            selector.reads_all_keys() && selector.check(entry, args, selected).is_ok()
+        };
         self.selectors.iter().any(allows)
-    }
-
-    pub(super) fn allows_key(&self, key: &[u8], key_use: KeyUse) -> bool {
-        self.selectors.iter().any(|selector| selector.allows_key(key, key_use))
     }
 
     pub(super) fn allows_channel(&self, name: &[u8], is_pattern: bool) -> bool {
@@ -265,7 +284,7 @@ impl User {
     /// All rules that make this user, separated by spaces.
     pub(crate) fn describe(&self) -> Vec<u8> {
         let mut text = self.flags().join(" ").into_bytes();
-        for hash in &self.passwords {
+        for (hash, ()) in self.passwords.in_order() {
             text.extend(format!(" #{hash}").bytes());
         }
         for (at, selector) in self.selectors.iter().enumerate() {
@@ -336,6 +355,14 @@ mod tests {
                 "off skip-sanitize-payload ~x resetchannels -@all (~y resetchannels -@all +get) \
                  (resetchannels &z -@all)",
             ),
+            (
+                "db=5 db=3,1,1 (resetdbs)",
+                "off sanitize-payload resetchannels db=1,3 -@all (resetchannels resetdbs -@all)",
+            ),
+            (
+                "db=1 alldbs +@array -JSON.GET",
+                "off sanitize-payload resetchannels -@all +@array -json.get",
+            ),
             (">a nopass >b resetpass on ~* reset", "off sanitize-payload resetchannels -@all"),
         ] {
             assert_eq!(shown(rules), description, "{rules}");
@@ -368,6 +395,13 @@ mod tests {
             ("%", "x '%': Syntax error"),
             ("#12", "x '#12': The password hash must be exactly 64"),
             ("<secret", "x '<': The password you are trying to remove"),
+            ("(+get >secret)", "x '(+get >': Syntax error"),
+            ("#secret", "x '#': The password hash"),
+            ("\">secret\"", "x '\">': Syntax error"),
+            ("(>secret", "Unmatched parenthesis in acl selector starting at '(>'."),
+            ("db=1,", "x 'db=1,': Syntax error"),
+            ("db=-1", "x 'db=-1': The provided database ID is out of range"),
+            ("db=2147483648", "x 'db=2147483648': The provided database ID is out of range"),
             ("(+get", "Unmatched parenthesis in acl selector starting at '(+get'."),
             ("(+get (+set )", "x '(+get (+set )': Syntax error"),
             (")", "x ')': Syntax error"),
@@ -382,7 +416,8 @@ mod tests {
         fn a_description_makes_the_same_user(
             rules in prop::collection::vec(
                 "[~&]?[a-c*]{0,3}|%[RWrw]{0,2}~[a-c*]{0,2}|[+-]@?(all|get|set|hash|config\\|get|select\\|1)|\
-                 on|off|nopass|reset|>[ab]|<[ab]|resetkeys|resetchannels|allcommands|\\(\\+get ~[ab]\\)|\\([+-]@read\\)",
+                 on|off|nopass|reset|alldbs|resetdbs|db=[01],[12]|\
+                 >[ab]|<[ab]|resetkeys|resetchannels|allcommands|\\(\\+get ~[ab]\\)|\\([+-]@read\\)",
                 0..12,
             )
         ) {

@@ -196,6 +196,11 @@ impl Waiter {
         self.keys.iter().map(|key| &*key.bytes)
     }
 
+    /// The database of its keys.
+    pub(crate) fn database(&self) -> Option<usize> {
+        self.keys.first().map(|key| key.db)
+    }
+
     /// The further key on which it will work.
     pub(crate) fn other_key(&self) -> Option<Vec<u8>> {
         self.operation.lock().as_ref()?.also_locks().map(<[u8]>::to_vec)

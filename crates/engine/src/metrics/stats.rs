@@ -297,4 +297,8 @@ pub(crate) const STATS: Metrics = &[
         |source| Whole(source.sum(|thread| &thread.denied_certificates)),
     )
     .exported("acl_access_denied_tls_cert_total"),
+    Metric::counter("acl_access_denied_db", "Commands refused for a denied database.", |source| {
+        Whole(source.sum(|thread| &thread.denied_databases))
+    })
+    .exported("acl_access_denied_db_total"),
 ];

@@ -63,8 +63,8 @@ pub(crate) struct Transaction {
     memory: usize,
     /// A command could not be queued: EXEC refuses.
     is_broken: bool,
-    /// SELECT is among the commands.
-    selects: bool,
+    /// The database of the last SELECT among the commands.
+    pub(crate) selected: Option<usize>,
     /// Properties that some of the commands have, and those that all have.
     some: Flags,
     all: Flags,
@@ -76,7 +76,7 @@ impl Transaction {
             queue: Vec::with_capacity(USUAL_LENGTH),
             memory: 0,
             is_broken: false,
-            selects: false,
+            selected: None,
             some: Flags::NONE,
             all: Flags::LOADING.or(Flags::STALE),
         }

@@ -93,8 +93,10 @@ impl Engine {
             };
         }
         let flags = self.flags_of(command, args);
+        let selected =
+            (command.role == Role::Select).then(|| self.selected(session).named(args.at(1)));
         if let Some(transaction) = &mut session.transaction {
-            transaction.selects |= command.role == Role::Select;
+            transaction.selected = selected.flatten().or(transaction.selected);
             transaction.push(command, prepared, args, flags);
         }
         session.note_queue();
@@ -119,7 +121,7 @@ impl Engine {
         let locks = self.lock(world, turn, session, prepared.first, command, args)?;
         let mut db = self.db(turn, session, self.mode(), locks, command.flags);
         // Behind a SELECT only EXEC can tell whether the keys of a slot on the move are here.
-        if session.transaction.as_ref().is_some_and(|transaction| transaction.selects)
+        if session.transaction.as_ref().is_some_and(|transaction| transaction.selected.is_some())
             && let Some(slot) = db.hashes.first().map(|hash| hash.slot())
             && let SlotState::Migrating { .. } | SlotState::Importing { .. } =
                 db.locks.guard(slot).state()

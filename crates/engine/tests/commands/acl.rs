@@ -243,14 +243,37 @@ fn descriptions_of_valkey_9_are_read() {
     admin.expect(&[
         ("acl setuser app on nopass ~a &c alldbs -@all +get", "+OK"),
         ("acl setuser app (~b alldbs +set)", "+OK"),
-        // `alldbs` holds for every user here, so it is not listed.
+        // Redis does not know `alldbs`, so it is not listed.
         ("acl setuser default alldbs", "+OK"),
     ]);
     let list = admin.run("acl list");
     assert!(list.contains("user app on") && !list.contains("alldbs"), "{list}");
-    // Nobody can be kept to certain databases, so nobody is said to be.
-    let kept = admin.run("acl setuser app db=0");
-    assert!(kept.starts_with("-ERR Error in ACL SETUSER modifier 'db=0': "), "{kept}");
+}
+
+#[test]
+fn no_command_carries_data_out_of_the_allowed_databases_or_into_them() {
+    const NO_DATABASE: &str = "-NOPERM No permissions to access database";
+    let mut admin = Client::new();
+    let mut app = login(&mut admin, "app", "~* +@all db=1");
+    app.expect(&[
+        ("move k 1", NO_DATABASE),
+        ("copy k l db 1", NO_DATABASE),
+        ("select 1", "+OK"),
+        ("set k v", "+OK"),
+        ("copy k l replace db 2", NO_DATABASE),
+        ("copy k l db 1 db 2", NO_DATABASE),
+        ("copy k l db 2 db 1", ":1"),
+    ]);
+    assert!(admin.run("acl list").contains(" resetchannels db=1 +@all"));
+}
+
+#[test]
+fn a_user_may_have_very_many_rules() {
+    // With a search of all earlier rules for each, this would take minutes.
+    let rules = (0..30_000).map(|n| format!(" >{n} ~{n} &{n} +select|{n}")).collect::<String>();
+    let users = Users::of_file("x", format!("user a{rules}{rules}").as_bytes(), &Config::default());
+    let line = users.expect("good rules").lines().remove(0);
+    assert_eq!(line.split(|&byte| byte == b' ').count(), 4 * 30_000 + 6);
 }
 
 #[test]

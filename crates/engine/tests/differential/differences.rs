@@ -93,7 +93,7 @@ const ON_PURPOSE: &[Purpose] = &[
         },
     },
     Purpose {
-        what: "users are not kept to certain databases, so nothing is said of these",
+        what: "nothing is said of the databases of a user who may use all, as in Redis",
         from: &[Kind::Valkey91],
         holds: |case| {
             let about = word(case.request, 1);

@@ -7,6 +7,7 @@ mod common;
 
 mod bus_secret;
 mod client_filters;
+mod databases;
 mod fix;
 mod mixed;
 mod observing;

@@ -142,6 +142,12 @@ const MOVES: &[Move] = &[
             assert!(wire.say(line).is_error("NOPERM"), "{line}");
         }
     }),
+    (&["acl_access_denied_db"], |scene| {
+        scene.say("ACL SETUSER other on nopass +@all db=1");
+        let mut wire = scene.server.wire();
+        ok(&mut wire, "AUTH other x");
+        assert!(wire.say("DBSIZE").is_error("NOPERM"));
+    }),
     (&["expired_keys"], |scene| {
         let before = read(&mut scene.wire);
         scene.say("SET short v PX 1");

@@ -1,7 +1,7 @@
 //! ACL: users, what they may do, and what was denied.
 
 use super::{ALWAYS, SERVER};
-use crate::acl::Selector;
+use crate::acl::{Selected, Selector};
 use crate::args::OwnedArgs;
 use crate::arguments::integer;
 use crate::command::{Categories, Command, Flags};
@@ -240,19 +240,26 @@ pub(crate) enum UserQuery {
 
 impl UserQuery {
     fn ask(self, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+        let selected = cx.engine.selected(cx.session);
         if cx.may_block || cx.session.is_primary {
-            return self.answer(cx.engine, args, cx.reply);
+            return self.answer(cx.engine, args, selected, cx.reply);
         }
         // An ACL SETUSER before it in the same transaction is carried out first.
-        cx.defer(Task::QueryUsers(self, OwnedArgs::new(args)))
+        cx.defer(Task::QueryUsers(self, OwnedArgs::new(args), selected))
     }
 
-    pub(crate) fn answer(self, engine: &Engine, args: Args<'_>, reply: &mut Reply) -> Done {
+    pub(crate) fn answer(
+        self,
+        engine: &Engine,
+        args: Args<'_>,
+        selected: Selected,
+        reply: &mut Reply,
+    ) -> Done {
         match self {
             UserQuery::Users => users(engine, reply),
             UserQuery::List => list(engine, reply),
             UserQuery::GetUser => getuser(engine, args, reply),
-            UserQuery::DryRun => dryrun(engine, args, reply),
+            UserQuery::DryRun => dryrun(engine, args, selected, reply),
         }
     }
 }
@@ -277,36 +284,43 @@ fn getuser(engine: &Engine, args: Args<'_>, reply: &mut Reply) -> Done {
         return Ok(());
     };
     let user = account.user();
-    reply.map(6);
+    // Clients that are written for Redis do not know this field.
+    let has_databases = user.selectors.iter().any(|selector| !selector.databases.are_all());
+    reply.map(6 + usize::from(has_databases));
     reply.bulk(b"flags");
     let flags = user.flags();
     reply.set(flags.len());
     flags.iter().for_each(|flag| reply.bulk(flag.as_bytes()));
     reply.bulk(b"passwords");
-    reply.array(user.passwords.len());
-    user.passwords.iter().for_each(|hash| reply.bulk(hash.to_string().as_bytes()));
+    let passwords = user.passwords.in_order();
+    reply.array(passwords.len());
+    passwords.for_each(|(hash, ())| reply.bulk(hash.to_string().as_bytes()));
     let (root, others) = user.selectors.split_first().expect("there is always one");
-    describe(reply, root);
+    describe(reply, root, has_databases);
     reply.bulk(b"selectors");
     reply.array(others.len());
     for selector in others {
-        reply.map(3);
-        describe(reply, selector);
+        reply.map(3 + usize::from(has_databases));
+        describe(reply, selector, has_databases);
     }
     Ok(())
 }
 
-/// The three parts of a selector.
-fn describe(reply: &mut Reply, selector: &Selector) {
+/// The parts of a selector.
+fn describe(reply: &mut Reply, selector: &Selector, has_databases: bool) {
     reply.bulk(b"commands");
     reply.bulk(selector.commands.describe().as_bytes());
     reply.bulk(b"keys");
     reply.bulk(&selector.describe_keys());
     reply.bulk(b"channels");
     reply.bulk(&selector.describe_channels());
+    if has_databases {
+        reply.bulk(b"databases");
+        reply.bulk(selector.databases.describe().as_bytes());
+    }
 }
 
-fn dryrun(engine: &Engine, args: Args<'_>, reply: &mut Reply) -> Done {
+fn dryrun(engine: &Engine, args: Args<'_>, selected: Selected, reply: &mut Reply) -> Done {
     let text = |at| String::from_utf8_lossy(args.at(at)).into_owned();
     let Some(account) = engine.acl.get(args.at(2)) else {
         return Err(Fail::text(format!("ERR User '{}' not found", text(2))));
@@ -318,7 +332,7 @@ fn dryrun(engine: &Engine, args: Args<'_>, reply: &mut Reply) -> Done {
     if !command.takes(call.len()) {
         return Err(Fail::Arity(commands::full_name(command).into()));
     }
-    match account.user().check(entry, call) {
+    match account.user().check(entry, call, selected) {
         Ok(()) => reply.ok(),
         Err(denied) => reply.bulk(&denied.in_full(&account.name, command, call)),
     }
