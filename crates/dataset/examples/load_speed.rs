@@ -25,8 +25,6 @@ use tessera_store::{CountingAlloc, Keyspace, KeyspaceOptions, Placement};
 #[global_allocator]
 static ALLOCATOR: CountingAlloc = CountingAlloc;
 
-tessera_store::use_huge_pages_from_the_start!();
-
 /// Batches that have been read and wait for an inserter.
 const QUEUE: usize = 16;
 const NOW: Millis = Millis(1_800_000_000_000);

@@ -38,7 +38,7 @@ mod traffic;
 
 pub use access::Lfu;
 pub use alloc::{
-    CountingAlloc, HUGE_PAGES, allocator_report, give_back_freed, short_lived, take_back_freed,
+    CountingAlloc, allocator_report, give_back_freed, short_lived, take_back_freed,
     taken_by_thread, used_memory,
 };
 pub use discard::Discards;

@@ -14,11 +14,6 @@ const PUBLIC_ALLOWED: &[(&str, &str, &str)] = &[
         "the flags of the protocol are listed in full",
     ),
     ("crates/replication/src/session/mod.rs", "set_timeout", "for repl-timeout at run time"),
-    (
-        "crates/store/src/alloc/mod.rs",
-        "HUGE_PAGES",
-        "stands in a macro, which names it by `$crate`",
-    ),
 ];
 
 /// Whether a file belongs to the library of its crate, and not to its program or its tests.
