@@ -20,6 +20,9 @@ data:
     cluster-seeds tessera-nodes:6379
     appendonly yes
     save ""
+    # Beyond this, writes are refused; beyond the pod's limit, the pod is killed. Change them
+    # together: the difference is for buffers, fragmentation and full synchronisations.
+    maxmemory 640mb
     # A node that is told to end hands its slots over to a replica first. This takes the place of a
     # preStop hook, and is done for every reason for which a pod ends.
     shutdown-on-sigterm failover

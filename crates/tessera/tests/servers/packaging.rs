@@ -170,6 +170,10 @@ fn the_manifests_belong_together() {
     let mut wire = server.wire();
     assert!(wire.say("CLUSTER MYID").is_error("NOAUTH"));
     assert_eq!(wire.say("AUTH secret").text(), "OK");
+    let limit = container["resources"]["limits"]["memory"].as_str().expect("a limit");
+    let limit = limit.strip_suffix("Gi").expect("a unit").parse::<u64>().expect("a number") << 30;
+    let maxmemory: u64 = wire.info("memory", "maxmemory").parse().expect("a number");
+    assert!((limit / 2..=limit / 4 * 3).contains(&maxmemory), "{maxmemory} of {limit}");
     assert_eq!(wire.say("CONFIG GET cluster-bus-secret").array()[1].text(), "sealed");
     assert!(wire.say("CLUSTER NODES").text().contains(" 127.0.0.1:"));
 }
