@@ -6,6 +6,7 @@ use crate::args::split_args;
 use crate::redact::{printable, secret_start};
 use crate::rewrite::SIGNATURE;
 use crate::special::SavePoints;
+use crate::table::network::IO_THREADS_MAX;
 use crate::table::{directives, find};
 use crate::text::{LINE_BYTES_MAX, TextError, hidden_cause, shown};
 use crate::value::{Kind, Setting};
@@ -501,6 +502,10 @@ impl Loader {
         let mut warnings = self.config.warnings();
         warnings.extend(self.ineffective_defaults());
         warnings.append(&mut self.warnings);
+        if self.config.network.io_threads > IO_THREADS_MAX {
+            warnings.push(format!("'io-threads' is reduced to {IO_THREADS_MAX}"));
+            self.config.network.io_threads = IO_THREADS_MAX;
+        }
         if self.config.cluster.enabled && self.config.general.databases > 1 {
             // The default of 16 is nothing to be told about.
             if self.config.general.databases != Config::default().general.databases {
@@ -679,6 +684,8 @@ mod tests {
         assert_eq!(error.reason, "replicaof directive not allowed in cluster mode");
         let config = read("hz 100000").expect("moved to the limit").config;
         assert_eq!(config.general.hz, 500);
+        let config = read("io-threads 256").expect("as Valkey allows").config;
+        assert_eq!(config.network.io_threads, IO_THREADS_MAX);
     }
 
     #[test]

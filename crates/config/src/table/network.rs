@@ -51,10 +51,11 @@ family! {
         tcp_keepalive: u32 = 300, "tcp-keepalive", COUNT.effective();
         /// Most clients at a time.
         maxclients: u32 = 10_000, "maxclients", integer(1, UINT_MAX).takes(Effect::Descriptors);
-        /// Threads that serve clients. The default is the number of cores. A change needs a
-        /// restart, since each thread has its own share of the locks and queues.
+        /// Threads that serve clients. The default is the number of cores; more than 128 count as
+        /// 128. A change needs a restart, since each thread has its own share of the locks and
+        /// queues.
         io_threads: u16 = 1,
-            "io-threads", integer(1, IO_THREADS_MAX as i64).immutable().effective();
+            "io-threads", integer(1, 256).immutable().effective();
         /// Read in I/O threads too. They always do here, so `no` has no effect.
         io_threads_do_reads: bool = true,
             "io-threads-do-reads", FLAG.immutable().hidden()
