@@ -117,7 +117,7 @@ pub fn aof_files(bytes: &[u8]) {
 /// Manifests; those that are read are written and read back.
 pub fn aof_manifests(bytes: &[u8]) {
     let input = Vary::new(bytes).input(&MANIFESTS);
-    let lines = input.split(|&byte| byte == b'\n').count();
+    let lines = input.split(|byte| b"\r\n".contains(byte)).count();
     match Manifest::parse(&input) {
         Err(error) => assert!(error.line <= lines, "{error}"),
         Ok(manifest) => {
