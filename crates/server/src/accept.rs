@@ -117,25 +117,17 @@ impl Drop for Listener {
     }
 }
 
-/// The address that a `bind` argument means, and whether its absence is no error (`-` in front).
-fn bind_address(text: &str) -> Result<(IpAddr, bool)> {
-    let (text, optional) = match text.strip_prefix('-') {
-        Some(rest) => (rest, true),
-        None => (text, false),
-    };
-    let ip = match text {
-        "*" => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
-        "::*" => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
-        name => match name.parse() {
-            Ok(ip) => ip,
-            Err(_) => std::net::ToSocketAddrs::to_socket_addrs(&(name, 0))
-                .ok()
-                .and_then(|mut found| found.next())
-                .map(|found| found.ip())
-                .with_context(|| format!("'{name}' is no address of this machine"))?,
-        },
-    };
-    Ok((ip, optional))
+/// The addresses that an argument of `bind` means. A name such as `localhost` may have several.
+fn bind_addresses(text: &str) -> Result<Vec<IpAddr>> {
+    Ok(match text.strip_prefix('-').unwrap_or(text) {
+        "*" => vec![Ipv4Addr::UNSPECIFIED.into()],
+        "::*" => vec![Ipv6Addr::UNSPECIFIED.into()],
+        name => std::net::ToSocketAddrs::to_socket_addrs(&(name, 0))
+            .ok()
+            .with_context(|| format!("'{name}' is no address of this machine"))?
+            .map(|found| found.ip())
+            .collect(),
+    })
 }
 
 /// The sockets that a new one may share its port with.
@@ -147,7 +139,8 @@ pub(crate) enum Neighbours {
     Own,
 }
 
-/// Binds one TCP port on all configured addresses.
+/// Binds one TCP port on all configured addresses. Each argument of `bind` needs one address that
+/// exists here, unless it has a `-` in front.
 pub(crate) fn bind_tcp(
     config: &Config,
     port: u16,
@@ -155,20 +148,32 @@ pub(crate) fn bind_tcp(
 ) -> Result<Vec<Listener>> {
     // Names are resolved.
     tessera_store::assert_unlocked("'bind'");
+    let texts = &config.network.bind.0;
+    let meant = texts.iter().map(|text| bind_addresses(text)).collect::<Result<Vec<_>>>()?;
+    let mut bound: Vec<IpAddr> = Vec::new();
     let mut listeners = Vec::new();
-    for text in &config.network.bind.0 {
-        let (ip, optional) = bind_address(text)?;
-        match bind_one(SocketAddr::new(ip, port), config.network.tcp_backlog, neighbours) {
-            Ok(socket) => {
-                let socket = Arc::new(socket);
-                listeners.push(Listener { socket, is_encrypted: false, unix: None });
+    for (text, addresses) in texts.iter().zip(&meant) {
+        let failed = || format!("Could not create server TCP listening socket {text}:{port}: bind");
+        let (mut is_served, mut missing) = (text.starts_with('-'), None);
+        for &ip in addresses {
+            let covers = |all: &IpAddr| all.is_unspecified() && all.is_ipv4() == ip.is_ipv4();
+            if bound.contains(&ip) || !ip.is_unspecified() && meant.iter().flatten().any(covers) {
+                is_served = true;
+                continue;
             }
-            Err(error) if optional && is_missing_address(&error) => {}
-            Err(error) => {
-                return Err(error).with_context(|| {
-                    format!("Could not create server TCP listening socket {text}:{port}: bind")
-                });
+            match bind_one(SocketAddr::new(ip, port), config.network.tcp_backlog, neighbours) {
+                Ok(socket) => {
+                    let socket = Arc::new(socket);
+                    listeners.push(Listener { socket, is_encrypted: false, unix: None });
+                    bound.push(ip);
+                    is_served = true;
+                }
+                Err(error) if is_missing_address(&error) => missing = Some(error),
+                Err(error) => return Err(error).with_context(failed),
             }
+        }
+        if let Some(error) = missing.filter(|_| !is_served) {
+            return Err(error).with_context(failed);
         }
     }
     let wants_none = config.network.bind.0.is_empty();

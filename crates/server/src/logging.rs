@@ -8,6 +8,8 @@ use std::fmt::Write as _;
 use std::fs::{File, OpenOptions};
 use std::io::Write;
 use std::os::fd::{AsRawFd, RawFd};
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{LazyLock, OnceLock};
@@ -25,13 +27,41 @@ static LEAST: AtomicU8 = AtomicU8::new(LogLevel::Notice as u8);
 static FORMAT: AtomicU8 = AtomicU8::new(LogFormat::Legacy as u8);
 static TIMES: AtomicU8 = AtomicU8::new(LogTimestampFormat::Legacy as u8);
 static IS_REPLICA: AtomicBool = AtomicBool::new(false);
-static FILE: OnceLock<Mutex<File>> = OnceLock::new();
+static FILE: OnceLock<Mutex<LogFile>> = OnceLock::new();
 /// The descriptor of `FILE`, or of standard output.
 static DESCRIPTOR: AtomicI32 = AtomicI32::new(nix::libc::STDOUT_FILENO);
 static SYSLOG: OnceLock<Syslog> = OnceLock::new();
 
 /// How long the last words of a crash wait for somebody who is writing.
 const LAST_PATIENCE: Duration = Duration::from_secs(1);
+
+/// The log file. It follows its path, so logrotate may move it away and needs to send no signal.
+struct LogFile {
+    path: PathBuf,
+    /// It stays open, so that a server without a free descriptor can still say so.
+    file: File,
+    /// The device and the inode of `file`.
+    identity: (u64, u64),
+}
+
+impl LogFile {
+    fn open(path: PathBuf) -> std::io::Result<LogFile> {
+        let file = OpenOptions::new().create(true).append(true).open(&path)?;
+        let metadata = file.metadata()?;
+        Ok(LogFile { path, file, identity: (metadata.dev(), metadata.ino()) })
+    }
+
+    fn append(&mut self, text: &str) -> std::io::Result<()> {
+        let at_path = std::fs::metadata(&self.path).map(|found| (found.dev(), found.ino()));
+        if at_path.ok() != Some(self.identity)
+            && let Ok(new) = LogFile::open(self.path.clone())
+        {
+            DESCRIPTOR.store(new.file.as_raw_fd(), Relaxed);
+            *self = new;
+        }
+        self.file.write_all(text.as_bytes())
+    }
+}
 
 /// Takes up the directives that may change while the server runs.
 pub(crate) fn configure(general: &General) {
@@ -53,9 +83,10 @@ pub(crate) fn set_role(is_replica: bool) {
 pub(crate) fn start(general: &General) -> std::io::Result<()> {
     configure(general);
     if !general.logfile.is_empty() {
-        let file = OpenOptions::new().create(true).append(true).open(&general.logfile)?;
-        let file = FILE.get_or_init(|| Mutex::new(file));
-        DESCRIPTOR.store(file.lock().as_raw_fd(), Relaxed);
+        // CONFIG SET dir may take the process elsewhere.
+        let log = LogFile::open(std::path::absolute(&general.logfile)?)?;
+        let log = FILE.get_or_init(|| Mutex::new(log));
+        DESCRIPTOR.store(log.lock().file.as_raw_fd(), Relaxed);
     }
     if let Some(syslog) = Syslog::of(general) {
         let _ = SYSLOG.set(syslog);
@@ -65,7 +96,7 @@ pub(crate) fn start(general: &General) -> std::io::Result<()> {
     Ok(())
 }
 
-/// The log's descriptor, for a signal handler, which must not lock. It is never closed.
+/// The log's descriptor, for a signal handler, which must not lock.
 pub(crate) fn descriptor() -> RawFd {
     DESCRIPTOR.load(Relaxed)
 }
@@ -75,7 +106,7 @@ pub(crate) fn last_words(text: &str) {
     let text = format!("{text}\n");
     let file = FILE.get().map(|file| file.try_lock_for(LAST_PATIENCE));
     let _ = match file {
-        Some(Some(mut file)) => file.write_all(text.as_bytes()),
+        Some(Some(mut file)) => file.append(&text),
         // Somebody writes who does not come to an end, or there is no file.
         Some(None) | None => std::io::stderr().write_all(text.as_bytes()),
     };
@@ -234,7 +265,7 @@ impl<S: Subscriber> Layer<S> for Lines {
         let line = line(level, time, is_replica, &message);
         // A log that cannot be written has nobody to complain to.
         let _ = match FILE.get() {
-            Some(file) => file.lock().write_all(line.as_bytes()),
+            Some(file) => file.lock().append(&line),
             None => std::io::stdout().write_all(line.as_bytes()),
         };
     }

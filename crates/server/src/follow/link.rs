@@ -3,7 +3,7 @@
 use super::gauge::Gauge;
 use super::{Follow, FollowStatus, Primary};
 use crate::io::ticks::Rate;
-use crate::logging::limited;
+use crate::logging::{Limit, limited};
 use crate::outgoing::Route;
 use crate::server::Server;
 use crate::time;
@@ -45,6 +45,8 @@ pub(crate) struct Follower {
     /// Stream bytes that are no whole command yet, and the parser's place in them.
     pub(super) unparsed: Vec<u8>,
     pub(super) parser: RequestParser,
+    /// Limits the lines about connections that fail: the first, then one in half a minute.
+    failed_connections: Limit,
     /// The commands of a transaction of which EXEC has not come yet: raw bytes each.
     pub(super) transaction: Option<Vec<Vec<u8>>>,
     pub(super) link: ReplicaLink,
@@ -126,6 +128,7 @@ impl Follower {
             session,
             unparsed: Vec::new(),
             parser: RequestParser::new(),
+            failed_connections: Limit::new(1, 30_000),
             transaction: None,
             link,
             version,
@@ -360,7 +363,12 @@ impl Follower {
                 LinkEvent::Connected
             }
             Err(error) => {
-                tracing::debug!("Error condition on socket for SYNC: {error}");
+                if let Some(left_out) = self.failed_connections.admit(crate::time::monotonic()) {
+                    let Primary { host, port, .. } = &self.primary;
+                    tracing::warn!(
+                        "Error condition on socket for SYNC with {host}:{port}: {error}{left_out}"
+                    );
+                }
                 LinkEvent::Closed
             }
         }

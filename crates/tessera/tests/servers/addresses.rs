@@ -270,3 +270,27 @@ fn a_transaction_sees_the_host_name_that_it_has_set() {
     let answers = exec(&[set, "CLUSTER NODES", "CLUSTER ADDSLOTS 7", "CLUSTER NODES"]);
     assert!(answers[1].ends_with("connected\n") && answers[3].ends_with(" 7\n"), "{answers:?}");
 }
+
+#[test]
+fn a_name_is_listened_on_with_all_its_addresses() {
+    use std::net::{TcpListener, TcpStream, ToSocketAddrs};
+    for bind in ["localhost", "localhost 127.0.0.1", "localhost *"] {
+        let (_temp, server) = crate::common::server::start(&["--bind", bind]);
+        let all = ("localhost", server.port).to_socket_addrs().expect("a known name");
+        for address in all.filter(|address| TcpListener::bind((address.ip(), 0)).is_ok()) {
+            assert!(TcpStream::connect(address).is_ok(), "{bind}: {address}");
+        }
+    }
+}
+
+#[test]
+fn a_primary_that_cannot_be_reached_is_named_in_the_log() {
+    let (_temp, server) = crate::common::server::start(&[]);
+    let port = crate::common::free_ports(1);
+    assert_eq!(server.say(&format!("REPLICAOF 127.0.0.1 {port}")).text(), "OK");
+    let line = format!("# Error condition on socket for SYNC with 127.0.0.1:{port}: Connection");
+    crate::common::eventually("the failure is logged", || {
+        let log = server.log_text();
+        if log.matches(&line).count() == 1 { Ok(()) } else { Err(log) }
+    });
+}

@@ -110,3 +110,19 @@ fn users_of_included_files_survive_a_rewrite_as_they_are_then() {
     }
     assert!(!fs::read_to_string(temp.path().join("redis.conf")).expect("text").contains("kept"));
 }
+
+#[test]
+fn the_log_goes_on_in_a_new_file_when_the_old_one_is_moved() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let (log, old) = (temp.path().join("log"), temp.path().join("log.1"));
+    let server = Server::tessera(temp.path(), &["--logfile", log.to_str().expect("text")]);
+    // logrotate may or may not make the new file.
+    for creates in [false, true] {
+        fs::rename(&log, &old).expect("it is there");
+        if creates {
+            fs::write(&log, "").expect("writable");
+        }
+        assert_eq!(server.say("SAVE").text(), "OK");
+        assert!(fs::read_to_string(&log).expect("it is there").contains("saved"));
+    }
+}
