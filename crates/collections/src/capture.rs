@@ -9,7 +9,7 @@
 //! Deliberately not here: which values are large enough for it, and how parts are written.
 
 use crate::listpack::Element;
-use crate::{NodeRef, StreamHistory, StreamId};
+use crate::{Idempotence, NodeRef, StreamHistory, StreamId};
 
 /// A part of a value, in the order in which RDB files have them: first the number of nodes, members
 /// or fields, then these. A stream has the number of nodes, the nodes, the history, then each group
@@ -89,6 +89,8 @@ pub enum Part<'a> {
     },
     /// The id of an entry that the consumer has not acknowledged.
     Owned(StreamId),
+    /// The records of a stream's producers. They come last, if it has any.
+    Idempotence(&'a Idempotence),
 }
 
 /// The cost of passing over a part that is not shown.

@@ -514,17 +514,23 @@ impl Setting for SlotStats {
 /// The classes of events that are published to clients (`notify-keyspace-events`): bits named by
 /// Redis' letters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct KeyspaceEvents(u16);
+pub struct KeyspaceEvents(u32);
 
 impl KeyspaceEvents {
     /// The letters, in the order in which CONFIG GET prints them; bit n belongs to letter n.
-    const LETTERS: &'static [u8] = b"g$lshzxetdnKEm";
-    /// The classes that `A` stands for: all but new keys, the two kinds of channel, and misses.
-    const ALL: u16 = (1 << 10) - 1;
+    const LETTERS: &'static [u8] = b"g$lshzxetdanocKEmSTIV";
+    /// The classes that `A` stands for: all but new, replaced and missed keys, and the kinds of
+    /// channel. `a`, the arrays of Redis 8.8, is accepted and has no events.
+    const ALL: u32 = (1 << 10) - 1;
 
     /// Whether the class with this letter is published.
     pub fn contains(self, letter: u8) -> bool {
         Self::bit(letter).is_some_and(|bit| self.0 & bit == bit)
+    }
+
+    /// Whether the fields of hashes are published on any kind of channel.
+    pub fn has_fields(self) -> bool {
+        b"STIV".iter().any(|&letter| self.contains(letter))
     }
 
     /// Whether nothing is published.
@@ -532,7 +538,7 @@ impl KeyspaceEvents {
         self.0 == 0
     }
 
-    fn bit(letter: u8) -> Option<u16> {
+    fn bit(letter: u8) -> Option<u32> {
         if letter == b'A' {
             return Some(Self::ALL);
         }

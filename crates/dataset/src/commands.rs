@@ -14,7 +14,7 @@ mod pairs;
 mod stream;
 
 use crate::load::LONGEST_STRING;
-use crate::neutral::{field_expiries, neutral_payload};
+use crate::neutral::{left_out, neutral_payload};
 use crate::value::take_in_stream;
 use crate::{LoadError, LoadOptions, Notice, Observer, Progress, Refused, pieces, take_in};
 use pairs::Pairs;
@@ -347,7 +347,7 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
             None => self.elements(key, &collection)?,
         }
         let mut written = Ok(());
-        field_expiries(key, &collection, |command| {
+        left_out(key, &collection, |command| {
             if written.is_ok() {
                 written = self.command(command);
             }

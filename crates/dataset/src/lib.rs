@@ -25,7 +25,7 @@ pub use load::{
     Batch, BatchReader, Existing, Expired, LoadError, LoadOptions, Loaded, Notice, OF_REDIS,
     OWN_CHANGES, Observer, Origin, Progress, Target, WRITER, load,
 };
-pub use neutral::{field_expiries, neutral_payload, split_aging};
+pub use neutral::{left_out, neutral_payload, split_aging};
 pub use snapshot::{EncodedBatch, EntryFormat, PreservedEntries, SnapshotEncoder};
 pub use value::{CollectionPayload, LargePayload, Payload, Refused, Thresholds, take_in};
 pub use version::{CannotHold, Versions, version_check};

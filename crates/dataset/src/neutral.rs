@@ -1,13 +1,16 @@
 //! Hashes whose fields expire, in forms that both Redis and Valkey read.
 //!
 //! Each of them has an RDB type of its own for such a hash, and refuses the other's. Both know
-//! HPEXPIREAT. So wherever commands can follow, the times go into commands.
+//! HPEXPIREAT. So wherever commands can follow, the times go into commands. So do the records of
+//! a stream's producers.
 
 use crate::load::LONGEST_STRING;
+use crate::value::WithoutProducers;
 use crate::value::{CollectionPayload, put_element};
 use crate::{LoadError, Observer, Progress, TranslateError};
 use std::io::{Read, Result as IoResult};
 use tessera_collections::{AnyCollection, Collection, Digits, Hash};
+use tessera_rdb::value::idempotence_note;
 use tessera_rdb::{
     Checksum, Encode, Encoder, Item, Limits, Options, Reader, ValueType, Version, Writer,
 };
@@ -34,16 +37,23 @@ impl Encode for Timeless<'_> {
     }
 }
 
-/// The payload for RESTORE of a collection. [`field_expiries`] gives what it leaves out.
+/// The payload for RESTORE of a collection. [`left_out`] gives what it leaves out.
 pub fn neutral_payload(collection: &AnyCollection, options: Options) -> Vec<u8> {
     match collection {
         AnyCollection::Hash(hash) if hash.is_aging() => tessera_rdb::dump(Timeless(hash), options),
+        AnyCollection::Stream(stream) => tessera_rdb::dump(WithoutProducers(stream), options),
         _ => tessera_rdb::dump(CollectionPayload(collection), options),
     }
 }
 
-/// Gives `put` the commands that set the times of a hash's fields.
-pub fn field_expiries(key: &[u8], collection: &AnyCollection, mut put: impl FnMut(&[&[u8]])) {
+/// Gives `put` the commands that set the times of a hash's fields, or the records of a stream's
+/// producers.
+pub fn left_out(key: &[u8], collection: &AnyCollection, mut put: impl FnMut(&[&[u8]])) {
+    if let AnyCollection::Stream(stream) = collection
+        && let Some(idempotence) = &stream.idempotence
+    {
+        put(&idempotence_note(key, idempotence).iter().map(Vec::as_slice).collect::<Vec<_>>());
+    }
     let AnyCollection::Hash(hash) = collection else { return };
     if !hash.is_aging() {
         return;

@@ -4,9 +4,9 @@
 //! and [`END`]. So neither the writer nor the reader holds it whole.
 //!
 //! The entries of a string are its bytes in order. The first entry of a stream has only the groups,
-//! the following ones have a node each, and the last one has only the history. RDB has the groups
-//! last, which is too late for commands: a pending entry that was deleted must be added again at
-//! its place among the others.
+//! the following ones have a node each, and the last one has the history and the records of
+//! producers. RDB has the groups last, which is too late for commands: a pending entry that
+//! was deleted must be added again at its place among the others.
 
 use crate::value::{large_value_type, put_part};
 use tessera_collections::capture::Part;
@@ -60,6 +60,7 @@ impl Pieces {
             Part::History { history, .. } => {
                 self.stream(out, None, StreamHistory { len: 0, ..history }, 0);
             }
+            Part::Idempotence(known) => Encoder::new(out, self.options).idempotence(known),
             _ => {
                 self.group_count += u64::from(matches!(part, Part::Group { .. }));
                 put_part(&self.head, part, &mut Encoder::new(&mut self.groups, self.options));

@@ -65,6 +65,11 @@ impl<'a> Args<'a> {
         Args { command: self.command, spans: &self.spans[start.min(self.spans.len())..] }
     }
 
+    /// The arguments before `end`.
+    pub(crate) fn head(self, end: usize) -> Args<'a> {
+        Args { command: self.command, spans: &self.spans[..end] }
+    }
+
     /// All arguments as a list of slices.
     pub fn to_vec(self) -> Vec<&'a [u8]> {
         self.from(0).collect()

@@ -7,6 +7,7 @@ use crate::turn::Around;
 use crate::unit::Unit;
 use crate::{Beside, Db, Done, Engine, Served, Session, ThreadStats};
 use std::sync::Arc;
+use tessera_collections::Kind;
 use tessera_config::Config;
 use tessera_resp::Reply;
 use tessera_slot::{Millis, Offset};
@@ -187,6 +188,39 @@ impl Cx<'_> {
     #[inline]
     pub(crate) fn notify_new(&self, key: &[u8]) {
         self.notify(EventClass::New, "new", key);
+    }
+
+    /// Says that the command has put a value of the type `new` where one of the type `old` was, or
+    /// none. To be called before the event that tells what the key holds.
+    #[inline]
+    pub(crate) fn notify_stored(&self, key: &[u8], old: Option<Kind>, new: Kind) {
+        if old.is_none() {
+            self.notify_new(key);
+        }
+        self.notify_replaced(self.session.db, key, old, new);
+    }
+
+    /// Sends `overwritten` and `type_changed`, as far as they apply.
+    #[inline]
+    pub(crate) fn notify_replaced(&self, db: usize, key: &[u8], old: Option<Kind>, new: Kind) {
+        let Some(old) = old else { return };
+        self.notify_in(db, EventClass::Overwritten, "overwritten", key);
+        if old != new {
+            self.notify_in(db, EventClass::TypeChanged, "type_changed", key);
+        }
+    }
+
+    /// Says what has happened to fields of a hash.
+    #[inline]
+    pub(crate) fn notify_fields<'f>(
+        &self,
+        event: &'static str,
+        key: &[u8],
+        fields: impl IntoIterator<Item = &'f [u8]>,
+    ) {
+        let notifier =
+            Notifier::new(self.config.observe.notify_keyspace_events, &self.engine.events);
+        notifier.happened_to_fields(self.session.db, event, key, fields);
     }
 
     /// Says that the command has fed a list, sorted set or stream of the client's database in

@@ -3,6 +3,7 @@
 use crate::notify::{EventClass, Notifier};
 use crate::stats::ThreadStats;
 use crate::unit::Unit;
+use tessera_collections::Kind;
 use tessera_log::Log;
 use tessera_slot::{Millis, Slot};
 use tessera_store::{
@@ -355,17 +356,26 @@ impl<'w, 'k> Db<'w, 'k> {
         'k: 'g,
     {
         let (told, db) = (self.told, self.index);
-        match self.peek(key) {
-            Some(found) => {
-                told.stats.bump(|stats| &stats.hits, 1);
-                Some(found)
-            }
-            None => {
-                told.stats.bump(|stats| &stats.misses, 1);
-                told.notifier.happened(db, EventClass::Miss, "keymiss", key.bytes);
-                None
-            }
+        let found = self.look_quietly(key);
+        if found.is_none() {
+            told.notifier.happened(db, EventClass::Miss, "keymiss", key.bytes);
         }
+        found
+    }
+
+    /// As [`Db::look`], without the event `keymiss`.
+    #[inline(always)]
+    pub(crate) fn look_quietly<'g>(&'g mut self, key: Key<'_>) -> Option<Found<'g, 'w>>
+    where
+        'k: 'g,
+    {
+        let stats = self.told.stats;
+        let found = self.peek(key);
+        match found {
+            Some(_) => stats.bump(|stats| &stats.hits, 1),
+            None => stats.bump(|stats| &stats.misses, 1),
+        }
+        found
     }
 
     /// The entry of a key that is to be looked at, without leaving traces.
@@ -458,22 +468,23 @@ pub fn deletion(lazy: bool) -> &'static [u8] {
     if lazy { b"UNLINK" } else { b"DEL" }
 }
 
-/// A helper for handlers: inserts where there is nothing, replaces where there is something. True:
-/// there was nothing.
+/// A helper for handlers: inserts where there is nothing, replaces where there is something. Gives
+/// the type of what there was.
 pub(crate) fn store(
     lookup: Lookup<'_, '_, '_>,
     value: tessera_store::NewValue<'_>,
     expiry: Option<Millis>,
     access: u32,
-) -> bool {
+) -> Option<Kind> {
     match lookup {
         Lookup::Found(mut found) => {
+            let old = found.kind();
             found.replace(value, expiry, access);
-            false
+            Some(old)
         }
         Lookup::Vacant(vacant) => {
             Vacant::insert(vacant, value, expiry, access);
-            true
+            None
         }
     }
 }

@@ -70,7 +70,7 @@ impl Observers<'_> {
                 None => drop(self.log.append_command(db as u32, &command)),
             }
         }
-        self.notifier.happened(db, EventClass::Hash, "hexpired", key);
+        self.notifier.happened_to_fields(db, "hexpired", key, fields.iter().map(AsRef::as_ref));
         if deleted {
             self.notifier.happened(db, EventClass::Generic, "del", key);
         }

@@ -38,6 +38,10 @@ pub enum EventClass {
     New,
     /// `m`: a key was read that is not there. Not part of `A`.
     Miss,
+    /// `o`: a key's value was replaced as a whole. Not part of `A`.
+    Overwritten,
+    /// `c`: it was replaced by one of another type. Not part of `A`.
+    TypeChanged,
 }
 
 impl EventClass {
@@ -56,6 +60,8 @@ impl EventClass {
             EventClass::Module => b'd',
             EventClass::New => b'n',
             EventClass::Miss => b'm',
+            EventClass::Overwritten => b'o',
+            EventClass::TypeChanged => b'c',
         }
     }
 }
@@ -75,6 +81,8 @@ pub struct Event<'a> {
     pub by_key: bool,
     /// `E`: to be published under the event's name.
     pub by_event: bool,
+    /// The fields of a hash that it is about, if they are to be published.
+    pub fields: &'a [Vec<u8>],
 }
 
 /// The receiver of events.
@@ -103,6 +111,37 @@ impl crate::Engine {
         if by_event {
             self.publish_here(&channel("keyevent", name.as_bytes()), key, false);
         }
+        if !event.fields.is_empty() {
+            self.publish_fields(event, channel);
+        }
+    }
+
+    /// Publishes an event with its fields, in the four forms of Redis 8.8. Names that may hold any
+    /// byte have their length before them: `5:field`.
+    fn publish_fields(&self, event: &Event<'_>, channel: impl Fn(&str, &[u8]) -> Vec<u8>) {
+        let asked = self.config().observe.notify_keyspace_events;
+        let (name, key) = (event.event.as_bytes(), event.key);
+        let counted = |text: &[u8]| [text.len().to_string().as_bytes(), b":", text].concat();
+        let fields =
+            event.fields.iter().map(|field| counted(field)).collect::<Vec<_>>().join(&b',');
+        let publish = |kind: &str, of: &[&[u8]], message: &[&[u8]]| {
+            self.publish_here(&channel(kind, &of.concat()), &message.concat(), false);
+        };
+        if asked.contains(b'S') {
+            publish("subkeyspace", &[key], &[name, b"|", &fields]);
+        }
+        if asked.contains(b'T') {
+            publish("subkeyevent", &[name], &[&counted(key), b"|", &fields]);
+        }
+        // A line feed parts the key from the field, so a key that has one would be ambiguous.
+        if asked.contains(b'I') && !key.contains(&b'\n') {
+            for field in event.fields {
+                publish("subkeyspaceitem", &[key, b"\n", field], &[name]);
+            }
+        }
+        if asked.contains(b'V') {
+            publish("subkeyspaceevent", &[name, b"|", key], &[&fields]);
+        }
     }
 }
 
@@ -125,20 +164,43 @@ impl<'a> Notifier<'a> {
     #[inline]
     pub(crate) fn happened(self, db: usize, class: EventClass, event: &'static str, key: &[u8]) {
         if !self.asked.is_empty() {
-            self.pass_on(db, class, event, key);
+            self.pass_on(db, class, event, key, &[]);
         }
     }
 
+    /// Something has happened to fields of a hash.
+    #[inline]
+    pub(crate) fn happened_to_fields<'f>(
+        self,
+        db: usize,
+        event: &'static str,
+        key: &[u8],
+        fields: impl IntoIterator<Item = &'f [u8]>,
+    ) {
+        if self.asked.is_empty() {
+            return;
+        }
+        let fields = fields.into_iter().take_while(|_| self.asked.has_fields()).map(<[u8]>::to_vec);
+        self.pass_on(db, EventClass::Hash, event, key, &fields.collect::<Vec<_>>());
+    }
+
     #[cold]
-    fn pass_on(self, db: usize, class: EventClass, event: &'static str, key: &[u8]) {
+    fn pass_on(
+        self,
+        db: usize,
+        class: EventClass,
+        event: &'static str,
+        key: &[u8],
+        fields: &[Vec<u8>],
+    ) {
         let (by_key, by_event) = (self.asked.contains(b'K'), self.asked.contains(b'E'));
         if self.asked.contains(class.letter())
-            && (by_key || by_event)
+            && (by_key || by_event || !fields.is_empty())
             && let Some(sink) = self.sink.get()
         {
-            let event = Event { db, class, event, key: &[], by_key, by_event };
-            if !outbox::hold(|| Held::Event { event, key: key.to_vec() }) {
-                sink.happened(&Event { key, ..event });
+            let event = Event { db, class, event, key: &[], by_key, by_event, fields: &[] };
+            if !outbox::hold(|| Held::Event { event, key: key.to_vec(), fields: fields.to_vec() }) {
+                sink.happened(&Event { key, fields, ..event });
             }
         }
     }

@@ -25,8 +25,8 @@ struct Outbox {
 pub(crate) enum Held {
     /// PUBLISH or SPUBLISH.
     Message { channel: Vec<u8>, message: Vec<u8>, sharded: bool },
-    /// A keyspace event. Its key stands beside it.
-    Event { event: Event<'static>, key: Vec<u8> },
+    /// A keyspace event. Its key and its fields stand beside it.
+    Event { event: Event<'static>, key: Vec<u8>, fields: Vec<Vec<u8>> },
     /// A line for MONITOR, without its time.
     Monitored { call: Vec<u8>, now: Millis },
 }
@@ -35,7 +35,9 @@ impl Held {
     fn memory(&self) -> usize {
         let own = match self {
             Held::Message { channel, message, .. } => channel.len() + message.len(),
-            Held::Event { key, .. } => key.len(),
+            Held::Event { key, fields, .. } => {
+                key.len() + fields.iter().map(Vec::len).sum::<usize>()
+            }
             Held::Monitored { call, .. } => call.len(),
         };
         size_of::<Held>() + own
@@ -83,9 +85,9 @@ pub(crate) fn send(engine: &Engine) {
             Held::Message { channel, message, sharded } => {
                 engine.publish(&channel, &message, sharded);
             }
-            Held::Event { event, key } => {
+            Held::Event { event, key, fields } => {
                 if let Some(sink) = engine.events.get() {
-                    sink.happened(&Event { key: &key, ..event });
+                    sink.happened(&Event { key: &key, fields: &fields, ..event });
                 }
             }
             Held::Monitored { call, now } => {

@@ -3,8 +3,8 @@
 use crate::db::{Db, Key};
 use crate::fail::Fail;
 use std::marker::PhantomData;
-use tessera_collections::Collection;
 use tessera_collections::table::Ref;
+use tessera_collections::{Collection, Kind};
 use tessera_slot::Millis;
 use tessera_store::{CollectionMut, CollectionRef, Entry, Found, Lookup, NewValue};
 
@@ -163,23 +163,17 @@ impl<'w, 'k> Db<'w, 'k> {
     }
 
     /// Puts a collection in the place of whatever a key holds, without expiry; an empty one deletes
-    /// the key. Whether there was something before.
-    pub fn put<T: Collection>(&mut self, key: Key<'_>, collection: T) -> bool {
+    /// the key. Gives the type of what there was before.
+    pub fn put<T: Collection>(&mut self, key: Key<'_>, collection: T) -> Option<Kind> {
         let access = self.access;
         match self.lookup(key) {
             Lookup::Found(found) if collection.is_empty() => {
+                let old = found.kind();
                 found.delete();
-                true
+                Some(old)
             }
-            Lookup::Found(mut found) => {
-                found.replace(NewValue::from(collection), None, access);
-                true
-            }
-            Lookup::Vacant(_) if collection.is_empty() => false,
-            Lookup::Vacant(vacant) => {
-                vacant.insert(NewValue::from(collection), None, access);
-                false
-            }
+            Lookup::Vacant(_) if collection.is_empty() => None,
+            lookup => crate::db::store(lookup, NewValue::from(collection), None, access),
         }
     }
 }

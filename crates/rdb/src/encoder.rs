@@ -1,10 +1,11 @@
 //! The pieces that values are written with.
 
+use tessera_collections::Idempotence;
 use tessera_slot::Millis;
 
 use crate::format::{ValueType, Version, length, list_node, special};
 use crate::strings::{Compression, put_integer, put_length, put_string};
-use crate::value::StreamId;
+use crate::value::{StreamId, encode_idempotence};
 
 /// How values are written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -120,6 +121,11 @@ impl<'a> Encoder<'a> {
     pub fn node_id(&mut self, id: StreamId) {
         self.length(16);
         self.raw_id(id);
+    }
+
+    /// The records of a stream's producers. They follow its last group.
+    pub fn idempotence(&mut self, idempotence: &Idempotence) {
+        encode_idempotence(self.out, idempotence, self.options);
     }
 
     /// How many entries a consumer group has read, if that is known.

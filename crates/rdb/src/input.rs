@@ -270,6 +270,30 @@ impl<R: Read> Input<R> {
         Ok(())
     }
 
+    /// Takes these few bytes if they come next. It waits for more only while those that have come
+    /// match.
+    pub(crate) fn skip_if(&mut self, mark: &[u8]) -> Result<bool, Error> {
+        loop {
+            let there = &self.buffer[self.start..self.end];
+            if there.starts_with(mark) {
+                self.start += mark.len();
+                self.taken += mark.len() as u64;
+                return Ok(true);
+            }
+            if !mark.starts_with(there) {
+                return Ok(false);
+            }
+            self.sum_up();
+            self.buffer.copy_within(self.start..self.end, 0);
+            (self.start, self.end, self.summed) = (0, self.end - self.start, 0);
+            match read_some(&mut self.source, &mut self.buffer[self.end..], self.taken) {
+                Ok(read) => self.end += read,
+                Err(Error::Truncated { .. }) => return Ok(false),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
     fn sum_up(&mut self) {
         self.crc.update(&self.buffer[self.summed..self.start]);
         self.summed = self.start;

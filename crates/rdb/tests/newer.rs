@@ -1,6 +1,7 @@
 //! Tests of the additions in versions after 12 and in Valkey's versions, with handmade bytes. Each
 //! addition is read, skipped, or refused with one clear error.
 
+use tessera_collections::{Idempotence, RELEASED, Retention};
 use tessera_rdb::value::{Consumer, Hash, Stream, StreamId};
 use tessera_rdb::{
     Crc64, Entry, Error, Item, Limits, Packed, PackedValue, Reader, Value, parse_dump,
@@ -226,20 +227,28 @@ fn read_stream(kind: u8, body: &[u8]) -> Stream {
 }
 
 #[test]
-fn streams_of_redis_8_are_read_as_far_as_they_can_be_held() {
+fn streams_of_redis_8_are_read_whole() {
     // How long and how many, a producer with two ids, one with none, two counters.
     let idempotence =
         b"\x40\x64\x40\x64\x02\x02p1\x02\x02i1\x05\x00\x02i2\x06\x01\x02p2\x00\x07\x01";
     let older = read_stream(21, &stream(b"", b""));
-    assert_eq!(read_stream(26, &stream(b"", idempotence)), older);
-    assert_eq!(read_stream(27, &stream(b"\x00", idempotence)), older);
+    assert_eq!(read_stream(26, &stream(b"", b"\x40\x64\x40\x64\0\0\0")), older);
+    let mut known = Idempotence::new(Retention::DEFAULT);
+    known.record(b"p1", b"i1", StreamId::new(5, 0));
+    known.record(b"p1", b"i2", StreamId::new(6, 1));
+    (known.added, known.duplicates) = (7, 1);
+    let with_records = Stream { idempotence: Some(known), ..older.clone() };
+    assert_eq!(read_stream(26, &stream(b"", idempotence)), with_records);
+    assert_eq!(read_stream(27, &stream(b"\x00", idempotence)), with_records);
+    let field = [b"\xfa\x0ctessera-idmp", &[idempotence.len() as u8][..], idempotence].concat();
+    assert_eq!(read_stream(21, &stream(b"", &field)), with_records);
 
     // Entries that consumers have given back are there for whoever claims them.
     let released = [&b"\x02"[..], &[0; 15], b"\x02", &[0; 15], b"\x03"].concat();
     let newer = read_stream(27, &stream(&released, idempotence));
     let id = |seq| StreamId { ms: 0, seq };
     let nobody = Consumer {
-        name: Vec::new(),
+        name: RELEASED.to_vec(),
         seen_at: Millis(0),
         active_at: None,
         pending: vec![id(2), id(3)],

@@ -112,7 +112,7 @@ fn a_stream(is_new: bool) -> impl Strategy<Value = Stream> {
     (nodes, any::<u64>(), an_id(), counters, groups).prop_map(
         move |(nodes, length, last_id, counters, groups)| {
             let counters = is_new.then_some(counters);
-            Stream { nodes, length, last_id, counters, groups }
+            Stream { nodes, length, last_id, counters, groups, idempotence: None }
         },
     )
 }

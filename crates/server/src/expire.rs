@@ -109,10 +109,11 @@ pub(crate) fn run(server: &Server, thread: usize) {
         let is_growing =
             server.engine.keyspace.fit_rested(thread, || fitting.elapsed() < pace.fitting);
         let evicted = make_room(server, thread, || started.elapsed() < pace.walk);
-        if expired.removed > 0 || evicted {
+        let has_timed = server.engine.serve_timed(thread, time::unix());
+        if expired.removed > 0 || evicted || has_timed {
             server.feed_replicas(usize::MAX);
         }
-        let is_idle = expired.complete && expired.removed == 0 && !is_growing;
+        let is_idle = expired.complete && expired.removed == 0 && !is_growing && !has_timed;
         pause = if is_idle { pace.idle } else { pace.period };
     }
 }

@@ -1,5 +1,6 @@
 //! Values of every type, and in every form that files have, for targets to change.
 
+use tessera_collections::{Idempotence, Retention};
 use tessera_rdb::value::{
     Consumer, Counters, Group, Hash, List, ListNode, Pending, Set, SortedSet, Stream, StreamId,
     StreamNode,
@@ -66,7 +67,10 @@ fn a_stream() -> Stream {
         active_at: Some(at),
         pending,
     };
+    let mut idempotence = Idempotence::new(Retention::DEFAULT);
+    idempotence.record(b"producer", b"message", id(10, 5));
     Stream {
+        idempotence: Some(idempotence),
         nodes: vec![
             StreamNode { id: id(10, 5), listpack: listpack(&first) },
             StreamNode { id: id(20, 0), listpack: listpack(&second) },

@@ -248,6 +248,40 @@ impl Entries {
         before - self.len
     }
 
+    /// The entries that a trim removes if it must ask `may_go` about each. It goes on to the next
+    /// node only behind one that could have gone as a whole, as in Redis 8.2: replicas of such a
+    /// primary must choose the same entries. `limit` is as for [`Entries::trim`].
+    pub fn to_trim(
+        &self,
+        keep: Keep,
+        limit: u64,
+        may_go: impl Fn(StreamId) -> bool,
+    ) -> Vec<StreamId> {
+        let mut chosen = Vec::new();
+        for node in self.nodes.iter() {
+            let (gone, live) = (chosen.len() as u64, node.live());
+            if limit > 0 && gone + live > limit {
+                break;
+            }
+            node.find_while(|id| {
+                let is_excess = match keep {
+                    Keep::Last(count) => self.len - chosen.len() as u64 > count,
+                    Keep::From(first) => id < first,
+                };
+                chosen.extend((is_excess && may_go(id)).then_some(id));
+                is_excess
+            });
+            let is_whole = match keep {
+                Keep::Last(count) => self.len - gone - live >= count,
+                Keep::From(first) => node.last_id() < first,
+            };
+            if !is_whole {
+                break;
+            }
+        }
+        chosen
+    }
+
     /// Whether an entry was deleted one by one at or behind `start`, so that counting on from there
     /// is not possible.
     pub(super) fn has_gap_from(&self, start: StreamId) -> bool {

@@ -9,6 +9,16 @@ use std::collections::btree_map::Range;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
 
+/// The name of the consumer that holds the entries which others have released (XNACK). Clients do
+/// not see it. As a consumer it fits into every version of RDB, and XCLAIM can name it.
+///
+/// The delivery times of its entries count up from 0 in the order of their release. So they are the
+/// first to be claimed, also on a server that does not know the name.
+pub const RELEASED: &[u8] = b"__nacked__";
+
+/// The highest delivery time of a released entry: a moment in February 1970.
+const LAST_RELEASE: i64 = u32::MAX as i64;
+
 /// A consumer of a group, in short. Good as long as the consumer is not deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConsumerId(u32);
@@ -60,6 +70,8 @@ pub struct Group {
     /// How many entries of the stream had been added up to that id, if it is known.
     pub entries_read: Option<u64>,
     pending: BTreeMap<StreamId, Pending>,
+    /// The pending entries by their delivery times. Only groups that need the order keep it.
+    by_time: Option<BTreeSet<(i64, StreamId)>>,
     names: BTreeMap<Box<[u8]>, ConsumerId>,
     /// By their ids; those of deleted consumers are given out again.
     consumers: Vec<Option<Consumer>>,
@@ -242,10 +254,52 @@ impl Group {
         true
     }
 
+    /// Takes an entry from its consumer, if it has one, so that any other may claim it at once.
+    /// `count`: how often it counts as delivered.
+    pub fn release(&mut self, id: StreamId, count: u64) -> Pending {
+        let (consumer, _) = self.find_or_make(RELEASED, 0);
+        self.order_by_time();
+        let last = self.delivered_until(LAST_RELEASE).rfind(|(_, last)| last.consumer == consumer);
+        let time = last.map_or(0, |(_, last)| (last.time + 1).min(LAST_RELEASE));
+        let pending = Pending { consumer, time, count };
+        self.assign(id, pending);
+        pending
+    }
+
+    /// Whether [`Group::order_by_time`] was called.
+    pub fn is_ordered_by_time(&self) -> bool {
+        self.by_time.is_some()
+    }
+
+    /// Keeps the pending entries in the order of their delivery times from now on.
+    pub fn order_by_time(&mut self) {
+        let all = self.pending.iter().map(|(&id, pending)| (pending.time, id));
+        self.by_time.get_or_insert_with(|| all.collect());
+    }
+
+    /// The entries that are released or were last delivered by `time` (Unix ms), the oldest first.
+    /// There are none before [`Group::order_by_time`].
+    pub fn idle_since(&self, time: i64) -> impl Iterator<Item = (StreamId, Pending)> {
+        let released = self.find(RELEASED);
+        self.delivered_until(time.max(LAST_RELEASE))
+            .filter(move |(_, pending)| pending.time <= time || Some(pending.consumer) == released)
+    }
+
+    fn delivered_until(&self, time: i64) -> impl DoubleEndedIterator<Item = (StreamId, Pending)> {
+        let ids = self.by_time.iter().flat_map(move |all| all.range(..=(time, StreamId::MAX)));
+        ids.map(|&(_, id)| (id, self.pending[&id]))
+    }
+
     /// The pending entry with this id has changed: a capture that has still to show it keeps the
-    /// old state.
+    /// old state, and the order by time follows.
     #[inline]
     fn keep(&mut self, id: StreamId, old: Option<Pending>) {
+        if let Some(by_time) = &mut self.by_time {
+            if let Some(old) = old {
+                by_time.remove(&(old.time, id));
+            }
+            by_time.extend(self.pending.get(&id).map(|new| (new.time, id)));
+        }
         if let Some(capture) = self.capture.get_mut() {
             capture.pending.keep(&id, || old);
         }
@@ -279,8 +333,12 @@ impl Group {
     /// How many entries the group has still to read, if that can be told. XSETID may have lowered
     /// the number of those that were added below what the group has read.
     pub fn lag(&self, entries: &Entries) -> Option<u64> {
-        if entries.added() == 0 {
+        if entries.added() == 0 || entries.is_empty() {
             return Some(0);
+        }
+        // All entries are ahead of the group, whatever its counter says.
+        if self.last_id.max(entries.max_deleted_id()) < entries.first_id() {
+            return Some(entries.len());
         }
         let read = match self.entries_read {
             Some(read) if !entries.has_gap_from(self.last_id) => read,
@@ -294,7 +352,8 @@ impl Group {
     pub(super) fn memory(&self, samples: usize) -> usize {
         // Each pending entry is in the group's tree and in that of its consumer.
         let of_pending = size_of::<(StreamId, Pending)>() + 2 + size_of::<StreamId>() + 2;
-        let pending = self.pending.len() * 3 / 2 * of_pending;
+        let of_time = self.by_time.as_ref().map_or(0, |_| size_of::<(i64, StreamId)>() + 2);
+        let pending = self.pending.len() * 3 / 2 * (of_pending + of_time);
         let count = self.names.len();
         let looked_at = if samples == 0 { count } else { samples.min(count) };
         let names: usize = self.names.keys().take(looked_at).map(|name| name.len()).sum();

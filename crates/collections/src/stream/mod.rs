@@ -14,6 +14,7 @@ mod group;
 mod group_capture;
 mod groups;
 mod id;
+mod idempotence;
 mod load;
 mod node;
 mod nodes;
@@ -22,9 +23,10 @@ mod walk;
 
 pub use entries::{Entries, Keep, StreamLimits, TooLarge};
 pub use entry::StreamEntry;
-pub use group::{Consumer, ConsumerId, Group, Pending};
+pub use group::{Consumer, ConsumerId, Group, Pending, RELEASED};
 pub use groups::Groups;
 pub use id::{IdText, StreamId};
+pub use idempotence::{Idempotence, Retention};
 pub use load::{GroupLoader, StreamHistory, StreamLoader};
 pub use range::{Range, RangeBack};
 
@@ -32,10 +34,11 @@ use crate::capture::{Part, Remains};
 use crate::collection::{Collection, Kind};
 use crate::hasher::HashCode;
 use crate::table::prefetch_start;
-use capture::Step;
+use capture::{Captured, Step};
 use std::fmt::{self, Debug};
 use std::ops::{Deref, DerefMut};
 use std::ptr::NonNull;
+use std::sync::Arc;
 
 /// A stream: one word, which stands for a [`StreamBody`].
 pub struct Stream(NonNull<StreamBody>);
@@ -47,6 +50,9 @@ pub struct StreamBody {
     pub entries: Entries,
     /// The consumer groups by their names.
     pub groups: Groups,
+    /// The records of idempotent producers. A capture shares them until they change.
+    pub idempotence: Option<Arc<Idempotence>>,
+    captured_idempotence: Captured<Arc<Idempotence>>,
 }
 
 // SAFETY: a stream owns its body.
@@ -62,7 +68,16 @@ impl Stream {
         see: &mut dyn FnMut(Part<'_>),
     ) -> bool {
         let mut step = Step::new(budget, see);
-        !(self.groups.show_captured(&mut step) && self.entries.show_captured(&mut step))
+        let is_all = self.groups.show_captured(&mut step) && self.entries.show_captured(&mut step);
+        self.end_step(is_all, &mut step)
+    }
+
+    /// Shows the records of producers once all else was shown. Whether more steps are needed.
+    fn end_step(&mut self, is_all: bool, step: &mut Step<'_>) -> bool {
+        if is_all && let Some(idempotence) = self.captured_idempotence.take() {
+            step.show(Part::Idempotence(&idempotence));
+        }
+        !is_all
     }
 
     /// An empty stream.
@@ -131,6 +146,11 @@ impl StreamBody {
         self.entries.nodes.iter().map(|node| (node.first, node.listpack.as_bytes()))
     }
 
+    /// Whether a group has still to read an entry, or to acknowledge it.
+    pub fn is_needed(&self, id: StreamId) -> bool {
+        self.groups.values().any(|group| id > group.last_id || group.pending_at(id).is_some())
+    }
+
     fn bytes_of_nodes(&self, samples: usize) -> usize {
         let nodes = self.entries.nodes.len();
         let looked_at = if samples == 0 { nodes } else { samples.min(nodes) };
@@ -171,11 +191,13 @@ unsafe impl Collection for Stream {
             + self.bytes_of_nodes(samples)
             + self.entries.nodes.memory()
             + self.groups.memory(samples)
+            + self.idempotence.as_ref().map_or(0, |idempotence| idempotence.memory())
     }
 
     fn free_effort(&self) -> usize {
         let pending: usize = self.groups.values().map(|group| group.pending() / 4 + 1).sum();
-        self.entries.nodes.len() + pending
+        let producers = self.idempotence.as_ref().map_or(0, |known| known.producers().len());
+        self.entries.nodes.len() + pending + producers
     }
 
     fn extent(&self) -> usize {
@@ -195,18 +217,24 @@ unsafe impl Collection for Stream {
         let groups = self.groups.len() as u64;
         self.entries.begin_capture(groups);
         self.groups.begin_capture();
+        if let Some(idempotence) = self.idempotence.clone() {
+            self.captured_idempotence.begin(idempotence);
+        }
     }
 
     fn capture_step(&mut self, budget: usize, see: &mut dyn FnMut(Part<'_>)) -> bool {
         let mut step = Step::new(budget, see);
         let is_all = self.entries.show_captured(&mut step) && self.groups.show_captured(&mut step);
-        !is_all
+        self.end_step(is_all, &mut step)
     }
 
     fn end_capture(&mut self) -> Remains {
         // The groups are captured as long as the stream is.
         let groups = self.groups.end_capture();
-        Remains::of(groups.map(|groups| Box::new((self.entries.end_capture(), groups))))
+        let idempotence = self.captured_idempotence.take();
+        Remains::of(
+            groups.map(|groups| Box::new((self.entries.end_capture(), groups, idempotence))),
+        )
     }
 
     fn encoding(&self) -> &'static str {

@@ -38,12 +38,10 @@ family! {
             "stream-node-max-bytes", bytes(0, SIZE_MAX).effective();
         /// Most entries of a stream's node; 0: without limit.
         stream_node_max_entries: u64 = 100, "stream-node-max-entries", LONG_COUNT.effective();
-        /// Seconds for which a stream remembers the ids of idempotent producers.
-        stream_idmp_duration: u32 = 100,
-            "stream-idmp-duration", integer(1, 86_400).ignored("set it by XCFGSET");
-        /// Ids that a stream remembers of each idempotent producer.
-        stream_idmp_maxsize: u32 = 100,
-            "stream-idmp-maxsize", integer(1, 10_000).ignored("set it by XCFGSET");
+        /// Seconds for which a stream remembers a message of XADD IDMP; XCFGSET overrides it.
+        stream_idmp_duration: u64 = 100, "stream-idmp-duration", integer(1, 86_400).effective();
+        /// Most messages that a stream remembers of one producer; XCFGSET overrides it.
+        stream_idmp_maxsize: u64 = 100, "stream-idmp-maxsize", integer(1, 10_000).effective();
         /// Bytes up to which a HyperLogLog is sparse.
         hll_sparse_max_bytes: Bytes = Bytes(3000),
             "hll-sparse-max-bytes", bytes(0, SIZE_MAX).effective();

@@ -6,8 +6,9 @@
 
 use super::{Commands, Purpose};
 use std::io::Result as IoResult;
-use tessera_collections::{AnyCollection, Stream, StreamId};
+use tessera_collections::{AnyCollection, Idempotence, Stream, StreamId};
 use tessera_rdb::Eviction;
+use tessera_rdb::value::idempotence_note;
 
 impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
     /// Makes a stream that was read whole.
@@ -19,7 +20,9 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
     ) -> IoResult<()> {
         if self.purpose == Purpose::Migration {
             // It is small, or it would have come in pieces.
-            return self.restore_collection(key, &AnyCollection::Stream(stream), eviction);
+            let producers = stream.idempotence.take();
+            self.restore_collection(key, &AnyCollection::Stream(stream), eviction)?;
+            return self.stream_producers(key, producers.as_deref());
         }
         self.stream_groups(key, &mut stream, None)?;
         let entries = self.stream_entries(key, &stream)?;
@@ -76,6 +79,15 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
             entries.added().max(len as u64).to_string().as_bytes(),
             b"MAXDELETEDID",
             entries.max_deleted_id().min(entries.last_id()).to_string().as_bytes(),
-        ])
+        ])?;
+        self.stream_producers(key, stream.idempotence.as_deref())
+    }
+
+    /// Sets the records of producers, by a command that other servers pass over.
+    fn stream_producers(&mut self, key: &[u8], records: Option<&Idempotence>) -> IoResult<()> {
+        let Some(note) = records.map(|records| idempotence_note(key, records)) else {
+            return Ok(());
+        };
+        self.command(&note.iter().map(Vec::as_slice).collect::<Vec<_>>())
     }
 }

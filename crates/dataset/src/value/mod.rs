@@ -16,7 +16,7 @@ mod stream;
 
 pub use dump::LargePayload;
 pub(crate) use parts::{large_value_type, put_part};
-pub(crate) use stream::take_in as take_in_stream;
+pub(crate) use stream::{WithoutProducers, take_in as take_in_stream};
 use tessera_collections::set::Limits as SetLimits;
 use tessera_collections::sorted_set::Limits as SortedSetLimits;
 use tessera_collections::{

@@ -78,5 +78,6 @@ pub(crate) fn put_part(head: &LargeHead, part: Part<'_>, encoder: &mut Encoder<'
             encoder.length(pending);
         }
         Part::Owned(id) => encoder.raw_id(id),
+        Part::Idempotence(idempotence) => encoder.idempotence(idempotence),
     }
 }

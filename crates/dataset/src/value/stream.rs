@@ -3,11 +3,12 @@
 //! consumers were seen.
 
 use super::Refused;
+use std::sync::Arc;
 use tessera_collections::{
     Corrupt, Group, GroupLoader, Stream, StreamHistory, StreamId, StreamLoader,
 };
 use tessera_rdb::value::{Group as RdbGroup, Stream as RdbStream};
-use tessera_rdb::{Encoder, ValueType, Version};
+use tessera_rdb::{Encode, Encoder, ValueType, Version};
 use tessera_slot::Millis;
 
 pub(super) fn value_type(version: Version) -> ValueType {
@@ -18,7 +19,25 @@ pub(super) fn value_type(version: Version) -> ValueType {
     }
 }
 
+/// A stream without the records of its producers, which older nodes refuse in a payload.
+pub(crate) struct WithoutProducers<'a>(pub(crate) &'a Stream);
+
+impl Encode for WithoutProducers<'_> {
+    fn value_type(&self, version: Version) -> ValueType {
+        value_type(version)
+    }
+
+    fn encode(&self, encoder: &mut Encoder<'_>) {
+        put_entries_and_groups(self.0, encoder);
+    }
+}
+
 pub(super) fn encode(stream: &Stream, encoder: &mut Encoder<'_>) {
+    put_entries_and_groups(stream, encoder);
+    stream.idempotence.iter().for_each(|idempotence| encoder.idempotence(idempotence));
+}
+
+fn put_entries_and_groups(stream: &Stream, encoder: &mut Encoder<'_>) {
     let entries = &stream.entries;
     encoder.length(entries.nodes() as u64);
     for (first, bytes) in stream.nodes() {
@@ -81,6 +100,7 @@ fn load(stream: RdbStream) -> Result<Stream, Corrupt> {
         stream.counters.map(|counters| (counters.max_deleted_id, counters.entries_added));
     let (len, last_id) = (stream.length, stream.last_id);
     let mut loaded = loader.finish(StreamHistory { len, last_id, counters })?;
+    loaded.idempotence = stream.idempotence.map(Arc::new);
     for mut group in stream.groups {
         if counters.is_none() {
             // Version 1 does not tell; where nothing was deleted it can be counted.

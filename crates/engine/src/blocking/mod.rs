@@ -87,6 +87,12 @@ pub trait Blocked: Send {
         false
     }
 
+    /// Whether time alone can give it something (XREADGROUP CLAIM). It is then asked again and
+    /// again, by [`crate::Engine::serve_timed`].
+    fn waits_for_time(&self) -> bool {
+        false
+    }
+
     /// A further key that it works on (the destination of BLMOVE).
     fn also_locks(&self) -> Option<&[u8]> {
         None
@@ -175,6 +181,7 @@ pub struct Waiter {
     no_touch: bool,
     readonly: bool,
     is_tracked: bool,
+    is_timed: bool,
     /// Out: the client has been answered, or is gone.
     operation: Mutex<Option<Box<dyn Blocked>>>,
 }
@@ -218,6 +225,8 @@ pub(crate) struct Blocking {
     deletions: AtomicUsize,
     next: AtomicU64,
     waiters: [Mutex<BTreeMap<WaiterId, Arc<Waiter>>>; SHARDS],
+    /// The waiters whose operation waits for time. A leaf.
+    timed: Mutex<BTreeMap<WaiterId, Arc<Waiter>>>,
 }
 
 /// No client stands in a queue twice. There may be many thousand keys, whose slots are locked.
@@ -316,16 +325,23 @@ impl Blocking {
             no_touch: session.no_touch,
             readonly: session.readonly,
             is_tracked,
+            is_timed: operation.waits_for_time(),
             operation: Mutex::new(Some(operation)),
         });
         session.info.blocked.store(true, Relaxed);
         *session.info.waiter.lock() = Some(Arc::clone(&waiter));
+        if waiter.is_timed {
+            self.timed.lock().insert(id, Arc::clone(&waiter));
+        }
         self.shard(id).lock().insert(id, waiter);
     }
 
     /// A waiter's operation has been taken out: it is not counted any more.
     fn forget(&self, waiter: &Waiter) {
         self.shard(waiter.id).lock().remove(&waiter.id);
+        if waiter.is_timed {
+            self.timed.lock().remove(&waiter.id);
+        }
         self.clients.fetch_sub(1, Relaxed);
         let mut own = waiter.info.waiter.lock();
         if own.as_ref().is_some_and(|own| own.id == waiter.id) {

@@ -5,7 +5,7 @@ use crate::chores::Chore;
 use crate::command::Flags;
 use crate::cx::Propagate;
 use crate::db::{Db, Key, Locks};
-use crate::{Beside, Cx, Engine, Outcome, Session, Turn};
+use crate::{Beside, Cx, Engine, Mode, Outcome, Session, Turn};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use tessera_config::Config;
@@ -323,6 +323,30 @@ impl Engine {
     ) -> Db<'w, 'k> {
         let session = Session::new(Arc::clone(&self.nobody), true);
         self.db(turn, &session, self.mode(), locks, Flags::WRITE)
+    }
+
+    /// Asks the operations that wait for time again. Whether there were any. `thread` is the number
+    /// of the calling thread, which is not inside the world.
+    pub fn serve_timed(&self, thread: usize, now: Millis) -> bool {
+        let waiters: Vec<Arc<Waiter>> = self.blocking.timed.lock().values().cloned().collect();
+        let keys = waiters.iter().flat_map(|waiter| &waiter.keys);
+        let keys: BTreeSet<(usize, &[u8])> = keys.map(|key| (key.db, &*key.bytes)).collect();
+        for (db, key) in keys {
+            self.serve_news(
+                &mut self.keyspace.enter(thread),
+                thread,
+                now,
+                vec![(db, key.to_vec())],
+            );
+        }
+        !waiters.is_empty()
+    }
+
+    /// Whether a waiter may write to a slot though no command was admitted to do so.
+    pub(crate) fn may_write_unasked(&self, slot: Slot, now: Millis) -> bool {
+        !self.mode().any(Mode::WRITES_PAUSED.or(Mode::REPLICA))
+            && self.pause_end(now).is_none()
+            && !self.slot_migrations.held.has(slot)
     }
 
     /// Serves those who wait for keys that have vanished or come without a command.

@@ -139,13 +139,11 @@ pub(super) fn store(
 ) {
     use tessera_collections::Collection;
     let len = set.len();
-    let existed = db.put(key, set);
+    let old = db.put(key, set);
     if len > 0 {
-        if !existed {
-            cx.notify_new(key.bytes);
-        }
+        cx.notify_stored(key.bytes, old, tessera_collections::Kind::SortedSet);
         told(cx, key.bytes, event, changes);
-    } else if existed {
+    } else if old.is_some() {
         cx.changed(1);
         told_gone(cx, key.bytes);
     }

@@ -10,15 +10,20 @@ mod group;
 mod ids;
 mod info;
 mod pending;
+mod producers;
 mod propagated;
 mod range;
 mod read;
+mod references;
+mod release;
 mod trim;
 
 use crate::command::{Command, Flags, Group as Family};
 use crate::db::Key;
 use crate::{Cx, EventClass, Fail};
-use tessera_collections::{Element, IdText, StreamEntry, StreamId};
+use tessera_collections::{
+    Consumer, Element, Group, IdText, Pending, RELEASED, StreamEntry, StreamId,
+};
 use tessera_resp::Reply;
 
 const STREAM: Family = Family::Stream;
@@ -39,8 +44,13 @@ pub(super) const COMMANDS: &[Command] = &[
     delete::XDEL,
     delete::XTRIM,
     delete::XSETID,
+    references::XDELEX,
+    references::XACKDEL,
+    producers::XCFGSET,
+    producers::XIDMPRECORD,
     group::XGROUP,
     acknowledge::XACK,
+    release::XNACK,
     pending::XPENDING,
     claim::XCLAIM,
     claim::XAUTOCLAIM,
@@ -65,6 +75,11 @@ fn reply_element(reply: &mut Reply, element: Element<'_>) {
 /// Answers an entry: its id, and its fields and values.
 fn reply_entry(reply: &mut Reply, entry: &StreamEntry<'_>) {
     reply.array(2);
+    reply_entry_parts(reply, entry);
+}
+
+/// The two elements that the reply about an entry begins with.
+fn reply_entry_parts(reply: &mut Reply, entry: &StreamEntry<'_>) {
     reply_id(reply, entry.id);
     reply.array(entry.len() * 2);
     for (field, value) in entry.pairs() {
@@ -95,6 +110,21 @@ fn put_before(reply: &mut Reply, start: usize, write: impl FnOnce(&mut Reply)) {
     write(reply);
     let size = reply.buf.len() - end;
     reply.buf[start..].rotate_right(size);
+}
+
+/// The consumers that clients see.
+fn shown_consumers(group: &Group) -> impl Iterator<Item = &Consumer> {
+    group.iter().filter(|consumer| consumer.name() != RELEASED)
+}
+
+/// How many consumers clients see.
+fn shown_consumer_count(group: &Group) -> usize {
+    group.consumers() - usize::from(group.find(RELEASED).is_some())
+}
+
+/// The name of the consumer that has a pending entry. `None`: the entry is released.
+fn owner(group: &Group, pending: Pending) -> Option<&[u8]> {
+    Some(group.consumer(pending.consumer).name()).filter(|&name| name != RELEASED)
 }
 
 /// The time of the turn as the times of deliveries are kept, Unix ms.

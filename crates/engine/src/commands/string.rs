@@ -1,5 +1,7 @@
 //! Strings.
 
+mod bounded;
+mod compare;
 mod counter;
 pub(crate) mod expiry_options;
 mod get;
@@ -15,6 +17,7 @@ pub(super) use range::length;
 use crate::Fail;
 use crate::command::{Command, Flags, Group, KeyUse};
 use crate::{Cx, EventClass};
+use tessera_collections::Kind;
 use tessera_resp::Reply;
 use tessera_store::{Entry, StringRef};
 
@@ -35,7 +38,9 @@ pub(super) const COMMANDS: &[Command] = &[
     set::GETSET,
     get::GETEX,
     get::GETDEL,
-    get::DELIFEQ,
+    compare::DELIFEQ,
+    compare::DELEX,
+    compare::DIGEST,
     many::MGET,
     many::MSET,
     many::MSETNX,
@@ -45,6 +50,7 @@ pub(super) const COMMANDS: &[Command] = &[
     counter::INCRBY,
     counter::DECRBY,
     counter::INCRBYFLOAT,
+    bounded::INCREX,
     range::APPEND,
     range::STRLEN,
     range::GETRANGE,
@@ -53,12 +59,10 @@ pub(super) const COMMANDS: &[Command] = &[
     lcs::LCS,
 ];
 
-/// Tells of a string that was set.
+/// Tells of a string that was set in the place of a value of the type `old`.
 #[inline]
-pub(super) fn told_of_set(cx: &Cx<'_>, is_new: bool, key: &[u8]) {
-    if is_new {
-        cx.notify_new(key);
-    }
+pub(super) fn told_of_set(cx: &Cx<'_>, old: Option<Kind>, key: &[u8]) {
+    cx.notify_stored(key, old, Kind::String);
     cx.notify(EventClass::String, "set", key);
 }
 

@@ -6,6 +6,14 @@ use tessera_resp::Protocol;
 /// One call of every command, with the beginning of its reply.
 pub(crate) const CALLS: &[(&str, &str)] = &[
     ("acl cat", "*21"),
+    ("delex none", ":0"),
+    ("digest none", "$-1"),
+    ("increx none UBOUND 0", "*2|:0|:0"),
+    ("xdelex none IDS 1 1", "*1|:-1"),
+    ("xackdel none g IDS 1 1", "*1|:-1"),
+    ("xnack none g FAIL IDS 1 1", "-NOGROUP"),
+    ("xcfgset none IDMP-MAXSIZE 1", "-ERR no such key"),
+    ("xidmprecord none p i 1", "-ERR no such key"),
     ("acl setuser u on", "+OK"),
     ("acl dryrun u get k", "$"),
     ("acl getuser u", "*12"),

@@ -21,6 +21,7 @@ mod keys;
 mod lists;
 mod migration;
 mod names;
+mod newer;
 mod notify;
 mod payloads;
 mod propagation;

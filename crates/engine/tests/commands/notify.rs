@@ -49,6 +49,11 @@ fn what_each_command_tells() {
         ("xadd k MAXLEN 0 1-1 f v", &["0 n new k", "0 t xadd k", "0 t xtrim k"]),
         ("xgroup create k g $ MKSTREAM", &["0 n new k", "0 t xgroup-create k"]),
         ("getset a 2", &["0 $ set a"]),
+        ("getset k 2", &["0 m keymiss k", "0 n new k", "0 $ set k"]),
+        ("set k 2 GET", &["0 m keymiss k", "0 n new k", "0 $ set k"]),
+        ("set k 2 XX GET", &["0 m keymiss k"]),
+        ("delex k IFEQ 1", &["0 m keymiss k"]),
+        ("increx k EX 10", &["0 n new k", "0 $ incrby k", "0 g expire k"]),
         ("mset a 1 k 2", &["0 $ set a", "0 n new k", "0 $ set k"]),
         ("incr a", &["0 $ incrby a"]),
         ("decrby k 2", &["0 n new k", "0 $ incrby k"]),
@@ -84,6 +89,27 @@ fn only_what_was_asked_for_is_told() {
     assert_eq!(events("AKE", "get none"), [""; 0], "misses are no part of A");
     assert_eq!(events("A", "set k 2"), [""; 0], "neither kind of channel");
     assert_eq!(events("KEx", "scan 0 COUNT 100000"), ["0 x expired old"]);
+}
+
+#[test]
+fn values_that_are_replaced_are_told_of() {
+    let (overwritten, changed) = ("0 o overwritten a", "0 c type_changed a");
+    for (command, told) in [
+        ("set a 2", &[overwritten][..]),
+        ("set k 2", &[]),
+        ("incr a", &[]),
+        ("copy a k", &[]),
+        ("bitop NOT a a", &[overwritten]),
+        ("copy z a REPLACE", &[overwritten, changed]),
+        ("rename z a", &[overwritten, changed]),
+        ("zunionstore a 1 z", &[overwritten, changed]),
+        ("sort z ALPHA STORE a", &[overwritten, changed]),
+    ] {
+        let (mut client, notes) = client("Koc");
+        client.run("zadd z 1 m");
+        client.run(command);
+        assert_eq!(*notes.0.lock().unwrap(), told, "{command}");
+    }
 }
 
 #[test]

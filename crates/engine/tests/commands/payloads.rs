@@ -145,6 +145,7 @@ fn a_stream() -> Stream {
         pending: pending.to_vec(),
     };
     Stream {
+        idempotence: None,
         nodes: vec![
             StreamNode { id: id(10, 5), listpack: first },
             StreamNode { id: id(20, 0), listpack: second },

@@ -169,6 +169,7 @@ fn events_of_keys_are_published_under_two_names() {
     let other = client.another();
     client.run("psubscribe *");
     let event = tessera_engine::Event {
+        fields: &[],
         db: 3,
         class: tessera_engine::EventClass::Generic,
         event: "del",

@@ -343,7 +343,7 @@ fn groups_know_how_far_behind_they_are() {
     client.run("xgroup setid s g 0 ENTRIESREAD 2");
     assert_eq!(progress(&mut client), ":2|$-1");
     client.run("xtrim s MAXLEN 0");
-    assert_eq!(progress(&mut client), ":2|:2");
+    assert_eq!(progress(&mut client), ":2|:0");
 }
 
 #[test]
@@ -492,19 +492,23 @@ fn a_lag_is_not_known_behind_a_deleted_entry() {
     ]);
     let groups = client.run("xinfo groups x");
     let lags: Vec<&str> = groups.split("$3|lag|").skip(1).map(|lag| &lag[..2]).collect();
-    assert_eq!(lags, ["$-", ":1"], "{groups}");
+    assert_eq!(
+        lags,
+        [":1", ":1"],
+        "it is, if all that were deleted are before the first: {groups}"
+    );
 
-    // As Valkey 8.1.8 answers: what a group is said to have read does not count up to a deleted
-    // entry.
+    // As Redis 8.8 answers: what a group is said to have read does not count up to a deleted entry,
+    // nor before the first.
     for (from, then, lag) in [
         ("0", "xdel x 1-0", ":2"),
         ("0 entriesread 2", "xdel x 1-0", ":2"),
-        ("0 entriesread 1", "ping", ":2"),
+        ("0 entriesread 1", "ping", ":3"),
         ("1-0 entriesread 3", "xdel x 2-0", "$-1"),
-        ("1-0 entriesread 3", "xtrim x minid 3-0", ":0"),
-        ("0 entriesread 1", "xdel x 1-0 2-0 3-0", ":2"),
+        ("1-0 entriesread 3", "xtrim x minid 3-0", ":1"),
+        ("0 entriesread 1", "xdel x 1-0 2-0 3-0", ":0"),
         ("1-0 entriesread 7", "xdel x 1-0", ":2"),
-        ("0-5 entriesread 7", "xdel x 1-0", "$-1"),
+        ("0-5 entriesread 7", "xdel x 1-0", ":2"),
     ] {
         client.run("del x");
         for id in 1..=3 {

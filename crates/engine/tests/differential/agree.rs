@@ -53,6 +53,9 @@ fn nearly(request: &Request, ours: &Value, theirs: &Value) -> bool {
         "OBJECT" if word(request, 1) == "IDLETIME" => near(ours, theirs, SLACK / 1000),
         // A payload carries the version of its server.
         "DUMP" => matches!((ours, theirs), (Value::Bulk(..), Value::Bulk(..))),
+        "HTTL" | "HEXPIRETIME" | "HPTTL" | "HPEXPIRETIME" => alike(ours, theirs, &|_| true),
+        // With CLAIM an entry is [id, fields, idle, deliveries].
+        "XREADGROUP" => alike(ours, theirs, &|path| path.last() == Some(&2)),
         // [id, consumer, idle, deliveries]
         "XPENDING" => alike(ours, theirs, &|path| path.len() == 2 && path[1] == 2),
         "XINFO" => {

@@ -134,7 +134,7 @@ pub(crate) fn table(client: &mut Client, peer: &mut Peer) -> Table {
             table.insert(name, vec![other.clone(), ours]);
         }
     }
-    Table { grammar: table }
+    Table { is_redis8: table.contains_key("increx"), grammar: table }
 }
 
 fn names(list: &Value) -> BTreeSet<String> {

@@ -4,6 +4,8 @@
 use crate::agree::{name, word};
 use crate::draw::Request;
 use crate::harness::reply::Value;
+use crate::redis8;
+use crate::wording::{unsigned_zeros, without_databases};
 use std::collections::BTreeSet;
 
 /// The server to compare with.
@@ -13,6 +15,15 @@ pub(crate) enum Kind {
     Redis70,
     /// Valkey 9.1.
     Valkey91,
+    /// Redis 8.8. Its own differences are in `redis8.rs`.
+    Redis88,
+}
+
+impl Kind {
+    /// Whether an entry is about this server. Redis 8.8 shares what both others have.
+    fn is_among(self, from: &[Kind]) -> bool {
+        from.contains(&self) || from == [Kind::Redis70, Kind::Valkey91]
+    }
 }
 
 /// A command and what both have answered.
@@ -25,16 +36,16 @@ pub(crate) struct Case<'a> {
 }
 
 /// A difference on purpose.
-struct Purpose {
+pub(crate) struct Purpose {
     /// The difference, and the reason.
-    what: &'static str,
+    pub(crate) what: &'static str,
     /// From which servers.
-    from: &'static [Kind],
-    holds: fn(&Case<'_>) -> bool,
+    pub(crate) from: &'static [Kind],
+    pub(crate) holds: fn(&Case<'_>) -> bool,
 }
 
 impl Case<'_> {
-    fn is(&self, command: &str) -> bool {
+    pub(crate) fn is(&self, command: &str) -> bool {
         name(self.request) == command
     }
 
@@ -69,7 +80,7 @@ const ON_PURPOSE: &[Purpose] = &[
     },
     Purpose {
         what: "errors about the ACL file name no Redis, as in Valkey 8",
-        from: &[Kind::Redis70],
+        from: &[Kind::Redis70, Kind::Redis88],
         holds: |case| {
             case.is("ACL") && case.ours.bytes().starts_with(b"ERR This instance is not configured")
         },
@@ -115,7 +126,7 @@ const ON_PURPOSE: &[Purpose] = &[
     },
     Purpose {
         what: "CLUSTER KEYSLOT answers outside cluster mode too, as in Valkey 9.1",
-        from: &[Kind::Redis70],
+        from: &[Kind::Redis70, Kind::Redis88],
         holds: |case| {
             case.is("CLUSTER")
                 && word(case.request, 1) == "KEYSLOT"
@@ -134,7 +145,7 @@ const ON_PURPOSE: &[Purpose] = &[
     },
     Purpose {
         what: "GEOSEARCH knows polygons, as in Valkey 9",
-        from: &[Kind::Redis70],
+        from: &[Kind::Redis70, Kind::Redis88],
         holds: |case| {
             let missing = b"ERR exactly one of BYRADIUS and BYBOX can be specified for ";
             has_polygon(case.request) || case.theirs.bytes().starts_with(missing)
@@ -151,7 +162,7 @@ const ON_PURPOSE: &[Purpose] = &[
     },
     Purpose {
         what: "FUNCTION DUMP is of RDB version 10, which Redis 7.0 reads",
-        from: &[Kind::Valkey91],
+        from: &[Kind::Valkey91, Kind::Redis88],
         holds: |case| case.is("FUNCTION") && word(case.request, 1) == "DUMP",
     },
     Purpose {
@@ -170,7 +181,7 @@ const ON_PURPOSE: &[Purpose] = &[
     },
     Purpose {
         what: "READONLY and READWRITE are accepted outside cluster mode too, as in Valkey 8",
-        from: &[Kind::Redis70],
+        from: &[Kind::Redis70, Kind::Redis88],
         holds: |case| {
             (case.is("READONLY") || case.is("READWRITE"))
                 && case.answers("OK", "ERR This instance has cluster support disabled")
@@ -178,7 +189,7 @@ const ON_PURPOSE: &[Purpose] = &[
     },
     Purpose {
         what: "BITCOUNT takes a start without an end, as in Valkey 8",
-        from: &[Kind::Redis70],
+        from: &[Kind::Redis70, Kind::Redis88],
         holds: |case| case.is("BITCOUNT") && case.request.len() == 3,
     },
     Purpose {
@@ -198,7 +209,7 @@ const ON_PURPOSE: &[Purpose] = &[
     },
     Purpose {
         what: "a sorted set that SORT has left a listpack has no negative zero",
-        from: &[Kind::Valkey91],
+        from: &[Kind::Valkey91, Kind::Redis88],
         holds: |case| {
             (case.used.contains("SORT") || case.used.contains("SORT_RO"))
                 && unsigned_zeros(case.ours.clone()) == unsigned_zeros(case.theirs.clone())
@@ -215,8 +226,8 @@ const ON_PURPOSE: &[Purpose] = &[
         },
     },
     Purpose {
-        what: "a small sorted set or hash is converted for what a command brings, even if it stays small, since Redis 7.2",
-        from: &[Kind::Redis70],
+        what: "a small sorted set or hash is converted for what a command brings, even if it stays small, as in Valkey",
+        from: &[Kind::Redis70, Kind::Redis88],
         holds: |case| {
             let used = |names: &[&str]| names.iter().any(|name| case.used.contains(*name));
             let scores = used(&["ZADD", "GEOADD"]) && case.answers("skiplist", "listpack");
@@ -293,7 +304,7 @@ const ON_PURPOSE: &[Purpose] = &[
     },
     Purpose {
         what: "CLIENT LIST and KILL tell of a bad id as Valkey does",
-        from: &[Kind::Redis70],
+        from: &[Kind::Redis70, Kind::Redis88],
         holds: |case| {
             const TOO_LOW: &str = "ERR client-id should be greater than 0";
             case.is("CLIENT")
@@ -401,12 +412,12 @@ pub(crate) enum When {
 }
 
 /// A command that the two are not asked, since what it leaves behind differs on purpose.
-struct Unasked {
+pub(crate) struct Unasked {
     /// The difference and its reason.
-    what: &'static str,
-    from: &'static [Kind],
-    when: When,
-    is: fn(&Request) -> bool,
+    pub(crate) what: &'static str,
+    pub(crate) from: &'static [Kind],
+    pub(crate) when: When,
+    pub(crate) is: fn(&Request) -> bool,
 }
 
 /// The commands that are not sent.
@@ -514,8 +525,8 @@ const UNASKED: &[Unasked] = &[
         is: |request| name(request) == "CLUSTER",
     },
     Unasked {
-        what: "MULTI and WATCH within MULTI are refused like other commands since Redis 7.2",
-        from: &[Kind::Redis70],
+        what: "MULTI and WATCH within MULTI are refused like other commands, as in Valkey 8",
+        from: &[Kind::Redis70, Kind::Redis88],
         when: When::Queued,
         is: |request| matches!(name(request).as_str(), "MULTI" | "WATCH"),
     },
@@ -622,7 +633,7 @@ const UNASKED: &[Unasked] = &[
     },
 ];
 
-fn has_polygon(request: &Request) -> bool {
+pub(crate) fn has_polygon(request: &Request) -> bool {
     name(request).starts_with("GEOSEARCH")
         && (2..request.len()).any(|at| word(request, at) == "BYPOLYGON")
 }
@@ -652,128 +663,13 @@ pub(crate) fn consumers(request: &Request) -> Vec<[&[u8]; 3]> {
 pub(crate) fn unasked(kind: Kind, now: When, request: &Request) -> Option<&'static str> {
     let holds = |entry: &&Unasked| {
         let is_now = entry.when == When::Always || entry.when == now;
-        entry.from.contains(&kind) && is_now && (entry.is)(request)
+        kind.is_among(entry.from) && is_now && (entry.is)(request)
     };
-    UNASKED.iter().find(holds).map(|entry| entry.what)
+    UNASKED.iter().chain(redis8::UNASKED).find(holds).map(|entry| entry.what)
 }
 
 /// The entry of the list that allows this, if any.
 pub(crate) fn on_purpose(kind: Kind, case: &Case<'_>) -> Option<&'static str> {
-    let holds = |purpose: &&Purpose| purpose.from.contains(&kind) && (purpose.holds)(case);
-    ON_PURPOSE.iter().find(holds).map(|purpose| purpose.what)
-}
-
-/// A reply as all servers write it: Redis 7.0 writes 17 digits of a score where later ones write as
-/// few as tell it from its neighbours, and has other words for what a script did wrong. Valkey 9.1
-/// does not say which script it was.
-pub(crate) fn written_alike(kind: Kind, request: &Request, reply: Value) -> Value {
-    let name = name(request);
-    let may_be_script = name.starts_with("EVAL") || name == "EXEC";
-    let reply = match kind {
-        Kind::Redis70 if may_be_script => with_texts(reply, &with_later_words),
-        Kind::Valkey91 if may_be_script => with_texts(reply, &without_script),
-        _ => reply,
-    };
-    let writes_scores = name.starts_with(['Z', 'B', 'G']) || name == "SORT" || name == "SORT_RO";
-    // ZSCAN writes 17 digits of what is not a listpack everywhere, and SORT makes it one elsewhere.
-    if (kind == Kind::Redis70 || name == "ZSCAN") && writes_scores {
-        rewritten(reply)
-    } else {
-        reply
-    }
-}
-
-/// Rewrites a script error of Redis 7.0 in the wording of 7.2.
-fn with_later_words(text: Vec<u8>) -> Vec<u8> {
-    match String::from_utf8(text) {
-        Ok(text) => text
-            .replace("Lua redis lib command arguments", "Command arguments")
-            .replace("Redis command", "command")
-            .replace("redis lib call", "call")
-            .into_bytes(),
-        Err(other) => other.into_bytes(),
-    }
-}
-
-/// The text of an error without the digest of the script that it names, and with the name of the
-/// server that is always there.
-fn without_script(mut text: Vec<u8>) -> Vec<u8> {
-    const BEFORE: &[u8] = b" script: ";
-    const DIGITS: usize = 40;
-    if let Some(at) = text.windows(BEFORE.len()).rposition(|part| part == BEFORE) {
-        let start = at + BEFORE.len();
-        let names = text.get(start..start + DIGITS + 2).is_some_and(|name| {
-            name[..DIGITS].iter().all(u8::is_ascii_hexdigit) && name.ends_with(b", ")
-        });
-        if names {
-            text.drain(start..start + DIGITS + 2);
-        }
-    }
-    match text.strip_prefix(b"ERR This Valkey command") {
-        Some(rest) => [b"ERR This Redis command", rest].concat(),
-        None => text,
-    }
-}
-
-/// A reply of ACL LIST or GETUSER without the users' databases.
-fn without_databases(mut reply: Value) -> Value {
-    drop_pairs(&mut reply, &["databases"]);
-    with_texts(reply, &|text| match String::from_utf8(text) {
-        Ok(text) => text.replace(" alldbs", "").into_bytes(),
-        Err(other) => other.into_bytes(),
-    })
-}
-
-/// A reply whose negative zeros are zeros: a listpack has none.
-fn unsigned_zeros(reply: Value) -> Value {
-    with_texts(reply, &|bytes| if bytes == b"-0" { b"0".to_vec() } else { bytes })
-}
-
-fn rewritten(reply: Value) -> Value {
-    // Redis 7.0 begins with a listpack.
-    with_texts(unsigned_zeros(reply), &|bytes| {
-        let text = std::str::from_utf8(&bytes).unwrap_or("");
-        match text.parse::<f64>() {
-            Ok(number) if text.contains(['.', 'e']) || text.len() > 16 => {
-                format!("{number:e}").into_bytes()
-            }
-            _ => bytes,
-        }
-    })
-}
-
-/// A reply whose texts and floating point numbers are changed.
-fn with_texts(reply: Value, change: &dyn Fn(Vec<u8>) -> Vec<u8>) -> Value {
-    match reply {
-        Value::Bulk(sign, bytes) => Value::Bulk(sign, change(bytes)),
-        Value::Line(sign @ (b',' | b'-'), bytes) => Value::Line(sign, change(bytes)),
-        Value::Many(sign, parts) => {
-            Value::Many(sign, parts.into_iter().map(|part| with_texts(part, change)).collect())
-        }
-        other => other,
-    }
-}
-
-/// A reply without what only one of the two has: the fields that XINFO got with Redis 7.2, and the
-/// nodes of a radix tree, which is not here.
-pub(crate) fn in_common(kind: Kind, request: &Request, reply: Value) -> Value {
-    let mut reply = reply;
-    if name(request) == "XINFO" {
-        drop_pairs(&mut reply, &["radix-tree-nodes"]);
-        if kind == Kind::Redis70 {
-            // Entries that were trimmed unread are counted otherwise since Redis 7.4.
-            drop_pairs(&mut reply, &["active-time", "inactive", "entries-read", "lag"]);
-        }
-    }
-    reply
-}
-
-fn drop_pairs(reply: &mut Value, names: &[&str]) {
-    let Some(parts) = reply.parts_mut() else { return };
-    while let Some(at) =
-        parts.iter().position(|part| names.iter().any(|name| part.bytes() == name.as_bytes()))
-    {
-        parts.drain(at..(at + 2).min(parts.len()));
-    }
-    parts.iter_mut().for_each(|part| drop_pairs(part, names));
+    let holds = |purpose: &&Purpose| kind.is_among(purpose.from) && (purpose.holds)(case);
+    ON_PURPOSE.iter().chain(redis8::ON_PURPOSE).find(holds).map(|purpose| purpose.what)
 }

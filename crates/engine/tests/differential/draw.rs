@@ -25,6 +25,7 @@ const TIMED: &[&str] = &[
     "restore-asking",
     "expireat",
     "pexpireat",
+    "increx",
 ];
 
 /// The sets of keys, and the groups of commands that use them.
@@ -44,6 +45,8 @@ const FAMILIES: &[(&str, &[&str])] = &[
 pub(crate) struct Table {
     /// By name: the forms that both servers' tables give.
     pub(crate) grammar: BTreeMap<String, Vec<Form>>,
+    /// Whether the other server has the commands and options of Redis 8.
+    pub(crate) is_redis8: bool,
 }
 
 /// A writer of commands.
@@ -107,7 +110,9 @@ impl<'a> Author<'a> {
             Some(theme) if self.rng.percent(80) => theme,
             _ => self.rng.pick(forms::FAMILIES),
         };
-        let by_hand = forms::of(family);
+        let newer = forms::redis8::of(family);
+        let is_newer = self.table.is_redis8 && !newer.is_empty() && self.rng.percent(50);
+        let by_hand = if is_newer { newer } else { forms::of(family) };
         if !by_hand.is_empty() && (forms::ONLY_BY_HAND.contains(&family) || self.rng.percent(50)) {
             let line = self.rng.pick(by_hand);
             return apart(self.fill(family, line));

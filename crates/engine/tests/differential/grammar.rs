@@ -81,10 +81,14 @@ fn tokens(arguments: &[Argument], into: &mut BTreeSet<String>) {
 }
 
 fn keep(arguments: &mut Vec<Argument>, known: &BTreeSet<String>) {
+    let is_known = |argument: &Argument| {
+        argument.token.as_ref().is_none_or(|token| known.contains(&token.to_ascii_uppercase()))
+    };
+    // The values of a block belong to the token that it begins with.
+    arguments.retain(|argument| argument.kind != "block" || is_known(&argument.parts[0]));
     arguments.iter_mut().for_each(|argument| keep(&mut argument.parts, known));
     arguments.retain(|argument| {
         let composed = matches!(argument.kind.as_str(), "oneof" | "block");
-        argument.token.as_ref().is_none_or(|token| known.contains(&token.to_ascii_uppercase()))
-            && !(composed && argument.parts.is_empty())
+        is_known(argument) && !(composed && argument.parts.is_empty())
     });
 }

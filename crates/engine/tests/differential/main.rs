@@ -6,7 +6,7 @@
 //! is shortened before it is printed. The seeds are always the same, so that nobody's run fails of
 //! what another's would: `TESSERA_DIFFERENTIAL_SECONDS` goes for so long through seeds that nobody
 //! has tried, `TESSERA_DIFFERENTIAL_SEED` says where to begin. `TESSERA_PEER` names another
-//! redis-server 7.0, and `VALKEY_SERVER` a Valkey 9.1 to compare with too.
+//! redis-server 7.0, `VALKEY_SERVER` a Valkey 9.1 and `REDIS8_SERVER` a Redis 8.8.
 
 mod agree;
 mod coverage;
@@ -18,9 +18,12 @@ mod grammar;
 mod harness;
 mod pair;
 mod random;
+mod redis8;
 mod shrink;
+mod table;
 mod values;
 mod view;
+mod wording;
 
 use differences::Kind;
 use draw::{Author, Request, Table};
@@ -141,6 +144,21 @@ fn replies_are_those_of_valkey() {
     let Ok(program) = std::env::var("VALKEY_SERVER") else { return };
     if let Some(peer) = Peer::start_program(&program, &["--enable-debug-command", "yes"]) {
         compare_with(peer, Kind::Valkey91);
+    }
+}
+
+#[test]
+fn replies_are_those_of_redis_8() {
+    let Ok(program) = std::env::var("REDIS8_SERVER") else { return };
+    if let Some(peer) = Peer::start_program(&program, &["--enable-debug-command", "yes"]) {
+        compare_with(peer, Kind::Redis88);
+    }
+}
+
+#[test]
+fn the_table_has_the_commands_and_options_of_valkey_and_redis_8() {
+    for program in ["VALKEY_SERVER", "REDIS8_SERVER"].into_iter().flat_map(std::env::var) {
+        Peer::start_program(&program, &[]).iter_mut().for_each(table::check);
     }
 }
 

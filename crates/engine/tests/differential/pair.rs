@@ -1,13 +1,12 @@
 //! This engine and another server, which are given the same commands.
 
 use crate::agree::{agree, name, word};
-use crate::differences::{
-    Case, Kind, When, consumers, in_common, on_purpose, unasked, written_alike,
-};
+use crate::differences::{Case, Kind, When, consumers, on_purpose, unasked};
 use crate::draw::{DUMPED, Request};
 use crate::harness::Client;
 use crate::harness::peer::Peer;
 use crate::harness::reply::Value;
+use crate::wording::{in_common, written_alike};
 use std::collections::BTreeSet;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tessera_config::Config;
@@ -151,7 +150,7 @@ impl<'a> Pair<'a> {
         }
         let other = match self.kind {
             Kind::Redis70 => b"+zset\r\n",
-            Kind::Valkey91 => b"+hash\r\n",
+            Kind::Valkey91 | Kind::Redis88 => b"+hash\r\n",
         };
         let digest = name(request) == "DEBUG" && word(request, 1) == "DIGEST-VALUE";
         let is_queued = self.queue.is_some();

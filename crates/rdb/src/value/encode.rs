@@ -105,6 +105,7 @@ fn put_stream(encoder: &mut Encoder<'_>, stream: &Stream) {
     for group in &stream.groups {
         put_group(encoder, group, stream.counters.is_some());
     }
+    stream.idempotence.iter().for_each(|idempotence| encoder.idempotence(idempotence));
 }
 
 /// `is_new`: version 3 of the format, else version 1.

@@ -5,11 +5,14 @@
 //! text) are decoded while they are read.
 
 mod encode;
+mod idempotence;
 mod packed;
 mod parse;
 mod stream;
 mod strings;
 
+pub(crate) use idempotence::encode_field as encode_idempotence;
+pub use idempotence::{idempotence_note, parse_idempotence_note};
 pub use packed::PackedValue;
 pub(crate) use packed::parse_packed;
 pub(crate) use parse::{parse_elements, parse_value, part_len};

@@ -1,12 +1,14 @@
 //! From bytes to plain data, one function per type.
 
+use std::collections::BTreeMap;
 use std::io::Read;
 
+use tessera_collections::RELEASED;
 use tessera_slot::Millis;
 
 use super::{
     Consumer, Counters, Group, Hash, List, ListNode, Pending, Set, SortedSet, Stream, StreamId,
-    StreamNode, Strings, Value,
+    StreamNode, Strings, Value, idempotence,
 };
 use crate::error::Error;
 use crate::format::{ValueType, list_node};
@@ -283,25 +285,11 @@ fn stream<R: Read>(input: &mut Input<R>, kind: ValueType) -> Result<Stream, Erro
     for _ in 0..input.plain_length()? {
         stream.groups.push(group(input, kind)?);
     }
-    if matches!(kind, ValueType::Stream4 | ValueType::Stream5) {
-        skip_idempotence(input)?;
-    }
+    stream.idempotence = match kind {
+        ValueType::Stream4 | ValueType::Stream5 => idempotence::parse(input)?,
+        _ => idempotence::parse_field(input)?,
+    };
     Ok(stream)
-}
-
-/// Reads past what Redis 8.6 remembers of producers: how long and how many, the producers with the
-/// ids that each has used, two counters. Source: public parsers; not verified against a server.
-fn skip_idempotence<R: Read>(input: &mut Input<R>) -> Result<(), Error> {
-    let _ = (input.plain_length()?, input.plain_length()?);
-    for _ in 0..input.plain_length()? {
-        input.skip_string()?;
-        for _ in 0..input.plain_length()? {
-            input.skip_string()?;
-            id_of_lengths(input)?;
-        }
-    }
-    let _ = (input.plain_length()?, input.plain_length()?);
-    Ok(())
 }
 
 fn stream_nodes<R: Read>(input: &mut Input<R>) -> Result<Vec<StreamNode>, Error> {
@@ -342,16 +330,16 @@ fn group<R: Read>(input: &mut Input<R>, kind: ValueType) -> Result<Group, Error>
         consumers.push(consumer(input, kind)?);
     }
     if kind == ValueType::Stream5 {
-        take_released(input, &mut consumers)?;
+        take_released(input, &mut pending, &mut consumers)?;
     }
     Ok(Group { name, last_id, entries_read, pending, consumers })
 }
 
-/// Reads the pending entries that consumers have given back (Redis 8.8). They have no consumer
-/// there. Here one without a name gets them, so that others can claim them. Source: public parsers;
-/// not verified against a server.
+/// Reads the pending entries that consumers have released (Redis 8.8), in the order of their
+/// release. They have no consumer there. Here [`RELEASED`] holds them.
 fn take_released<R: Read>(
     input: &mut Input<R>,
+    pending: &mut [Pending],
     consumers: &mut Vec<Consumer>,
 ) -> Result<(), Error> {
     let mut released = Vec::new();
@@ -361,10 +349,14 @@ fn take_released<R: Read>(
     if released.is_empty() {
         return Ok(());
     }
-    match consumers.iter_mut().find(|consumer| consumer.name.is_empty()) {
-        Some(nobody) => nobody.pending.append(&mut released),
+    let ranks: BTreeMap<StreamId, u64> = released.iter().copied().zip(0..).collect();
+    for entry in pending {
+        entry.delivered_at = ranks.get(&entry.id).map_or(entry.delivered_at, |&rank| Millis(rank));
+    }
+    match consumers.iter_mut().find(|consumer| consumer.name == RELEASED) {
+        Some(holder) => holder.pending.append(&mut released),
         None => consumers.push(Consumer {
-            name: Vec::new(),
+            name: RELEASED.to_vec(),
             seen_at: Millis(0),
             active_at: None,
             pending: released,

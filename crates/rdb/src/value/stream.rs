@@ -1,5 +1,6 @@
 //! Streams as plain data.
 
+use tessera_collections::Idempotence;
 pub use tessera_collections::StreamId;
 use tessera_slot::Millis;
 
@@ -16,6 +17,8 @@ pub struct Stream {
     pub counters: Option<Counters>,
     /// The consumer groups.
     pub groups: Vec<Group>,
+    /// The records of idempotent producers.
+    pub idempotence: Option<Idempotence>,
 }
 
 /// A node of a stream.

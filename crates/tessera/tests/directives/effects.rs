@@ -27,6 +27,8 @@ const IN_MIGRATIONS: &str = "crates/tessera/tests/servers/slot_migrations.rs";
 const IN_SLOT_STATS: &str = "crates/tessera/tests/servers/slot_stats.rs";
 const IN_ADDRESSES: &str = "crates/tessera/tests/servers/addresses.rs";
 const IN_OBSERVING: &str = "crates/tessera/tests/servers/observing.rs";
+const IN_NEWER: &str = "crates/engine/tests/commands/newer.rs";
+const DUPLICATES: &str = "a_message_is_a_duplicate_until_it_is_forgotten";
 const SLOW: &str = "single_slow_commands_are_logged_among_quick_ones";
 const LARGE: &str = "large_requests_and_answers_are_logged";
 const IN_EVICTION: &str = "crates/engine/tests/eviction.rs";
@@ -400,5 +402,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("zset-max-listpack-value", Running(encodings)),
     ("stream-node-max-bytes", Running(stream_nodes)),
     ("stream-node-max-entries", Running(stream_nodes)),
+    ("stream-idmp-duration", By(IN_NEWER, DUPLICATES)),
+    ("stream-idmp-maxsize", By(IN_NEWER, DUPLICATES)),
     ("hll-sparse-max-bytes", Running(hll_sparse_max_bytes)),
 ];

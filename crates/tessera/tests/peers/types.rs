@@ -10,7 +10,7 @@ use crate::common::wire::Answer;
 use crate::common::{eventually, installed, valkey_server};
 
 #[track_caller]
-fn follow(replica: &Server, primary: &Server) {
+pub(crate) fn follow(replica: &Server, primary: &Server) {
     let command = format!("REPLICAOF 127.0.0.1 {}", primary.port);
     assert_eq!(replica.say(&command).text(), "OK");
     eventually("the replica is linked", || {

@@ -1,10 +1,11 @@
 //! BITOP: bitmaps combined into another.
 
-use super::words::{and, not, or, xor};
+use super::words::{and, not, or, xor, zip};
 use super::{BITMAP, WRITE};
 use crate::command::{Command, KeyUse};
 use crate::commands::string::{string_of, text};
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
+use tessera_collections::Kind;
 use tessera_store::{Found, Lookup, NewValue, Value};
 
 pub(super) const BITOP: Command = Command::new("bitop", -4, bitop)
@@ -16,7 +17,7 @@ pub(super) const BITOP: Command = Command::new("bitop", -4, bitop)
         "2.6.0",
         "O(N) where N is the length of all strings together",
         "Combines the bits of several keys' strings and keeps the result in another key.",
-        "<AND|OR|XOR|NOT> destkey key [key ...]",
+        "<AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE> destkey key [key ...]",
     );
 
 /// Bytes of the result that are made at once from all sources: they stay in the first-level cache
@@ -33,6 +34,14 @@ enum Operation {
     Or,
     Xor,
     Not,
+    /// The bits of the first source that no other has.
+    Diff,
+    /// The bits of any other source that the first has not.
+    Diff1,
+    /// The bits of the first source that another has too.
+    AndOr,
+    /// The bits that exactly one source has.
+    One,
 }
 
 impl Operation {
@@ -42,51 +51,76 @@ impl Operation {
             ("or", Operation::Or),
             ("xor", Operation::Xor),
             ("not", Operation::Not),
+            ("diff", Operation::Diff),
+            ("diff1", Operation::Diff1),
+            ("andor", Operation::AndOr),
+            ("one", Operation::One),
         ];
         let found = words.into_iter().find(|(word, _)| args.is(1, word));
-        let (_, operation) = found.ok_or(Fail::Syntax)?;
+        let (word, operation) = found.ok_or(Fail::Syntax)?;
         if operation == Operation::Not && args.len() != FIRST_SOURCE + 1 {
             return Err(Fail::text("ERR BITOP NOT must be called with a single source key."));
+        }
+        let needs_two = matches!(operation, Operation::Diff | Operation::Diff1 | Operation::AndOr);
+        if needs_two && args.len() == FIRST_SOURCE + 1 {
+            let name = word.to_ascii_uppercase();
+            let text = format!("ERR BITOP {name} must be called with at least two source keys.");
+            return Err(Fail::text(text));
         }
         Ok(operation)
     }
 
-    /// Takes source number `at` in; `result` is at least as long.
-    fn take(self, at: usize, result: &mut [u8], source: &[u8]) {
-        match at {
-            0 => self.begin(result, source),
-            _ => self.go_on(result, source),
-        }
+    /// Whether it came with Redis 8.2. These need a second block, and replicas get their result.
+    fn is_new(self) -> bool {
+        !matches!(self, Operation::And | Operation::Or | Operation::Xor | Operation::Not)
     }
 
-    fn begin(self, result: &mut [u8], source: &[u8]) {
-        result[..source.len()].copy_from_slice(source);
-        if self == Operation::Not {
-            not(result);
+    /// Takes source number `at` in; `result` is at least as long. `aside` is empty at first. It
+    /// collects the bits of the other sources, or for ONE those that were met twice.
+    fn take(self, at: usize, result: &mut [u8], aside: &mut Vec<u8>, source: &[u8]) {
+        if self.is_new() {
+            aside.resize(result.len(), 0);
         }
-    }
-
-    fn go_on(self, result: &mut [u8], source: &[u8]) {
         match self {
+            _ if at == 0 => result[..source.len()].copy_from_slice(source),
             Operation::And => and(result, source),
             Operation::Or => or(result, source),
             Operation::Xor => xor(result, source),
             Operation::Not => unreachable!("NOT has one source"),
+            Operation::Diff | Operation::Diff1 | Operation::AndOr => or(aside, source),
+            Operation::One => {
+                let both = result.iter().zip(source).map(|(seen, new)| seen & new);
+                aside.iter_mut().zip(both).for_each(|(twice, both)| *twice |= both);
+                or(result, source);
+            }
+        }
+    }
+
+    /// All sources of a block are in.
+    fn finish(self, result: &mut [u8], aside: &[u8]) {
+        match self {
+            Operation::And | Operation::Or | Operation::Xor => {}
+            Operation::Not => not(result),
+            Operation::Diff | Operation::One => zip(result, aside, |bits, aside| bits & !aside),
+            Operation::Diff1 => zip(result, aside, |first, others| others & !first),
+            Operation::AndOr => and(result, aside),
         }
     }
 }
 
 fn combine(db: &mut Db<'_, '_>, args: Args<'_>, operation: Operation) -> Result<Vec<u8>, Fail> {
-    let mut result = first_block(db, args, operation)?;
+    let (mut result, mut aside) = (first_block(db, args, operation)?, Vec::new());
     for (number, block) in result.chunks_mut(BLOCK).enumerate().skip(1) {
         let (start, end) = (number * BLOCK, number * BLOCK + block.len());
+        aside.clear();
         for (at, key) in args.from(FIRST_SOURCE).enumerate() {
             let found = db.peek(db.key(key, at + 1));
             with_source(found, |source| {
                 let part = &source[start.min(source.len())..end.min(source.len())];
-                operation.take(at, block, part);
+                operation.take(at, block, &mut aside, part);
             })?;
         }
+        operation.finish(block, &aside);
     }
     Ok(result)
 }
@@ -94,16 +128,17 @@ fn combine(db: &mut Db<'_, '_>, args: Args<'_>, operation: Operation) -> Result<
 /// The result as far as its first block, which is nearly always all of it, followed by zeros up to
 /// its length. Counts hits and misses.
 fn first_block(db: &mut Db<'_, '_>, args: Args<'_>, operation: Operation) -> Result<Vec<u8>, Fail> {
-    let (mut result, mut len) = (Vec::new(), 0);
+    let (mut result, mut aside, mut len) = (Vec::new(), Vec::new(), 0);
     for (at, key) in args.from(FIRST_SOURCE).enumerate() {
         let found = db.read(db.key(key, at + 1));
         with_source(found, |source| {
             len = len.max(source.len());
             let part = &source[..source.len().min(BLOCK)];
             result.resize(part.len().max(result.len()), 0);
-            operation.take(at, &mut result, part);
+            operation.take(at, &mut result, &mut aside, part);
         })?;
     }
+    operation.finish(&mut result, &aside);
     result.resize(len, 0);
     Ok(result)
 }
@@ -122,18 +157,21 @@ fn bitop(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let result = combine(db, args, operation)?;
     let len = result.len();
     let (destination, access) = (db.key(args.at(2), 0), db.access());
+    if operation.is_new() {
+        let key = args.at(2).to_vec();
+        cx.propagate_instead(|| match len {
+            0 => vec![b"DEL".to_vec(), key],
+            _ => vec![b"SET".to_vec(), key, result.clone()],
+        });
+    }
     if len > 0 {
         let value = match len {
             ..=SHORT => Value::Bytes(result.into(), true),
             _ => Value::Boxed(Box::new(result)),
         };
-        let lookup = db.lookup(destination);
-        let is_new = matches!(lookup, Lookup::Vacant(_));
-        crate::db::store(lookup, NewValue::Owned(value), None, access);
+        let old = crate::db::store(db.lookup(destination), NewValue::Owned(value), None, access);
         cx.changed(1);
-        if is_new {
-            cx.notify_new(args.at(2));
-        }
+        cx.notify_stored(args.at(2), old, Kind::String);
         cx.notify(EventClass::String, "set", args.at(2));
     } else if let Lookup::Found(found) = db.lookup(destination) {
         found.delete();

@@ -102,7 +102,7 @@ pub(super) fn not(into: &mut [u8]) {
 
 /// Over slices of the same length, so that the compiler takes as many bytes at once as a register
 /// holds.
-fn zip(into: &mut [u8], other: &[u8], combine: impl Fn(u8, u8) -> u8) {
+pub(super) fn zip(into: &mut [u8], other: &[u8], combine: impl Fn(u8, u8) -> u8) {
     into.iter_mut().zip(other).for_each(|(a, b)| *a = combine(*a, *b));
 }
 

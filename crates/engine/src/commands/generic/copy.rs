@@ -49,23 +49,19 @@ fn copy(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         return Err(same_object());
     }
     let access = db.access();
-    let source = db.read(from).map(|found| (found.entry().clone_value(), found.expiry()));
-    let copied = match source {
-        None => false,
-        Some((value, expiry)) => match db.lookup_in(to_db, to) {
-            Lookup::Found(_) if !replace => false,
-            lookup => {
-                crate::db::store(lookup, NewValue::Owned(value), expiry, access);
-                true
-            }
-        },
-    };
-    if copied {
+    let source =
+        db.read(from).map(|found| (found.entry().clone_value(), found.expiry(), found.kind()));
+    let copied = source.and_then(|(value, expiry, kind)| match db.lookup_in(to_db, to) {
+        Lookup::Found(_) if !replace => None,
+        lookup => Some((crate::db::store(lookup, NewValue::Owned(value), expiry, access), kind)),
+    });
+    if let Some((old, kind)) = copied {
         cx.changed(1);
         cx.notify_in(to_db, EventClass::New, "new", to.bytes);
         cx.notify_in(to_db, EventClass::Generic, "copy_to", to.bytes);
+        cx.notify_replaced(to_db, to.bytes, old, kind);
     }
-    cx.reply.integer(i64::from(copied));
+    cx.reply.integer(i64::from(copied.is_some()));
     Ok(())
 }
 

@@ -6,11 +6,10 @@ use crate::command::{Categories, Command, Flags, KeyUse};
 use crate::notify::EventClass;
 use crate::{Args, Cx, Db, Done, Fail};
 use std::sync::atomic::Ordering::Relaxed;
+use tessera_collections::Stream;
 use tessera_collections::table::Item;
 use tessera_config::Config;
-use tessera_dataset::{
-    Payload, Thresholds, field_expiries, neutral_payload, take_in, version_check,
-};
+use tessera_dataset::{Payload, Thresholds, left_out, neutral_payload, take_in, version_check};
 use tessera_rdb::{Checksum, Compression, DumpBody, Encode, Encoder, Limits, Version};
 use tessera_slot::Millis;
 use tessera_store::{Entry, Lookup, NewValue, Value};
@@ -138,8 +137,8 @@ fn bad_format() -> Fail {
 fn restore(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let options = Options::parse(args)?;
     let key = db.key(args.at(1), 0);
-    let exists = db.find(key).is_some();
-    if exists && !options.replace {
+    let old = db.find(key).map(|found| found.kind());
+    if old.is_some() && !options.replace {
         return Err(Fail::text("BUSYKEY Target key name already exists."));
     }
     let ttl = u64::try_from(integer(args.at(2))?)
@@ -163,7 +162,7 @@ fn restore(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     }
     let access = db.access_of(options.idle, options.frequency);
     let config = cx.config;
-    if !exists {
+    if old.is_none() {
         cx.notify_new(key.bytes);
     }
     let found = match db.lookup(key) {
@@ -184,12 +183,14 @@ fn restore(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
             }
         }
         let (entry, mut commands) = (found.entry(), vec![command]);
+        // A stream's records of producers may stand behind the value of any version.
+        let has_producers = found.collection::<Stream>().is_some_and(|it| it.idempotence.is_some());
         match entry.any_collection() {
-            _ if is_old => {}
+            _ if is_old && !has_producers => {}
             None => commands[0][3] = payload_of(&entry, config, None),
             Some(collection) => {
                 commands[0][3] = neutral_payload(&collection, compression(config).into());
-                field_expiries(key.bytes, &collection, |words| {
+                left_out(key.bytes, &collection, |words| {
                     commands.push(words.iter().map(|word| word.to_vec()).collect());
                 });
             }
@@ -197,6 +198,7 @@ fn restore(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         commands
     });
     cx.notify(EventClass::Generic, "restore", key.bytes);
+    cx.notify_replaced(cx.session.db, key.bytes, old, found.kind());
     cx.changed(1);
     cx.reply.ok();
     Ok(())

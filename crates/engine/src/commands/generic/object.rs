@@ -69,7 +69,7 @@ pub(crate) fn encoding_name(entry: &Entry) -> &'static str {
 }
 
 fn encoding(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    match db.look(db.key(args.at(2), 0)) {
+    match db.look_quietly(db.key(args.at(2), 0)) {
         Some(found) => cx.reply.bulk(encoding_name(&found.entry()).as_bytes()),
         None => cx.reply.null(),
     }
@@ -78,7 +78,7 @@ fn encoding(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 
 fn freq(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let lfu = db.keyspace().lfu();
-    match (db.look(db.key(args.at(2), 0)), lfu) {
+    match (db.look_quietly(db.key(args.at(2), 0)), lfu) {
         (None, _) => cx.reply.null(),
         (Some(found), Some(lfu)) => {
             cx.reply.integer(i64::from(lfu.frequency(found.entry().access(), cx.now)));
@@ -95,7 +95,7 @@ fn freq(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 
 fn idletime(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let (access, is_lfu) = (db.access(), db.keyspace().lfu().is_some());
-    match db.look(db.key(args.at(2), 0)) {
+    match db.look_quietly(db.key(args.at(2), 0)) {
         Some(_) if is_lfu => {
             return Err(Fail::text(
                 "ERR An LFU maxmemory policy is selected, idle time not tracked. \
@@ -112,7 +112,7 @@ fn idletime(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 
 /// Nothing is shared.
 fn refcount(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    match db.look(db.key(args.at(2), 0)) {
+    match db.look_quietly(db.key(args.at(2), 0)) {
         Some(_) => cx.reply.integer(1),
         None => cx.reply.null(),
     }

@@ -36,10 +36,10 @@ fn move_entry(
     if from.bytes == to.bytes {
         return Ok(false);
     }
-    let free = db.find(to).is_none();
-    if free || replace {
+    let old = db.find(to).map(|found| found.kind());
+    if old.is_none() || replace {
         let found = db.find(from).expect("it was there, and its slot is locked");
-        let access = found.entry().access();
+        let (access, kind) = (found.entry().access(), found.kind());
         let (value, expiry) = found.remove();
         let vacant = match db.lookup(to) {
             Lookup::Vacant(vacant) => vacant,
@@ -51,8 +51,9 @@ fn move_entry(
         cx.notify_new(to.bytes);
         cx.notify(EventClass::Generic, "rename_from", from.bytes);
         cx.notify(EventClass::Generic, "rename_to", to.bytes);
+        cx.notify_replaced(db.index, to.bytes, old, kind);
     }
-    Ok(free)
+    Ok(old.is_none())
 }
 
 fn rename(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {

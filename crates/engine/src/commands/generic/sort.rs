@@ -291,14 +291,12 @@ fn store(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, key: &[u8], rows: &[Row], get: &[
     let mut stored = ListBuilder::new(list::limits(cx));
     each(db, rows, get, true, |value| stored.push(value.unwrap_or_default()));
     let count = stored.len();
-    let was_there = db.put(db.place(key), stored.finish());
+    let old = db.put(db.place(key), stored.finish());
     if count > 0 {
-        if !was_there {
-            cx.notify_new(key);
-        }
+        cx.notify_stored(key, old, tessera_collections::Kind::List);
         cx.notify(EventClass::List, "sortstore", key);
         cx.changed(count as u64);
-    } else if was_there {
+    } else if old.is_some() {
         cx.notify(EventClass::Generic, "del", key);
         cx.changed(1);
     }

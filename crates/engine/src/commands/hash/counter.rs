@@ -4,7 +4,7 @@ use super::{GROW_FAST, HASH, bulk, limits, words};
 use crate::arguments::integer;
 use crate::command::{Command, KeyUse};
 use crate::commands::string::long_double::LongDouble;
-use crate::{Args, Cx, Db, Done, EventClass, Fail};
+use crate::{Args, Cx, Db, Done, Fail};
 use tessera_collections::{Collection, Digits, Element, Expiry, Hash};
 use tessera_store::canonical_integer;
 
@@ -60,7 +60,7 @@ fn change(
     if is_new {
         cx.notify_new(bytes);
     }
-    cx.notify(EventClass::Hash, event, bytes);
+    cx.notify_fields(event, bytes, [field]);
     cx.changed(1);
     Ok((text, expires))
 }

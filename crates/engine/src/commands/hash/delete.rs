@@ -5,6 +5,7 @@ use super::{HASH, WRITE_FAST, bulk_or_null};
 use crate::command::{Command, KeyUse, Touches};
 use crate::typed::FoundAs;
 use crate::{Args, Cx, Db, Done, EventClass};
+use smallvec::SmallVec;
 use tessera_collections::Hash;
 
 pub(super) const HDEL: Command =
@@ -34,13 +35,13 @@ pub(super) fn removed(
     found: FoundAs<'_, '_, Hash>,
     key: &[u8],
     event: &'static str,
-    count: usize,
+    fields: &[&[u8]],
 ) {
-    cx.notify(EventClass::Hash, event, key);
+    cx.notify_fields(event, key, fields.iter().copied());
     if found.delete_if_empty() {
         cx.notify(EventClass::Generic, "del", key);
     }
-    cx.changed(count as u64);
+    cx.changed(fields.len() as u64);
 }
 
 fn hdel(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
@@ -75,10 +76,11 @@ fn delete_all(
         return 0;
     }
     let mut hash = found.edit();
-    let count = fields.skip(missing).filter(|field| hash.remove(field, as_of)).count();
+    let gone: SmallVec<[&[u8]; 8]> =
+        fields.skip(missing).filter(|field| hash.remove(field, as_of)).collect();
     drop(hash);
-    removed(cx, found, args.at(1), "hdel", count);
-    count
+    removed(cx, found, args.at(1), "hdel", &gone);
+    gone.len()
 }
 
 /// HDEL of a hash that may have fields which have expired: those stay until they are swept.
@@ -99,7 +101,7 @@ fn delete_some(
     }
     cx.reply.integer(gone.len() as i64);
     if !gone.is_empty() {
-        removed(cx, found, args.at(1), "hdel", gone.len());
+        removed(cx, found, args.at(1), "hdel", &gone);
         super::tell(cx, &[b"HDEL", args.at(1)], &gone);
     }
     Ok(())
@@ -123,7 +125,7 @@ fn hgetdel(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         }
     }
     if !gone.is_empty() {
-        removed(cx, found, args.at(1), "hdel", gone.len());
+        removed(cx, found, args.at(1), "hdel", &gone);
         super::tell(cx, &[b"HDEL", args.at(1)], &gone);
     }
     Ok(())

@@ -1,12 +1,12 @@
 //! HEXPIRE and its relatives: when fields of a hash expire.
 
 use super::delete::removed;
-use super::field_args::{Fields, fields_word, moment};
+use super::field_args::{Fields, fields_word, moment, options_first};
 use super::{HASH, WRITE_FAST, tell};
 use crate::command::{Command, KeyUse, Touches};
 use crate::commands::generic::expire::Conditions;
 use crate::commands::string::expiry_options::TimeForm;
-use crate::{Args, Cx, Db, Done, EventClass, Handler};
+use crate::{Args, Cx, Db, Done, Handler};
 use tessera_collections::Hash;
 use tessera_slot::Millis;
 
@@ -97,11 +97,11 @@ fn set_expiry(
         0 => {}
         count if is_past => {
             cx.stats.bump(|stats| &stats.expired_fields, count as u64);
-            removed(cx, found, key, "hexpired", count);
+            removed(cx, found, key, "hexpired", &changed);
             tell(cx, &[b"HDEL", key], &changed);
         }
         count => {
-            cx.notify(EventClass::Hash, "hexpire", key);
+            cx.notify_fields("hexpire", key, changed.iter().copied());
             cx.changed(count as u64);
             // Replicas get the moment, not the distance to it, and no condition.
             tell_expiry(cx, key, at, &changed);
@@ -118,17 +118,17 @@ pub(super) fn tell_expiry(cx: &mut Cx<'_>, key: &[u8], at: Millis, fields: &[&[u
 }
 
 fn hexpire(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    set_expiry(db, cx, args, TimeForm::Ex, "hexpire")
+    options_first(args, 3, 1, |args| set_expiry(db, cx, args, TimeForm::Ex, "hexpire"))
 }
 
 fn hpexpire(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    set_expiry(db, cx, args, TimeForm::Px, "hpexpire")
+    options_first(args, 3, 1, |args| set_expiry(db, cx, args, TimeForm::Px, "hpexpire"))
 }
 
 fn hexpireat(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    set_expiry(db, cx, args, TimeForm::ExAt, "hexpireat")
+    options_first(args, 3, 1, |args| set_expiry(db, cx, args, TimeForm::ExAt, "hexpireat"))
 }
 
 fn hpexpireat(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    set_expiry(db, cx, args, TimeForm::PxAt, "hpexpireat")
+    options_first(args, 3, 1, |args| set_expiry(db, cx, args, TimeForm::PxAt, "hpexpireat"))
 }

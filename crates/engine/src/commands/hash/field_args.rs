@@ -1,8 +1,9 @@
 //! `FIELDS numfields field ...`, as the commands about single fields' expiry have it.
 
+use crate::args::OwnedArgs;
 use crate::arguments::integer;
 use crate::commands::string::expiry_options::TimeForm;
-use crate::{Args, Fail};
+use crate::{Args, Done, Fail};
 use tessera_slot::Millis;
 
 /// The fields that a command names, or pairs of fields and values.
@@ -61,6 +62,28 @@ fn mismatch() -> Fail {
 /// The position of the word FIELDS, from argument `from` on. Options stand before it.
 pub(super) fn fields_word(args: Args<'_>, from: usize) -> Result<usize, Fail> {
     (from..args.len().saturating_sub(1)).find(|&at| args.is(at, "fields")).ok_or_else(mismatch)
+}
+
+/// Runs a command with all its options before the word FIELDS. Redis 8 also takes them behind the
+/// fields, and propagates them there. Options begin at `from`; a field has `step` arguments.
+pub(super) fn options_first(
+    args: Args<'_>,
+    from: usize,
+    step: usize,
+    run: impl FnOnce(Args<'_>) -> Done,
+) -> Done {
+    let word = fields_word(args, from)?;
+    let count = integer(args.at(word + 1)).ok().and_then(|count| usize::try_from(count).ok());
+    let end = count.and_then(|count| count.checked_mul(step)?.checked_add(word + 2));
+    let Some(end) = end.filter(|&end| end < args.len()) else { return run(args) };
+    let mut moved = OwnedArgs::new(args.head(word));
+    moved.append(args.tail(end));
+    moved.append(args.head(end).tail(word));
+    // A word that is no option was most likely meant as one more field.
+    run(moved.args()).map_err(|fail| match fail {
+        Fail::WrongType | Fail::InvalidExpire(_) | Fail::NotInteger => fail,
+        _ => mismatch(),
+    })
 }
 
 /// The moment that `arg` means. Zero and what has passed are allowed, and expire a field at once.

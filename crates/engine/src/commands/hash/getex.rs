@@ -2,12 +2,12 @@
 
 use super::delete::removed;
 use super::expire::tell_expiry;
-use super::field_args::{Fields, fields_word, moment};
+use super::field_args::{Fields, fields_word, moment, options_first};
 use super::ttl::persisted;
 use super::{HASH, WRITE_FAST, bulk_or_null, tell};
 use crate::command::{Command, KeyUse, Touches};
 use crate::commands::string::expiry_options::ExpiryOption;
-use crate::{Args, Cx, Db, Done, EventClass, Fail};
+use crate::{Args, Cx, Db, Done, Fail};
 use tessera_collections::Hash;
 use tessera_slot::Millis;
 
@@ -45,6 +45,10 @@ fn change(db: &Db<'_, '_>, option: ExpiryOption<'_>) -> Result<Change, Fail> {
 }
 
 fn hgetex(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    options_first(args, 2, 1, |args| get_and_change(db, cx, args))
+}
+
+fn get_and_change(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let word = fields_word(args, 2)?;
     let (mut option, mut at) = (ExpiryOption::Unsaid, 2);
     while at < word {
@@ -91,11 +95,11 @@ fn hgetex(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         Change::Persist => persisted(cx, key, &changed),
         Change::Delete => {
             cx.stats.bump(|stats| &stats.expired_fields, changed.len() as u64);
-            removed(cx, found, key, "hexpired", changed.len());
+            removed(cx, found, key, "hexpired", &changed);
             tell(cx, &[b"HDEL", key], &changed);
         }
         Change::Set(at) => {
-            cx.notify(EventClass::Hash, "hexpire", key);
+            cx.notify_fields("hexpire", key, changed.iter().copied());
             cx.changed(changed.len() as u64);
             tell_expiry(cx, key, at, &changed);
         }

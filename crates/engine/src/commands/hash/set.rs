@@ -2,7 +2,7 @@
 
 use super::{GROW_FAST, HASH, limits};
 use crate::command::{Command, KeyUse};
-use crate::{Args, Cx, Db, Done, EventClass, Fail};
+use crate::{Args, Cx, Db, Done, Fail};
 use tessera_collections::{Collection, Expiry, Hash};
 
 pub(super) const HSET: Command =
@@ -52,7 +52,7 @@ fn set_all(
     if is_new {
         cx.notify_new(bytes);
     }
-    cx.notify(EventClass::Hash, "hset", bytes);
+    cx.notify_fields("hset", bytes, args.from(2).step_by(2));
     cx.changed(fields as u64);
     Ok(made)
 }
@@ -84,7 +84,7 @@ fn hsetnx(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     if is_new {
         cx.notify_new(bytes);
     }
-    cx.notify(EventClass::Hash, "hset", bytes);
+    cx.notify_fields("hset", bytes, [field]);
     cx.changed(1);
     cx.reply.integer(1);
     Ok(())

@@ -1,11 +1,11 @@
 //! HSETEX: fields that are set together with when they expire.
 
 use super::delete::removed;
-use super::field_args::{Fields, fields_word, moment};
+use super::field_args::{Fields, fields_word, moment, options_first};
 use super::{GROW_FAST, HASH, limits, tell, words};
 use crate::command::{Command, KeyUse, Touches};
 use crate::commands::string::expiry_options::ExpiryOption;
-use crate::{Args, Cx, Db, Done, EventClass, Fail};
+use crate::{Args, Cx, Db, Done, Fail};
 use tessera_collections::{Collection, Expiry, Hash};
 use tessera_slot::Millis;
 
@@ -23,6 +23,10 @@ pub(super) const HSETEX: Command = Command::new("hsetex", -6, hsetex)
          FIELDS numfields <field value>...",
     )
     .touches(Touches::Value);
+
+/// Redis 8 refuses a field's expiry from this moment on (Unix ms, in the year 4199). Its replicas
+/// get the value by a command of its own, so that they lose only the time.
+const BEYOND_REDIS: u64 = 1 << 46;
 
 /// The condition: fields or key must be there, or must not.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -88,6 +92,10 @@ impl<'a> Options<'a> {
 }
 
 fn hsetex(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    options_first(args, 2, 2, |args| set_if(db, cx, args))
+}
+
+fn set_if(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let word = fields_word(args, 2)?;
     let options = Options::parse(args, word)?;
     let fields = Fields::pairs_at(args, word + 1)?;
@@ -133,15 +141,22 @@ fn set(
     if is_new {
         cx.notify_new(key);
     }
-    cx.notify(EventClass::Hash, "hset", key);
+    cx.notify_fields("hset", key, fields.iter());
     if matches!(expiry, Expiry::At(_)) {
-        cx.notify(EventClass::Hash, "hexpire", key);
+        cx.notify_fields("hexpire", key, fields.iter());
     }
     cx.changed(fields.len() as u64);
     cx.reply.integer(1);
     // Replicas get the moment, not the distance to it, and no condition.
     let count = fields.len().to_string();
     let texts: Vec<&[u8]> = fields.texts().collect();
+    if let Expiry::At(at @ BEYOND_REDIS..) = expiry {
+        let (at, names) = (at.to_string(), fields.iter().collect::<Vec<_>>());
+        let expire = [b"HPEXPIREAT", key, at.as_bytes(), b"FIELDS", count.as_bytes()];
+        let commands = [[&[b"HSET", key][..], &texts].concat(), [&expire[..], &names].concat()];
+        cx.propagate_many(|| commands.iter().map(|command| words(command)).collect());
+        return Ok(());
+    }
     let mut head = match expiry {
         Expiry::Never => words(&[b"HSET", key]),
         Expiry::Keep => words(&[b"HSETEX", key, b"KEEPTTL"]),
@@ -167,7 +182,7 @@ fn delete(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, fields: Fields<'
             }
         }
         if !gone.is_empty() {
-            removed(cx, found, key, "hexpired", gone.len());
+            removed(cx, found, key, "hexpired", &gone);
             tell(cx, &[b"HDEL", key], &gone);
         }
     }

@@ -3,7 +3,7 @@
 use super::field_args::Fields;
 use super::{HASH, READ_FAST, WRITE_FAST, tell};
 use crate::command::{Command, KeyUse, Touches};
-use crate::{Args, Cx, Db, Done, EventClass, Fail, Handler};
+use crate::{Args, Cx, Db, Done, Fail, Handler};
 use tessera_collections::{Changed, Hash};
 
 const SYNTAX: &str = "key FIELDS numfields field [field ...]";
@@ -127,7 +127,7 @@ fn hpersist(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 
 /// Tells of fields that live for ever now.
 pub(super) fn persisted(cx: &mut Cx<'_>, key: &[u8], fields: &[&[u8]]) {
-    cx.notify(EventClass::Hash, "hpersist", key);
+    cx.notify_fields("hpersist", key, fields.iter().copied());
     cx.changed(fields.len() as u64);
     tell(cx, &[b"HPERSIST", key, b"FIELDS", fields.len().to_string().as_bytes()], fields);
 }

@@ -86,7 +86,7 @@ pub(super) const COMMANDLOG: Command = Command::new("commandlog", -2, container)
             },
             "O(N) where N is the number of entries returned",
             "Lists the newest entries of a log.",
-            "count <slow|large-request|large-reply>",
+            "count <SLOW|LARGE-REQUEST|LARGE-REPLY>",
         )
         .tips(ALL_NODES),
         Command::new("help", 2, commandlog_help).flags(ALWAYS).doc(
@@ -102,7 +102,7 @@ pub(super) const COMMANDLOG: Command = Command::new("commandlog", -2, container)
             |_, cx, args| count(cx, about(args.at(2))?),
             "O(1)",
             "Answers how many entries a log has.",
-            "<slow|large-request|large-reply>",
+            "<SLOW|LARGE-REQUEST|LARGE-REPLY>",
         )
         .tips(SUM),
         sub(
@@ -111,7 +111,7 @@ pub(super) const COMMANDLOG: Command = Command::new("commandlog", -2, container)
             |_, cx, args| reset(cx, about(args.at(2))?),
             "O(N) where N is the number of entries in the commandlog",
             "Forgets all entries of a log.",
-            "<slow|large-request|large-reply>",
+            "<SLOW|LARGE-REQUEST|LARGE-REPLY>",
         )
         .tips(ALL_SUCCEED),
     ]);

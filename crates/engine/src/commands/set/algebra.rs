@@ -195,11 +195,9 @@ fn store(
         }
         return Ok(());
     };
-    let is_new = !db.put(destination, result);
+    let old = db.put(destination, result);
     cx.changed(1);
-    if is_new {
-        cx.notify_new(destination.bytes);
-    }
+    cx.notify_stored(destination.bytes, old, Set::KIND);
     cx.notify(EventClass::Set, event, destination.bytes);
     Ok(())
 }

@@ -6,7 +6,7 @@ use crate::arguments::integer;
 use crate::command::{Command, KeyPlace, KeyUse, Keys};
 use crate::{Args, Cx, Db, Done, Fail};
 use std::ops::Range;
-use tessera_collections::parse_double;
+use tessera_collections::{DoubleText, SortedSet, parse_double};
 
 const SOURCES: &[(KeyPlace, KeyUse)] = &[(KeyPlace::Counted(1), KeyUse::RO_ACCESS)];
 const STORED: &[(KeyPlace, KeyUse)] =
@@ -26,7 +26,7 @@ pub(super) const ZUNION: Command = Command {
         "6.2.0",
         UNION_COST,
         "Answers the members of any of several sorted sets.",
-        "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX>] [WITHSCORES]",
+        "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX|COUNT>] [WITHSCORES]",
     )
 };
 pub(super) const ZINTER: Command = Command {
@@ -36,7 +36,7 @@ pub(super) const ZINTER: Command = Command {
         "6.2.0",
         INTER_COST,
         "Answers the members that several sorted sets have in common.",
-        "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX>] [WITHSCORES]",
+        "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX|COUNT>] [WITHSCORES]",
     )
 };
 pub(super) const ZDIFF: Command = Command {
@@ -69,7 +69,7 @@ pub(super) const ZUNIONSTORE: Command = Command {
         "2.0.0",
         UNION_COST,
         "Stores the members of any of several sorted sets under a key.",
-        "destination-key numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX>]",
+        "destination-key numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX|COUNT>]",
     )
 };
 pub(super) const ZINTERSTORE: Command = Command {
@@ -79,7 +79,7 @@ pub(super) const ZINTERSTORE: Command = Command {
         "2.0.0",
         INTER_COST,
         "Stores the members that several sorted sets have in common under a key.",
-        "destination-key numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX>]",
+        "destination-key numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX|COUNT>]",
     )
 };
 pub(super) const ZDIFFSTORE: Command = Command {
@@ -123,6 +123,8 @@ struct Options {
     /// The position of the first weight.
     weights: Option<usize>,
     aggregate: Aggregate,
+    /// AGGREGATE COUNT of Redis 8.8 stands among them, which older replicas must not get.
+    names_count: bool,
     with_scores: bool,
     limit: usize,
 }
@@ -152,8 +154,10 @@ fn options(args: Args<'_>, keys: &Range<usize>, allowed: Allowed) -> Result<Opti
                 () if args.is(at, "sum") => Aggregate::Sum,
                 () if args.is(at, "min") => Aggregate::Min,
                 () if args.is(at, "max") => Aggregate::Max,
+                () if args.is(at, "count") => Aggregate::Count,
                 () => return Err(Fail::Syntax),
             };
+            options.names_count |= options.aggregate == Aggregate::Count;
         } else if allowed.scores && args.is(at, "withscores") {
             options.with_scores = true;
         } else if allowed.limit && left >= 2 && args.is(at, "limit") {
@@ -244,8 +248,27 @@ fn keep(
     let (mut inputs, options) = prepare(db, args, keys, 1, allowed)?;
     let set = combine(operation, &mut inputs, options.aggregate).to_set(cx.config);
     drop(inputs);
+    if options.names_count {
+        cx.propagate_many(|| as_commands(args.at(1), &set));
+    }
     store(db, cx, db.key(args.at(1), 0), set, name, 1);
     Ok(())
+}
+
+/// The commands that put a sorted set into the place of whatever a key holds.
+fn as_commands(key: &[u8], set: &SortedSet) -> Vec<Vec<Vec<u8>>> {
+    /// Members of one ZADD.
+    const MEMBERS: usize = 1024;
+    let mut commands = vec![vec![b"DEL".to_vec(), key.to_vec()]];
+    let mut members = set.iter().peekable();
+    while members.peek().is_some() {
+        let mut add = vec![b"ZADD".to_vec(), key.to_vec()];
+        for (member, score) in members.by_ref().take(MEMBERS) {
+            add.extend([DoubleText::default().format(score).as_bytes().to_vec(), member.to_vec()]);
+        }
+        commands.push(add);
+    }
+    commands
 }
 
 fn zunion(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {

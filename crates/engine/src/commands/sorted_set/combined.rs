@@ -82,6 +82,8 @@ pub(super) enum Aggregate {
     Min,
     /// The highest counts.
     Max,
+    /// Each score counts as 1, and these are added.
+    Count,
 }
 
 /// A score, or 0 where there is none: of infinities with different signs, and of zero times
@@ -91,9 +93,14 @@ fn number(score: f64) -> f64 {
 }
 
 impl Aggregate {
+    /// The contribution of a member's score in one input.
+    fn weighted(self, weight: f64, score: f64) -> f64 {
+        if self == Aggregate::Count { weight } else { weight * score }
+    }
+
     fn of(self, a: f64, b: f64) -> f64 {
         match self {
-            Aggregate::Sum => number(a + b),
+            Aggregate::Sum | Aggregate::Count => number(a + b),
             Aggregate::Min => {
                 if b < a {
                     b
@@ -132,7 +139,7 @@ impl<'a> Combined<'a> {
         let mut scores: HashMap<Cow<'a, [u8]>, f64> = HashMap::with_capacity(largest);
         for Input { source, weight } in inputs {
             source.each(|member, score| {
-                let score = number(weight * score);
+                let score = number(aggregate.weighted(*weight, score));
                 match scores.entry(text(member)) {
                     Place::Vacant(place) => {
                         place.insert(score);
@@ -220,10 +227,11 @@ fn each_common<'a>(
     inputs.sort_by_key(|input| input.source.len());
     let Some((first, others)) = inputs.split_first() else { return };
     first.source.each(|member, score| {
-        let (mut probe, mut total) = (Probe::of(member), number(first.weight * score));
+        let (mut probe, mut total) =
+            (Probe::of(member), number(aggregate.weighted(first.weight, score)));
         for Input { source, weight } in others {
             let Some(score) = source.score(&mut probe) else { return true };
-            total = aggregate.of(total, weight * score);
+            total = aggregate.of(total, aggregate.weighted(*weight, score));
         }
         see(member, number(total))
     });

@@ -1,9 +1,11 @@
-//! XACK.
+//! XACK. From a primary, a file or a slot migration it may be a note about producers
+//! (`producers.rs`).
 
-use super::{STREAM, WRITE_FAST, ids};
+use super::{STREAM, WRITE_FAST, ids, producers};
 use crate::command::{Command, KeyUse};
 use crate::{Args, Cx, Db, Done};
 use tessera_collections::Stream;
+use tessera_rdb::value::parse_idempotence_note;
 
 pub(super) const XACK: Command =
     Command::new("xack", -4, xack).flags(WRITE_FAST).keys(1, 1, 1).uses(&[KeyUse::RW_UPDATE]).doc(
@@ -16,7 +18,12 @@ pub(super) const XACK: Command =
 
 fn xack(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let (key, name) = (db.key(args.at(1), 0), args.at(2));
-    let found = db.find_as::<Stream>(key)?;
+    let mut found = db.read_as::<Stream>(key)?;
+    if (cx.session.is_primary || cx.session.import.is_some())
+        && let (Some(found), Some(change)) = (&mut found, parse_idempotence_note(name))
+    {
+        producers::merge_alone(&mut found.edit(), cx, key, &change);
+    }
     let Some(mut found) = found.filter(|found| found.get().groups.contains_key(name)) else {
         cx.reply.integer(0);
         return Ok(());

@@ -1,9 +1,12 @@
 //! XADD.
 
 use super::ids::NewId;
+use super::producers::{self, Message, Sender};
+use super::propagated::{Propagated, text};
 use super::trim::{Kept, Trim, TrimOptions};
 use super::{STREAM, VARIES, WRITE_FAST, notify, reply_id};
 use crate::command::{Command, Flags, KeyUse};
+use crate::db::Key;
 use crate::{Args, Cx, Db, Done, Fail, FoundAs};
 use tessera_collections::{Stream, StreamId, StreamLimits};
 
@@ -17,7 +20,8 @@ pub(super) const XADD: Command = Command::new("xadd", -5, xadd)
         "5.0.0",
         "O(1) for the entry, O(N) with N the number of entries removed by trimming",
         "Adds an entry to a stream; makes the stream if there is none.",
-        "key [NOMKSTREAM] [<MAXLEN|MINID> [=|~] threshold [LIMIT count]] <*|id> <field value>...",
+        "key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [IDMPAUTO producer-id|IDMP <producer-id idempotent-id>] \
+         [<MAXLEN|MINID> [=|~] threshold [LIMIT count]] <*|id> <field value>...",
     );
 
 /// How large nodes may become.
@@ -29,18 +33,23 @@ fn limits(cx: &Cx<'_>) -> StreamLimits {
     }
 }
 
-struct Options {
+struct Options<'a> {
     no_make: bool,
     trim: Option<Trim>,
+    sender: Option<Sender<'a>>,
+    /// It has options of Redis 8, which older replicas must not get.
+    is_new_form: bool,
     id: NewId,
     /// The position of the id; fields and values are behind it.
     id_at: usize,
 }
 
-fn options(args: Args<'_>, cx: &Cx<'_>) -> Result<Options, Fail> {
-    let (mut no_make, mut trim, mut at) = (false, TrimOptions::default(), 2);
+fn options<'a>(args: Args<'a>, cx: &Cx<'_>) -> Result<Options<'a>, Fail> {
+    let (mut no_make, mut trim, mut sender, mut at) = (false, TrimOptions::default(), None, 2);
     while at < args.len() && args.at(at) != b"*" {
         if let Some(next) = trim.take(args, at)? {
+            at = next;
+        } else if let Some(next) = Sender::take(&mut sender, args, at)? {
             at = next;
         } else if args.is(at, "nomkstream") {
             no_make = true;
@@ -50,6 +59,11 @@ fn options(args: Args<'_>, cx: &Cx<'_>) -> Result<Options, Fail> {
         }
     }
     let id = args.get(at).map_or(Ok(NewId::Auto), NewId::parse)?;
+    if sender.is_some() && id != NewId::Auto && !cx.session.is_primary {
+        let text = "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs";
+        return Err(Fail::text(text));
+    }
+    let is_new_form = sender.is_some() || trim.names_references();
     let trim = trim.finish(cx)?;
     let rest = args.len().saturating_sub(at + 1);
     if rest < 2 || rest % 2 == 1 {
@@ -58,7 +72,7 @@ fn options(args: Args<'_>, cx: &Cx<'_>) -> Result<Options, Fail> {
     if id == NewId::Given(StreamId::MIN) {
         return Err(Fail::text("ERR The ID specified in XADD must be greater than 0-0"));
     }
-    Ok(Options { no_make, trim, id, id_at: at })
+    Ok(Options { no_make, trim, sender, is_new_form, id, id_at: at })
 }
 
 fn xadd(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
@@ -77,6 +91,13 @@ fn xadd(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         cx.reply.null();
         return Ok(());
     };
+    let message = options.sender.map(|sender| sender.message(pairs(args, &options)));
+    if let Some(id) = message.as_ref().and_then(|it| duplicate(it, &found.get(), cx, options.id)) {
+        let change = producers::one_duplicate(&found.get(), cx);
+        producers::merge_alone(&mut found.edit(), cx, key, &change);
+        reply_id(cx.reply, id);
+        return Ok(());
+    }
     let id = match append(&mut found, cx, args, &options) {
         Ok(id) => id,
         Err(fail) => {
@@ -94,16 +115,44 @@ fn xadd(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         cx.ready(key);
     }
     notify(cx, "xadd", key);
+    finish(&mut found, cx, (key, args), &options, (id, message));
+    Ok(())
+}
+
+/// The entry that a producer's message has become before, if it is a duplicate.
+fn duplicate(message: &Message<'_>, stream: &Stream, cx: &Cx<'_>, id: NewId) -> Option<StreamId> {
+    let last = stream.entries.last_id();
+    match id {
+        // A Redis primary has judged by its own clock: it names a new id only for a new entry.
+        NewId::Given(id) => (id <= last).then_some(id),
+        _ if cx.session.is_primary && last != StreamId::MIN => Some(last),
+        _ => message.entry(stream, cx),
+    }
+}
+
+/// Remembers the message that has become the entry `id`, trims the stream, and tells replicas.
+fn finish(
+    found: &mut FoundAs<'_, '_, Stream>,
+    cx: &mut Cx<'_>,
+    (key, args): (Key<'_>, Args<'_>),
+    options: &Options<'_>,
+    (id, message): (StreamId, Option<Message<'_>>),
+) {
+    let mut propagated =
+        if options.is_new_form { Propagated::new(cx) } else { Propagated::unwanted() };
+    let texts = args.from(options.id_at + 1).map(<[u8]>::to_vec);
+    propagated.command(b"XADD", key, || std::iter::once(text(id)).chain(texts));
+    if let Some(message) = message {
+        let change = message.added(&found.get(), cx, id);
+        producers::merge(&mut found.edit(), cx, key, &change, &mut propagated);
+    }
     let trim = options.trim.as_ref();
-    let removes = |trim: &Trim| trim.would_remove(&found.get().entries);
-    if trim
-        .filter(|trim| removes(trim))
-        .is_some_and(|trim| trim.apply(&mut found.edit().entries) > 0)
-    {
+    if trim.is_some_and(|trim| trim.apply(found, cx, key, &mut propagated) > 0) {
         notify(cx, "xtrim", key);
     }
-    let is_exact = !trim.is_some_and(Trim::is_inexact);
-    if !is_exact || !matches!(options.id, NewId::Given(_)) {
+    if options.is_new_form {
+        propagated.propagate(cx);
+    } else if trim.is_some_and(Trim::is_inexact) || !matches!(options.id, NewId::Given(_)) {
         // Replicas get the id that was chosen, and keep exactly what was kept.
         cx.propagate_instead(|| {
             let kept = Kept::of(&found.get().entries);
@@ -115,14 +164,23 @@ fn xadd(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
             args.from(0).enumerate().filter_map(propagated).collect()
         });
     }
-    Ok(())
+}
+
+/// The fields and values.
+fn pairs<'a>(
+    args: Args<'a>,
+    options: &Options<'_>,
+) -> impl ExactSizeIterator<Item = (&'a [u8], &'a [u8])> + Clone + use<'a> {
+    let first = options.id_at + 1;
+    (0..(args.len() - first) / 2)
+        .map(move |pair| (args.at(first + pair * 2), args.at(first + pair * 2 + 1)))
 }
 
 fn append(
     found: &mut FoundAs<'_, '_, Stream>,
     cx: &Cx<'_>,
     args: Args<'_>,
-    options: &Options,
+    options: &Options<'_>,
 ) -> Result<StreamId, Fail> {
     let last = found.get().entries.last_id();
     if last == StreamId::MAX {
@@ -131,10 +189,7 @@ fn append(
         ));
     }
     let id = options.id.choose(last, cx.now.0)?;
-    let first = options.id_at + 1;
-    let pairs = (0..(args.len() - first) / 2)
-        .map(|pair| (args.at(first + pair * 2), args.at(first + pair * 2 + 1)));
-    match found.edit().entries.append(id, pairs, limits(cx)) {
+    match found.edit().entries.append(id, pairs(args, options), limits(cx)) {
         Ok(()) => Ok(id),
         Err(_) => Err(Fail::text("ERR Elements are too large to be stored")),
     }

@@ -2,7 +2,8 @@
 
 use super::propagated::Propagated;
 use super::{
-    STREAM, VARIES, WRITE_FAST, ids, no_group, notify, now, put_before, reply_entry, reply_id,
+    STREAM, VARIES, WRITE_FAST, ids, no_group, notify, now, owner, put_before, reply_entry,
+    reply_id,
 };
 use crate::arguments::integer;
 use crate::command::{Command, KeyUse};
@@ -91,7 +92,10 @@ impl Claim<'_> {
         let delivered = match present {
             Some(present) => {
                 let idle = now(cx).saturating_sub(present.time);
-                if terms.min_idle > 0 && idle < terms.min_idle {
+                if terms.min_idle > 0
+                    && idle < terms.min_idle
+                    && owner(self.group, present).is_some()
+                {
                     return Fate::Kept;
                 }
                 present.count
@@ -195,7 +199,7 @@ fn with_claim(
     let missing = || no_group(key.bytes, name);
     let mut found = db.find_as::<Stream>(key)?.ok_or_else(missing)?;
     let mut stream = found.edit();
-    let StreamBody { entries, groups } = &mut **stream;
+    let StreamBody { entries, groups, .. } = &mut **stream;
     let group = groups.get_mut(name).ok_or_else(missing)?;
     let (consumer, is_new) = group.find_or_make(args.at(3), now(cx));
     group.consumer_mut(consumer).seen = now(cx);

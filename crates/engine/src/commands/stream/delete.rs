@@ -1,5 +1,6 @@
 //! XDEL, XTRIM and XSETID.
 
+use super::propagated::Propagated;
 use super::trim::{Kept, TrimOptions};
 use super::{STREAM, VARIES, WRITE, WRITE_FAST, ids, notify};
 use crate::arguments::integer;
@@ -25,7 +26,7 @@ pub(super) const XTRIM: Command = Command::new("xtrim", -4, xtrim)
         "5.0.0",
         "O(N) with N the number of entries removed",
         "Removes entries from the front of a stream; answers how many there were.",
-        "key <MAXLEN|MINID> [=|~] threshold [LIMIT count]",
+        "key <MAXLEN|MINID> [=|~] threshold [LIMIT count] [KEEPREF|DELREF|ACKED]",
     );
 pub(super) const XSETID: Command = Command::new("xsetid", -3, xsetid)
     .flags(WRITE_FAST.or(Flags::DENYOOM))
@@ -61,6 +62,7 @@ fn xtrim(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     while at < args.len() {
         at = options.take(args, at)?.ok_or(Fail::Syntax)?;
     }
+    let is_new_form = options.names_references();
     let trim = options
         .finish(cx)?
         .ok_or(Fail::text("ERR syntax error, XTRIM must be called with a trimming strategy"))?;
@@ -69,15 +71,14 @@ fn xtrim(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         cx.reply.integer(0);
         return Ok(());
     };
-    let gone = if trim.would_remove(&found.get().entries) {
-        trim.apply(&mut found.edit().entries)
-    } else {
-        0
-    };
+    let mut propagated = if is_new_form { Propagated::new(cx) } else { Propagated::unwanted() };
+    let gone = trim.apply(&mut found, cx, key, &mut propagated);
     if gone > 0 {
         cx.changed(gone);
         notify(cx, "xtrim", key);
-        if trim.is_inexact() {
+        if is_new_form {
+            propagated.propagate(cx);
+        } else if trim.is_inexact() {
             cx.propagate_instead(|| {
                 let kept = Kept::of(&found.get().entries);
                 let propagated = |(at, arg)| trim.exactly(at, arg, &kept);

@@ -2,11 +2,17 @@
 
 use super::propagated::Propagated;
 use super::read::{Question, key_positions, reply_stream, reply_streams};
-use super::{STREAM, WRITE, ids, notify, now, put_before, reply_entry, reply_id};
+use super::{
+    STREAM, WRITE, ids, notify, now, owner, put_before, reply_entry, reply_entry_parts, reply_id,
+};
 use crate::command::{Command, Flags, KeyPlace, KeyUse, Keys};
 use crate::db::Key;
 use crate::{Args, Blocked, Cx, Db, Done, Fail, Served};
-use tessera_collections::{ConsumerId, Entries, Group, Pending, Stream, StreamBody, StreamId};
+use tessera_collections::{
+    ConsumerId, Entries, Group, MAX_STREAM_COUNT, Pending, Stream, StreamBody, StreamEntry,
+    StreamId,
+};
+use tessera_resp::Reply;
 
 pub(super) const XREADGROUP: Command = Command {
     keys: Keys::Search {
@@ -23,7 +29,7 @@ pub(super) const XREADGROUP: Command = Command {
     "O(N) with N the number of entries answered",
     "Gives a consumer of a group entries that nobody in the group has had yet, or again those that it has not acknowledged; \
      waits for an entry if there is none.",
-    "GROUP <group consumer> [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key... id...",
+    "GROUP <group consumer> [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key... id...",
 );
 
 /// The entries that a consumer wants of a stream.
@@ -62,6 +68,7 @@ struct Reader {
     consumer: Box<[u8]>,
     count: usize,
     noack: bool,
+    min_idle: Option<i64>,
 }
 
 fn xreadgroup(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
@@ -73,6 +80,7 @@ fn xreadgroup(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         consumer: consumer.into(),
         count: question.count,
         noack: question.noack,
+        min_idle: question.min_idle,
     };
     // Everything is looked at before anything is changed.
     let mut wishes = Vec::new();
@@ -118,6 +126,11 @@ impl Blocked for Reader {
             let stream = found.get();
             let group = stream.groups.get(&self.group).ok_or_else(|| self.missing(key))?;
             any_news |= has_news(&stream.entries, group);
+            // A group without the order has replaced the one that was read.
+            let mut idle = self.idle(&stream.entries, group, now(cx));
+            any_news |= self.min_idle.is_some()
+                && (!group.is_ordered_by_time() || idle.next().is_some())
+                && cx.engine.may_write_unasked(key.hash.slot(), cx.now);
         }
         match any_news {
             true => self.read_all(db, cx, keys.iter().map(|&key| (key, Wish::New))),
@@ -127,6 +140,10 @@ impl Blocked for Reader {
 
     fn wants_deletion(&self) -> bool {
         true
+    }
+
+    fn waits_for_time(&self) -> bool {
+        self.min_idle.is_some()
     }
 }
 
@@ -176,7 +193,7 @@ impl Reader {
     ) -> Result<bool, Fail> {
         let mut found = db.find_as::<Stream>(key)?.ok_or_else(|| self.missing(key))?;
         let mut stream = found.edit();
-        let StreamBody { entries, groups } = &mut **stream;
+        let StreamBody { entries, groups, .. } = &mut **stream;
         let group = groups.get_mut(&self.group).ok_or_else(|| self.missing(key))?;
         let (consumer, is_new) = group.find_or_make(&self.consumer, now(cx));
         group.consumer_mut(consumer).seen = now(cx);
@@ -185,8 +202,12 @@ impl Reader {
             notify(cx, "xgroup-createconsumer", key);
         }
         let before = propagated.len();
+        if self.min_idle.is_some() {
+            group.order_by_time();
+        }
+        let has_idle = self.idle(entries, group, now(cx)).next().is_some();
         let served = match wish {
-            Wish::New if has_news(entries, group) => {
+            Wish::New if has_idle || has_news(entries, group) => {
                 reply_stream(cx.reply, key.bytes);
                 if is_new && self.noack {
                     propagated.made(key, &self.group, &self.consumer);
@@ -208,7 +229,29 @@ impl Reader {
         Ok(served)
     }
 
-    /// Gives a consumer entries that nobody has had yet.
+    /// The pending entries that CLAIM takes, the oldest first.
+    fn idle(
+        &self,
+        entries: &Entries,
+        group: &Group,
+        now: i64,
+    ) -> impl Iterator<Item = (StreamId, Pending)> {
+        let idle = self.min_idle.into_iter().flat_map(move |idle| group.idle_since(now - idle));
+        idle.filter(|&(id, _)| entries.contains(id))
+    }
+
+    /// Answers an entry; with CLAIM also how long it was idle and how often it was delivered.
+    fn reply(&self, reply: &mut Reply, entry: &StreamEntry<'_>, idle: i64, deliveries: u64) {
+        if self.min_idle.is_none() {
+            return reply_entry(reply, entry);
+        }
+        reply.array(4);
+        reply_entry_parts(reply, entry);
+        reply.integer(idle);
+        reply.integer(deliveries as i64);
+    }
+
+    /// Gives a consumer the entries that CLAIM takes, then those that nobody has had yet.
     fn deliver(
         &self,
         cx: &mut Cx<'_>,
@@ -218,12 +261,24 @@ impl Reader {
         consumer: ConsumerId,
         propagated: &mut Propagated,
     ) {
-        let (start, mut len, now) = (cx.reply.buf.len(), 0, now(cx));
-        let mut moved = false;
-        let first = group.last_id.next().unwrap_or(StreamId::MAX);
-        for entry in entries.range(first, StreamId::MAX).take(self.count) {
+        let (start, now) = (cx.reply.buf.len(), now(cx));
+        let claimed: Vec<_> = self.idle(entries, group, now).take(self.count).collect();
+        let (mut len, mut moved) = (claimed.len(), false);
+        for (id, before) in claimed {
+            let entry = entries.range(id, id).next().expect("it was seen");
+            let idle = now - owner(group, before).map_or(0, |_| before.time);
+            self.reply(cx.reply, &entry, idle, before.count);
+            let count = (before.count + 1).min(MAX_STREAM_COUNT);
+            let pending = Pending { consumer, time: now, count };
+            group.assign(id, pending);
+            group.consumer_mut(consumer).active = Some(now);
+            propagated.claimed(key, (&self.group, group), id, pending);
+        }
+        let new = group.last_id.next().into_iter();
+        let new = new.flat_map(|first| entries.range(first, StreamId::MAX));
+        for entry in new.take(self.count - len) {
             moved |= group.advance(entries, entry.id);
-            reply_entry(cx.reply, &entry);
+            self.reply(cx.reply, &entry, 0, 0);
             len += 1;
             if !self.noack {
                 let pending = Pending { consumer, time: now, count: 1 };

@@ -1,28 +1,33 @@
 //! XINFO STREAM FULL.
 
 use super::info::{reply_common, reply_number, reply_progress};
-use super::{reply_entries, reply_id};
-use tessera_collections::{Consumer, Group, StreamBody, StreamId};
+use super::{owner, reply_entries, reply_id, shown_consumer_count, shown_consumers};
+use tessera_collections::{Consumer, Group, RELEASED, StreamBody, StreamId};
 use tessera_resp::Reply;
+use tessera_slot::Millis;
 
 /// Answers a stream with its entries and groups, of each list at most `count`.
-pub(super) fn reply_full(reply: &mut Reply, stream: &StreamBody, count: usize) {
-    reply.map(9);
-    reply_common(reply, &stream.entries);
+pub(super) fn reply_full(reply: &mut Reply, stream: &StreamBody, count: usize, now: Millis) {
+    reply_common(reply, stream, 2, now);
     reply.bulk(b"entries");
     reply_entries(reply, stream.entries.range(StreamId::MIN, StreamId::MAX), count);
     reply.bulk(b"groups");
     reply.array(stream.groups.len());
     for (name, group) in &stream.groups {
-        reply.map(7);
+        // Only a group that has seen XNACK has this part, for the sake of older clients.
+        let released = group.find(RELEASED).map(|holder| group.consumer(holder).pending());
+        reply.map(7 + usize::from(released.is_some()));
         reply.bulk(b"name");
         reply.bulk(name);
         reply_progress(reply, &stream.entries, group);
         reply_number(reply, "pel-count", group.pending() as u64);
+        if let Some(released) = released {
+            reply_number(reply, "nacked-count", released as u64);
+        }
         reply_pending(reply, group, count);
         reply.bulk(b"consumers");
-        reply.array(group.consumers());
-        group.iter().for_each(|consumer| reply_consumer(reply, group, consumer, count));
+        reply.array(shown_consumer_count(group));
+        shown_consumers(group).for_each(|consumer| reply_consumer(reply, group, consumer, count));
     }
 }
 
@@ -33,8 +38,9 @@ fn reply_pending(reply: &mut Reply, group: &Group, count: usize) {
     for (id, pending) in group.pending_from(StreamId::MIN).take(len) {
         reply.array(4);
         reply_id(reply, id);
-        reply.bulk(group.consumer(pending.consumer).name());
-        reply.integer(pending.time);
+        let owner = owner(group, pending);
+        reply.bulk(owner.unwrap_or_default());
+        reply.integer(owner.map_or(0, |_| pending.time));
         reply.integer(pending.count as i64);
     }
 }

@@ -1,6 +1,7 @@
 //! Ids as clients write them.
 
 use crate::{Args, Fail};
+use std::ops::Range;
 use tessera_collections::StreamId;
 
 fn invalid() -> Fail {
@@ -75,7 +76,12 @@ pub(super) fn end(text: &[u8]) -> Result<StreamId, Fail> {
 
 /// The ids from an argument on.
 pub(super) fn all(args: Args<'_>, from: usize) -> Result<Vec<StreamId>, Fail> {
-    args.from(from).map(|text| id(text, 0)).collect()
+    within(args, from..args.len())
+}
+
+/// The ids at these positions.
+pub(super) fn within(args: Args<'_>, places: Range<usize>) -> Result<Vec<StreamId>, Fail> {
+    args.range(places.start, places.end).map(|text| id(text, 0)).collect()
 }
 
 /// The id that a new entry is to have.

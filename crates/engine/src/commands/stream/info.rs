@@ -1,12 +1,16 @@
 //! XINFO: what a stream, its groups and their consumers are like.
 
-use super::{READ, STREAM, VARIES, full, limit, no_group_of, now, reply_entry, reply_id, unfit};
+use super::{
+    READ, STREAM, VARIES, full, limit, no_group_of, now, reply_entry, reply_id,
+    shown_consumer_count, shown_consumers, unfit,
+};
 use crate::arguments::integer;
 use crate::command::{Command, Flags};
 use crate::container::{container, help};
 use crate::{Args, Cx, Db, Done, Fail, FoundAs};
 use tessera_collections::{Entries, Group, Stream, StreamBody, StreamId};
 use tessera_resp::Reply;
+use tessera_slot::Millis;
 
 pub(super) const XINFO: Command = Command::new("xinfo", -2, container)
     .doc(STREAM, "5.0.0", "Depends on subcommand.", "What streams are like.", "")
@@ -100,8 +104,8 @@ fn consumers(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let stream = found.get();
     let group = stream.groups.get(args.at(3)).ok_or_else(|| no_group_of(args.at(2), args.at(3)))?;
     let reply = &mut *cx.reply;
-    reply.array(group.consumers());
-    for consumer in group.iter() {
+    reply.array(shown_consumer_count(group));
+    for consumer in shown_consumers(group) {
         reply.map(4);
         reply.bulk(b"name");
         reply.bulk(consumer.name());
@@ -122,7 +126,7 @@ fn groups(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         reply.map(6);
         reply.bulk(b"name");
         reply.bulk(name);
-        reply_number(reply, "consumers", group.consumers() as u64);
+        reply_number(reply, "consumers", shown_consumer_count(group) as u64);
         reply_number(reply, "pending", group.pending() as u64);
         reply_progress(reply, &stream.entries, group);
     }
@@ -145,14 +149,17 @@ fn stream(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     };
     let stream = found.get();
     match count {
-        None => reply_short(cx.reply, &stream),
-        Some(count) => full::reply_full(cx.reply, &stream, count),
+        None => reply_short(cx.reply, &stream, cx.now),
+        Some(count) => full::reply_full(cx.reply, &stream, count, cx.now),
     }
     Ok(())
 }
 
-/// The beginning of both forms: seven parts of an answer.
-pub(super) fn reply_common(reply: &mut Reply, entries: &Entries) {
+/// The beginning of both forms, behind which `more` parts follow. Only a stream with idempotent
+/// producers tells of these: older clients refuse parts that they do not know.
+pub(super) fn reply_common(reply: &mut Reply, stream: &StreamBody, more: usize, now: Millis) {
+    let entries = &stream.entries;
+    reply.map(7 + more + stream.idempotence.as_ref().map_or(0, |_| 6));
     let nodes = entries.nodes() as u64;
     reply_number(reply, "length", entries.len());
     // There is no radix tree here; these are the nodes with entries, and one above them.
@@ -162,12 +169,20 @@ pub(super) fn reply_common(reply: &mut Reply, entries: &Entries) {
     reply_named_id(reply, "max-deleted-entry-id", entries.max_deleted_id());
     reply_number(reply, "entries-added", entries.added());
     reply_named_id(reply, "recorded-first-entry-id", entries.first_id());
+    if let Some(known) = &stream.idempotence {
+        let (producers, records) = known.tracked(now.0);
+        reply_number(reply, "idmp-duration", known.retention().seconds);
+        reply_number(reply, "idmp-maxsize", known.retention().records);
+        reply_number(reply, "pids-tracked", producers);
+        reply_number(reply, "iids-tracked", records);
+        reply_number(reply, "iids-added", known.added);
+        reply_number(reply, "iids-duplicates", known.duplicates);
+    }
 }
 
-fn reply_short(reply: &mut Reply, stream: &StreamBody) {
+fn reply_short(reply: &mut Reply, stream: &StreamBody, now: Millis) {
     let entries = &stream.entries;
-    reply.map(10);
-    reply_common(reply, entries);
+    reply_common(reply, stream, 3, now);
     reply_number(reply, "groups", stream.groups.len() as u64);
     let edges = [
         (&b"first-entry"[..], entries.range(StreamId::MIN, StreamId::MAX).next()),

@@ -1,6 +1,8 @@
 //! XPENDING: what consumers have not acknowledged.
 
-use super::{READ, STREAM, VARIES, ids, limit, no_group, now, put_before, reply_id};
+use super::{
+    READ, STREAM, VARIES, ids, limit, no_group, now, owner, put_before, reply_id, shown_consumers,
+};
 use crate::arguments::integer;
 use crate::command::Command;
 use crate::{Args, Cx, Db, Done, Fail};
@@ -76,7 +78,7 @@ fn reply_summary(reply: &mut Reply, group: &Group) {
     reply_id(reply, first);
     reply_id(reply, last);
     let (start, mut len) = (reply.buf.len(), 0);
-    for consumer in group.iter().filter(|consumer| consumer.pending() > 0) {
+    for consumer in shown_consumers(group).filter(|consumer| consumer.pending() > 0) {
         reply.array(2);
         reply.bulk(consumer.name());
         reply.bulk_integer(consumer.pending() as i64);
@@ -111,13 +113,14 @@ fn reply_pending(
         for id in ids.take_while(|&id| id <= query.end) {
             let pending = group.pending_at(id).expect("the group has what its consumers have");
             let idle = now.saturating_sub(pending.time);
-            if query.min_idle != 0 && idle < query.min_idle {
+            let owner = owner(group, pending);
+            if query.min_idle != 0 && idle < query.min_idle && owner.is_some() {
                 continue;
             }
             reply.array(4);
             reply_id(reply, id);
-            reply.bulk(group.consumer(pending.consumer).name());
-            reply.integer(idle.max(0));
+            reply.bulk(owner.unwrap_or_default());
+            reply.integer(owner.map_or(-1, |_| idle.max(0)));
             reply.integer(pending.count as i64);
             len += 1;
             if len == query.count {

@@ -1,15 +1,16 @@
-//! The propagation of deliveries: replicas receive the outcome, not the read.
+//! The propagation of changes to streams: replicas receive the outcome, in commands of Redis 7.0.
 
 use crate::Cx;
 use crate::db::Key;
-use tessera_collections::{Group, Pending, StreamId};
+use tessera_collections::{Group, Idempotence, Pending, StreamId};
+use tessera_rdb::value::idempotence_note;
 
-/// Commands that say what has become of a group. Made only if somebody reads the log.
+/// Commands that say what has become of a stream. Made only if somebody reads the log.
 pub(super) struct Propagated {
     commands: Option<Vec<Vec<Vec<u8>>>>,
 }
 
-fn text(number: impl ToString) -> Vec<u8> {
+pub(super) fn text(number: impl ToString) -> Vec<u8> {
     number.to_string().into_bytes()
 }
 
@@ -18,6 +19,11 @@ impl Propagated {
     pub(super) fn new(cx: &Cx<'_>) -> Propagated {
         let is_read = cx.engine.log.is_active() && !cx.session.is_primary;
         Propagated { commands: is_read.then(Vec::new) }
+    }
+
+    /// Commands that nobody wants: the command goes to the log in its own words.
+    pub(super) fn unwanted() -> Propagated {
+        Propagated { commands: None }
     }
 
     /// An entry is a consumer's now, in this way; if it is gone from the stream, it is not pending
@@ -65,6 +71,33 @@ impl Propagated {
         let Some(commands) = &mut self.commands else { return };
         let words: [&[u8]; 5] = [b"XGROUP", b"CREATECONSUMER", key.bytes, name, consumer];
         commands.push(words.map(<[u8]>::to_vec).to_vec());
+    }
+
+    /// An entry is not pending any more.
+    pub(super) fn acknowledged(&mut self, key: Key<'_>, name: &[u8], id: StreamId) {
+        self.command(b"XACK", key, || [name.to_vec(), text(id)]);
+    }
+
+    /// Entries were deleted.
+    pub(super) fn deleted(&mut self, key: Key<'_>, ids: &[StreamId]) {
+        self.command(b"XDEL", key, || ids.iter().map(text));
+    }
+
+    /// The records of producers have changed.
+    pub(super) fn noted(&mut self, key: Key<'_>, change: &Idempotence) {
+        let Some(commands) = &mut self.commands else { return };
+        commands.push(idempotence_note(key.bytes, change));
+    }
+
+    /// Any command with the key as its first argument.
+    pub(super) fn command<I: IntoIterator<Item = Vec<u8>>>(
+        &mut self,
+        name: &[u8],
+        key: Key<'_>,
+        rest: impl FnOnce() -> I,
+    ) {
+        let Some(commands) = &mut self.commands else { return };
+        commands.push([name.to_vec(), key.bytes.to_vec()].into_iter().chain(rest()).collect());
     }
 
     /// How many commands there are.

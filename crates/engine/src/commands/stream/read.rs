@@ -35,7 +35,7 @@ pub(super) fn key_positions(args: Args<'_>) -> Range<usize> {
         if args.is(at, "streams") && more > 0 {
             return at + 1..at + 1 + more / 2;
         }
-        at += if (args.is(at, "block") || args.is(at, "count")) && more > 0 {
+        at += if ["block", "count", "claim"].iter().any(|word| args.is(at, word)) && more > 0 {
             2
         } else if args.is(at, "group") && more >= 2 {
             3
@@ -57,6 +57,8 @@ pub(super) struct Question<'a> {
     pub(super) group: Option<(&'a [u8], &'a [u8])>,
     /// Entries need not be acknowledged.
     pub(super) noack: bool,
+    /// CLAIM: pending entries that were idle for so many milliseconds come first.
+    pub(super) min_idle: Option<i64>,
     /// The positions of the keys; the ids follow.
     pub(super) keys: Range<usize>,
 }
@@ -94,6 +96,10 @@ impl<'a> Question<'a> {
                 only_group("GROUP")?;
                 question.group = Some((args.at(at + 1), args.at(at + 2)));
                 at += 3;
+            } else if args.is(at, "claim") && more > 0 {
+                only_group("CLAIM")?;
+                question.min_idle = Some(min_idle(args.at(at + 1))?);
+                at += 2;
             } else if args.is(at, "noack") {
                 only_group("NOACK")?;
                 question.noack = true;
@@ -110,6 +116,14 @@ impl<'a> Question<'a> {
         let ids = self.keys.end;
         let pair = |(ordinal, at)| (db.key(args.at(at), ordinal), args.at(ids + ordinal));
         self.keys.clone().enumerate().map(pair).collect()
+    }
+}
+
+fn min_idle(arg: &[u8]) -> Result<i64, Fail> {
+    match integer(arg) {
+        Ok(idle @ 0..) => Ok(idle),
+        Ok(_) => Err(Fail::text("ERR min-idle-time must be a positive integer")),
+        Err(_) => Err(Fail::text("ERR min-idle-time is not an integer or out of range")),
     }
 }
 

@@ -1,9 +1,12 @@
 //! How much of a stream is kept: MAXLEN and MINID of XADD and XTRIM.
 
 use super::ids;
+use super::propagated::{Propagated, text};
+use super::references::{References, forget};
 use crate::arguments::integer;
-use crate::{Args, Cx, Fail};
-use tessera_collections::{Entries, Keep, StreamId};
+use crate::db::Key;
+use crate::{Args, Cx, Fail, FoundAs};
+use tessera_collections::{Entries, Keep, Stream, StreamId};
 
 /// The entries that are to be kept.
 #[derive(Debug, Clone, Copy)]
@@ -16,6 +19,7 @@ pub(super) struct Trim {
     /// The position of the number or id; before it, if `about`, the `~`.
     value_at: usize,
     limit_at: Option<usize>,
+    references: References,
 }
 
 /// The options of trimming, as they are read one by one.
@@ -23,6 +27,7 @@ pub(super) struct Trim {
 pub(super) struct TrimOptions {
     trim: Option<(Keep, bool, usize)>,
     limit: Option<(i64, usize)>,
+    references: Option<References>,
 }
 
 impl TrimOptions {
@@ -31,6 +36,10 @@ impl TrimOptions {
         let more = args.len() - 1 - at;
         if more > 0 && (args.is(at, "maxlen") || args.is(at, "minid")) {
             return self.take_strategy(args, at).map(Some);
+        }
+        if self.references.is_none() && References::at(args, at).is_some() {
+            self.references = References::at(args, at);
+            return Ok(Some(at + 1));
         }
         if more == 0 || !args.is(at, "limit") {
             return Ok(None);
@@ -66,6 +75,11 @@ impl TrimOptions {
         Ok(value_at + 1)
     }
 
+    /// Whether one of the options of Redis 8.2 was given, which older replicas must not get.
+    pub(super) fn names_references(&self) -> bool {
+        self.references.is_some()
+    }
+
     /// All options are read.
     pub(super) fn finish(self, cx: &Cx<'_>) -> Result<Option<Trim>, Fail> {
         let Some((keep, about, value_at)) = self.trim else {
@@ -89,7 +103,8 @@ impl TrimOptions {
             None if about => default_limit(cx.config.data.stream_node_max_entries),
             None => 0,
         };
-        Ok(Some(Trim { keep, about, limit, value_at, limit_at }))
+        let references = self.references.unwrap_or_default();
+        Ok(Some(Trim { keep, about, limit, value_at, limit_at, references }))
     }
 }
 
@@ -104,13 +119,40 @@ fn default_limit(node_entries: u64) -> u64 {
 }
 
 impl Trim {
-    /// Does it; gives how many entries are gone.
-    pub(super) fn apply(&self, entries: &mut Entries) -> u64 {
-        entries.trim(self.keep, self.about, self.limit)
+    /// Does it; gives how many entries are gone. `propagated` gets commands with the same effect.
+    pub(super) fn apply(
+        &self,
+        found: &mut FoundAs<'_, '_, Stream>,
+        cx: &Cx<'_>,
+        key: Key<'_>,
+        propagated: &mut Propagated,
+    ) -> u64 {
+        if !self.would_remove(&found.get().entries) {
+            return 0;
+        }
+        if self.references == References::Keep {
+            return trim_front(found, key, (self.keep, self.about, self.limit), propagated);
+        }
+        let stream = found.get();
+        let may_go = |id| self.references == References::Delete || !stream.is_needed(id);
+        let ids = stream.entries.to_trim(self.keep, self.limit, may_go);
+        let present = stream.entries.range(StreamId::MIN, StreamId::MAX);
+        let front = ids.iter().zip(present).take_while(|(id, entry)| **id == entry.id).count();
+        let left = Keep::Last(stream.entries.len() - front as u64);
+        if self.references == References::Delete {
+            ids.iter().for_each(|&id| forget(&mut found.edit(), key, id, propagated));
+        }
+        if front > 0 {
+            trim_front(found, key, (left, false, 0), propagated);
+        }
+        if front < ids.len() {
+            trim_between(&mut found.edit().entries, cx, key, &ids[front..], propagated);
+        }
+        ids.len() as u64
     }
 
     /// Whether there may be something to be removed.
-    pub(super) fn would_remove(&self, entries: &Entries) -> bool {
+    fn would_remove(&self, entries: &Entries) -> bool {
         match self.keep {
             Keep::Last(count) => entries.len() > count,
             Keep::From(id) => entries.first_id() < id,
@@ -141,6 +183,42 @@ impl Trim {
             Some(arg.to_vec())
         }
     }
+}
+
+/// Removes entries as [`Entries::trim`] does.
+fn trim_front(
+    found: &mut FoundAs<'_, '_, Stream>,
+    key: Key<'_>,
+    (keep, about, limit): (Keep, bool, u64),
+    propagated: &mut Propagated,
+) -> u64 {
+    let entries = &mut found.edit().entries;
+    let gone = entries.trim(keep, about, limit);
+    if gone > 0 {
+        propagated.command(b"XTRIM", key, || [b"MAXLEN".to_vec(), text(entries.len())]);
+    }
+    gone
+}
+
+/// Removes entries that stand behind one which a group needs. They do not count as deleted one by
+/// one, which would leave the groups' lag unknown.
+fn trim_between(
+    entries: &mut Entries,
+    cx: &Cx<'_>,
+    key: Key<'_>,
+    ids: &[StreamId],
+    propagated: &mut Propagated,
+) {
+    let (last, mut max_deleted) = (entries.last_id(), entries.max_deleted_id());
+    if !cx.session.is_primary {
+        // XDEL raises this id on replicas, and XSETID cannot set it back to 0-0.
+        max_deleted = max_deleted.max(StreamId::new(0, 1));
+    }
+    entries.delete(ids);
+    entries.set_last_id(last, None, Some(max_deleted));
+    propagated.deleted(key, ids);
+    propagated
+        .command(b"XSETID", key, || [text(last), b"MAXDELETEDID".to_vec(), text(max_deleted)]);
 }
 
 /// The entries that were kept.

@@ -62,7 +62,7 @@ fn add(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, name: &[u8], by: i64) -> Done {
         }
     };
     let new = old.checked_add(by).ok_or(Fail::text("ERR increment or decrement would overflow"))?;
-    let is_new = crate::db::store(lookup, NewValue::Integer(new), expiry, access);
+    let is_new = crate::db::store(lookup, NewValue::Integer(new), expiry, access).is_none();
     cx.changed(1);
     told(cx, is_new, "incrby", name);
     cx.reply.integer(new);
@@ -70,7 +70,7 @@ fn add(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, name: &[u8], by: i64) -> Done {
 }
 
 /// Tells of a number that was changed.
-fn told(cx: &Cx<'_>, is_new: bool, event: &'static str, key: &[u8]) {
+pub(super) fn told(cx: &Cx<'_>, is_new: bool, event: &'static str, key: &[u8]) {
     if is_new {
         cx.notify_new(key);
     }
@@ -109,7 +109,7 @@ fn incrbyfloat(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let sum = sum.text().ok_or(Fail::text("ERR increment would produce NaN or Infinity"))?;
     // A whole number stays a text, as it does in Redis.
     let value = Value::Bytes(sum.as_bytes().into(), false);
-    let is_new = crate::db::store(lookup, NewValue::Owned(value), expiry, access);
+    let is_new = crate::db::store(lookup, NewValue::Owned(value), expiry, access).is_none();
     cx.changed(1);
     told(cx, is_new, "incrbyfloat", args.at(1));
     cx.reply.bulk(sum.as_bytes());

@@ -21,11 +21,6 @@ pub(super) const GETEX: Command =
         "Gets the string of a key and changes when it expires.",
         "key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST]",
     );
-pub(super) const DELIFEQ: Command = Command::new("delifeq", 3, delifeq)
-    .flags(Flags::WRITE.or(Flags::FAST))
-    .keys(1, 1, 1)
-    .uses(&[KeyUse::RM_DELETE])
-    .doc(STRING, "9.0.0", "O(1)", "Deletes a key if it holds this string.", "key value");
 pub(super) const GETDEL: Command = Command::new("getdel", 2, getdel)
     .flags(Flags::WRITE.or(Flags::FAST))
     .keys(1, 1, 1)
@@ -93,21 +88,6 @@ fn getex(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     };
     cx.changed(1);
     cx.propagate_instead(|| command);
-    Ok(())
-}
-
-fn delifeq(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    let mut is_deleted = false;
-    if let Some(found) = db.find(db.key(args.at(1), 0))
-        && super::text(string_of(&found.entry())?, &mut itoa::Buffer::new()) == args.at(2)
-    {
-        found.delete();
-        is_deleted = true;
-        cx.changed(1);
-        cx.notify(EventClass::Generic, "del", args.at(1));
-        cx.propagate_instead(|| vec![b"DEL".to_vec(), args.at(1).to_vec()]);
-    }
-    cx.reply.integer(i64::from(is_deleted));
     Ok(())
 }
 

@@ -18,14 +18,28 @@ struct Finite {
 }
 
 /// A number as it was read, or the result of an addition.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct LongDouble(Value);
+
+impl PartialEq for LongDouble {
+    fn eq(&self, other: &LongDouble) -> bool {
+        self.rank() == other.rank()
+    }
+}
+
+impl PartialOrd for LongDouble {
+    fn partial_cmp(&self, other: &LongDouble) -> Option<Ordering> {
+        Some(self.rank().cmp(&other.rank()))
+    }
+}
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Value {
     Finite(Finite),
-    /// Infinite, or no number at all: neither can be stored.
-    NotFinite,
+    /// An infinity, or a sum that is no number at all: neither can be stored.
+    NotFinite {
+        negative: bool,
+    },
 }
 
 /// The exponent of the last bit of the smallest number.
@@ -43,6 +57,31 @@ impl LongDouble {
     pub(crate) const ZERO: LongDouble =
         LongDouble(Value::Finite(Finite { negative: false, mantissa: 0, exponent: EXPONENT_MIN }));
 
+    pub(crate) const MAX: LongDouble = LongDouble(Value::Finite(Finite {
+        negative: false,
+        mantissa: u64::MAX,
+        exponent: EXPONENT_MAX,
+    }));
+
+    /// The number with the other sign.
+    pub(crate) const fn negated(self) -> LongDouble {
+        LongDouble(match self.0 {
+            Value::Finite(finite) => Value::Finite(Finite { negative: !finite.negative, ..finite }),
+            Value::NotFinite { negative } => Value::NotFinite { negative: !negative },
+        })
+    }
+
+    /// An integer that is ordered as the number is. Both zeros have the same.
+    fn rank(self) -> i128 {
+        let (negative, size) = match self.0 {
+            Value::Finite(Finite { negative, mantissa, exponent }) => {
+                (negative, i128::from(exponent - EXPONENT_MIN) << 64 | i128::from(mantissa))
+            }
+            Value::NotFinite { negative } => (negative, i128::MAX),
+        };
+        if negative { -size } else { size }
+    }
+
     /// Reads a decimal number or an infinity. `None`: it is none, or is beyond the format.
     pub(crate) fn parse(text: &[u8]) -> Option<LongDouble> {
         if text.len() >= TEXT_MAX {
@@ -54,7 +93,7 @@ impl LongDouble {
             _ => (false, text),
         };
         if unsigned.eq_ignore_ascii_case(b"inf") || unsigned.eq_ignore_ascii_case(b"infinity") {
-            return Some(LongDouble(Value::NotFinite));
+            return Some(LongDouble(Value::NotFinite { negative }));
         }
         let (digits, power) = decimal(unsigned)?;
         let finite = from_decimal(negative, &digits, power)?;
@@ -69,9 +108,9 @@ impl LongDouble {
     /// The sum; not finite if one of both is not, or if it is too large.
     pub(crate) fn plus(self, other: LongDouble) -> LongDouble {
         let (Value::Finite(a), Value::Finite(b)) = (self.0, other.0) else {
-            return LongDouble(Value::NotFinite);
+            return LongDouble(Value::NotFinite { negative: false });
         };
-        LongDouble(sum(a, b).map_or(Value::NotFinite, Value::Finite))
+        LongDouble(sum(a, b).map_or(Value::NotFinite { negative: a.negative }, Value::Finite))
     }
 
     /// The text, without trailing zeros. `None`: not finite.

@@ -80,8 +80,8 @@ fn store_pairs(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, pairs: usiz
     for ordinal in 0..pairs {
         let (key, value) = (args.at(1 + 2 * ordinal), args.at(2 + 2 * ordinal));
         let lookup = db.lookup(db.key(key, ordinal));
-        let is_new = crate::db::store(lookup, NewValue::String(value), None, access);
-        super::told_of_set(cx, is_new, key);
+        let old = crate::db::store(lookup, NewValue::String(value), None, access);
+        super::told_of_set(cx, old, key);
     }
     cx.changed(pairs as u64);
 }
@@ -160,8 +160,8 @@ fn msetex(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
             Lookup::Found(found) if keeps => found.entry().expiry(),
             _ => moment,
         };
-        let is_new = crate::db::store(lookup, NewValue::String(value), until, access);
-        super::told_of_set(cx, is_new, key);
+        let old = crate::db::store(lookup, NewValue::String(value), until, access);
+        super::told_of_set(cx, old, key);
         if moment.is_some() {
             cx.notify(EventClass::Generic, "expire", key);
         }

@@ -1,7 +1,8 @@
 //! SET with all its options, and its older forms.
 
+use super::compare::Comparison;
 use super::expiry_options::{ExpiryOption, TimeForm};
-use super::{OVERWRITE, STRING, WRITE, WRITE_FAST, reply_value, string_of, text};
+use super::{OVERWRITE, STRING, WRITE, WRITE_FAST, reply_value, string_of};
 use crate::command::{Command, KeyUse};
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
 use tessera_slot::Millis;
@@ -17,7 +18,7 @@ pub(super) const SET: Command = Command::new("set", -3, set)
         "1.0.0",
         "O(1)",
         "Sets the string of a key, whatever the key held before.",
-        "key value [NX|XX|IFEQ comparison-value] [GET] \
+        "key value [NX|XX|IFEQ comparison-value|IFNE comparison-value|IFDEQ digest|IFDNE digest] [GET] \
      [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]",
     );
 pub(super) const SETNX: Command = Command::new("setnx", 3, setnx)
@@ -64,7 +65,7 @@ enum Condition<'a> {
     Always,
     IfMissing,
     IfThere,
-    IfEqual(&'a [u8]),
+    If(Comparison, &'a [u8]),
 }
 
 struct Options<'a> {
@@ -83,9 +84,12 @@ fn options(args: Args<'_>) -> Result<Options<'_>, Fail> {
             options.condition = Condition::IfMissing;
         } else if args.is(at, "xx") && matches!(condition, Condition::Always | Condition::IfThere) {
             options.condition = Condition::IfThere;
-        } else if args.is(at, "ifeq") && condition == Condition::Always && args.len() > at + 1 {
+        } else if let (Some(new), Some(with)) = (Comparison::at(args, at), args.get(at + 1))
+            && (condition == Condition::Always
+                || matches!(condition, Condition::If(said, _) if said == new))
+        {
             at += 1;
-            options.condition = Condition::IfEqual(args.at(at));
+            options.condition = Condition::If(new, with);
         } else if args.is(at, "get") {
             options.get = true;
         } else {
@@ -100,19 +104,16 @@ fn set(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let (key, value) = (db.key(args.at(1), 0), args.at(2));
     if args.len() == 3 {
         let access = db.access();
-        let is_new = crate::db::store(db.lookup(key), NewValue::String(value), None, access);
+        let old = crate::db::store(db.lookup(key), NewValue::String(value), None, access);
         cx.changed(1);
-        super::told_of_set(cx, is_new, args.at(1));
+        super::told_of_set(cx, old, args.at(1));
         cx.reply.ok();
         return Ok(());
     }
     let options = options(args)?;
     let moment = options.expiry.moment(db.now, "set")?;
-    let lookup = db.lookup(key);
-    let there = match &lookup {
-        Lookup::Found(found) => Some(found.entry()),
-        Lookup::Vacant(_) => None,
-    };
+    let found = if options.get { db.look(key) } else { db.find(key) };
+    let there = found.as_ref().map(|found| found.entry());
     if options.get {
         match &there {
             Some(entry) => reply_value(cx.reply, string_of(entry)?),
@@ -123,10 +124,9 @@ fn set(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         Condition::Always => true,
         Condition::IfMissing => there.is_none(),
         Condition::IfThere => there.is_some(),
-        Condition::IfEqual(wanted) => match &there {
-            Some(entry) => text(string_of(entry)?, &mut itoa::Buffer::new()) == wanted,
-            None => false,
-        },
+        Condition::If(comparison, with) => {
+            comparison.holds(there.as_ref().map(|entry| string_of(entry)).transpose()?, with)?
+        }
     };
     if !meets {
         if !options.get {
@@ -147,9 +147,9 @@ fn set(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let keep = options.expiry == ExpiryOption::Word;
     let access = db.access();
     let expiry = if keep { kept } else { None };
-    let is_new = crate::db::store(db.lookup(key), NewValue::String(value), expiry, access);
+    let old = crate::db::store(db.lookup(key), NewValue::String(value), expiry, access);
     cx.changed(1);
-    super::told_of_set(cx, is_new, args.at(1));
+    super::told_of_set(cx, old, args.at(1));
     if options.condition != Condition::Always || options.get {
         // Replicas get what was done, without the question whether to.
         cx.propagate_instead(|| {
@@ -173,9 +173,9 @@ fn put_until(
     let (access, past) = (db.access(), db.is_past(at));
     match (db.lookup(db.key(key, 0)), past) {
         (lookup, false) => {
-            let is_new = crate::db::store(lookup, NewValue::String(value), Some(at), access);
+            let old = crate::db::store(lookup, NewValue::String(value), Some(at), access);
             cx.changed(1);
-            super::told_of_set(cx, is_new, key);
+            super::told_of_set(cx, old, key);
             cx.notify(EventClass::Generic, "expire", key);
             // Replicas get the moment, not the distance to it.
             if !as_is {
@@ -202,7 +202,7 @@ fn setnx(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         Lookup::Vacant(vacant) => {
             vacant.insert(NewValue::String(args.at(2)), None, access);
             cx.changed(1);
-            super::told_of_set(cx, true, args.at(1));
+            super::told_of_set(cx, None, args.at(1));
             cx.reply.integer(1);
         }
     }
@@ -225,14 +225,13 @@ fn psetex(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 
 fn getset(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let (key, access) = (db.key(args.at(1), 0), db.access());
-    let lookup = db.lookup(key);
-    match &lookup {
-        Lookup::Found(found) => reply_value(cx.reply, string_of(&found.entry())?),
-        Lookup::Vacant(_) => cx.reply.null(),
+    match db.look(key) {
+        Some(found) => reply_value(cx.reply, string_of(&found.entry())?),
+        None => cx.reply.null(),
     }
-    let is_new = crate::db::store(lookup, NewValue::String(args.at(2)), None, access);
+    let old = crate::db::store(db.lookup(key), NewValue::String(args.at(2)), None, access);
     cx.changed(1);
-    super::told_of_set(cx, is_new, args.at(1));
+    super::told_of_set(cx, old, args.at(1));
     cx.propagate_instead(|| [b"SET", args.at(1), args.at(2)].map(<[u8]>::to_vec).to_vec());
     Ok(())
 }

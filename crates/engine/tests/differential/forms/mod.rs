@@ -14,6 +14,7 @@ mod collections;
 mod geo;
 mod hyperloglogs;
 mod keys;
+pub(crate) mod redis8;
 mod scripts;
 mod server;
 mod streams;
