@@ -20,7 +20,8 @@ use tessera_replication::SessionStatus;
 use tessera_slot::{Millis, Offset};
 use tessera_store::Patience;
 
-/// The version of Redis whose behaviour clients may count on.
+/// The version of Redis that snapshots name as their writer. It is not the one that clients are
+/// told: tools take 7.4 to mean RDB 12.
 pub(crate) const REDIS_VERSION: &str = "7.2.4";
 /// The version of Valkey whose history this server understands as a replica.
 pub(crate) const REPLICA_VERSION: &str = "9.0.0";

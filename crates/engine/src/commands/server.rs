@@ -28,7 +28,7 @@ const ALWAYS_FAST: Flags = ALWAYS.or(Flags::FAST);
 
 /// The version of Redis whose commands and replies this server has: what clients that ask for a
 /// version get.
-pub const COMPATIBLE_VERSION: &str = "7.2.4";
+pub const COMPATIBLE_VERSION: &str = "7.4.0";
 
 pub(super) const COMMANDS: &[Command] = &[
     info::INFO,
