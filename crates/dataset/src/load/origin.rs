@@ -146,6 +146,7 @@ mod tests {
             spared_slots: Some("9-12".to_owned()),
             slot_imports: Some("x 1-2;".to_owned()),
             own_changes: true,
+            of_redis: None,
         };
         assert_eq!(origin, expected);
     }
