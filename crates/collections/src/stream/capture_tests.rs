@@ -210,7 +210,7 @@ fn apply_to_group(op: &Op, stream: &mut Stream) {
     else {
         unreachable!("{op:?} is of a stream")
     };
-    let StreamBody { entries, groups } = &mut **stream;
+    let StreamBody { entries, groups, .. } = &mut **stream;
     let Some(group) = groups.get_mut(&[*name]) else { return };
     match op {
         Op::DeleteConsumer(_, consumer) => _ = group.delete_consumer(&[*consumer]),
@@ -477,4 +477,20 @@ fn what_is_added_behind_the_end_is_not_put_aside() {
     assert_eq!(stream.entries.nodes.capture.get_mut().unwrap().nodes.kept().len(), 0);
     let group = stream.groups.get_mut(b"g").unwrap();
     assert_eq!(group.capture.get_mut().unwrap().pending.kept().len(), 0);
+}
+
+#[test]
+fn the_records_of_producers_are_shown_once_and_as_they_were() {
+    let (mut stream, before) = (Stream::new(), Idempotence::new(Retention::DEFAULT));
+    stream.idempotence = Some(Arc::new(before.clone()));
+    stream.begin_capture();
+    Arc::make_mut(stream.idempotence.as_mut().unwrap()).record(b"p", b"m", StreamId::new(1, 0));
+    let mut shown = Vec::new();
+    let mut see = |part: Part<'_>| {
+        if let Part::Idempotence(records) = part {
+            shown.push(records.clone());
+        }
+    };
+    while stream.capture_step(1, &mut see) {}
+    assert_eq!(shown, [before]);
 }

@@ -35,6 +35,10 @@ fn the_source_holds_no_second_copy_of_a_large_string_or_stream() {
         "XGROUP CREATE {06S}log busy $",
         "XCLAIM {06S}log busy ann 0 1 2 900 901 2000 FORCE JUSTID",
         "XDEL {06S}log 1 900 950 2000",
+        "XNACK {06S}log busy FAIL IDS 1 901",
+        "XCFGSET {06S}log IDMP-DURATION 1000",
+        "XADD {06S}log IDMP producer 1 * sent once",
+        "XADD {06S}small IDMP producer 1 * sent once",
         "EXPIRE {06S}log 1000",
         "EXPIRE {06S}text 1000",
     ] {
@@ -51,6 +55,8 @@ fn the_source_holds_no_second_copy_of_a_large_string_or_stream() {
         "XINFO GROUPS {06S}log",
         "XPENDING {06S}log busy",
         "XADD {06S}log 2000 too late",
+        "XADD {06S}log IDMP producer 1 * sent once",
+        "XADD {06S}small IDMP producer 1 * sent once",
         "PEXPIRETIME {06S}log",
     ];
     let (answers, before) = (questions.map(|line| wire.say(line)), peak(&source));
