@@ -30,7 +30,8 @@ impl From<Fault> for ClientError {
             Fault::Io(error) => ClientError::Io(error),
             Fault::Closed => ClientError::Io(io::ErrorKind::UnexpectedEof.into()),
             Fault::Interrupted => ClientError::Io(io::ErrorKind::Interrupted.into()),
-            Fault::Malformed(what) => ClientError::Protocol(what.to_string()),
+            Fault::Unanswered(fault) => (*fault).into(),
+            Fault::Malformed(_) | Fault::WantsTls => ClientError::Protocol(fault.to_string()),
         }
     }
 }
@@ -87,6 +88,27 @@ impl Client {
         let text = self.command(&["INFO", section])?.text().unwrap_or_default();
         Ok(info_field(&text, field).map(str::to_owned))
     }
+}
+
+/// Gives a new primary the functions of its cluster, by `ask`. Gives the reply to FUNCTION RESTORE.
+///
+/// The node has no replicas yet, so `min-replicas-to-write` is lifted for this one write.
+pub(crate) fn restore_functions<E>(
+    dump: &[u8],
+    mut ask: impl FnMut(&[&[u8]]) -> Result<Reply, E>,
+) -> Result<Reply, E> {
+    const LIMIT: &str = "min-replicas-to-write";
+    let restore = [b"FUNCTION", &b"RESTORE"[..], dump, b"REPLACE"];
+    let reply = ask(&restore)?;
+    if !matches!(&reply, Reply::Error(why) if why.starts_with(b"NOREPLICAS")) {
+        return Ok(reply);
+    }
+    let setting = ask(&[b"CONFIG", b"GET", LIMIT.as_bytes()])?;
+    let Some(before) = setting.field(LIMIT).and_then(Reply::bytes) else { return Ok(reply) };
+    ask(&[b"CONFIG", b"SET", LIMIT.as_bytes(), b"0"])?;
+    let reply = ask(&restore);
+    ask(&[b"CONFIG", b"SET", LIMIT.as_bytes(), before])?;
+    reply
 }
 
 /// A field in the text of INFO.

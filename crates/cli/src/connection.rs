@@ -28,6 +28,9 @@ const PIECE: usize = 16 << 10;
 /// After how long a silent peer is asked whether it is still there.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
+/// The first bytes of a TLS alert: its record type and major version (RFC 8446, section 5.1).
+const TLS_ALERT: [u8; 2] = [21, 3];
+
 /// Where a server is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Address {
@@ -40,10 +43,15 @@ pub(crate) enum Address {
 impl fmt::Display for Address {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Address::Tcp(host, port) => write!(out, "{host}:{port}"),
+            Address::Tcp(host, port) => write!(out, "{}:{port}", without_login(host)),
             Address::Unix(path) => write!(out, "{}", path.display()),
         }
     }
+}
+
+/// An address for a message. Users give a URI with its password where only a host is expected.
+pub(crate) fn without_login(address: &str) -> &str {
+    address.rsplit_once('@').map_or(address, |(_, host)| host)
 }
 
 /// How to connect.
@@ -69,9 +77,25 @@ pub(crate) enum Fault {
     /// The server does not speak RESP.
     #[error("{0}")]
     Malformed(#[from] Malformed),
+    /// A plain TCP connection has ended before its first reply, as TLS ports make it end.
+    #[error("{0}\nIf that is a TLS port, try --tls.")]
+    Unanswered(Box<Fault>),
+    /// A plain connection has received a TLS alert.
+    #[error("The server speaks TLS on that port: try --tls.")]
+    WantsTls,
     /// Ctrl-C ended the wait.
     #[error("interrupted")]
     Interrupted,
+}
+
+impl Fault {
+    /// Whether the server has closed the connection in good order.
+    pub(crate) fn is_close(&self) -> bool {
+        match self {
+            Fault::Unanswered(fault) => fault.is_close(),
+            fault => matches!(fault, Fault::Closed),
+        }
+    }
 }
 
 impl From<io::Error> for Fault {
@@ -180,6 +204,8 @@ impl<T: Read + Write> ReadWrite for T {}
 pub(crate) struct Connection {
     socket: Socket,
     parser: ReplyParser,
+    /// It is plain TCP, and no byte has come yet.
+    may_be_tls_port: bool,
     /// The interrupts that end a wait; `None`: Ctrl-C ends the program.
     pub(crate) interrupts: Option<Arc<Interrupts>>,
     /// Is told each second that such a wait takes, and 0 when it is over.
@@ -218,7 +244,13 @@ impl Connection {
                 Socket::Tls(Box::new(tls))
             }
         };
-        Ok(Connection { socket, parser: ReplyParser::default(), interrupts: None, clock: None })
+        Ok(Connection {
+            may_be_tls_port: matches!(socket, Socket::Plain(Plain::Tcp(_))),
+            socket,
+            parser: ReplyParser::default(),
+            interrupts: None,
+            clock: None,
+        })
     }
 
     /// How long a read or a write may take from now on.
@@ -313,9 +345,18 @@ impl Connection {
         let mut piece = [0; PIECE];
         loop {
             match self.socket.stream().read(&mut piece) {
-                Ok(0) => return Err(Fault::Closed),
-                Ok(count) => self.parser.feed(&piece[..count]),
+                Ok(0) => return Err(self.ended(Fault::Closed)),
+                Ok(_) if self.may_be_tls_port && piece.starts_with(&TLS_ALERT) => {
+                    return Err(Fault::WantsTls);
+                }
+                Ok(count) => {
+                    self.may_be_tls_port = false;
+                    self.parser.feed(&piece[..count]);
+                }
                 Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                Err(error) if error.kind() == ErrorKind::ConnectionReset => {
+                    return Err(self.ended(error.into()));
+                }
                 Err(error) => return Err(error.into()),
             }
             // The socket tells nobody of what is decrypted already.
@@ -323,6 +364,11 @@ impl Connection {
                 return Ok(());
             }
         }
+    }
+
+    /// The fault for a connection that the server has ended.
+    fn ended(&self, fault: Fault) -> Fault {
+        if self.may_be_tls_port { Fault::Unanswered(Box::new(fault)) } else { fault }
     }
 
     /// Waits for the server or for Ctrl-C.
@@ -376,7 +422,7 @@ impl Connection {
         let is_open = match filled {
             Ok(()) | Err(Fault::Interrupted | Fault::Malformed(_)) => true,
             Err(Fault::Io(error)) => error.kind() == ErrorKind::WouldBlock,
-            Err(Fault::Closed) => false,
+            Err(Fault::Closed | Fault::Unanswered(_) | Fault::WantsTls) => false,
         };
         self.set_nonblocking(false).is_err() || !is_open
     }

@@ -17,7 +17,7 @@ pub const LINE_BYTES_MAX: usize = 4 << 20;
 const SHOWN_BYTES_MAX: usize = 200;
 
 /// The byte order mark of UTF-8.
-const BOM: &[u8] = b"\xef\xbb\xbf";
+pub const BOM: &[u8] = b"\xef\xbb\xbf";
 
 /// Why bytes are no text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

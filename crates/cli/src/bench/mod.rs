@@ -24,7 +24,7 @@ use options::{Form, Parsed, Spread, Wanted};
 use report::Measured;
 
 use crate::client::Reply;
-use crate::connection::resolve;
+use crate::connection::{Fault, resolve};
 use crate::console::options::text;
 use crate::console::session::{Failure, Session};
 use crate::console::stop::Stop;
@@ -131,7 +131,8 @@ fn run(mut wanted: Wanted) -> Result<(), Failure> {
                     target.tell_all(words)?;
                 }
                 target.renew(&wanted);
-                let outcome = measure(&wanted, target, test, &stop)?;
+                let outcome = measure(&wanted, target, test, &stop);
+                let outcome = outcome.map_err(|failure| target.explain(failure))?;
                 let one =
                     Measured { test: test.title.clone(), server: target.name.clone(), outcome };
                 show(&wanted, target, &one);
@@ -253,6 +254,15 @@ impl Target {
             screen::print(target.overview(wanted));
         }
         Ok(target)
+    }
+
+    /// A better reason for a failed load, if the port does not speak plain RESP at all.
+    fn explain(&mut self, failure: Failure) -> Failure {
+        self.session.options.answer_limit = Some(PATIENCE);
+        match self.session.connect().and_then(|()| self.session.ask(&["PING"])) {
+            Err(tls @ Failure::Broken(Fault::Unanswered(_) | Fault::WantsTls)) => tls,
+            _ => failure,
+        }
     }
 
     /// Learns who serves which slots by now.

@@ -148,7 +148,7 @@ impl Wanted {
                 _ => {}
             }
             let missing = || {
-                let word = text(word);
+                let word = crate::console::secrets::option_name(word);
                 format!("Invalid option \"{word}\" or option argument missing")
             };
             let own = find(OWN.iter().flat_map(|(_, choices)| *choices), word);

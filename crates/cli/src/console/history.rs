@@ -3,26 +3,17 @@
 //! The file is a line for each command, as redis-cli has it, so both can share it. Commands with
 //! passwords stay out of it.
 
+use std::borrow::Cow;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use tessera_config::split_args;
+use tessera_config::text;
 
-use super::Names;
+use super::{Names, secrets};
 
 /// How many lines are remembered.
 const LINES_MAX: usize = 1000;
-
-/// Directives whose values are secret.
-const SECRETS: [&str; 6] = [
-    "requirepass",
-    "masterauth",
-    "primaryauth",
-    "tls-key-file-pass",
-    "tls-client-key-file-pass",
-    "sentinel-pass",
-];
 
 /// The history's file; `None`: the user wants none.
 pub(crate) struct History(Option<PathBuf>);
@@ -39,11 +30,20 @@ fn file(names: Names, variable: &str, ending: &str) -> Option<PathBuf> {
     Some(path).filter(|path| path != &PathBuf::from("/dev/null"))
 }
 
-/// The lines of the preferences' file.
+/// The lines of the preferences' file, without comments.
 pub(crate) fn preferences(names: Names) -> Vec<String> {
-    let text = file(names, "RCFILE", "rc").and_then(|path| std::fs::read_to_string(path).ok());
-    let text = text.unwrap_or_default();
-    text.lines().filter(|line| !line.trim().is_empty()).map(str::to_owned).collect()
+    let text = file(names, "RCFILE", "rc").and_then(|path| read(&path)).unwrap_or_default().1;
+    let text = String::from_utf8_lossy(&text);
+    let lines = text.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
+    lines.filter(|line| !line.is_empty()).map(str::to_owned).collect()
+}
+
+/// The bytes of a file, and its text as UTF-8. A file that is no text is reported.
+fn read(path: &Path) -> Option<(Vec<u8>, Vec<u8>)> {
+    let bytes = std::fs::read(path).unwrap_or_default();
+    let text = text::decode(&bytes).map(Cow::into_owned);
+    let text = text.inspect_err(|why| eprintln!("{} is not used: {why}.", path.display())).ok()?;
+    Some((bytes, text))
 }
 
 impl History {
@@ -52,24 +52,38 @@ impl History {
         History(file(names, "HISTFILE", "_history"))
     }
 
-    /// The last lines in it. A file that has grown long is cut down to them.
-    pub(crate) fn lines(&self) -> Vec<String> {
-        let Some(path) = &self.0 else { return Vec::new() };
-        let bytes = std::fs::read(path).unwrap_or_default();
-        let text = String::from_utf8_lossy(&bytes);
-        let all: Vec<&str> = text.lines().collect();
-        let last = &all[all.len().saturating_sub(LINES_MAX)..];
-        if all.len() > 2 * LINES_MAX {
-            // If that fails, it is cut the next time.
-            let _ = std::fs::write(path, last.join("\n") + "\n");
+    /// The last lines in it. The file is written anew if it has grown long, holds secrets that an
+    /// older client has saved, or is in a form to which no line can be added.
+    pub(crate) fn lines(&mut self) -> Vec<String> {
+        let Some((path, (bytes, text))) = self.0.take().and_then(|path| {
+            let content = read(&path)?;
+            Some((path, content))
+        }) else {
+            return Vec::new();
+        };
+        let mut lines: Vec<&[u8]> = text.split_inclusive(|&byte| byte == b'\n').collect();
+        let older = lines.len().saturating_sub(LINES_MAX);
+        if older > LINES_MAX {
+            lines.drain(..older);
         }
-        last.iter().map(|line| (*line).to_owned()).collect()
+        lines.retain(|line| !secrets::is_in_line(line));
+        let mut kept = lines.concat();
+        if kept.last().is_some_and(|&last| last != b'\n') {
+            kept.push(b'\n');
+        }
+        if kept != bytes {
+            // If that fails, it is tried again the next time.
+            let _ = std::fs::write(&path, &kept);
+        }
+        self.0 = Some(path);
+        let last = lines[lines.len().saturating_sub(LINES_MAX)..].concat();
+        String::from_utf8_lossy(&last).lines().map(str::to_owned).collect()
     }
 
     /// Adds a line, unless it has a secret or a line break.
     pub(crate) fn add(&mut self, line: &str) {
         let Some(path) = &self.0 else { return };
-        if is_secret(line) || line.contains('\n') {
+        if secrets::is_in_line(line.as_bytes()) || line.contains('\n') {
             return;
         }
         let mut options = std::fs::File::options();
@@ -78,24 +92,6 @@ impl History {
             // Whoever cannot write it now cannot write it later. The lines are kept in memory.
             self.0 = None;
         }
-    }
-}
-
-/// Whether a command tells a password, or changes who has which.
-fn is_secret(line: &str) -> bool {
-    let words = split_args(line.as_bytes()).unwrap_or_default();
-    let words: Vec<String> =
-        words.iter().map(|word| String::from_utf8_lossy(word).to_ascii_lowercase()).collect();
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    match words.as_slice() {
-        ["auth", ..] | ["acl", "setuser" | "getuser" | "deluser", ..] => true,
-        ["hello" | "migrate", rest @ ..] => {
-            rest.iter().any(|word| matches!(*word, "auth" | "auth2"))
-        }
-        ["config" | "sentinel", rest @ ..] => {
-            rest.iter().any(|word| SECRETS.contains(word) || matches!(*word, "auth-pass"))
-        }
-        _ => false,
     }
 }
 
@@ -111,6 +107,7 @@ mod tests {
             "get a",
             "AUTH secret",
             "config set requirepass secret",
+            "config set cluster-bus-secret secret",
             "ACL SETUSER me >secret",
             "hello 3 auth me secret",
             "MIGRATE h 1 k 0 5 AUTH secret",
@@ -121,7 +118,22 @@ mod tests {
             history.add(line);
         }
         let expected = ["get a", "config get requirepass-like", "set auth 1"];
-        assert_eq!(history.lines(), expected);
+        let saved = std::fs::read_to_string(temp.path().join("history")).expect("it is there");
+        assert_eq!(Vec::from_iter(saved.lines()), expected);
+    }
+
+    #[test]
+    fn a_file_that_an_editor_or_an_older_client_has_saved_is_mended() {
+        let temp = tempfile::tempdir().expect("a directory");
+        let path = temp.path().join("history");
+        let text = "\u{feff}get a\rconfig set cluster-bus-secret x\nget b";
+        for saved in [text.into(), Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes))] {
+            std::fs::write(&path, saved).expect("writable");
+            let mut history = History(Some(path.clone()));
+            assert_eq!(history.lines(), ["get a", "get b"]);
+            history.add("get c");
+            assert_eq!(std::fs::read(&path).expect("it is there"), b"get a\nget b\nget c\n");
+        }
     }
 
     #[test]

@@ -2,10 +2,11 @@
 //!
 //! A line is a command with quotes as in redis.conf, a number before it says how often it runs.
 //! `quit`, `connect HOST PORT`, `clear`, `help` and `:set` are for this program itself. While the
-//! user is subscribed, messages are shown until the next line comes.
+//! user is subscribed, messages are shown until the next line comes. In a file, a line that begins
+//! with `#` is a comment.
 
 use std::fs::File;
-use std::io::{BufRead as _, BufReader, IsTerminal as _};
+use std::io::{BufReader, IsTerminal as _};
 use std::os::fd::AsFd;
 use std::time::{Duration, Instant};
 
@@ -14,10 +15,11 @@ use rustix::io::Errno;
 use tessera_config::split_args;
 
 use super::format::Format;
+use super::input::{Lines, has_trailing_comment};
 use super::options::{number, text};
 use super::screen;
 use super::session::{Failure, Session};
-use crate::connection::Fault;
+use crate::connection::{Fault, reason};
 
 /// A command that takes longer than this has its time shown.
 const LONG: Duration = Duration::from_millis(500);
@@ -38,13 +40,26 @@ pub(crate) fn run(mut session: Session) -> Result<(), Failure> {
     if let Err(failure) = session.connect() {
         eprintln!("{failure}");
     }
-    let mut lines = Lines::new()?;
-    while let Some(line) = lines.next()? {
+    let mut input = BufReader::new(File::from(std::io::stdin().as_fd().try_clone_to_owned()?));
+    let mut lines = Lines::default();
+    let unreadable =
+        |error| Failure::Said(format!("Reading from standard input: {}", reason(&error)));
+    for number in 1_u64.. {
+        let Some(line) = lines.next(&mut input).map_err(unreadable)? else { break };
+        if line.trim_ascii_start().starts_with(b"#") {
+            continue;
+        }
+        if has_trailing_comment(&line) {
+            eprintln!(
+                "Warning: line {number}: # and what follows are sent as arguments. A comment must \
+                 stand on a line of its own."
+            );
+        }
         if enter(&mut session, &line) == Next::End {
             break;
         }
-        while session.is_subscribed() && !lines.has_begun() {
-            match await_message_or(&mut session, lines.0.get_ref()) {
+        while session.is_subscribed() && !lines.has_next() && input.buffer().is_empty() {
+            match await_message_or(&mut session, input.get_ref()) {
                 Ok(true) => {}
                 Ok(false) => break,
                 Err(failure) => mend(&mut session, &failure),
@@ -52,27 +67,6 @@ pub(crate) fn run(mut session: Session) -> Result<(), Failure> {
         }
     }
     Ok(())
-}
-
-/// The lines of standard input.
-struct Lines(BufReader<File>);
-
-impl Lines {
-    fn new() -> std::io::Result<Lines> {
-        let input = rustix::io::dup(rustix::stdio::stdin())?;
-        Ok(Lines(BufReader::new(File::from(input))))
-    }
-
-    fn next(&mut self) -> std::io::Result<Option<Vec<u8>>> {
-        let mut line = Vec::new();
-        self.0.read_until(b'\n', &mut line)?;
-        Ok(Some(line).filter(|line| !line.is_empty()))
-    }
-
-    /// Whether the next line was read in part.
-    fn has_begun(&self) -> bool {
-        !self.0.buffer().is_empty()
-    }
 }
 
 /// Runs what one line says.

@@ -10,18 +10,20 @@
 //! not here: the debugger for Lua scripts.
 
 pub(crate) mod cluster;
-mod columns;
+pub(crate) mod columns;
 mod docs;
 mod editor;
 mod format;
 pub(crate) mod help;
 mod history;
+pub(crate) mod input;
 mod lines;
 pub(crate) mod options;
 mod password;
 mod sample;
 mod scan;
 pub(crate) mod screen;
+pub(crate) mod secrets;
 pub(crate) mod session;
 pub(crate) mod stop;
 pub(crate) mod table;
@@ -33,6 +35,8 @@ use std::io::{IsTerminal as _, Read as _};
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::Path;
 use std::process::ExitCode;
+
+use tessera_config::text::{self, BOM, Encoding};
 
 use options::{Mode, Options, Parsed, unquote};
 use session::{Failure, Session};
@@ -112,6 +116,10 @@ pub fn main_as(name: &str, args: Vec<OsString>, version: &str) -> ExitCode {
         Ok(Parsed::Run(options)) => *options,
         Ok(Parsed::Help) => {
             screen::print(help::usage(names, version));
+            return ExitCode::SUCCESS;
+        }
+        Ok(Parsed::ClusterHelp(name)) => {
+            screen::print(cluster::help_on(names, &name));
             return ExitCode::SUCCESS;
         }
         Ok(Parsed::Version) => {
@@ -230,7 +238,12 @@ fn arguments(options: &Options, mut words: Vec<Vec<u8>>) -> Result<Vec<Vec<u8>>,
         }
     }
     if options.appends_input {
-        words.push(input()?);
+        let is = |at: usize, name: &[u8]| {
+            words.get(at).is_some_and(|word| word.eq_ignore_ascii_case(name))
+        };
+        let is_source = is(1, b"load") && (is(0, b"function") || is(0, b"script"));
+        let bytes = input()?;
+        words.push(if is_source { source(bytes, "standard input")? } else { bytes });
     } else if let Some(tag) = &options.input_tag {
         let Some(place) = words.iter_mut().find(|word| *word == tag) else {
             return Err(Failure::Said("Using -X option but stdin tag not match.".to_owned()));
@@ -252,12 +265,25 @@ fn input() -> Result<Vec<u8>, Failure> {
     }
 }
 
+/// Lua's source as UTF-8 without a byte order mark. Any other script stays byte for byte, since its
+/// digest is its name. Lua itself takes CR alone as the end of a line.
+fn source(bytes: Vec<u8>, origin: &str) -> Result<Vec<u8>, Failure> {
+    // A first line with flags must end with LF.
+    let lacks_lf = bytes.starts_with(b"#!") && !bytes.contains(&b'\n');
+    if Encoding::of(&bytes) == Encoding::Utf8 && !bytes.starts_with(BOM) && !lacks_lf {
+        return Ok(bytes);
+    }
+    let text = text::decode(&bytes).map(|text| text.into_owned());
+    text.map_err(|why| Failure::Said(format!("Can't read {origin}: {why}.")))
+}
+
 /// EVAL with the script in a file; a comma ends the keys.
 fn script(file: &Path, words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, Failure> {
     let text = std::fs::read(file).map_err(|error| {
         let reason = crate::connection::reason(&error);
         Failure::Said(format!("Can't open file '{}': {reason}", file.display()))
     })?;
+    let text = source(text, &format!("'{}'", file.display()))?;
     let keys = words.iter().position(|word| word == b",");
     let arguments = keys.map_or(&[][..], |comma| &words[comma + 1..]);
     let keys = &words[..keys.unwrap_or(words.len())];

@@ -144,6 +144,8 @@ pub(crate) enum Parsed {
     Run(Box<Options>),
     /// Show the help.
     Help,
+    /// Show the help of this subcommand of `--cluster`.
+    ClusterHelp(String),
     /// Show the version.
     Version,
 }
@@ -202,7 +204,11 @@ impl Options {
             at += 1;
             let next = args.get(at);
             match (word.as_slice(), next) {
-                (b"-h", None) | (b"--help", _) => return Ok(Parsed::Help),
+                (b"-h", None) | (b"--help", _) => {
+                    return Ok(self
+                        .cluster
+                        .map_or(Parsed::Help, |call| Parsed::ClusterHelp(call.name)));
+                }
                 (b"-v" | b"--version", _) => return Ok(Parsed::Version),
                 _ => {}
             }
@@ -219,7 +225,7 @@ impl Options {
                     (choice.set)(&mut self, value)?;
                 }
                 _ if word.starts_with(b"-") => {
-                    let word = String::from_utf8_lossy(word);
+                    let word = super::secrets::option_name(word);
                     return Err(format!("Unrecognized option or bad number of args for: '{word}'"));
                 }
                 _ if self.cluster.is_some() => self.take_cluster_word(word),

@@ -1,6 +1,6 @@
 //! Passwords, typed while nothing of them is shown.
 
-use std::io::{self, BufRead as _, IsTerminal as _};
+use std::io::{self, IsTerminal as _};
 
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
@@ -19,13 +19,10 @@ pub(crate) fn ask(question: &str) -> io::Result<Vec<u8>> {
         tcsetattr(&input, OptionalActions::Flush, &hidden)?;
         screen::print(question);
     }
-    let mut line = Vec::new();
-    let read = input.lock().read_until(b'\n', &mut line);
+    let line = super::input::answer();
     if let Some(before) = &before {
         tcsetattr(&input, OptionalActions::Flush, before)?;
         screen::print("\n");
     }
-    read?;
-    while line.pop_if(|last| matches!(last, b'\n' | b'\r')).is_some() {}
-    Ok(line)
+    Ok(line?.unwrap_or_default())
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tessera_tls::{Files, tool_config};
 
 use super::options::{Options, number, text};
-use super::screen;
+use super::{screen, secrets};
 use crate::connection::{Address, ConnectOptions, Connection, Fault, reason};
 use crate::interrupt::Interrupts;
 use crate::reply::{Redirection, Reply};
@@ -254,6 +254,7 @@ impl Session {
         loop {
             match connection.receive()? {
                 Reply::Push(_) => {}
+                Reply::Error(why) => return Ok(Reply::Error(secrets::without_arguments(why))),
                 reply => return Ok(reply),
             }
         }
@@ -335,7 +336,7 @@ impl Session {
         };
         loop {
             let reply = match self.receive(confirmations > 0) {
-                Err(Failure::Broken(Fault::Closed)) if kind == Kind::Shutdown => {
+                Err(Failure::Broken(fault)) if fault.is_close() && kind == Kind::Shutdown => {
                     self.connection = None;
                     return Ok(None);
                 }

@@ -29,7 +29,7 @@ pub(crate) fn parse(uri: &[u8]) -> Result<Uri, String> {
     };
     let mut found = Uri { tls, ..Uri::default() };
     let mut rest = rest;
-    if let Some((account, after)) = rest.split_once('@') {
+    if let Some((account, after)) = rest.rsplit_once('@') {
         rest = after;
         let password = match account.split_once(':') {
             Some((user, password)) => {
@@ -104,6 +104,7 @@ mod tests {
                     ..Uri::default()
                 },
             ),
+            ("redis://:p@ss@h", Uri { password: bytes("p@ss"), host: host("h"), ..Uri::default() }),
             ("redis:///3", Uri { database: Some(3), ..Uri::default() }),
         ] {
             assert_eq!(parse(uri.as_bytes()).expect(uri), expected, "{uri}");

@@ -37,6 +37,14 @@ fn servers_are_reached_by_tls_and_by_sockets() {
     let uri = format!("rediss://127.0.0.1:{port}");
     assert_eq!(run(&[&["-u", &uri], &own[1..], &["get", "a"]].concat()), "1");
 
+    for mode in [&["ping"][..], &["--scan"], &["--cluster", "info", &uri[9..]]] {
+        let plain = run(&[&["-p", &port], mode].concat());
+        assert!(plain.contains("try --tls"), "{mode:?}: {plain}");
+    }
+    let bench = Command::new(own_client("redis-benchmark")).args(["-p", &port, "-q"]).output();
+    let bench = String::from_utf8_lossy(&bench.expect("it runs").stderr).into_owned();
+    assert!(bench.contains("try --tls"), "{bench}");
+
     // A server that nobody vouches for is not trusted, unless that is wanted.
     assert_eq!(server.say("CONFIG SET tls-auth-clients no").text(), "OK");
     let stranger = run(&["-p", &port, "--tls", "get", "a"]);

@@ -8,8 +8,10 @@ mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
 mod connecting;
+mod input;
 mod json;
 mod modes;
+mod operations;
 mod plan;
 mod running;
 mod table;

@@ -8,11 +8,15 @@ use crate::console::options::path;
 use crate::console::session::Failure;
 use crate::console::transfer::snapshot;
 
-/// Writes the files into a directory that is there.
+/// Writes the files into a directory, which is made if need be.
 pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failure> {
     let directory = path(&words[1]);
     let mut cluster = manager.load(&words[..1])?;
     let verdict = check(manager, &mut cluster, false, false)?;
+    if let Err(error) = std::fs::create_dir_all(&directory) {
+        let (shown, why) = (directory.display(), reason(&error));
+        return manager.fail(&format!("[ERR] Could not make the directory {shown}: {why}"));
+    }
     let mut descriptions = Vec::new();
     for node in &mut cluster.nodes {
         descriptions.push(describe(node, if verdict.is_well { 0 } else { verdict.problems }));

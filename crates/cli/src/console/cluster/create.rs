@@ -12,6 +12,7 @@ use super::check::check;
 use super::nodes::{Cluster, Node, show};
 use super::{Manager, Tone, read_place};
 use crate::client::info_field;
+use crate::connection::without_login;
 use crate::console::options::text;
 use crate::console::session::Failure;
 use crate::up::view::parse_nodes;
@@ -39,7 +40,8 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
     let mut cluster = Cluster { nodes: Vec::new(), missing: Vec::new() };
     for word in words {
         let Some((host, port)) = read_place(word) else {
-            return Err(Failure::Said(format!("Invalid address format: {}", text(word))));
+            let word = text(word);
+            return Err(Failure::Said(format!("Invalid address format: {}", without_login(&word))));
         };
         let (mut node, _) = Node::connect(manager, &host, port)?;
         expect_empty(manager, &mut node)?;

@@ -72,7 +72,9 @@ pub(super) fn examine(survey: &Survey) -> Vec<Finding> {
     let mut find = |is_urgent, what: String, advice| {
         findings.push(Finding { is_urgent, what, advice });
     };
+    missing(survey, &mut find);
     slots(survey, &mut find);
+    writes(survey, &mut find);
     links(survey, &mut find);
     replicas(survey, &mut find);
     settings(survey, &mut find);
@@ -82,15 +84,44 @@ pub(super) fn examine(survey: &Survey) -> Vec<Finding> {
 
 type Find<'a> = dyn FnMut(bool, String, &'static str) + 'a;
 
-fn slots(survey: &Survey, find: &mut Find<'_>) {
-    if !survey.missing.is_empty() {
-        find(
-            true,
-            format!("No answer from {}", survey.missing.join(", ")),
-            "Start it again. If it is gone for good, all others are to forget it (CLUSTER FORGET).",
-        );
+/// The nodes that do not answer, in one finding with all that follows from it.
+fn missing(survey: &Survey, find: &mut Find<'_>) {
+    if survey.missing.is_empty() {
+        return;
     }
-    let covered: SlotSet = survey.nodes.iter().flat_map(|node| node.slots.iter()).collect();
+    let names: Vec<&str> = survey.missing.iter().map(|node| node.place.as_str()).collect();
+    let mut what = format!("No answer from {}", names.join(", "));
+    let served: SlotSet = survey.nodes.iter().flat_map(|node| node.slots.iter()).collect();
+    let down = survey.missing.iter().flat_map(|node| node.slots.iter());
+    let down: SlotSet = down.filter(|slot| !served.contains(*slot)).collect();
+    if !down.is_empty() {
+        what.push_str(&format!(". Meanwhile nobody serves the slots {}", show(&down)));
+    }
+    if let (alone, true) = without_replica(survey) {
+        what.push_str(&format!(". Meanwhile no replica follows {alone}"));
+    }
+    find(
+        true,
+        what,
+        "Start it again. If it runs, open its bus port. If it is gone for good: `tessera cluster \
+         del-node`.",
+    );
+}
+
+/// The primaries that no replica follows, and whether the missing nodes account for that.
+fn without_replica(survey: &Survey) -> (String, bool) {
+    let shards = survey.shards().into_iter();
+    let alone =
+        shards.filter(|(primary, replicas)| !primary.slots.is_empty() && replicas.is_empty());
+    let alone: Vec<&Facts> = alone.map(|(primary, _)| primary).collect();
+    let could_follow = survey.missing.iter().filter(|node| node.slots.is_empty()).count();
+    (places(alone.iter().copied()), (1..=could_follow).contains(&alone.len()))
+}
+
+fn slots(survey: &Survey, find: &mut Find<'_>) {
+    let owned = survey.nodes.iter().map(|node| &node.slots);
+    let owned = owned.chain(survey.missing.iter().map(|node| &node.slots));
+    let covered: SlotSet = owned.flat_map(SlotSet::iter).collect();
     if covered.len() < SLOT_COUNT {
         let missing = tessera_slot::Slot::all().filter(|slot| !covered.contains(*slot)).collect();
         find(
@@ -116,11 +147,29 @@ fn slots(survey: &Survey, find: &mut Find<'_>) {
     }
 }
 
+fn writes(survey: &Survey, find: &mut Find<'_>) {
+    for node in &survey.nodes {
+        if let Some(why) = &node.refusal {
+            find(
+                true,
+                format!("{} refuses writes: {why}", node.place),
+                "Give it the replicas, the disk or the memory that it lacks, or change the setting.",
+            );
+        }
+    }
+}
+
 fn links(survey: &Survey, find: &mut Find<'_>) {
-    for node in survey.nodes.iter().filter(|node| !node.unreached.is_empty()) {
+    let answers = |place: &&str| survey.missing.iter().all(|node| node.place != *place);
+    for node in &survey.nodes {
+        let unreached: Vec<&str> =
+            node.unreached.iter().map(String::as_str).filter(answers).collect();
+        if unreached.is_empty() {
+            continue;
+        }
         find(
             true,
-            format!("{} does not reach {}", node.place, node.unreached.join(", ")),
+            format!("{} does not reach {}", node.place, unreached.join(", ")),
             "Nodes talk by ports of their own, usually 10000 above those for clients. Open them.",
         );
     }
@@ -138,16 +187,17 @@ fn links(survey: &Survey, find: &mut Find<'_>) {
 fn replicas(survey: &Survey, find: &mut Find<'_>) {
     let shards = survey.shards();
     let serving = shards.iter().filter(|(primary, _)| !primary.slots.is_empty());
-    if serving.clone().count() < 3 {
+    let down = survey.missing.iter().filter(|node| !node.slots.is_empty());
+    if serving.count() + down.count() < 3 {
         find(
             false,
             "There are fewer than three primaries with slots".to_owned(),
             "Without a majority nobody takes over for a node that fails. Add nodes.",
         );
     }
-    let alone = serving.clone().filter(|(_, replicas)| replicas.is_empty());
-    let alone = places(alone.map(|(primary, _)| *primary));
-    if !alone.is_empty() {
+    if let (alone, false) = without_replica(survey)
+        && !alone.is_empty()
+    {
         find(
             false,
             format!("No replica follows {alone}"),
@@ -262,11 +312,43 @@ mod tests {
         assert_eq!(examine(&healthy()), []);
     }
 
+    /// The node at this place stops answering, and the others notice.
+    fn kill(survey: &mut Survey, at: usize) {
+        let Facts { place, host, id, follows, slots, .. } = survey.nodes.remove(at);
+        for node in &mut survey.nodes {
+            node.unreached.push(place.clone());
+            node.is_linked = node.follows.as_ref() != Some(&id);
+        }
+        survey.missing.push(super::super::nodes::Missing {
+            place,
+            host,
+            id,
+            primary: follows,
+            slots,
+        });
+    }
+
+    #[test]
+    fn one_dead_primary_is_one_finding_before_and_after_the_failover() {
+        let mut survey = healthy();
+        kill(&mut survey, 0);
+        let only = |survey: &Survey| match &examine(survey)[..] {
+            [finding] => finding.what.clone(),
+            findings => panic!("{findings:?}"),
+        };
+        assert!(only(&survey).contains("10.0.0.0:7000. Meanwhile nobody serves the slots [0],[3]"));
+        survey.nodes[2].slots = std::mem::take(&mut survey.missing[0].slots);
+        survey.nodes[2].follows = None;
+        let expected = "No answer from 10.0.0.0:7000. Meanwhile no replica follows 10.0.0.3:7000";
+        assert_eq!(only(&survey), expected);
+    }
+
     #[test]
     fn each_problem_is_found() {
         type Change = fn(&mut Survey);
-        let cases: [(Change, bool, &str); 14] = [
-            (|survey| survey.missing = vec!["x:1".into()], true, "No answer from x:1"),
+        let cases: [(Change, bool, &str); 15] = [
+            (|survey| kill(survey, 4), true, "No answer from 10.0.0.4:7000"),
+            (|survey| survey.nodes[1].refusal = Some("x".into()), true, ":7000 refuses writes: x"),
             (
                 |survey| survey.nodes[0].slots = SlotSet::EMPTY,
                 true,

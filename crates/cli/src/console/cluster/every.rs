@@ -3,6 +3,7 @@
 use super::{Manager, Tone, place};
 use crate::console::format::{Format, Output};
 use crate::console::options::{number, text};
+use crate::console::secrets;
 use crate::console::session::Failure;
 use crate::reply::Reply;
 
@@ -13,7 +14,10 @@ const TIMEOUT_MIN: i64 = 100;
 pub(super) fn call(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failure> {
     let mut cluster = manager.load(&words[..1])?;
     let command = &words[1..];
-    let shown: Vec<String> = command.iter().map(|word| text(word)).collect();
+    let mut shown: Vec<String> = command.iter().map(|word| text(word)).collect();
+    if secrets::is_in(command) {
+        shown.splice(1.., ["(redacted)".to_owned()]);
+    }
     manager.step(&format!("Calling {}", shown.join(" ")));
     let mut output = Output::new(Format::Raw);
     output.after_reply = Vec::new();

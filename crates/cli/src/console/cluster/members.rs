@@ -4,6 +4,7 @@ use super::check::check;
 use super::create::{await_join, expect_empty, meet};
 use super::nodes::{Cluster, Node};
 use super::{Manager, place};
+use crate::client::restore_functions;
 use crate::console::options::text;
 use crate::console::session::Failure;
 use crate::reply::Reply;
@@ -90,8 +91,14 @@ pub(super) fn copy_functions(
         );
     }
     manager.step(&format!("Send FUNCTION RESTORE to {place}"));
-    to.ask(&[b"FUNCTION".as_slice(), b"RESTORE", &functions])?;
-    Ok(())
+    if from.ask(&["FUNCTION", "LIST"])?.array().is_some_and(<[Reply]>::is_empty) {
+        // The node may refuse even this write until it has replicas.
+        return Ok(());
+    }
+    match restore_functions(&functions, |words| to.try_ask(words))? {
+        Reply::Error(why) => Err(to.refusal(&why)),
+        _ => Ok(()),
+    }
 }
 
 /// Takes a node out of its cluster, whose others forget it.
@@ -100,16 +107,31 @@ pub(super) fn remove(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Fai
     let id = text(&words[1]);
     manager.step(&format!("Removing node {id} from cluster {host}:{port}"));
     let mut cluster = manager.load(&words[..1])?;
-    let Some(gone) = cluster.find(&id) else {
-        return manager.fail(&format!("[ERR] No such node ID {id}"));
+    let reached = cluster.find(&id).map(|at| cluster.nodes.remove(at));
+    let (place, has_slots) = match (&reached, cluster.find_missing(&id)) {
+        (Some(node), _) => (node.place(), !node.slots.is_empty()),
+        (None, Some(node)) => (node.place.clone(), !node.slots.is_empty()),
+        (None, None) => return manager.fail(&format!("[ERR] No such node ID {id}")),
     };
-    if !cluster.nodes[gone].slots.is_empty() {
-        let place = cluster.nodes[gone].place();
-        return manager
-            .fail(&format!("[ERR] Node {place} is not empty! Reshard data away and try again."));
+    match (has_slots, reached.is_some()) {
+        (false, _) => forget(manager, &mut cluster, &id.to_ascii_lowercase())?,
+        (true, true) => {
+            let why = format!("[ERR] Node {place} is not empty! Reshard data away and try again.");
+            return manager.fail(&why);
+        }
+        (true, false) => {
+            return manager.fail(&format!(
+                "[ERR] Node {place} is not empty, and does not answer. Let a replica take over, or \
+                 give its slots up by fix --cluster-fix-with-unreachable-masters."
+            ));
+        }
     }
-    let mut gone = cluster.nodes.remove(gone);
-    forget(manager, &mut cluster, &gone.id)?;
+    let Some(mut gone) = reached else {
+        manager.warn(&format!(
+            "{place} does not answer. Remove its nodes.conf before it starts again."
+        ));
+        return Ok(());
+    };
     reset(manager, &mut gone)
 }
 

@@ -11,6 +11,7 @@ mod check;
 mod create;
 mod doctor;
 mod every;
+mod evictions;
 mod fix;
 mod import;
 mod members;
@@ -28,7 +29,7 @@ pub(crate) mod watch;
 mod whole;
 
 use std::cell::RefCell;
-use std::io::{BufRead as _, IsTerminal as _};
+use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use nodes::Cluster;
@@ -37,7 +38,7 @@ use report::Report;
 
 use super::options::{Options, number, text};
 use super::session::{Failure, Session};
-use super::{Names, arguments, help, password, screen};
+use super::{Names, arguments, help, input, password, screen};
 
 /// A subcommand.
 struct Subcommand {
@@ -98,7 +99,7 @@ static SUBCOMMANDS: &[Subcommand] = &[
         name: "create",
         arity: -1,
         words: "host:port ...",
-        help: "Make a cluster of new nodes. --cluster-replicas",
+        help: "Make a cluster of new nodes. --cluster-replicas, --cluster-yes",
         run: create::run,
     },
     Subcommand {
@@ -194,9 +195,13 @@ static SUBCOMMANDS: &[Subcommand] = &[
         name: "help",
         arity: 0,
         words: "",
-        help: "Show this list",
-        run: |manager, _| {
-            screen::print(if manager.wants_json() { usage_json() } else { usage() });
+        help: "Show this list. With the name of a command, show its options",
+        run: |manager, words| {
+            screen::print(match words.first() {
+                _ if manager.wants_json() => usage_json(),
+                Some(name) => help_on(manager.names, &text(name)),
+                None => usage(),
+            });
             Ok(())
         },
     },
@@ -205,7 +210,13 @@ static SUBCOMMANDS: &[Subcommand] = &[
 /// Does what `--cluster` asks for.
 pub(crate) fn run(mut options: Options, call: Call) -> Result<(), Failure> {
     let Some(subcommand) = SUBCOMMANDS.iter().find(|one| one.name == call.name) else {
-        return Err(Failure::Said("Unknown --cluster subcommand".to_owned()));
+        let mut why = "Unknown --cluster subcommand".to_owned();
+        // Under the names of other clients the text stays theirs.
+        if options.names.product == "Tessera" {
+            let known: Vec<&str> = SUBCOMMANDS.iter().map(|one| one.name).collect();
+            why.push_str(&format!(". The subcommands are: {}", known.join(", ")));
+        }
+        return Err(Failure::Said(why));
     };
     let words = arguments(&options, call.words)?;
     let (count, arity) = (words.len(), subcommand.arity);
@@ -226,6 +237,7 @@ pub(crate) fn run(mut options: Options, call: Call) -> Result<(), Failure> {
         options: options.cluster_options.clone(),
         has_colours: std::io::stdout().is_terminal() && !is_plain,
         is_verbose: options.verbose,
+        expects_faults: false,
         report: RefCell::default(),
         connecting: options,
     };
@@ -255,6 +267,26 @@ fn usage() -> String {
     text
 }
 
+/// The help of one subcommand, with each option that its text names. An unknown name gets the list.
+pub(crate) fn help_on(names: Names, name: &str) -> String {
+    let find = |name: &str| SUBCOMMANDS.iter().find(|one| one.name == name && name != "help");
+    let Some(Subcommand { words, help, .. }) = find(name) else { return usage() };
+    let call = if names.product == "Tessera" { "" } else { " --cluster" };
+    let mut text = format!("Usage: {}{call} {name} {words} [OPTIONS]\n\n", names.program);
+    help::explain(&mut text, name, help.split(". --").next().unwrap_or(help));
+    text.push_str("\nOptions:\n");
+    let inherited = if name == "apply" { plan::HELP } else { "" };
+    let named = || help.split([' ', ',']).chain(inherited.split([' ', ',']));
+    let own = options::CLUSTER.iter().filter(|one| named().any(|word| word == one.names[0]));
+    own.for_each(|choice| help::explain_choice(&mut text, choice));
+    help::explain(&mut text, "--json", "Print JSON, and all other text to standard error");
+    let common = ["-a", "--user", "--askpass", "--tls", "--cacert", "--cert", "--key"];
+    let connecting = super::table::CONNECTION.iter().chain(super::table::ENCRYPTION);
+    let connecting = connecting.filter(|one| one.names.iter().any(|name| common.contains(name)));
+    connecting.for_each(|choice| help::explain_choice(&mut text, choice));
+    text
+}
+
 /// The kind of a message, which decides its colour.
 #[derive(Clone, Copy)]
 enum Tone {
@@ -270,6 +302,8 @@ struct Manager {
     options: ClusterOptions,
     has_colours: bool,
     is_verbose: bool,
+    /// The subcommand reports nodes that do not answer itself.
+    expects_faults: bool,
     report: RefCell<Report>,
     /// How to connect to a node.
     connecting: Options,
@@ -305,6 +339,7 @@ impl Manager {
 
     /// From now on nodes that do not answer soon count as gone.
     fn limit_waits(&mut self) {
+        self.expects_faults = true;
         self.connecting.answer_limit = Some(PATIENCE);
         self.connecting.connect_limit.get_or_insert(PATIENCE);
     }
@@ -376,9 +411,7 @@ impl Manager {
     /// Asks something; `None`: nobody will answer any more.
     fn ask(&self, question: &str) -> Result<Option<String>, Failure> {
         self.print(question);
-        let mut line = String::new();
-        let count = std::io::stdin().lock().read_line(&mut line)?;
-        Ok(Some(line.trim().to_owned()).filter(|_| count > 0))
+        Ok(input::answer()?.map(|line| text(&line).trim().to_owned()))
     }
 }
 
@@ -398,10 +431,10 @@ fn place(words: &[Vec<u8>]) -> Result<(String, u16), Failure> {
     })
 }
 
-/// `host:port`, with or without `@bus`.
+/// `host:port`, with or without `@bus`. A URI is none: its password would pass for the port.
 fn read_place(word: &[u8]) -> Option<(String, u16)> {
     let word = text(word);
-    let word = word.split('@').next()?;
+    let word = word.split('@').next().filter(|word| !word.contains("://"))?;
     let (host, port) = word.rsplit_once(':')?;
     Some((host.to_owned(), u16::try_from(number(port.as_bytes())).ok()?))
 }

@@ -65,9 +65,10 @@ pub(super) fn move_slot(
     cluster.nodes[target].set_slot(slot, "NODE", &target_id)?;
     tell_former_owner(&mut cluster.nodes[source], slot, &target_id)?;
     // The others hear it from the target soon. Until then they would send clients to the source.
+    // One that has given its last slot away earlier has become a replica since.
     for at in cluster.primaries() {
         if at != source && at != target {
-            cluster.nodes[at].set_slot(slot, "NODE", &target_id)?;
+            tell_former_owner(&mut cluster.nodes[at], slot, &target_id)?;
         }
     }
     cluster.nodes[source].slots.remove(slot);

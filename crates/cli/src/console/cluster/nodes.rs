@@ -129,6 +129,12 @@ impl Node {
         &mut self.session
     }
 
+    /// A number in a section of its INFO; 0 if it does not tell.
+    pub(super) fn info_number(&mut self, section: &str, field: &str) -> Result<u64, Failure> {
+        let info = self.try_ask(&["INFO", section])?.text().unwrap_or_default();
+        Ok(info_field(&info, field).and_then(|value| value.parse().ok()).unwrap_or(0))
+    }
+
     /// How many keys of a slot it has.
     pub(super) fn count_keys(&mut self, slot: Slot) -> Result<i64, Failure> {
         let answer = self.ask(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()])?;
@@ -232,6 +238,7 @@ impl Cluster {
         for node in &cluster.nodes {
             if let Some(primary) = &node.primary
                 && cluster.find(primary).is_none()
+                && !(manager.expects_faults && cluster.find_missing(primary).is_some())
             {
                 let (place, replica) = (node.place(), manager.names.replica());
                 manager.warn(&format!(
@@ -255,6 +262,11 @@ impl Cluster {
     /// The place of the node with this id in `nodes`.
     pub(super) fn find(&self, id: &str) -> Option<usize> {
         self.nodes.iter().position(|node| node.id.eq_ignore_ascii_case(id))
+    }
+
+    /// The node with this id, if it cannot be reached.
+    pub(super) fn find_missing(&self, id: &str) -> Option<&Missing> {
+        self.missing.iter().find(|node| node.id.eq_ignore_ascii_case(id))
     }
 
     /// The places of all primaries in `nodes`.

@@ -4,6 +4,7 @@ use tessera_slot::SLOT_COUNT;
 
 use super::Manager;
 use super::check::check;
+use super::evictions::Evictions;
 use super::moving::{MoveMode, move_slot};
 use super::nodes::Cluster;
 use super::reshard::choose;
@@ -48,7 +49,11 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
             manager.print(format!("{place} balance is {surplus} slots\n"));
         }
     }
-    even_out(manager, &mut cluster, balances)
+    let evictions = Evictions::of(&mut cluster)?;
+    let targets = balances.iter().filter(|one| one.surplus < 0).map(|one| one.node);
+    let targets: Vec<usize> = targets.collect();
+    even_out(manager, &mut cluster, balances)?;
+    evictions.warn(manager, &mut cluster, &targets)
 }
 
 /// The primaries that take part, with their weights.
@@ -93,8 +98,8 @@ fn surplus(has: &[usize], wanted: &[f64], threshold: f64) -> Option<Vec<i64>> {
     let mut left: i64 = surplus.iter().sum();
     while left > 0 {
         let before = left;
-        for one in surplus.iter_mut().filter(|one| **one <= 0) {
-            if left > 0 {
+        for (one, part) in surplus.iter_mut().zip(wanted) {
+            if left > 0 && *one <= 0 && *part > 0.0 {
                 *one -= 1;
                 left -= 1;
             }
@@ -123,7 +128,7 @@ fn even_out(
             if manager.options.simulates {
                 manager.print("#".repeat(slots.len()));
             } else if manager.options.moves_whole {
-                move_slots(manager, cluster, &slots, target.node)?;
+                move_slots(manager, cluster, &slots, target.node, &mut |_, _| {})?;
             } else {
                 for (slot, source) in slots {
                     let ends = (source, target.node);
@@ -158,6 +163,9 @@ mod tests {
             Some(vec![1365, 1366, 1365, -4096])
         );
         assert_eq!(surplus(&[8192, 8192], &[0.0, 1.0], 2.0), Some(vec![8192, -8192]));
+        // A node without weight gets nothing of what is rounded.
+        let all = surplus(&[0, 16_384, 0, 0], &[0.0, third, third, third], 2.0);
+        assert_eq!(all.map(|all| all[0]), Some(0));
         // The sum is nothing, whatever is rounded.
         let all = surplus(&[16_384, 0, 0], &[third; 3], 2.0).expect("much to do");
         assert_eq!((all.iter().sum::<i64>(), all[0]), (0, 10_923));

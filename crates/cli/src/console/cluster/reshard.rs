@@ -1,10 +1,13 @@
 //! `reshard`: moves a number of slots from some nodes to another.
 
-use tessera_slot::{SLOT_COUNT, Slot};
+use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
 use super::check::check;
+use super::evictions::Evictions;
 use super::moving::{MoveMode, move_slot};
 use super::nodes::Cluster;
+use super::plan::measure::{self, Size, sum};
+use super::plan::progress::Progress;
 use super::whole::move_slots;
 use super::{Manager, Tone};
 use crate::console::options::number;
@@ -43,13 +46,45 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
             return Err(Failure::Silent);
         }
     }
-    if manager.options.moves_whole {
-        return move_slots(manager, &mut cluster, &moves, target);
-    }
-    for (slot, source) in moves {
-        move_slot(manager, &mut cluster, (source, target), slot, MoveMode::Shown)?;
-    }
-    Ok(())
+    let evictions = Evictions::of(&mut cluster)?;
+    move_with_progress(manager, &mut cluster, &moves, target)?;
+    evictions.warn(manager, &mut cluster, &[target])
+}
+
+/// Moves the slots, and shows how far it is. At a terminal one line changes. Elsewhere each slot
+/// has its line too, since scripts look for those.
+fn move_with_progress(
+    manager: &Manager,
+    cluster: &mut Cluster,
+    moves: &[(Slot, usize)],
+    target: usize,
+) -> Result<(), Failure> {
+    let slots: SlotSet = moves.iter().map(|(slot, _)| *slot).collect();
+    let sizes = match measure::sizes(cluster, &slots) {
+        // The user may lack the right to measure keys.
+        Err(Failure::Said(_)) => vec![Size { slots: 1, ..Size::default() }; SLOT_COUNT],
+        sizes => sizes?,
+    };
+    let mut progress = Progress::new(sum(&slots, &sizes));
+    progress.begin();
+    let outcome = if manager.options.moves_whole {
+        move_slots(manager, cluster, moves, target, &mut |slots, percent| match percent {
+            Some(percent) => progress.show(manager, sum(slots, &sizes), percent),
+            None => {
+                progress.add(manager, sum(slots, &sizes));
+                progress.end_line(manager);
+            }
+        })
+    } else {
+        let mode = if manager.shows_progress() { MoveMode::Quiet } else { MoveMode::Shown };
+        moves.iter().try_for_each(|&(slot, source)| {
+            move_slot(manager, cluster, (source, target), slot, mode)?;
+            progress.add(manager, sizes[slot.index()]);
+            Ok(())
+        })
+    };
+    progress.end_line(manager);
+    outcome
 }
 
 /// An answer that is not empty.

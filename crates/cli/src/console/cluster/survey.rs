@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use tessera_slot::SlotSet;
 
-use super::nodes::Cluster;
+use super::nodes::{Cluster, Missing};
 use crate::client::info_field;
 use crate::console::options::text;
 use crate::console::session::{Failure, Session};
@@ -44,6 +44,8 @@ pub(super) struct Facts {
     pub(super) zone: String,
     /// The nodes that it does not reach, by their addresses.
     pub(super) unreached: Vec<String>,
+    /// Why it refuses writes; `None`: it takes them. Only `status` and `doctor` ask.
+    pub(super) refusal: Option<String>,
 }
 
 /// A whole cluster.
@@ -52,7 +54,7 @@ pub(super) struct Survey {
     /// Shard by shard: the primary, then its replicas.
     pub(super) nodes: Vec<Facts>,
     /// The nodes that cannot be reached.
-    pub(super) missing: Vec<String>,
+    pub(super) missing: Vec<Missing>,
     pub(super) agrees: bool,
 }
 
@@ -63,14 +65,15 @@ impl Survey {
         let mut nodes = Vec::new();
         for node in &mut cluster.nodes {
             let (host, port) = (node.host.clone(), node.port);
-            nodes.push(ask(node.session(), &host, port)?.0);
+            let facts = ask(node.session(), &host, port)?.0;
+            let refusal = if facts.slots.is_empty() { None } else { refusal(node.session())? };
+            nodes.push(Facts { refusal, ..facts });
         }
-        let missing = cluster.missing.iter().map(|missing| missing.place.clone()).collect();
-        Ok(Survey::of(nodes, missing, agrees))
+        Ok(Survey::of(nodes, cluster.missing.clone(), agrees))
     }
 
     /// Puts the nodes into their order.
-    pub(super) fn of(mut nodes: Vec<Facts>, missing: Vec<String>, agrees: bool) -> Survey {
+    pub(super) fn of(mut nodes: Vec<Facts>, missing: Vec<Missing>, agrees: bool) -> Survey {
         let first_slots: BTreeMap<String, usize> =
             nodes.iter().map(|node| (node.id.clone(), first_slot(node))).collect();
         nodes.sort_by_key(|node| {
@@ -119,6 +122,47 @@ pub(super) fn ask(
         facts.has_open_slots = !own.migrating.is_empty() || !own.importing.is_empty();
     }
     Ok((Facts { place: format!("{host}:{port}"), host: host.to_owned(), unreached, ..facts }, seen))
+}
+
+/// A directive's value; `None`: the node does not tell.
+fn setting(session: &mut Session, name: &str) -> Result<Option<String>, Failure> {
+    Ok(session.ask(&["CONFIG", "GET", name])?.field(name).and_then(Reply::text))
+}
+
+/// The `min-replicas-to-write` of a primary that has fewer good replicas than that.
+pub(super) fn lacks_replicas(session: &mut Session) -> Result<Option<u64>, Failure> {
+    let info = session.ask(&["INFO", "replication"])?.text().unwrap_or_default();
+    // INFO has this field only if at least one replica is wanted.
+    let good = info_field(&info, "min_slaves_good_slaves").and_then(|good| good.parse().ok());
+    let Some(good): Option<u64> = good else { return Ok(None) };
+    let wanted = setting(session, "min-replicas-to-write")?.and_then(|count| count.parse().ok());
+    Ok(Some(wanted.unwrap_or(1)).filter(|wanted| *wanted > good))
+}
+
+/// Why a primary refuses writes.
+fn refusal(session: &mut Session) -> Result<Option<String>, Failure> {
+    if let Some(wanted) = lacks_replicas(session)? {
+        let why = format!("min-replicas-to-write is {wanted}, and fewer replicas are good");
+        return Ok(Some(format!("{why} (NOREPLICAS)")));
+    }
+    let info = session.ask(&["INFO"])?.text().unwrap_or_default();
+    let is = |name: &str, value: &str| info_field(&info, name) == Some(value);
+    let facts = read(&info, 0);
+    // These policies evict only keys that expire.
+    let has_no_victim = facts.policy.starts_with("volatile") && info.contains(",expires=0,");
+    let why = if is("aof_enabled", "1") && is("aof_last_write_status", "err") {
+        "it cannot write its append-only file (MISCONF)"
+    } else if is("rdb_last_bgsave_status", "err")
+        && setting(session, "stop-writes-on-bgsave-error")?.is_none_or(|stops| stops == "yes")
+        && setting(session, "save")?.is_none_or(|rules| !rules.is_empty())
+    {
+        "its last snapshot has failed (MISCONF)"
+    } else if has_no_victim && (1..facts.memory).contains(&facts.memory_limit) {
+        "its memory is full, and maxmemory-policy finds no key to evict (OOM)"
+    } else {
+        return Ok(None);
+    };
+    Ok(Some(why.to_owned()))
 }
 
 fn first_slot(node: &Facts) -> usize {

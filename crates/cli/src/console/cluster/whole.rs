@@ -4,7 +4,7 @@
 //! and awaited. If it is interrupted, the slots stay where they were.
 
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tessera_slot::{Slot, SlotSet};
 
@@ -15,6 +15,12 @@ use crate::reply::Reply;
 
 /// How often a node is asked how far it is.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+/// How long a target may take to delete the keys of a failed move.
+const CLEANUP: Duration = Duration::from_secs(30);
+
+/// The beginning of the message about a failed move.
+const STAYED: &str = "[ERR] The slots stay where they were: ";
 
 /// Slots that a node gives away, or has given away.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +44,11 @@ impl Export {
 
 /// A node's slot exports, newest first; `None`: it does not support atomic slot migration.
 pub(super) fn exports(session: &mut Session) -> Result<Option<Vec<Export>>, Failure> {
+    migrations(session, "EXPORT")
+}
+
+/// The same for either `operation`: `EXPORT` or `IMPORT`.
+fn migrations(session: &mut Session, operation: &str) -> Result<Option<Vec<Export>>, Failure> {
     let answer = session.ask(&["CLUSTER", "GETSLOTMIGRATIONS"])?;
     let Some(all) = answer.array() else { return Ok(None) };
     let read = |one: &Reply| {
@@ -50,11 +61,35 @@ pub(super) fn exports(session: &mut Session) -> Result<Option<Vec<Export>>, Fail
             message: field("message"),
         }
     };
-    let is_export = |one: &&Reply| {
-        let operation = one.field("operation").and_then(Reply::text);
-        operation.is_some_and(|operation| operation == "EXPORT")
+    let is_wanted = |one: &&Reply| {
+        one.field("operation").and_then(Reply::text).is_some_and(|own| own == operation)
     };
-    Ok(Some(all.iter().filter(is_export).map(read).collect()))
+    Ok(Some(all.iter().filter(is_wanted).map(read).collect()))
+}
+
+/// The reason of a failed move, if it is that the source cannot reach the target, log in or write
+/// there. The source uses the settings of a replica for that: `masterauth`, `masteruser` and
+/// `tls-replication`. MIGRATE does not, so the slots can still move key by key.
+///
+/// Waits until the target has ended its side of the move.
+pub(super) fn refused_access(
+    target: &mut Node,
+    slots: &SlotSet,
+    failure: &Failure,
+) -> Result<Option<String>, Failure> {
+    const SIGNS: [&str; 4] = ["NOAUTH", "NOPERM", "Failed to AUTH", "Unable to connect"];
+    let Failure::Said(said) = failure else { return Ok(None) };
+    let begun = Instant::now();
+    let import = loop {
+        let imports = migrations(target.session(), "IMPORT")?.unwrap_or_default();
+        match imports.into_iter().find(|import| import.slots == *slots) {
+            Some(import) if import.is_active() && begun.elapsed() < CLEANUP => sleep(LOOK_EVERY),
+            import => break import,
+        }
+    };
+    let reasons = [said.trim_start_matches(STAYED).to_owned()].into_iter();
+    let mut reasons = reasons.chain(import.map(|import| import.message));
+    Ok(reasons.find(|reason| SIGNS.iter().any(|sign| reason.contains(sign))))
 }
 
 /// How many percent of the keys have been sent; `None`: the node does not tell.
@@ -74,12 +109,14 @@ fn read_slots(ranges: &str) -> SlotSet {
     ranges.split(' ').filter_map(range).flatten().filter_map(Slot::new).collect()
 }
 
-/// Moves slots, each from the node at its place, to the one at `target`.
+/// Moves slots, each from the node at its place, to the one at `target`. `tell` hears which slots
+/// are moving and how many percent are done; `None`: they have arrived.
 pub(super) fn move_slots(
     manager: &Manager,
     cluster: &mut Cluster,
     moves: &[(Slot, usize)],
     target: usize,
+    tell: &mut dyn FnMut(&SlotSet, Option<u8>),
 ) -> Result<(), Failure> {
     let mut sources: Vec<usize> = moves.iter().map(|(_, source)| *source).collect();
     sources.dedup();
@@ -90,7 +127,8 @@ pub(super) fn move_slots(
         for range in slots.ranges() {
             manager.print(format!("Moving slot range {range} from {from} to {to} as a whole\n"));
         }
-        migrate(cluster, (source, target), &slots, &mut |_| {})?;
+        migrate(cluster, (source, target), &slots, &mut |percent| tell(&slots, Some(percent)))?;
+        tell(&slots, None);
     }
     Ok(())
 }
@@ -118,7 +156,7 @@ pub(super) fn migrate(
 }
 
 fn stayed(why: &str) -> Result<(), Failure> {
-    Err(Failure::Said(format!("[ERR] The slots stay where they were: {why}")))
+    Err(Failure::Said(format!("{STAYED}{why}")))
 }
 
 /// Waits until the node's last move of these slots is over.

@@ -8,7 +8,9 @@ use std::io::{ErrorKind, Read as _};
 use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use tessera_config::text::{BOM, Encoding};
 
+use super::super::input::split_at_cr;
 use super::super::options::text;
 use super::super::screen;
 use super::super::session::{Failure, Session};
@@ -29,6 +31,8 @@ struct Count {
 struct Sending {
     bytes: Vec<u8>,
     sent: usize,
+    /// Some input has been read.
+    has_begun: bool,
     /// The marker that the last reply will echo; `None`: there is more input.
     last: Option<Vec<u8>>,
 }
@@ -39,7 +43,7 @@ pub(crate) fn run(session: &mut Session) -> Result<(), Failure> {
     let patience = Some(Duration::from_secs(patience)).filter(|patience| !patience.is_zero());
     let connection = session.connection()?;
     connection.set_nonblocking(true)?;
-    let mut sending = Sending { bytes: Vec::new(), sent: 0, last: None };
+    let mut sending = Sending { bytes: Vec::new(), sent: 0, has_begun: false, last: None };
     let mut count = Count::default();
     let mut last_reply = Instant::now();
     loop {
@@ -100,6 +104,7 @@ fn receive(
     let is_closed = match connection.fill() {
         Ok(()) => false,
         Err(Fault::Io(error)) if error.kind() == ErrorKind::WouldBlock => false,
+        Err(fault @ (Fault::Unanswered(_) | Fault::WantsTls)) => return Err(fault.into()),
         // Replies that arrived before the close are still read: they may give the reason.
         Err(_) => true,
     };
@@ -115,6 +120,23 @@ fn receive(
         count.replies += 1;
     }
     if is_closed { Err(Fault::Closed.into()) } else { Ok(false) }
+}
+
+/// Where the first request begins in the first bytes of the input. Requests hold any bytes, so they
+/// are not converted.
+///
+/// # Errors
+/// If the input was saved in a way that a server would misread.
+fn first_request(start: &[u8]) -> Result<usize, Failure> {
+    let first_line = start.split_inclusive(|&byte| byte == b'\n').next().unwrap_or_default();
+    let cause = if Encoding::of(start) != Encoding::Utf8 {
+        "The input is UTF-16 or UTF-32. Save it as UTF-8"
+    } else if split_at_cr(first_line).len() > 1 {
+        "The lines of the input end with CR alone. Save it with LF or CR LF"
+    } else {
+        return Ok(if start.starts_with(BOM) { BOM.len() } else { 0 });
+    };
+    Err(Failure::Said(format!("{cause}; nothing was sent.")))
 }
 
 impl Sending {
@@ -137,6 +159,9 @@ impl Sending {
         })?;
         self.bytes.truncate(count);
         self.sent = 0;
+        if !std::mem::replace(&mut self.has_begun, true) {
+            self.sent = first_request(&self.bytes)?;
+        }
         if count == 0 {
             screen::print("All data transferred. Waiting for the last reply...\n");
             let chance = RandomState::new();

@@ -8,14 +8,15 @@ use std::time::{Duration, Instant};
 
 use tessera_slot::{Slot, SlotSet};
 
-use super::measure::Size;
+use super::measure::{Size, sum};
 use super::progress::Progress;
 use super::steps::Step;
 use super::{Moving, total};
 use crate::client::info_field;
+use crate::console::cluster::evictions::Evictions;
 use crate::console::cluster::moving::{MoveMode, move_slot};
 use crate::console::cluster::nodes::{Cluster, Node};
-use crate::console::cluster::{Manager, create, fix, members, whole};
+use crate::console::cluster::{Manager, create, fix, members, survey, whole};
 use crate::console::session::Failure;
 use crate::console::stop::Stop;
 use crate::reply::Reply;
@@ -28,6 +29,9 @@ const TAKEOVER: Duration = Duration::from_secs(10);
 
 /// How often it is told to.
 const ATTEMPTS: usize = 3;
+
+/// How long a small replica takes at most to get its data.
+const USUAL_SYNC: Duration = Duration::from_secs(20);
 
 /// Slots that move as a whole do so in parts: as many as have that many bytes, or this part of all.
 /// So there is progress to see, and an interruption loses little.
@@ -85,12 +89,23 @@ impl<'a> Work<'a> {
         self.await_agreement()
     }
 
-    /// Does everything.
-    pub(super) fn run(&mut self, steps: &[Step]) -> Result<(), Failure> {
+    /// Does everything. Gives a sentence for each node that has evicted keys to make room.
+    pub(super) fn run(&mut self, steps: &[Step]) -> Result<Vec<String>, Failure> {
+        let evictions = Evictions::of(&mut self.cluster)?;
         self.progress = Progress::new(total(steps, self.sizes));
         let outcome = self.take_all(steps);
         self.progress.end_line(self.manager);
-        outcome
+        let targets = self.cluster.primaries().into_iter().filter(|&at| {
+            let id = &self.cluster.nodes[at].id;
+            steps.iter().any(|step| matches!(step, Step::Move { to, .. } if self.ids[*to] == *id))
+        });
+        let targets: Vec<usize> = targets.collect();
+        if let Err(failure) = outcome {
+            // The first failure is the one to report, if the nodes do not answer any more.
+            let _ = evictions.warn(self.manager, &mut self.cluster, &targets);
+            return Err(failure);
+        }
+        evictions.since(&mut self.cluster, &targets)
     }
 
     fn take_all(&mut self, steps: &[Step]) -> Result<(), Failure> {
@@ -162,15 +177,25 @@ impl<'a> Work<'a> {
     }
 
     fn move_slots(&mut self, from: usize, to: usize, slots: &SlotSet) -> Result<(), Failure> {
-        self.progress.begin();
         let ends = (self.find(from)?, self.find(to)?);
+        if survey::lacks_replicas(self.cluster.nodes[ends.1].session())?.is_some() {
+            // The target would refuse the keys, or the clients that come after them.
+            self.await_data()?;
+            self.await_good_replicas(ends.1)?;
+        }
+        self.progress.begin();
         let mut knows = |at: usize| {
             whole::exports(self.cluster.nodes[at].session()).map(|exports| exports.is_some())
         };
         if knows(ends.0)? && knows(ends.1)? {
-            return self.move_whole(ends, slots);
+            let Some(why) = self.move_whole(ends, slots)? else { return Ok(()) };
+            self.progress.end_line(self.manager);
+            self.manager.warn(&format!("The slots move key by key, not as a whole: {why}"));
         }
         for slot in slots.iter() {
+            if self.cluster.nodes[ends.1].slots.contains(slot) {
+                continue;
+            }
             move_slot(self.manager, &mut self.cluster, ends, slot, MoveMode::Quiet)?;
             self.progress.add(self.manager, self.sizes[slot.index()]);
             ended_by(self.stop)?;
@@ -178,15 +203,33 @@ impl<'a> Work<'a> {
         Ok(())
     }
 
-    fn move_whole(&mut self, ends: (usize, usize), slots: &SlotSet) -> Result<(), Failure> {
+    /// Gives the reason if the rest of the slots must move key by key.
+    fn move_whole(
+        &mut self,
+        ends: (usize, usize),
+        slots: &SlotSet,
+    ) -> Result<Option<String>, Failure> {
         for part in parts(slots, self.sizes) {
             let size = sum(&part, self.sizes);
             let (manager, progress) = (self.manager, &mut self.progress);
             let tell = &mut |percent| progress.show(manager, size, percent);
-            whole::migrate(&mut self.cluster, ends, &part, tell)?;
+            if let Err(failure) = whole::migrate(&mut self.cluster, ends, &part, tell) {
+                let why = whole::refused_access(&mut self.cluster.nodes[ends.1], &part, &failure);
+                return why.ok().flatten().map(Some).ok_or(failure);
+            }
             self.progress.add(manager, size);
             ended_by(self.stop)?;
         }
+        Ok(None)
+    }
+
+    /// Gives a primary's replicas, if it has any, some time to count for `min-replicas-to-write`.
+    fn await_good_replicas(&mut self, primary: usize) -> Result<(), Failure> {
+        let replicas = self.cluster.replicas_of(primary) as u64;
+        self.wait(Some(USUAL_SYNC), |cluster| {
+            let wanted = survey::lacks_replicas(cluster.nodes[primary].session())?;
+            Ok(wanted.is_none_or(|wanted| wanted > replicas))
+        })?;
         Ok(())
     }
 
@@ -213,11 +256,17 @@ impl<'a> Work<'a> {
             let Some(at) = self.cluster.find(&id) else { continue };
             let place = self.cluster.nodes[at].place();
             self.manager.step(&format!("{place} copies the data of its primary"));
-            self.wait(None, |cluster| {
+            let is_linked = |cluster: &mut Cluster| {
                 let info = cluster.nodes[at].ask(&["INFO", "replication"])?;
                 let info = info.text().unwrap_or_default();
                 Ok(info_field(&info, "master_link_status") == Some("up"))
-            })?;
+            };
+            if !self.wait(Some(USUAL_SYNC), is_linked)? {
+                self.manager.warn(&format!(
+                    "{place} has no data yet. If its log shows that it cannot log in, set masterauth."
+                ));
+                self.wait(None, is_linked)?;
+            }
         }
         Ok(())
     }
@@ -262,11 +311,6 @@ fn ended_by(stop: &Stop) -> Result<(), Failure> {
         true => Err(Failure::Said("Interrupted. The same command goes on from here.".to_owned())),
         false => Ok(()),
     }
-}
-
-/// The total size of these slots.
-pub(super) fn sum(slots: &SlotSet, sizes: &[Size]) -> Size {
-    slots.iter().map(|slot| sizes[slot.index()]).fold(Size::default(), |sum, size| sum + size)
 }
 
 /// The parts in which slots move as a whole.

@@ -8,6 +8,7 @@ use tessera_slot::SlotSet;
 
 use super::Moving;
 use super::steps::Member;
+use crate::connection::without_login;
 use crate::console::cluster::nodes::{Cluster, Node};
 use crate::console::cluster::{Manager, check, create, read_place, whole};
 use crate::console::options::text;
@@ -87,7 +88,8 @@ pub(super) fn newcomers(
 
 fn connect(manager: &Manager, word: &[u8]) -> Result<(Node, Vec<SeenNode>), Failure> {
     let Some((host, port)) = read_place(word) else {
-        return Err(Failure::Said(format!("Invalid address format: {}", text(word))));
+        let word = text(word);
+        return Err(Failure::Said(format!("Invalid address format: {}", without_login(&word))));
     };
     Node::connect(manager, &host, port)
 }
@@ -143,6 +145,7 @@ pub(super) fn named(
             None => match connect(manager, word) {
                 Ok((node, _)) => by(&|one| one.id == node.id),
                 Err(_) => {
+                    let name = without_login(&name);
                     return manager.fail(&format!("[ERR] The cluster has no node {name}"));
                 }
             },

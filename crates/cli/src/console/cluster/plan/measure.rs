@@ -4,7 +4,7 @@ use std::ops::{Add, AddAssign};
 use std::thread::sleep;
 use std::time::Duration;
 
-use tessera_slot::{SLOT_COUNT, Slot};
+use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
 use super::super::nodes::{Cluster, Node};
 use crate::connection::encode;
@@ -22,11 +22,11 @@ const MEASURED: Duration = Duration::from_secs(3);
 
 /// Slots with what is in them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Size {
-    pub(super) slots: u64,
-    pub(super) keys: u64,
+pub(in super::super) struct Size {
+    pub(in super::super) slots: u64,
+    pub(in super::super) keys: u64,
     /// About how much memory the keys take.
-    pub(super) bytes: u64,
+    pub(in super::super) bytes: u64,
 }
 
 impl Add for Size {
@@ -70,12 +70,20 @@ fn request(words: &[&str]) -> Vec<Vec<u8>> {
     words.iter().map(|word| word.as_bytes().to_vec()).collect()
 }
 
-/// The size of each slot.
-pub(super) fn sizes(cluster: &mut Cluster) -> Result<Vec<Size>, Failure> {
+/// The total size of these slots.
+pub(in super::super) fn sum(slots: &SlotSet, sizes: &[Size]) -> Size {
+    slots.iter().map(|slot| sizes[slot.index()]).fold(Size::default(), |sum, size| sum + size)
+}
+
+/// The size of each slot. Only those in `wanted` are measured.
+pub(in super::super) fn sizes(
+    cluster: &mut Cluster,
+    wanted: &SlotSet,
+) -> Result<Vec<Size>, Failure> {
     let mut sizes = vec![Size { slots: 1, ..Size::default() }; SLOT_COUNT];
     for at in cluster.primaries() {
         let node = &mut cluster.nodes[at];
-        let slots: Vec<Slot> = node.slots.iter().collect();
+        let slots: Vec<Slot> = node.slots.iter().filter(|slot| wanted.contains(*slot)).collect();
         let count = |slot: &Slot| request(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()]);
         let counts = ask_all(node, &slots.iter().map(count).collect::<Vec<_>>())?;
         let counts = counts.iter().map(|count| count.integer().unwrap_or(0).max(0) as u64);

@@ -9,7 +9,8 @@ mod balance;
 mod carry_out;
 mod look;
 pub(super) mod measure;
-mod progress;
+pub(super) mod progress;
+mod risks;
 mod show;
 mod steps;
 
@@ -19,12 +20,12 @@ use tessera_slot::SlotSet;
 
 use super::nodes::Cluster;
 use super::options::Share;
-use super::{Manager, rebalance};
+use super::{Manager, Tone, rebalance};
 use crate::console::screen;
 use crate::console::session::Failure;
 use crate::console::stop::Stop;
-use carry_out::{Work, sum};
-use measure::Size;
+use carry_out::Work;
+use measure::{Size, sum};
 use steps::{Member, Step, Wish};
 
 /// The help text of `plan`, with its actions.
@@ -59,6 +60,8 @@ struct Plan {
     /// To be ended first.
     unfinished: Vec<Moving>,
     steps: Vec<Step>,
+    /// The harm that the steps may do, in sentences.
+    warnings: Vec<String>,
 }
 
 /// Makes the plan and shows it. `does`: carries it out, too.
@@ -69,6 +72,9 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>], does: bool) -> Resul
         plan.show(manager);
     } else if !does {
         screen::print(format!("{:#}\n", plan.json(false)));
+    }
+    for warning in &plan.warnings {
+        manager.say(Tone::Warning, &format!("[WARNING] {warning}"));
     }
     if !does || plan.is_empty() {
         if does && manager.wants_json() {
@@ -85,15 +91,19 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>], does: bool) -> Resul
         plan.work(manager, &stop)?.finish(&unfinished)?;
         plan = Plan::make(manager, words)?;
     }
-    let report = plan.json(true);
+    let mut report = plan.json(true);
     let steps = std::mem::take(&mut plan.steps);
-    plan.work(manager, &stop)?.run(&steps)?;
+    let losses = plan.work(manager, &stop)?.run(&steps)?;
     if manager.wants_json() {
+        report["losses"] = losses.clone().into();
         screen::print(format!("{report:#}\n"));
-    } else {
+    } else if losses.is_empty() {
         manager.ok("Done.");
     }
-    Ok(())
+    match losses.is_empty() {
+        true => Ok(()),
+        false => manager.fail(&format!("[ERR] Done, but keys are lost. {}", losses.join(" "))),
+    }
 }
 
 /// The action that the first argument names.
@@ -203,14 +213,16 @@ impl Plan {
             return manager.fail(&format!("[ERR] {why}."));
         }
         let wish = action.wish(manager, (&cluster, &members), words)?;
-        let sizes = measure::sizes(&mut cluster)?;
+        let sizes = measure::sizes(&mut cluster, &SlotSet::FULL)?;
         let load = match manager.options.share {
             Share::Load if action != Action::Create => Some(measure::load(&mut cluster)?),
             _ => None,
         };
-        let mut plan = Plan { cluster, members, sizes, load, unfinished, steps: Vec::new() };
+        let (steps, warnings) = (Vec::new(), Vec::new());
+        let mut plan = Plan { cluster, members, sizes, load, unfinished, steps, warnings };
         if let Some(wish) = wish {
             plan.steps = plan.choose(manager, &wish)?;
+            plan.warnings = plan.risks()?;
         }
         Ok(plan)
     }

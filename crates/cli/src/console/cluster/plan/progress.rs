@@ -17,7 +17,7 @@ const WIDTH: usize = 80;
 
 /// The amount moved so far, out of the total.
 #[derive(Debug)]
-pub(super) struct Progress {
+pub(in super::super) struct Progress {
     all: Size,
     done: Size,
     /// When the first slots began to move.
@@ -29,23 +29,23 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    pub(super) fn new(all: Size) -> Progress {
+    pub(in super::super) fn new(all: Size) -> Progress {
         Progress { all, done: Size::default(), begun: None, told: Instant::now(), is_open: false }
     }
 
     /// Slots are about to move.
-    pub(super) fn begin(&mut self) {
+    pub(in super::super) fn begin(&mut self) {
         self.begun.get_or_insert_with(Instant::now);
     }
 
     /// These have moved.
-    pub(super) fn add(&mut self, manager: &Manager, size: Size) {
+    pub(in super::super) fn add(&mut self, manager: &Manager, size: Size) {
         self.done += size;
         self.show(manager, Size::default(), 0);
     }
 
     /// Shows how far it is, with so many percent of these that are on their way.
-    pub(super) fn show(&mut self, manager: &Manager, moving: Size, percent: u8) {
+    pub(in super::super) fn show(&mut self, manager: &Manager, moving: Size, percent: u8) {
         let part = |amount: u64| amount * u64::from(percent.min(100)) / 100;
         let moving = Size { slots: 0, keys: part(moving.keys), bytes: part(moving.bytes) };
         let line = line(
@@ -65,7 +65,7 @@ impl Progress {
     }
 
     /// Leaves the line as it is, before other text.
-    pub(super) fn end_line(&mut self, manager: &Manager) {
+    pub(in super::super) fn end_line(&mut self, manager: &Manager) {
         if std::mem::take(&mut self.is_open) {
             manager.print("\n");
         }

@@ -4,8 +4,7 @@ use serde_json::{Value, json};
 use tessera_slot::SlotSet;
 
 use super::balance::weigh;
-use super::carry_out::sum;
-use super::measure::Size;
+use super::measure::{Size, sum};
 use super::steps::{Step, after};
 use super::{Moving, Plan};
 use crate::console::cluster::{Manager, Tone};
@@ -131,7 +130,7 @@ impl Plan {
             })
         };
         let nodes: Vec<Value> = self.shares().into_iter().map(node).collect();
-        json!({ "steps": steps, "nodes": nodes, "done": is_done })
+        json!({ "steps": steps, "nodes": nodes, "warnings": self.warnings, "done": is_done })
     }
 }
 
