@@ -175,7 +175,7 @@ fn the_command_tells_what_it_does_and_ends_on_ctrl_c() {
     for line in [
         format!("Starting 3 nodes on ports {port} to {}…", port + 2),
         format!("  1      0-5460       {port}"),
-        format!("Connect with: redis-cli -c -p {port}"),
+        format!("Connect with: tessera cli -c -p {port}"),
         "Stopped.".to_owned(),
     ] {
         assert!(text.contains(&line), "no {line:?} in:\n{text}");

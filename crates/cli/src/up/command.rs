@@ -11,6 +11,7 @@ use rustix::process::Signal;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use tessera_config::quote;
 
+use super::directory::Visited;
 use super::process::shell_word;
 use super::view::show_shards;
 use super::watch::{self, Event, Watcher};
@@ -39,7 +40,8 @@ pub struct UpArgs {
     /// size and on the same ports unless other options say more
     #[arg(long)]
     pub reset: bool,
-    /// Keep the data on disk, which is the default
+    /// Keep the data on disk, which is the default; turns the append-only file on for nodes that
+    /// have none
     #[arg(long, overrides_with = "no_persistence")]
     pub persistence: bool,
     /// Keep the data in memory only, and start without what is on disk
@@ -66,6 +68,23 @@ pub struct UpArgs {
 /// An action on a cluster that another `up` runs. The other `up` reports the result.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum Action {
+    /// Show the nodes, their processes and their roles
+    Status,
+    /// Start a node that is down
+    Start {
+        /// The node's port [default: all that are down]
+        node: Option<u16>,
+    },
+    /// Stop a node in good order, and start it again
+    Restart {
+        /// The node's port [default: all, one after the other]
+        node: Option<u16>,
+    },
+    /// Stop a node in good order
+    Stop {
+        /// The node's port [default: the whole cluster, with the `up` that runs it]
+        node: Option<u16>,
+    },
     /// Kill a node at once, as a crash does
     Kill {
         /// The node's port
@@ -115,13 +134,22 @@ impl UpArgs {
 
 /// Runs a cluster until Ctrl-C (or SIGTERM, or the end of the terminal), telling `out` about it.
 pub fn run(options: &Options, out: &mut dyn Write) -> Result<(), UpError> {
-    run_shown(options, false, out)
+    run_shown(options, Extras::default(), out)
 }
 
-/// As [`run`]. `is_live`: the cluster is shown on the whole terminal.
-fn run_shown(options: &Options, is_live: bool, out: &mut dyn Write) -> Result<(), UpError> {
+/// The options that only the command line has.
+#[derive(Clone, Copy, Debug, Default)]
+struct Extras {
+    /// The cluster is shown on the whole terminal.
+    is_live: bool,
+    /// Nodes without an append-only file get one.
+    turns_persistence_on: bool,
+}
+
+/// As [`run`], with these options too.
+fn run_shown(options: &Options, extras: Extras, out: &mut dyn Write) -> Result<(), UpError> {
     let ended = end_is_wanted()?;
-    run_as(options, is_live, out, &|| ended.load(Ordering::Relaxed))
+    run_as(options, extras, out, &|| ended.load(Ordering::Relaxed))
 }
 
 /// Becomes true by Ctrl-C, SIGTERM, or the end of the terminal.
@@ -139,6 +167,10 @@ fn end_is_wanted() -> Result<Arc<AtomicBool>, UpError> {
 /// Does something to a node of the cluster that another `up` runs in the directory.
 fn act(action: &Action, options: &Options, yes: bool, out: &mut dyn Write) -> Result<(), UpError> {
     match *action {
+        Action::Status => Visited::open(options)?.status(out),
+        Action::Start { node } => Visited::open(options)?.start(node, out)?,
+        Action::Restart { node } => Visited::open(options)?.restart(node, out)?,
+        Action::Stop { node } => Visited::open(options)?.stop(node, out)?,
         Action::Kill { node } => {
             super::directory::running(options, node)?.kill();
             say(out, format_args!("Node {node} is killed."));
@@ -174,12 +206,12 @@ pub fn run_until(
     out: &mut dyn Write,
     ended: &dyn Fn() -> bool,
 ) -> Result<(), UpError> {
-    run_as(options, false, out, ended)
+    run_as(options, Extras::default(), out, ended)
 }
 
 fn run_as(
     options: &Options,
-    is_live: bool,
+    extras: Extras,
     out: &mut dyn Write,
     ended: &dyn Fn() -> bool,
 ) -> Result<(), UpError> {
@@ -200,8 +232,20 @@ fn run_as(
     }
     let progress = &mut |line: &str| say(out, format_args!("{line}"));
     let mut cluster = checked.start(options, ended, progress)?;
+    if options.persistence
+        && let Err(error) = super::persistence::look_after(
+            &mut cluster.nodes,
+            extras.turns_persistence_on,
+            out,
+            ended,
+        )
+    {
+        // Nodes that are killed would save no snapshot.
+        cluster.stop();
+        return Err(error);
+    }
     greet(options, &mut cluster, out)?;
-    if is_live {
+    if extras.is_live {
         super::live::show(&mut cluster, options, out, ended);
     }
     watch(&mut cluster, options, out, ended);
@@ -255,7 +299,7 @@ fn greet(
 
 /// The command of a client that connects.
 fn client_for(cluster: &RunningCluster) -> String {
-    let mut words = "redis-cli".to_owned();
+    let mut words = "tessera cli".to_owned();
     if let Some(path) = cluster.authority() {
         words.push_str(&format!(" --tls --cacert {}", shell_word(&path.display().to_string())));
     }
@@ -292,7 +336,7 @@ pub(super) fn watch(
         for event in watcher.see(Instant::now(), &seen) {
             tell(out, &event);
             if let Event::Ended { port, .. } = event {
-                hint(cluster, port, out);
+                hint(cluster, options, port, out);
             }
         }
         std::thread::sleep(LOOK_EVERY);
@@ -300,9 +344,14 @@ pub(super) fn watch(
 }
 
 /// How to start a node again that has ended.
-fn hint(cluster: &RunningCluster, port: u16, out: &mut dyn Write) {
+fn hint(cluster: &RunningCluster, options: &Options, port: u16, out: &mut dyn Write) {
     if let Some(node) = cluster.nodes.iter().find(|node| node.port == port) {
         say(out, format_args!("{:13}start it again with: {}", "", node.command_line()));
+        let dir = shell_word(&options.dir.display().to_string());
+        say(
+            out,
+            format_args!("{:13}or in the background: tessera up start {port} --dir {dir}", ""),
+        );
     }
 }
 
@@ -319,10 +368,12 @@ pub(super) fn confirm(nodes: u16, yes: bool) -> Result<(), UpError> {
         return Err(UpError::Many(nodes));
     }
     say(&mut io::stdout(), format_args!("This starts {nodes} processes. Go on? [y/N]"));
-    let mut answer = String::new();
-    let read = io::stdin().read_line(&mut answer);
-    read.map_err(UpError::file("standard input"))?;
-    if answer.trim().eq_ignore_ascii_case("y") { Ok(()) } else { Err(UpError::Interrupted) }
+    let answer = crate::console::input::answer().map_err(UpError::file("standard input"))?;
+    if answer.unwrap_or_default().trim_ascii().eq_ignore_ascii_case(b"y") {
+        Ok(())
+    } else {
+        Err(UpError::Interrupted)
+    }
 }
 
 /// Runs the command and gives the exit code; an error is one line on standard error.
@@ -332,12 +383,13 @@ pub fn main(args: UpArgs, program: PathBuf, program_args: Vec<String>) -> std::p
         eprintln!("error: --watch needs a terminal");
         return std::process::ExitCode::FAILURE;
     }
+    let extras = Extras { is_live, turns_persistence_on: args.persistence };
     let options = args.into_options(program, program_args);
     let outcome = match &action {
         Some(action) => act(action, &options, yes, &mut io::stdout()),
         None => super::nodes_to_make(&options)
             .and_then(|nodes| confirm(nodes, yes))
-            .and_then(|()| run_shown(&options, is_live, &mut io::stdout())),
+            .and_then(|()| run_shown(&options, extras, &mut io::stdout())),
     };
     match outcome {
         Ok(()) | Err(UpError::Interrupted) => std::process::ExitCode::SUCCESS,

@@ -30,6 +30,8 @@ use super::{Options, UpError};
 const MARKER: &str = "tessera-up.conf";
 const LOCK: &str = "tessera-up.lock";
 const SCALE_LOCK: &str = "tessera-up.scale";
+/// The second line of the lock file, if the nodes run without persistence.
+const MEMORY_ONLY: &str = "no-persistence";
 const FIRST_LINE: &str = "# Made by `up`. What stands beside this file is removed by --reset.";
 
 /// The files of one node.
@@ -116,7 +118,11 @@ impl Directory {
         let there: Vec<u16> = left.iter().map(|node| node.port).collect();
         formed.map_or(&asked, |marker| &marker.plan).check_ports(&there)?;
         fs::create_dir_all(&root).map_err(UpError::file(&root))?;
-        let locked = locked.map_or_else(|| lock(&root, LOCK), Ok)?;
+        let mut locked = locked.map_or_else(|| lock(&root, LOCK), Ok)?;
+        if !options.persistence {
+            // `up start` starts a node as this process would.
+            writeln!(locked, "{MEMORY_ONLY}").map_err(UpError::file(root.join(LOCK)))?;
+        }
         let directory = Directory { _lock: locked, left, marker: version, root };
         match marker {
             Some(marker) if marker.formed && !options.reset => {
@@ -165,7 +171,7 @@ impl Directory {
             fs::create_dir_all(&files.dir).map_err(UpError::file(&files.dir))?;
             let metrics = plan.metrics_port(port).filter(|_| options.metrics);
             let text = node_config(port, metrics, secret.as_deref(), &files, &options.config);
-            write_config(&files.config, &text)?;
+            write_config(&files.config, text.as_bytes())?;
         }
         Ok(())
     }
@@ -197,9 +203,9 @@ impl Directory {
 }
 
 /// Writes a new node's redis.conf. It holds secrets, so only its owner may read it.
-fn write_config(path: &Path, text: &str) -> Result<(), UpError> {
+pub(super) fn write_config(path: &Path, text: &[u8]) -> Result<(), UpError> {
     let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
-    file.and_then(|mut file| file.write_all(text.as_bytes())).map_err(UpError::file(path))
+    file.and_then(|mut file| file.write_all(text)).map_err(UpError::file(path))
 }
 
 /// Removes a directory, if it is there.
@@ -226,8 +232,7 @@ impl Shared {
     /// Finds the cluster that an `up` runs in the directory.
     pub(super) fn open(options: &Options) -> Result<Shared, UpError> {
         let root = root_of(options)?;
-        let is_held = |file: File| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock));
-        let runs = File::open(root.join(LOCK)).is_ok_and(is_held);
+        let runs = is_locked(&root);
         if !read_marker(&root)?.is_some_and(|marker| marker.formed && runs) {
             return Err(UpError::NotRunning(root));
         }
@@ -248,7 +253,7 @@ impl Shared {
         let there: Vec<u16> = self.plan.ports().collect();
         plan.check_ports(&there)?;
         let first = self.node(plan.port).config;
-        let first = fs::read_to_string(&first).map_err(UpError::file(&first))?;
+        let first = read_text(&first).map_err(UpError::file(&first))?;
         for port in plan.ports().filter(|port| !there.contains(port)) {
             let files = self.node(port);
             remove(&files.dir)?;
@@ -266,17 +271,18 @@ impl Shared {
 }
 
 /// The text of a node's redis.conf for another node.
-fn config_like(text: &str, plan: &Plan, port: u16, files: &NodeFiles) -> String {
-    let line = |line: &str| match line.split(' ').next() {
-        Some("port") if files.certificates.is_none() => format!("port {port}\n"),
-        Some("tls-port") => format!("tls-port {port}\n"),
-        Some("dir") => format!("dir {}\n", quoted(&files.dir)),
-        Some("metrics-port") => {
-            format!("metrics-port {}\n", plan.metrics_port(port).unwrap_or_default())
-        }
-        _ => format!("{line}\n"),
+fn config_like(text: &[u8], plan: &Plan, port: u16, files: &NodeFiles) -> Vec<u8> {
+    let own = [
+        ("port", if files.certificates.is_none() { port } else { 0 }.to_string()),
+        ("tls-port", port.to_string()),
+        ("dir", quoted(&files.dir)),
+        ("metrics-port", plan.metrics_port(port).unwrap_or_default().to_string()),
+    ];
+    let line = |line: &[u8]| match own.iter().find(|(name, _)| is_directive(line, name)) {
+        Some((name, value)) => format!("{name} {value}\n").into_bytes(),
+        None => line.to_vec(),
     };
-    text.lines().map(line).collect()
+    text.split_inclusive(|&byte| byte == b'\n').flat_map(line).collect()
 }
 
 /// Written aside and renamed, so that a crash leaves the old marker or the new one.
@@ -316,6 +322,40 @@ pub(super) fn running(options: &Options, port: u16) -> Result<Node, UpError> {
     node.ok_or(UpError::NoSuchNode(port))
 }
 
+/// A formed cluster, as a process sees it that does not run it.
+#[derive(Debug)]
+pub(super) struct Visited {
+    pub(super) root: PathBuf,
+    pub(super) plan: Plan,
+    /// The options by which its nodes are started.
+    pub(super) options: Options,
+}
+
+impl Visited {
+    /// Finds the cluster in the directory, whether it runs or not.
+    pub(super) fn open(options: &Options) -> Result<Visited, UpError> {
+        let root = root_of(options)?;
+        let marker = read_marker(&root)?.filter(|marker| marker.formed);
+        let plan = marker.ok_or_else(|| UpError::NoCluster(root.clone()))?.plan;
+        let lock = fs::read_to_string(root.join(LOCK)).unwrap_or_default();
+        let is_memory_only = lock.contains(MEMORY_ONLY)
+            && (is_locked(&root) || !left(&root, &plan, options).is_empty());
+        let persistence = options.persistence && !is_memory_only;
+        Ok(Visited { root, plan, options: Options { persistence, ..options.clone() } })
+    }
+
+    /// The files of the node with this port.
+    pub(super) fn node(&self, port: u16) -> NodeFiles {
+        files_of(&self.root, port)
+    }
+
+    /// The process id of the `up` that runs the cluster.
+    pub(super) fn supervisor(&self) -> Option<u32> {
+        let lock = fs::read_to_string(self.root.join(LOCK)).ok();
+        holder(&lock.filter(|_| is_locked(&self.root))?)
+    }
+}
+
 fn still_running(dir: PathBuf, mut left: Vec<Node>, formed: bool) -> UpError {
     let ports = left.iter().map(|node| node.port).collect();
     let pids = left.iter_mut().filter_map(Node::pid).collect();
@@ -331,17 +371,41 @@ struct Marker {
 /// another program.
 fn read_marker(root: &Path) -> Result<Option<Marker>, UpError> {
     let path = root.join(MARKER);
-    let text = match fs::read_to_string(&path) {
-        Ok(text) => text,
+    let text = match read_text(&path) {
+        Ok(text) => String::from_utf8_lossy(&text).into_owned(),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         Err(error) if error.kind() == std::io::ErrorKind::NotADirectory => {
             return Err(UpError::NotOurs(root.to_owned()));
         }
         Err(source) => return Err(UpError::File { path, source }),
     };
-    let plan = Plan::from_text(&text).filter(|_| text.starts_with(FIRST_LINE));
-    let plan = plan.ok_or_else(|| UpError::NotOurs(root.to_owned()))?;
-    Ok(Some(Marker { plan, formed: text.lines().any(|line| line == "formed yes") }))
+    let plan = Plan::from_text(&text).filter(|_| text.contains(FIRST_LINE));
+    // The nodes of a cluster that is not formed are removed, so only a plain `no` counts as that.
+    match (plan, marker_value(&text, "formed")) {
+        (Some(plan), Some(word @ ("yes" | "no"))) => {
+            Ok(Some(Marker { plan, formed: word == "yes" }))
+        }
+        _ => Err(UpError::NotOurs(root.to_owned())),
+    }
+}
+
+/// The value of a line of the marker. A comment may follow it.
+pub(super) fn marker_value<'t>(text: &'t str, name: &str) -> Option<&'t str> {
+    text.lines().find_map(|line| {
+        let mut words = line.split('#').next()?.split_whitespace();
+        words.next().filter(|word| *word == name).and(words.next())
+    })
+}
+
+/// Reads a file that the user may have saved with any editor.
+pub(super) fn read_text(path: &Path) -> std::io::Result<Vec<u8>> {
+    tessera_config::text::read(File::open(path)?)
+}
+
+/// Whether a line of a redis.conf sets this directive.
+pub(super) fn is_directive(line: &[u8], name: &str) -> bool {
+    let first = line.trim_ascii_start().split(u8::is_ascii_whitespace).next();
+    first.is_some_and(|word| word.eq_ignore_ascii_case(name.as_bytes()))
 }
 
 /// Whether the options name something else than what is there.
@@ -361,6 +425,17 @@ fn is_empty_or_absent(root: &Path) -> Result<bool, UpError> {
     }
 }
 
+/// Whether an `up` runs in the directory.
+fn is_locked(root: &Path) -> bool {
+    let is_held = |file: File| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock));
+    File::open(root.join(LOCK)).is_ok_and(is_held)
+}
+
+/// The process id in the text of a lock file.
+fn holder(text: &str) -> Option<u32> {
+    text.lines().next()?.trim().parse().ok()
+}
+
 /// Locks a file of this name, which is there for nothing else.
 fn lock(root: &Path, name: &str) -> Result<File, UpError> {
     let path = root.join(name);
@@ -376,7 +451,7 @@ fn lock(root: &Path, name: &str) -> Result<File, UpError> {
         }
         Err(TryLockError::WouldBlock) => {
             let mut text = String::new();
-            let pid = file.read_to_string(&mut text).ok().and_then(|_| text.trim().parse().ok());
+            let pid = file.read_to_string(&mut text).ok().and_then(|_| holder(&text));
             Err(UpError::Busy { dir: root.to_owned(), pid })
         }
         Err(TryLockError::Error(source)) => Err(UpError::File { path, source }),
@@ -506,6 +581,31 @@ mod tests {
         assert_eq!(found, Found::Nothing(Plan { masters: 5, ..plan }), "the ports are kept");
         assert!(!config.exists());
         assert!(options.dir.join("mine.txt").exists(), "only what `up` made is removed");
+    }
+
+    #[test]
+    fn files_that_an_editor_has_saved_mean_the_same() {
+        let temp = tempfile::tempdir().expect("a directory");
+        let plan = Plan { masters: 3, replicas: 0, port: 7000 };
+        let marker = format!("\u{feff}{FIRST_LINE}\n{}formed yes\n", plan.to_text());
+        let config = "\u{feff}PORT\t7000\nrequirepass old\n RequirePass \"a b\"\n";
+        let files = files_of(temp.path(), 7001);
+        fs::create_dir(&files.dir).expect("writable");
+        let ways: [fn(&str) -> Vec<u8>; 4] = [
+            |text| text.replace('\n', "\r\n").into(),
+            |text| text.replace('\n', "\r").into(),
+            |text| text.replace('\n', " # note\n").into(),
+            |text| text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        ];
+        for save in ways {
+            fs::write(temp.path().join(MARKER), save(&marker)).expect("writable");
+            let read = read_marker(temp.path()).expect("ours").expect("it is there");
+            assert!(read.formed && read.plan == plan);
+            fs::write(&files.config, save(config)).expect("writable");
+            assert_eq!(super::super::process::password(&files).expect("it has one"), b"a b");
+            let like = config_like(&read_text(&files.config).expect("a text"), &plan, 7001, &files);
+            assert!(like.starts_with(b"port 7001\nrequirepass old"));
+        }
     }
 
     #[test]

@@ -13,7 +13,7 @@ use super::plan::Plan;
 use super::process::Node;
 use super::view::{self, SeenNode, Shard};
 use super::{PATIENCE, UpError};
-use crate::client::{ClientError, Reply};
+use crate::client::{ClientError, Reply, info_field, restore_functions};
 
 /// How often nodes are asked whether something has come about.
 const ASK_EVERY: Duration = Duration::from_millis(50);
@@ -122,8 +122,16 @@ impl<'a> Formation<'a> {
         let Ok(Reply::Bulk(functions)) = functions else { return Ok(()) };
         let node = &mut self.nodes[usize::from(to)];
         let port = node.port;
-        let restored = node.ask(&[b"FUNCTION".as_slice(), b"RESTORE", &functions, b"REPLACE"]);
-        restored.map(drop).map_err(|source| UpError::Node { port, source })
+        let restored = restore_functions(&functions, |words| match node.ask(words) {
+            Err(ClientError::Refused(why)) => Ok(Reply::Error(why.into_bytes())),
+            answer => answer,
+        });
+        let source = match restored {
+            Ok(Reply::Error(why)) => ClientError::Refused(String::from_utf8_lossy(&why).into()),
+            Ok(_) => return Ok(()),
+            Err(source) => source,
+        };
+        Err(UpError::Node { port, source })
     }
 
     /// Each node's view of the cluster.
@@ -174,6 +182,23 @@ impl<'a> Formation<'a> {
             }
             std::thread::sleep(ASK_EVERY);
         }
+    }
+
+    /// Waits until every node has written its append-only file, however long that takes.
+    pub(super) fn await_rewrites(&mut self) -> Result<(), UpError> {
+        self.deadline += WITHOUT_END;
+        self.until("the append-only file is written", |node| {
+            let info = node.ask(&["INFO", "persistence"])?.text().unwrap_or_default();
+            let is = |name: &str, value: &str| info_field(&info, name) == Some(value);
+            if is("aof_rewrite_in_progress", "1") {
+                Ok(Some("it is being written".to_owned()))
+            } else if is("aof_last_bgrewrite_status", "err") {
+                Err(ClientError::Refused("it cannot write its append-only file".to_owned()))
+            } else {
+                let is_due = is("aof_enabled", "0") || is("aof_rewrite_scheduled", "1");
+                Ok(is_due.then(|| "it has not begun".to_owned()))
+            }
+        })
     }
 
     /// Waits until no node answers any more.
@@ -250,7 +275,9 @@ impl<'a> Formation<'a> {
                     Err(source) => return Err(UpError::Node { port: node.port, source }),
                 };
                 // If it answers, it was started again by hand.
-                if let Some(status) = node.ended() {
+                if let Some(status) = node.ended()
+                    && let Err(ClientError::Io(_)) = node.ask(&["PING"])
+                {
                     let (last_line, log) = (node.last_line(), node.files.log.clone());
                     return Err(UpError::NodeEnded { port: node.port, status, last_line, log });
                 }

@@ -9,11 +9,13 @@
 //! Deliberately not here: any knowledge of the server's insides. The nodes may be any program that
 //! takes a redis.conf and speaks the protocol.
 
+mod act;
 pub mod certificates;
 pub mod command;
 pub mod directory;
 pub mod form;
 mod live;
+mod persistence;
 pub mod plan;
 pub mod process;
 mod scale;
@@ -186,6 +188,20 @@ pub enum UpError {
     /// No node of the cluster has this port.
     #[error("no node that runs has port {0}; --dir says where its cluster is")]
     NoSuchNode(u16),
+    /// The directory holds no cluster.
+    #[error("there is no cluster in {0}; `tessera up` makes one, and --dir says where one is")]
+    NoCluster(PathBuf),
+    /// The cluster has no node with this port.
+    #[error("the cluster has no node {port}: it has {plan}")]
+    NotInPlan {
+        /// The port.
+        port: u16,
+        /// The cluster's nodes.
+        plan: Plan,
+    },
+    /// Something listens on a node's port, and does not say that it is the node.
+    #[error("port {0} is in use, but the node does not answer there; it may be halted or loading")]
+    Silent(u16),
     /// `up scale` without an `up` that starts and ends the nodes.
     #[error("no `up` runs a cluster in {0}; start it there, and scale it from another terminal")]
     NotRunning(PathBuf),
@@ -397,7 +413,7 @@ impl RunningCluster {
             match self.node(port) {
                 Ok(node) => {
                     // All must be there. One may have been started again by hand.
-                    if node.ask(&["PING"]).is_err() {
+                    if let Err(ClientError::Io(_)) = node.ask(&["PING"]) {
                         node.restart()?;
                     }
                 }
@@ -478,21 +494,22 @@ impl RunningCluster {
     /// Ends all nodes: replicas first, so that none takes over from a primary that is asked to end.
     /// Nodes that do not end in time are killed. Gives the ports of these.
     pub fn stop(mut self) -> Vec<u16> {
-        let mut replicas = Vec::new();
-        let mut primaries = Vec::new();
-        for node in &mut self.nodes {
-            if node.is_replica() { replicas.push(node) } else { primaries.push(node) }
-        }
-        let mut killed = Vec::new();
-        for group in [replicas, primaries] {
-            killed.extend(stop_all(group));
-        }
-        killed
+        stop_in_order(&mut self.nodes)
     }
 
     fn node(&mut self, port: u16) -> Result<&mut Node, UpError> {
         self.nodes.iter_mut().find(|node| node.port == port).ok_or(UpError::NoSuchNode(port))
     }
+}
+
+/// As [`stop_all`], for the replicas first.
+fn stop_in_order(nodes: &mut [Node]) -> Vec<u16> {
+    let mut replicas = Vec::new();
+    let mut primaries = Vec::new();
+    for node in nodes {
+        if node.is_replica() { replicas.push(node) } else { primaries.push(node) }
+    }
+    [replicas, primaries].into_iter().flat_map(stop_all).collect()
 }
 
 /// Asks all to end, waits, kills the rest and gives their ports.

@@ -108,11 +108,8 @@ impl Plan {
 
     /// Reads [`Plan::to_text`] back; lines of other names are passed over.
     pub(super) fn from_text(text: &str) -> Option<Plan> {
-        let field = |name: &str| {
-            let line = text.lines().find_map(|line| line.strip_prefix(name))?;
-            line.trim().parse::<u16>().ok()
-        };
-        let (masters, replicas, port) = (field("masters ")?, field("replicas ")?, field("port ")?);
+        let field = |name: &str| super::directory::marker_value(text, name)?.parse::<u16>().ok();
+        let (masters, replicas, port) = (field("masters")?, field("replicas")?, field("port")?);
         let plan = Plan { masters, replicas, port };
         plan.check_size().is_ok().then_some(plan)
     }

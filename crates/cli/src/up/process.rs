@@ -15,7 +15,7 @@ use rustls::ClientConfig;
 
 use tessera_config::split_args;
 
-use super::directory::NodeFiles;
+use super::directory::{NodeFiles, is_directive, read_text};
 use super::view::{self, SeenNode};
 use super::{Options, UpError};
 use crate::client::{Client, ClientError, Reply};
@@ -56,8 +56,8 @@ enum Process {
     Absent,
     /// It was started here.
     Child(Child),
-    /// An earlier `up`, which was killed, has left it running. The descriptor stands for it, since
-    /// its number may come to be another process's.
+    /// Another process has started it. The descriptor stands for it, since its number may come to
+    /// be another process's.
     Adopted(u32, OwnedFd),
 }
 
@@ -112,21 +112,31 @@ impl Node {
     /// The node with these files if it runs already: what answers on its port has the id that its
     /// `nodes.conf` says.
     pub fn adopt(port: u16, files: NodeFiles, options: &Options) -> Option<Node> {
-        let id = own_id(&files)?;
         let mut node = Node::elsewhere(port, files, options);
-        node.id = Some(id);
-        if !node.is_the_one() {
+        node.id = Some(own_id(&node.files)?);
+        node.process = node.find_process()?;
+        Some(node)
+    }
+
+    /// The process that answers for this node, whoever has started it.
+    fn find_process(&mut self) -> Option<Process> {
+        if !self.is_the_one() {
             return None;
         }
-        let number = node.field(&["INFO", "server"], "process_id").ok()?.parse().ok()?;
+        let number = self.field(&["INFO", "server"], "process_id").ok()?.parse().ok()?;
         let pid = Pid::from_raw(i32::try_from(number).ok()?)?;
         let process = pidfd_open(pid, PidfdFlags::empty()).ok()?;
         // It answers still, so that the descriptor stands for it and no other.
-        if !node.is_the_one() {
-            return None;
+        self.is_the_one().then_some(Process::Adopted(number, process))
+    }
+
+    /// Takes over the node's new process, if it was started again by hand or by `up start`.
+    pub(super) fn adopt_successor(&mut self) {
+        if self.ended().is_some()
+            && let Some(process) = self.find_process()
+        {
+            self.process = process;
         }
-        node.process = Process::Adopted(number, process);
-        Some(node)
     }
 
     /// Starts it again if it has ended.
@@ -239,17 +249,12 @@ impl Node {
         }
     }
 
-    /// Asks it to end. If its process has ended but the same node was started again by hand, that
-    /// one is asked.
+    /// Asks it to end, also if it was started again by hand.
     pub(crate) fn ask_to_end(&mut self) {
-        if self.pid().is_some() {
-            self.signal(Signal::TERM);
-            // A halted process ends only once it goes on.
-            self.signal(Signal::CONT);
-        } else if self.is_the_one() {
-            // The answer to SHUTDOWN is the end of the connection.
-            let _ = self.ask(&["SHUTDOWN"]);
-        }
+        self.adopt_successor();
+        self.signal(Signal::TERM);
+        // A halted process ends only once it goes on.
+        self.signal(Signal::CONT);
         self.client = None;
     }
 
@@ -317,11 +322,15 @@ impl Node {
         self.cluster_nodes().is_ok_and(|seen| seen.iter().any(follows))
     }
 
+    /// Whether it writes an append-only file.
+    pub(super) fn has_append_only_file(&mut self) -> Result<bool, ClientError> {
+        Ok(self.field(&["INFO", "persistence"], "aof_enabled")? == "1")
+    }
+
     /// Whether its data is on disk when it ends: in an append-only file, or in a snapshot.
     pub(crate) fn keeps_data(&mut self) -> bool {
-        let has_aof = self.field(&["INFO", "persistence"], "aof_enabled").is_ok_and(|on| on == "1");
         let is_rule = |reply: &Reply| matches!(reply, Reply::Bulk(rules) if !rules.is_empty());
-        has_aof
+        self.has_append_only_file().unwrap_or(false)
             || matches!(
                 self.ask(&["CONFIG", "GET", "save"]),
                 Ok(Reply::Array(pair)) if pair.get(1).is_some_and(is_rule)
@@ -357,10 +366,9 @@ pub(super) fn shell_word(word: &str) -> String {
 
 /// The password that a node wants, by its configuration file.
 pub(super) fn password(files: &NodeFiles) -> Option<Vec<u8>> {
-    let text = fs::read(&files.config).ok()?;
-    let mut lines = text.split(|&byte| byte == b'\n');
-    let value = lines.find_map(|line| line.strip_prefix(b"requirepass "))?;
-    split_args(value).ok()?.pop().filter(|password| !password.is_empty())
+    let text = read_text(&files.config).ok()?;
+    let line = text.split(|&byte| byte == b'\n').rfind(|line| is_directive(line, "requirepass"))?;
+    split_args(line).ok()?.into_iter().nth(1).filter(|password| !password.is_empty())
 }
 
 /// The directives that a node is given in addition to its configuration file.
@@ -372,7 +380,7 @@ fn directives(options: &Options) -> Vec<String> {
 
 /// The id that a node has given itself, by its own file.
 fn own_id(files: &NodeFiles) -> Option<String> {
-    let text = fs::read_to_string(files.dir.join("nodes.conf")).ok()?;
+    let text = String::from_utf8(read_text(&files.dir.join("nodes.conf")).ok()?).ok()?;
     let line = text.lines().find(|line| {
         line.split_ascii_whitespace().nth(2).is_some_and(|flags| flags.starts_with("myself"))
     })?;

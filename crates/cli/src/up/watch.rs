@@ -300,19 +300,17 @@ fn overlap(left: &[(u16, u16)], right: &[(u16, u16)]) -> bool {
 
 /// Looks at every node of the cluster.
 pub fn look(cluster: &mut RunningCluster) -> Vec<(u16, NodeState)> {
-    cluster
-        .nodes
-        .iter_mut()
-        .map(|node| {
-            // Asked even if its process has ended: it may have been started again by hand.
-            let state = match (node.cluster_nodes(), node.ended()) {
-                (Ok(seen), _) => own_state(&seen),
-                (Err(_), Some(status)) => NodeState::Ended(status.to_string()),
-                (Err(_), None) => NodeState::Silent,
-            };
-            (node.port, state)
-        })
-        .collect()
+    cluster.nodes.iter_mut().map(|node| (node.port, state_of(node))).collect()
+}
+
+/// Looks at one node.
+pub(super) fn state_of(node: &mut super::process::Node) -> NodeState {
+    node.adopt_successor();
+    match (node.cluster_nodes(), node.ended()) {
+        (Ok(seen), _) => own_state(&seen),
+        (Err(_), Some(status)) => NodeState::Ended(status.to_string()),
+        (Err(_), None) => NodeState::Silent,
+    }
 }
 
 fn own_state(seen: &[super::view::SeenNode]) -> NodeState {

@@ -11,7 +11,7 @@ use crate::common::cluster::seen_by;
 use crate::common::http::get;
 use crate::common::load::{Writer, assert_holds};
 use crate::common::wire::Wire;
-use crate::common::{TESSERA, eventually, free_ports, own_client};
+use crate::common::{TESSERA, eventually, free_ports};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
 /// An `up` that is ended, with its nodes, when the test ends.
@@ -151,6 +151,67 @@ fn nodes_are_killed_and_halted_from_another_terminal() {
 }
 
 #[test]
+fn nodes_are_stopped_and_started_from_another_terminal_and_the_cluster_still_scales() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let act = |words: &[&str]| act(temp.path(), words);
+    assert!(act(&["status"]).starts_with("error: there is no cluster in "));
+    let first = free_ports(4);
+    let mut up = Up::start_with(&[], temp.path(), Some(first), "out", &["--no-persistence"]);
+    up.await_line("Connect with:");
+    let port = first.to_string();
+    let row = || {
+        let status = act(&["status"]);
+        let row = status.lines().find(|line| line.trim_start().starts_with(&port));
+        row.expect(&status).to_owned()
+    };
+    assert!(row().ends_with("primary of slots 0-5460"), "{}", row());
+    assert_eq!(act(&["stop", &port]), format!("Node {port} is stopped.\n"));
+    assert!(row().ends_with(" down"), "{}", row());
+    up.await_line(&format!("tessera up start {port} --dir data"));
+    assert!(act(&["start", &port]).starts_with(&format!("Node {port} is started")));
+    let before = row();
+    assert!(act(&["restart", &port]).contains(&format!("Node {port} is started")));
+    assert_ne!(row(), before, "it is another process");
+    let mut wire = Wire::connect(first).expect("it runs");
+    assert_eq!(wire.info("persistence", "aof_enabled"), "0", "it is started as the others were");
+
+    let text = act(&["scale", "4"]);
+    assert!(text.contains("\nThe cluster has 4 shards:\n"), "{text}\n{}", up.text());
+    assert_eq!(act(&["stop"]), "The cluster is stopped.\n");
+    up.await_end();
+    assert!((first..first + 4).all(|port| Wire::connect(port).is_err()));
+}
+
+#[test]
+fn a_directory_of_an_older_version_gets_its_append_only_files_without_a_loss() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let first = free_ports(3);
+    let run = |more: &[&str], inside: &dyn Fn()| {
+        let _ = std::fs::remove_file(temp.path().join("out"));
+        let mut up = Up::start_with(&[], temp.path(), Some(first), "out", more);
+        up.await_line("Connect with:");
+        inside();
+        up.signal(Signal::TERM);
+        up.await_end()
+    };
+    run(&["--no-persistence"], &|| {});
+    let file = |port: u16, name: &str| temp.path().join(format!("data/{port}/{name}"));
+    for config in (first..first + 3).map(|port| file(port, "redis.conf")) {
+        let text = std::fs::read_to_string(&config).expect("it is there");
+        std::fs::write(config, text.replace("appendonly yes\nsave \"\"\n", "")).expect("writable");
+    }
+    let text = run(&[], &|| assert!(key_is_set(first)));
+    assert!(text.contains(" have `appendonly no`: a crash loses writes."), "{text}");
+    let has_key = || assert_eq!((first..first + 3).map(key_count).sum::<i64>(), 1);
+    let text = run(&["--persistence"], &has_key);
+    assert!(text.contains(" have `appendonly yes` from now on"), "{text}");
+    for port in first..first + 3 {
+        std::fs::remove_file(file(port, "dump.rdb")).expect("it has saved a snapshot");
+    }
+    assert!(!run(&[], &has_key).contains("appendonly"));
+}
+
+#[test]
 fn a_cluster_is_scaled_while_clients_write() {
     let temp = tempfile::tempdir().expect("a directory");
     let first = free_ports(8);
@@ -214,10 +275,10 @@ fn a_cluster_is_scaled_while_clients_write() {
     up.await_end();
 }
 
-/// The command by which a client connects, with our own client in place of redis-cli.
+/// The command by which a client connects.
 fn greeted(text: &str) -> String {
-    let line = text.lines().find_map(|line| line.strip_prefix("Connect with: redis-cli "));
-    format!("{} {}", own_client("redis-cli").display(), line.expect("it greets"))
+    let line = text.lines().find_map(|line| line.strip_prefix("Connect with: tessera "));
+    format!("{TESSERA} {}", line.expect("it greets"))
 }
 
 /// The output of a shell line.
