@@ -79,6 +79,14 @@ const ON_PURPOSE: &[Purpose] = &[
         },
     },
     Purpose {
+        what: "an error shows only the beginning of a long rule",
+        from: &[Kind::Redis70, Kind::Valkey91],
+        holds: |case| {
+            let is_cut = case.ours.bytes().windows(5).any(|part| part == b"...':");
+            case.is("ACL") && is_cut && case.theirs.is_error()
+        },
+    },
+    Purpose {
         what: "errors about the ACL file name no Redis, as in Valkey 8",
         from: &[Kind::Redis70, Kind::Redis88],
         holds: |case| {
@@ -176,7 +184,7 @@ const ON_PURPOSE: &[Purpose] = &[
     },
     Purpose {
         what: "SCAN with a type that does not exist is an error in Valkey 8",
-        from: &[Kind::Redis70],
+        from: &[Kind::Redis70, Kind::Redis88],
         holds: |case| case.is("SCAN") && case.ours.bytes().starts_with(b"ERR unknown type name"),
     },
     Purpose {
@@ -283,8 +291,8 @@ const ON_PURPOSE: &[Purpose] = &[
         },
     },
     Purpose {
-        what: "a string of up to 44 bytes is embstr, as in Redis; in Valkey 9.1 the key counts too, and there is more room",
-        from: &[Kind::Valkey91],
+        what: "a string of up to 44 bytes is embstr, as in Redis 7; in Valkey 9.1 and Redis 8 the key counts too",
+        from: &[Kind::Valkey91, Kind::Redis88],
         holds: |case| {
             case.is("OBJECT")
                 && word(case.request, 1) == "ENCODING"
