@@ -140,7 +140,6 @@ mod tests {
             valkey_version: Some("9.1.0".to_owned()),
             redis_version: Some("7.2.4".to_owned()),
             aof_base: true,
-            of_redis: None,
             used_memory: Some(1_048_576),
             open_slots: Some("7>0123,".to_owned()),
             slot_rivals: Some("0123:7".to_owned()),
