@@ -410,7 +410,7 @@ mod tests {
         for size in (8..=64).step_by(8) {
             // SAFETY: computes a number.
             let good = unsafe { libmimalloc_sys::mi_good_size(size) };
-            assert_eq!(good, size, "built without the options of .cargo/config.toml?");
+            assert_eq!(good, size, "is the stock mimalloc linked, not that of build.rs?");
         }
     }
 
