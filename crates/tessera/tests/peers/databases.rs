@@ -1,7 +1,8 @@
 //! Rules of users beside the peers: those about databases, and the names that rules may have.
 
 use crate::common::server::{Server, start};
-use crate::common::valkey_server;
+use crate::common::wire::Answer;
+use crate::common::{redis8_server, valkey_server};
 
 /// A line is the administrator's, or the user's if it begins with `>`.
 const STORY: &str = "
@@ -44,4 +45,20 @@ fn users_are_kept_to_their_databases_as_in_valkey() {
         (entries, admin.info("stats", "acl_access_denied_db"))
     });
     assert_eq!(ours, theirs);
+}
+
+#[test]
+fn rules_may_name_every_command_and_category_of_the_peers() {
+    let (temp, ours) = start(&[]);
+    let mut wire = ours.wire();
+    for peer in [redis8_server(), valkey_server()].iter().flatten() {
+        let theirs = Server::peer(peer, temp.path(), &[]);
+        let names =
+            |line: &str| theirs.say(line).array().iter().map(Answer::text).collect::<Vec<_>>();
+        let categories = names("ACL CAT").into_iter().map(|name| format!("@{name}"));
+        let is_refused =
+            |name: &String| wire.say(&format!("ACL SETUSER u -{name}")).is_error("ERR");
+        let refused: Vec<_> = categories.chain(names("COMMAND LIST")).filter(is_refused).collect();
+        assert_eq!(refused, Vec::<String>::new());
+    }
 }
