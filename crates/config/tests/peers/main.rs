@@ -24,6 +24,7 @@ const OUR_CHOICE: &[(&str, &str)] = &[
     ("aof-manifest-offsets", "ours alone"),
     ("rdb-save-version", "ours alone"),
     ("repl-diskless-sync-delay", "a full synchronisation needs no fork that is worth a wait"),
+    ("propagation-error-behavior", "a replica that cannot apply a write must not acknowledge it"),
 ];
 
 /// The directives that none of the peers has.
