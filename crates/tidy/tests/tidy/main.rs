@@ -364,7 +364,9 @@ fn the_ratchet_only_turns_one_way() {
 fn crates_without_io_have_nothing_ambient() {
     let mut complaints = Vec::new();
     for source in sources() {
-        if !WITHOUT_IO.contains(&crate_of(&source.path)) {
+        // A build script is no part of its crate's library.
+        let is_build_script = source.path == format!("crates/{}/build.rs", crate_of(&source.path));
+        if !WITHOUT_IO.contains(&crate_of(&source.path)) || is_build_script {
             continue;
         }
         let code = source.code_without_tests();
