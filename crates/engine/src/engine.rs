@@ -129,24 +129,24 @@ pub struct Engine {
     pub(crate) skip_checksums: AtomicBool,
     /// The last snapshot that was loaded has come from Redis. So the data may go back there.
     pub is_of_redis: AtomicBool,
-    pub(crate) slot_offsets: crate::durable::SlotOffsets,
-    pub(crate) pause: crate::pause::Pause,
-    pub(crate) blocking: crate::blocking::Blocking,
-    pub(crate) chores: crate::chores::Chores,
-    pub(crate) events: crate::notify::Sink,
+    pub(crate) slot_offsets: crate::wait::durable::SlotOffsets,
+    pub(crate) pause: crate::wait::pause::Pause,
+    pub(crate) blocking: crate::wait::blocking::Blocking,
+    pub(crate) chores: crate::wait::cleanup::Chores,
+    pub(crate) events: crate::push::events::Sink,
     /// The subscriptions, and the messages in flight.
     pub pubsub: crate::PubSub,
-    pub(crate) tracking: crate::tracking::Tracking,
+    pub(crate) tracking: crate::push::tracking::Tracking,
     /// Stands in where no client is.
     pub(crate) nobody: Arc<crate::ClientInfo>,
-    pub(crate) replica_keys: crate::replica_keys::ReplicaKeys,
-    pub(crate) held_keys: crate::migration::HeldKeys,
+    pub(crate) replica_keys: crate::keys::replica_keys::ReplicaKeys,
+    pub(crate) held_keys: crate::migration::by_key::HeldKeys,
     /// Slots that move as a whole.
     pub slot_migrations: crate::SlotMigrations,
-    pub(crate) eviction: crate::evict::Eviction,
+    pub(crate) eviction: crate::keys::evict::Eviction,
     pub(crate) scripts: crate::script::Scripts,
     pub(crate) functions: crate::script::Functions,
-    pub(crate) acl: crate::acl::Acl,
+    pub(crate) acl: crate::client::acl::Acl,
     pub(crate) observed: crate::observe::Observed,
     /// The names of commands here; `None`: as in the table.
     pub(crate) renamed: Option<crate::commands::Renamed>,
@@ -191,7 +191,7 @@ impl Engine {
             seed,
             threads: options.threads,
         });
-        keyspace.set_lfu(crate::evict::lfu(&options.config));
+        keyspace.set_lfu(crate::keys::evict::lfu(&options.config));
         let backlog = options.config.replication.repl_backlog_size.0;
         let mode = mode_of(&options.config);
         Engine {
@@ -205,7 +205,7 @@ impl Engine {
             list_packed_threshold: AtomicUsize::new(0),
             skip_checksums: AtomicBool::new(false),
             is_of_redis: AtomicBool::new(false),
-            slot_offsets: crate::durable::SlotOffsets::new(),
+            slot_offsets: crate::wait::durable::SlotOffsets::new(),
             pause: Default::default(),
             blocking: Default::default(),
             chores: Default::default(),
@@ -216,10 +216,10 @@ impl Engine {
             held_keys: Default::default(),
             slot_migrations: Default::default(),
             replica_keys: Default::default(),
-            eviction: crate::evict::Eviction::new(options.threads),
+            eviction: crate::keys::evict::Eviction::new(options.threads),
             scripts: Default::default(),
             functions: Default::default(),
-            acl: crate::acl::Acl::new(&options.config),
+            acl: crate::client::acl::Acl::new(&options.config),
             observed: Default::default(),
             renamed,
             config: ArcSwap::from_pointee(options.config),
@@ -272,7 +272,7 @@ impl Engine {
     /// Replaces the configuration. One thread does so ([`Engine::carry_out`]), or whoever is alone:
     /// a change that another one made meanwhile would be lost.
     pub fn set_config(&self, config: Config) {
-        self.keyspace.set_lfu(crate::evict::lfu(&config));
+        self.keyspace.set_lfu(crate::keys::evict::lfu(&config));
         let password = &config.general.requirepass;
         if *password != self.config().general.requirepass {
             self.acl.set_default_password(password);

@@ -11,94 +11,62 @@
 //! Deliberately not here: sockets, threads, files, clocks. The time is an argument; what a command
 //! needs of the outside goes through the trait [`Host`].
 
-mod acl;
-mod admission;
-mod args;
-mod arguments;
-mod blocking;
-mod chores;
-mod client_memory;
-mod clients;
-mod command;
-mod command_words;
+mod client;
 pub mod commands;
-mod container;
-mod cx;
-mod db;
-mod deferred;
-mod durable;
 mod engine;
-mod evict;
-mod execute;
-mod expire;
-mod fail;
-mod fields;
-mod foreign;
-pub mod hll;
+mod exec;
 mod host;
-mod metrics;
+mod keys;
 mod migration;
-mod missing;
-mod not_applied;
-mod notify;
 mod observe;
-mod outbox;
-mod pause;
-mod pubsub;
-mod redirect;
-mod replica_keys;
+mod push;
 mod script;
-mod session;
-mod slot_migration;
-mod stats;
-mod syntax;
-mod to_primary;
-mod tracking;
-mod transaction;
-mod turn;
-mod typed;
-mod unit;
-mod wide;
+mod table;
+mod types;
+mod wait;
 
-pub use acl::Users;
-pub use args::Args;
-pub(crate) use blocking::deadline_in_ms;
-pub use blocking::{Answer, Blocked, Served, Waiter, deadline_in_seconds};
-pub use client_memory::{EvictedClients, client_memory_limit};
-pub use clients::{AckWait, ClientFilter, ClientInfo, ClientKind, ClientNames, Clients, UNBLOCKED};
-pub use command::{Command, Flags, Group, Handler, KeyPlace, Keys, Role};
-pub use command_words::{Categories, KeyUse};
+pub use client::acl::Users;
+pub use client::memory::{EvictedClients, client_memory_limit};
+pub use client::registry::{
+    AckWait, ClientFilter, ClientInfo, ClientKind, ClientNames, Clients, UNBLOCKED,
+};
+pub use client::session::{ReplyMode, Session};
 pub use commands::COMPATIBLE_VERSION;
 pub use commands::{WITHOUT_AOF, reply_to_wait};
-pub use cx::{Cx, Level, Outcome, Park, Promise};
-pub use db::{Db, Key, deletion};
-pub use deferred::Deferred;
 pub use engine::{Engine, EngineOptions, Mode};
-pub use evict::Room;
-pub use execute::Prepared;
-pub use expire::{ExpireCursor, Expired};
-pub use fail::{Done, Fail};
+pub use exec::context::{Cx, Level, Outcome, Park, Promise};
+pub use exec::execute::Prepared;
+pub use exec::iteration::{Beside, Stopwatch, Turn};
+pub use exec::not_applied::{Cause, NotApplied};
 pub use host::{
     AofFacts, BackgroundSave, CertificateFacts, ConfigChange, CpuTime, DebugRequest, Facts,
     FailoverPhase, FailoverRequest, Health, Host, LoadFacts, PersistenceFacts, PrimaryFacts, Rates,
     ReplicaFacts, Replication, SaveFacts, ShutdownMode,
 };
-pub use metrics::{Exposition, Metric, MetricKind, MetricValue, Metrics, Unit};
-pub use migration::{LargeParcel, Login, Migration, Packed, Parcel, Piece, Undelivered};
-pub use not_applied::{Cause, NotApplied};
-pub use notify::{Event, EventClass, EventSink};
-pub use observe::peak::RecentPeak;
-pub use observe::slot_use::{Metered, SlotCall, SlotUse};
-pub use observe::{FinishedCall, Limits, WaitingCall};
-pub use pause::PauseKind;
-pub use pubsub::{Delivery, Fanout, Kept, Mail, PubSub, Subscriber};
-pub use script::StagedLibraries;
-pub use session::{ReplyMode, Session};
-pub use slot_migration::{
+pub use keys::db::{Db, Key, deletion};
+pub use keys::evict::Room;
+pub use keys::expire::{ExpireCursor, Expired};
+pub use keys::typed::FoundAs;
+pub use migration::atomic::{
     Holder, ImportTask, Operation, Phase, SILENT, SlotFilter, SlotHold, SlotMigration,
     SlotMigrations, SlotSource, SourceEnd, SourceEvent, SourceOrder, SourceView, Status,
     TargetWord, Untold, may_lack,
 };
-pub use stats::{CommandStats, Runs, Stats, ThreadStats};
-pub use turn::{Beside, Stopwatch, Turn};
-pub use typed::FoundAs;
+pub use migration::by_key::{LargeParcel, Login, Migration, Packed, Parcel, Piece, Undelivered};
+pub use observe::metrics::{Exposition, Metric, MetricKind, MetricValue, Metrics, Unit};
+pub use observe::peak::RecentPeak;
+pub use observe::slot_use::{Metered, SlotCall, SlotUse};
+pub use observe::stats::{CommandStats, Runs, Stats, ThreadStats};
+pub use observe::{FinishedCall, Limits, WaitingCall};
+pub use push::events::{Event, EventClass, EventSink};
+pub use push::pubsub::{Delivery, Fanout, Kept, Mail, PubSub, Subscriber};
+pub use script::StagedLibraries;
+pub use table::args::Args;
+pub use table::categories::{Categories, KeyUse};
+pub use table::command::{Command, Flags, Group, Handler, KeyPlace, Keys, Role};
+pub use table::error::{Done, Fail};
+pub use types::hll;
+pub(crate) use wait::blocking::deadline_in_ms;
+pub use wait::blocking::{Answer, Blocked, Served, Waiter, deadline_in_seconds};
+pub use wait::deferred::Deferred;
+pub use wait::pause::PauseKind;

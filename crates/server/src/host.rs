@@ -1,10 +1,10 @@
 //! The server as commands see it.
 
-use crate::follow::{FollowStatus, Order, Primary};
-use crate::handover::Handover;
 use crate::persistence::Saved;
+use crate::process::settings;
+use crate::replication::failover::Handover;
+use crate::replication::receiver::{FollowStatus, Order, Primary};
 use crate::server::{Server, random_id};
-use crate::settings;
 use std::sync::{Arc, Weak};
 use tessera_cluster::{CannotTake, ClusterFigures, RoutingView};
 use tessera_config::special::ReplicaOf;
@@ -64,7 +64,7 @@ pub(crate) fn follow(server: &Server, primary: Option<Primary>) {
         }
         drop(world);
         server.disconnect_replicas();
-        crate::logging::set_role(false);
+        crate::system::logging::set_role(false);
         server.adjust_oom_score();
         tracing::info!("PRIMARY MODE enabled");
         return;
@@ -81,7 +81,7 @@ pub(crate) fn follow(server: &Server, primary: Option<Primary>) {
     server.wake_waiting();
     engine.unblock_all(0);
     engine.hand_imports_over();
-    crate::logging::set_role(true);
+    crate::system::logging::set_role(true);
     server.adjust_oom_score();
     server.follow.set(Some(primary));
 }
@@ -362,16 +362,16 @@ impl Host for ServerHost {
 
     fn migrate(&self, thread: usize, migration: &Migration) -> Result<bool, Fail> {
         let server = self.server();
-        crate::migrate::migrate(&server, thread, migration)
+        crate::migration::by_key::migrate(&server, thread, migration)
     }
 
     fn export_slots(&self, job: &Arc<SlotMigration>) -> Result<(), Fail> {
-        crate::slot_export::start(&self.server(), job)
+        crate::migration::export::start(&self.server(), job)
             .map_err(|error| Fail::text(format!("ERR no thread for this: {error}")))
     }
 
     fn import_slots(&self, task: &Arc<ImportTask>) -> Result<(), Fail> {
-        crate::slot_import::start(&self.server(), task)
+        crate::migration::import::start(&self.server(), task)
             .map_err(|error| Fail::text(format!("ERR no thread for this: {error}")))
     }
 
@@ -403,7 +403,7 @@ impl Host for ServerHost {
     }
 
     fn now(&self) -> tessera_slot::Millis {
-        crate::time::unix()
+        crate::system::time::unix()
     }
 
     fn migrate_connections(&self) -> usize {
@@ -417,11 +417,11 @@ impl Host for ServerHost {
     }
 
     fn load_users(&self) -> Result<Users, String> {
-        crate::users::load(&self.server())
+        crate::process::users::load(&self.server())
     }
 
     fn save_users(&self, lines: &[Vec<u8>]) -> Result<(), String> {
-        crate::users::save(&self.server(), lines)
+        crate::process::users::save(&self.server(), lines)
     }
 
     fn fill_random(&self, bytes: &mut [u8]) -> Result<(), Fail> {
@@ -443,19 +443,19 @@ impl Host for ServerHost {
 
     fn facts(&self) -> Facts {
         let server = self.server();
-        crate::facts::facts(&server)
+        crate::monitoring::status::facts(&server)
     }
 
     fn log(&self, level: u8, line: &str) {
-        crate::logging::from_script(level, line);
+        crate::system::logging::from_script(level, line);
     }
 
     fn clock_us(&self) -> u64 {
-        crate::time::monotonic_us()
+        crate::system::time::monotonic_us()
     }
 
     fn unix_us(&self) -> u64 {
-        crate::time::unix_us()
+        crate::system::time::unix_us()
     }
 
     fn stall(&self, time: std::time::Duration) -> Result<(), Fail> {
@@ -490,7 +490,7 @@ impl Host for ServerHost {
             DebugRequest::RewriteAll => {
                 settings::rewrite(&server, true).map_err(|why| Fail::text(format!("ERR {why}")))?;
             }
-            DebugRequest::Segfault => crate::crash::segfault(),
+            DebugRequest::Segfault => crate::system::crash::segfault(),
             DebugRequest::Panic => panic!("DEBUG PANIC"),
             DebugRequest::PauseCron(on) => server.stop.pause(on),
             DebugRequest::AofFlushSleep(micros) => {

@@ -1,12 +1,12 @@
 //! The state that the threads of the server share.
 
 use crate::bus::ClusterHandle;
-use crate::follow::{Follow, Primary};
 use crate::io::{Mailbox, Message};
 use crate::persistence::Persistence;
-use crate::shutdown::Stop;
-use crate::snapshots::SnapshotService;
-use crate::stream::Streams;
+use crate::persistence::snapshots::SnapshotService;
+use crate::process::shutdown::Stop;
+use crate::replication::receiver::{Follow, Primary};
+use crate::replication::stream::Streams;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -38,19 +38,19 @@ pub(crate) struct Server {
     /// How many I/O threads there are: the number of the thread for administrators.
     pub(crate) io_threads: usize,
     /// The connections of clients, counted against `maxclients`.
-    pub(crate) places: Arc<crate::accept::Places>,
+    pub(crate) places: Arc<crate::net::accept::Places>,
     /// The connections of administrators, which do not count against `maxclients`.
-    pub(crate) admin_places: Arc<crate::accept::Places>,
+    pub(crate) admin_places: Arc<crate::net::accept::Places>,
     pub(crate) replicas: Replicas,
     pub(crate) streams: Streams,
-    pub(crate) tls: crate::tls::Encryption,
+    pub(crate) tls: crate::net::tls::Encryption,
     pub(crate) snapshots: SnapshotService,
     pub(crate) persistence: Persistence,
     pub(crate) follow: Arc<Follow>,
     pub(crate) cluster: Option<Arc<ClusterHandle>>,
     pub(crate) stop: Stop,
-    pub(crate) sampler: crate::rates::Sampler,
-    pub(crate) purge: crate::purge::Purge,
+    pub(crate) sampler: crate::monitoring::rates::Sampler,
+    pub(crate) purge: crate::background::purge::Purge,
     /// Since when nobody reads the history, by the monotonic clock.
     unread_since: Mutex<Option<Millis>>,
     pub(crate) paths: Paths,
@@ -65,15 +65,15 @@ pub(crate) struct Server {
     /// even a PING, so that the replica can have all of it, and this node follow it without a full
     /// synchronisation. The only exception is the end of an import of slots, with its deletions.
     pub(crate) log_closed: AtomicBool,
-    pub(crate) deferred: crate::deferred::DeferredQueue,
+    pub(crate) deferred: crate::background::deferred::DeferredQueue,
     /// The queue of the thread that sends keys to other servers.
-    pub(crate) migrations: crate::deferred::DeferredQueue,
-    pub(crate) migrate_connections: crate::migrate::Connections,
-    pub(crate) handover: crate::handover::Handover,
+    pub(crate) migrations: crate::background::deferred::DeferredQueue,
+    pub(crate) migrate_connections: crate::migration::by_key::Connections,
+    pub(crate) handover: crate::replication::failover::Handover,
     pub(crate) monitoring: crate::monitoring::Monitoring,
-    pub(crate) doors: crate::doors::Doors,
-    pub(crate) oom_score: crate::oom_score::OomScore,
-    pub(crate) halt: crate::halt::Halt,
+    pub(crate) doors: crate::net::listeners::Doors,
+    pub(crate) oom_score: crate::system::oom_score::OomScore,
+    pub(crate) halt: crate::system::sleep::Halt,
 }
 
 /// Files that the server was started with.
@@ -139,7 +139,7 @@ impl Server {
             threads: 2,
             seed: 1,
             replication_id: ReplId::from_random([1; 20]),
-            now: crate::time::unix(),
+            now: crate::system::time::unix(),
         }));
         let follow = Arc::new(Follow::default());
         let server = Server::new(engine, mailboxes, follow, cluster, Paths::default());
@@ -151,7 +151,12 @@ impl Server {
     /// Notes for LATENCY how long some work took, if that was long.
     pub(crate) fn note_delay(&self, event: &'static str, took: Duration) {
         let config = self.engine.config();
-        self.engine.note_delay(event, took.as_micros() as u64, &config, crate::time::unix());
+        self.engine.note_delay(
+            event,
+            took.as_micros() as u64,
+            &config,
+            crate::system::time::unix(),
+        );
     }
 
     /// The process' role has changed, by which the kernel is to judge it when memory is short.
@@ -282,7 +287,7 @@ impl Server {
     /// Disconnects all replicas: what they follow is no longer their history by the same name.
     pub(crate) fn disconnect_replicas(&self) {
         let filter = tessera_engine::ClientFilter::of_kind(ClientKind::Replica);
-        for client in self.engine.clients.matching(&filter, crate::time::unix().0) {
+        for client in self.engine.clients.matching(&filter, crate::system::time::unix().0) {
             self.engine.clients.kill(&client);
             self.disconnect(&client);
         }
@@ -293,7 +298,7 @@ impl Server {
         let stats = &self.engine.stats;
         let repl_in = stats.sum(|thread| &thread.net_repl_in);
         let repl_out = stats.sum(|thread| &thread.net_repl_out);
-        let totals = crate::rates::Totals {
+        let totals = crate::monitoring::rates::Totals {
             commands: stats.sum(|thread| &thread.commands),
             bytes_in: stats.sum(|thread| &thread.net_in) + repl_in,
             bytes_out: stats.sum(|thread| &thread.net_out) + repl_out,
@@ -303,22 +308,25 @@ impl Server {
             turn_nanos: stats.sum(|thread| &thread.turn_nanos),
             resets: stats.sum(|thread| &thread.resets),
         };
-        self.sampler.sample(crate::time::monotonic(), totals);
+        self.sampler.sample(crate::system::time::monotonic(), totals);
     }
 
     /// Once a second or so: who counts as a good replica, and the PING that keeps replicas' links
     /// alive.
     pub(crate) fn replication_tick(self: &Arc<Server>) {
         self.persistence.tick(self);
-        self.migrate_connections.close_idle(crate::time::monotonic());
+        self.migrate_connections.close_idle(crate::system::time::monotonic());
         let config = self.engine.config();
         let patience = u64::from(config.replication.repl_timeout) * 1000;
-        self.engine.end_silent_imports(crate::time::unix(), patience);
+        self.engine.end_silent_imports(crate::system::time::unix(), patience);
         let remembered = config.cluster.slot_migration_log_max_len;
         self.engine.slot_migrations.trim(usize::try_from(remembered).unwrap_or(usize::MAX));
         self.count_good_replicas(&config);
         self.engine.log.trim();
-        self.expire_history(config.replication.repl_backlog_ttl * 1000, crate::time::monotonic());
+        self.expire_history(
+            config.replication.repl_backlog_ttl * 1000,
+            crate::system::time::monotonic(),
+        );
     }
 
     /// Frees the history of a primary which has had no replica for `ttl` milliseconds; 0: never.
@@ -401,7 +409,7 @@ impl ReplicaEntry {
 
     /// Seconds since it last acknowledged.
     pub(crate) fn lag(&self) -> u64 {
-        self.status.lag_seconds + crate::time::monotonic().since(self.at) / 1000
+        self.status.lag_seconds + crate::system::time::monotonic().since(self.at) / 1000
     }
 }
 
@@ -412,7 +420,7 @@ pub(crate) struct Replicas(Mutex<BTreeMap<u64, ReplicaEntry>>);
 impl Replicas {
     /// Stores a replica's status; true if it acknowledged more than before, or came online.
     pub(crate) fn update(&self, info: &ClientInfo, status: SessionStatus, online: bool) -> bool {
-        let at = crate::time::monotonic();
+        let at = crate::system::time::monotonic();
         let mut replicas = self.0.lock();
         let entry = ReplicaEntry { addr: info.addr.clone(), status, online, at };
         let news = (entry.status.offset, entry.status.fsynced, online);

@@ -6,8 +6,8 @@
 
 use super::index::ALL;
 use super::{full_name, joined_name};
-use crate::command::{Command, Flags};
-use crate::execute::Prepared;
+use crate::exec::execute::Prepared;
+use crate::table::command::{Command, Flags};
 use crate::{Args, Engine, Fail};
 use std::sync::LazyLock;
 

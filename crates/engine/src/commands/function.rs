@@ -1,8 +1,8 @@
 //! Functions: FUNCTION, and the calls of functions. How one runs: `script/`.
 
-use crate::command::{Command, Flags, Group};
-use crate::container::{container, help};
 use crate::script::RestorePolicy;
+use crate::table::command::{Command, Flags, Group};
+use crate::table::container::{container, help};
 use crate::{Args, Cx, Db, Done, Fail};
 use tessera_config::Glob;
 use tessera_dataset::version_check;

@@ -3,12 +3,10 @@
 //!
 //! Handlers do not need it, but for those of COMMAND, INFO and the like, which show all commands.
 
-use super::{
-    bitmap, cluster, connection, generic, geo, hash, hyperloglog, list, pubsub, scripting, server,
-    set, sorted_set, stream, string, transaction,
-};
+use super::{cluster, connection, generic, pubsub, scripting, server, transaction};
 use crate::Args;
-use crate::command::Command;
+use crate::table::command::Command;
+use crate::types::{bitmap, geo, hash, hyperloglog, list, set, sorted_set, stream, string};
 use std::ops::Range;
 use std::sync::LazyLock;
 
@@ -261,7 +259,7 @@ mod tests {
 
     #[test]
     fn members_are_looked_for_where_they_stand() {
-        use crate::command::Touches;
+        use crate::table::command::Touches;
         for (command, _) in all() {
             let Touches::Member(at) = command.touches else { continue };
             let expected = match (command.name, command.syntax) {
@@ -281,7 +279,7 @@ mod tests {
     fn every_command_is_documented() {
         for (command, _) in all() {
             assert!(!command.summary.is_empty(), "{} has a summary", command.name);
-            crate::syntax::parse(command.syntax)
+            crate::table::syntax::parse(command.syntax)
                 .unwrap_or_else(|error| panic!("{}: {error}", command.name));
         }
     }

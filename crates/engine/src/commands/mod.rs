@@ -3,26 +3,15 @@
 //! Adding a command is one entry in such a table. Subcommands stand in their parent's entry.
 
 mod admin_port;
-mod bitmap;
-mod cluster;
+pub(crate) mod cluster;
 mod connection;
-mod element_scan;
 mod function;
-mod generic;
-mod geo;
-mod hash;
-mod hyperloglog;
+pub(crate) mod generic;
 mod index;
-mod list;
 mod pubsub;
 mod renamed;
-mod repeated;
 mod scripting;
 mod server;
-mod set;
-mod sorted_set;
-mod stream;
-mod string;
 mod transaction;
 
 pub use generic::wait::{WITHOUT_AOF, reply_to_wait};

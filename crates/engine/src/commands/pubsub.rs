@@ -1,9 +1,9 @@
 //! Publish/subscribe: SUBSCRIBE, PUBLISH and their relatives.
 
-use crate::command::{ChannelUse, Command, Flags, Group, KeyUse};
-use crate::container::{container, help};
 use crate::observe::slot_use::encoded_len;
-use crate::pubsub::Space;
+use crate::push::pubsub::Space;
+use crate::table::command::{ChannelUse, Command, Flags, Group, KeyUse};
+use crate::table::container::{container, help};
 use crate::{Args, Cx, Db, Done, Fail, Handler, Outcome, Park, SlotCall};
 use tessera_config::Glob;
 use tessera_resp::Reply;
@@ -269,7 +269,7 @@ fn publish(cx: &mut Cx<'_>, args: Args<'_>, sharded: bool) -> Done {
     let receivers = if cx.may_block {
         match cx.engine.try_publish(channel, message, sharded) {
             Ok(receivers) => receivers,
-            Err(crate::pubsub::Crowded) => {
+            Err(crate::push::pubsub::Crowded) => {
                 cx.outcome = Outcome::Wait(Park::Crowded);
                 return Ok(());
             }

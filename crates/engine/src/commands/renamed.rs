@@ -5,7 +5,7 @@
 //! commands are found by their names in the table too, whatever they are called here.
 
 use super::index::{self, ALL, by_name, joined_name};
-use crate::command::Command;
+use crate::table::command::Command;
 use crate::{Args, Engine};
 use tessera_config::{ParseError, RenamedCommand};
 

@@ -1,8 +1,8 @@
 //! Scripts: EVAL and its kin, SCRIPT. How a script runs: `script/`.
 
-use crate::command::{Command, Flags, Group, KeyPlace, KeyUse, Keys, Role, ScriptBy};
-use crate::container::{container, help};
 use crate::script::{Mode, call, declared_keys, digest_of, eval, load};
+use crate::table::command::{Command, Flags, Group, KeyPlace, KeyUse, Keys, Role, ScriptBy};
+use crate::table::container::{container, help};
 use crate::{Args, Cx, Db, Done, Fail};
 
 const SCRIPTING: Group = Group::Scripting;

@@ -1,8 +1,8 @@
 //! Transactions: MULTI, EXEC, DISCARD, WATCH, UNWATCH. Between MULTI and EXEC commands do not come
 //! here (see `transaction/`).
 
-use crate::command::{Command, Flags, Group, KeyUse, Role};
-use crate::transaction::Transaction;
+use crate::exec::transaction::Transaction;
+use crate::table::command::{Command, Flags, Group, KeyUse, Role};
 use crate::{Args, Cx, Db, Done, Fail};
 
 const TRANSACTIONS: Group = Group::Transactions;

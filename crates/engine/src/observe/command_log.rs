@@ -3,7 +3,7 @@
 //! An entry keeps the first arguments and their first bytes, and nothing that is secret.
 
 use crate::Args;
-use crate::command::Command;
+use crate::table::command::Command;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use tessera_config::table::observe::Observe;

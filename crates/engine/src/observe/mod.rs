@@ -17,14 +17,16 @@ pub(crate) mod command_log;
 pub(crate) mod histogram;
 pub(crate) mod hot_keys;
 pub(crate) mod latency;
+pub(crate) mod metrics;
 pub(crate) mod monitor;
 pub(crate) mod overhead;
 pub(crate) mod peak;
 pub(crate) mod slot_use;
+pub(crate) mod stats;
 pub(crate) mod ttl;
 
-use crate::transaction::Queued;
-use crate::turn::Around;
+use crate::exec::iteration::Around;
+use crate::exec::transaction::Queued;
 use crate::{Args, ClientInfo, Command, Engine, Flags};
 use command_log::{About, CommandLog, Entry};
 use hot_keys::{HotKeys, Noted};

@@ -5,8 +5,9 @@
 //! one key in the order in which they ran. The lines go to the monitors' threads as messages of
 //! publishers do. A monitor that does not read is ended by its output limit; nobody waits for it.
 
-use crate::outbox::{self, Held};
-use crate::pubsub::{Kind, Subscribers};
+use crate::push::outbox;
+use crate::push::outbox::Held;
+use crate::push::pubsub::{Kind, Subscribers};
 use crate::{Args, Command, Db, Engine, Flags, Mode, Outcome, Session};
 use parking_lot::Mutex;
 use std::io::Write;

@@ -7,8 +7,8 @@
 //! Brief commands of the same name in a row are timed together. One of them is drawn, and its slot
 //! is charged for the row. So the sum of all slots is exact, and each slot is right on average.
 
-use crate::cx::Propagate;
-use crate::db::Locks;
+use crate::exec::context::Propagate;
+use crate::keys::db::Locks;
 use crate::{Args, Cx, Db, Engine, Outcome, ReplyMode, Session};
 use parking_lot::Mutex;
 use std::sync::OnceLock;

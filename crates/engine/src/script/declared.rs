@@ -4,7 +4,7 @@
 //! flags=no-writes`), and any function, says beforehand what it will do. So it is redirected, held
 //! back by a pause, or refused as a command that does so.
 
-use crate::command::{Command, Flags, Role, ScriptBy};
+use crate::table::command::{Command, Flags, Role, ScriptBy};
 use crate::{Args, Engine};
 use tessera_script::{ScriptFlags, script_flags};
 

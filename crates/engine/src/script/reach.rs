@@ -20,7 +20,7 @@
 //! `allow-cross-slot-keys`, or has used another slot before. A run that waits without the turn
 //! fails after some seconds, and says so.
 
-use crate::command::{Command, Flags, Keys, Role, ScriptBy};
+use crate::table::command::{Command, Flags, Keys, Role, ScriptBy};
 use crate::{Args, Db, Engine, Mode, commands};
 use parking_lot::{ReentrantMutex, ReentrantMutexGuard};
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};

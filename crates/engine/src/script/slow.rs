@@ -3,7 +3,7 @@
 //! A script is noted here once it has let others run for the first time, after a millisecond or so.
 //! Quick ones cost nothing.
 
-use crate::db::Locks;
+use crate::keys::db::Locks;
 use crate::{Engine, Fail, Mode};
 use parking_lot::Mutex;
 use std::sync::Arc;

@@ -10,10 +10,11 @@
 //! (`slow.rs`). A command that outgrows its log is rolled back. Its session remembers the size, so
 //! it copies nothing again before it can have that much.
 
-use crate::command::{ChannelUse, Command, Flags, Role};
-use crate::db::{Key, Locks, store};
-use crate::execute::TOLD;
-use crate::{Args, Db, Engine, Mode, Session, commands, outbox};
+use crate::exec::execute::TOLD;
+use crate::keys::db::{Key, Locks, store};
+use crate::push::outbox;
+use crate::table::command::{ChannelUse, Command, Flags, Role};
+use crate::{Args, Db, Engine, Mode, Session, commands};
 use std::collections::HashMap;
 use tessera_slot::Millis;
 use tessera_store::{Lookup, NewValue, Value, used_memory};

@@ -15,9 +15,9 @@
 
 use super::ClusterHandle;
 use super::deletion::Deletion;
-use crate::follow::Primary;
+use crate::replication::receiver::Primary;
 use crate::server::{Flag, Server};
-use crate::time;
+use crate::system::time;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::sync::Arc;

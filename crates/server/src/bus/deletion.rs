@@ -5,8 +5,8 @@
 //!
 //! Not here: when a deletion begins, and what must wait for it (`apply.rs`).
 
+use crate::background::share::{Share, Work};
 use crate::server::Server;
-use crate::share::{Share, Work};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -54,7 +54,7 @@ impl NodesFile {
             ),
             Err(error) => bail!("Impossible to lock {}: {error}", lock_path.display()),
         }
-        let content = match crate::sources::read_text(path) {
+        let content = match crate::system::sources::read_text(path) {
             // Only names can be other than ASCII, and a name is no reason not to start.
             Ok(bytes) => Some(String::from_utf8_lossy(&bytes).into_owned()),
             Err(error) if error.kind() == ErrorKind::NotFound => None,

@@ -4,8 +4,8 @@
 //! With `cluster-bus-secret` they then prove that they know the same secret (`secret.rs`).
 
 use super::secret::{Admission, Greeting, Seals};
-use crate::logging::limited;
-use crate::outgoing::Route;
+use crate::net::outgoing::Route;
+use crate::system::logging::limited;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,6 +1,6 @@
 //! The lines of the cluster core in the log.
 
-use crate::logging::Limit;
+use crate::system::logging::Limit;
 use tessera_cluster::{LogLevel, LogTopic};
 
 /// Writes a line. Lines that a stranger can cause are limited, each topic by itself.
@@ -8,7 +8,7 @@ pub(super) fn line(level: LogLevel, topic: Option<LogTopic>, text: &str) {
     static LIMITS: [Limit; LogTopic::ALL.len()] = [const { Limit::USUAL }; LogTopic::ALL.len()];
     let left_out = match topic {
         None => String::new(),
-        Some(topic) => match LIMITS[topic as usize].admit(crate::time::monotonic()) {
+        Some(topic) => match LIMITS[topic as usize].admit(crate::system::time::monotonic()) {
             Some(left_out) => left_out.to_string(),
             None => return,
         },

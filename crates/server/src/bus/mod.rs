@@ -219,7 +219,7 @@ impl ClusterHandle {
     /// Gives the core an event that is made while nobody else gives it one.
     pub(crate) fn event_of(&self, event: impl FnOnce() -> Event) {
         let mut core = self.counting_core();
-        core.handle(crate::time::now(), event());
+        core.handle(crate::system::time::now(), event());
         self.hand_over(&mut core);
     }
 
@@ -230,7 +230,7 @@ impl ClusterHandle {
         let mut core = self.core.lock();
         let is_replica = matches!(core.role(), ViewRole::Replica(_));
         if is_replica {
-            core.handle(crate::time::now(), Event::PrimaryLink(PrimaryLink::Incomplete));
+            core.handle(crate::system::time::now(), Event::PrimaryLink(PrimaryLink::Incomplete));
             self.hand_over(&mut core);
         }
         is_replica
@@ -239,14 +239,14 @@ impl ClusterHandle {
     /// Prepares the claim to slots that a node is about to hand over.
     pub(crate) fn expect_slots(&self, from: NodeId) {
         let mut core = self.core.lock();
-        core.expect_slots(crate::time::now(), from);
+        core.expect_slots(crate::system::time::now(), from);
         self.hand_over(&mut core);
     }
 
     /// Claims slots that a node hands over.
     pub(crate) fn take_slots(&self, slots: &SlotSet, from: NodeId) -> Result<(), CannotTake> {
         let mut core = self.core.lock();
-        let taken = core.take_slots(crate::time::now(), slots, from);
+        let taken = core.take_slots(crate::system::time::now(), slots, from);
         self.hand_over(&mut core);
         taken
     }
@@ -254,14 +254,14 @@ impl ClusterHandle {
     /// Allows a node to claim slots of this one.
     pub(crate) fn grant_slots(&self, slots: &SlotSet, to: NodeId) {
         let mut core = self.core.lock();
-        core.grant_slots(crate::time::now(), slots, to);
+        core.grant_slots(crate::system::time::now(), slots, to);
         self.hand_over(&mut core);
     }
 
     /// Claims this node's slots anew, where another node may have been allowed to take some.
     pub(crate) fn reclaim_slots(&self) -> Result<(), CannotTake> {
         let mut core = self.core.lock();
-        let reclaimed = core.reclaim_slots(crate::time::now());
+        let reclaimed = core.reclaim_slots(crate::system::time::now());
         self.hand_over(&mut core);
         reclaimed
     }
@@ -269,20 +269,20 @@ impl ClusterHandle {
     /// Asks a node what it claims.
     pub(crate) fn ask(&self, node: NodeId) {
         let mut core = self.core.lock();
-        core.ask(crate::time::now(), node);
+        core.ask(crate::system::time::now(), node);
         self.hand_over(&mut core);
     }
 
     /// Pings the voters.
     pub(crate) fn ask_voters(&self) {
         let mut core = self.core.lock();
-        core.ask_voters(crate::time::now());
+        core.ask_voters(crate::system::time::now());
         self.hand_over(&mut core);
     }
 
     /// Since when a majority of the voters has answered, by the monotonic clock.
     pub(crate) fn majority_answered_at(&self) -> Option<Millis> {
-        self.core.lock().majority_answered_at(crate::time::now())
+        self.core.lock().majority_answered_at(crate::system::time::now())
     }
 
     /// When a node last answered, by the monotonic clock.
@@ -325,7 +325,7 @@ impl ClusterHandle {
             return;
         }
         let mut core = self.core.lock();
-        let now = crate::time::now();
+        let now = crate::system::time::now();
         published.into_iter().for_each(|event| core.handle(now, event));
         self.hand_over(&mut core);
     }
@@ -405,8 +405,8 @@ impl ClusterHandle {
         let context = context(&view, client);
         let mut core = self.counting_core();
         let value = match self.core.is_reserved() {
-            true => core.command_unsettled(crate::time::now(), &context, argv),
-            false => core.command(crate::time::now(), &context, argv),
+            true => core.command_unsettled(crate::system::time::now(), &context, argv),
+            false => core.command(crate::system::time::now(), &context, argv),
         };
         // An answer speaks of the core's state, which the node has only when all that led to it is
         // done: a client that is told `cluster_state:ok` may write at once. An administrator only
@@ -489,7 +489,7 @@ impl ClusterHandle {
     fn beat(&self, engine: &Engine, seen: Millis) {
         self.pulse.beat(seen);
         let node_timeout = engine.config().cluster.node_timeout;
-        if !self.pulse.is_late(crate::time::monotonic(), node_timeout)
+        if !self.pulse.is_late(crate::system::time::monotonic(), node_timeout)
             && self.pulse.was_missed()
             && let Some(view) = self.said.load_full()
         {

@@ -5,7 +5,7 @@
 //! until it ends, so that the control thread is woken once and sends them together. Another
 //! thread's message ends the hold, since it must neither wait nor overtake them.
 
-use crate::logging::limited;
+use crate::system::logging::limited;
 use parking_lot::Mutex;
 use std::thread::{self, ThreadId};
 use tessera_cluster::Event;

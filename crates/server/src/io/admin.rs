@@ -12,8 +12,8 @@
 use super::batch::Batch;
 use super::conns::ConnId;
 use super::thread::IoThread;
-use crate::accept::Accepted;
-use crate::logging::limited;
+use crate::net::accept::Accepted;
+use crate::system::logging::limited;
 
 /// The most connections of administrators at a time. Their descriptors are among those that are
 /// kept from clients (`descriptors.rs`).

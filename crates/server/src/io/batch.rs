@@ -7,8 +7,8 @@ use super::input::Parsed;
 use super::thread::{IoThread, Lists};
 use super::ticks::Row;
 use super::timing::{charge, finish};
-use crate::logging::limited;
 use crate::server::Server;
+use crate::system::logging::limited;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_engine::{Args, Beside, Engine, FinishedCall, Outcome, Park, Prepared, Turn};
@@ -362,7 +362,13 @@ impl IoThread {
             let Some(conn) = self.conns.get_mut(index) else { continue };
             conn.go_on();
             let was_fed = conn.is_fed();
-            crate::feed::command(&self.server, conn, self.index, self.clock.steady, &command);
+            crate::replication::sender::command(
+                &self.server,
+                conn,
+                self.index,
+                self.clock.steady,
+                &command,
+            );
             if conn.is_fed() && !was_fed {
                 self.lists.feeds.push(index);
             }

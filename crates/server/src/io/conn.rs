@@ -5,11 +5,11 @@ use super::input::{Input, Parsed};
 use super::output::{Output, Sending};
 use super::spare::{PIECE, Spare};
 use super::timing::Unanswered;
-use crate::accept::Place;
-use crate::feed::Feed;
-use crate::logging::limited;
+use crate::net::accept::Place;
+use crate::net::socket::{ClientSocket, Received};
+use crate::replication::sender::Feed;
 use crate::server::Server;
-use crate::socket::{ClientSocket, Received};
+use crate::system::logging::limited;
 use rustix::fd::{AsFd, BorrowedFd};
 use rustix::io::Errno;
 use std::sync::Arc;
@@ -246,7 +246,7 @@ impl Conn {
     /// Logs the kind of a protocol error. Its bytes are shown only if that is configured.
     #[cold]
     fn log_protocol_error(&self, error: ProtocolError, request: &[u8], config: &Config) {
-        if !crate::logging::is_verbose() {
+        if !crate::system::logging::is_verbose() {
             return;
         }
         let error = match error {

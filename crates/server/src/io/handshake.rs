@@ -11,8 +11,8 @@
 use super::conn::Conn;
 use super::conns::ConnId;
 use super::thread::{Budget, IoThread};
-use crate::logging::limited;
 use crate::server::Server;
+use crate::system::logging::limited;
 use tessera_config::Config;
 use tessera_config::table::tls::TlsAuthClientsUser;
 use tessera_slot::Millis;

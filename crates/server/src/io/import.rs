@@ -11,8 +11,8 @@
 use super::conn::{Conn, State};
 use super::conns::ConnId;
 use super::thread::{EVENTS, IoThread};
-use crate::logging::limited;
-use crate::priority::with_low_priority;
+use crate::system::logging::limited;
+use crate::system::priority::with_low_priority;
 use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::io::Errno;
 use std::sync::Arc;

@@ -6,7 +6,7 @@
 //! Not here: how many bytes of input a client may have (`thread.rs`), what the requests do.
 
 use super::spare::{KEEP_BUFFER, Spare};
-use crate::socket::{ClientSocket, Received};
+use crate::net::socket::{ClientSocket, Received};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_engine::ClientInfo;
 use tessera_resp::{ArgRange, Limits, ProtocolError, RequestParser, Span, Step};

@@ -5,7 +5,7 @@
 //! the end of the stream, and what it still sends is read and thrown away, for a while and up to an
 //! amount.
 
-use crate::socket::{ClientSocket, Received};
+use crate::net::socket::{ClientSocket, Received};
 use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::fd::OwnedFd;
 use std::collections::HashMap;

@@ -1,7 +1,7 @@
 //! How other threads reach an I/O thread.
 
 use super::wake::WakeFlag;
-use crate::accept::{Accepted, Listener, Transport};
+use crate::net::accept::{Accepted, Listener, Transport};
 use parking_lot::Mutex;
 use rustix::event::{EventfdFlags, eventfd};
 use rustix::fd::{AsFd, BorrowedFd, OwnedFd};

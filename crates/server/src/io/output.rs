@@ -6,8 +6,8 @@
 //! Not here: the stream of a replica (`feed.rs`), which follows the answers.
 
 use super::spare::{PIECE, Spare};
-use crate::excess::Excess;
-use crate::socket::ClientSocket;
+use crate::net::output_limit::Excess;
+use crate::net::socket::ClientSocket;
 use rustix::io::Errno;
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;

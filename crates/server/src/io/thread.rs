@@ -9,11 +9,11 @@ use super::mailbox::{Mailbox, Message};
 use super::spare::{KEEP_BUFFER, Spare, TurnSent};
 use super::ticks::Rate;
 use super::waiting::Waiting;
-use crate::accept::{Accepted, Listener, Transport, accept};
-use crate::logging::{Limit, limited};
+use crate::net::accept::{Accepted, Listener, Transport, accept};
+use crate::net::socket::Received;
 use crate::server::Server;
-use crate::socket::Received;
-use crate::time;
+use crate::system::logging::{Limit, limited};
+use crate::system::time;
 use rustix::event::epoll;
 use rustix::event::epoll::{CreateFlags, EventData, EventFlags};
 use rustix::fd::OwnedFd;
@@ -367,7 +367,7 @@ impl IoThread {
         self.free_elsewhere(Vec::new());
         let discards = self.server.engine.keyspace.discards();
         if discards.pending() > 0 {
-            crate::purge::keep_up(discards.freed_bytes(), &mut self.pace.collected);
+            crate::background::purge::keep_up(discards.freed_bytes(), &mut self.pace.collected);
         }
         self.count_sent();
         if self.has_more_mail() {
@@ -620,7 +620,7 @@ impl IoThread {
             self.conns.remove(index);
             return;
         }
-        if crate::logging::is_verbose() {
+        if crate::system::logging::is_verbose() {
             limited!(debug, "Accepted {}", info.addr);
         }
         self.server.engine.clients.add(info);

@@ -160,7 +160,7 @@ pub(crate) fn now() -> u64 {
 #[inline]
 #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
 pub(crate) fn now() -> u64 {
-    crate::time::monotonic_us() * 1000
+    crate::system::time::monotonic_us() * 1000
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@ use super::admin::ADMIN_WAIT;
 use super::conn::State;
 use super::thread::IoThread;
 use super::waiting::RETRY;
-use crate::feed::Next;
-use crate::logging::limited;
+use crate::replication::sender::Next;
+use crate::system::logging::limited;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_engine::{ClientKind, Park};
 
@@ -132,7 +132,7 @@ impl IoThread {
         for index in self.lists.feeds.clone() {
             let Some(conn) = self.conns.get_mut(index) else { continue };
             let (steady, config) = (self.clock.steady, &self.settings.config);
-            match crate::feed::pump(&self.server, conn, self.index, steady, config) {
+            match crate::replication::sender::pump(&self.server, conn, self.index, steady, config) {
                 Next::Stay => self.flush(index),
                 Next::Close => {
                     let _ = conn.send_replies(&mut self.spare);

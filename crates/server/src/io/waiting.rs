@@ -234,7 +234,7 @@ impl IoThread {
         let deadline = self.waiting.next_deadline().map(|deadline| deadline.since(now));
         let mut waits = [deadline, (self.waiting.count() > 0).then_some(PARKED_WAIT), None, None];
         if !self.waiting.parked.is_empty() {
-            let unix = crate::time::unix();
+            let unix = crate::system::time::unix();
             waits[2] = self.server.engine.pause_end(unix).map(|end| end.since(unix));
         }
         let is_crowded = || self.server.engine.pubsub.is_crowded();

@@ -11,12 +11,14 @@
 //! network to say.
 
 mod process;
+pub(crate) mod rates;
 mod readiness;
+pub(crate) mod status;
 
-use crate::accept::Listener;
-use crate::logging::limited;
+use crate::net::accept::Listener;
 use crate::server::Server;
-use crate::time;
+use crate::system::logging::limited;
+use crate::system::time;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::io;

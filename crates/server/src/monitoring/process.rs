@@ -6,7 +6,7 @@ use tessera_engine::{Exposition, MetricKind::*};
 
 /// Adds the metrics of the process. What the system does not tell is left out.
 pub(super) fn expose(server: &Server, out: &mut Exposition) {
-    let facts = crate::facts::facts(server);
+    let facts = crate::monitoring::status::facts(server);
     let cpu = (facts.cpu.user + facts.cpu.system).as_secs_f64();
     out.single("process_cpu_seconds_total", Counter, "Processor time, seconds.", cpu);
     let started = server.engine.started.0 as f64 / 1000.0;

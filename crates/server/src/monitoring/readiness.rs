@@ -3,9 +3,9 @@
 //! A node is ready when it answers reads of its data, and this is not old: the data is loaded, the
 //! cluster serves commands, and a replica is up to date with its primary.
 
-use crate::follow::{FollowStatus, Primary};
+use crate::replication::receiver::{FollowStatus, Primary};
 use crate::server::Server;
-use crate::time;
+use crate::system::time;
 use tessera_cluster::{ClusterState, FailReason};
 use tessera_config::table::replication::Replication;
 use tessera_engine::Mode;

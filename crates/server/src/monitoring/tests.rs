@@ -1,7 +1,7 @@
 //! Strangers at the port for monitoring.
 
 use super::*;
-use crate::accept::{Neighbours, bind_tcp};
+use crate::net::accept::{Neighbours, bind_tcp};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use tessera_config::Config;

@@ -2,7 +2,7 @@
 
 use super::replay::explain;
 use crate::server::Server;
-use crate::time;
+use crate::system::time;
 use std::sync::Arc;
 use tessera_config::Config;
 use tessera_engine::{

@@ -7,7 +7,7 @@ use super::aof::directory;
 use super::fill::{Into, Watch, fill};
 use super::replay::{Replayed, replay};
 use super::temporary::{note_removed, remove_leftovers};
-use crate::disk::OsDisk;
+use crate::persistence::disk::OsDisk;
 use crate::server::{Server, random_id};
 use anyhow::{Context, Result};
 use std::fs::File;
@@ -225,7 +225,7 @@ fn is_replica(server: &Server) -> bool {
 /// expired.
 pub(super) fn options(server: &Server) -> LoadOptions {
     let expired = if is_replica(server) { Expired::Keep } else { Expired::Drop };
-    LoadOptions { expired, ..LoadOptions::of(&server.engine.config(), crate::time::unix()) }
+    LoadOptions { expired, ..LoadOptions::of(&server.engine.config(), crate::system::time::unix()) }
 }
 
 /// Loading goes on until the server is told to stop.
@@ -257,7 +257,8 @@ impl<'a> AtStart<'a> {
     /// Applies `key-load-delay` for this many loaded keys or commands.
     pub(super) fn wait_for(&self, keys: u64) -> ControlFlow<()> {
         let micros = || self.server.engine.config().persistence.key_load_delay;
-        let goes_on = crate::pace::delay(keys, micros, || !self.server.stop.is_asked());
+        let goes_on =
+            crate::persistence::delay::delay(keys, micros, || !self.server.stop.is_asked());
         match goes_on && !self.server.stop.is_asked() {
             true => ControlFlow::Continue(()),
             false => ControlFlow::Break(()),
@@ -301,7 +302,7 @@ fn load_snapshot(server: &Arc<Server>, disk: &OsDisk, name: &str, thread: usize)
         if loaded.expired > 0 && !is_replica(server) {
             // Before replicas go on: so they see all of it deleted, or synchronise in full.
             // A node of a cluster deletes nothing yet: a replica may have more data.
-            let now = crate::time::unix();
+            let now = crate::system::time::unix();
             server.engine.expire_cycle(thread, now, &mut ExpireCursor::default(), || true);
         }
     }
@@ -318,7 +319,7 @@ fn note_loaded(server: &Server, loaded: &Loaded) {
         tracing::info!("Loading RDB produced by a server that is compatible with {writer}");
     }
     if let Some(created) = origin.created {
-        let age = crate::time::unix().since(created) / 1000;
+        let age = crate::system::time::unix().since(created) / 1000;
         tracing::info!("RDB age {age} seconds");
     }
     if let Some(imports) = origin.slot_imports.as_ref().filter(|_| server.cluster.is_some()) {

@@ -1,6 +1,6 @@
 //! How far a load is, for INFO, the log, and those who wait for its end.
 
-use crate::time;
+use crate::system::time;
 use parking_lot::{Condvar, Mutex};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use tessera_engine::LoadFacts;

@@ -7,12 +7,15 @@
 //! Deliberately not here: formats, and what a replica receives.
 
 mod aof;
+pub(crate) mod delay;
+pub(crate) mod disk;
 mod file_client;
 mod fill;
 mod load;
 mod loading;
 mod replay;
 mod saves;
+pub(crate) mod snapshots;
 mod temporary;
 
 pub(crate) use aof::{Aof, run as run_aof};

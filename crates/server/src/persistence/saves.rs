@@ -1,9 +1,9 @@
 //! Snapshots in files: when one is written, and what is known of those that were.
 
-use crate::disk::OsDisk;
+use crate::persistence::disk::OsDisk;
+use crate::persistence::snapshots::{FileOwner, Moment, SnapshotFile};
 use crate::server::Server;
-use crate::snapshots::{FileOwner, Moment, SnapshotFile};
-use crate::time;
+use crate::system::time;
 use parking_lot::{Condvar, Mutex};
 use std::io::Result;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

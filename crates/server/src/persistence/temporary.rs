@@ -5,7 +5,7 @@
 //! a file is removed only if its name or its first bytes show that it is Tessera's, and no running
 //! server has it locked.
 
-use crate::disk::{OsDisk, beginning};
+use crate::persistence::disk::{OsDisk, beginning};
 use rustix::fs::{FlockOperation, flock};
 use tessera_dataset::WRITER;
 use tessera_persist::Disk;

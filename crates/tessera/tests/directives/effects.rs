@@ -16,7 +16,7 @@ pub(crate) enum Seen {
 }
 use Seen::{By, Running, Started, Unseen};
 
-const IN_SYSLOG: &str = "crates/server/src/syslog.rs";
+const IN_SYSLOG: &str = "crates/server/src/system/syslog.rs";
 const SYSLOG: &str = "lines_reach_the_daemon_also_after_its_restart";
 const IN_SERVER: &str = "crates/tessera/tests/servers/server.rs";
 const IN_START: &str = "crates/tessera/tests/servers/start.rs";
@@ -155,7 +155,10 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
         "maxmemory-clients",
         By("crates/tessera/tests/servers/client_memory.rs", "a_lower_limit_counts_at_once"),
     ),
-    ("active-expire-effort", By("crates/server/src/expire.rs", "hz_and_effort_set_the_pace")),
+    (
+        "active-expire-effort",
+        By("crates/server/src/background/expire.rs", "hz_and_effort_set_the_pace"),
+    ),
     ("lfu-log-factor", Running(lfu_log_factor)),
     ("lfu-decay-time", By(IN_EVICTION, "frequencies_are_shown_under_lfu_and_idle_times_otherwise")),
     ("lazyfree-lazy-eviction", By(IN_EVICTION, "replicas_and_listeners_are_told")),
@@ -197,7 +200,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     (
         "rdb-del-sync-files",
         By(
-            "crates/server/src/snapshots/spool.rs",
+            "crates/server/src/persistence/snapshots/spool.rs",
             "every_reader_gets_the_whole_payload_and_no_file_stays",
         ),
     ),
@@ -339,7 +342,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     (
         "slot-migration-max-failover-repl-bytes",
         By(
-            "crates/engine/src/slot_migration/source/tests.rs",
+            "crates/engine/src/migration/atomic/source/tests.rs",
             "a_target_may_lack_as_much_as_is_configured_and_always_a_little",
         ),
     ),

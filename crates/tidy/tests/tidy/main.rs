@@ -167,7 +167,7 @@ const AMBIENT: &[(&str, &str)] = &[
 
 /// The places where they may all the same: path, word, and the reason.
 const AMBIENT_ALLOWED: &[(&str, &str, &str)] = &[(
-    "crates/engine/src/evict/mod.rs",
+    "crates/engine/src/keys/evict/mod.rs",
     "std::thread",
     "gives way for a moment while memory is freed in the background; starts no thread",
 )];
@@ -180,10 +180,13 @@ const UNSAFE_ALLOWED: &[(&str, &str)] = &[
         "crates/engine/tests/allocations.rs",
         "an allocator that counts, to show that nothing is allocated",
     ),
-    ("crates/engine/src/wide.rs", "instructions that not every processor has; measured there"),
+    (
+        "crates/engine/src/types/simd.rs",
+        "instructions that not every processor has; measured there",
+    ),
     ("crates/server/src/io/ticks.rs", "reads the processor's counter, which changes nothing"),
-    ("crates/server/src/crash.rs", "handles fatal signals, which no safe interface offers"),
-    ("crates/server/src/title.rs", "sets environment variables while there is one thread"),
+    ("crates/server/src/system/crash.rs", "handles fatal signals, which no safe interface offers"),
+    ("crates/server/src/system/title.rs", "sets environment variables while there is one thread"),
     ("crates/script/src/lua/", "calls Lua's C interface; measured (docs/decisions.md)"),
     ("crates/script/build.rs", "sets a variable for the C compiler while there is one thread"),
     ("crates/log/src/chunk.rs", "readers copy from a chunk while the writer appends behind them"),

@@ -2,7 +2,7 @@
 //! nodes send, SYNCSLOTS.
 
 use super::{check_enabled, slots::slot};
-use crate::slot_migration::{CatchUp, GRANT_LASTS, Operation, Phase, SlotMigration};
+use crate::migration::atomic::{CatchUp, GRANT_LASTS, Operation, Phase, SlotMigration};
 use crate::{Args, Cx, Db, Done, Fail, Level, Outcome, Park, Promise, SILENT};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,10 +1,10 @@
 //! Commands on the contents of one node's slots: FLUSHSLOT, TRIMSLOTS, SLOT-STATS.
 
 use super::{check_enabled, integer};
-use crate::cx::Propagate;
-use crate::db::deletion;
-use crate::notify::EventClass;
-use crate::unit::Unit;
+use crate::exec::context::Propagate;
+use crate::keys::atomic_batch::Unit;
+use crate::keys::db::deletion;
+use crate::push::events::EventClass;
 use crate::{Args, Cx, Db, Done, Fail, Mode};
 use std::cmp::Reverse;
 use tessera_slot::{SLOT_COUNT, Slot, SlotRange, SlotSet};

@@ -1,7 +1,7 @@
 //! CLUSTER MIGRATION: whole slots, as Redis 8.4 moves them. The node that is to get them is told.
 
 use super::{check_enabled, slots::slot};
-use crate::slot_migration::Operation;
+use crate::migration::atomic::Operation;
 use crate::{Args, Cx, Db, Done, Fail};
 use tessera_slot::{SlotRange, SlotSet};
 

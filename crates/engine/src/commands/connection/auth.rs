@@ -1,11 +1,11 @@
 //! The client's identity and protocol: AUTH, HELLO, RESET.
 
 use super::{ALWAYS, set_protocol};
-use crate::acl::{DEFAULT, LATEST_REFUSAL, wrong_password};
-use crate::arguments::integer;
-use crate::command::{Command, Flags, Group, Role};
+use crate::client::acl::{DEFAULT, LATEST_REFUSAL, wrong_password};
 use crate::commands::server;
-use crate::db::Key;
+use crate::keys::db::Key;
+use crate::table::command::{Command, Flags, Group, Role};
+use crate::table::values::integer;
 use crate::{Args, Blocked, Cx, Db, Done, Fail, Mode, ReplyMode, Served};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_resp::{Protocol, Reply};

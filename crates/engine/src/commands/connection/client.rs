@@ -2,8 +2,8 @@
 
 use super::filter::{self, Purpose};
 use super::{kill, pause, tracking, unblock};
-use crate::command::{Command, Flags, Group};
-use crate::container::{container, help};
+use crate::table::command::{Command, Flags, Group};
+use crate::table::container::{container, help};
 use crate::{Args, Cx, Db, Done, Fail, Handler, ReplyMode};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 

@@ -1,7 +1,7 @@
 //! The filters of CLIENT LIST and CLIENT KILL, which are those of Valkey 9.
 
-use crate::arguments::integer;
-use crate::clients::{ClientFilter, ClientKind, Condition};
+use crate::client::registry::{ClientFilter, ClientKind, Condition};
+use crate::table::values::integer;
 use crate::{Args, Cx, Fail};
 
 /// The filters in the syntax of the command table.

@@ -1,7 +1,7 @@
 //! CLIENT KILL.
 
 use super::filter::{self, Purpose};
-use crate::clients::{ClientFilter, ClientInfo, Condition};
+use crate::client::registry::{ClientFilter, ClientInfo, Condition};
 use crate::{Args, Cx, Db, Done, Fail, Outcome};
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 //! CLIENT PAUSE and UNPAUSE.
 
-use crate::arguments::integer;
+use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, Fail, PauseKind};
 use tessera_slot::Millis;
 

@@ -1,7 +1,7 @@
 //! CLIENT TRACKING, CACHING, GETREDIR, TRACKINGINFO: client-side caching.
 
-use crate::arguments::integer;
-use crate::tracking::{Choice, Mode};
+use crate::push::tracking::{Choice, Mode};
+use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, Fail};
 use std::collections::BTreeSet;
 use std::ops::Bound::{Included, Unbounded};

@@ -1,7 +1,7 @@
 //! CLIENT UNBLOCK.
 
-use crate::arguments::integer;
-use crate::blocking::Ending;
+use crate::table::values::integer;
+use crate::wait::blocking::Ending;
 use crate::{AckWait, UNBLOCKED};
 use crate::{Args, Cx, Db, Done, Fail};
 

@@ -10,9 +10,9 @@
 
 use super::READ;
 use super::scan::{Filter, Found, walk};
-use crate::command::{Categories, Command, Flags, Group, KeyPlace, KeyUse, Keys};
 use crate::commands::cluster::check_enabled;
-use crate::commands::element_scan::{Options, Scanned};
+use crate::table::command::{Categories, Command, Flags, Group, KeyPlace, KeyUse, Keys};
+use crate::types::element_scan::{Options, Scanned};
 use crate::{Args, Cx, Db, Done, Fail, Session};
 use std::sync::Arc;
 use tessera_cluster::RoutingView;

@@ -1,8 +1,8 @@
 //! COPY, and MOVE to another database.
 
 use super::{GENERIC, WRITE, WRITE_FAST};
-use crate::arguments::{database, int32};
-use crate::command::{Command, Flags, KeyUse};
+use crate::table::command::{Command, Flags, KeyUse};
+use crate::table::values::{database, int32};
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
 use tessera_store::{Lookup, NewValue};
 
@@ -53,7 +53,9 @@ fn copy(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         db.read(from).map(|found| (found.entry().clone_value(), found.expiry(), found.kind()));
     let copied = source.and_then(|(value, expiry, kind)| match db.lookup_in(to_db, to) {
         Lookup::Found(_) if !replace => None,
-        lookup => Some((crate::db::store(lookup, NewValue::Owned(value), expiry, access), kind)),
+        lookup => {
+            Some((crate::keys::db::store(lookup, NewValue::Owned(value), expiry, access), kind))
+        }
     });
     if let Some((old, kind)) = copied {
         cx.changed(1);
@@ -76,7 +78,12 @@ fn move_key(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         Lookup::Found(found) if free => {
             let access = found.entry().access();
             let (value, expiry) = found.remove();
-            crate::db::store(db.lookup_in(to_db, key), NewValue::Owned(value), expiry, access);
+            crate::keys::db::store(
+                db.lookup_in(to_db, key),
+                NewValue::Owned(value),
+                expiry,
+                access,
+            );
             true
         }
         _ => false,

@@ -1,7 +1,7 @@
 //! Deleting keys, and asking whether they exist and what they are.
 
 use super::{GENERIC, READ_FAST, WRITE, WRITE_FAST};
-use crate::command::{Command, KeyUse};
+use crate::table::command::{Command, KeyUse};
 use crate::{Args, Cx, Db, Done, EventClass};
 
 const SUM: &[&str] = &["request_policy:multi_shard", "response_policy:agg_sum"];

@@ -1,9 +1,9 @@
 //! DUMP and RESTORE: a value as bytes that other servers read too.
 
 use super::{GENERIC, READ, WRITE};
-use crate::arguments::integer;
-use crate::command::{Categories, Command, Flags, KeyUse};
-use crate::notify::EventClass;
+use crate::push::events::EventClass;
+use crate::table::command::{Categories, Command, Flags, KeyUse};
+use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, Fail};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_collections::Stream;
@@ -153,7 +153,7 @@ fn restore(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         if let Some(found) = db.find(key) {
             found.delete();
             cx.notify(EventClass::Generic, "del", key.bytes);
-            let verb = crate::db::deletion(cx.config.memory.lazyfree_lazy_server_del);
+            let verb = crate::keys::db::deletion(cx.config.memory.lazyfree_lazy_server_del);
             cx.propagate_instead(|| vec![verb.to_vec(), key.bytes.to_vec()]);
             cx.changed(1);
         }

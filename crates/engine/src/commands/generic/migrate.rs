@@ -4,10 +4,10 @@
 //! so it is done when nothing is locked ([`Task::Migrate`]).
 
 use super::{GENERIC, WRITE};
-use crate::arguments::integer;
-use crate::command::{Categories, Command, KeyPlace, KeyUse, Keys, Role};
-use crate::deferred::Task;
-use crate::migration::{Login, Migration};
+use crate::migration::by_key::{Login, Migration};
+use crate::table::command::{Categories, Command, KeyPlace, KeyUse, Keys, Role};
+use crate::table::values::integer;
+use crate::wait::deferred::Task;
 use crate::{Args, Cx, Db, Done, Fail};
 use std::ops::Range;
 

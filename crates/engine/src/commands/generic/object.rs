@@ -1,8 +1,8 @@
 //! OBJECT: how a value is kept.
 
 use super::{GENERIC, READ};
-use crate::command::{Command, Flags, KeyUse};
-use crate::container::{container, help};
+use crate::table::command::{Command, Flags, KeyUse};
+use crate::table::container::{container, help};
 use crate::{Args, Cx, Db, Done, Fail};
 use tessera_store::{Entry, StringRef};
 

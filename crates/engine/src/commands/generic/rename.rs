@@ -1,7 +1,7 @@
 //! RENAME and RENAMENX.
 
 use super::{GENERIC, WRITE, WRITE_FAST};
-use crate::command::{Command, KeyUse};
+use crate::table::command::{Command, KeyUse};
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
 use tessera_store::{Lookup, NewValue};
 

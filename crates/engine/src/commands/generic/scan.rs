@@ -1,8 +1,9 @@
 //! Walking through all keys.
 
 use super::{GENERIC, READ};
-use crate::command::{Categories, Command, Flags};
-use crate::commands::element_scan::{self, Options, Scanned};
+use crate::table::command::{Categories, Command, Flags};
+use crate::types::element_scan;
+use crate::types::element_scan::{Options, Scanned};
 use crate::{Args, Cx, Db, Done};
 use tessera_config::Glob;
 use tessera_resp::Reply;

@@ -1,7 +1,7 @@
 //! How long a key lives, and making it live for ever.
 
 use super::{GENERIC, READ_FAST, WRITE_FAST};
-use crate::command::{Command, KeyUse};
+use crate::table::command::{Command, KeyUse};
 use crate::{Args, Cx, Db, Done, EventClass};
 
 pub(super) const TTL: Command = Command::new("ttl", 2, ttl)

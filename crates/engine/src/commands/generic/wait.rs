@@ -1,8 +1,8 @@
 //! WAIT and WAITAOF: until replicas, or disks, have this client's writes.
 
 use super::GENERIC;
-use crate::arguments::integer;
-use crate::command::{Categories, Command, Flags};
+use crate::table::command::{Categories, Command, Flags};
+use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, Fail, Level, Mode, Outcome, Park, Promise};
 use tessera_resp::Reply;
 use tessera_slot::Millis;

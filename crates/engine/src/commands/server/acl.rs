@@ -1,13 +1,13 @@
 //! ACL: users, what they may do, and what was denied.
 
 use super::{ALWAYS, SERVER};
-use crate::acl::{Selected, Selector};
-use crate::args::OwnedArgs;
-use crate::arguments::integer;
-use crate::command::{Categories, Command, Flags};
+use crate::client::acl::{Selected, Selector};
 use crate::commands;
-use crate::container::{container, help};
-use crate::deferred::Task;
+use crate::table::args::OwnedArgs;
+use crate::table::command::{Categories, Command, Flags};
+use crate::table::container::{container, help};
+use crate::table::values::integer;
+use crate::wait::deferred::Task;
 use crate::{Args, Cx, Db, Done, Engine, Fail, Handler};
 use tessera_resp::Reply;
 
@@ -185,7 +185,7 @@ fn wrong_number(args: Args<'_>) -> Fail {
 }
 
 fn deluser(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    if args.from(2).any(|name| name == crate::acl::DEFAULT) {
+    if args.from(2).any(|name| name == crate::client::acl::DEFAULT) {
         return Err(Fail::text("ERR The 'default' user cannot be removed"));
     }
     let names = args.from(2).map(<[u8]>::to_vec).collect();
@@ -196,7 +196,7 @@ fn setuser(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     if args.at(2).is_empty() {
         return Err(Fail::text("ERR Usernames can't be empty"));
     }
-    if !crate::acl::is_name(args.at(2)) {
+    if !crate::client::acl::is_name(args.at(2)) {
         return Err(Fail::text("ERR Usernames can't contain spaces or null characters"));
     }
     let rules = args.from(3).map(<[u8]>::to_vec).collect();

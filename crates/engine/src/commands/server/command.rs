@@ -2,9 +2,9 @@
 
 use super::docs;
 use super::{ALWAYS, SERVER};
-use crate::command::{Categories, Command, Flags, KeyPlace, KeyUse, Keys};
 use crate::commands;
-use crate::container::help;
+use crate::table::command::{Categories, Command, Flags, KeyPlace, KeyUse, Keys};
+use crate::table::container::help;
 use crate::{Args, Cx, Db, Done, Engine, Fail};
 use tessera_config::Glob;
 use tessera_resp::Reply;

@@ -1,10 +1,10 @@
 //! SLOWLOG and COMMANDLOG: calls that took long, or had much to ask or to answer.
 
 use super::{ALWAYS, SERVER};
-use crate::arguments::integer;
-use crate::command::{Command, Flags};
-use crate::container::{container, help};
 use crate::observe::command_log::{About, Entry};
+use crate::table::command::{Command, Flags};
+use crate::table::container::{container, help};
+use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, Fail, Handler};
 use tessera_resp::Reply;
 

@@ -1,9 +1,9 @@
 //! CONFIG: the directives of redis.conf at run time.
 
 use super::{ALWAYS, SERVER};
-use crate::command::{Command, Flags};
-use crate::container::{container, help};
-use crate::deferred::Task;
+use crate::table::command::{Command, Flags};
+use crate::table::container::{container, help};
+use crate::wait::deferred::Task;
 use crate::{Args, Cx, Db, Done, Engine, Fail, Mode};
 use tessera_config::{SetContext, SetError};
 use tessera_resp::Reply;

@@ -1,8 +1,8 @@
 //! Whole databases.
 
 use super::SERVER;
-use crate::arguments::integer;
-use crate::command::{Categories, Command, Flags};
+use crate::table::command::{Categories, Command, Flags};
+use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, Fail, Mode, Outcome, Park};
 use tessera_store::Busy;
 

@@ -1,8 +1,9 @@
 //! COMMAND DOCS.
 
-use crate::command::Command;
 use crate::commands::joined_name;
-use crate::syntax::{self, Argument};
+use crate::table::command::Command;
+use crate::table::syntax;
+use crate::table::syntax::Argument;
 use crate::{Args, Cx, Db, Done};
 use tessera_resp::Value;
 

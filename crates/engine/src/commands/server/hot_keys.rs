@@ -1,11 +1,11 @@
 //! HOTKEYS: the keys that take most time, or most bytes of the network.
 
 use super::{ALWAYS, SERVER};
-use crate::arguments::integer;
-use crate::command::{Command, Flags};
 use crate::commands::cluster::slot;
-use crate::container::{container, help};
 use crate::observe::hot_keys::{Ranking, Search, Wanted};
+use crate::table::command::{Command, Flags};
+use crate::table::container::{container, help};
+use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, Fail, Handler};
 use tessera_slot::{SLOT_COUNT, Slot, SlotRange, SlotSet};
 

@@ -2,8 +2,8 @@
 //! are loaded are told so.
 
 use super::{ALWAYS, SERVER};
-use crate::command::{Command, Flags};
-use crate::container::{container, help};
+use crate::table::command::{Command, Flags};
+use crate::table::container::{container, help};
 use crate::{Args, Cx, Db, Done, Fail};
 
 const FLAGS: Flags = ALWAYS.or(Flags::ADMIN).or(Flags::NOSCRIPT);

@@ -1,7 +1,7 @@
 //! MONITOR: the client is sent what others do.
 
 use super::{ALWAYS, SERVER};
-use crate::command::{Command, Flags};
+use crate::table::command::{Command, Flags};
 use crate::{Args, Cx, Db, Done, Fail};
 
 pub(super) const MONITOR: Command =

@@ -1,9 +1,9 @@
 //! Primary and replica: who is what, and the commands of which replication is made.
 
 use super::{ALWAYS, ALWAYS_FAST, SERVER};
-use crate::arguments::integer;
-use crate::command::{Categories, Command, Flags, Role};
-use crate::deferred::Task;
+use crate::table::command::{Categories, Command, Flags, Role};
+use crate::table::values::integer;
+use crate::wait::deferred::Task;
 use crate::{Args, Cx, Db, Done, Fail, FailoverRequest, Outcome};
 use tessera_replication::LinkPhase;
 

@@ -1,7 +1,7 @@
 //! Snapshots in files, and rewriting the append-only file.
 
 use super::{ALWAYS_FAST, SERVER};
-use crate::command::{Categories, Command, Flags};
+use crate::table::command::{Categories, Command, Flags};
 use crate::{Args, BackgroundSave, Cx, Db, Done, Fail, Outcome, Park};
 
 const FLAGS: Flags = Flags::NO_ASYNC_LOADING.or(Flags::ADMIN).or(Flags::NOSCRIPT);

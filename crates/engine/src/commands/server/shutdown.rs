@@ -1,8 +1,8 @@
 //! The end of the server.
 
 use super::{ALWAYS, SERVER};
-use crate::command::{Command, Flags};
-use crate::deferred::Task;
+use crate::table::command::{Command, Flags};
+use crate::wait::deferred::Task;
 use crate::{Args, Cx, Db, Done, Fail, Outcome, Park, ShutdownMode};
 
 pub(super) const SHUTDOWN: Command = Command::new("shutdown", -1, shutdown)

@@ -1,11 +1,11 @@
 //! The locks that a script takes while it runs. `reach.rs` has the rules.
 
 use super::{ENDED, Run};
-use crate::command::Command;
-use crate::db::Locks;
-use crate::execute::TOLD;
+use crate::exec::execute::TOLD;
+use crate::keys::db::Locks;
 use crate::script::UndoLog;
 use crate::script::reach::{Reach, ReachingGuard};
+use crate::table::command::Command;
 use crate::{Args, Cx, Db, Fail, Mode};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_script::{Caller, Control, Refusal};

@@ -106,7 +106,7 @@ fn client_reply_in_a_transaction_leaves_the_answer_of_exec_whole() {
 
 #[test]
 fn connections_on_their_way_count_against_maxclients() {
-    let places = std::sync::Arc::new(crate::accept::Places::default());
+    let places = std::sync::Arc::new(crate::net::accept::Places::default());
     let taken: Vec<_> = (0..200).filter_map(|_| places.take(20)).collect();
     assert_eq!(taken.len(), 20);
     drop(taken);

@@ -1,8 +1,8 @@
 //! Slots that somebody holds for long: their clients wait, and nobody else does.
 
 use super::{client, received, step, thread};
-use crate::accept::{Accepted, Transport};
 use crate::io::{IoThread, Message};
+use crate::net::accept::{Accepted, Transport};
 use std::io::Write;
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;

@@ -16,11 +16,11 @@ mod rewrite;
 mod syncing;
 mod writing;
 
-use crate::disk::OsDisk;
-use crate::logging::limited;
+use crate::persistence::disk::OsDisk;
+use crate::persistence::snapshots::KeptFile;
 use crate::server::{Server, random_id};
-use crate::snapshots::KeptFile;
-use crate::time;
+use crate::system::logging::limited;
+use crate::system::time;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::sync::Arc;

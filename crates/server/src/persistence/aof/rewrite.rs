@@ -1,11 +1,11 @@
 //! Rewrites of the append-only file: a snapshot takes the place of all that was written before.
 
 use super::{Order, directory};
-use crate::disk::OsDisk;
+use crate::persistence::disk::OsDisk;
+use crate::persistence::snapshots::{FileOwner, Moment, SnapshotFile};
 use crate::persistence::{NOT_WHOLE, temporary_name};
 use crate::server::Server;
-use crate::snapshots::{FileOwner, Moment, SnapshotFile};
-use crate::time;
+use crate::system::time;
 use parking_lot::Mutex;
 use std::io::{BufReader, Result};
 use std::ops::ControlFlow;

@@ -4,7 +4,7 @@
 //!
 //! Not here: when a sync is due, and what its outcome means (`writing.rs`).
 
-use crate::disk::OsFile;
+use crate::persistence::disk::OsFile;
 use crate::server::Server;
 use std::io::{Error, Result};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};

@@ -3,10 +3,10 @@
 use super::gathering::Gathering;
 use super::syncing::{Synced, Syncer};
 use super::{Beginning, MOST_BEHIND, MOST_KEPT, Order, directory};
-use crate::disk::OsDisk;
-use crate::logging::limited;
+use crate::persistence::disk::OsDisk;
 use crate::server::Server;
-use crate::time;
+use crate::system::logging::limited;
+use crate::system::time;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{Ordering, fence};

@@ -1,7 +1,7 @@
 //! BY and GET: keys named after elements.
 
 use crate::Db;
-use crate::commands::string::text;
+use crate::types::string::text;
 use tessera_collections::{Digits, Hash};
 use tessera_slot::{Slot, crc16};
 

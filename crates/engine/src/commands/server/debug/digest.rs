@@ -5,8 +5,8 @@
 //! other servers' too (Redis 7.0 writes some scores differently).
 
 use super::check_allowed;
-use crate::arguments::integer;
-use crate::commands::string;
+use crate::table::values::integer;
+use crate::types::string;
 use crate::{Args, Cx, Db, Done, Fail};
 use sha1::{Digest as _, Sha1};
 use std::ops::ControlFlow;

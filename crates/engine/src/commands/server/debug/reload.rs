@@ -3,7 +3,7 @@
 //! which RELOAD NOSAVE loads. For tests.
 
 use super::check_allowed;
-use crate::deferred::Task;
+use crate::wait::deferred::Task;
 use crate::{Args, Cx, Db, DebugRequest, Done, Fail};
 use std::io;
 use tessera_config::Config;

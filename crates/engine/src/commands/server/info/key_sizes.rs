@@ -32,7 +32,7 @@ impl Histograms {
         let Some(at) = TYPES.iter().position(|(kind, _)| *kind == entry.kind()) else { return };
         let length = match entry.any_collection() {
             Some(collection) => collection.len(),
-            None => crate::commands::string::length(entry).unwrap_or(0),
+            None => crate::types::string::length(entry).unwrap_or(0),
         };
         *self.0[at].entry(length.checked_ilog2()).or_default() += 1;
     }

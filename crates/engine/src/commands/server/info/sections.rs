@@ -1,8 +1,9 @@
 //! The contents of each section of INFO.
 
 use super::{Lines, Section};
-use crate::metrics::{self, Source};
-use crate::stats::CommandSums;
+use crate::observe::metrics;
+use crate::observe::metrics::Source;
+use crate::observe::stats::CommandSums;
 use crate::{Args, CertificateFacts, Db, PrimaryFacts};
 use std::time::Duration;
 use tessera_resp::{Protocol, Reply, Span};

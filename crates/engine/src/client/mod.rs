@@ -1,0 +1,6 @@
+//! Clients: the state of one connection, the registry of all, their memory and their rights.
+
+pub(crate) mod acl;
+pub(crate) mod memory;
+pub(crate) mod registry;
+pub(crate) mod session;

@@ -1,0 +1,203 @@
+//! The state of one client, beside its bytes.
+
+use crate::ClientInfo;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The choice of CLIENT REPLY.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum ReplyMode {
+    /// Every command is answered.
+    #[default]
+    On,
+    /// Nothing is answered.
+    Off,
+    /// The command after CLIENT REPLY SKIP is not answered.
+    SkipNext,
+    /// This command is not answered.
+    Skipping,
+}
+
+/// A client's state as commands see and change it. Owned by the client's connection.
+#[derive(Debug)]
+pub struct Session {
+    /// The selected database.
+    pub db: usize,
+    /// Whether the client may run commands that need authentication.
+    pub authenticated: bool,
+    /// Whether it was authenticated before a RESET.
+    pub(crate) was_authenticated: bool,
+    /// The account for which it acts; `None`: the default one.
+    pub(crate) account: Option<Arc<crate::client::acl::Account>>,
+    /// The account's user, as the last command found it.
+    pub(crate) user: crate::client::acl::CachedUser,
+    /// Until then the logins in its transactions are refused untried, Unix ms.
+    pub(crate) barred_until: tessera_slot::Millis,
+    /// READONLY: a replica may answer reads of its primary's slots.
+    pub readonly: bool,
+    /// ASKING: the next command may use a slot that is being imported.
+    pub asking: bool,
+    /// The command runs again after replicas were told of it: whether enough of them know.
+    pub is_told: Option<bool>,
+    /// The mode set by CLIENT REPLY.
+    pub reply_mode: ReplyMode,
+    /// Up to here the reply is settled: EXEC's answer goes out as a whole, whatever its commands
+    /// chose.
+    kept: usize,
+    /// CLIENT NO-TOUCH: reads leave the access clock alone.
+    pub no_touch: bool,
+    /// CLIENT IMPORT-SOURCE: the client brings data from another server. Under `import-mode` keys
+    /// are there for it though their time has come.
+    pub(crate) is_import_source: bool,
+    /// The link from the primary: its writes are applied as they are, even where clients may not
+    /// write.
+    pub is_primary: bool,
+    /// The migration whose slots' data this client brings.
+    pub(crate) import: Option<Arc<crate::SlotMigration>>,
+    /// There was no memory left when the command began. Only scripts look at it.
+    pub(crate) lacks_memory: bool,
+    /// The log's offset after this client's last write, for WAIT.
+    pub last_write: tessera_slot::Offset,
+    /// The offset in the history that the client's replies so far depend on. It is used only when
+    /// replies wait for the disk.
+    pub depends: tessera_slot::Offset,
+    /// The commands since MULTI.
+    pub(crate) transaction: Option<Box<crate::exec::transaction::Transaction>>,
+    /// See [`Session::take_failed_in_exec`].
+    pub(crate) failed_in_exec: Vec<(usize, crate::NotApplied)>,
+    /// The undo log of the transaction that is running, if it has one.
+    pub(crate) undo: Option<Box<crate::script::UndoLog>>,
+    /// The command was rolled back. It runs again with the turn, or an undo log of so many bytes.
+    pub(crate) undo_needs: usize,
+    /// Keys of WATCH.
+    pub(crate) watched:
+        BTreeMap<crate::wait::blocking::ReadyKey, crate::exec::transaction::Watched>,
+    /// The client's subscriptions; `None`: it has none.
+    pub(crate) subscriptions: Option<Box<crate::push::pubsub::Subscriptions>>,
+    /// Client-side caching; `None`: the client has none.
+    pub(crate) tracking: Option<Box<crate::push::tracking::Mode>>,
+    /// Clients in MONITOR know of the script that the client has called and that has to run again.
+    pub(crate) is_told_to_monitors: bool,
+    /// CLIENT CAPA redirect: the client can be sent from a replica to its primary.
+    pub(crate) takes_redirects: bool,
+    /// The number of the first message to its thread that it has not got yet, if it has caught up
+    /// with them.
+    pub(crate) mail_seen: u64,
+    /// The usage that CLUSTER SLOT-STATS has yet to count, if it is enabled.
+    pub metered: crate::Metered,
+    /// The public state of the client.
+    pub info: Arc<ClientInfo>,
+}
+
+impl Session {
+    /// A new client's state.
+    pub fn new(info: Arc<ClientInfo>, authenticated: bool) -> Session {
+        Session {
+            db: 0,
+            authenticated,
+            was_authenticated: false,
+            account: None,
+            user: Default::default(),
+            barred_until: tessera_slot::Millis(0),
+            readonly: false,
+            asking: false,
+            is_told: None,
+            reply_mode: ReplyMode::On,
+            kept: 0,
+            no_touch: false,
+            is_import_source: false,
+            is_primary: false,
+            import: None,
+            lacks_memory: false,
+            last_write: tessera_slot::Offset(0),
+            depends: tessera_slot::Offset(0),
+            transaction: None,
+            failed_in_exec: Vec::new(),
+            undo: None,
+            undo_needs: 0,
+            watched: BTreeMap::new(),
+            subscriptions: None,
+            tracking: None,
+            is_told_to_monitors: false,
+            takes_redirects: false,
+            mail_seen: 0,
+            metered: Default::default(),
+            info,
+        }
+    }
+
+    /// Whether a command runs when it comes, and does not wait for EXEC.
+    #[inline]
+    pub fn runs_now(&self, prepared: &crate::Prepared) -> bool {
+        match &self.transaction {
+            None => !prepared.is_exec(),
+            // EXEC of a transaction that may take long.
+            Some(transaction) => prepared.is_exec() && transaction.yields(),
+        }
+    }
+
+    /// Whether another node sends these commands, which knows when keys expire.
+    #[inline]
+    pub(crate) fn follows(&self) -> bool {
+        self.is_primary || self.import.is_some()
+    }
+
+    /// Whether no list of receivers names the client by its thread.
+    pub fn may_change_thread(&self) -> bool {
+        self.subscriptions.is_none()
+            && self.tracking.is_none()
+            && !self.info.monitors.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
+    /// Whether the client is the source of a slot migration.
+    #[inline]
+    pub fn brings_slots(&self) -> bool {
+        self.import.is_some()
+    }
+
+    /// Whether the client is the source of a slot migration whose snapshot is still coming.
+    pub fn brings_snapshot(&self) -> bool {
+        use crate::Phase::{ReceivingSnapshot, WaitingForAck};
+        self.import
+            .as_ref()
+            .is_some_and(|job| matches!(job.phase(), WaitingForAck | ReceivingSnapshot))
+    }
+
+    /// Whether the client's commands wait for EXEC.
+    pub fn is_in_transaction(&self) -> bool {
+        self.transaction.is_some()
+    }
+
+    /// Applies CLIENT REPLY to an answer that begins at `start`. Once for each command, when it is
+    /// answered.
+    #[inline]
+    pub fn settle_reply(&mut self, reply: &mut tessera_resp::Reply, start: usize) {
+        if self.reply_mode == ReplyMode::On {
+            return;
+        }
+        let start = start.max(std::mem::take(&mut self.kept));
+        match self.reply_mode {
+            ReplyMode::On => {}
+            ReplyMode::Off => reply.buf.truncate(start),
+            ReplyMode::SkipNext => self.reply_mode = ReplyMode::Skipping,
+            ReplyMode::Skipping => {
+                reply.buf.truncate(start);
+                self.reply_mode = ReplyMode::On;
+            }
+        }
+    }
+
+    /// The settled part comes later, wherever it will stand then.
+    pub(crate) fn keep_whole_answer(&mut self) {
+        if self.kept > 0 {
+            self.kept = usize::MAX;
+        }
+    }
+
+    /// The present reply is settled, and goes out.
+    pub(crate) fn keep_reply(&mut self, reply: &tessera_resp::Reply) {
+        if self.reply_mode != ReplyMode::On {
+            self.kept = reply.buf.len();
+        }
+    }
+}

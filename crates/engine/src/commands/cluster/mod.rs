@@ -1,0 +1,390 @@
+//! CLUSTER, and what clients of a cluster tell a node.
+//!
+//! Questions about keys are answered here; everything else is the cluster core's and goes through
+//! the host.
+
+mod migrations;
+mod slots;
+mod tasks;
+
+use crate::table::command::{Categories, Command, Flags, Group, Role};
+use crate::table::container::container;
+use crate::table::values::integer;
+use crate::{Args, Cx, Db, Done, Fail, Handler, Level, Outcome, Park, Promise};
+use std::sync::atomic::Ordering::Relaxed;
+use tessera_slot::Slot;
+
+const CLUSTER: Group = Group::Cluster;
+const FAST: Flags = Flags::FAST.or(Flags::LOADING).or(Flags::STALE);
+const CONNECTION: Categories = Categories::CONNECTION;
+const CHANGING: &[&str] = &["nondeterministic_output"];
+/// Changes the cluster.
+const CHANGE: Flags = Flags::NO_ASYNC_LOADING.or(Flags::ADMIN).or(Flags::STALE);
+/// Only for administrators.
+const ADMIN: Flags = Flags::ADMIN.or(Flags::STALE);
+/// Describes the cluster.
+const SHOW: Flags = Flags::LOADING.or(Flags::STALE);
+
+const N_SLOTS: &str = "O(N) where N is the number of slots";
+const N_NODES: &str = "O(N) where N is the number of nodes";
+const N_KEYS: &str = "O(N) where N is the number of keys asked for";
+const N_BYTES: &str = "O(N) where N is the length of the key";
+
+pub(super) const COMMANDS: &[Command] = &[
+    Command::new("asking", 1, asking)
+        .role(Role::Asking)
+        .flags(Flags::FAST)
+        .categories(CONNECTION)
+        .doc(
+            CLUSTER,
+            "3.0.0",
+            "O(1)",
+            "Lets the next command use a slot that is being imported.",
+            "",
+        ),
+    Command::new("readonly", 1, readonly).flags(FAST).categories(CONNECTION).doc(
+        CLUSTER,
+        "3.0.0",
+        "O(1)",
+        "Lets a replica answer this connection's reads.",
+        "",
+    ),
+    Command::new("readwrite", 1, readwrite).flags(FAST).categories(CONNECTION).doc(
+        CLUSTER,
+        "3.0.0",
+        "O(1)",
+        "Has a replica redirect this connection's reads.",
+        "",
+    ),
+    Command::new("trimslots", -5, slots::trimslots)
+        .flags(Flags::WRITE.or(Flags::EXCLUSIVE))
+        .categories(Categories::KEYSPACE.or(Categories::DANGEROUS))
+        .doc(
+            Group::Server,
+            "8.4.0",
+            "O(N) where N is the number of keys in the slots",
+            "Deletes the keys of slots that this node does not serve.",
+            "RANGES numranges <startslot endslot>...",
+        ),
+    Command::new("cluster", -2, container)
+        .doc(CLUSTER, "3.0.0", "Depends on subcommand.", "The cluster.", "")
+        .subcommands(SUBCOMMANDS),
+];
+
+const fn sub(
+    name: &'static str,
+    arity: i32,
+    flags: Flags,
+    since: &'static str,
+    summary: &'static str,
+    syntax: &'static str,
+) -> Command {
+    here(name, arity, flags, to_the_core, since, summary, syntax)
+}
+
+const fn here(
+    name: &'static str,
+    arity: i32,
+    flags: Flags,
+    handler: Handler,
+    since: &'static str,
+    summary: &'static str,
+    syntax: &'static str,
+) -> Command {
+    Command::new(name, arity, handler).flags(flags).doc(CLUSTER, since, "O(1)", summary, syntax)
+}
+
+const SUBCOMMANDS: &[Command] = &[
+    sub("addslots", -3, CHANGE, "3.0.0", "Assigns slots to this node.", "slot [slot ...]")
+        .costs(N_SLOTS),
+    sub(
+        "addslotsrange",
+        -4,
+        CHANGE,
+        "7.0.0",
+        "Assigns ranges of slots to this node.",
+        "<start-slot end-slot>...",
+    )
+    .costs(N_SLOTS),
+    sub("bumpepoch", 2, CHANGE, "3.0.0", "Raises this node's config epoch.", "").tips(CHANGING),
+    here(
+        "cancelslotmigrations",
+        2,
+        CHANGE,
+        migrations::cancelslotmigrations,
+        "9.0.0",
+        "Ends the migrations of slots from this node.",
+        "",
+    ),
+    sub(
+        "count-failure-reports",
+        3,
+        ADMIN,
+        "3.0.0",
+        "Answers how many nodes report a node as failing.",
+        "node-id",
+    )
+    .costs(N_NODES)
+    .tips(CHANGING),
+    here(
+        "countkeysinslot",
+        3,
+        Flags::STALE.or(Flags::WALKS),
+        countkeysinslot,
+        "3.0.0",
+        "Answers the number of keys in a slot.",
+        "slot",
+    ),
+    sub("delslots", -3, CHANGE, "3.0.0", "Leaves slots without an owner.", "slot [slot ...]")
+        .costs(N_SLOTS),
+    sub(
+        "delslotsrange",
+        -4,
+        CHANGE,
+        "7.0.0",
+        "Leaves ranges of slots without an owner.",
+        "<start-slot end-slot>...",
+    )
+    .costs(N_SLOTS),
+    sub("failover", -2, CHANGE, "3.0.0", "Makes this replica the primary.", "[FORCE|TAKEOVER]"),
+    sub("flushslots", 2, CHANGE, "3.0.0", "Leaves all of this node's slots without an owner.", "")
+        .costs(N_SLOTS),
+    here(
+        "flushslot",
+        -3,
+        Flags::WRITE.or(Flags::NO_ASYNC_LOADING).or(Flags::ADMIN).or(Flags::EXCLUSIVE),
+        slots::flushslot,
+        "9.0.0",
+        "Deletes all keys of a slot.",
+        "slot [ASYNC|SYNC]",
+    )
+    .costs("O(N) where N is the number of keys in the slot")
+    .categories(Categories::KEYSPACE),
+    sub("forget", 3, CHANGE, "3.0.0", "Removes a node from this node's table.", "node-id"),
+    here(
+        "getkeysinslot",
+        4,
+        Flags::STALE.or(Flags::WALKS),
+        getkeysinslot,
+        "3.0.0",
+        "Answers keys of a slot.",
+        "slot count",
+    )
+    .costs(N_KEYS)
+    .tips(CHANGING),
+    here(
+        "getslotmigrations",
+        2,
+        SHOW.or(Flags::ADMIN),
+        migrations::getslotmigrations,
+        "9.0.0",
+        "Describes the migrations of slots from and to this node.",
+        "",
+    )
+    .tips(CHANGING),
+    sub("help", 2, SHOW, "5.0.0", "Shows the subcommands.", ""),
+    sub("info", 2, SHOW, "3.0.0", "Describes the state of the cluster.", "").tips(CHANGING),
+    here("keyslot", 3, Flags::STALE, keyslot, "3.0.0", "Answers the slot of a key.", "key-name")
+        .costs(N_BYTES),
+    sub("links", 2, Flags::STALE, "7.0.0", "Describes the links of the cluster bus.", "")
+        .costs(N_NODES)
+        .tips(CHANGING),
+    sub("meet", -4, CHANGE, "3.0.0", "Joins this node with another.", "ip port [bus-port]"),
+    here(
+        "migrateslots",
+        -4,
+        CHANGE,
+        migrations::migrateslots,
+        "9.0.0",
+        "Moves slots with all their keys to another node.",
+        "<SLOTSRANGE start-slot end-slot [start-slot end-slot ...] NODE node-id>...",
+    )
+    .costs(N_SLOTS),
+    here(
+        "migration",
+        -4,
+        CHANGE,
+        tasks::migration,
+        "8.4.0",
+        "Has this node get slots with all their keys, and shows how far that is.",
+        "<IMPORT <start-slot end-slot>...|STATUS <ID task-id|ALL>|CANCEL <ID task-id|ALL>>",
+    )
+    .costs(N_SLOTS)
+    .tips(CHANGING),
+    sub("myid", 2, SHOW, "3.0.0", "Answers this node's name.", ""),
+    sub("myshardid", 2, SHOW, "7.2.0", "Answers the name of this node's shard.", "").tips(CHANGING),
+    sub("nodes", 2, SHOW, "3.0.0", "Describes the nodes, as they stand in nodes.conf.", "")
+        .costs(N_NODES)
+        .tips(CHANGING),
+    sub("replicas", 3, ADMIN, "5.0.0", "Describes the replicas of a primary.", "node-id")
+        .costs(N_NODES)
+        .tips(CHANGING),
+    sub(
+        "replicate",
+        -3,
+        CHANGE,
+        "3.0.0",
+        "Makes this node a replica of another, or of none.",
+        "<node-id|NO ONE>",
+    ),
+    sub(
+        "reset",
+        -2,
+        ADMIN.or(Flags::NOSCRIPT),
+        "3.0.0",
+        "Makes this node forget the cluster.",
+        "[HARD|SOFT]",
+    )
+    .costs(N_NODES),
+    sub("saveconfig", 2, CHANGE, "3.0.0", "Writes nodes.conf.", ""),
+    sub(
+        "set-config-epoch",
+        3,
+        CHANGE,
+        "3.0.0",
+        "Sets the config epoch of a new node.",
+        "config-epoch",
+    ),
+    here(
+        "setslot",
+        -4,
+        CHANGE.or(Flags::MAY_REPLICATE),
+        setslot,
+        "3.0.0",
+        "Says where a slot is, or goes.",
+        "slot <IMPORTING node-id|MIGRATING node-id|NODE node-id|STABLE> [TIMEOUT timeout]",
+    ),
+    sub("shards", 2, SHOW, "7.0.0", "Describes the shards.", "").costs(N_NODES).tips(CHANGING),
+    sub("slaves", 3, ADMIN, "3.0.0", "The old name of CLUSTER REPLICAS.", "node-id")
+        .costs(N_NODES)
+        .tips(CHANGING),
+    here(
+        "slot-stats",
+        -4,
+        SHOW,
+        slots::slot_stats,
+        "8.0.0",
+        "Answers what is known of this shard's slots.",
+        "<<SLOTSRANGE start-slot end-slot>|<ORDERBY metric [LIMIT limit] [ASC|DESC]>>",
+    )
+    .costs("O(N) where N is the number of slots; O(N*log(N)) with ORDERBY")
+    .tips(&["nondeterministic_output", "request_policy:all_shards"]),
+    here(
+        "syncslots",
+        -3,
+        CHANGE.or(Flags::NOSCRIPT).or(Flags::MAY_REPLICATE),
+        migrations::syncslots,
+        "9.0.0",
+        "Nodes send this to each other while slots move.",
+        "arg [arg ...]",
+    ),
+    sub("slots", 2, SHOW, "3.0.0", "Describes which node serves which slots.", "")
+        .costs(N_NODES)
+        .tips(CHANGING),
+];
+
+pub(crate) use slots::slot;
+
+pub(super) fn check_enabled(cx: &Cx<'_>) -> Done {
+    if cx.config.cluster.enabled {
+        return Ok(());
+    }
+    Err(Fail::text("ERR This instance has cluster support disabled"))
+}
+
+fn asking(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
+    check_enabled(cx)?;
+    cx.session.asking = true;
+    cx.reply.ok();
+    Ok(())
+}
+
+/// Outside cluster mode too, where it means nothing yet: clients that send it to every server must
+/// not fail.
+fn set_readonly(cx: &mut Cx<'_>, on: bool) -> Done {
+    cx.session.readonly = on;
+    cx.session.info.readonly.store(on, Relaxed);
+    cx.reply.ok();
+    Ok(())
+}
+
+fn readonly(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
+    set_readonly(cx, true)
+}
+
+fn readwrite(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
+    set_readonly(cx, false)
+}
+
+fn to_the_core(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    check_enabled(cx)?;
+    cx.outcome = cx.engine.host().cluster(&cx.session.info, args, cx.may_block, cx.reply);
+    Ok(())
+}
+
+/// Replicas get the order before it is carried out here: if this primary fails then, whoever
+/// replaces it knows what this one has told the other nodes.
+fn setslot(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    if cx.session.is_primary {
+        if !cx.config.cluster.enabled {
+            // A copy of the data that is no node.
+            return Ok(());
+        }
+        return to_the_core(db, cx, args);
+    }
+    check_enabled(cx)?;
+    migrations::check_no_migration(cx)?;
+    if let Some(is_known) = cx.session.is_told.take() {
+        if !is_known {
+            return Err(Fail::text("NOREPLICAS Not enough good replicas to write."));
+        }
+        return to_the_core(db, cx, args);
+    }
+    let host = cx.engine.host();
+    let Some((replicas, timeout)) = host.replicas_for_setslot(&cx.session.info, args)? else {
+        return to_the_core(db, cx, args);
+    };
+    if !cx.may_block {
+        // In a transaction nobody waits for replicas.
+        cx.tell_replicas();
+        return to_the_core(db, cx, args);
+    }
+    let offset = cx.engine.log.append_command(cx.session.db as u32, &args.to_vec());
+    let promise = Promise { level: Level::Received, replicas, offset };
+    host.acknowledged(promise);
+    let deadline = (timeout > 0).then(|| cx.now.plus(timeout));
+    cx.outcome = Outcome::Wait(Park::Acknowledged { promise, deadline, runs_again: true });
+    Ok(())
+}
+
+/// Outside cluster mode too: a key's slot is the same everywhere.
+fn keyslot(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    cx.reply.integer(i64::from(Slot::of_key(args.at(2)).number()));
+    Ok(())
+}
+
+fn plain_slot(arg: &[u8]) -> Result<Slot, Fail> {
+    let number = u16::try_from(integer(arg)?).ok();
+    number.and_then(Slot::new).ok_or(Fail::text("ERR Invalid slot"))
+}
+
+fn countkeysinslot(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    check_enabled(cx)?;
+    let keys = db.keys_in_slot(plain_slot(args.at(2))?)?;
+    cx.reply.integer(keys as i64);
+    Ok(())
+}
+
+fn getkeysinslot(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    check_enabled(cx)?;
+    let invalid = Fail::text("ERR Invalid slot or number of keys");
+    let number = integer(args.at(2))?;
+    let limit = integer(args.at(3))?;
+    let slot = u16::try_from(number).ok().and_then(Slot::new).ok_or(invalid.clone())?;
+    let limit = usize::try_from(limit).map_err(|_| invalid)?;
+    let index = db.index;
+    let guard = db.lock_slot(slot)?;
+    cx.reply.array(limit.min(guard.len(index)));
+    guard.keys(index, limit, |key| cx.reply.bulk(key));
+    Ok(())
+}

@@ -1,0 +1,96 @@
+//! INFO: the state of the server, by section.
+
+pub(crate) mod key_sizes;
+mod sections;
+
+use super::{ALWAYS, SERVER};
+use crate::observe::metrics::Source;
+use crate::table::command::{Categories, Command};
+use crate::wait::deferred::Task;
+use crate::{Args, Cx, Db, Done, Flags, MetricValue, Metrics};
+use sections::SECTIONS;
+
+pub(super) const INFO: Command = Command::new("info", -1, info)
+    .flags(ALWAYS.or(Flags::WALKS))
+    .categories(Categories::DANGEROUS)
+    .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"])
+    .doc(SERVER, "1.0.0", "O(1)", "Describes the state of the server.", "[section [section ...]]");
+
+/// One section of the text.
+struct Section {
+    /// Its name in the command, which in its heading begins with a capital.
+    name: &'static str,
+    heading: &'static str,
+    /// Whether it is shown when none is asked for.
+    usual: bool,
+    /// Its lines.
+    lines: fn(&mut Db<'_, '_>, &Source<'_>, &mut Lines),
+}
+
+/// Names and values, in order.
+#[derive(Default)]
+struct Lines(Vec<(String, String)>);
+
+impl Lines {
+    fn add(&mut self, name: impl Into<String>, value: impl ToString) {
+        self.0.push((name.into(), value.to_string()));
+    }
+
+    /// Appends the lines to `text` as a section.
+    fn append_to(self, text: &mut String, heading: &str) {
+        if !text.is_empty() {
+            text.push_str("\r\n");
+        }
+        text.push_str(&format!("# {heading}\r\n"));
+        for (name, value) in self.0 {
+            text.push_str(&format!("{name}:{value}\r\n"));
+        }
+    }
+
+    /// Adds these metrics.
+    fn metrics(&mut self, metrics: Metrics, source: &Source<'_>) {
+        for metric in metrics {
+            let value = metric.read(source);
+            if value == MetricValue::Nothing {
+                continue;
+            }
+            self.add(metric.name, value);
+            if let (true, MetricValue::Whole(bytes)) = (metric.for_people, value) {
+                self.add(format!("{}_human", metric.name), sections::human(bytes));
+            }
+        }
+    }
+}
+
+/// The sections that are asked for.
+fn wanted(args: Args<'_>) -> impl Fn(&Section) -> bool {
+    let any = |word: &str| (1..args.len()).any(|at| args.is(at, word));
+    let all = any("all") || any("everything");
+    let usual = args.len() == 1 || any("default");
+    let named: Vec<bool> = SECTIONS.iter().map(|section| any(section.name)).collect();
+    move |section| {
+        let at = SECTIONS.iter().position(|known| known.name == section.name);
+        all || usual && section.usual || at.is_some_and(|at| named[at])
+    }
+}
+
+fn info(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    let wanted = wanted(args);
+    let facts = cx.engine.host().facts();
+    let source = Source::new(cx.engine, &facts, cx.config, cx.now);
+    let mut text = String::new();
+    for section in SECTIONS.iter().filter(|section| wanted(section)) {
+        let mut lines = Lines::default();
+        (section.lines)(db, &source, &mut lines);
+        lines.append_to(&mut text, section.heading);
+    }
+    // This section walks through all keys, so neither `all` nor `everything` includes it.
+    if (1..args.len()).any(|at| args.is(at, "keysizes")) {
+        if cx.may_block {
+            return cx.defer(Task::KeySizes { other_sections: text });
+        }
+        key_sizes::append_now(db, &mut text)?;
+    }
+    cx.reply.verbatim("txt", text.as_bytes());
+    Ok(())
+}

@@ -1,0 +1,126 @@
+//! The checks that a command passes before its slots are locked: arity, authentication, rights, and
+//! the mode of the node.
+//!
+//! Not here: memory (`evict`), and whether this node serves the slot (`redirect.rs`).
+
+use crate::client::acl::Denied;
+use crate::exec::execute::{Refusal, TOLD};
+use crate::table::command::{Command, Flags, Keys, Role};
+use crate::{Args, ClientKind, Engine, Fail, Mode, Park, Session, Turn, commands};
+use tessera_store::Busy;
+
+/// Commands that are refused while the disk does not take what is to be kept: writes, and PING, so
+/// that whoever watches the server hears of it.
+const REFUSED_WITHOUT_DISK: Flags = Flags::WRITE.or(Flags::SAYS_HEALTH);
+
+impl Engine {
+    /// The checks before a command may run, apart from that of its slot.
+    #[inline]
+    pub(crate) fn check(
+        &self,
+        session: &Session,
+        entry @ (command, _): (&'static Command, u32),
+        args: Args<'_>,
+        turn: &Turn<'_>,
+    ) -> Result<(), Refusal> {
+        if !command.takes(args.len()) {
+            return Err(Fail::Arity(commands::full_name(command).into()).into());
+        }
+        if !session.authenticated
+            && !command.flags.has(Flags::NO_AUTH)
+            // It may have been opened since the client connected.
+            && !self.admits_everybody()
+        {
+            return Err(crate::exec::unknown::not_authenticated().into());
+        }
+        let mode = self.mode();
+        if mode.any(Mode::RESTRICTED)
+            && let Err(denied) = self.check_access(session, entry, args)
+            // A source may write, but need not have @dangerous, to which RESTORE belongs.
+            && !(session.brings_slots() && command.name == "restore" && denied == Denied::Command)
+        {
+            let stats = self.stats.thread(turn.thread);
+            return Err(self.deny(session, stats, denied, entry, args, turn.now).into());
+        }
+        if session.subscriptions.is_some() && !command.flags.has(Flags::IN_PUBSUB) {
+            crate::push::pubsub::check_mode(session, command)?;
+        }
+        if mode.is_plain() || session.is_primary {
+            return Ok(());
+        }
+        match &session.transaction {
+            Some(transaction) if command.role == Role::Exec => {
+                self.check_mode(command.keys, transaction.flags(), true, mode, turn, session)
+            }
+            _ => {
+                let flags = self.flags_of(command, args);
+                self.check_mode(command.keys, flags, false, mode, turn, session)
+            }
+        }
+    }
+
+    /// The part of [`Engine::check`] that depends on the mode of the node. For EXEC, `flags` are
+    /// those of its commands.
+    #[cold]
+    pub(crate) fn check_mode(
+        &self,
+        keys: Keys,
+        flags: Flags,
+        is_exec: bool,
+        mode: Mode,
+        turn: &Turn<'_>,
+        session: &Session,
+    ) -> Result<(), Refusal> {
+        if flags.has(Flags::SAYS_HEALTH)
+            && let Some(fail) = self.busy_health()
+        {
+            return Err(fail.into());
+        }
+        if session.takes_redirects
+            && mode.any(Mode::REPLICA)
+            && let Some(refusal) = self.redirect_to_primary(flags, mode, session)
+        {
+            return Err(refusal);
+        }
+        // A load may wait for the end of a script, so the commands that kill one must run.
+        let text = if mode.any(Mode::LOADING) && !flags.any(Flags::LOADING.or(Flags::ALLOW_BUSY))
+            || mode.any(Mode::LOADING_BESIDE) && flags.has(Flags::NO_ASYNC_LOADING)
+        {
+            if self.host().is_load_brief() {
+                return Err(Refusal::Wait(Park::Locked(Busy::WORLD)));
+            }
+            "LOADING Redis is loading the dataset in memory"
+        } else if mode.any(Mode::STALE)
+            && !turn.config.replication.replica_serve_stale_data
+            && !flags.has(Flags::STALE)
+        {
+            "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'."
+        } else if mode.any(Mode::DISK_ERROR) && flags.any(REFUSED_WITHOUT_DISK) {
+            return Err(Fail::text(self.host().disk_error()).into());
+        } else if flags.any(TOLD) && mode.any(Mode::WRITES_PAUSED.or(Mode::DISK_BEHIND)) {
+            return Err(Refusal::Wait(Park::WritesPaused));
+        } else if flags.has(Flags::WRITE)
+            && mode.any(Mode::READ_ONLY)
+            && (!mode.any(Mode::CLUSTER) || matches!(keys, Keys::None) && !is_exec)
+        {
+            // In a cluster a command with keys is redirected to the primary instead.
+            "READONLY You can't write against a read only replica."
+        } else if flags.has(Flags::WRITE)
+            && mode.any(Mode::FEW_REPLICAS)
+            && !mode.any(Mode::REPLICA)
+            // The source of a slot migration has accepted these writes already.
+            && !session.brings_slots()
+        {
+            "NOREPLICAS Not enough good replicas to write."
+        } else if mode.any(Mode::PAUSED)
+            && session.info.kind() != ClientKind::Replica
+            && !session.info.admin
+            && self.is_held_back(flags.any(TOLD), turn.now)
+        {
+            return Err(Refusal::Wait(Park::WritesPaused));
+        } else {
+            return Ok(());
+        };
+        Err(Fail::text(text).into())
+    }
+}

@@ -1,0 +1,299 @@
+//! The surroundings of a command, beside its keys.
+
+use crate::exec::iteration::Around;
+use crate::keys::atomic_batch::Unit;
+use crate::keys::db::Key;
+use crate::push::events::{EventClass, Notifier};
+use crate::wait::blocking::{After, Blocked, ReadyKey, Request};
+use crate::{Beside, Db, Done, Engine, Served, Session, ThreadStats};
+use std::sync::Arc;
+use tessera_collections::Kind;
+use tessera_config::Config;
+use tessera_resp::Reply;
+use tessera_slot::{Millis, Offset};
+use tessera_store::Busy;
+
+/// Why a client waits.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Park {
+    /// WAIT, WAITAOF: until the client's writes are where it wants them, or the time is up.
+    Acknowledged {
+        /// The condition that the client waits for.
+        promise: Promise,
+        /// When the client is answered at the latest; `None`: never.
+        deadline: Option<Millis>,
+        /// The client is not answered: its command runs again, with [`Session::is_told`].
+        runs_again: bool,
+    },
+    /// A blocking command: until a key is fed, or the time is up. The answer comes through
+    /// [`crate::Host::answer`], or from [`Engine::time_out`].
+    Blocked {
+        /// When the client is answered at the latest; `None`: never.
+        deadline: Option<Millis>,
+    },
+    /// Writes are paused: the command runs again when they go on.
+    WritesPaused,
+    /// The threads whose clients are to get its message have too much to do: it runs again when
+    /// they have less.
+    Crowded,
+    /// A lock that the command needs is held for longer than its thread waits. The command runs
+    /// again when the lock may be free.
+    Locked(Busy),
+    /// Another thread will complete the client with its reply.
+    Elsewhere,
+}
+
+/// Where writes are to be, for a client that waits.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Level {
+    /// In the memory of replicas: WAIT.
+    Received,
+    /// On the disks of replicas: WAITAOF.
+    OnDisk,
+    /// On the disks of replicas and of this node: WAITAOF.
+    OnDiskHereToo,
+}
+
+/// The point that the history must have reached.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Promise {
+    /// Where.
+    pub level: Level,
+    /// At how many replicas.
+    pub replicas: usize,
+    /// The offset.
+    pub offset: Offset,
+}
+
+impl Park {
+    /// Whether the command has not run, and does when the client goes on.
+    pub fn runs_again(self) -> bool {
+        matches!(
+            self,
+            Park::WritesPaused
+                | Park::Crowded
+                | Park::Locked(_)
+                | Park::Acknowledged { runs_again: true, .. }
+        )
+    }
+}
+
+/// The next step after a command.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Outcome {
+    /// The client's next command.
+    #[default]
+    Next,
+    /// The connection is closed once the reply is out.
+    Close,
+    /// The peer does not speak this protocol (`foreign.rs`): the connection is closed, and the log
+    /// says so.
+    Foreign,
+    /// The client waits; its further commands wait with it.
+    Wait(Park),
+    /// The server carries the command out (PSYNC, REPLCONF and the like).
+    Replication,
+}
+
+/// The surroundings of a command.
+pub struct Cx<'a> {
+    /// The engine.
+    pub engine: &'a Engine,
+    /// The client.
+    pub session: &'a mut Session,
+    /// The reply.
+    pub reply: &'a mut Reply,
+    /// The configuration of this turn.
+    pub config: &'a Arc<Config>,
+    /// The time of the turn, Unix ms.
+    pub now: Millis,
+    pub(crate) beside: &'a Beside<'a>,
+    /// The thread's counters.
+    pub stats: &'a ThreadStats,
+    /// The error that is answered was counted when a command ran that this one has called.
+    pub(crate) error_is_counted: bool,
+    /// The next step after the command.
+    pub outcome: Outcome,
+    /// Whether the client may be made to wait: not in a transaction, and not from the primary's
+    /// stream. A script may wait in a transaction that can be rolled back.
+    pub may_block: bool,
+    pub(crate) dirty: u64,
+    /// Replicas are to run the command though it has changed nothing.
+    pub(crate) told: bool,
+    pub(crate) propagate: Propagate,
+    /// The work after the command; nearly always none.
+    pub(crate) after: Option<Box<After>>,
+}
+
+/// The form in which a command that has changed something goes to the log.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) enum Propagate {
+    /// The command as it came.
+    #[default]
+    AsIs,
+    /// This command instead.
+    Instead(Vec<Vec<u8>>),
+    /// These commands, as one.
+    Many(Vec<Vec<Vec<u8>>>),
+    /// These writes, in several databases, as one.
+    InDatabases(Unit),
+    /// Nothing: what it has called was appended, or kept for the log, when it ran.
+    Done,
+}
+
+impl Cx<'_> {
+    /// The surroundings and the session of a command that this one calls.
+    #[inline]
+    pub(crate) fn parts(&mut self) -> (Around<'_>, &mut Session) {
+        let Cx { config, now, beside, stats, session, .. } = self;
+        (Around { config, now: *now, beside, stats }, session)
+    }
+
+    /// Serves the thread's other clients, in the middle of a command with
+    /// [`Flags::YIELDS`](crate::Flags::YIELDS). What this command has locked stays locked.
+    pub(crate) fn let_others_run(&self) {
+        if let Some(others) = self.beside.others {
+            // Their messages must not wait for this command's transaction.
+            self.engine.host().release_broadcasts();
+            crate::push::outbox::bypass(others);
+        }
+    }
+
+    /// Says that the command has made so many changes. Without any the log gets nothing.
+    #[inline]
+    pub fn changed(&mut self, count: u64) {
+        self.dirty += count;
+    }
+
+    /// Has replicas run the command too, which has changed nothing.
+    pub(crate) fn tell_replicas(&mut self) {
+        self.told = true;
+    }
+
+    /// Says what has happened to a key of the client's database, for keyspace notifications.
+    #[inline]
+    pub(crate) fn notify(&self, class: EventClass, event: &'static str, key: &[u8]) {
+        self.notify_in(self.session.db, class, event, key);
+    }
+
+    /// As [`Cx::notify`], in any database.
+    #[inline]
+    pub(crate) fn notify_in(&self, db: usize, class: EventClass, event: &'static str, key: &[u8]) {
+        let asked = self.config.observe.notify_keyspace_events;
+        Notifier::new(asked, &self.engine.events).happened(db, class, event, key);
+    }
+
+    /// Says that the command has made a key that was not there (`new`). To be called before the
+    /// event that tells what the key holds.
+    #[inline]
+    pub(crate) fn notify_new(&self, key: &[u8]) {
+        self.notify(EventClass::New, "new", key);
+    }
+
+    /// Says that the command has put a value of the type `new` where one of the type `old` was, or
+    /// none. To be called before the event that tells what the key holds.
+    #[inline]
+    pub(crate) fn notify_stored(&self, key: &[u8], old: Option<Kind>, new: Kind) {
+        if old.is_none() {
+            self.notify_new(key);
+        }
+        self.notify_replaced(self.session.db, key, old, new);
+    }
+
+    /// Sends `overwritten` and `type_changed`, as far as they apply.
+    #[inline]
+    pub(crate) fn notify_replaced(&self, db: usize, key: &[u8], old: Option<Kind>, new: Kind) {
+        let Some(old) = old else { return };
+        self.notify_in(db, EventClass::Overwritten, "overwritten", key);
+        if old != new {
+            self.notify_in(db, EventClass::TypeChanged, "type_changed", key);
+        }
+    }
+
+    /// Says what has happened to fields of a hash.
+    #[inline]
+    pub(crate) fn notify_fields<'f>(
+        &self,
+        event: &'static str,
+        key: &[u8],
+        fields: impl IntoIterator<Item = &'f [u8]>,
+    ) {
+        let notifier =
+            Notifier::new(self.config.observe.notify_keyspace_events, &self.engine.events);
+        notifier.happened_to_fields(self.session.db, event, key, fields);
+    }
+
+    /// Says that the command has fed a list, sorted set or stream of the client's database in
+    /// place, so that clients which wait for it can be served. A key that was made, replaced or
+    /// removed is noticed without it.
+    #[inline]
+    pub fn ready(&mut self, key: Key<'_>) {
+        if self.engine.blocking.has_clients() {
+            let ready = ReadyKey::of(self.session.db, key);
+            self.after.get_or_insert_default().ready.push(ready);
+        }
+    }
+
+    /// Chooses what the log gets instead of the command as it came: what depends on the time or on
+    /// chance must not be run again by replicas. `command` is made only if somebody reads the log.
+    pub fn propagate_instead(&mut self, command: impl FnOnce() -> Vec<Vec<u8>>) {
+        if self.engine.log.is_active() && !self.session.is_primary {
+            self.propagate = Propagate::Instead(command());
+        }
+    }
+
+    /// As [`Cx::propagate_instead`] with several commands, which replicas apply as one.
+    pub(crate) fn propagate_many(&mut self, commands: impl FnOnce() -> Vec<Vec<Vec<u8>>>) {
+        if self.engine.log.is_active() && !self.session.is_primary {
+            self.propagate = Propagate::Many(commands());
+        }
+    }
+
+    /// As [`Cx::propagate_instead`] for a key that was deleted because its time has passed:
+    /// `lazyfree-lazy-expire` says how.
+    pub(crate) fn propagate_expired(&mut self, key: &[u8]) {
+        let verb = crate::keys::db::deletion(self.config.memory.lazyfree_lazy_expire);
+        self.propagate_instead(|| vec![verb.to_vec(), key.to_vec()]);
+    }
+
+    /// Makes the client wait until one of the keys can serve it, at most until `deadline` (Unix ms;
+    /// `None`: for ever). If that is not allowed, as in a transaction, the client is answered as if
+    /// the time were up.
+    pub fn block(
+        &mut self,
+        keys: &[Key<'_>],
+        deadline: Option<Millis>,
+        operation: impl Blocked + 'static,
+    ) {
+        if !self.may_block {
+            operation.timed_out(self.reply);
+            return;
+        }
+        let db = self.session.db;
+        let keys = keys.iter().map(|&key| ReadyKey::of(db, key)).collect();
+        let request = Request { keys, operation: Box::new(operation), is_tracked: false };
+        self.after.get_or_insert_default().request = Some(request);
+        self.outcome = Outcome::Wait(Park::Blocked { deadline });
+    }
+
+    /// Serves the client from the first of the keys that can, or makes it wait for them: all that a
+    /// blocking command does once its arguments are read.
+    ///
+    /// # Errors
+    /// Any error of the operation.
+    pub fn serve_or_block(
+        &mut self,
+        db: &mut Db<'_, '_>,
+        keys: &[Key<'_>],
+        deadline: Option<Millis>,
+        mut operation: impl Blocked + 'static,
+    ) -> Done {
+        for &key in keys {
+            if operation.serve(db, self, key)? == Served::Yes {
+                return Ok(());
+            }
+        }
+        self.block(keys, deadline, operation);
+        Ok(())
+    }
+}

@@ -1,0 +1,731 @@
+//! From a request to its reply: what is common to all commands.
+
+use crate::exec::context::{Cx, Outcome, Park, Propagate};
+use crate::exec::iteration::{Around, Turn};
+use crate::exec::redirect::{GUARDED, Holds, cross_slot};
+use crate::keys::atomic_batch::Unit;
+use crate::keys::db::{Db, ExpiredKeys, Hashes, Locks, Observers};
+use crate::observe::stats::CommandStats;
+use crate::push::events::Notifier;
+use crate::script::Reach;
+use crate::table::command::{Command, Flags, Keys, Role, Touches, range_end};
+use crate::wait::blocking::{After, Unserved};
+use crate::{Args, Engine, Fail, Mode, ReplyMode, Session, ThreadStats, commands};
+use std::sync::atomic::Ordering::Relaxed;
+use tessera_config::Config;
+use tessera_resp::{Protocol, Reply};
+use tessera_slot::Offset;
+use tessera_store::{AllSlots, Busy, KeyHash, MemberHash, World, WorldExclusive};
+
+/// Commands that replicas may be told of: they are held back while writes are paused.
+pub(crate) const TOLD: Flags = Flags::WRITE.or(Flags::MAY_REPLICATE);
+
+/// A request that has been looked up.
+#[derive(Clone, Copy)]
+pub struct Prepared {
+    /// Its entry in the command table; `None`: unknown.
+    pub command: Option<&'static Command>,
+    /// The entry's index; `u32::MAX` where there is no entry.
+    pub index: u32,
+    /// The place of its first key, if it has one that is always at the same position.
+    pub first: Option<KeyHash>,
+    /// The member of the first key's value that it will look for, by its hash; of no meaning for
+    /// those that only touch the value, and `None` for those that do not.
+    pub member: Option<MemberHash>,
+}
+
+impl Prepared {
+    #[inline]
+    pub(crate) fn is_exec(&self) -> bool {
+        self.command.is_some_and(|command| command.role == Role::Exec)
+    }
+
+    /// Whether the command may run for long and lets others run meanwhile. EXEC may run a script.
+    #[inline]
+    pub fn yields(&self) -> bool {
+        self.command.is_some_and(|command| {
+            command.flags.has(Flags::YIELDS) || matches!(command.role, Role::Script(_) | Role::Exec)
+        })
+    }
+}
+
+impl Engine {
+    /// Finds a request's entry in the command table, and where its first key belongs.
+    #[inline]
+    pub fn prepare(&self, args: Args<'_>) -> Prepared {
+        self.prepare_found(self.find(args), args)
+    }
+
+    /// As [`Engine::prepare`], for a command that a primary has sent: it is found by its name in
+    /// the table too, whatever that is called here.
+    pub fn prepare_replicated(&self, args: Args<'_>) -> Prepared {
+        self.prepare_found(self.find(args).or_else(|| commands::find(args)), args)
+    }
+
+    #[inline]
+    fn prepare_found(&self, found: Option<(&'static Command, u32)>, args: Args<'_>) -> Prepared {
+        let Some((command, index)) = found else {
+            return Prepared { command: None, index: u32::MAX, first: None, member: None };
+        };
+        let first = match command.keys.first() {
+            Some(first) if args.len() > first => Some(self.keyspace.locate(args.at(first))),
+            None if command.role.is_script() => crate::script::declared_keys(args)
+                .next()
+                .map(|at| self.keyspace.locate(args.at(at))),
+            _ => None,
+        };
+        let member = match command.touches {
+            Touches::Key => None,
+            Touches::Value => Some(MemberHash::NONE),
+            Touches::Member(at) => args.get(at.into()).map(MemberHash::of),
+        };
+        Prepared { command: Some(command), index, first, member }
+    }
+
+    /// Runs a request. `world` is entered; a command that needs the world alone leaves and enters
+    /// it again.
+    pub fn execute<'k>(
+        &'k self,
+        world: &mut Option<World<'k>>,
+        turn: &mut Turn<'_>,
+        session: &mut Session,
+        prepared: Prepared,
+        args: Args<'_>,
+        reply: &mut Reply,
+    ) -> Outcome {
+        let start = reply.buf.len();
+        let mut outcome = self.dispatch(world, turn, session, prepared, args, reply);
+        if let (Outcome::Wait(Park::Locked(busy)), Some(command)) = (outcome, prepared.command)
+            && let Some(fail) = self.busy_error(busy)
+        {
+            outcome = match self.give_up_exec(world, turn, session, command, fail.into()) {
+                Refusal::Fail(fail) => {
+                    self.refuse(session, reply, turn, Some(prepared.index), fail)
+                }
+                Refusal::Wait(park) => Outcome::Wait(park),
+            };
+        }
+        if !matches!(outcome, Outcome::Wait(_)) {
+            if session.reply_mode != ReplyMode::On && self.judge_import(session, reply, start) {
+                outcome = Outcome::Close;
+            }
+            session.settle_reply(reply, start);
+        }
+        if !matches!(outcome, Outcome::Wait(park) if park.runs_again()) {
+            let is_asking = |command: &Command| command.role == Role::Asking;
+            // ASKING is for one command, or for one transaction.
+            session.asking &=
+                session.transaction.is_some() || prepared.command.is_some_and(is_asking);
+            if session.has_tracking() {
+                session.end_caching(prepared.command);
+            }
+        }
+        outcome
+    }
+
+    /// Refuses a request, keeps it for EXEC, or runs it.
+    #[inline]
+    fn dispatch<'k>(
+        &'k self,
+        world: &mut Option<World<'k>>,
+        turn: &mut Turn<'_>,
+        session: &mut Session,
+        prepared: Prepared,
+        args: Args<'_>,
+        reply: &mut Reply,
+    ) -> Outcome {
+        let Some(command) = prepared.command else {
+            if crate::exec::http::is_http(args) {
+                return Outcome::Foreign;
+            }
+            return self.refuse(session, reply, turn, None, self.missing_error(session, args));
+        };
+        if let Err(refusal) = self.check(session, (command, prepared.index), args, turn) {
+            if !command.takes(args.len()) && crate::exec::http::is_http(args) {
+                return Outcome::Foreign;
+            }
+            return match self.give_up_exec(world, turn, session, command, refusal) {
+                Refusal::Fail(fail) => {
+                    self.refuse(session, reply, turn, Some(prepared.index), fail)
+                }
+                Refusal::Wait(park) => {
+                    session.info.last_command.store(prepared.index as usize + 1, Relaxed);
+                    Outcome::Wait(park)
+                }
+            };
+        }
+        if turn.config.memory.maxmemory.0 != 0
+            && !self.may_take_memory(world, turn, session, command)
+            && !self.leave_to_script(session, command)
+        {
+            return self.deny_memory(world, turn, session, prepared, command, args, reply);
+        }
+        if session.transaction.is_some() && command.role != Role::AtOnce {
+            return self.in_transaction(world, turn, session, prepared, command, args, reply);
+        }
+        let outcome = self.run(world, turn, session, prepared, command, args, reply);
+        if outcome == Outcome::Wait(Park::Locked(Busy::WORLD)) && command.role.is_script() {
+            // It may have found out only now that it needs the world to itself.
+            session.metered.slot = None;
+            return self.run(world, turn, session, prepared, command, args, reply);
+        }
+        outcome
+    }
+
+    // the pieces of one turn, all borrowed from different owners
+    #[allow(clippy::too_many_arguments)]
+    fn run<'k>(
+        &'k self,
+        world: &mut Option<World<'k>>,
+        turn: &mut Turn<'_>,
+        session: &mut Session,
+        prepared: Prepared,
+        command: &'static Command,
+        args: Args<'_>,
+        reply: &mut Reply,
+    ) -> Outcome {
+        let locks = match self.locks_of(world, turn, session, prepared, command, args) {
+            Ok(locks) => locks,
+            Err(Refusal::Wait(park)) => return Outcome::Wait(park),
+            Err(Refusal::Fail(fail)) => {
+                return self.refuse(session, reply, turn, Some(prepared.index), fail);
+            }
+        };
+        let mode = self.mode();
+        let mut db = self.db(turn, session, mode, locks, command.flags);
+        if mode.any(GUARDED)
+            && let Some(redirect) = self.redirect(&mut db, session, command, args, Holds::Await)
+        {
+            drop(db);
+            return match redirect.into() {
+                Refusal::Wait(park) => Outcome::Wait(park),
+                Refusal::Fail(fail) => {
+                    self.refuse(session, reply, turn, Some(prepared.index), fail)
+                }
+            };
+        }
+        let (may_block, start) = (!session.is_primary, reply.buf.len());
+        let around = turn.around(self);
+        let called =
+            self.call(&mut db, around, session, (command, prepared.index), args, reply, may_block);
+        if called.has_changed && mode.any(Mode::REPLICA) && !session.is_primary {
+            self.note_replica_keys(&mut db, command, args);
+        }
+        let left = self.serve_after(
+            &mut db,
+            turn,
+            session,
+            reply.protocol,
+            called.has_changed,
+            called.after,
+        );
+        if self.log.is_active() {
+            // WAIT covers what this client was told, which others may have written.
+            session.last_write = self.log.offset();
+        }
+        self.note_dependence(&mut db.locks, session, command.flags, called.has_changed);
+        if turn.config.cluster.slot_stats_enabled.is_on() {
+            let lens = (args.wire_len(), reply.buf.len().saturating_sub(start));
+            self.meter(&db, session, lens, called.outcome);
+        }
+        if let Some(alone) = db.unlock() {
+            // No other thread has it alone before the next steps, such as the log of a replica, are
+            // done.
+            *world = Some(alone.share(turn.thread));
+        }
+        if let Some(left) = left {
+            let world = world.get_or_insert_with(|| self.keyspace.enter(turn.thread));
+            self.serve_left(world, turn, left);
+        }
+        called.outcome
+    }
+
+    /// Locks what a command needs.
+    #[inline]
+    fn locks_of<'w, 'k>(
+        &'k self,
+        world: &'w mut Option<World<'k>>,
+        turn: &mut Turn<'_>,
+        session: &Session,
+        prepared: Prepared,
+        command: &Command,
+        args: Args<'_>,
+    ) -> Result<Locks<'w, 'k>, Refusal> {
+        if !self.runs_alone(command, args) {
+            return Ok(self.lock(world, turn, session, prepared.first, command, args)?);
+        }
+        let needs = (command.keys, self.flags_of(command, args), false);
+        let alone = self.be_alone(world, turn, session, needs)?;
+        turn.hashes.clear();
+        if command.role.is_script() {
+            let places = command.keys.positions(args)?;
+            turn.hashes.extend(places.into_iter().map(|at| self.keyspace.locate(args.at(at))));
+            if self.mode().any(Mode::CLUSTER)
+                && turn.hashes.windows(2).any(|pair| pair[0].slot() != pair[1].slot())
+            {
+                *world = Some(alone.share(turn.thread));
+                return Err(cross_slot().into());
+            }
+        }
+        Ok(Locks::All(AllSlots::new(alone)))
+    }
+
+    /// Whether a call runs with the world to itself.
+    #[inline]
+    pub(crate) fn runs_alone(&self, command: &Command, args: Args<'_>) -> bool {
+        command.runs_alone(args, self.mode().any(Mode::CLUSTER))
+            || command.role.is_script()
+                && self.scripts.has_walkers()
+                && self.script_reach(command, args) == Reach::Everything
+    }
+
+    /// The world alone, if a command with these keys and flags may still run then; the last says
+    /// that it is EXEC.
+    pub(crate) fn be_alone<'k>(
+        &'k self,
+        world: &mut Option<World<'k>>,
+        turn: &Turn<'_>,
+        session: &Session,
+        (keys, flags, is_exec): (Keys, Flags, bool),
+    ) -> Result<WorldExclusive<'k>, Refusal> {
+        *world = None;
+        let alone = self.keyspace.enter_exclusive_within(turn.patience).map_err(Fail::from)?;
+        // The role may have changed while this command waited to be alone.
+        if !session.is_primary
+            && let Err(refusal) = self.check_mode(keys, flags, is_exec, self.mode(), turn, session)
+        {
+            *world = Some(alone.share(turn.thread));
+            return Err(refusal);
+        }
+        Ok(alone)
+    }
+
+    /// The database of a client, with these locks, for commands with these flags.
+    #[inline]
+    pub(crate) fn db<'w, 'k: 'w>(
+        &'k self,
+        turn: &'w Turn<'_>,
+        session: &Session,
+        mode: Mode,
+        locks: Locks<'w, 'k>,
+        flags: Flags,
+    ) -> Db<'w, 'k> {
+        // A write that has come so far came before the pause: what it removes, replicas must be
+        // told.
+        let is_kept = || {
+            !flags.any(TOLD)
+                && (mode.any(Mode::KEEPS_EXPIRED) || self.pause_end(turn.now).is_some())
+        };
+        let is_source = session.is_import_source && mode.any(Mode::IMPORTS);
+        Db {
+            locks,
+            keyspace: &self.keyspace,
+            thread: turn.thread,
+            index: session.db,
+            now: turn.now,
+            hashes: Hashes::Found(turn.hashes),
+            patience: turn.patience,
+            access: self.keyspace.fresh_access(turn.now),
+            touch: !session.no_touch,
+            counts_reads: turn.config.memory.maxmemory_policy.counts_reads(),
+            expired: expired_keys(session.follows() || is_source, mode, is_kept),
+            told: self.told(self.stats.thread(turn.thread), turn.config),
+            changed: Vec::new(),
+            retired: Vec::new(),
+            unit: None,
+        }
+    }
+
+    /// The receivers of events that no command has asked for.
+    #[inline]
+    pub(crate) fn told<'w>(&'w self, stats: &'w ThreadStats, config: &Config) -> Observers<'w> {
+        Observers {
+            log: &self.log,
+            stats,
+            notifier: Notifier::new(config.observe.notify_keyspace_events, &self.events),
+            lazy_expire: config.memory.lazyfree_lazy_expire,
+        }
+    }
+
+    /// Runs a command's handler, and has the log get what it has changed.
+    #[inline(always)] // its surroundings would be moved otherwise
+    #[allow(clippy::too_many_arguments)] // as above
+    pub(crate) fn call(
+        &self,
+        db: &mut Db<'_, '_>,
+        around: Around<'_>,
+        session: &mut Session,
+        (command, index): (&'static Command, u32),
+        args: Args<'_>,
+        reply: &mut Reply,
+        may_block: bool,
+    ) -> Called {
+        let Around { config, now, beside, stats } = around;
+        let start = reply.buf.len();
+        // Before it runs: CLIENT LIST shows itself.
+        session.info.last_command.store(index as usize + 1, Relaxed);
+        let mut cx = Cx {
+            engine: self,
+            session,
+            reply,
+            config,
+            now,
+            beside,
+            stats,
+            error_is_counted: false,
+            outcome: Outcome::Next,
+            may_block,
+            dirty: 0,
+            told: false,
+            propagate: Propagate::AsIs,
+            after: None,
+        };
+        let done = (command.handler)(db, &mut cx, args);
+        if let Err(Fail::Locked(busy)) = done
+            && may_block
+        {
+            debug_assert!(cx.dirty == 0, "{} has changed something", command.name);
+            reply.buf.truncate(start);
+            return Called::waits(Park::Locked(busy));
+        }
+        let has_changed = cx.dirty > 0;
+        if has_changed || cx.told {
+            cx.stats.bump(|stats| &stats.dirty, cx.dirty);
+            if self.log.is_active() {
+                self.record(&mut cx, db, args);
+            }
+        }
+        let Cx { outcome, mut after, error_is_counted, .. } = cx;
+        if self.mode().any(Mode::MONITORED) {
+            self.tell_of_call(db, session, command, args, (outcome, now));
+        }
+        if session.has_tracking()
+            && self.note_reads(db, session, (command, args), has_changed)
+            && let Some(request) = after.as_mut().and_then(|after| after.request.as_mut())
+        {
+            request.is_tracked = true;
+        }
+        let counters = &stats.by_command[index as usize];
+        count_call(counters, session, outcome);
+        if let Err(fail) = done {
+            reply.buf.truncate(start);
+            reply.error(fail.to_string());
+        }
+        if reply.buf.get(start) == Some(&b'-') {
+            if !error_is_counted {
+                self.stats.note_failure(stats, command.role, &reply.buf[start + 1..]);
+            }
+            crate::observe::stats::bump(&counters.failed, 1);
+        }
+        Called { outcome, has_changed, after }
+    }
+
+    /// The steps after a command, or a transaction, under its locks: its client begins to wait, and
+    /// clients that wait for changed keys are served.
+    #[inline]
+    pub(crate) fn serve_after(
+        &self,
+        db: &mut Db<'_, '_>,
+        turn: &Turn<'_>,
+        session: &mut Session,
+        protocol: Protocol,
+        has_changed: bool,
+        mut after: Option<Box<After>>,
+    ) -> Option<Unserved> {
+        let has_news =
+            db.has_news() || matches!(db.locks, Locks::All(_)) && self.hears_of_changes();
+        if let Some(request) = after.as_mut().and_then(|after| after.request.take()) {
+            self.blocking.register(db, session, protocol, request);
+        }
+        if !has_news && after.is_none() && db.changed.is_empty() {
+            return None;
+        }
+        let left = self.serve_waiters(db, turn.config, has_changed, *after.unwrap_or_default());
+        if !db.changed.is_empty() {
+            self.tell_changed_by(session.info.id, db);
+        }
+        (!left.is_empty()).then_some(left)
+    }
+
+    /// Whether clients wait for changes of keys, or may have cached some.
+    pub(crate) fn hears_of_changes(&self) -> bool {
+        self.blocking.has_clients() || self.tracking.is_on()
+    }
+
+    /// Locks what the command needs: the slots of its keys, or the world.
+    #[inline(always)] // what it gives would be moved otherwise
+    pub(crate) fn lock<'w, 'k>(
+        &'k self,
+        world: &'w mut Option<World<'k>>,
+        turn: &mut Turn<'_>,
+        session: &Session,
+        first: Option<KeyHash>,
+        command: &Command,
+        args: Args<'_>,
+    ) -> Result<Locks<'w, 'k>, Fail> {
+        turn.hashes.clear();
+        let world = world.get_or_insert_with(|| self.keyspace.enter(turn.thread));
+        match (first, command.keys) {
+            (Some(hash), keys) if keys.is_one() => {
+                turn.hashes.push(hash);
+                Ok(Locks::One(world.lock_within(hash.slot(), turn.patience)?))
+            }
+            (_, Keys::None) => Ok(Locks::World(world)),
+            (first, keys) => self.lock_keys(world, turn, session, command, (keys, first), args),
+        }
+    }
+
+    /// Appends a write to the log, which is kept, under the locks of its slots; in a transaction it
+    /// is kept for later.
+    fn record(&self, cx: &mut Cx<'_>, db: &mut Db<'_, '_>, args: Args<'_>) {
+        // A replica's history is its primary's: what clients write to a writable replica stays
+        // there.
+        if cx.session.is_primary || self.mode().any(Mode::REPLICA) {
+            return;
+        }
+        self.charge_replicas(cx, db, args);
+        let index = db.index;
+        if db.unit.is_none() {
+            // It is not moved: the processor would wait for the stores that have just made it.
+            match &mut cx.propagate {
+                Propagate::Done => {}
+                Propagate::AsIs => {
+                    self.append(index as u32, args);
+                    return;
+                }
+                Propagate::Instead(command) => {
+                    self.log.append_command(index as u32, command);
+                }
+                Propagate::Many(commands) => {
+                    let mut unit = Unit::default();
+                    commands.drain(..).for_each(|command| unit.push(index, command));
+                    unit.append_to(&self.log);
+                }
+                Propagate::InDatabases(unit) => unit.append_to(&self.log),
+            }
+            cx.propagate = Propagate::default();
+            return;
+        }
+        let unit = db.unit.as_mut().expect("just looked at");
+        match std::mem::take(&mut cx.propagate) {
+            Propagate::Done => {}
+            Propagate::AsIs => unit.push(index, args.from(0).map(<[u8]>::to_vec).collect()),
+            Propagate::Instead(command) => unit.push(index, command),
+            Propagate::Many(commands) => {
+                commands.into_iter().for_each(|command| unit.push(index, command));
+            }
+            Propagate::InDatabases(writes) => unit.extend(writes),
+        }
+    }
+
+    /// Appends what serving a waiting client has changed.
+    pub(crate) fn record_served(&self, cx: &mut Cx<'_>, db: &mut Db<'_, '_>) {
+        debug_assert!(
+            !self.log.is_active()
+                || cx.propagate != Propagate::AsIs
+                || self.mode().any(Mode::REPLICA),
+            "the form of a blocking command that does not block is propagated instead"
+        );
+        cx.stats.bump(|stats| &stats.dirty, cx.dirty);
+        if self.log.is_active() {
+            self.record(cx, db, Args::new(&[], &[]));
+        }
+    }
+
+    /// Appends a command as it came. Short ones, which are nearly all, without an allocation.
+    fn append(&self, db: u32, args: Args<'_>) -> Offset {
+        const FEW: usize = 8;
+        let mut few: [&[u8]; FEW] = [&[]; FEW];
+        match few.get_mut(..args.len()) {
+            Some(few) => {
+                few.iter_mut().zip(args.from(0)).for_each(|(place, arg)| *place = arg);
+                self.log.append_command(db, few)
+            }
+            None => self.log.append_command(db, &args.to_vec()),
+        }
+    }
+
+    /// Locks the slots of several keys.
+    #[inline(never)]
+    fn lock_keys<'w, 'k>(
+        &'k self,
+        world: &'w mut World<'k>,
+        turn: &mut Turn<'_>,
+        session: &Session,
+        command: &Command,
+        (keys, first): (Keys, Option<KeyHash>),
+        args: Args<'_>,
+    ) -> Result<Locks<'w, 'k>, Fail> {
+        let place = |at: usize| self.keyspace.locate(args.at(at));
+        match keys {
+            Keys::Range { first: from, last, step } => {
+                let end = range_end(last, args.len());
+                turn.hashes.extend(first);
+                let skip = usize::from(first.is_some());
+                turn.hashes.extend((from..=end).step_by(step).skip(skip).map(place));
+            }
+            _ if command.role.is_script() => {
+                turn.hashes.extend(first);
+                turn.hashes
+                    .extend(crate::script::declared_keys(args).skip(turn.hashes.len()).map(place));
+            }
+            keys => turn.hashes.extend(keys.positions(args)?.into_iter().map(place)),
+        }
+        let Some(&one) = turn.hashes.first() else {
+            return Ok(Locks::World(world));
+        };
+        self.keyspace.prefetch_keys(turn.hashes);
+        if turn.hashes.iter().all(|hash| hash.slot() == one.slot()) {
+            return Ok(Locks::One(world.lock_within(one.slot(), turn.patience)?));
+        }
+        // The append-only file may be that of a server outside a cluster.
+        if self.mode().any(Mode::CLUSTER) && command.role != Role::Inspect && !session.is_primary {
+            debug_assert!(!command.flags.has(Flags::EXCLUSIVE));
+            return Err(cross_slot());
+        }
+        turn.slots.clear();
+        turn.slots.extend(turn.hashes.iter().map(|hash| hash.slot()));
+        Ok(Locks::Many(world.lock_many_within(turn.slots, turn.patience)?))
+    }
+
+    /// There is no memory left, which is no matter for a script before it calls what takes some.
+    #[cold]
+    fn leave_to_script(&self, session: &mut Session, command: &Command) -> bool {
+        session.lacks_memory = command.role.is_script();
+        session.lacks_memory
+    }
+
+    /// Refuses a command for want of memory, unless its keys belong to another node.
+    #[cold]
+    #[allow(clippy::too_many_arguments)] // as above
+    fn deny_memory<'k>(
+        &'k self,
+        world: &mut Option<World<'k>>,
+        turn: &mut Turn<'_>,
+        session: &mut Session,
+        prepared: Prepared,
+        command: &'static Command,
+        args: Args<'_>,
+        reply: &mut Reply,
+    ) -> Outcome {
+        let mut fail = Fail::text("OOM command not allowed when used memory > 'maxmemory'.");
+        if self.mode().any(Mode::CLUSTER)
+            && let Err(other) = self.check_slots(world, turn, session, prepared, command, args)
+        {
+            fail = other;
+        }
+        match self.give_up_exec(world, turn, session, command, fail.into()) {
+            Refusal::Fail(fail) => self.refuse(session, reply, turn, Some(prepared.index), fail),
+            Refusal::Wait(park) => Outcome::Wait(park),
+        }
+    }
+
+    /// The answer to a command that is refused. EXEC says that the transaction is over, and why.
+    #[cold]
+    fn give_up_exec<'k>(
+        &'k self,
+        world: &mut Option<World<'k>>,
+        turn: &Turn<'_>,
+        session: &mut Session,
+        command: &Command,
+        refusal: Refusal,
+    ) -> Refusal {
+        if session.transaction.is_none()
+            || command.role != Role::Exec
+            || matches!(refusal, Refusal::Wait(_))
+        {
+            return refusal;
+        }
+        session.set_transaction(None);
+        self.unwatch_all(world.get_or_insert_with(|| self.keyspace.enter(turn.thread)), session);
+        if matches!(&refusal, Refusal::Fail(fail) if fail.to_string().starts_with(crate::exec::to_primary::REDIRECT))
+        {
+            return refusal;
+        }
+        crate::exec::transaction::aborted(refusal)
+    }
+
+    /// Answers an error without running the command. A transaction which it should have been part
+    /// of is spoiled, but not that of a primary, which has run it.
+    pub(crate) fn refuse(
+        &self,
+        session: &mut Session,
+        reply: &mut Reply,
+        turn: &Turn<'_>,
+        index: Option<u32>,
+        fail: Fail,
+    ) -> Outcome {
+        let stats = self.stats.thread(turn.thread);
+        session.is_told_to_monitors = false;
+        session.undo_needs = 0;
+        if let Some(index) = index {
+            crate::observe::stats::bump(&stats.by_command[index as usize].rejected, 1);
+        }
+        let text = fail.to_string();
+        self.stats.count_error(turn.thread, text.as_bytes());
+        reply.error(text);
+        if let Some(transaction) = &mut session.transaction
+            && !session.is_primary
+        {
+            transaction.spoil();
+        }
+        Outcome::Next
+    }
+}
+
+/// Counts a call for its command, and for its client.
+#[inline(always)]
+fn count_call(counters: &CommandStats, session: &Session, outcome: Outcome) {
+    match outcome {
+        // A blocked call counts when it ends (`blocking/cancel.rs`).
+        Outcome::Wait(Park::Blocked { .. }) => {}
+        // The server counts it for its client when it finishes.
+        Outcome::Wait(_) => crate::observe::stats::bump(&counters.calls, 1),
+        _ => {
+            crate::observe::stats::bump(&counters.calls, 1);
+            crate::observe::stats::bump(&session.info.commands, 1);
+        }
+    }
+}
+
+/// The results of a handler.
+pub(crate) struct Called {
+    pub(crate) outcome: Outcome,
+    pub(crate) has_changed: bool,
+    pub(crate) after: Option<Box<After>>,
+}
+
+impl Called {
+    /// The command has not run, and does later.
+    fn waits(park: Park) -> Called {
+        Called { outcome: Outcome::Wait(park), has_changed: false, after: None }
+    }
+}
+
+/// Why a command does not run now.
+pub(crate) enum Refusal {
+    /// It is answered with this.
+    Fail(Fail),
+    /// It waits, and runs again then.
+    Wait(Park),
+}
+
+impl From<Fail> for Refusal {
+    fn from(fail: Fail) -> Refusal {
+        match fail {
+            Fail::Locked(busy) => Refusal::Wait(Park::Locked(busy)),
+            fail => Refusal::Fail(fail),
+        }
+    }
+}
+
+/// `is_kept`: what has expired stays for now.
+fn expired_keys(follows: bool, mode: Mode, is_kept: impl FnOnce() -> bool) -> ExpiredKeys {
+    if follows {
+        ExpiredKeys::Show
+    } else if mode.any(Mode::REPLICA) || mode.any(Mode::WRITES_PAUSED) || is_kept() {
+        ExpiredKeys::Hide
+    } else {
+        ExpiredKeys::Remove
+    }
+}

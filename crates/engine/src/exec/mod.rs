@@ -1,0 +1,12 @@
+//! A command's way from its request to its reply: the checks, the locks, the handler and the log.
+
+pub(crate) mod admission;
+pub(crate) mod context;
+pub(crate) mod execute;
+pub(crate) mod http;
+pub(crate) mod iteration;
+pub(crate) mod not_applied;
+pub(crate) mod redirect;
+pub(crate) mod to_primary;
+pub(crate) mod transaction;
+pub(crate) mod unknown;

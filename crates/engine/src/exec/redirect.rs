@@ -1,0 +1,253 @@
+//! In cluster mode: whether the slot of a command's keys is served here, and who serves it if not.
+//! In any mode: whether a key is on its way to another server, and must not change now.
+//!
+//! Not here: the table of slots (`Routing`, which the host gives), and the redirection of clients
+//! outside cluster mode (`to_primary.rs`).
+
+use crate::keys::db::{Db, Hashes, Key};
+use crate::table::command::{Command, Flags, Role};
+use crate::table::values::int32;
+use crate::{Args, Engine, Fail, Mode, Session};
+use tessera_cluster::{ClientWay, ClusterState, RoutingView};
+use tessera_slot::{Slot, SlotState};
+use tessera_store::{Busy, KeyHash};
+
+const DOWN: &str = "CLUSTERDOWN The cluster is down";
+
+/// The modes in which a command's keys may not be its to use.
+pub(crate) const GUARDED: Mode = Mode::CLUSTER.or(HOLDS);
+/// The modes in which a command is not simply served, though its slot is this node's.
+const UNUSUAL: Mode = Mode::CLUSTER_DOWN.or(HOLDS);
+/// The modes in which some commands wait.
+const HOLDS: Mode = Mode::HOLDS_KEYS.or(Mode::HOLDS_SLOTS);
+
+impl Engine {
+    /// The redirection or refusal for a command whose slot is not simply served here. Called under
+    /// the slot's lock, so the answer is never stale. To be asked where [`GUARDED`] says so.
+    pub(crate) fn redirect(
+        &self,
+        db: &mut Db<'_, '_>,
+        session: &Session,
+        command: &Command,
+        args: Args<'_>,
+        holds: Holds,
+    ) -> Option<Fail> {
+        let hashes = std::mem::replace(&mut db.hashes, Hashes::Found(&[]));
+        let call = Call { command, args, hashes: &hashes, holds };
+        let refusal = self.redirect_all(db, session, || self.flags_of(command, args), &[call]);
+        db.hashes = hashes;
+        refusal
+    }
+
+    /// The same for commands that run together: they are served, or sent elsewhere, together.
+    /// `flags` gives those of any of them, where they matter.
+    pub(crate) fn redirect_all(
+        &self,
+        db: &mut Db<'_, '_>,
+        session: &Session,
+        flags: impl FnOnce() -> Flags,
+        calls: &[Call<'_>],
+    ) -> Option<Fail> {
+        // In a cluster all keys are in one slot.
+        let slot = calls.iter().find_map(|call| call.hashes.first())?.slot();
+        let state = db.locks.guard(slot).state();
+        let mode = self.mode();
+        let is_usual = state == SlotState::Served && !mode.any(UNUSUAL);
+        if is_usual || session.is_primary || only_inspect(calls) {
+            return None;
+        }
+        if let Some(import) = &session.import {
+            return import.refusal(slot);
+        }
+        // A slot that has left is redirected at once, while its migration may still hold it.
+        let has_left = mode.any(Mode::CLUSTER) && matches!(state, SlotState::Remote { .. });
+        if mode.any(HOLDS) && !has_left {
+            if let Some(busy) = self.first_held(calls) {
+                return Some(busy.into());
+            }
+            let is_served = state == SlotState::Served && !mode.any(Mode::CLUSTER_DOWN);
+            if is_served || !mode.any(Mode::CLUSTER) {
+                return None;
+            }
+        }
+        let flags = flags();
+        let Some(routing) = self.host().routing() else { return Some(Fail::text(DOWN)) };
+        if calls.iter().all(|call| call.command.flags.has(Flags::PUBSUB)) {
+            return self.redirect_channel(&routing, slot, session.info.way());
+        }
+        if let Some(refusal) = routing.refusal(slot, flags.has(Flags::WRITE)) {
+            return Some(Fail::text(refusal));
+        }
+        let moved = || routing.moved(slot, session.info.way()).map(Fail::text);
+        let is_open = matches!(state, SlotState::Migrating { .. } | SlotState::Importing { .. });
+        if is_open && calls.iter().all(|call| call.command.role == Role::Migrate) {
+            return None;
+        }
+        // Databases move one after the other: a key could be put where that is over already.
+        if is_open && crosses_databases(db, calls) {
+            return Some(try_again());
+        }
+        let state = match state {
+            SlotState::Remote { .. } if session.readonly && !flags.has(Flags::WRITE) => {
+                routing.replicated_state(slot)
+            }
+            state => state,
+        };
+        match state {
+            SlotState::Served => None,
+            SlotState::Migrating { to } => {
+                presence(db, calls).at_source(|| routing.ask(slot, to, session.info.way()))
+            }
+            SlotState::Importing { .. } => {
+                if !session.asking && !flags.has(Flags::ASKING) {
+                    return moved();
+                }
+                let presence = presence(db, calls);
+                (presence.are_several && presence.missing > 0).then(try_again)
+            }
+            SlotState::Provisional => Some(await_majority(&routing, slot)),
+            // The routing view follows the slot's state. Until then it would name this very node.
+            SlotState::Remote { .. } if routing.is_mine(slot) => Some(Busy::slot(slot).into()),
+            SlotState::Remote { .. } => moved(),
+        }
+    }
+}
+
+impl Engine {
+    /// The wait of the first command whose keys or slot a migration holds.
+    fn first_held(&self, calls: &[Call<'_>]) -> Option<Busy> {
+        let mut awaiting = calls.iter().filter(|call| call.holds == Holds::Await);
+        awaiting.find_map(|call| self.waits_for_held(call.command, call.args, call.hashes, None))
+    }
+
+    /// A shard channel is no key that could be missing, and replicas have its messages too.
+    fn redirect_channel(&self, routing: &RoutingView, slot: Slot, way: ClientWay) -> Option<Fail> {
+        let serves_when_down = self.config().cluster.allow_pubsubshard_when_down;
+        match routing.refusal_of_channel(slot, serves_when_down) {
+            Some(refusal) => Some(Fail::text(refusal)),
+            None if routing.is_of_my_shard(slot) => None,
+            None => routing.moved(slot, way).map(Fail::text),
+        }
+    }
+}
+
+/// A command waits for the confirmation of its slot. Even a read is refused while the cluster is
+/// down, since the wait would have no end.
+fn await_majority(routing: &RoutingView, slot: Slot) -> Fail {
+    match routing.state {
+        ClusterState::Ok => Busy::slot(slot).into(),
+        ClusterState::Fail(_) => Fail::text(DOWN),
+    }
+}
+
+/// Whether a command waits for keys and slots that a migration holds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Holds {
+    Await,
+    /// A running script has looked at them itself.
+    Ignore,
+}
+
+/// A command that is about to run, and the places of its keys.
+pub(crate) struct Call<'a> {
+    pub(crate) command: &'a Command,
+    pub(crate) args: Args<'a>,
+    pub(crate) hashes: &'a [KeyHash],
+    pub(crate) holds: Holds,
+}
+
+/// How many of the keys of some commands are here.
+#[derive(Default)]
+struct Presence {
+    found: usize,
+    missing: usize,
+    /// They are not all the same key.
+    are_several: bool,
+}
+
+impl Presence {
+    /// The refusal of a node that the slot leaves. `ask` gives the redirection to the target.
+    fn at_source(self, ask: impl FnOnce() -> Option<String>) -> Option<Fail> {
+        match self {
+            Presence { missing: 0, .. } => None,
+            Presence { found: 0, .. } => ask().map(Fail::text),
+            _ => Some(try_again()),
+        }
+    }
+}
+
+impl Engine {
+    /// The redirection of a blocked client whose keys have gone to the target of their slot.
+    #[cold]
+    pub(crate) fn redirect_woken(
+        &self,
+        db: &mut Db<'_, '_>,
+        keys: &[Key<'_>],
+        way: ClientWay,
+    ) -> Option<Fail> {
+        let slot = keys.first()?.hash.slot();
+        let SlotState::Migrating { to } = db.locks.guard(slot).state() else { return None };
+        let found = keys.iter().filter(|key| db.peek(**key).is_some()).count();
+        let presence = Presence { found, missing: keys.len() - found, are_several: keys.len() > 1 };
+        presence.at_source(|| self.host().routing()?.ask(slot, to, way))
+    }
+}
+
+fn presence(db: &mut Db<'_, '_>, calls: &[Call<'_>]) -> Presence {
+    let (mut presence, mut first) = (Presence::default(), None);
+    let home = db.index;
+    for (index, &Call { command, args, hashes, .. }) in with_databases(db, calls) {
+        if command.flags.has(Flags::PUBSUB) {
+            continue;
+        }
+        db.index = index;
+        let positions = command.keys.positions(args).unwrap_or_default();
+        for (at, &hash) in positions.into_iter().zip(hashes) {
+            let bytes = args.at(at);
+            presence.are_several |= *first.get_or_insert((index, bytes)) != (index, bytes);
+            match db.peek(Key { bytes, hash }) {
+                Some(_) => presence.found += 1,
+                None => presence.missing += 1,
+            }
+        }
+    }
+    db.index = home;
+    presence
+}
+
+/// Each call with the database in which it will run: a transaction may have SELECT among them.
+fn with_databases<'c, 'a>(
+    db: &Db<'_, '_>,
+    calls: &'c [Call<'a>],
+) -> impl Iterator<Item = (usize, &'c Call<'a>)> + use<'c, 'a> {
+    let (mut index, count) = (db.index, db.keyspace.databases());
+    calls.iter().map(move |call| {
+        if call.command.role == Role::Select {
+            let chosen = int32(call.args.at(1)).ok().and_then(|index| usize::try_from(index).ok());
+            index = chosen.filter(|&chosen| chosen < count).unwrap_or(index);
+        }
+        (index, call)
+    })
+}
+
+/// Whether one of the calls is a COPY or MOVE into another database.
+fn crosses_databases(db: &Db<'_, '_>, calls: &[Call<'_>]) -> bool {
+    with_databases(db, calls).any(|(index, call)| {
+        call.command.flags.has(Flags::OTHER_DATABASE)
+            && crate::commands::destination(call.command, call.args)
+                .is_some_and(|(to, _)| to != index && to < db.keyspace.databases())
+    })
+}
+
+pub(crate) fn cross_slot() -> Fail {
+    Fail::text("CROSSSLOT Keys in request don't hash to the same slot")
+}
+
+fn try_again() -> Fail {
+    Fail::text("TRYAGAIN Multiple keys request during rehashing of slot")
+}
+
+/// Whether all commands with keys only look at this node's own copy.
+fn only_inspect(calls: &[Call<'_>]) -> bool {
+    calls.iter().all(|call| call.hashes.is_empty() || call.command.role == Role::Inspect)
+}

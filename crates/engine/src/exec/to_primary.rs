@@ -1,0 +1,32 @@
+//! Outside cluster mode: a client which has said that it can be redirected (CLIENT CAPA redirect)
+//! is sent from a replica to the primary.
+
+use crate::exec::context::Park;
+use crate::exec::execute::Refusal;
+use crate::table::command::Flags;
+use crate::{Engine, Fail, Mode, Session};
+
+/// The code word of such an answer.
+pub(crate) const REDIRECT: &str = "REDIRECT";
+
+impl Engine {
+    /// Where a client of a replica is sent for the keys of a command with these flags. It waits
+    /// while this node hands its role over: that may still fail.
+    #[cold]
+    pub(crate) fn redirect_to_primary(
+        &self,
+        flags: Flags,
+        mode: Mode,
+        session: &Session,
+    ) -> Option<Refusal> {
+        let is_data = flags.has(Flags::WRITE) || flags.has(Flags::READONLY) && !session.readonly;
+        if mode.any(Mode::CLUSTER) || !is_data {
+            return None;
+        }
+        let primary = self.host().followed().0?;
+        if mode.any(Mode::WRITES_PAUSED) {
+            return Some(Refusal::Wait(Park::WritesPaused));
+        }
+        Some(Fail::text(format!("{REDIRECT} {}:{}", primary.host, primary.port)).into())
+    }
+}

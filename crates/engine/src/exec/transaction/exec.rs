@@ -1,0 +1,509 @@
+//! EXEC.
+
+use super::broadcasts::Broadcasts;
+use super::scripts::Savepoint;
+use super::slot_edits::SlotEdits;
+use super::{Queued, Transaction};
+use crate::client::acl::{Context, DeniedCall};
+use crate::exec::execute::{Called, Refusal};
+use crate::exec::redirect::{Call, GUARDED, Holds};
+use crate::keys::db::{Db, Hashes, Locks};
+use crate::table::args::OwnedArgs;
+use crate::table::command::{Command, Flags, Group, Keys};
+use crate::wait::blocking::After;
+use crate::wait::deferred::{Deferred, Gap, Task};
+use crate::{Answer, Engine, Fail, FinishedCall, Mode, Outcome, Park, ReplyMode, Session, Turn};
+use std::ops::Range;
+use std::sync::atomic::Ordering::Relaxed;
+use tessera_resp::Reply;
+use tessera_store::{AllSlots, Busy, KeyHash, World};
+
+/// How often a transaction tries to be alone again. Each try takes up to a few milliseconds.
+const TRIES_TO_BE_ALONE: u32 = 100;
+
+/// A queued command with the range of its keys' places; an error is its reply.
+type Planned<'q> = (&'q Queued, Result<Range<usize>, Fail>);
+
+/// The result of running a transaction.
+#[derive(Default)]
+struct Ran {
+    outcome: Outcome,
+    /// The tasks to run once nothing is locked, and the positions of their replies.
+    gaps: Vec<Gap>,
+}
+
+/// The locks that a transaction needs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reach {
+    /// The slots of its keys.
+    Keys,
+    /// Everything: a command walks the keyspace, or runs alone.
+    Everything,
+}
+
+impl Engine {
+    /// Runs the client's transaction.
+    pub(crate) fn exec<'k>(
+        &'k self,
+        world: &mut Option<World<'k>>,
+        turn: &mut Turn<'_>,
+        session: &mut Session,
+        index: u32,
+        reply: &mut Reply,
+    ) -> Outcome {
+        let Some(transaction) = session.transaction.take() else { return Outcome::Next };
+        if session.subscriptions.is_some() {
+            // No message can stand among the answers of the transaction.
+            self.catch_up(session, reply);
+        }
+        let start = reply.buf.len();
+        session.set_transaction(None);
+        session.info.last_command.store(index as usize + 1, Relaxed);
+        let ran = match transaction.is_broken {
+            true => {
+                self.fail_broken(turn, index, reply);
+                Ok(Ran::default())
+            }
+            false => self.try_exec(world, turn, session, &transaction, reply),
+        };
+        let is_over = !matches!(ran, Err(Refusal::Wait(_)));
+        if is_over && !session.watched.is_empty() {
+            let world = world.get_or_insert_with(|| self.keyspace.enter(turn.thread));
+            self.unwatch_all(world, session);
+        }
+        // The queued commands have left their own names there.
+        session.info.last_command.store(index as usize + 1, Relaxed);
+        let counters = &self.stats.thread(turn.thread).by_command[index as usize];
+        match ran {
+            Ok(ran) => {
+                session.undo_needs = 0;
+                crate::observe::stats::bump(&counters.calls, 1);
+                let concerns_cluster = transaction.concerns_cluster() && !session.is_primary;
+                self.answer_exec(turn, session, reply, start, ran, concerns_cluster)
+            }
+            Err(Refusal::Fail(fail)) => self.refuse(session, reply, turn, Some(index), fail),
+            Err(Refusal::Wait(park)) => {
+                session.set_transaction(Some(transaction));
+                Outcome::Wait(park)
+            }
+        }
+    }
+
+    /// Answers EXEC, if all that its commands want is done by now. A change of slots or epochs is
+    /// told to its client when it is on disk, as outside of transactions; and what its commands
+    /// have left for when nothing is locked is still to be carried out.
+    fn answer_exec(
+        &self,
+        turn: &Turn<'_>,
+        session: &mut Session,
+        reply: &mut Reply,
+        start: usize,
+        Ran { outcome, gaps }: Ran,
+        concerns_cluster: bool,
+    ) -> Outcome {
+        if gaps.is_empty() && !concerns_cluster {
+            return outcome;
+        }
+        let answer = Answer {
+            bytes: reply.buf.split_off(start),
+            offset: session.last_write,
+            close: outcome == Outcome::Close,
+        };
+        let answer = if gaps.is_empty() {
+            self.host().after_cluster(&session.info, answer)
+        } else {
+            let gaps = gaps.into_iter().map(|gap| Gap { at: gap.at - start, ..gap }).collect();
+            let mut deferred = Deferred::new(answer, reply.protocol, gaps);
+            deferred.concerns_cluster = concerns_cluster;
+            let given_back = self.host().defer(&session.info, deferred);
+            given_back.map(|deferred| self.carry_out(turn.thread, deferred))
+        };
+        let Some(answer) = answer else {
+            session.keep_whole_answer();
+            return Outcome::Wait(Park::Elsewhere);
+        };
+        reply.buf.extend_from_slice(&answer.bytes);
+        outcome
+    }
+
+    /// EXEC of a transaction with a command that was refused: it has run, and failed.
+    fn fail_broken(&self, turn: &Turn<'_>, index: u32, reply: &mut Reply) {
+        let text = "EXECABORT Transaction discarded because of previous errors.";
+        self.stats.count_error(turn.thread, text.as_bytes());
+        crate::observe::stats::bump(
+            &self.stats.thread(turn.thread).by_command[index as usize].failed,
+            1,
+        );
+        reply.error(text);
+    }
+
+    fn try_exec<'k>(
+        &'k self,
+        world: &mut Option<World<'k>>,
+        turn: &mut Turn<'_>,
+        session: &mut Session,
+        transaction: &Transaction,
+        reply: &mut Reply,
+    ) -> Result<Ran, Refusal> {
+        let (plan, reach) = self.plan(turn.hashes, &transaction.queue);
+        let is_cluster = self.mode().any(Mode::CLUSTER) && !session.is_primary;
+        if is_cluster && turn.hashes.windows(2).any(|pair| pair[0].slot() != pair[1].slot()) {
+            return Err(crate::exec::redirect::cross_slot().into());
+        }
+        self.keyspace.prefetch_keys(turn.hashes);
+        let locks = if reach == Reach::Everything {
+            let needs = (Keys::None, transaction.flags(), true);
+            let alone = self.be_alone(world, turn, session, needs).map_err(aborted)?;
+            Locks::All(AllSlots::new(alone))
+        } else {
+            let world = world.get_or_insert_with(|| self.keyspace.enter(turn.thread));
+            lock_slots(world, turn, session)?
+        };
+        let mode = self.mode();
+        let mut db = self.db(turn, session, mode, locks, transaction.flags());
+        if mode.any(GUARDED)
+            && !session.is_primary
+            && let Some(fail) = self.redirect_plan(&mut db, turn, session, transaction, &plan)
+        {
+            return Err(fail.into());
+        }
+        if db.has_watched_change(session) {
+            db.unwatch_all(session);
+            reply.null_array();
+            *world = give_back(db, turn).or(world.take());
+            return Ok(Ran::default());
+        }
+        let _turn = self.admit_scripts(&mut db, session, transaction).map_err(Fail::from)?;
+        let (outcome, has_changed, mut after) =
+            self.run_whole(&mut db, turn, session, plan, reply, mode);
+        db.index = session.db;
+        let gaps = std::mem::take(&mut after.gaps);
+        let left = self.serve_after(
+            &mut db,
+            turn,
+            session,
+            reply.protocol,
+            has_changed,
+            Some(Box::new(after)),
+        );
+        if self.log.is_active() {
+            session.last_write = self.log.offset();
+        }
+        self.note_dependence(&mut db.locks, session, transaction.flags(), has_changed);
+        if turn.config.cluster.slot_stats_enabled.is_on() {
+            // In a cluster all keys are in one slot.
+            session.metered.slot = turn.hashes.first().map(|hash| hash.slot());
+        }
+        if let Some(alone) = db.unlock() {
+            *world = Some(alone.share(turn.thread));
+        }
+        if let Some(left) = left {
+            let world = world.get_or_insert_with(|| self.keyspace.enter(turn.thread));
+            self.serve_left(world, turn, left);
+        }
+        Ok(Ran { outcome: outcome.map_err(Fail::from)?, gaps })
+    }
+
+    /// Runs the commands, and appends their writes to the log. An obstacle rolls them back instead.
+    fn run_whole<'w>(
+        &self,
+        db: &mut Db<'w, '_>,
+        turn: &'w Turn<'_>,
+        session: &mut Session,
+        plan: Vec<Planned<'_>>,
+        reply: &mut Reply,
+        mode: Mode,
+    ) -> (Result<Outcome, Busy>, bool, After) {
+        let (start, savepoint) = (reply.buf.len(), Savepoint::of(session));
+        if session.undo.is_none() {
+            db.unwatch_all(session);
+        }
+        let (outcome, has_changed, mut after) = self.run_plan(db, turn, session, plan, reply, mode);
+        if outcome.is_err() {
+            reply.buf.truncate(start);
+            self.roll_back(db, session, savepoint, &mut after);
+        } else if let Some(undo) = session.undo.take() {
+            undo.commit(self);
+            db.unwatch_all(session);
+        }
+        if let Some(mut unit) = db.unit.take() {
+            unit.append_to(&self.log);
+        }
+        (outcome, has_changed, after)
+    }
+
+    /// In cluster mode: the redirection or refusal of a transaction whose slot is not served here.
+    fn redirect_plan(
+        &self,
+        db: &mut Db<'_, '_>,
+        turn: &Turn<'_>,
+        session: &Session,
+        transaction: &Transaction,
+        plan: &[Planned<'_>],
+    ) -> Option<Fail> {
+        let calls: Vec<Call<'_>> = plan
+            .iter()
+            .map(|(queued, keys)| Call {
+                command: queued.command,
+                args: queued.args(),
+                hashes: keys.clone().map_or(&[], |keys| &turn.hashes[keys]),
+                holds: Holds::Await,
+            })
+            .collect();
+        self.redirect_all(db, session, || transaction.flags(), &calls)
+    }
+
+    /// Finds the places of all keys, and what has to be locked for all commands together.
+    fn plan<'q>(
+        &self,
+        hashes: &mut Vec<KeyHash>,
+        queue: &'q [Queued],
+    ) -> (Vec<Planned<'q>>, Reach) {
+        hashes.clear();
+        let mut reach = Reach::Keys;
+        let plan = queue
+            .iter()
+            .map(|queued| {
+                let args = queued.args();
+                let start = hashes.len();
+                let found = match (queued.command.keys, queued.first) {
+                    (Keys::Range { first, last, .. }, Some(hash))
+                        if usize::try_from(last) == Ok(first) =>
+                    {
+                        hashes.push(hash);
+                        Ok(())
+                    }
+                    (keys, _) => keys.positions(args).map(|positions| {
+                        let locate = |at| self.keyspace.locate(args.at(at));
+                        hashes.extend(positions.into_iter().map(locate));
+                    }),
+                };
+                let keys = found.map(|()| start..hashes.len());
+                let is_keyless = keys.as_ref().is_ok_and(Range::is_empty);
+                if self.needs_world(queued, is_keyless) {
+                    reach = Reach::Everything;
+                }
+                (queued, keys)
+            })
+            .collect();
+        (plan, reach)
+    }
+
+    /// Whether a command may lock any slot.
+    fn needs_world(&self, queued: &Queued, is_keyless: bool) -> bool {
+        self.runs_alone(queued.command, queued.args())
+            || is_keyless && !matches!(queued.command.group, Group::Connection | Group::PubSub)
+    }
+
+    /// Unlocks the slots for a command that may lock any. Gives `keys` back.
+    ///
+    /// # Errors
+    /// If a slow script before this command has let other threads in, and one of them stays.
+    fn open_world(
+        &self,
+        db: &mut Db<'_, '_>,
+        queued: &Queued,
+        keys: Range<usize>,
+    ) -> Result<Range<usize>, Fail> {
+        let Locks::All(slots) = &mut db.locks else { return Ok(keys) };
+        let needs_world =
+            || self.needs_world(queued, keys.is_empty()) || queued.command.flags.has(Flags::WALKS);
+        if !queued.command.role.is_script() && needs_world() {
+            if !(0..TRIES_TO_BE_ALONE).any(|_| slots.be_alone_again(db.thread).is_ok()) {
+                return Err(Fail::text(
+                    "BUSY Another script has begun during this transaction's slow script",
+                ));
+            }
+            slots.world();
+        }
+        Ok(keys)
+    }
+
+    /// Whether the client's user may still run a command that was allowed when it was queued.
+    /// `own_name` is that of EXEC, as the client's last command.
+    fn check_queued(
+        &self,
+        session: &Session,
+        turn: &Turn<'_>,
+        queued: &Queued,
+        own_name: usize,
+    ) -> Result<(), Fail> {
+        if !self.mode().any(Mode::RESTRICTED) {
+            return Ok(());
+        }
+        let (command, args) = (queued.command, queued.args());
+        self.check_access(session, (command, queued.index), args).map_err(|denied| {
+            session.info.last_command.store(own_name, Relaxed);
+            let call = DeniedCall { command, args, context: Context::Multi, now: turn.now };
+            self.note_denied(session, self.stats.thread(turn.thread), denied, call);
+            denied.since_queued()
+        })
+    }
+
+    /// Notes how long a command has taken, since the counter was at `before`; gives where it is
+    /// now. `reply`: bytes of the answer.
+    fn time_queued(
+        &self,
+        turn: &Turn<'_>,
+        session: &Session,
+        queued: &Queued,
+        before: u64,
+        reply: usize,
+    ) -> u64 {
+        let now = (turn.beside.stopwatch.ticks)();
+        if !turn.beside.stopwatch.is_running() {
+            return now;
+        }
+        let (index, args) = (queued.index, queued.args());
+        let call = FinishedCall {
+            index,
+            args,
+            nanos: turn.beside.stopwatch.nanos(before, now),
+            request: args.bytes(),
+            reply,
+            is_nested: false,
+        };
+        self.note_call(&session.info, turn.around(self), &call);
+        now
+    }
+
+    /// Runs the commands one after another under the locks of all of them. Only commands under an
+    /// undo log stop at an obstacle.
+    fn run_plan<'w>(
+        &self,
+        db: &mut Db<'w, '_>,
+        turn: &'w Turn<'_>,
+        session: &mut Session,
+        plan: Vec<Planned<'_>>,
+        reply: &mut Reply,
+        mode: Mode,
+    ) -> (Result<Outcome, Busy>, bool, After) {
+        let (mut outcome, mut has_changed, mut all) = (Outcome::Next, false, After::default());
+        db.unit = Some(Box::default());
+        let is_heard = session.reply_mode == ReplyMode::On;
+        let own_name = session.info.last_command.load(Relaxed);
+        reply.array(plan.len());
+        let mut before = (turn.beside.stopwatch.ticks)();
+        let (count, mut plan) = (plan.len(), plan.into_iter());
+        let (mut edits, mut broadcasts) = (None, None);
+        while let Some((queued, keys)) = plan.next() {
+            let (start, position) = (reply.buf.len(), count - plan.len() - 1);
+            let allowed = self.check_queued(session, turn, queued, own_name);
+            let keys = match allowed.and(keys).and_then(|keys| self.open_world(db, queued, keys)) {
+                Ok(keys) => keys,
+                Err(fail) => {
+                    self.stats.count_error(turn.thread, fail.to_string().as_bytes());
+                    reply.error(fail.to_string());
+                    session.note_exec_reply(position, queued.args(), &reply.buf[start..]);
+                    continue;
+                }
+            };
+            SlotEdits::before(&mut edits, self.host(), queued.command);
+            Broadcasts::before(&mut broadcasts, self, queued.command);
+            let entry = (queued.command, queued.index);
+            let hashes = &turn.hashes[keys];
+            db.hashes = Hashes::Found(hashes);
+            (db.index, db.touch) = (session.db, !session.no_touch);
+            let may_wait = match self.cover_queued(db, session, queued) {
+                Ok(may_wait) => may_wait,
+                Err(busy) => return (Err(busy), false, all),
+            };
+            let around = turn.around(self);
+            let called = self.call(db, around, session, entry, queued.args(), reply, may_wait);
+            before = self.time_queued(turn, session, queued, before, reply.buf.len() - start);
+            match called.outcome {
+                Outcome::Close => outcome = Outcome::Close,
+                Outcome::Wait(Park::Locked(busy)) if may_wait => return (Err(busy), false, all),
+                Outcome::Wait(_) | Outcome::Replication | Outcome::Next => {}
+                Outcome::Foreign => unreachable!("no such command is queued"),
+            }
+            session.note_exec_reply(position, queued.args(), &reply.buf[start..]);
+            ensure_reply(&called, reply, start);
+            if !all.gaps.is_empty() {
+                describe_later(&mut all.gaps, session, (queued, plan.as_slice()), reply, start);
+            }
+            if called.has_changed && mode.any(Mode::REPLICA) && !session.is_primary {
+                self.note_replica_keys(db, queued.command, queued.args());
+            }
+            has_changed |= called.has_changed;
+            called.after.into_iter().for_each(|after| all.add(*after));
+            for hash in hashes {
+                self.settle_slot(db, hash.slot(), called.has_changed, &mut all.ready);
+            }
+        }
+        if is_heard {
+            // CLIENT REPLY OFF or SKIP holds for what follows EXEC.
+            session.keep_reply(reply);
+        }
+        (Ok(outcome), has_changed, all)
+    }
+}
+
+/// EXEC has announced a reply to each command. One that gives none goes on elsewhere with nobody
+/// waiting for it, or has switched replies off.
+#[inline]
+fn ensure_reply(called: &Called, reply: &mut Reply, start: usize) {
+    let is_deferred = called.after.as_ref().is_some_and(|after| !after.gaps.is_empty());
+    if reply.buf.len() == start && !is_deferred {
+        reply.ok();
+    }
+}
+
+/// Replaces the reply from `start` on by a gap, if it describes the cluster behind a CONFIG SET.
+/// That CONFIG SET runs only after the transaction, and may change how nodes are named. The reply
+/// stays if a `later` command may change the cluster, since it must not show that change.
+#[cold]
+fn describe_later(
+    gaps: &mut Vec<Gap>,
+    session: &Session,
+    (queued, later): (&Queued, &[Planned<'_>]),
+    reply: &mut Reply,
+    start: usize,
+) {
+    let is_cluster = |command: &Command| command.group == Group::Cluster;
+    let may_change = |command: &Command| is_cluster(command) && command.flags.has(Flags::ADMIN);
+    if is_cluster(queued.command)
+        && matches!(queued.command.name, "slots" | "shards" | "nodes")
+        && reply.buf.get(start) != Some(&b'-')
+        && gaps.iter().any(|gap| matches!(gap.task, Task::SetConfig { .. }))
+        && !later.iter().any(|(queued, _)| may_change(queued.command))
+    {
+        reply.buf.truncate(start);
+        let (call, client) = (OwnedArgs::new(queued.args()), session.info.id);
+        let task = Task::DescribeCluster { call, client };
+        gaps.push(Gap { at: start, index: queued.index as usize, task });
+    }
+}
+
+/// Locks the slots of all keys, and of those that the client watches.
+fn lock_slots<'w, 'k>(
+    world: &'w mut World<'k>,
+    turn: &mut Turn<'_>,
+    session: &Session,
+) -> Result<Locks<'w, 'k>, Fail> {
+    turn.slots.clear();
+    turn.slots.extend(turn.hashes.iter().map(|hash| hash.slot()));
+    turn.slots.extend(session.watched.keys().map(|key| key.hash.slot()));
+    turn.slots.sort_unstable();
+    turn.slots.dedup();
+    Ok(match turn.slots[..] {
+        [] => Locks::World(world),
+        [slot] => Locks::One(world.lock_within(slot, turn.patience)?),
+        _ => Locks::Many(world.lock_many_within(turn.slots, turn.patience)?),
+    })
+}
+
+/// Lets go of the slots. Gives the world back if it was held alone.
+fn give_back<'k>(db: Db<'_, 'k>, turn: &Turn<'_>) -> Option<World<'k>> {
+    db.unlock().map(|alone| alone.share(turn.thread))
+}
+
+/// The refusal of EXEC by what holds for one of its commands.
+pub(crate) fn aborted(refusal: Refusal) -> Refusal {
+    match refusal {
+        Refusal::Fail(fail) => {
+            Refusal::Fail(Fail::text(format!("EXECABORT Transaction discarded because of: {fail}")))
+        }
+        Refusal::Wait(park) => Refusal::Wait(park),
+    }
+}

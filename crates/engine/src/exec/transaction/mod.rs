@@ -1,0 +1,137 @@
+//! Transactions: MULTI keeps commands back, EXEC runs them as one, WATCH makes EXEC depend on keys
+//! that nobody else has changed.
+//!
+//! Between MULTI and EXEC a session has a [`Transaction`]: [`queue`] checks what can be checked and
+//! keeps the command. EXEC ([`exec`]) locks the slots of all keys of all its commands, and of the
+//! watched keys, at once (the world alone, where one command needs more than its keys), runs them
+//! one after another under these locks, and appends what they have written as one unit to the log.
+//! Clients that wait for keys are served after the whole transaction. Scripts among the commands
+//! may need further slots ([`scripts`]).
+//!
+//! Watched keys are marked in the store, which counts their changes; a session remembers the count
+//! that it has seen ([`watch`]). No list of watching clients is kept, and nobody else's session is
+//! touched.
+
+mod broadcasts;
+mod exec;
+mod queue;
+mod scripts;
+mod slot_edits;
+mod watch;
+
+pub(crate) use exec::aborted;
+pub(crate) use watch::Watched;
+
+use crate::Args;
+use crate::exec::execute::Prepared;
+use crate::table::args::OwnedArgs;
+use crate::table::command::{Command, Flags, Group};
+use tessera_store::KeyHash;
+
+/// A queue has room for so many commands from the start.
+const USUAL_LENGTH: usize = 12;
+
+/// A call that is kept: it waits for EXEC.
+pub(crate) struct Queued {
+    command: &'static Command,
+    /// The entry's index, for counters.
+    pub(crate) index: u32,
+    args: OwnedArgs,
+    /// The place of its first key, if that was found when the call was queued.
+    first: Option<KeyHash>,
+}
+
+impl Queued {
+    pub(crate) fn new(command: &'static Command, index: u32, args: Args<'_>) -> Queued {
+        Queued { command, index, args: OwnedArgs::new(args), first: None }
+    }
+
+    pub(crate) fn args(&self) -> Args<'_> {
+        self.args.args()
+    }
+
+    /// Bytes that it takes.
+    fn memory(&self) -> usize {
+        size_of::<Queued>() + self.args.memory()
+    }
+}
+
+/// The commands that a client has queued since MULTI.
+pub(crate) struct Transaction {
+    queue: Vec<Queued>,
+    /// Bytes of the queue.
+    memory: usize,
+    /// A command could not be queued: EXEC refuses.
+    is_broken: bool,
+    /// The database of the last SELECT among the commands.
+    pub(crate) selected: Option<usize>,
+    /// Properties that some of the commands have, and those that all have.
+    some: Flags,
+    all: Flags,
+}
+
+impl Transaction {
+    pub(crate) fn new() -> Transaction {
+        Transaction {
+            queue: Vec::with_capacity(USUAL_LENGTH),
+            memory: 0,
+            is_broken: false,
+            selected: None,
+            some: Flags::NONE,
+            all: Flags::LOADING.or(Flags::STALE),
+        }
+    }
+
+    /// EXEC will refuse.
+    pub(crate) fn spoil(&mut self) {
+        self.is_broken = true;
+    }
+
+    /// Keeps a call with these properties.
+    #[inline]
+    fn push(
+        &mut self,
+        command: &'static Command,
+        prepared: Prepared,
+        args: Args<'_>,
+        flags: Flags,
+    ) {
+        let Prepared { index, first, .. } = prepared;
+        // The arguments are copied in place: moving them right after the copy stalls the processor.
+        let queued =
+            self.queue.push_mut(Queued { command, index, args: OwnedArgs::default(), first });
+        queued.args.append(args);
+        self.memory += queued.memory();
+        self.some = self.some.or(flags);
+        self.all = self.all.and(flags);
+    }
+
+    /// Whether some of the commands may run for long, and let others run meanwhile.
+    pub(crate) fn yields(&self) -> bool {
+        self.queue.iter().any(|queued| {
+            queued.command.role.is_script() || queued.command.flags.has(Flags::YIELDS)
+        })
+    }
+
+    /// Whether some of the commands ask, or change, the cluster: EXEC is answered when the node has
+    /// done what they want.
+    fn concerns_cluster(&self) -> bool {
+        self.queue.iter().any(|queued| queued.command.group == Group::Cluster)
+    }
+
+    /// The properties of EXEC: it writes, or may be told to replicas, if one of its commands does,
+    /// and is allowed during a load if all of them are.
+    pub(crate) fn flags(&self) -> Flags {
+        self.some.and(Flags::WRITE.or(Flags::DENYOOM).or(Flags::MAY_REPLICATE)).or(self.all)
+    }
+}
+
+impl std::fmt::Debug for Transaction {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let names: Vec<_> = self.queue.iter().map(|queued| queued.command.name).collect();
+        f.debug_struct("Transaction")
+            .field("queue", &names)
+            .field("is_broken", &self.is_broken)
+            .finish()
+    }
+}

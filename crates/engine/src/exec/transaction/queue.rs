@@ -1,0 +1,133 @@
+//! Between MULTI and EXEC: commands are checked and kept.
+
+use super::Transaction;
+use crate::exec::execute::{Prepared, Refusal};
+use crate::exec::redirect::Holds;
+use crate::observe::monitor::Origin;
+use crate::table::command::{Command, Flags, Role};
+use crate::{Args, Engine, Fail, Mode, Outcome, Session, Turn};
+use std::sync::atomic::Ordering::Relaxed;
+use tessera_resp::Reply;
+use tessera_slot::SlotState;
+use tessera_store::World;
+
+/// Whether a command is barred from transactions: by its flag, or because the server carries it out
+/// after its reply.
+fn is_barred(command: &Command) -> bool {
+    command.flags.has(Flags::NO_MULTI) || command.role == Role::Replconf
+}
+
+impl Session {
+    /// How many bytes of commands wait for EXEC.
+    pub fn queued_bytes(&self) -> usize {
+        self.transaction.as_ref().map_or(0, |transaction| transaction.memory)
+    }
+
+    /// Ends the transaction of another server without running it.
+    pub fn discard_transaction(&mut self) {
+        self.set_transaction(None);
+    }
+
+    /// Begins a transaction, or ends it without running it.
+    pub(crate) fn set_transaction(&mut self, transaction: Option<Box<Transaction>>) {
+        self.transaction = transaction;
+        self.note_queue();
+    }
+
+    /// Lets others see how much is queued.
+    fn note_queue(&self) {
+        let queued = self.transaction.as_ref().map_or(-1, |queue| queue.queue.len() as i64);
+        self.info.multi.store(queued, Relaxed);
+        self.info.multi_bytes.store(self.queued_bytes(), Relaxed);
+    }
+}
+
+impl Engine {
+    /// A command between MULTI and EXEC, EXEC and DISCARD included.
+    #[cold]
+    // the pieces of one turn, all borrowed from different owners
+    #[allow(clippy::too_many_arguments)]
+    pub(crate) fn in_transaction<'k>(
+        &'k self,
+        world: &mut Option<World<'k>>,
+        turn: &mut Turn<'_>,
+        session: &mut Session,
+        prepared: Prepared,
+        command: &'static Command,
+        args: Args<'_>,
+        reply: &mut Reply,
+    ) -> Outcome {
+        let index = Some(prepared.index);
+        match command.role {
+            Role::Exec => {
+                let outcome = self.exec(world, turn, session, prepared.index, reply);
+                if self.mode().any(Mode::MONITORED) && session.transaction.is_none() {
+                    self.tell_monitors(session, command, args, (Origin::Client, turn.now));
+                }
+                return outcome;
+            }
+            Role::Discard => {
+                session.set_transaction(None);
+                self.unwatch_all(
+                    world.get_or_insert_with(|| self.keyspace.enter(turn.thread)),
+                    session,
+                );
+                reply.ok();
+                if self.mode().any(Mode::MONITORED) {
+                    self.tell_monitors(session, command, args, (Origin::Client, turn.now));
+                }
+                return Outcome::Next;
+            }
+            _ if is_barred(command) => {
+                let fail = Fail::text("ERR Command not allowed inside a transaction");
+                return self.refuse(session, reply, turn, index, fail);
+            }
+            _ => {}
+        }
+        if self.mode().any(Mode::CLUSTER)
+            && let Err(fail) = self.check_slots(world, turn, session, prepared, command, args)
+        {
+            return match fail.into() {
+                Refusal::Wait(park) => Outcome::Wait(park),
+                Refusal::Fail(fail) => self.refuse(session, reply, turn, index, fail),
+            };
+        }
+        let flags = self.flags_of(command, args);
+        let selected =
+            (command.role == Role::Select).then(|| self.selected(session).named(args.at(1)));
+        if let Some(transaction) = &mut session.transaction {
+            transaction.selected = selected.flatten().or(transaction.selected);
+            transaction.push(command, prepared, args, flags);
+        }
+        session.note_queue();
+        reply.simple("QUEUED");
+        Outcome::Next
+    }
+
+    /// In cluster mode: fails if the command's keys are not served here just now. EXEC looks again.
+    pub(crate) fn check_slots<'k>(
+        &'k self,
+        world: &mut Option<World<'k>>,
+        turn: &mut Turn<'_>,
+        session: &Session,
+        prepared: Prepared,
+        command: &'static Command,
+        args: Args<'_>,
+    ) -> Result<(), Fail> {
+        if command.keys.positions(args).is_err() {
+            // The error itself belongs to the command's own reply.
+            return Ok(());
+        }
+        let locks = self.lock(world, turn, session, prepared.first, command, args)?;
+        let mut db = self.db(turn, session, self.mode(), locks, command.flags);
+        // Behind a SELECT only EXEC can tell whether the keys of a slot on the move are here.
+        if session.transaction.as_ref().is_some_and(|transaction| transaction.selected.is_some())
+            && let Some(slot) = db.hashes.first().map(|hash| hash.slot())
+            && let SlotState::Migrating { .. } | SlotState::Importing { .. } =
+                db.locks.guard(slot).state()
+        {
+            return Ok(());
+        }
+        self.redirect(&mut db, session, command, args, Holds::Await).map_or(Ok(()), Err)
+    }
+}

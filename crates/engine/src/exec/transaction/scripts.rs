@@ -1,0 +1,112 @@
+//! Transactions with scripts that may use keys which they do not declare (`script/reach.rs`).
+//!
+//! Such a transaction takes the turn before its first command. If the turn is taken, one undo log
+//! spans all its commands instead. The session has the log, and lends it to each script. If a
+//! command cannot go on, all are rolled back and EXEC runs again later.
+
+use super::{Queued, Transaction};
+use crate::keys::db::Locks;
+use crate::script::{Reach, ReachingGuard, UndoLog};
+use crate::table::command::{ChannelUse, Flags, Group, Keys, Role};
+use crate::wait::blocking::After;
+use crate::{Db, Engine, Session};
+use tessera_store::Busy;
+
+/// The part of a session that commands under an undo log may change.
+#[derive(Clone, Copy)]
+pub(super) struct Savepoint {
+    db: usize,
+    lacks_memory: bool,
+}
+
+impl Savepoint {
+    pub(super) fn of(session: &Session) -> Savepoint {
+        Savepoint { db: session.db, lacks_memory: session.lacks_memory }
+    }
+}
+
+impl Queued {
+    /// Whether an undo log and a [`Savepoint`] cover all effects of the command.
+    fn can_be_undone(&self) -> bool {
+        let command = self.command;
+        match command.group {
+            Group::PubSub => command.channels == ChannelUse::Publish,
+            Group::Connection => matches!(command.name, "ping" | "echo" | "select"),
+            _ => {
+                !matches!(command.keys, Keys::None)
+                    && !command.flags.any(Flags::ADMIN.or(Flags::WALKS))
+                    && command.role != Role::Migrate
+            }
+        }
+    }
+}
+
+impl Engine {
+    /// Takes the turn, or gives the session an undo log, if a script of the transaction needs that.
+    ///
+    /// # Errors
+    /// The obstacle. EXEC runs again later.
+    pub(super) fn admit_scripts(
+        &self,
+        db: &mut Db<'_, '_>,
+        session: &mut Session,
+        transaction: &Transaction,
+    ) -> Result<Option<ReachingGuard<'_>>, Busy> {
+        let scripts = transaction.queue.iter().filter(|queued| queued.command.role.is_script());
+        let reach_of = |queued: &Queued| match db.locks {
+            Locks::All(_) => Reach::Everything,
+            _ => self.script_reach(queued.command, queued.args()),
+        };
+        let reach = scripts.map(reach_of).max().unwrap_or(Reach::Declared);
+        if reach == Reach::Declared || session.is_primary {
+            return Ok(None);
+        }
+        let slot = db.hashes.first().map(|hash| hash.slot());
+        self.admit_reach(reach, db, slot).or_else(|busy| {
+            if reach != Reach::Unknown || !transaction.queue.iter().all(Queued::can_be_undone) {
+                return Err(busy);
+            }
+            session.undo = Some(UndoLog::begin(self, db, session).ok_or(busy)?);
+            Ok(None)
+        })
+    }
+
+    /// Prepares the undo log for a command, if there is one. True: the command may ask to wait.
+    ///
+    /// # Errors
+    /// The obstacle. The transaction must be rolled back.
+    #[inline]
+    pub(super) fn cover_queued(
+        &self,
+        db: &mut Db<'_, '_>,
+        session: &mut Session,
+        queued: &Queued,
+    ) -> Result<bool, Busy> {
+        let Some(undo) = &mut session.undo else { return Ok(false) };
+        // A script covers its commands one by one.
+        let is_script = queued.command.role.is_script();
+        if is_script || undo.cover(self, db, queued.command, queued.args()) {
+            return Ok(is_script);
+        }
+        Err(self.busy_turn(db.hashes.first().map(|hash| hash.slot())))
+    }
+
+    /// Undoes the commands that have run. The client still watches its keys.
+    #[cold]
+    pub(super) fn roll_back(
+        &self,
+        db: &mut Db<'_, '_>,
+        session: &mut Session,
+        savepoint: Savepoint,
+        after: &mut After,
+    ) {
+        let undo = session.undo.take().expect("only commands under an undo log are stopped");
+        undo.roll_back(db, session);
+        (session.db, session.lacks_memory) = (savepoint.db, savepoint.lacks_memory);
+        session.is_told_to_monitors = false;
+        for (key, watched) in &mut session.watched {
+            self.settle_slot(db, key.hash.slot(), false, &mut after.ready);
+            *watched = watched.renewed(db.locks.guard(key.hash.slot()), key, db.now);
+        }
+    }
+}

@@ -1,0 +1,9 @@
+//! Keys as commands see them under their slots' locks, and their removal by expiry and eviction.
+
+pub(crate) mod atomic_batch;
+pub(crate) mod db;
+pub(crate) mod evict;
+pub(crate) mod expire;
+pub(crate) mod fields;
+pub(crate) mod replica_keys;
+pub(crate) mod typed;

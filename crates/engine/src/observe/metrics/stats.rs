@@ -1,0 +1,304 @@
+//! The section `stats` of INFO: what has happened.
+
+use super::{Metric, MetricValue, Metrics, Source, Unit};
+use crate::Rates;
+use crate::migration::atomic::{Operation, Status};
+use MetricValue::{Part, Whole};
+use Unit::{Bytes, KilobytesPerSecond, Microseconds, Milliseconds, PerSecond};
+use std::sync::atomic::Ordering::Relaxed;
+
+/// The sum of a figure over the migrations from this node that are under way.
+fn of_exports(source: &Source<'_>, figure: fn(&Status) -> u64) -> MetricValue {
+    let exports = source.engine.slot_migrations.active(Operation::Export);
+    Whole(exports.iter().map(|job| figure(&job.status())).sum())
+}
+
+/// Bytes in a second as the number of kilobytes that INFO shows.
+fn kilobytes(rate: f64) -> MetricValue {
+    Part(rate / 1024.0)
+}
+
+/// The metrics of the server's activity.
+pub(crate) const STATS: Metrics = &[
+    Metric::counter("total_connections_received", "Connections accepted.", |source| {
+        Whole(source.sum(|thread| &thread.connections))
+    })
+    .exported("connections_received_total"),
+    Metric::counter("total_commands_processed", "Commands run.", |source| {
+        Whole(source.sum(|thread| &thread.commands))
+    })
+    .exported("commands_processed_total"),
+    Metric::gauge("instantaneous_ops_per_sec", "Commands run in a second.", |source| {
+        Whole(source.facts.rates.commands.round() as u64)
+    })
+    .unit(PerSecond),
+    Metric::counter("total_net_input_bytes", "Bytes received.", |source| {
+        let all = source.sum(|thread| &thread.net_in) + source.sum(|thread| &thread.net_repl_in);
+        Whole(all)
+    })
+    .unit(Bytes)
+    .exported("net_input_bytes_total"),
+    Metric::counter("total_net_output_bytes", "Bytes sent.", |source| {
+        let all = source.sum(|thread| &thread.net_out) + source.sum(|thread| &thread.net_repl_out);
+        Whole(all)
+    })
+    .unit(Bytes)
+    .exported("net_output_bytes_total"),
+    Metric::counter("total_net_repl_input_bytes", "Bytes received from the primary.", |source| {
+        Whole(source.sum(|thread| &thread.net_repl_in))
+    })
+    .unit(Bytes)
+    .exported("net_repl_input_bytes_total"),
+    Metric::counter("total_net_repl_output_bytes", "Bytes sent to replicas.", |source| {
+        Whole(source.sum(|thread| &thread.net_repl_out))
+    })
+    .unit(Bytes)
+    .exported("net_repl_output_bytes_total"),
+    Metric::gauge("instantaneous_input_kbps", "Kilobytes received in a second.", |source| {
+        kilobytes(source.facts.rates.bytes_in)
+    })
+    .unit(KilobytesPerSecond),
+    Metric::gauge("instantaneous_output_kbps", "Kilobytes sent in a second.", |source| {
+        kilobytes(source.facts.rates.bytes_out)
+    })
+    .unit(KilobytesPerSecond),
+    Metric::gauge(
+        "instantaneous_input_repl_kbps",
+        "Kilobytes received from the primary in a second.",
+        |source| kilobytes(source.facts.rates.repl_in),
+    )
+    .unit(KilobytesPerSecond),
+    Metric::gauge(
+        "instantaneous_output_repl_kbps",
+        "Kilobytes sent to replicas in a second.",
+        |source| kilobytes(source.facts.rates.repl_out),
+    )
+    .unit(KilobytesPerSecond),
+    Metric::counter("rejected_connections", "Connections refused.", |source| {
+        Whole(source.sum(|thread| &thread.rejected_connections))
+    })
+    .exported("rejected_connections_total"),
+    Metric::counter("sync_full", "Full synchronisations of replicas.", |source| {
+        Whole(source.sum(|thread| &thread.full_syncs))
+    })
+    .exported("replica_resyncs_full"),
+    Metric::counter("sync_partial_ok", "Partial synchronisations granted.", |source| {
+        Whole(source.sum(|thread| &thread.partial_syncs))
+    })
+    .exported("replica_partial_resync_accepted"),
+    Metric::counter("sync_partial_err", "Partial synchronisations refused.", |source| {
+        Whole(source.sum(|thread| &thread.refused_partial_syncs))
+    })
+    .exported("replica_partial_resync_denied"),
+    Metric::counter("expired_keys", "Keys removed because their time had come.", |source| {
+        Whole(source.sum(|thread| &thread.expired))
+    })
+    .exported("expired_keys_total"),
+    Metric::counter(
+        "expired_fields",
+        "Fields of hashes removed because their time had come.",
+        |source| Whole(source.sum(|thread| &thread.expired_fields)),
+    )
+    .exported("expired_subkeys_total"),
+    Metric {
+        has_subject: false,
+        ..Metric::gauge("expired_stale_perc", "Keys whose time has come, estimated.", |_| Part(0.0))
+            .unit(Unit::Percent)
+    },
+    Metric::counter(
+        "expired_time_cap_reached_count",
+        "Walks in search of expired keys that ended because their time was up.",
+        |source| Whole(source.sum(|thread| &thread.expiry_cut_short)),
+    )
+    .exported("expired_time_cap_reached_total"),
+    Metric::counter("expire_cycle_cpu_milliseconds", "Time of all these walks.", |source| {
+        Whole(source.sum(|thread| &thread.expiry_micros) / 1000)
+    })
+    .unit(Milliseconds)
+    .exported("expire_cycle_cpu_time_ms_total"),
+    Metric::counter("evicted_keys", "Keys removed for want of memory.", |source| {
+        Whole(source.sum(|thread| &thread.evicted))
+    })
+    .exported("evicted_keys_total"),
+    Metric::counter("evicted_clients", "Clients disconnected for maxmemory-clients.", |source| {
+        Whole(source.sum(|thread| &thread.evicted_clients))
+    })
+    .exported("evicted_clients_total"),
+    Metric::counter("evicted_scripts", "Scripts of EVAL forgotten for others.", |source| {
+        Whole(source.engine.scripts.evicted.load(Relaxed))
+    })
+    .exported("evicted_scripts_total"),
+    Metric::counter(
+        "total_eviction_exceeded_time",
+        "Time for which more memory was used than maxmemory.",
+        |source| Whole(source.engine.eviction.exceeded_ms(source.now).0),
+    )
+    .unit(Milliseconds)
+    .exported("eviction_exceeded_time_ms_total"),
+    Metric::gauge(
+        "current_eviction_exceeded_time",
+        "Time since which more memory is used than maxmemory.",
+        |source| Whole(source.engine.eviction.exceeded_ms(source.now).1),
+    )
+    .unit(Milliseconds)
+    .exported("current_eviction_exceeded_time_ms"),
+    Metric::counter("keyspace_hits", "Reads that found their key.", |source| {
+        Whole(source.sum(|thread| &thread.hits))
+    })
+    .exported("keyspace_hits_total"),
+    Metric::counter("keyspace_misses", "Reads that did not find their key.", |source| {
+        Whole(source.sum(|thread| &thread.misses))
+    })
+    .exported("keyspace_misses_total"),
+    Metric::gauge("pubsub_channels", "Channels with subscribers.", |source| {
+        Whole(source.engine.pubsub.channels.len() as u64)
+    }),
+    Metric::gauge("pubsub_patterns", "Patterns with subscribers.", |source| {
+        Whole(source.engine.pubsub.patterns.len() as u64)
+    }),
+    Metric::gauge("pubsubshard_channels", "Shard channels with subscribers.", |source| {
+        Whole(source.engine.pubsub.shard_channels.len() as u64)
+    }),
+    Metric::absent("latest_fork_usec", "Time that the last fork took.").unit(Microseconds),
+    Metric::absent("total_forks", "Forks: this server does not fork."),
+    Metric::gauge("migrate_cached_sockets", "Connections kept by MIGRATE.", |source| {
+        Whole(source.engine.host().migrate_connections() as u64)
+    })
+    .exported("migrate_cached_sockets_total"),
+    Metric::gauge("slot_migration_imports", "Migrations of slots to this node.", |source| {
+        Whole(source.engine.slot_migrations.active(Operation::Import).len() as u64)
+    }),
+    Metric::gauge("slot_migration_exports", "Migrations of slots from this node.", |source| {
+        of_exports(source, |_| 1)
+    }),
+    Metric::gauge("slot_migration_sent_keys", "Keys that running exports have sent.", |source| {
+        of_exports(source, |status| status.keys.0)
+    }),
+    Metric::gauge(
+        "slot_migration_remaining_keys",
+        "Keys that exports are yet to send.",
+        |source| of_exports(source, |status| status.keys.1.saturating_sub(status.keys.0)),
+    ),
+    Metric::gauge("slot_migration_sent_bytes", "Bytes that running exports have sent.", |source| {
+        of_exports(source, |status| status.sent)
+    })
+    .unit(Bytes),
+    Metric::gauge("slot_migration_pending_bytes", "Bytes that wait for their targets.", |source| {
+        of_exports(source, |status| status.remaining)
+    })
+    .unit(Bytes),
+    Metric::gauge(
+        "slave_expires_tracked_keys",
+        "Keys with an expiry that clients have written on this replica.",
+        |source| Whole(source.engine.replica_keys.len() as u64),
+    ),
+    Metric::gauge("tracking_total_keys", "Keys that clients may have cached.", |source| {
+        Whole(source.engine.tracking.keys() as u64)
+    }),
+    Metric::gauge(
+        "tracking_total_items",
+        "Keys that clients may have cached, once for each client.",
+        |source| Whole(source.engine.tracking.items() as u64),
+    ),
+    Metric::gauge("tracking_total_prefixes", "Prefixes that clients cache by.", |source| {
+        Whole(source.engine.tracking.prefixes() as u64)
+    }),
+    Metric::counter(
+        "unexpected_error_replies",
+        "Commands of the primary's stream that failed here.",
+        |source| Whole(source.sum(|thread| &thread.unexpected_errors)),
+    ),
+    Metric::counter("total_error_replies", "Error replies.", |source| {
+        Whole(source.sum(|thread| &thread.errors))
+    }),
+    Metric::absent("active_defrag_hits", "Allocations that defragmentation has moved."),
+    Metric::absent("active_defrag_misses", "Allocations that defragmentation has left."),
+    Metric::absent("active_defrag_key_hits", "Keys that defragmentation has moved."),
+    Metric::absent("active_defrag_key_misses", "Keys that defragmentation has left."),
+    Metric::absent("total_active_defrag_time", "Time of all defragmentation.").unit(Milliseconds),
+    Metric::absent("current_active_defrag_time", "Time of the present one.").unit(Milliseconds),
+    Metric::absent("io_threaded_reads_processed", "Reads that a main thread has handed on."),
+    Metric::absent("io_threaded_writes_processed", "Writes that a main thread has handed on."),
+    Metric::absent("reply_buffer_shrinks", "Fixed reply buffers that were made smaller."),
+    Metric::absent("reply_buffer_expands", "Fixed reply buffers that were made larger."),
+    Metric::absent("dump_payload_sanitizations", "Payloads that were checked in full."),
+    Metric::counter("total_reads_processed", "Reads from clients' sockets.", |source| {
+        Whole(source.sum(|thread| &thread.reads))
+    }),
+    Metric::counter("total_writes_processed", "Writes to clients' sockets.", |source| {
+        Whole(source.sum(|thread| &thread.writes))
+    }),
+    Metric::counter(
+        "client_query_buffer_limit_disconnections",
+        "Clients disconnected for client-query-buffer-limit.",
+        |source| Whole(source.sum(|thread| &thread.query_limit_disconnections)),
+    )
+    .exported("client_query_buffer_limit_disconnections_total"),
+    Metric::counter(
+        "client_output_buffer_limit_disconnections",
+        "Clients disconnected for client-output-buffer-limit.",
+        |source| Whole(source.sum(|thread| &thread.output_limit_disconnections)),
+    )
+    .exported("client_output_buffer_limit_disconnections_total"),
+    Metric::counter("eventloop_cycles", "Turns of the threads that serve clients.", |source| {
+        Whole(source.sum(|thread| &thread.turns))
+    })
+    .exported("eventloop_cycles_total"),
+    Metric::counter(
+        "eventloop_duration_sum",
+        "Time of these turns on all threads, without waiting.",
+        |source| Whole(source.sum(|thread| &thread.turn_nanos) / 1000),
+    )
+    .unit(Microseconds)
+    .exported("eventloop_duration_sum_usec_total"),
+    Metric::counter(
+        "eventloop_duration_cmd_sum",
+        "The part of this time that clients' commands took.",
+        |source| Whole(source.sum(|thread| &thread.command_nanos) / 1000),
+    )
+    .unit(Microseconds)
+    .exported("eventloop_duration_cmd_sum_usec_total"),
+    Metric::gauge(
+        "instantaneous_eventloop_cycles_per_sec",
+        "Turns of the threads that serve clients in a second.",
+        |source| Whole(source.facts.rates.turns.round() as u64),
+    )
+    .unit(PerSecond),
+    Metric::gauge(
+        "instantaneous_eventloop_duration_usec",
+        "Time that one of these turns takes on average.",
+        |source| {
+            let Rates { turns, turn_nanos, .. } = source.facts.rates;
+            Whole((turn_nanos / turns.max(1.0) / 1000.0).round() as u64)
+        },
+    )
+    .unit(Microseconds),
+    Metric::counter("acl_access_denied_auth", "Names and passwords refused.", |source| {
+        Whole(source.sum(|thread| &thread.denied_logins))
+    })
+    .exported("acl_access_denied_auth_total"),
+    Metric::counter("acl_access_denied_cmd", "Commands denied to users.", |source| {
+        Whole(source.sum(|thread| &thread.denied_commands))
+    })
+    .exported("acl_access_denied_cmd_total"),
+    Metric::counter("acl_access_denied_key", "Commands refused for a denied key.", |source| {
+        Whole(source.sum(|thread| &thread.denied_keys))
+    })
+    .exported("acl_access_denied_key_total"),
+    Metric::counter(
+        "acl_access_denied_channel",
+        "Commands refused for a denied channel.",
+        |source| Whole(source.sum(|thread| &thread.denied_channels)),
+    )
+    .exported("acl_access_denied_channel_total"),
+    Metric::counter(
+        "acl_access_denied_tls_cert",
+        "Clients whose certificate names no user who may log in.",
+        |source| Whole(source.sum(|thread| &thread.denied_certificates)),
+    )
+    .exported("acl_access_denied_tls_cert_total"),
+    Metric::counter("acl_access_denied_db", "Commands refused for a denied database.", |source| {
+        Whole(source.sum(|thread| &thread.denied_databases))
+    })
+    .exported("acl_access_denied_db_total"),
+];

@@ -1,0 +1,208 @@
+//! Keyspace notifications: those who have asked for them (`notify-keyspace-events`) hear the events
+//! of keys.
+//!
+//! A handler says what has happened with [`crate::Cx::notify`]; with the directive empty, which is
+//! the default, that is one test of a word of the configuration. Otherwise the event goes to the
+//! engine's [`EventSink`], under the lock of the key's slot. The event of a command that may still
+//! be undone waits in the [`outbox`] first.
+
+use crate::push::outbox;
+use crate::push::outbox::Held;
+use std::sync::{Arc, OnceLock};
+use tessera_config::special::KeyspaceEvents;
+use tessera_slot::Slot;
+
+/// The class of an event, by which it is chosen.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum EventClass {
+    /// `g`: commands on any type: `del`, `expire`, `rename_to` …
+    Generic,
+    /// `$`: strings.
+    String,
+    /// `l`: lists.
+    List,
+    /// `s`: sets.
+    Set,
+    /// `h`: hashes.
+    Hash,
+    /// `z`: sorted sets.
+    SortedSet,
+    /// `x`: a key was removed since its time had come.
+    Expired,
+    /// `e`: a key was removed for want of memory.
+    Evicted,
+    /// `t`: streams.
+    Stream,
+    /// `d`: modules.
+    Module,
+    /// `n`: a key was made. Not part of `A`.
+    New,
+    /// `m`: a key was read that is not there. Not part of `A`.
+    Miss,
+    /// `o`: a key's value was replaced as a whole. Not part of `A`.
+    Overwritten,
+    /// `c`: it was replaced by one of another type. Not part of `A`.
+    TypeChanged,
+}
+
+impl EventClass {
+    /// The letter by which `notify-keyspace-events` names the class.
+    pub fn letter(self) -> u8 {
+        match self {
+            EventClass::Generic => b'g',
+            EventClass::String => b'$',
+            EventClass::List => b'l',
+            EventClass::Set => b's',
+            EventClass::Hash => b'h',
+            EventClass::SortedSet => b'z',
+            EventClass::Expired => b'x',
+            EventClass::Evicted => b'e',
+            EventClass::Stream => b't',
+            EventClass::Module => b'd',
+            EventClass::New => b'n',
+            EventClass::Miss => b'm',
+            EventClass::Overwritten => b'o',
+            EventClass::TypeChanged => b'c',
+        }
+    }
+}
+
+/// An event of a key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Event<'a> {
+    /// The number of the key's database.
+    pub db: usize,
+    /// The class.
+    pub class: EventClass,
+    /// The event's name: `set`, `del` …
+    pub event: &'static str,
+    /// The key.
+    pub key: &'a [u8],
+    /// `K`: to be published under the key's name.
+    pub by_key: bool,
+    /// `E`: to be published under the event's name.
+    pub by_event: bool,
+    /// The fields of a hash that it is about, if they are to be published.
+    pub fields: &'a [Vec<u8>],
+}
+
+/// The receiver of events.
+pub trait EventSink: Send + Sync {
+    /// Something has happened to a key. Called with the key's slot locked: it must neither block
+    /// nor use the keyspace.
+    fn happened(&self, event: &Event<'_>);
+}
+
+impl crate::Engine {
+    /// Publishes an event to whoever listens on this node, under the key's name and under its own.
+    pub fn publish_event(&self, event: &Event<'_>) {
+        // Keys of a slot that is still being imported must stay invisible.
+        if self.pubsub.is_idle() || self.keyspace.is_hidden(Slot::of_key(event.key)) {
+            return;
+        }
+        let Event { db, event: name, key, by_key, by_event, .. } = *event;
+        let channel = |kind: &str, of: &[u8]| {
+            let mut channel = format!("__{kind}@{db}__:").into_bytes();
+            channel.extend_from_slice(of);
+            channel
+        };
+        if by_key {
+            self.publish_here(&channel("keyspace", key), name.as_bytes(), false);
+        }
+        if by_event {
+            self.publish_here(&channel("keyevent", name.as_bytes()), key, false);
+        }
+        if !event.fields.is_empty() {
+            self.publish_fields(event, channel);
+        }
+    }
+
+    /// Publishes an event with its fields, in the four forms of Redis 8.8. Names that may hold any
+    /// byte have their length before them: `5:field`.
+    fn publish_fields(&self, event: &Event<'_>, channel: impl Fn(&str, &[u8]) -> Vec<u8>) {
+        let asked = self.config().observe.notify_keyspace_events;
+        let (name, key) = (event.event.as_bytes(), event.key);
+        let counted = |text: &[u8]| [text.len().to_string().as_bytes(), b":", text].concat();
+        let fields =
+            event.fields.iter().map(|field| counted(field)).collect::<Vec<_>>().join(&b',');
+        let publish = |kind: &str, of: &[&[u8]], message: &[&[u8]]| {
+            self.publish_here(&channel(kind, &of.concat()), &message.concat(), false);
+        };
+        if asked.contains(b'S') {
+            publish("subkeyspace", &[key], &[name, b"|", &fields]);
+        }
+        if asked.contains(b'T') {
+            publish("subkeyevent", &[name], &[&counted(key), b"|", &fields]);
+        }
+        // A line feed parts the key from the field, so a key that has one would be ambiguous.
+        if asked.contains(b'I') && !key.contains(&b'\n') {
+            for field in event.fields {
+                publish("subkeyspaceitem", &[key, b"\n", field], &[name]);
+            }
+        }
+        if asked.contains(b'V') {
+            publish("subkeyspaceevent", &[name, b"|", key], &[&fields]);
+        }
+    }
+}
+
+/// The engine's sink, if there is one.
+pub(crate) type Sink = OnceLock<Arc<dyn EventSink>>;
+
+/// Passes on what was asked for.
+#[derive(Clone, Copy)]
+pub(crate) struct Notifier<'a> {
+    asked: KeyspaceEvents,
+    sink: &'a Sink,
+}
+
+impl<'a> Notifier<'a> {
+    pub(crate) fn new(asked: KeyspaceEvents, sink: &'a Sink) -> Notifier<'a> {
+        Notifier { asked, sink }
+    }
+
+    /// Something has happened to a key.
+    #[inline]
+    pub(crate) fn happened(self, db: usize, class: EventClass, event: &'static str, key: &[u8]) {
+        if !self.asked.is_empty() {
+            self.pass_on(db, class, event, key, &[]);
+        }
+    }
+
+    /// Something has happened to fields of a hash.
+    #[inline]
+    pub(crate) fn happened_to_fields<'f>(
+        self,
+        db: usize,
+        event: &'static str,
+        key: &[u8],
+        fields: impl IntoIterator<Item = &'f [u8]>,
+    ) {
+        if self.asked.is_empty() {
+            return;
+        }
+        let fields = fields.into_iter().take_while(|_| self.asked.has_fields()).map(<[u8]>::to_vec);
+        self.pass_on(db, EventClass::Hash, event, key, &fields.collect::<Vec<_>>());
+    }
+
+    #[cold]
+    fn pass_on(
+        self,
+        db: usize,
+        class: EventClass,
+        event: &'static str,
+        key: &[u8],
+        fields: &[Vec<u8>],
+    ) {
+        let (by_key, by_event) = (self.asked.contains(b'K'), self.asked.contains(b'E'));
+        if self.asked.contains(class.letter())
+            && (by_key || by_event || !fields.is_empty())
+            && let Some(sink) = self.sink.get()
+        {
+            let event = Event { db, class, event, key: &[], by_key, by_event, fields: &[] };
+            if !outbox::hold(|| Held::Event { event, key: key.to_vec(), fields: fields.to_vec() }) {
+                sink.happened(&Event { key, fields, ..event });
+            }
+        }
+    }
+}

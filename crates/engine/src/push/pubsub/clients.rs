@@ -1,0 +1,217 @@
+//! Subscribing and publishing, as commands and the server do it.
+
+use super::{Crowded, Kind, Published, Space, Subscriber};
+use crate::commands::confirm;
+use crate::push::outbox;
+use crate::push::outbox::Held;
+use crate::table::command::Command;
+use crate::{ClientInfo, ClientKind, Engine, Fail, Session};
+use std::sync::atomic::Ordering::Relaxed;
+use tessera_resp::Reply;
+
+/// Fails if a client with subscriptions may not run a command: under RESP2 it could not tell
+/// answers from messages.
+#[cold]
+pub(crate) fn check_mode(session: &Session, command: &'static Command) -> Result<(), Fail> {
+    if session.info.resp.load(Relaxed) > 2 {
+        return Ok(());
+    }
+    let name = crate::commands::full_name(command);
+    Err(Fail::text(format!(
+        "ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
+    )))
+}
+
+impl ClientInfo {
+    /// Where publishers find the client.
+    pub(crate) fn subscriber(&self) -> Subscriber {
+        Subscriber { client: self.id, place: self.place.load(Relaxed) }
+    }
+}
+
+impl Session {
+    /// Whether the client gets messages or invalidations among its own replies.
+    #[inline]
+    pub fn takes_pushes(&self) -> bool {
+        self.subscriptions.is_some() || self.has_tracking() && self.info.resp.load(Relaxed) > 2
+    }
+
+    /// The number that the client is told with a name that it subscribes to.
+    pub(crate) fn subscription_count(&self, space: Space) -> usize {
+        self.subscriptions.as_ref().map_or(0, |subscriptions| subscriptions.count(space))
+    }
+
+    /// Lets others see what the client has subscribed to.
+    fn note_subscriptions(&mut self) {
+        if self.subscriptions.as_ref().is_some_and(|subscriptions| subscriptions.is_empty()) {
+            self.subscriptions = None;
+        }
+        for (space, shown) in Space::ALL.into_iter().zip(&self.info.subscribed) {
+            let names = self.subscriptions.as_ref().map(|subscriptions| subscriptions.of(space));
+            shown.store(names.map_or(0, |names| names.len()), Relaxed);
+        }
+        let kind = match self.subscriptions {
+            Some(_) => ClientKind::PubSub,
+            None => ClientKind::Normal,
+        };
+        if matches!(self.info.kind(), ClientKind::Normal | ClientKind::PubSub) {
+            self.info.set_kind(kind);
+        }
+    }
+}
+
+impl Engine {
+    /// Publishes a message to this node's subscribers, and to those of the cluster; gives how many
+    /// there are here. `sharded`: to a shard channel.
+    pub fn publish(&self, channel: &[u8], message: &[u8], sharded: bool) -> usize {
+        self.broadcast(channel, message, sharded);
+        self.publish_here(channel, message, sharded)
+    }
+
+    /// As [`Engine::publish`], for a command that may still be undone. A message that is held back
+    /// counts the subscribers of this moment.
+    pub(crate) fn publish_or_hold(&self, channel: &[u8], message: &[u8], sharded: bool) -> usize {
+        let held = || Held::Message { channel: channel.into(), message: message.into(), sharded };
+        match outbox::hold(held) {
+            true => self.pubsub.receivers(channel, sharded),
+            false => self.publish(channel, message, sharded),
+        }
+    }
+
+    /// As [`Engine::publish`], if nobody has to wait for it.
+    pub(crate) fn try_publish(
+        &self,
+        channel: &[u8],
+        message: &[u8],
+        sharded: bool,
+    ) -> Result<usize, Crowded> {
+        let receivers = self.send(Published { channel, message, sharded }, true)?;
+        self.broadcast(channel, message, sharded);
+        Ok(receivers)
+    }
+
+    /// Publishes a message to this node's subscribers alone.
+    pub fn publish_here(&self, channel: &[u8], message: &[u8], sharded: bool) -> usize {
+        self.send(Published { channel, message, sharded }, false).unwrap_or(0)
+    }
+
+    fn broadcast(&self, channel: &[u8], message: &[u8], sharded: bool) {
+        if self.mode().any(crate::Mode::CLUSTER) {
+            self.host().broadcast(channel, message, sharded);
+        }
+    }
+
+    fn send(&self, published: Published<'_>, may_wait: bool) -> Result<usize, Crowded> {
+        let sent = self.pubsub.publish(published, may_wait)?;
+        sent.wake.into_iter().for_each(|thread| self.host().wake(thread));
+        Ok(sent.receivers)
+    }
+
+    /// The client gets what is published under this name from now on.
+    pub(crate) fn subscribe(&self, session: &mut Session, space: Space, name: &[u8]) {
+        if !session.subscriptions.get_or_insert_default().add(space, name) {
+            return;
+        }
+        let (thread, subscriber) = (session.info.thread(), session.info.subscriber());
+        match space {
+            Space::Channels => self.pubsub.channels.add(name, thread, subscriber),
+            Space::Patterns => self.pubsub.patterns.add(name, thread, subscriber),
+            Space::ShardChannels => self.pubsub.shard_channels.add(name, thread, subscriber),
+        }
+        session.info.subscribed_bytes.fetch_add(name_memory(name), Relaxed);
+        session.note_subscriptions();
+    }
+
+    /// The client gets nothing more under this name.
+    pub(crate) fn unsubscribe(&self, session: &mut Session, space: Space, name: &[u8]) {
+        let Some(subscriptions) = &mut session.subscriptions else { return };
+        if !subscriptions.remove(space, name) {
+            return;
+        }
+        let (thread, client) = (session.info.thread(), session.info.id);
+        match space {
+            Space::Channels => self.pubsub.channels.remove(name, thread, client),
+            Space::Patterns => self.pubsub.patterns.remove(name, thread, client),
+            Space::ShardChannels => self.pubsub.shard_channels.remove(name, thread, client),
+        }
+        session.info.subscribed_bytes.fetch_sub(name_memory(name), Relaxed);
+        session.note_subscriptions();
+    }
+
+    /// Ends the subscriptions to the shard channels whose slots are not of this shard any more. To
+    /// be called after the routing has changed.
+    pub fn close_shard_channels(&self) {
+        let channels = &self.pubsub.shard_channels;
+        if channels.is_empty() {
+            return;
+        }
+        for channel in channels.names(|name| self.is_foreign(name)) {
+            let mut wake = Vec::new();
+            channels.close(&channel, |subscribers| {
+                for (thread, clients) in subscribers.iter() {
+                    if self.pubsub.queue(thread).push_raw(Kind::Closed, clients, &channel) {
+                        wake.push(thread);
+                    }
+                }
+            });
+            wake.into_iter().for_each(|thread| self.host().wake(thread));
+        }
+    }
+
+    /// Whether a shard channel belongs to another shard.
+    pub(crate) fn is_foreign(&self, channel: &[u8]) -> bool {
+        let Some(routing) = self.host().routing() else { return false };
+        !routing.is_of_my_shard(self.keyspace.locate(channel).slot())
+    }
+
+    /// The client gets nothing more at all.
+    pub(crate) fn unsubscribe_all(&self, session: &mut Session) {
+        for space in Space::ALL {
+            for name in session.subscribed_names(space) {
+                self.unsubscribe(session, space, &name);
+            }
+        }
+    }
+
+    /// Writes a client's queued messages and invalidations, so that they come before its next
+    /// reply. Its own thread calls this before each of its commands.
+    #[inline]
+    pub fn write_pushes(&self, session: &mut Session, reply: &mut Reply) {
+        if session.takes_pushes() {
+            self.catch_up(session, reply);
+        }
+    }
+
+    /// Writes the messages that a client was sent before among its answers: what follows there
+    /// comes after them.
+    pub(crate) fn catch_up(&self, session: &mut Session, reply: &mut Reply) {
+        self.pubsub.queue(session.info.thread()).catch_up(session, reply);
+    }
+}
+
+impl Session {
+    /// A shard channel has left this shard: the client is told that it listens no more. Publishers
+    /// know already.
+    #[cold]
+    pub(super) fn lose_shard_channel(&mut self, channel: &[u8], reply: &mut Reply) {
+        let Some(subscriptions) = &mut self.subscriptions else { return };
+        if subscriptions.remove(Space::ShardChannels, channel) {
+            self.info.subscribed_bytes.fetch_sub(name_memory(channel), Relaxed);
+            let count = self.subscription_count(Space::ShardChannels);
+            confirm(reply, b"sunsubscribe", Some(channel), count);
+            self.note_subscriptions();
+        }
+    }
+
+    /// The names that the client has subscribed to.
+    pub(crate) fn subscribed_names(&self, space: Space) -> Vec<Box<[u8]>> {
+        let subscriptions = self.subscriptions.as_ref();
+        subscriptions.map_or_else(Vec::new, |all| all.of(space).iter().cloned().collect())
+    }
+}
+
+/// About what a subscription takes beside its name: its entries here and there.
+pub(crate) fn name_memory(name: &[u8]) -> usize {
+    const ENTRIES: usize = 64;
+    ENTRIES + 2 * name.len()
+}

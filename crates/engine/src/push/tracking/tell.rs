@@ -1,0 +1,167 @@
+//! Telling clients what they should forget.
+
+use super::{Tracker, prefixes_of};
+use crate::push::pubsub::{Kind, Subscriber};
+use crate::{ClientInfo, Db, Engine};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
+use tessera_store::{ChangedKey, WorldExclusive};
+
+/// The number of keys invalidated at once when too many are tracked.
+const GIVEN_UP: usize = 100;
+
+impl Engine {
+    /// Tells those who may have cached what a client's command has changed.
+    #[cold]
+    pub(crate) fn tell_changed_by(&self, client: u64, db: &mut Db<'_, '_>) {
+        let (changed, retired) = (std::mem::take(&mut db.changed), std::mem::take(&mut db.retired));
+        let retired = BTreeSet::from_iter(retired);
+        let is_retired = |changed: &ChangedKey| retired.contains(&changed.key);
+        let (retired, changed): (Vec<_>, Vec<_>) = changed.into_iter().partition(is_retired);
+        for (by, changed) in [(None, retired), (Some(client), changed)] {
+            if !changed.is_empty() {
+                self.tell_changed(by, &changed);
+            }
+        }
+    }
+
+    /// Tells those who may have cached these keys. `by`: the client that has changed them.
+    #[cold]
+    pub(crate) fn tell_changed(&self, by: Option<u64>, changed: &[ChangedKey]) {
+        self.tracking.forget(changed);
+        let trackers = self.tracking.trackers.read();
+        for ChangedKey { key, readers } in changed {
+            let trackers = readers.iter().filter_map(|reader| trackers.get(reader));
+            // One that has turned to BCAST since is told of its prefixes.
+            let told =
+                trackers.filter(|tracker| !tracker.broadcast && !tracker.knows_of_changes(by));
+            self.tell(told, Invalidated::Keys(&[key]));
+        }
+        let prefixes = self.tracking.prefixes.read();
+        // A transaction may have changed a key several times.
+        let mut by_prefix = BTreeMap::<&[u8], BTreeSet<&[u8]>>::new();
+        for ChangedKey { key, .. } in changed {
+            for prefix in prefixes_of(&prefixes, key) {
+                by_prefix.entry(prefix).or_default().insert(key);
+            }
+        }
+        for (prefix, keys) in by_prefix {
+            let keys = Vec::from_iter(keys);
+            let trackers = prefixes[prefix].iter().filter_map(|client| trackers.get(client));
+            let told = trackers.filter(|tracker| !tracker.knows_of_changes(by));
+            self.tell(told, Invalidated::Keys(&keys));
+        }
+    }
+
+    /// All keys are gone, or all of a database, which is the same to caches: whoever tracks is told
+    /// to forget everything.
+    pub fn tell_flushed(&self, world: &mut WorldExclusive<'_>) {
+        if self.tracking.keys() > 0 {
+            let mut forgotten = Vec::new();
+            Slot::all().for_each(|slot| world.lock(slot).untrack(usize::MAX, &mut forgotten));
+            self.tracking.forget(&forgotten);
+        }
+        if self.tracking.is_on() {
+            self.tell(self.tracking.trackers.read().values(), Invalidated::All);
+        }
+    }
+
+    /// These slots are served elsewhere now: clients forget the keys that they have read in them.
+    /// Nobody knows what BCAST clients have read, so they forget everything if `had_keys`.
+    /// `thread` is the number of the calling thread, which is not inside the world.
+    pub fn tell_moved(&self, thread: usize, slots: &SlotSet, had_keys: bool) {
+        for slot in slots.iter().take_while(|_| self.tracking.keys() > 0) {
+            let mut read = Vec::new();
+            self.keyspace.enter(thread).lock(slot).untrack(usize::MAX, &mut read);
+            if !read.is_empty() {
+                self.tell_changed(None, &read);
+            }
+        }
+        if had_keys {
+            let trackers = self.tracking.trackers.read();
+            self.tell(trackers.values().filter(|tracker| tracker.broadcast), Invalidated::All);
+        }
+    }
+
+    /// Keeps the number of tracked keys within `tracking-table-max-keys`: some are given up, as if
+    /// they had changed. `thread` is the number of the calling thread, which is not inside the
+    /// world.
+    #[cold]
+    pub fn limit_tracked_keys(&self, thread: usize) {
+        let most = self.config().observe.tracking_table_max_keys as usize;
+        let Some(mut cursor) = self.tracking.cursor.try_lock() else { return };
+        let mut given_up = Vec::new();
+        for _ in 0..SLOT_COUNT {
+            let over = self.tracking.keys().saturating_sub(most + given_up.len());
+            if most == 0 || over == 0 || given_up.len() >= GIVEN_UP {
+                break;
+            }
+            *cursor = cursor.wrapping_add(1);
+            let mut world = self.keyspace.enter(thread);
+            if let Some(mut guard) = world.try_lock(Slot::from_low_bits(*cursor)) {
+                guard.untrack(over, &mut given_up);
+            }
+        }
+        if !given_up.is_empty() {
+            self.tell_changed(None, &given_up);
+        }
+    }
+
+    /// Whether [`Engine::limit_tracked_keys`] has something to do.
+    #[inline]
+    pub fn tracks_too_many_keys(&self, most: u64) -> bool {
+        most > 0 && self.tracking.keys() as u64 > most
+    }
+
+    /// Tells all of these the same, which is encoded once for those of one thread.
+    fn tell<'a>(&self, trackers: impl Iterator<Item = &'a Tracker>, told: Invalidated<'_>) {
+        let mut bytes = Vec::new();
+        if let Invalidated::Keys(keys) = told {
+            bytes.push(b'*');
+            tessera_resp::encode_parts(&mut bytes, keys);
+        }
+        let kind = |redirected| match told {
+            Invalidated::Keys(_) => Kind::Invalid { redirected },
+            Invalidated::All => Kind::Flushed { redirected },
+        };
+        let mut own = Vec::new();
+        for tracker in trackers {
+            if tracker.redirect == 0 {
+                own.push((tracker.info.thread(), subscriber(&tracker.info)));
+            } else if let Some(target) = self.clients.get(tracker.redirect) {
+                // Clients may redirect to the same one, which is told for each of them.
+                self.send_to(target.thread(), kind(true), vec![subscriber(&target)], &bytes);
+            } else {
+                tracker.info.note_broken_redirect();
+                let (info, id) = (&tracker.info, tracker.redirect.to_string());
+                let to = vec![subscriber(info)];
+                self.send_to(info.thread(), Kind::RedirectBroken, to, id.as_bytes());
+            }
+        }
+        own.sort_unstable_by_key(|(thread, to)| (*thread, to.client));
+        for group in own.chunk_by(|(thread, _), (other, _)| thread == other) {
+            let to = group.iter().map(|(_, to)| *to).collect();
+            self.send_to(group[0].0, kind(false), to, &bytes);
+        }
+    }
+
+    /// Queues a message for clients of one thread, in the order of their ids.
+    fn send_to(&self, thread: usize, kind: Kind, to: Vec<Subscriber>, bytes: &[u8]) {
+        if self.pubsub.queue(thread).push_raw(kind, &Arc::new(to), bytes) {
+            self.host().wake(thread);
+        }
+    }
+}
+
+fn subscriber(client: &ClientInfo) -> Subscriber {
+    Subscriber { client: client.id, place: client.place.load(Relaxed) }
+}
+
+/// The keys that a client must drop from its cache.
+#[derive(Clone, Copy)]
+enum Invalidated<'a> {
+    Keys(&'a [&'a [u8]]),
+    All,
+}

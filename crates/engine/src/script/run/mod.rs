@@ -1,0 +1,712 @@
+//! The run of a script, and the commands that it calls.
+
+mod locking;
+
+use super::reach::{Reach, ReachingGuard};
+use super::slow::{Description, Slow};
+use super::worker::Worker;
+use super::{Digest, UndoLog, digest_of};
+use crate::client::acl::{Context, DeniedCall};
+use crate::exec::context::Propagate;
+use crate::exec::execute::{Called, TOLD};
+use crate::exec::redirect::Holds;
+use crate::keys::atomic_batch::Unit;
+use crate::keys::db::{Hashes, Locks};
+use crate::table::command::{ChannelUse, Command, Flags, Keys, range_end};
+use crate::{Args, Cx, Db, Done, Fail, FinishedCall, Mode as Obstacles};
+use std::borrow::Cow;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
+use tessera_resp::{Reply, Span};
+use tessera_script::{Arguments, BadCommand, Caller, Control, Refusal, ScriptError, ScriptFlags};
+use tessera_slot::Slot;
+use tessera_store::KeyHash;
+
+/// How a script was called.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Mode {
+    /// By its digest, not by its text.
+    pub(crate) by_digest: bool,
+    /// It may not write.
+    pub(crate) read_only: bool,
+}
+
+/// The permissions of a running script.
+struct Rights {
+    read_only: bool,
+    /// There was no memory left when it began, and it may not take any.
+    lacks_memory: bool,
+    /// In a cluster its undeclared keys may be in several slots.
+    cross_slot: bool,
+}
+
+/// Room that a thread's runs need, kept from one to the next.
+#[derive(Default)]
+pub(super) struct Spare {
+    unit: Option<Box<Unit>>,
+    hashes: Vec<KeyHash>,
+}
+
+/// The script or function that runs.
+#[derive(Clone, Copy)]
+struct About<'r> {
+    /// Its digest, or its name.
+    name: &'r [u8],
+    flags: Option<ScriptFlags>,
+    reach: &'r AtomicU8,
+    is_function: bool,
+}
+
+/// A script that runs, and the locks that it holds.
+struct Run<'r, 'w, 'k, 'c> {
+    db: &'r mut Db<'w, 'k>,
+    cx: &'r mut Cx<'c>,
+    about: About<'r>,
+    rights: Rights,
+    /// The places of its declared keys.
+    outer: Hashes<'w>,
+    /// The client's database: SELECT holds for the script only.
+    home: usize,
+    /// It is no part of a transaction.
+    begins_unit: bool,
+    /// It has called a command that writes.
+    has_written: bool,
+    /// A command has changed something.
+    has_changed: bool,
+    /// It has published a message.
+    has_published: bool,
+    /// It has asked for a slot beyond those of its declared keys.
+    has_reached: bool,
+    /// `redis.set_repl`.
+    is_replicated: bool,
+    /// In a cluster: the slot of its keys so far.
+    slot: Option<Slot>,
+    /// The slot of its declared keys, or of its first write. No migration held it then.
+    admitted: Option<Slot>,
+    /// The command that has called it, as CLIENT LIST shows it.
+    own_name: usize,
+    /// The turn, if this run has taken it.
+    reaching: Option<ReachingGuard<'c>>,
+    /// All its effects can be undone by this. It has no turn then. A transaction only lends it.
+    undo: Option<Box<UndoLog>>,
+    /// Why the run was ended, whatever the script has made of it.
+    ended: Option<Fail>,
+    /// When others ran last, by the monotonic clock, microseconds; 0: not yet.
+    others_ran: u64,
+    /// The state that other threads see if the script runs for long.
+    slow: Option<Arc<Slow>>,
+    args: Args<'r>,
+}
+
+/// The end of a script that cannot go on, as the script sees it.
+const ENDED: &str = "The script was ended by the server";
+
+/// The level of a warning in the log ([`crate::Host::log`]).
+const WARNING: u8 = 3;
+
+/// So long a script runs before others do, microseconds.
+const SHARE: u64 = 1000;
+
+/// The same at first for a script that has the world to itself. Others could use no key meanwhile,
+/// and a thread that waits for a slot would keep the script from being alone again.
+const SHARE_ALONE: u64 = 1_000_000;
+
+/// One in this many brief calls is timed, unless such short times are asked for.
+const TIMED_OF: u64 = 64;
+
+/// Runs the script that `args` name: behind the command's name its text or digest, the number of
+/// keys, the keys, and other arguments.
+pub(crate) fn eval(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, mode: Mode) -> Done {
+    let count = keys_of(args)?;
+    let engine = cx.engine;
+    let mut worker = Worker::take(engine);
+    let done = eval_with(&mut worker, db, cx, args, mode, count);
+    worker.note_memory(cx.stats);
+    worker.give_back();
+    done
+}
+
+/// The places of the keys of a command that runs a script; none where their number is wrong, which
+/// the command itself answers.
+#[inline]
+pub(crate) fn declared_keys(args: Args<'_>) -> Range<usize> {
+    let count = args.get(2).and_then(tessera_store::canonical_integer);
+    let count = count.and_then(|count| usize::try_from(count).ok()).unwrap_or(0);
+    let end = 3usize.saturating_add(count);
+    if end <= args.len() { 3..end } else { 3..3 }
+}
+
+/// The number of keys.
+fn keys_of(args: Args<'_>) -> Result<usize, Fail> {
+    let count = crate::table::values::integer(args.at(2))?;
+    let Ok(count) = usize::try_from(count) else {
+        return Err(Fail::text("ERR Number of keys can't be negative"));
+    };
+    if count > args.len() - 3 {
+        return Err(Fail::text("ERR Number of keys can't be greater than number of args"));
+    }
+    Ok(count)
+}
+
+fn eval_with(
+    worker: &mut Worker,
+    db: &mut Db<'_, '_>,
+    cx: &mut Cx<'_>,
+    args: Args<'_>,
+    mode: Mode,
+    keys: usize,
+) -> Done {
+    let scripts = &cx.engine.scripts;
+    let missing = || Fail::text("NOSCRIPT No matching script. Please use EVAL.");
+    let digest = if mode.by_digest {
+        let digest = digest_of(args.at(1)).ok_or_else(missing)?;
+        if worker.find(&digest).is_none() {
+            worker.compile(scripts.get(&digest).ok_or_else(missing)?)?;
+        }
+        digest
+    } else {
+        match worker.find_text(args.at(1)) {
+            Some(digest) => digest,
+            None => worker.load(scripts, args.at(1), false)?,
+        }
+    };
+    let (interpreter, script, compiled, spare) = worker.parts(&digest);
+    scripts.note_use(script);
+    let about = About {
+        name: &script.digest,
+        flags: script.flags,
+        reach: &script.reach,
+        is_function: false,
+    };
+    let arguments = Arguments { keys: args.range(3, 3 + keys), others: args.from(3 + keys) };
+    run(db, cx, about, args, (mode.read_only, spare), |caller, reply| {
+        interpreter.run(compiled, &script.digest, arguments, caller, reply)
+    })
+}
+
+/// Runs a script, or a function, by `call`, and answers.
+fn run<'w, 'k>(
+    db: &mut Db<'w, 'k>,
+    cx: &mut Cx<'_>,
+    about: About<'_>,
+    args: Args<'_>,
+    (read_only, spare): (bool, &mut Spare),
+    call: impl FnOnce(&mut dyn Caller, &mut Reply) -> Result<bool, ScriptError>,
+) -> Done {
+    let mut run = Run::begin(db, cx, about, args, (read_only, spare))?;
+    let mut reply = std::mem::take(run.cx.reply);
+    let result = call(&mut run, &mut reply);
+    *run.cx.reply = reply;
+    run.end(spare)?;
+    match result {
+        Ok(is_counted) => cx.error_is_counted = is_counted,
+        Err(error) => {
+            cx.error_is_counted = error.is_counted;
+            cx.reply.error(error.text);
+        }
+    }
+    Ok(())
+}
+
+/// FCALL: behind the command's name the function's, the number of keys, the keys, and other
+/// arguments.
+pub(crate) fn call(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, read_only: bool) -> Done {
+    let engine = cx.engine;
+    let libraries = engine.libraries();
+    let (library, index) =
+        libraries.find(args.at(1)).ok_or(Fail::text("ERR Function not found"))?;
+    let keys = keys_of(args).map_err(|fail| match fail {
+        Fail::NotInteger => Fail::text("ERR Bad number of keys provided"),
+        fail => fail,
+    })?;
+    let function = &library.functions[*index];
+    let about = About {
+        name: &function.name,
+        flags: Some(function.flags),
+        reach: &function.reach,
+        is_function: true,
+    };
+    let arguments = Arguments { keys: args.range(3, 3 + keys), others: args.from(3 + keys) };
+    let mut worker = Worker::take(engine);
+    let called = worker.function(engine, &libraries, library, *index);
+    let done = called.and_then(|(interpreter, compiled, spare)| {
+        run(db, cx, about, args, (read_only, spare), |caller, reply| {
+            interpreter.call(compiled, &function.name, arguments, caller, reply)
+        })
+    });
+    worker.note_memory(cx.stats);
+    worker.give_back();
+    done
+}
+
+impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
+    /// Begins the run, if the script may run now.
+    fn begin(
+        db: &'r mut Db<'w, 'k>,
+        cx: &'r mut Cx<'c>,
+        about: About<'r>,
+        args: Args<'r>,
+        (read_only, spare): (bool, &mut Spare),
+    ) -> Result<Self, Fail> {
+        if cx.engine.mode().any(Obstacles::MONITORED) {
+            cx.engine.tell_of_script(cx.session, args, cx.now);
+        }
+        let rights = rights(cx, about.flags, read_only)?;
+        let slot = db.hashes.first().map(|hash| hash.slot());
+        let reaching = match Reach::known(about.reach) {
+            Reach::Declared | Reach::Unknown => None,
+            reach => locking::admit_early(reach, db, cx, rights.read_only)?,
+        };
+        let own_name = cx.session.info.last_command.load(Relaxed);
+        let begins_unit = db.unit.is_none();
+        if begins_unit {
+            db.unit = Some(spare.unit.take().unwrap_or_default());
+        }
+        Ok(Run {
+            home: cx.session.db,
+            undo: cx.session.undo.take(),
+            outer: std::mem::replace(
+                &mut db.hashes,
+                Hashes::Own(std::mem::take(&mut spare.hashes)),
+            ),
+            db,
+            cx,
+            about,
+            rights,
+            begins_unit,
+            has_written: false,
+            has_changed: false,
+            has_published: false,
+            has_reached: false,
+            is_replicated: true,
+            slot,
+            admitted: slot,
+            own_name,
+            reaching,
+            ended: None,
+            others_ran: 0,
+            slow: None,
+            args,
+        })
+    }
+
+    /// Ends the run: its writes go to the log as one.
+    ///
+    /// # Errors
+    /// Why the run was ended, if it was.
+    fn end(mut self, spare: &mut Spare) -> Done {
+        if self.undo.is_some() {
+            self.end_undo();
+        }
+        if self.ended.is_none() {
+            self.cx.session.undo_needs = 0;
+        }
+        let Run { db, cx, .. } = self;
+        if let Some(slow) = &self.slow
+            && cx.engine.scripts.slow.remove(slow)
+        {
+            cx.engine.set_mode(Obstacles::SCRIPT_BUSY, false);
+        }
+        if let Hashes::Own(hashes) = std::mem::replace(&mut db.hashes, self.outer) {
+            spare.hashes = hashes;
+        }
+        cx.session.db = self.home;
+        db.index = self.home;
+        if self.begins_unit
+            && let Some(mut unit) = db.unit.take()
+        {
+            unit.append_to(&cx.engine.log);
+            spare.unit = Some(unit);
+        }
+        if self.has_changed {
+            cx.changed(1);
+            cx.propagate = Propagate::Done;
+        }
+        self.ended.map_or(Ok(()), Err)
+    }
+
+    /// Runs a command, whose reply is appended.
+    fn run_command(&mut self, args: Args<'_>, reply: &mut Reply) -> Result<(), Refusal> {
+        if self.ended.is_some() {
+            return Err(Refusal::End(ENDED));
+        }
+        let engine = self.cx.engine;
+        let Some((command, index)) = engine.find(args) else {
+            return self.refuse(None, "Unknown command called from script".into());
+        };
+        if let Err(text) = self.check((command, index), args) {
+            return self.refuse(Some(index), text);
+        }
+        if command.flags.has(Flags::WRITE) && !self.has_written {
+            if let Some(slow) = self.slow.as_ref().filter(|slow| !slow.may_write()) {
+                return Err(Refusal::End(slow.last_words()));
+            }
+            self.has_written = true;
+        }
+        self.place_keys(command, args)?;
+        self.db.index = self.cx.session.db;
+        if Reach::known(self.about.reach) != Reach::Declared || self.undo.is_some() {
+            self.admit(command, args)?;
+        }
+        if engine.mode().any(Obstacles::HOLDS_KEYS.or(Obstacles::HOLDS_SLOTS))
+            && !self.cx.session.is_primary
+            && let Some(busy) = engine.waits_for_held(command, args, &self.db.hashes, self.admitted)
+        {
+            return Err(self.give_up(busy));
+        }
+        if self.admitted.is_none() && command.flags.has(Flags::WRITE) {
+            self.admitted = self.db.hashes.first().map(|hash| hash.slot());
+        }
+        if engine.mode().any(Obstacles::CLUSTER)
+            && !self.cx.session.is_primary
+            && let Err(fail) = self.check_slot(command, args)
+        {
+            return match fail {
+                Fail::Locked(busy) => Err(self.give_up(busy)),
+                fail => self.refuse(Some(index), fail.to_string().into()),
+            };
+        }
+        self.has_published |= command.channels == ChannelUse::Publish;
+        let written = self.db.unit.as_ref().map_or(0, |unit| unit.len());
+        let start = reply.buf.len();
+        let (around, session) = self.cx.parts();
+        let stopwatch = around.beside.stopwatch;
+        let is_timed = stopwatch.is_running()
+            && (stopwatch.limits.single(command) == 0
+                || around.stats.runs(index).calls.is_multiple_of(TIMED_OF));
+        let begun = if is_timed { (stopwatch.ticks)() } else { 0 };
+        let called = engine.call(self.db, around, session, (command, index), args, reply, false);
+        if is_timed {
+            self.note_time(index, args, begun, reply.buf.len() - start);
+        }
+        if reply.buf.len() == start {
+            reply.ok();
+        }
+        if called.has_changed {
+            self.has_changed = true;
+            if !self.is_replicated
+                && let Some(unit) = &mut self.db.unit
+            {
+                unit.truncate(written);
+            }
+            if engine.mode().any(Obstacles::REPLICA) && !self.cx.session.is_primary {
+                engine.note_replica_keys(self.db, command, args);
+            }
+        }
+        self.settle(called);
+        Ok(())
+    }
+
+    /// Notes how long a command took that began when the counter was at `begun`.
+    fn note_time(&mut self, index: u32, args: Args<'_>, begun: u64, reply: usize) {
+        let engine = self.cx.engine;
+        let (around, session) = self.cx.parts();
+        let nanos = around.beside.stopwatch.nanos(begun, (around.beside.stopwatch.ticks)());
+        let request = args.bytes();
+        let call = FinishedCall { index, args, nanos, request, reply, is_nested: true };
+        engine.note_call(&session.info, around, &call);
+    }
+
+    /// Notes what is to be done for others when the script is through.
+    fn settle(&mut self, called: Called) {
+        let engine = self.cx.engine;
+        if let Some(after) = called.after {
+            let all = self.cx.after.get_or_insert_default();
+            all.ready.extend(after.ready);
+            all.leaving.extend(after.leaving);
+        }
+        if !engine.blocking.has_clients() {
+            return;
+        }
+        let slots: Vec<Slot> = self.db.hashes.iter().map(|hash| hash.slot()).collect();
+        let all = self.cx.after.get_or_insert_default();
+        for slot in slots {
+            engine.settle_slot(self.db, slot, called.has_changed, &mut all.ready);
+        }
+    }
+
+    /// Counts a refusal, and gives it to the script.
+    #[cold]
+    fn refuse(&mut self, index: Option<u32>, text: Cow<'static, str>) -> Result<(), Refusal> {
+        let stats = self.cx.stats;
+        if let Some(index) = index {
+            crate::observe::stats::bump(&stats.by_command[index as usize].rejected, 1);
+        }
+        let counted = text.strip_prefix('-').unwrap_or("ERR");
+        self.cx.engine.stats.note_error(stats, counted.as_bytes());
+        Err(Refusal::Error(text))
+    }
+
+    /// Whether the script may call this command now.
+    #[inline]
+    fn check(
+        &self,
+        entry @ (command, _): (&'static Command, u32),
+        args: Args<'_>,
+    ) -> Result<(), Cow<'static, str>> {
+        if !command.takes(args.len()) {
+            return Err("Wrong number of args calling command from script".into());
+        }
+        if command.flags.has(Flags::NOSCRIPT) && !self.cx.engine.scripts.allows_all() {
+            return Err("This Redis command is not allowed from script".into());
+        }
+        let mode = self.cx.engine.mode();
+        if mode.any(Obstacles::RESTRICTED) {
+            self.check_access(entry, args)?;
+        }
+        if self.rights.read_only && command.flags.any(TOLD) {
+            return Err("Write commands are not allowed from read-only scripts.".into());
+        }
+        // A script that has written is not stopped by the state of the server.
+        if !self.has_written && command.flags.has(Flags::DENYOOM) && self.rights.lacks_memory {
+            return Err("-OOM command not allowed when used memory > 'maxmemory'.".into());
+        }
+        if mode.is_plain() || self.cx.session.is_primary {
+            return Ok(());
+        }
+        self.check_mode(command, mode)
+    }
+
+    /// Whether the user of the client that runs the script may run a command.
+    fn check_access(
+        &self,
+        entry @ (command, _): (&'static Command, u32),
+        args: Args<'_>,
+    ) -> Result<(), Cow<'static, str>> {
+        let (engine, session) = (self.cx.engine, &*self.cx.session);
+        let Err(denied) = engine.check_access(session, entry, args) else { return Ok(()) };
+        session.info.last_command.store(self.own_name, Relaxed);
+        let call = DeniedCall { command, args, context: Context::Lua, now: self.cx.now };
+        engine.note_denied(session, self.cx.stats, denied, call);
+        let user = &engine.acl.of(session).name;
+        Err(format!("ACL failure in script: {}", denied.in_words(user, command)).into())
+    }
+
+    #[cold]
+    fn check_mode(&self, command: &Command, mode: Obstacles) -> Result<(), Cow<'static, str>> {
+        let serves_stale = self.cx.config.replication.replica_serve_stale_data;
+        if mode.any(Obstacles::STALE) && !serves_stale && !command.flags.has(Flags::STALE) {
+            return Err("Can not execute the command on a stale replica".into());
+        }
+        if !command.flags.has(Flags::WRITE) || self.has_written {
+            return Ok(());
+        }
+        if mode.any(Obstacles::READ_ONLY) {
+            return Err("-READONLY You can't write against a read only replica.".into());
+        }
+        if mode.any(Obstacles::DISK_ERROR) {
+            return Err(format!("-{}", self.cx.engine.host().disk_error()).into());
+        }
+        if mode.any(Obstacles::FEW_REPLICAS) && !mode.any(Obstacles::REPLICA) {
+            return Err("-NOREPLICAS Not enough good replicas to write.".into());
+        }
+        Ok(())
+    }
+
+    /// Finds the places of the command's keys, and sees to it that their slots are locked.
+    #[inline]
+    fn place_keys(&mut self, command: &Command, args: Args<'_>) -> Result<(), Refusal> {
+        let keyspace = self.db.keyspace;
+        let Hashes::Own(hashes) = &mut self.db.hashes else {
+            unreachable!("they were replaced when the run began");
+        };
+        hashes.clear();
+        match command.keys {
+            Keys::None => {}
+            Keys::Range { first, last, step } => {
+                let places = (first..=range_end(last, args.len())).step_by(step);
+                hashes.extend(places.map(|at| keyspace.locate(args.at(at))));
+            }
+            keys => {
+                // The command itself reports bad arguments.
+                let places = keys.positions(args).unwrap_or_default();
+                hashes.extend(places.into_iter().map(|at| keyspace.locate(args.at(at))));
+            }
+        }
+        let is_cluster = self.cx.engine.mode().any(Obstacles::CLUSTER);
+        if command.flags.has(Flags::WALKS) || command.runs_alone(args, is_cluster) {
+            return self.need_everything();
+        }
+        for at in 0..self.db.hashes.len() {
+            let slot = self.db.hashes[at].slot();
+            if !self.db.locks.covers(slot) {
+                self.reach_for(slot)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets others know that the script runs for long, and what it holds.
+    #[cold]
+    fn note_slow(&mut self, now: u64) -> Arc<Slow> {
+        let engine = self.cx.engine;
+        let slow = self.slow.get_or_insert_with(|| {
+            let slow = Arc::new(Slow::new(Description {
+                name: self.about.name.to_vec(),
+                command: self.args.from(0).map(<[u8]>::to_vec).collect(),
+                begun: self.others_ran,
+                is_function: self.about.is_function,
+                is_from_primary: self.cx.session.is_primary,
+                has_written: self.has_written,
+                thread: self.db.thread,
+            }));
+            engine.scripts.slow.add(Arc::clone(&slow));
+            slow
+        });
+        slow.update(&mut self.db.locks);
+        if engine.scripts.reaching.is_mine() {
+            slow.note_turn();
+        }
+        if now.saturating_sub(slow.begun) >= engine.busy_limit()
+            && !engine.mode().any(Obstacles::SCRIPT_BUSY)
+        {
+            engine.set_mode(Obstacles::SCRIPT_BUSY, true);
+            let (time, name) = ((now - slow.begun) / 1000, self.about.name.escape_ascii());
+            let line = format!(
+                "Slow script detected: still in execution after {time} milliseconds. SCRIPT KILL \
+                 may end it. Script name is: {name}."
+            );
+            engine.host().log(WARNING, &line);
+        }
+        Arc::clone(slow)
+    }
+
+    /// In a cluster: whether the command's keys are here, and where the script may use them.
+    fn check_slot(&mut self, command: &'static Command, args: Args<'_>) -> Done {
+        let Some(slot) = self.db.hashes.first().map(|hash| hash.slot()) else { return Ok(()) };
+        if self.db.hashes.iter().any(|hash| hash.slot() != slot) {
+            let name = crate::commands::full_name(command);
+            return Err(Fail::text(format!(
+                "Command '{name}' in script attempted to access keys that don't hash to the same slot"
+            )));
+        }
+        match self.cx.engine.redirect(self.db, self.cx.session, command, args, Holds::Ignore) {
+            None => {}
+            Some(wait @ Fail::Locked(_)) => return Err(wait),
+            Some(fail) => return Err(Fail::Text(elsewhere(&fail.to_string(), command))),
+        }
+        if !self.rights.cross_slot && self.slot.is_some_and(|before| before != slot) {
+            let text = "Script attempted to access keys that do not hash to the same slot";
+            return Err(Fail::text(text));
+        }
+        self.slot = Some(slot);
+        Ok(())
+    }
+}
+
+/// The error of a script for a redirection that a client would get.
+fn elsewhere(redirection: &str, command: &'static Command) -> Cow<'static, str> {
+    let name = crate::commands::full_name(command);
+    match redirection.split(' ').next() {
+        Some("TRYAGAIN") => format!(
+            "Unable to execute command '{name}' in script because undeclared keys were accessed \
+             during rehashing of the slot"
+        )
+        .into(),
+        Some("CLUSTERDOWN") if redirection.contains("not served") => {
+            "Script attempted to access a slot not served".into()
+        }
+        Some("CLUSTERDOWN") if redirection.contains("read") => {
+            "Script attempted to execute a write command while the cluster is down and readonly"
+                .into()
+        }
+        Some("CLUSTERDOWN") => {
+            "Script attempted to execute a command while the cluster is down".into()
+        }
+        _ => "Script attempted to access a non local key in a cluster node".into(),
+    }
+}
+
+/// The permissions of a script, if it may run at all. A script that declares flags, in its shebang
+/// line or its registration, is checked like a command with those flags.
+fn rights(cx: &mut Cx<'_>, flags: Option<ScriptFlags>, read_only: bool) -> Result<Rights, Fail> {
+    let mode = cx.engine.mode();
+    let is_primary = cx.session.is_primary;
+    let lacks_memory = std::mem::take(&mut cx.session.lacks_memory);
+    let allows = |flag| flags.is_some_and(|flags| flags.has(flag));
+    let is_stale = mode.any(Obstacles::STALE)
+        && !cx.config.replication.replica_serve_stale_data
+        && !is_primary;
+    if is_stale && !allows(ScriptFlags::ALLOW_STALE) {
+        let text =
+            "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.";
+        return Err(Fail::text(text));
+    }
+    let Some(flags) = flags else {
+        return Ok(Rights { read_only, lacks_memory, cross_slot: true });
+    };
+    let writes = !flags.has(ScriptFlags::NO_WRITES);
+    let lacks_memory = lacks_memory && writes && !flags.has(ScriptFlags::ALLOW_OOM);
+    let text = if flags.has(ScriptFlags::NO_CLUSTER) && mode.any(Obstacles::CLUSTER) {
+        "ERR Can not run script on cluster, 'no-cluster' flag is set."
+    } else if writes && mode.any(Obstacles::DISK_ERROR) && !is_primary {
+        return Err(Fail::text(cx.engine.host().disk_error()));
+    } else if writes && mode.any(Obstacles::READ_ONLY) && !is_primary {
+        "READONLY You can't write against a read only replica."
+    } else if writes && read_only {
+        "ERR Can not execute a script with write flag using *_ro command."
+    } else if writes && mode.any(Obstacles::FEW_REPLICAS) && !mode.any(Obstacles::REPLICA) {
+        "NOREPLICAS Not enough good replicas to write."
+    } else if lacks_memory {
+        "OOM command not allowed when used memory > 'maxmemory'."
+    } else {
+        let read_only = read_only || !writes;
+        let cross_slot = flags.has(ScriptFlags::ALLOW_CROSS_SLOT_KEYS);
+        return Ok(Rights { read_only, lacks_memory, cross_slot });
+    };
+    Err(Fail::text(text))
+}
+
+impl Caller for Run<'_, '_, '_, '_> {
+    #[inline]
+    fn call(&mut self, bytes: &[u8], spans: &[Span], reply: &mut Reply) -> Result<(), Refusal> {
+        self.run_command(Args::new(bytes, spans), reply)
+    }
+
+    fn interrupt(&mut self) -> Control {
+        let now = self.cx.engine.host().clock_us();
+        if self.others_ran == 0 {
+            self.others_ran = now;
+        }
+        let share = match self.db.locks {
+            Locks::All(_) if self.slow.is_none() => SHARE_ALONE.min(self.cx.engine.busy_limit()),
+            _ => SHARE,
+        };
+        if now.saturating_sub(self.others_ran) < share {
+            return Control::Continue;
+        }
+        let (slow, thread) = (self.note_slow(now), self.db.thread);
+        if let Locks::All(slots) = &mut self.db.locks {
+            slots.let_others_in(thread);
+        }
+        self.cx.let_others_run();
+        self.others_ran = self.cx.engine.host().clock_us();
+        if slow.is_killed() { Control::Kill(slow.last_words()) } else { Control::Continue }
+    }
+
+    fn log(&mut self, level: u8, text: &str) {
+        self.cx.engine.host().log(level, text);
+    }
+
+    fn set_replicated(&mut self, is_replicated: bool) {
+        self.is_replicated = is_replicated;
+    }
+
+    fn may_run(&mut self, bytes: &[u8], spans: &[Span]) -> Result<bool, BadCommand> {
+        let args = Args::new(bytes, spans);
+        let entry @ (command, _) = self.cx.engine.find(args).ok_or(BadCommand::Unknown)?;
+        if !command.takes(args.len()) {
+            return Err(BadCommand::WrongArity);
+        }
+        Ok(self.cx.engine.check_access(self.cx.session, entry, args).is_ok())
+    }
+}
+
+/// SCRIPT LOAD.
+pub(crate) fn load(cx: &mut Cx<'_>, body: &[u8]) -> Result<Digest, Fail> {
+    let mut worker = Worker::take(cx.engine);
+    let digest = worker.load(&cx.engine.scripts, body, true);
+    worker.give_back();
+    digest
+}

@@ -1,0 +1,248 @@
+//! Commands that are carried out when nothing is locked, since what they do may block: they read
+//! and write files, open sockets, resolve names, or write into the log.
+//!
+//! A handler leaves such a command as a [`Task`] with [`Cx::defer`]. [`Host::defer`] takes it away,
+//! and the client waits. Another thread calls [`Engine::carry_out`], which gives the client's whole
+//! answer. A transaction waits as a whole: its answer has a gap for each task, and the tasks are
+//! carried out in their order, after all of its other commands.
+//!
+//! [`Host::defer`]: crate::Host::defer
+
+use crate::commands::UserQuery;
+use crate::commands::{key_sizes, server_config as config};
+use crate::migration::by_key::Migration;
+use crate::table::args::OwnedArgs;
+use crate::{Answer, Cx, DebugRequest, Done, Engine, Fail, FailoverRequest, Outcome, Park};
+use std::sync::atomic::Ordering::Relaxed;
+use tessera_config::SetContext;
+use tessera_resp::{Protocol, Reply};
+
+/// A task that a command defers.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Task {
+    /// CONFIG SET.
+    SetConfig { pairs: Vec<(Vec<u8>, Vec<u8>)>, loading: bool, local_client: bool },
+    /// CONFIG GET of a transaction, which sees what was set before it there.
+    GetConfig { patterns: Vec<Vec<u8>> },
+    /// CLUSTER SLOTS and its like of a transaction, which see what CONFIG SET has set before them.
+    DescribeCluster { call: OwnedArgs, client: u64 },
+    /// CONFIG REWRITE.
+    RewriteConfig,
+    /// DEBUG.
+    Debug(DebugRequest),
+    /// FAILOVER.
+    FailOver(FailoverRequest),
+    /// A line that is in the log before the command is answered with OK.
+    Warn(&'static str),
+    /// MIGRATE.
+    Migrate(Migration),
+    /// INFO keysizes, behind the text of the other sections.
+    KeySizes { other_sections: String },
+    /// ACL SETUSER.
+    SetUser { name: Vec<u8>, rules: Vec<Vec<u8>> },
+    /// ACL DELUSER, for this client.
+    DeleteUsers { names: Vec<Vec<u8>>, client: u64 },
+    /// ACL LOAD, for this client.
+    LoadUsers { client: u64 },
+    /// ACL LIST and its like in a transaction, which see the changes before them there.
+    QueryUsers(UserQuery, OwnedArgs, crate::client::acl::Selected),
+    /// ACL SAVE.
+    SaveUsers,
+}
+
+/// A task, and where its reply belongs.
+#[derive(Debug)]
+pub(crate) struct Gap {
+    /// The place in the answer, in bytes.
+    pub(crate) at: usize,
+    /// The command's index in the table, for counters.
+    pub(crate) index: usize,
+    pub(crate) task: Task,
+}
+
+/// The answer of a client whose commands are still to be carried out.
+#[derive(Debug)]
+pub struct Deferred {
+    answer: Answer,
+    protocol: Protocol,
+    /// In ascending order of their places.
+    gaps: Vec<Gap>,
+    /// The client is not to be answered before the cluster is as its transaction wants it.
+    pub(crate) concerns_cluster: bool,
+}
+
+impl Deferred {
+    pub(crate) fn new(answer: Answer, protocol: Protocol, gaps: Vec<Gap>) -> Deferred {
+        Deferred { answer, protocol, gaps, concerns_cluster: false }
+    }
+
+    /// Whether the client is answered only after the cluster is as its transaction wants it: the
+    /// answer then goes through [`Host::after_cluster`](crate::Host::after_cluster).
+    pub fn concerns_cluster(&self) -> bool {
+        self.concerns_cluster
+    }
+
+    /// Whether all of its tasks send keys to other servers or walk through the keys. These may take
+    /// long, and need no order with other tasks.
+    pub fn is_lengthy(&self) -> bool {
+        let is_lengthy = |gap: &Gap| matches!(gap.task, Task::Migrate(_) | Task::KeySizes { .. });
+        !self.gaps.is_empty() && self.gaps.iter().all(is_lengthy)
+    }
+}
+
+impl Task {
+    /// Does it, and writes the reply. Called with nothing locked, by the thread with this number.
+    /// Says what becomes of the client.
+    fn run(&self, engine: &Engine, thread: usize, reply: &mut Reply) -> Result<Outcome, Fail> {
+        match self {
+            Task::SetConfig { pairs, loading, local_client } => {
+                let context = SetContext { loading: *loading, local_client: *local_client };
+                config::change(engine, pairs, context)?;
+                reply.ok();
+            }
+            Task::GetConfig { patterns } => config::show(engine, patterns, reply),
+            Task::DescribeCluster { call, client } => {
+                // A client that is gone reads no answer.
+                let client = engine.clients.get(*client);
+                let client = client.as_ref().unwrap_or(&engine.nobody);
+                engine.host().cluster(client, call.args(), false, reply);
+            }
+            Task::RewriteConfig => {
+                let rewritten = engine.host().rewrite_config();
+                rewritten.map_err(|reason| Fail::text(format!("ERR {reason}")))?;
+                reply.ok();
+            }
+            Task::Debug(request) => {
+                engine.host().debug(request.clone())?;
+                reply.ok();
+            }
+            Task::FailOver(request) => {
+                engine.host().fail_over(request.clone())?;
+                reply.ok();
+            }
+            Task::Warn(line) => {
+                engine.host().warn(line);
+                reply.ok();
+            }
+            Task::Migrate(migration) => match engine.host().migrate(thread, migration)? {
+                true => reply.ok(),
+                false => reply.simple("NOKEY"),
+            },
+            Task::KeySizes { other_sections } => {
+                let mut text = other_sections.clone();
+                key_sizes::append_in_background(engine, thread, &mut text)?;
+                reply.verbatim("txt", text.as_bytes());
+            }
+            Task::SetUser { name, rules } => {
+                let set = engine.set_user(thread, name, rules);
+                set.map_err(|reason| Fail::text(format!("ERR {reason}")))?;
+                reply.ok();
+            }
+            Task::DeleteUsers { names, client } => {
+                reply.integer(engine.delete_users(names) as i64);
+                return Ok(disconnect_users(engine, names, *client));
+            }
+            Task::LoadUsers { client } => {
+                let users = engine.host().load_users();
+                let users = users.map_err(|reason| Fail::text(format!("ERR {reason}")))?;
+                let gone = engine.put_users(thread, users);
+                reply.ok();
+                return Ok(disconnect_users(engine, &gone, *client));
+            }
+            Task::QueryUsers(query, call, db) => query.answer(engine, call.args(), *db, reply)?,
+            Task::SaveUsers => {
+                let saved = engine.host().save_users(&engine.user_lines());
+                saved.map_err(|reason| Fail::text(format!("ERR {reason}")))?;
+                reply.ok();
+            }
+        }
+        Ok(Outcome::Next)
+    }
+
+    /// As [`Task::run`]; an error is the reply, too.
+    fn answer(&self, engine: &Engine, thread: usize, reply: &mut Reply) -> Outcome {
+        self.run(engine, thread, reply).unwrap_or_else(|fail| {
+            reply.error(fail.to_string());
+            Outcome::Next
+        })
+    }
+}
+
+/// Disconnects the clients of users that were deleted. The one that has asked for it gets its
+/// answer first.
+fn disconnect_users<N: AsRef<[u8]>>(engine: &Engine, names: &[N], asking: u64) -> Outcome {
+    let names: Vec<&[u8]> = names.iter().map(AsRef::as_ref).collect();
+    let mut outcome = Outcome::Next;
+    for (id, client) in engine.clients_of(&names) {
+        if id == asking {
+            outcome = Outcome::Close;
+        } else if engine.clients.kill(&client) {
+            engine.host().disconnect(&client);
+        }
+    }
+    outcome
+}
+
+impl Cx<'_> {
+    /// Leaves a task for when nothing is locked. Its reply is this command's.
+    pub(crate) fn defer(&mut self, task: Task) -> Done {
+        let index = self.session.info.last_command.load(Relaxed).saturating_sub(1);
+        if !self.may_block && !self.session.is_primary {
+            let gap = Gap { at: self.reply.buf.len(), index, task };
+            self.after.get_or_insert_default().gaps.push(gap);
+            return Ok(());
+        }
+        let offset = self.session.last_write;
+        let answer = Answer { bytes: Vec::new(), offset, close: false };
+        // Redirections name hosts as the configuration wants it, from the answer on.
+        let concerns_cluster =
+            self.config.cluster.enabled && matches!(task, Task::SetConfig { .. });
+        let gaps = vec![Gap { at: 0, index, task }];
+        let deferred =
+            Deferred { concerns_cluster, ..Deferred::new(answer, self.reply.protocol, gaps) };
+        match self.engine.host().defer(&self.session.info, deferred) {
+            // It is counted with this command's own reply.
+            Some(deferred) => {
+                for gap in &deferred.gaps {
+                    let thread = self.session.info.thread();
+                    self.outcome = gap.task.answer(self.engine, thread, self.reply);
+                }
+            }
+            // Nobody waits for what a primary has sent.
+            None if self.session.is_primary => {}
+            None => self.outcome = Outcome::Wait(Park::Elsewhere),
+        }
+        Ok(())
+    }
+}
+
+impl Engine {
+    /// Carries out what commands have left for when nothing is locked, and gives the whole answer.
+    /// `thread` is the calling thread's number, for counters.
+    ///
+    /// Tasks are carried out one at a time: a host has one thread do it. Another one may have those
+    /// that [are lengthy](Deferred::is_lengthy).
+    pub fn carry_out(&self, thread: usize, deferred: Deferred) -> Answer {
+        let Deferred { mut answer, protocol, gaps, .. } = deferred;
+        let mut reply = Reply::new(protocol);
+        let mut copied = 0;
+        for Gap { at, index, task } in gaps {
+            reply.buf.extend_from_slice(&answer.bytes[copied..at]);
+            copied = at;
+            let start = reply.buf.len();
+            answer.close |= task.answer(self, thread, &mut reply) == Outcome::Close;
+            if matches!(task, Task::Migrate(_)) {
+                // The keys were deleted since the client's command ran.
+                answer.offset = self.log.offset();
+            }
+            if reply.buf.get(start) == Some(&b'-') {
+                let stats = self.stats.thread(thread);
+                self.stats.note_error(stats, &reply.buf[start + 1..]);
+                crate::observe::stats::bump(&stats.by_command[index].failed, 1);
+            }
+        }
+        reply.buf.extend_from_slice(&answer.bytes[copied..]);
+        answer.bytes = reply.buf;
+        answer
+    }
+}

@@ -1,0 +1,74 @@
+//! Which part of the history an answer depends on, where answers wait until that is on disk
+//! (`appendfsync always`).
+//!
+//! A write depends on what it has appended. A read depends on the last write to the slots that it
+//! has looked at, by whomever: so it waits only if one of them is not on disk yet. What looks at
+//! the whole keyspace depends on all of the history.
+//!
+//! Not here: the waiting itself, which the server does ([`Session::depends`]).
+
+use crate::keys::db::Locks;
+use crate::table::command::Flags;
+use crate::{Engine, Mode, Session};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use tessera_slot::{Offset, SLOT_COUNT, Slot};
+
+/// Commands that look at keys.
+const LOOKS: Flags = Flags::READONLY.or(Flags::WRITE);
+
+/// By slot: the end of the history after the last write to it. Read and written with the slot
+/// locked.
+pub(crate) struct SlotOffsets(Box<[AtomicU64]>);
+
+impl SlotOffsets {
+    pub(crate) fn new() -> SlotOffsets {
+        SlotOffsets((0..SLOT_COUNT).map(|_| AtomicU64::new(0)).collect())
+    }
+
+    fn of(&self, slot: Slot) -> &AtomicU64 {
+        &self.0[slot.index()]
+    }
+}
+
+impl Engine {
+    /// Notes what the answer of a command, or a transaction, with these flags depends on. Its slots
+    /// are locked still.
+    #[inline]
+    pub(crate) fn note_dependence(
+        &self,
+        locks: &mut Locks<'_, '_>,
+        session: &mut Session,
+        flags: Flags,
+        has_changed: bool,
+    ) {
+        // An administrator is told how things are, also if the disk takes nothing.
+        if self.mode().any(Mode::DURABLE) && !session.info.admin {
+            let offset = self.dependence(locks, flags, has_changed);
+            session.depends = session.depends.max(offset);
+        }
+    }
+
+    #[cold]
+    fn dependence(&self, locks: &mut Locks<'_, '_>, flags: Flags, has_changed: bool) -> Offset {
+        let end = self.log.offset();
+        let look_at = |slot: Slot| {
+            let offset = self.slot_offsets.of(slot);
+            if has_changed {
+                offset.store(end.0, Relaxed);
+            }
+            offset.load(Relaxed)
+        };
+        let highest = match locks {
+            Locks::One(guard) => look_at(guard.slot()),
+            Locks::Many(guards) => {
+                guards.iter_mut().map(|guard| look_at(guard.slot())).max().unwrap_or(0)
+            }
+            Locks::All(_) if has_changed => Slot::all().map(look_at).max().unwrap_or(0),
+            Locks::All(_) => end.0,
+            Locks::World(_) if has_changed || flags.any(LOOKS) => end.0,
+            Locks::World(_) => 0,
+        };
+        // An offset past the end comes from a history that was replaced by a shorter one.
+        Offset(highest.min(end.0))
+    }
+}

@@ -1,0 +1,6 @@
+//! Threads that work beside the clients' commands, and their share of the processor.
+
+pub(crate) mod deferred;
+pub(crate) mod expire;
+pub(crate) mod purge;
+pub(crate) mod share;

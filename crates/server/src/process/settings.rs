@@ -1,0 +1,475 @@
+//! A changed configuration takes effect, and is written back to its file.
+//!
+//! CONFIG SET is all or nothing. What can fail is prepared first ([`prepare`]): sockets are bound,
+//! descriptors are asked for, a directory is opened. Only then the new configuration is set, and
+//! [`Change::commit`] does the rest, which cannot fail. Dropping a [`Change`] undoes what was
+//! prepared. Which effect a directive has stands in its row of the table
+//! (`tessera_config::Effect`).
+//!
+//! All of this may block, so it runs on the thread of `deferred.rs` with nothing locked.
+
+use crate::io::Message;
+use crate::monitoring::Service;
+use crate::net::accept::{Listener, Neighbours, Transport, bind_admin_socket, bind_tcp, bind_tls};
+use crate::net::listeners::Door;
+use crate::net::tls::Prepared;
+use crate::server::Server;
+use crate::system::descriptors;
+use crate::system::descriptors::Raised;
+use crate::system::oom_score::Before;
+use crate::system::sources::{read_include, read_text};
+use rustix::fd::OwnedFd;
+use rustix::fs::{Mode as FileMode, OFlags, open, openat};
+use std::fs::File;
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt, fchown};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tessera_config::{Config, Directive, Effect, Source, check};
+use tessera_engine::{ConfigChange, Engine, Mode};
+use tessera_store::assert_unlocked;
+
+/// How long the thread that accepts may take to close a socket on which nobody listens any more.
+const CLOSING: Duration = Duration::from_millis(50);
+
+/// How long a change that needs the world alone waits for scripts, in microseconds.
+const SCRIPTS_PATIENCE: u64 = 1_000_000;
+
+/// The doors whose sockets follow `bind`.
+const DOORS: [Door; 4] = [Door::Tcp, Door::Tls, Door::Administration, Door::Monitoring];
+
+/// The directive that cannot take effect, and why.
+pub(crate) type Refusal = (&'static str, String);
+
+/// A change of the configuration of which nothing can fail any more.
+pub(crate) struct Change {
+    server: Arc<Server>,
+    changed: Vec<&'static Directive>,
+    /// The listeners for `port`, `tls-port`, `admin-port` and `admin-socket`.
+    listeners: [Option<Vec<Listener>>; 4],
+    encryption: Option<Prepared>,
+    directory: Option<OwnedFd>,
+    raised: Option<Raised>,
+    /// The service that serves `metrics-port` from then on.
+    monitoring: Option<Option<Service>>,
+    /// `bind` changes: new sockets take the places of others on the same ports.
+    neighbours: Neighbours,
+    /// The process' score before this change.
+    oom_score: Option<Before>,
+}
+
+impl Drop for Change {
+    fn drop(&mut self) {
+        if let Some(before) = self.oom_score.take() {
+            self.server.oom_score.undo(before);
+        }
+        if self.neighbours == Neighbours::Own {
+            self.server.doors.share(None, false);
+        }
+    }
+}
+
+/// Prepares for a configuration that is about to be set. A relative `dir` becomes absolute.
+///
+/// # Errors
+/// The directive that cannot take effect, and why. What was prepared for others is undone.
+pub(crate) fn prepare(
+    server: Arc<Server>,
+    changed: &[&'static Directive],
+    config: &mut Config,
+) -> Result<Change, Refusal> {
+    assert_unlocked("CONFIG SET");
+    let mut change = Change {
+        server,
+        changed: changed.to_vec(),
+        listeners: [None, None, None, None],
+        encryption: None,
+        directory: None,
+        raised: None,
+        monitoring: None,
+        neighbours: match changed.iter().any(|one| one.spec.effect == Some(Effect::Addresses)) {
+            true => Neighbours::Own,
+            false => Neighbours::None,
+        },
+        oom_score: None,
+    };
+    for directive in changed {
+        let prepared = match directive.spec.effect {
+            Some(effect) => change.prepare(effect, config),
+            None => Ok(()),
+        };
+        prepared.map_err(|reason| (directive.name, reason))?;
+    }
+    Ok(change)
+}
+
+impl Change {
+    fn prepare(&mut self, effect: Effect, config: &mut Config) -> Result<(), String> {
+        match effect {
+            Effect::Listen => self.prepare_listeners(Door::Tcp, config)?,
+            Effect::ListenEncrypted => {
+                self.prepare_listeners(Door::Tls, config)?;
+                self.prepare_encryption(config)?;
+            }
+            Effect::Addresses => self.prepare_addresses(config)?,
+            Effect::Encryption => self.prepare_encryption(config)?,
+            Effect::Administration => self.prepare_listeners(Door::Administration, config)?,
+            Effect::AdministrationSocket => {
+                let bound = bind_admin_socket(config).map_err(|error| format!("{error:#}"))?;
+                self.listeners[3] = Some(bound.into_iter().collect());
+            }
+            Effect::Monitoring => self.prepare_listeners(Door::Monitoring, config)?,
+            Effect::OomScore => self.prepare_oom_score(config)?,
+            Effect::Directory => self.directory = Some(open_directory(config)?),
+            Effect::Descriptors => self.raised = Some(descriptors_for_clients(config)?),
+            Effect::AppendOnly => {
+                if config.persistence.appendonly {
+                    aof_directory(config)?;
+                    await_scripts(&self.server.engine)?;
+                }
+            }
+            Effect::Read
+            | Effect::Disk
+            | Effect::AppendFsync
+            | Effect::Log
+            | Effect::Title
+            | Effect::Backlog
+            | Effect::MemoryLimit
+            | Effect::ReadOnly
+            | Effect::GoodReplicas
+            | Effect::Cluster => {}
+        }
+        Ok(())
+    }
+
+    /// Sets the process' score, once for both directives that ask for it.
+    fn prepare_oom_score(&mut self, config: &Config) -> Result<(), String> {
+        if self.oom_score.is_some() {
+            return Ok(());
+        }
+        let is_replica = self.server.engine.mode().any(Mode::REPLICA);
+        self.oom_score = self.server.oom_score.adjust(config, is_replica).map_err(|error| {
+            tracing::warn!("Unable to write oom_score_adj: {error}");
+            "Failed to set current oom_score_adj. Check server logs."
+        })?;
+        Ok(())
+    }
+
+    /// Binds the TCP sockets of a door, once for all directives that ask for it.
+    fn prepare_listeners(&mut self, door: Door, config: &Config) -> Result<(), String> {
+        let (port, is_done) = match door {
+            Door::Tcp => (config.network.port, self.listeners[0].is_some()),
+            Door::Tls => (config.tls.port, self.listeners[1].is_some()),
+            Door::Administration => (config.network.admin_port, self.listeners[2].is_some()),
+            Door::AdministrationSocket => unreachable!("a unix socket has no port"),
+            Door::Monitoring => (config.observe.metrics_port, self.monitoring.is_some()),
+        };
+        if is_done {
+            return Ok(());
+        }
+        let neighbours = self.neighbours;
+        if neighbours == Neighbours::Own {
+            self.server.doors.share(Some(door), true);
+        }
+        let bind = || match door {
+            Door::Tls => bind_tls(config, neighbours),
+            _ => bind_tcp(config, port, neighbours),
+        };
+        let listeners = if port == 0 { Vec::new() } else { bind_patiently(bind)? };
+        match door {
+            Door::Tcp => self.listeners[0] = Some(listeners),
+            Door::Tls => self.listeners[1] = Some(listeners),
+            Door::Administration => self.listeners[2] = Some(listeners),
+            Door::AdministrationSocket => {}
+            Door::Monitoring => {
+                let service = Service::start(&self.server, listeners);
+                self.monitoring = Some(service.map_err(|error| words(&error))?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Binds all ports on other addresses.
+    fn prepare_addresses(&mut self, config: &Config) -> Result<(), String> {
+        // Sockets that may share their ports would not notice it.
+        let (network, tls, observe) = (&config.network, &config.tls, &config.observe);
+        let ports = [network.port, tls.port, network.admin_port, observe.metrics_port];
+        let is_twice = |at: usize| ports[at] != 0 && ports[at + 1..].contains(&ports[at]);
+        if (0..ports.len()).any(is_twice) {
+            let names = "port, tls-port, admin-port and metrics-port";
+            return Err(format!("Two of {names} are the same."));
+        }
+        for door in DOORS {
+            let bound = self.prepare_listeners(door, config);
+            bound.map_err(|_| "Failed to bind to specified addresses.")?;
+        }
+        Ok(())
+    }
+
+    /// Reads certificates and keys, once for all directives that ask for it.
+    fn prepare_encryption(&mut self, config: &Config) -> Result<(), String> {
+        if self.encryption.is_none() {
+            self.encryption = crate::net::tls::prepare(config).map_err(|error| {
+                tracing::warn!("{error}");
+                format!("Unable to update TLS configuration: {error}")
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Has those listen on the new sockets of a door who accept there.
+    fn listen(&mut self, door: Door) {
+        let (at, transport, thread) = match door {
+            Door::Tcp => (0, Transport::Tcp, 0),
+            Door::Tls => (1, Transport::Tls, 0),
+            Door::Administration => (2, Transport::Tcp, self.server.io_threads),
+            Door::AdministrationSocket => (3, Transport::Unix, self.server.io_threads),
+            Door::Monitoring => return self.monitor(),
+        };
+        if let Some(listeners) = self.listeners[at].take() {
+            let mailbox = &self.server.mailboxes[thread];
+            let hand_over = |listeners| mailbox.send(Message::Listen(transport, listeners));
+            self.server.doors.replace(door, listeners, hand_over);
+        }
+    }
+
+    fn monitor(&mut self) {
+        let Some(service) = self.monitoring.take() else { return };
+        if let Some(service) = &service {
+            self.server.doors.note(Door::Monitoring, &service.listeners);
+        }
+        self.server.monitoring.replace(service);
+    }
+
+    fn carry_out(&mut self, effect: Effect, config: &Config) {
+        // Before anybody can connect who needs them.
+        if let Some(contexts) = self.encryption.take() {
+            self.server.tls.set(contexts);
+        }
+        let engine = &self.server.engine;
+        match effect {
+            Effect::Read | Effect::Encryption => {}
+            Effect::Listen => self.listen(Door::Tcp),
+            Effect::ListenEncrypted => self.listen(Door::Tls),
+            Effect::Administration => self.listen(Door::Administration),
+            Effect::AdministrationSocket => self.listen(Door::AdministrationSocket),
+            Effect::Monitoring => self.listen(Door::Monitoring),
+            Effect::Addresses => DOORS.into_iter().for_each(|door| self.listen(door)),
+            Effect::Directory => {
+                if let Some(directory) = self.directory.take()
+                    && let Err(error) = rustix::process::fchdir(directory)
+                {
+                    // It was searchable a moment ago.
+                    tracing::warn!("Can't chdir to '{}': {error}", config.general.dir);
+                }
+            }
+            Effect::Descriptors => self.raised.take().into_iter().for_each(Raised::keep),
+            Effect::Log => crate::system::logging::configure(&config.general),
+            Effect::Title => {
+                crate::system::title::set(config, self.server.paths.config_file.as_deref())
+            }
+            Effect::OomScore => self.oom_score = None,
+            Effect::Backlog => {
+                engine.log.set_backlog_limit(config.replication.repl_backlog_size.0);
+            }
+            Effect::MemoryLimit => warn_of_low_limit(config.memory.maxmemory.0, engine.memory().0),
+            Effect::ReadOnly => {
+                if engine.mode().any(Mode::REPLICA) {
+                    engine.set_mode(Mode::READ_ONLY, config.replication.replica_read_only);
+                }
+            }
+            Effect::GoodReplicas => self.server.count_good_replicas(config),
+            Effect::Cluster => {}
+            Effect::Disk => self.server.persistence.note_disk(&self.server),
+            Effect::AppendFsync => self.server.persistence.aof.note_policy(&self.server),
+            Effect::AppendOnly => {
+                let aof = &self.server.persistence.aof;
+                match (config.persistence.appendonly, aof.is_on()) {
+                    (true, false) => aof.turn_on(&self.server),
+                    (false, true) => aof.turn_off(&self.server),
+                    (true, true) | (false, false) => {}
+                }
+            }
+        }
+    }
+}
+
+impl ConfigChange for Change {
+    fn commit(mut self: Box<Self>) {
+        let config = self.server.engine.config();
+        for directive in self.changed.clone() {
+            match directive.spec.effect {
+                Some(effect) => self.carry_out(effect, &config),
+                None => tracing::warn!("{}", directive.warning()),
+            }
+        }
+        // The core takes all of its directives at once, and the port that clients are told.
+        let is_for_core = |directive: &Directive| {
+            use Effect::{Cluster, Encryption, Listen, ListenEncrypted};
+            let effect = directive.spec.effect;
+            matches!(effect, Some(Cluster | Encryption | Listen | ListenEncrypted))
+        };
+        if let Some(cluster) = &self.server.cluster
+            && self.changed.iter().copied().any(is_for_core)
+        {
+            cluster.configure(&config);
+        }
+    }
+}
+
+/// Warns if a new `maxmemory` is below the bytes in use.
+fn warn_of_low_limit(limit: u64, used: u64) {
+    if (1..used).contains(&limit) {
+        tracing::warn!(
+            "WARNING: the new maxmemory value set via CONFIG SET ({limit}) is smaller than the \
+             current memory usage ({used}). Keys will be evicted or writes refused, depending on \
+             maxmemory-policy."
+        );
+    }
+}
+
+/// Makes sure that there can be an append-only file.
+fn aof_directory(config: &Config) -> Result<(), String> {
+    let persistence = &config.persistence;
+    let dir = Path::new(&config.general.dir).join(&persistence.appenddirname);
+    match std::fs::create_dir(&dir) {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => {
+            Err(format!("the directory {} cannot be made: {}", dir.display(), words(&error)))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Waits for the scripts that run now. One without an end would stop this thread in
+/// [`Change::commit`], and with it each later CONFIG SET and change of users.
+fn await_scripts(engine: &Engine) -> Result<(), String> {
+    let asked = engine.host().clock_us();
+    while engine.slow_script_since().is_some_and(|begun| begun <= asked) {
+        if engine.host().clock_us() - asked > SCRIPTS_PATIENCE {
+            return Err("a slow script is running. Try again when it has ended".to_owned());
+        }
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    Ok(())
+}
+
+/// Binds sockets. A port that a CONFIG SET before this one has freed may be taken for a moment yet.
+fn bind_patiently(
+    bind: impl Fn() -> anyhow::Result<Vec<Listener>>,
+) -> Result<Vec<Listener>, String> {
+    let deadline = Instant::now() + CLOSING;
+    loop {
+        match bind() {
+            Ok(listeners) => return Ok(listeners),
+            Err(error) if is_taken(&error) && Instant::now() < deadline => {
+                std::thread::sleep(CLOSING / 10);
+            }
+            Err(error) => {
+                tracing::warn!("{error:#}");
+                return Err("Unable to listen on this port. Check server logs.".to_owned());
+            }
+        }
+    }
+}
+
+fn is_taken(error: &anyhow::Error) -> bool {
+    let cause = error.root_cause().downcast_ref::<io::Error>();
+    cause.is_some_and(|cause| cause.kind() == ErrorKind::AddrInUse)
+}
+
+/// Opens `dir`, and puts its absolute path into the configuration.
+fn open_directory(config: &mut Config) -> Result<OwnedFd, String> {
+    let dir = &mut config.general.dir;
+    let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
+    let directory = open(dir.as_str(), flags, FileMode::empty()).map_err(reason)?;
+    // Nobody can work in a directory that they may not search.
+    openat(&directory, ".", flags, FileMode::empty()).map_err(reason)?;
+    let path = std::fs::canonicalize(&*dir).map_err(|error| words(&error))?;
+    *dir = path.display().to_string();
+    Ok(directory)
+}
+
+fn descriptors_for_clients(config: &Config) -> Result<Raised, String> {
+    let network = &config.network;
+    descriptors::make_room(network.maxclients, network.io_threads).map_err(|few| {
+        let clients = few.clients;
+        format!(
+            "The operating system is not able to handle the specified number of clients, try with \
+             {clients}"
+        )
+    })
+}
+
+/// CONFIG REWRITE: writes the configuration back to its file, as a whole. `says_defaults`: every
+/// directive gets a line.
+///
+/// # Errors
+/// Why it could not be written; the old file is then still whole.
+pub(crate) fn rewrite(server: &Server, says_defaults: bool) -> Result<(), String> {
+    assert_unlocked("CONFIG REWRITE");
+    let path = server.paths.config_file.as_ref();
+    let path = Path::new(path.ok_or("The server is running without a config file")?);
+    let failed = |error: io::Error| format!("Rewriting config file: {}", words(&error));
+    let old = match read_text(path) {
+        Ok(text) => text,
+        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+        Err(error) => return Err(failed(error)),
+    };
+    let mut config = (*server.engine.config()).clone();
+    // REPLICAOF changes it, too.
+    config.replication.replicaof = server.followed();
+    let mut include = |path: &str| read_include(&server.paths.started_in, path);
+    let read = check(config.defaults(), [Source::new("", old.clone())], &mut include);
+    if config.general.aclfile.is_empty() {
+        config.users = crate::process::users::lines_beside(server, &read.included_users);
+    }
+    let text = match says_defaults {
+        true => config.rewrite_all(&old),
+        false => config.rewrite_over(&old, &read.config),
+    };
+    replace(path, &text).map_err(failed)
+}
+
+/// Writes a new file and renames it over the old one. Returns when both are on disk. The path is
+/// absolute.
+pub(crate) fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
+    // The next start would refuse it.
+    tessera_config::text::check_limits(text)?;
+    let mut temporary = path.as_os_str().to_owned();
+    temporary.push(format!(".tmp-{}", std::process::id()));
+    let write = || {
+        let mut file = create_like(temporary.as_ref(), path)?;
+        file.write_all(text)?;
+        file.sync_all()?;
+        std::fs::rename(&temporary, path)?;
+        path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
+    };
+    write().inspect_err(|_| drop(std::fs::remove_file(&temporary)))
+}
+
+/// Creates a file with the permissions of `model`. It is to hold secrets, so it is private until it
+/// has them, and stays so if there is no model.
+fn create_like(path: &Path, model: &Path) -> io::Result<File> {
+    // A file that a crash has left would keep its permissions.
+    let _ = std::fs::remove_file(path);
+    let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+    if let Ok(model) = std::fs::metadata(model) {
+        // The process may not be in that group, and some file systems have no permissions.
+        let kept = if fchown(&file, None, Some(model.gid())).is_ok() { 0o777 } else { 0o707 };
+        let _ = file.set_permissions(PermissionsExt::from_mode(model.mode() & kept));
+    }
+    Ok(file)
+}
+
+/// The system's message for an error, without the error number that Rust appends.
+fn words(error: &io::Error) -> String {
+    match error.raw_os_error() {
+        Some(code) => nix::errno::Errno::from_raw(code).desc().to_owned(),
+        None => error.to_string(),
+    }
+}
+
+fn reason(error: rustix::io::Errno) -> String {
+    words(&error.into())
+}

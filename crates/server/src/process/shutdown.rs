@@ -1,0 +1,373 @@
+//! The end of the server: who asks for it, and what is done before.
+//!
+//! A shutdown first stops writes. Then it lets the replicas have what was written, and hands its
+//! role over to one of them if that is wanted. Then it brings the data to disk, as the
+//! configuration or the request wants it. If that fails, the server goes on, unless FORCE says
+//! otherwise. Everything up to the last step can be ended by SHUTDOWN ABORT.
+//!
+//! SHUTDOWN NOSAVE does not wait for a slow script, and does not end it either. The script keeps
+//! its locks until the process is gone. So no client, replica or file gets a part of its writes.
+
+use crate::bus::ClusterHandle;
+use crate::persistence::Saved;
+use crate::replication::failover::Handover;
+use crate::server::Server;
+use crate::system::time;
+use parking_lot::{Condvar, Mutex};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+use tessera_config::special::ShutdownOptions;
+use tessera_engine::{ClientInfo, Level, Mode, Promise, ShutdownMode};
+use tessera_resp::Value;
+use tessera_slot::{Millis, Offset};
+use tessera_store::Patience;
+
+/// How often it is looked whether the replicas have everything.
+const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// How long the disk may take for the rest of the append-only file.
+const DISK_PATIENCE: Duration = Duration::from_secs(60);
+/// How long SHUTDOWN NOSAVE waits for slow scripts, in milliseconds.
+const SCRIPT_TIMEOUT: u64 = 200;
+/// The error that a client gets when its SHUTDOWN fails.
+const REFUSED: &str = "ERR Errors trying to SHUTDOWN. Check logs.";
+
+/// The request to stop, from a signal or SHUTDOWN.
+#[derive(Default)]
+pub(crate) struct Stop {
+    /// A leaf.
+    state: Mutex<State>,
+    changed: Condvar,
+    /// The server is going to end, whatever comes.
+    is_over: AtomicBool,
+}
+
+#[derive(Default)]
+struct State {
+    request: Option<ShutdownMode>,
+    /// The clients that have asked, and wait.
+    clients: Vec<Arc<ClientInfo>>,
+    is_aborted: bool,
+    /// A test wants the request to wait.
+    is_paused: bool,
+    /// Until when replicas are waited for, by the monotonic clock.
+    until: Option<Millis>,
+}
+
+impl Stop {
+    /// Asks the server to stop. A second request may still ask not to wait, or not to save.
+    pub(crate) fn ask(&self, mode: ShutdownMode, client: Option<&Arc<ClientInfo>>) {
+        let mut state = self.state.lock();
+        state.clients.extend(client.cloned());
+        match &mut state.request {
+            Some(request) => {
+                request.save = mode.save.filter(|&save| !save).or(request.save);
+                request.now |= mode.now;
+                request.force |= mode.force;
+                request.failover |= mode.failover;
+            }
+            none => *none = Some(mode),
+        }
+        self.changed.notify_all();
+    }
+
+    /// A signal asks the server to stop. A second one does not want to wait.
+    pub(crate) fn ask_by_signal(&self, options: ShutdownOptions) {
+        let is_second = self.state.lock().request.is_some();
+        let ShutdownOptions { save, now, force, safe, failover } = options;
+        let now = now || is_second;
+        let mode = ShutdownMode { save, now, force, safe, failover, abort: false };
+        self.ask(mode, None);
+    }
+
+    /// SHUTDOWN ABORT; false if no shutdown is under way.
+    pub(crate) fn abort(&self) -> bool {
+        let mut state = self.state.lock();
+        if state.request.is_none() || self.is_over() {
+            return false;
+        }
+        state.is_aborted = true;
+        self.changed.notify_all();
+        true
+    }
+
+    /// DEBUG PAUSE-CRON: a request waits, or no longer.
+    pub(crate) fn pause(&self, is_paused: bool) {
+        self.state.lock().is_paused = is_paused;
+        self.changed.notify_all();
+    }
+
+    /// How long the shutdown under way still waits for replicas, in milliseconds.
+    pub(crate) fn left(&self) -> Option<u64> {
+        self.state.lock().until.map(|until| until.since(time::monotonic()))
+    }
+
+    /// Waits until somebody asks, and nothing pauses that. What is taken back is over at once.
+    pub(crate) fn wait(&self) -> ShutdownMode {
+        let mut state = self.state.lock();
+        loop {
+            if let Some(request) = state.request.filter(|_| !state.is_paused || state.is_aborted) {
+                return request;
+            }
+            self.changed.wait(&mut state);
+        }
+    }
+
+    /// Whether somebody has asked.
+    pub(crate) fn is_asked(&self) -> bool {
+        self.state.lock().request.is_some()
+    }
+
+    /// Waits a while, less if the server is going to end. Whether it is.
+    pub(crate) fn wait_for(&self, ms: u64) -> bool {
+        let mut state = self.state.lock();
+        if !self.is_over() {
+            self.changed.wait_for(&mut state, Duration::from_millis(ms));
+        }
+        self.is_over()
+    }
+
+    fn is_over(&self) -> bool {
+        self.is_over.load(Relaxed)
+    }
+
+    /// The request as it stands now; `None`: it was taken back.
+    fn current(&self) -> Option<ShutdownMode> {
+        let state = self.state.lock();
+        if state.is_aborted { None } else { state.request }
+    }
+
+    fn set_over(&self) {
+        let state = self.state.lock();
+        self.is_over.store(true, Relaxed);
+        drop(state);
+        self.changed.notify_all();
+    }
+}
+
+/// How the server ends.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Ending {
+    /// Every command has ended, and the threads can be joined.
+    Orderly,
+    /// A script still runs. Nothing may wait for the global lock, or for a thread.
+    DuringScript,
+}
+
+/// Waits until somebody has asked the server to stop, and all is ready for that.
+pub(crate) fn await_end(server: &Arc<Server>) -> Ending {
+    loop {
+        server.stop.wait();
+        if let Some(ending) = prepare(server) {
+            return ending;
+        }
+    }
+}
+
+/// Does what is to be done before the server ends. `None`: it goes on.
+fn prepare(server: &Arc<Server>) -> Option<Ending> {
+    tracing::warn!("User requested shutdown...");
+    let engine = &server.engine;
+    let is_busy = engine.slow_script_since().is_some();
+    let hands_over =
+        |request: ShutdownMode| request.failover && !(is_busy && request.save == Some(false));
+    if server.stop.current().is_some_and(hands_over) && server.cluster.is_none() {
+        Handover::to_any(server);
+    }
+    engine.set_mode(Mode::WRITES_PAUSED, true);
+    if let Some(ending) = await_commands(server)
+        && await_replicas(server, ending)
+        && leave_cluster(server, ending)
+        && bring_to_disk(server, ending)
+    {
+        server.stop.set_over();
+        return Some(ending);
+    }
+    let mut state = server.stop.state.lock();
+    let is_paused = state.is_paused;
+    let State { clients, is_aborted, .. } =
+        std::mem::replace(&mut *state, State { is_paused, ..State::default() });
+    drop(state);
+    if !is_aborted {
+        tracing::warn!(
+            "Errors trying to shut down the server. Check the logs for more information."
+        );
+    }
+    engine.set_mode(Mode::WRITES_PAUSED, false);
+    server.wake_waiting();
+    for client in clients {
+        server.complete(&client, Value::Error(REFUSED.to_owned()));
+    }
+    None
+}
+
+/// Waits for the commands that are under way. `None`: the shutdown was taken back.
+fn await_commands(server: &Server) -> Option<Ending> {
+    let (engine, since) = (&server.engine, time::monotonic());
+    while engine.keyspace.enter_exclusive_within(&Patience::for_turn()).is_err() {
+        if server.stop.current()?.save == Some(false)
+            && time::monotonic().since(since) >= SCRIPT_TIMEOUT
+            && engine.slow_script_since().is_some()
+        {
+            tracing::warn!("A script is still running. None of its writes will be kept.");
+            return Some(Ending::DuringScript);
+        }
+        std::thread::sleep(LOOK_EVERY);
+    }
+    Some(Ending::Orderly)
+}
+
+/// Lets the replicas have what was written, for at most `shutdown-timeout` seconds. False: the
+/// shutdown was taken back.
+fn await_replicas(server: &Server, ending: Ending) -> bool {
+    let engine = &server.engine;
+    let online = || server.replicas.all().iter().filter(|replica| replica.online).count();
+    if online() == 0 || engine.mode().any(Mode::REPLICA) {
+        return server.stop.current().is_some();
+    }
+    let offset = engine.log.offset();
+    let timeout = u64::from(engine.config().general.shutdown_timeout) * 1000;
+    let deadline = time::monotonic().plus(timeout);
+    let mut is_told = false;
+    loop {
+        let Some(request) = server.stop.current() else { return false };
+        let world = (ending == Ending::Orderly).then(|| engine.keyspace.enter_exclusive());
+        let replicas = online();
+        let promise = Promise { level: Level::Received, replicas, offset };
+        // A question would be part of the history, which a replica goes on with after the restart.
+        let acknowledged = match request.now || world.is_none() {
+            true => server.replicas.reached(promise),
+            false => server.acknowledged(promise),
+        };
+        drop(world);
+        if acknowledged >= replicas || request.now || time::monotonic() >= deadline {
+            warn_of_lagging(server, offset);
+            tracing::info!("{acknowledged} of {replicas} replicas are in sync when shutting down.");
+            return true;
+        }
+        if !is_told {
+            tracing::info!("Waiting for replicas before shutting down.");
+            server.stop.state.lock().until = Some(deadline);
+            is_told = true;
+        }
+        std::thread::sleep(LOOK_EVERY);
+    }
+}
+
+/// Hands this node's slots over, if the request wants that. False: the node serves slots, and is
+/// not to end then.
+fn leave_cluster(server: &Server, ending: Ending) -> bool {
+    let Some(request) = server.stop.current() else { return false };
+    let Some(cluster) = server.cluster.as_ref().filter(|cluster| cluster.serves_slots()) else {
+        return true;
+    };
+    if request.failover && (ending != Ending::Orderly || !hand_slots_over(server, cluster)) {
+        tracing::warn!("No replica has taken over: the others elect one when this node is gone.");
+    }
+    if !request.safe || !cluster.serves_slots() {
+        return true;
+    }
+    match request.force {
+        true => tracing::warn!("This is a voting primary. Exit anyway."),
+        false => tracing::warn!("This is a voting primary, can't exit."),
+    }
+    request.force
+}
+
+/// Has a replica that has everything take this node's slots over; true when it has. Writes wait,
+/// and are redirected then.
+fn hand_slots_over(server: &Server, cluster: &ClusterHandle) -> bool {
+    let engine = &server.engine;
+    let mut replicas = server.replicas.all();
+    replicas.retain(|replica| replica.online);
+    replicas.sort_by_key(|replica| std::cmp::Reverse(replica.status.offset));
+    let heir = replicas.iter().find_map(|replica| {
+        let (ip, port) = replica.endpoint();
+        let named = replica.status.node_id.filter(|&id| cluster.has_replica(id));
+        // Replicas before Valkey 9 do not say their name.
+        let id = named.or_else(|| cluster.replica_at(ip.parse().ok()?, port))?;
+        // A barred replica would ignore the request, and writes would wait for nothing.
+        (!cluster.is_barred(id)).then_some(id)
+    });
+    let Some(heir) = heir.map(|id| id.to_string()) else { return false };
+    tracing::info!("Perform auto failover to replica {heir} on shutdown.");
+    // All replicas hear it, and the one with this name obeys.
+    let world = engine.keyspace.enter_exclusive();
+    engine.log.append_control(&["CLUSTER", "FAILOVER", "FORCE", "REPLICAID", &heir]);
+    drop(world);
+    server.feed_replicas(usize::MAX);
+    let patience = u64::from(engine.config().cluster.manual_failover_timeout);
+    let deadline = time::monotonic().plus(patience);
+    while cluster.serves_slots() {
+        if time::monotonic() >= deadline || server.stop.current().is_none() {
+            return false;
+        }
+        std::thread::sleep(LOOK_EVERY);
+    }
+    // Clients whose writes wait are told who serves them now.
+    engine.set_mode(Mode::WRITES_PAUSED, false);
+    server.wake_waiting();
+    true
+}
+
+/// Names the replicas that do not have what was written up to `offset`.
+fn warn_of_lagging(server: &Server, offset: Offset) {
+    for replica in server.replicas.all().iter().filter(|replica| replica.status.offset < offset) {
+        let (ip, port) = replica.endpoint();
+        let behind = offset.0 - replica.status.offset.0;
+        let (lag, state) = (replica.lag(), replica.status.state);
+        tracing::warn!(
+            "Lagging replica {ip}:{port} reported offset {behind} behind primary, lag={lag}, \
+             state={state}."
+        );
+    }
+}
+
+/// Writes the last snapshot, if the request or the configuration wants one. False: it cannot be
+/// written, and the server is not to end without it.
+fn bring_to_disk(server: &Arc<Server>, ending: Ending) -> bool {
+    let Some(request) = server.stop.current() else { return false };
+    if server.follow.is_incomplete() {
+        tracing::warn!(
+            "The data of a full synchronisation is not whole: the files stay as they are."
+        );
+        return true;
+    }
+    if server.persistence.aof.is_without_base() {
+        // The files on disk are still incomplete, or hold other data.
+        if !request.force {
+            tracing::warn!("Writing initial AOF, can't exit.");
+            return false;
+        }
+        tracing::warn!("Writing initial AOF. Exit anyway.");
+    } else if server.persistence.aof.is_on() {
+        tracing::info!("Calling fsync() on the AOF file.");
+        if !server.persistence.aof.flush(server, DISK_PATIENCE) && !request.force {
+            tracing::warn!("The append-only file cannot be written, can't exit.");
+            return false;
+        }
+    }
+    let saves = &server.persistence.saves;
+    let has_rules = !server.engine.config().persistence.save.0.is_empty();
+    if !request.save.unwrap_or(has_rules) {
+        if saves.cancel() && ending == Ending::Orderly {
+            tracing::warn!("A snapshot is being written. It is given up.");
+            saves.wait();
+        }
+        return true;
+    }
+    tracing::info!("Saving the final RDB snapshot before exiting.");
+    match saves.save_and_wait(server) {
+        Saved::Yes => true,
+        // A full synchronisation has begun meanwhile.
+        Saved::No if server.follow.is_incomplete() => true,
+        Saved::No if request.force => {
+            tracing::warn!("Error trying to save the DB. Exit anyway.");
+            true
+        }
+        Saved::No => {
+            tracing::warn!("Error trying to save the DB, can't exit.");
+            false
+        }
+    }
+}

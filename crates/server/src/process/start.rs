@@ -1,0 +1,524 @@
+//! From a command line to a running server, and down again.
+
+use crate::background::share::{Share, Work};
+use crate::background::{deferred, expire};
+use crate::bus::{ClusterHandle, Control, NodesFile, cluster_config};
+use crate::host::ServerHost;
+use crate::io::{IoThread, Mailbox, Message};
+use crate::monitoring::Service;
+use crate::net::accept::{Listener, bind_at_start, listen, listen_for_administrators};
+use crate::net::listeners::Door;
+use crate::net::tls::Prepared;
+use crate::process::usage::{CalledAs, Information, information};
+use crate::replication::receiver::{Follow, Follower, Primary};
+use crate::server::{Flag, Paths, Server, random_bytes, random_id};
+use crate::system::descriptors;
+use crate::system::descriptors::TooFew;
+use crate::system::sources::{read_include, read_text};
+use crate::system::supervisor::Supervisor;
+use crate::system::{logging, time};
+use anyhow::{Context, Result, bail};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use tessera_cluster::{Cluster, Event};
+use tessera_config::{Config, Source, command_line, load};
+use tessera_engine::commands::check_renamed;
+use tessera_engine::{Engine, EngineOptions, Mode, Users};
+use tessera_slot::{Slot, SlotState};
+
+/// The version of this program.
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Threads beside the I/O threads that run commands, walk the keyspace or count: the one for
+/// administrators, the import thread, the follower, the control thread, the applier's, the snapshot
+/// thread, the expiry thread, the one for deferred commands, and the one that sends keys to others.
+const OTHER_THREADS: usize = 9;
+
+/// Why the server did not start, or stopped by itself. Printed as it is.
+#[derive(Debug, thiserror::Error)]
+#[error("{0:#}")]
+pub struct StartError(#[from] anyhow::Error);
+
+/// Runs a server until it is told to stop. `args` are those of redis-server: a configuration file,
+/// then `--directive value …`; or one such as `--version`, which is answered instead.
+///
+/// # Errors
+/// Why it could not start; nothing is left behind then.
+pub fn run(name: CalledAs, args: &[Vec<u8>]) -> Result<(), StartError> {
+    match information(name, args) {
+        Some(Information::Good(text)) => println!("{text}"),
+        Some(Information::Bad(text)) => return Err(anyhow::Error::msg(text).into()),
+        None => start(name, args)?,
+    }
+    Ok(())
+}
+
+/// A configuration with where it came from.
+struct Settings {
+    config: Config,
+    warnings: Vec<String>,
+    file: Option<PathBuf>,
+}
+
+fn settings(args: &[Vec<u8>]) -> Result<Settings> {
+    let line = command_line(args);
+    let mut sources = Vec::new();
+    let mut file = None;
+    if let Some(path) = &line.file {
+        let text = read_text(path)
+            .with_context(|| format!("Fatal error, can't open config file '{path}'"))?;
+        file = Some(std::path::absolute(path)?);
+        sources.push(Source::new(path.clone(), text));
+    }
+    if line.stdin {
+        let text = tessera_config::text::read(std::io::stdin())
+            .context("Fatal error, can't read the configuration from standard input")?;
+        sources.push(Source::new("stdin", text));
+    }
+    sources.push(line.options);
+    let loaded = load(default_config(), sources, &mut |path| read_include(Path::new(""), path))
+        .map_err(|error| anyhow::anyhow!("{error}"))?;
+    check_renamed(&loaded.config.renamed_commands).map_err(|error| anyhow::anyhow!("{error}"))?;
+    Ok(Settings { config: loaded.config, warnings: loaded.warnings, file })
+}
+
+/// The defaults of this machine.
+pub(crate) fn default_config() -> Config {
+    Config::for_cores(std::thread::available_parallelism().map_or(1, std::num::NonZero::get))
+}
+
+fn start(name: CalledAs, args: &[Vec<u8>]) -> Result<()> {
+    let Settings { mut config, mut warnings, file } = settings(args)?;
+    let executable = std::env::current_exe().unwrap_or_default();
+    let started_in = std::env::current_dir().unwrap_or_default();
+    if config.general.disable_thp {
+        let _ = nix::sys::prctl::set_thp_disable(true);
+    }
+    enter_dir(&mut config)?;
+    raise_descriptor_limit(&mut config, &mut warnings)?;
+
+    let opened = open(&config, &mut warnings);
+    let Opened { users, encryption, listeners, administration, monitoring, cluster } =
+        told_to_log(&config, opened)?;
+    let (nodes_file, bus_listeners, core) = cluster;
+    let supervisor = Supervisor::of(&config);
+    leave_the_terminal(&config, supervisor)?;
+    announce(&config, &warnings, file.as_deref());
+    let pid_file = PidFile::write(&config);
+
+    let io_threads = usize::from(config.network.io_threads);
+    let paths = Paths {
+        executable: executable.display().to_string(),
+        started_in,
+        config_file: file.map(|file| file.display().to_string()),
+    };
+    crate::system::title::set(&config, paths.config_file.as_deref());
+    let server = make_server(&config, core, paths)?;
+    server.adjust_oom_score();
+    encryption.into_iter().for_each(|contexts| server.tls.set(contexts));
+    crate::process::users::announce(&users);
+    server.engine.put_users(0, users);
+    // Before anybody is answered: whoever has seen the server may ask it to end.
+    watch_signals(&server)?;
+    server.replication_tick();
+
+    server.doors.note_clients(&listeners);
+    let quit = Arc::new(Flag::default());
+    let mut threads = Threads::default();
+    server.doors.note_administrators(&administration);
+    let mut listeners = Some(listeners);
+    let io_thread =
+        |index| IoThread::new(index, Arc::clone(&server), listeners.take().unwrap_or_default());
+    let io = (0..io_threads).map(io_thread).collect::<std::io::Result<Vec<_>>>()?;
+    let admin = IoThread::new(io_threads, Arc::clone(&server), administration)?;
+    let runtime = Control::runtime()?;
+    // All have their descriptors now, of which clients may take the rest.
+    spawn_io(io, &mut threads)?;
+    threads.spawn("admin".to_owned(), move || admin.run(|| ()))?;
+    spawn_others(&server, &quit, &mut threads, runtime, (nodes_file, bus_listeners))?;
+    server.doors.note(Door::Monitoring, &monitoring);
+    server.monitoring.replace(Service::start(&server, monitoring)?);
+    tracing::info!("Server initialized");
+    supervisor.tell_status("Loading the data");
+    if !load_data(&server, &config)? {
+        return Ok(());
+    }
+    supervisor.tell_ready();
+
+    let ending = crate::process::shutdown::await_end(&server);
+    supervisor.tell_end();
+    if ending == crate::process::shutdown::Ending::Orderly {
+        stop(&server, &quit, threads);
+    }
+    drop(pid_file);
+    tracing::info!("{} is now ready to exit, bye bye...", name.server());
+    Ok(())
+}
+
+/// Goes into the background, if that is wanted, and speaks through the log from there on.
+fn leave_the_terminal(config: &Config, supervisor: Supervisor) -> Result<()> {
+    // A supervisor watches the process that it has started.
+    if config.general.daemonize && supervisor == Supervisor::Nobody {
+        // No thread runs yet.
+        nix::unistd::daemon(true, false).context("Could not go into the background")?;
+    }
+    logging::start(&config.general)
+        .with_context(|| format!("Can't open the log file '{}'", config.general.logfile))?;
+    crate::system::crash::watch();
+    Ok(())
+}
+
+/// The system resources and file contents that a server needs to start.
+struct Opened {
+    users: Users,
+    encryption: Option<Prepared>,
+    listeners: Vec<Listener>,
+    administration: Vec<Listener>,
+    monitoring: Vec<Listener>,
+    cluster: ClusterParts,
+}
+
+/// Does what can fail. It is done in the foreground, where the reason can be read.
+fn open(config: &Config, warnings: &mut Vec<String>) -> Result<Opened> {
+    let users = crate::process::users::at_start(config)?;
+    let (encryption, listeners) = open_ports(config)?;
+    let administration = listen_for_administrators(config)?;
+    let monitoring = open_monitoring(config)?;
+    let cluster = open_cluster(config, warnings)?;
+    anyhow::ensure!(
+        !listeners.is_empty() || config.cluster.enabled,
+        "Configured to not listen anywhere, exiting."
+    );
+    Ok(Opened { users, encryption, listeners, administration, monitoring, cluster })
+}
+
+/// The state of a server that has no threads yet, and loads its data.
+fn make_server(config: &Config, core: Option<Cluster>, paths: Paths) -> Result<Arc<Server>> {
+    let io_threads = usize::from(config.network.io_threads);
+    let engine = Arc::new(Engine::new(EngineOptions {
+        config: config.clone(),
+        threads: io_threads + OTHER_THREADS,
+        seed: u64::from_le_bytes(random_bytes()),
+        replication_id: random_id(),
+        now: time::unix(),
+    }));
+    let mut mailboxes = Vec::new();
+    // One more for the thread that serves administrators, and in a cluster for the import thread.
+    for _ in 0..=io_threads + usize::from(core.is_some()) {
+        mailboxes.push(Arc::new(Mailbox::new().context("Could not create an event descriptor")?));
+    }
+    let cluster = core.map(|core| Arc::new(ClusterHandle::new(core)));
+    if cluster.is_some() {
+        let mut world = engine.keyspace.enter_exclusive();
+        world.set_states(Slot::all(), SlotState::Remote { owner: None });
+        drop(world);
+        engine.set_mode(Mode::CLUSTER_DOWN, true);
+        engine.set_mode(Mode::SETTLING, true);
+    }
+    let follow = Arc::new(Follow::default());
+    let server = Arc::new(Server::new(engine, mailboxes, follow, cluster, paths));
+    server.persistence.loading.begin();
+    server.persistence.loading.hold_commands();
+    server.engine.set_mode(Mode::LOADING, true);
+    server.engine.set_host(Arc::new(ServerHost::of(&server)));
+    server.engine.set_event_sink(Arc::new(ServerHost::of(&server)));
+    Ok(server)
+}
+
+/// Loads the data, and then follows whom the configuration names. False: the server was told to
+/// stop meanwhile.
+fn load_data(server: &Arc<Server>, config: &Config) -> Result<bool> {
+    if let Err(error) = crate::persistence::load(server, server.mailboxes.len()) {
+        if server.stop.is_asked() {
+            tracing::warn!("The server is told to stop while it loads its data. It does.");
+            return Ok(false);
+        }
+        tracing::error!("{error:#}. Exiting.");
+        return Err(error);
+    }
+    if let Some(primary) = &config.replication.replicaof.0 {
+        let primary = Primary { host: primary.host.clone(), port: primary.port, id: None };
+        crate::host::follow(server, Some(primary));
+    }
+    if config.network.port != 0 {
+        tracing::info!("Ready to accept connections tcp");
+    }
+    if config.tls.port != 0 {
+        tracing::info!("Ready to accept connections tls");
+    }
+    if !config.network.unixsocket.is_empty() {
+        tracing::info!("Ready to accept connections unix");
+    }
+    Ok(true)
+}
+
+/// Goes to `dir`, and remembers it as an absolute path.
+pub(crate) fn enter_dir(config: &mut Config) -> Result<()> {
+    let dir = &config.general.dir;
+    if !dir.is_empty() {
+        std::env::set_current_dir(dir).with_context(|| format!("Can't chdir to '{dir}'"))?;
+    }
+    config.general.dir = std::env::current_dir()?.display().to_string();
+    Ok(())
+}
+
+/// A descriptor for every client; fewer clients, and a warning, where the system gives fewer
+/// descriptors.
+fn raise_descriptor_limit(config: &mut Config, warnings: &mut Vec<String>) -> Result<()> {
+    let wanted = config.network.maxclients;
+    let (raised, few) = descriptors::raise(wanted, config.network.io_threads);
+    raised.keep();
+    let Some(TooFew { clients, limit }) = few else { return Ok(()) };
+    anyhow::ensure!(
+        clients > 0,
+        "Your current 'ulimit -n' of {limit} is not enough for the server to start. Please increase your open file \
+         limit. Exiting."
+    );
+    warnings.push(format!(
+        "Current maximum open files is {limit}. maxclients has been reduced from {wanted} to {clients} to compensate \
+         for low ulimit. If you need higher maxclients increase 'ulimit -n'."
+    ));
+    config.network.maxclients = clients;
+    Ok(())
+}
+
+/// Has the log file say why the server does not start, for those who watch that alone. Without a
+/// file standard error has it anyway.
+fn told_to_log<T>(config: &Config, result: Result<T>) -> Result<T> {
+    let general = &config.general;
+    if let Err(error) = &result
+        && !general.logfile.is_empty()
+        && logging::start(general).is_ok()
+    {
+        tracing::error!("{error:#}");
+    }
+    result
+}
+
+/// Prepares the TLS configuration and opens the listeners for clients.
+fn open_ports(config: &Config) -> Result<(Option<Prepared>, Vec<Listener>)> {
+    let encryption = crate::net::tls::prepare(config).context("Failed to configure TLS")?;
+    Ok((encryption, listen(config)?))
+}
+
+/// The sockets of `metrics-port`.
+fn open_monitoring(config: &Config) -> Result<Vec<Listener>> {
+    match config.observe.metrics_port {
+        0 => Ok(Vec::new()),
+        port => bind_at_start(config, port),
+    }
+}
+
+type ClusterParts = (Option<NodesFile>, Vec<Listener>, Option<Cluster>);
+
+fn open_cluster(config: &Config, warnings: &mut Vec<String>) -> Result<ClusterParts> {
+    if !config.cluster.enabled {
+        return Ok((None, Vec::new(), None));
+    }
+    let settings = cluster_config(config);
+    let port = settings.bus_port();
+    if port == 0 {
+        bail!(
+            "Cluster bus port number too high for port {}: it is the port plus 10000 unless 'cluster-port' is \
+             set, and must be below 65536.",
+            config.network.port
+        );
+    }
+    if config.replication.replicaof.0.is_some() {
+        bail!("replicaof directive not allowed in cluster mode");
+    }
+    let path = Path::new(&config.cluster.config_file);
+    let (file, text) = NodesFile::open(path, warnings)?;
+    if text.as_deref() == Some("") {
+        // Other servers make it so before they write it for the first time.
+        warnings.push(format!(
+            "The cluster configuration file {} is EMPTY: this node begins as a new one. If it was a member of a cluster, it has \
+             forgotten its name, its slots and its votes.",
+            path.display()
+        ));
+    }
+    let seed = u64::from_le_bytes(random_bytes());
+    let mut core =
+        Cluster::new(settings, text.as_deref(), time::now(), seed).with_context(|| {
+            format!("Unrecoverable error: corrupted cluster config file {}", path.display())
+        })?;
+    // Before anything else: what this node has is known when its files are loaded.
+    core.handle(time::now(), Event::Loading);
+    let listeners = bind_at_start(config, port)?;
+    anyhow::ensure!(!listeners.is_empty(), "The cluster bus needs an address in 'bind'.");
+    Ok((Some(file), listeners, Some(core)))
+}
+
+fn announce(config: &Config, warnings: &[String], file: Option<&Path>) {
+    let mode = if config.cluster.enabled { "cluster" } else { "standalone" };
+    tracing::info!("oO0OoO0OoO0Oo Tessera is starting oO0OoO0OoO0Oo");
+    tracing::info!(
+        "Tessera version={VERSION}, bits=64, io-threads={}, pid={}, just started",
+        config.network.io_threads,
+        std::process::id()
+    );
+    match file {
+        Some(file) => tracing::info!("Configuration loaded from {}", file.display()),
+        None => tracing::warn!(
+            "Warning: no config file specified, using the default config. In order to specify a config file use \
+             tessera server /path/to/redis.conf"
+        ),
+    }
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    if config.network.admin_port != 0 {
+        tracing::info!("Administrators are served on port {}", config.network.admin_port);
+    }
+    if config.observe.metrics_port != 0 {
+        tracing::info!("Metrics and health on port {}", config.observe.metrics_port);
+    }
+    tracing::info!(
+        "Running mode={mode}, port={}. PID: {}",
+        config.network.port,
+        std::process::id()
+    );
+}
+
+/// The threads of the server, to be joined at its end.
+#[derive(Default)]
+struct Threads(Vec<JoinHandle<()>>);
+
+impl Threads {
+    fn spawn(&mut self, name: String, run: impl FnOnce() + Send + 'static) -> Result<()> {
+        self.0.push(std::thread::Builder::new().name(name).spawn(run)?);
+        Ok(())
+    }
+}
+
+/// Starts the I/O threads. They close their connections only when none of them listens any more, so
+/// a client that has seen the server end cannot connect again.
+fn spawn_io(io: Vec<IoThread>, threads: &mut Threads) -> Result<()> {
+    let ended = Arc::new(std::sync::Barrier::new(io.len()));
+    for (index, thread) in io.into_iter().enumerate() {
+        let ended = Arc::clone(&ended);
+        threads.spawn(format!("io-{index}"), move || thread.run(|| _ = ended.wait()))?;
+    }
+    Ok(())
+}
+
+fn spawn_others(
+    server: &Arc<Server>,
+    quit: &Arc<Flag>,
+    threads: &mut Threads,
+    runtime: tokio::runtime::Runtime,
+    (nodes_file, bus_listeners): (Option<NodesFile>, Vec<Listener>),
+) -> Result<()> {
+    let first = server.mailboxes.len();
+    let shared = || Arc::clone(server);
+    let freeing = Arc::clone(&server.engine);
+    threads.spawn("free".to_owned(), move || {
+        let mut share = Share::new(&freeing, Work::FREE);
+        freeing.keyspace.discards().work(|| {
+            // Near the limit, memory that is not freed yet would cause evictions.
+            let limit = freeing.config().memory.maxmemory.0;
+            if limit == 0 || (tessera_store::used_memory() as u64) < limit / 4 * 3 {
+                share.rest(&freeing);
+            }
+        });
+    })?;
+    let follower = shared();
+    threads.spawn("follow".to_owned(), move || Follower::run(follower, first))?;
+    let (control, flag) = (shared(), Arc::clone(quit));
+    // The control thread starts the applier's, which has the number after its own.
+    threads.spawn("control".to_owned(), move || {
+        let (thread, bus) = (first + 1, (nodes_file, bus_listeners));
+        let run = Control::run(runtime, control, thread, bus, flag);
+        if let Err(error) = run {
+            tracing::error!("Fatal: the control thread failed: {error}");
+            std::process::exit(1);
+        }
+    })?;
+    let sync = shared();
+    threads.spawn("snapshot".to_owned(), move || sync.snapshots.run(&sync.engine, first + 3))?;
+    let expiry = shared();
+    threads.spawn("expire".to_owned(), move || expire::run(&expiry, first + 4))?;
+    let appending = shared();
+    threads.spawn("aof".to_owned(), move || crate::persistence::run_aof(&appending))?;
+    let deferring = shared();
+    threads.spawn("deferred".to_owned(), move || {
+        deferred::run(&deferring, &deferring.deferred, first + 5);
+    })?;
+    // It is not joined, since it may wait for another server: it ends with the process.
+    let migrating = shared();
+    std::thread::Builder::new()
+        .name("migrate".to_owned())
+        .spawn(move || deferred::run(&migrating, &migrating.migrations, first + 6))?;
+    Ok(())
+}
+
+/// SIGTERM and SIGINT stop the server; the second one at once. After SIGHUP certificates are read
+/// again. It stops nothing, as in Redis: a server outlives the terminal that it was started at.
+/// SIGALRM stops nothing either: operators send it to Redis for a stack trace.
+fn watch_signals(server: &Arc<Server>) -> Result<()> {
+    use signal_hook::consts::{SIGALRM, SIGHUP, SIGINT, SIGTERM};
+    let mut signals = signal_hook::iterator::Signals::new([SIGTERM, SIGINT, SIGHUP, SIGALRM])?;
+    let server = Arc::clone(server);
+    // The thread is not joined: it ends with the process.
+    std::thread::Builder::new().name("signals".to_owned()).spawn(move || {
+        for signal in &mut signals {
+            if signal == SIGHUP {
+                server.deferred.renew_certificates();
+                continue;
+            }
+            if signal == SIGALRM {
+                tracing::warn!("Received SIGALRM. The server goes on, and writes no stack trace.");
+                continue;
+            }
+            let general = &server.engine.config().general;
+            let (name, options) = match signal {
+                SIGINT => ("SIGINT", general.shutdown_on_sigint),
+                _ => ("SIGTERM", general.shutdown_on_sigterm),
+            };
+            tracing::warn!("Received {name} scheduling shutdown...");
+            server.stop.ask_by_signal(options);
+        }
+    })?;
+    Ok(())
+}
+
+fn stop(server: &Arc<Server>, quit: &Flag, threads: Threads) {
+    server.monitoring.replace(None);
+    server.mailboxes.iter().for_each(|mailbox| mailbox.send(Message::Quit));
+    quit.set();
+    server.follow.quit();
+    server.snapshots.quit();
+    server.persistence.aof.quit();
+    server.deferred.close();
+    server.engine.keyspace.discards().close();
+    for thread in threads.0 {
+        let _ = thread.join();
+    }
+}
+
+/// The file with the process id, while the server runs.
+struct PidFile(PathBuf);
+
+impl PidFile {
+    fn write(config: &Config) -> Option<PidFile> {
+        let path = match (config.general.pidfile.as_str(), config.general.daemonize) {
+            ("", false) => return None,
+            ("", true) => "/var/run/redis.pid",
+            (path, _) => path,
+        };
+        // CONFIG SET dir may take the process elsewhere.
+        let path = std::path::absolute(path).unwrap_or_else(|_| PathBuf::from(path));
+        match std::fs::write(&path, format!("{}\n", std::process::id())) {
+            Ok(()) => Some(PidFile(path)),
+            Err(error) => {
+                tracing::warn!("Failed to write PID file: {error}");
+                None
+            }
+        }
+    }
+}
+
+impl Drop for PidFile {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_file(&self.0);
+    }
+}

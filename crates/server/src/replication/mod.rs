@@ -1,0 +1,8 @@
+//! The drivers of replication: a primary's sender, a replica's receiver, and FAILOVER.
+//!
+//! The protocol itself is in the crate `replication`.
+
+pub(crate) mod failover;
+pub(crate) mod receiver;
+pub(crate) mod sender;
+pub(crate) mod stream;

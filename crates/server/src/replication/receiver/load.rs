@@ -1,0 +1,522 @@
+//! Loading the payload of a full synchronisation, as `repl-diskless-load` wants it.
+//!
+//! | | with data | without |
+//! | --- | --- | --- |
+//! | `disabled`, `on-empty-db` | received into a file, then loaded | loaded as it comes |
+//! | `swapdb` | loaded beside the old data, which it then replaces | loaded as it comes |
+//! | `flush-before-load` | the old data is dropped, loaded as it comes | loaded as it comes |
+//!
+//! So a primary that fails meanwhile leaves a replica with its data, unless it was to be dropped
+//! first. The append-only file begins anew with the payload as its base, if it could be kept.
+
+use super::Follower;
+use crate::persistence::snapshots::{KeptFile, Spool, Spooled};
+use crate::persistence::{Into, Watch, count_keys, fill};
+use crate::server::{Server, random_id};
+use std::io::{self, ErrorKind, Read};
+use std::ops::ControlFlow;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use tessera_cluster::Event;
+use tessera_config::table::replication::ReplDisklessLoad;
+use tessera_dataset::{LoadOptions, Loaded, Progress};
+use tessera_engine::{Fail, Mode, StagedLibraries};
+use tessera_log::Log;
+use tessera_replication::{LinkEvent, Position};
+use tessera_slot::Offset;
+use tessera_store::WorldExclusive;
+
+/// Bytes that are written to a file at once.
+const PIECE: usize = 256 << 10;
+
+const NOT_WANTED: &str = "another primary is to be followed";
+const ELECTED: &str = "this node has been elected in its place";
+
+/// How a payload is taken.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Way {
+    /// As it comes. The old data, if there is any, is dropped before.
+    Direct,
+    /// Into a file. The old data is dropped when that is whole.
+    File,
+    /// As it comes, into a keyspace that then replaces the old one.
+    Beside,
+}
+
+/// The payload as it comes: reading from it reads from the connection.
+struct Payload<'a> {
+    follower: &'a mut Follower,
+    /// Gets everything that is read, as long as it can be written.
+    copy: Option<Spool>,
+    /// It is loaded beside the old data, so waiting for the rest takes memory.
+    is_second_copy: bool,
+}
+
+impl<'a> Payload<'a> {
+    fn of(follower: &'a mut Follower) -> Payload<'a> {
+        Payload { follower, copy: None, is_second_copy: false }
+    }
+
+    /// As [`Payload::of`], for somebody who wants no file of it. The append-only file does.
+    fn copied(follower: &'a mut Follower) -> Payload<'a> {
+        let wants_copy = follower.server.persistence.aof.is_on();
+        let copy = wants_copy.then(|| Spool::create_kept(Path::new("."))).transpose();
+        Payload { copy: copy.inspect_err(cannot_keep).ok().flatten(), ..Payload::of(follower) }
+    }
+
+    fn kept(self) -> Option<KeptFile> {
+        self.copy?.finish_kept().inspect_err(cannot_keep).ok()?.1
+    }
+}
+
+fn cannot_keep(error: &io::Error) {
+    tracing::warn!("The PRIMARY's data cannot be kept for the append-only file: {error}");
+}
+
+impl Read for Payload<'_> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let follower = &mut *self.follower;
+        if !follower.is_wanted() {
+            return Err(io::Error::other(NOT_WANTED));
+        }
+        while follower.payload.is_empty() && !follower.payload_ended {
+            if !follower.is_wanted() {
+                return Err(io::Error::other(NOT_WANTED));
+            }
+            if !follower.is_connected() {
+                return Err(ErrorKind::ConnectionAborted.into());
+            }
+            follower.step();
+            if self.is_second_copy && follower.is_primary_silent() {
+                follower.lost("the primary is silent here and on the cluster bus");
+            }
+        }
+        let count = follower.payload.read(out)?;
+        if let Some(copy) = &mut self.copy
+            && let Err(error) = copy.write(&out[..count])
+        {
+            cannot_keep(&error);
+            self.copy = None;
+        }
+        Ok(count)
+    }
+}
+
+/// A payload that is whole. While it is read, the primary hears that this replica is alive.
+struct Received<'a> {
+    follower: &'a mut Follower,
+    file: Spooled,
+}
+
+impl Read for Received<'_> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        if !self.follower.is_wanted() {
+            return Err(io::Error::other(NOT_WANTED));
+        }
+        self.follower.event(LinkEvent::Tick, &[]);
+        self.follower.publish();
+        self.file.read(out)
+    }
+}
+
+/// Watches a payload being loaded.
+struct Taking {
+    server: Arc<Server>,
+    version: u64,
+    /// Keys for which `key-load-delay` has been waited.
+    keys: u64,
+    /// Libraries of functions, which come into use when all is loaded.
+    libraries: StagedLibraries,
+}
+
+impl Taking {
+    fn of(follower: &Follower) -> Taking {
+        let (server, version) = (Arc::clone(&follower.server), follower.version);
+        Taking { server, version, keys: 0, libraries: StagedLibraries::default() }
+    }
+}
+
+impl Watch for Taking {
+    fn memory_when_saved(&mut self, bytes: u64) {
+        self.server.persistence.loading.set_memory_when_saved(bytes);
+    }
+
+    fn look(&mut self, progress: Progress) -> ControlFlow<()> {
+        let loading = &self.server.persistence.loading;
+        loading.set_keys(progress.keys, progress.expired);
+        loading.note(progress.bytes);
+        let new = progress.keys.saturating_sub(std::mem::replace(&mut self.keys, progress.keys));
+        let micros = || self.server.engine.config().persistence.key_load_delay;
+        match crate::persistence::delay::delay(new, micros, || {
+            self.server.follow.is_current(self.version)
+        }) {
+            true => ControlFlow::Continue(()),
+            false => ControlFlow::Break(()),
+        }
+    }
+
+    fn function(&mut self, code: &[u8]) -> Result<(), Fail> {
+        self.server.engine.stage_library(&mut self.libraries, code)
+    }
+}
+
+impl Follower {
+    /// Replaces all data by the payload's, which is about to come.
+    pub(super) fn synchronise(&mut self, grant: Position) {
+        match self.way() {
+            Way::Direct => self.load(grant, None),
+            Way::Beside => self.load_beside(grant),
+            Way::File => {
+                self.is_receiving = true;
+                let received = self.receive();
+                self.is_receiving = false;
+                match received {
+                    Ok(file) => self.load(grant, Some(file)),
+                    Err(error) => {
+                        tracing::warn!("The PRIMARY's data was not received whole: {error}");
+                        self.payload.clear();
+                        self.event(LinkEvent::LoadFailed, &[]);
+                        self.publish();
+                    }
+                }
+            }
+        }
+    }
+
+    fn way(&self) -> Way {
+        let server = &self.server;
+        if server.follow.is_incomplete() || count_keys(server, server.mailboxes.len()) == 0 {
+            return Way::Direct;
+        }
+        match server.engine.config().replication.repl_diskless_load {
+            ReplDisklessLoad::FlushBeforeLoad | ReplDisklessLoad::Flushdb => Way::Direct,
+            ReplDisklessLoad::Disabled | ReplDisklessLoad::OnEmptyDb => Way::File,
+            ReplDisklessLoad::Swapdb => Way::Beside,
+        }
+    }
+
+    /// Whether the primary has said nothing for the node timeout, on this link and on the bus.
+    fn is_primary_silent(&self) -> bool {
+        let Some(cluster) = &self.server.cluster else { return false };
+        let transfer = self.link.status(crate::system::time::monotonic()).transfer;
+        let silence = transfer.map_or(0, |transfer| transfer.last_io_seconds * 1000);
+        silence >= self.server.engine.config().cluster.node_timeout && cluster.suspects_primary()
+    }
+
+    /// Takes the payload into a file, which the append-only file may have afterwards.
+    fn receive(&mut self) -> io::Result<(Spooled, Option<KeptFile>)> {
+        let dir = Path::new(".");
+        let mut spool = match self.server.persistence.aof.is_on() {
+            true => Spool::create_kept(dir)?,
+            false => Spool::create(dir)?,
+        };
+        let mut piece = vec![0; PIECE];
+        loop {
+            match Payload::of(self).read(&mut piece)? {
+                0 => return spool.finish_kept(),
+                count => spool.write(&piece[..count])?,
+            }
+        }
+    }
+
+    /// Replaces all data by the payload's: what has been received, or else what comes. The old data
+    /// is gone from the start: while the loading goes on clients are told so.
+    fn load(&mut self, grant: Position, received: Option<(Spooled, Option<KeptFile>)>) {
+        let server = Arc::clone(&self.server);
+        let engine = &server.engine;
+        // A node that was told meanwhile to follow another primary, or none, keeps its data, and
+        // may have taken writes since.
+        if !server.follow.begin_loading(self.version) {
+            return;
+        }
+        if !gives_up_data(&server) {
+            server.follow.end_loading();
+            self.lost(ELECTED);
+            return;
+        }
+        self.announce_load();
+        engine.set_mode(Mode::LOADING, true);
+        self.is_loading = true;
+        drop_data(&server);
+        self.publish();
+        let started = std::time::Instant::now();
+        let into = Into { keyspace: &engine.keyspace, thread: server.mailboxes.len() };
+        let mut taking = Taking::of(self);
+        let (loaded, base) = match received {
+            Some((file, kept)) => {
+                let mut received = Received { follower: self, file };
+                (take_in(&mut received, into, &mut taking), kept)
+            }
+            None => {
+                let mut payload = Payload::copied(self);
+                let loaded = take_in(&mut payload, into, &mut taking);
+                let kept = if loaded.is_ok() { payload.kept() } else { None };
+                (loaded, kept)
+            }
+        };
+        let event = match self.while_wanted(loaded) {
+            Ok(loaded) => {
+                engine.replace_libraries(taking.libraries);
+                let ((), needs_base) = adopt(&server, grant, loaded.stream_db, base, |_| ());
+                self.end_well(&loaded, started, needs_base);
+                LinkEvent::Loaded
+            }
+            Err(error) => {
+                self.note_not_loaded(error);
+                drop_data(&server);
+                LinkEvent::LoadFailed
+            }
+        };
+        self.is_loading = false;
+        engine.set_mode(Mode::LOADING, false);
+        self.go_on(event);
+    }
+
+    /// Loads the payload beside the old data, and exchanges the two. Clients are served meanwhile,
+    /// if the old data is of the same history.
+    fn load_beside(&mut self, grant: Position) {
+        let server = Arc::clone(&self.server);
+        let engine = &server.engine;
+        if !server.follow.begin_loading(self.version) {
+            return;
+        }
+        let mode = match is_own_history(&engine.log, grant) {
+            true => Mode::LOADING_BESIDE,
+            false => Mode::LOADING,
+        };
+        self.announce_load();
+        engine.set_mode(mode, true);
+        self.is_receiving = true;
+        self.publish();
+        let started = std::time::Instant::now();
+        let mut beside = engine.keyspace.beside();
+        let mut taking = Taking::of(self);
+        let mut payload = Payload { is_second_copy: true, ..Payload::copied(self) };
+        let into = Into { keyspace: &beside, thread: 0 };
+        let loaded = take_in(&mut payload, into, &mut taking);
+        let base = if loaded.is_ok() { payload.kept() } else { None };
+        let event = match self.while_wanted(loaded) {
+            Ok(loaded) if gives_up_data(&server) => {
+                // A snapshot under way cannot be completed.
+                server.persistence.saves.cancel();
+                let replace = |world: &mut WorldExclusive<'_>| {
+                    engine.tell_flushed(world);
+                    engine.replace_libraries(taking.libraries);
+                    world.replace_by(&mut beside)
+                };
+                let (old, needs_base) = adopt(&server, grant, loaded.stream_db, base, replace);
+                engine.keyspace.discards().flushed(old);
+                server.disconnect_replicas();
+                self.end_well(&loaded, started, needs_base);
+                LinkEvent::Loaded
+            }
+            loaded => {
+                self.note_not_loaded(loaded.err().unwrap_or_else(|| ELECTED.to_owned()));
+                server.follow.end_applying();
+                let loaded = beside.enter_exclusive().flush(None);
+                engine.keyspace.discards().flushed(loaded);
+                LinkEvent::LoadFailed
+            }
+        };
+        self.is_receiving = false;
+        engine.set_mode(mode, false);
+        self.go_on(event);
+    }
+
+    /// A load begins: commands wait for a moment, and INFO shows how far it is.
+    fn announce_load(&self) {
+        let loading = &self.server.persistence.loading;
+        let transfer = self.link.status(crate::system::time::monotonic()).transfer;
+        loading.begin_progress();
+        loading.set_total(transfer.and_then(|transfer| transfer.total).unwrap_or(0));
+        loading.hold_commands();
+    }
+
+    /// A node that was told meanwhile to follow another primary, or none, must not take this
+    /// primary's history as its own after that. From here to `end_applying` such an order waits.
+    fn while_wanted(&self, loaded: Result<Loaded, String>) -> Result<Loaded, String> {
+        match loaded {
+            Ok(_) if !self.server.follow.begin_applying(self.version) => Err(NOT_WANTED.to_owned()),
+            loaded => loaded,
+        }
+    }
+
+    /// Logs why a payload was not loaded. INFO shows it too, unless the transfer was cut off.
+    fn note_not_loaded(&self, why: String) {
+        tracing::warn!("Failed trying to load the PRIMARY synchronization DB: {why}");
+        if self.is_wanted() && (self.payload_ended || self.is_connected()) {
+            let why = why.replace(char::is_control, " ");
+            self.server.follow.state.lock().load_error =
+                Some(format!("its data cannot be loaded: {why}"));
+        }
+    }
+
+    /// The data is the primary's. `needs_base`: the append-only file has no copy of it.
+    fn end_well(&mut self, loaded: &Loaded, started: std::time::Instant, needs_base: bool) {
+        tracing::info!(
+            "PRIMARY <-> REPLICA sync: Finished with success: {} keys in {} ms",
+            loaded.keys,
+            started.elapsed().as_millis()
+        );
+        self.server.engine.is_of_redis.store(loaded.origin.is_of_redis(), Relaxed);
+        if loaded.origin.own_changes {
+            self.server.engine.note_own_changes();
+        }
+        if let Some(cluster) = &self.server.cluster {
+            let open_slots = loaded.origin.open_slots.clone().unwrap_or_default();
+            let rivals = loaded.origin.slot_rivals.clone().unwrap_or_default();
+            let spared = loaded.origin.spared_slots.clone();
+            cluster.event(Event::Synchronised { open_slots, rivals, spared });
+            let imports = loaded.origin.slot_imports.as_deref().unwrap_or_default();
+            self.server.engine.adopt_imports(imports);
+        }
+        let mut state = self.server.follow.state.lock();
+        (state.incomplete, state.halted, state.load_error) = (false, None, None);
+        drop(state);
+        if needs_base {
+            self.server.persistence.aof.rewrites.ask(&self.server);
+        }
+        self.server.persistence.saves.note_replaced(&self.server);
+        self.server.follow.end_applying();
+        self.session.db = loaded.stream_db;
+    }
+
+    /// The payload has been loaded, or not.
+    fn go_on(&mut self, event: LinkEvent<'_>) {
+        self.server.persistence.loading.end_progress();
+        self.payload.clear();
+        self.server.follow.end_loading();
+        self.event(event, &[]);
+        self.publish();
+        self.apply_received();
+    }
+}
+
+/// Whether the data here is an earlier state of what the primary grants.
+fn is_own_history(log: &Log, grant: Position) -> bool {
+    let identity = log.identity();
+    log.is_active() && identity.id == grant.id
+}
+
+/// Says that the data is about to be replaced: such a replica must not be elected. False: it has
+/// been, and keeps its data.
+fn gives_up_data(server: &Server) -> bool {
+    let was_incomplete = server.follow.is_incomplete();
+    server.follow.set_incomplete(true);
+    let gives_up = server.cluster.as_ref().is_none_or(|cluster| cluster.gives_up_data());
+    if !gives_up {
+        server.follow.set_incomplete(was_incomplete);
+    } else if let keys @ 1.. = count_keys(server, server.mailboxes.len()) {
+        tracing::warn!(
+            "THE DATA OF THIS NODE IS GIVEN UP: a full synchronisation replaces its {keys} keys by \
+             those of its primary. If they were a backup, restore that on the shard's present \
+             primary, and remove the data files of its replicas."
+        );
+    }
+    gives_up
+}
+
+/// Empties this node. Replicas of it begin anew: they must not continue from a history whose data
+/// is gone.
+fn drop_data(server: &Server) {
+    let engine = &server.engine;
+    let mut world = engine.keyspace.enter_exclusive();
+    let flushed = world.flush(None);
+    engine.tell_flushed(&mut world);
+    engine.flush_libraries();
+    engine.log.adopt(random_id(), Offset(0), 0);
+    drop(world);
+    engine.keyspace.discards().flushed(flushed);
+    server.disconnect_replicas();
+}
+
+/// The history goes on where the primary's does, and the append-only file begins anew: with `base`,
+/// which holds the data, if it is there. `replace` puts the data in place, if it is not yet.
+/// Gives its result, and whether the append-only file still needs a base.
+fn adopt<T>(
+    server: &Arc<Server>,
+    grant: Position,
+    stream_db: usize,
+    base: Option<KeptFile>,
+    replace: impl FnOnce(&mut WorldExclusive<'_>) -> T,
+) -> (T, bool) {
+    let engine = &server.engine;
+    let mut world = engine.keyspace.enter_exclusive();
+    let replaced = replace(&mut world);
+    // They were changes of the old data.
+    engine.take_own_changes();
+    engine.log.adopt(grant.id, grant.offset, stream_db as u32);
+    (replaced, server.persistence.aof.note_replaced(server, &mut world, base))
+}
+
+/// Reads a whole payload into a keyspace.
+fn take_in(payload: &mut impl Read, into: Into<'_>, taking: &mut Taking) -> Result<Loaded, String> {
+    tracing::info!("PRIMARY <-> REPLICA sync: Loading DB in memory");
+    let options = LoadOptions::of(&taking.server.engine.config(), crate::system::time::unix());
+    let loaded = fill(&mut *payload, into, &options, taking);
+    let loaded = loaded.map_err(|error| format!("Internal error in RDB: {error}"))?;
+    // The payload's end mark may come after the data's own end: only then is the link ready to go
+    // on.
+    match payload.read(&mut [0]) {
+        Ok(0) => Ok(loaded),
+        Ok(_) => Err("bytes after the end of the data".to_owned()),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::bus::{ClusterHandle, cluster_config};
+    use crate::replication::receiver::{Follower, Primary};
+    use crate::server::Server;
+    use crate::system::time;
+    use std::sync::Arc;
+    use tessera_cluster::Cluster;
+    use tessera_engine::Mode;
+    use tessera_log::ReplId;
+    use tessera_replication::Position;
+    use tessera_slot::Offset;
+
+    #[test]
+    fn a_payload_drops_nothing_when_the_core_has_been_elected() {
+        // Given: the core is a primary already, but nodes.conf is not on disk yet, so the follower
+        // still follows.
+        let mut config = tessera_config::Config::default();
+        config.cluster.enabled = true;
+        let core = Cluster::new(cluster_config(&config), None, time::now(), 1).expect("no file");
+        let cluster = Arc::new(ClusterHandle::new(core));
+        let server = Server::without_threads(config, Some(cluster));
+        let slot = server.put(b"key");
+        let primary = Primary { host: "127.0.0.1".to_owned(), port: 1, id: None };
+        server.follow.set(Some(primary.clone()));
+        let version = server.follow.state.lock().version;
+        let mut follower = Follower::new(Arc::clone(&server), 0, primary, version);
+
+        // When a full synchronisation is granted.
+        follower.synchronise(Position { id: ReplId::from_random([2; 20]), offset: Offset(1) });
+
+        // Then the data that the node was elected with is all there.
+        assert_eq!(server.engine.keyspace.peek_len(slot), 1);
+        assert!(!server.engine.mode().any(Mode::LOADING) && !server.follow.is_incomplete());
+    }
+
+    #[test]
+    fn a_payload_that_is_no_longer_wanted_drops_nothing() {
+        // Given: a full synchronisation was granted, but then nobody was to be followed any more.
+        let server = Server::without_threads(tessera_config::Config::default(), None);
+        let slot = server.put(b"key");
+        let primary = Primary { host: "127.0.0.1".to_owned(), port: 1, id: None };
+        server.follow.set(Some(primary.clone()));
+        let version = server.follow.state.lock().version;
+        let mut follower = Follower::new(Arc::clone(&server), 0, primary, version);
+        server.follow.set(None);
+
+        // When the follower comes to it.
+        follower.synchronise(Position { id: ReplId::from_random([2; 20]), offset: Offset(1) });
+
+        // Then the data is what it was.
+        assert_eq!(server.engine.keyspace.peek_len(slot), 1);
+        assert!(!server.engine.mode().any(Mode::LOADING) && !server.follow.is_incomplete());
+    }
+}

@@ -1,0 +1,15 @@
+//! The operating system as the other folders use it: clocks, the log, text files and limits.
+//!
+//! Nothing here knows the server.
+
+pub(crate) mod crash;
+pub(crate) mod descriptors;
+pub(crate) mod logging;
+pub(crate) mod oom_score;
+pub(crate) mod priority;
+pub(crate) mod sleep;
+pub(crate) mod sources;
+pub(crate) mod supervisor;
+pub(crate) mod syslog;
+pub(crate) mod time;
+pub(crate) mod title;
