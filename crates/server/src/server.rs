@@ -194,11 +194,6 @@ impl Server {
         }
     }
 
-    /// How many clients wait for something else than keys, as of each thread's last turn.
-    pub(crate) fn waiting_clients(&self) -> usize {
-        self.parked.iter().map(|clients| clients.load(Ordering::Relaxed)).sum()
-    }
-
     /// Whom this node follows, from the moment in which a client has ordered it.
     pub(crate) fn followed(&self) -> ReplicaOf {
         let address = |primary: Primary| PrimaryAddress { host: primary.host, port: primary.port };

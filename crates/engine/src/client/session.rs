@@ -155,14 +155,6 @@ impl Session {
         self.import.is_some()
     }
 
-    /// Whether the client is the source of a slot migration whose snapshot is still coming.
-    pub fn brings_snapshot(&self) -> bool {
-        use crate::Phase::{ReceivingSnapshot, WaitingForAck};
-        self.import
-            .as_ref()
-            .is_some_and(|job| matches!(job.phase(), WaitingForAck | ReceivingSnapshot))
-    }
-
     /// Whether the client's commands wait for EXEC.
     pub fn is_in_transaction(&self) -> bool {
         self.transaction.is_some()

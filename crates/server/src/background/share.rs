@@ -1,10 +1,10 @@
 //! How much of the processor a background thread takes.
 //!
-//! A snapshot or a migration has work for a whole core, for seconds. Where the I/O threads need all
-//! cores, the system would give it as much as each of them, and clients would wait. So the thread
-//! rests after each portion of work, as long as it must to leave the I/O threads what they use.
+//! A snapshot has work for a whole core, for seconds. Where the I/O threads need all cores, the
+//! system would give it as much as each of them, and clients would wait. So the thread rests after
+//! each portion of work, as long as it must to leave the I/O threads what they use.
 //!
-//! Not here: a lower priority (`priority.rs`). These threads sometimes hold what clients wait for.
+//! A lower priority would not do: these threads sometimes hold what clients wait for.
 
 use rustix::time::{ClockId, clock_gettime};
 use std::num::NonZero;
@@ -33,28 +33,17 @@ pub(crate) struct Work {
     most: f64,
     /// The longest rest after one portion.
     longest_rest: Duration,
-    /// The end of a rest may preempt a thread that serves clients. That one then goes first.
-    yields: bool,
 }
 
 impl Work {
     /// A snapshot that nobody waits for.
     pub(crate) const SAVE: Work =
-        Work { least: 0.1, most: 1.0, longest_rest: Duration::from_millis(20), yields: false };
-    /// A snapshot that a replica waits for: the history is kept for it all the while.
+        Work { least: 0.1, most: 1.0, longest_rest: Duration::from_millis(20) };
+    /// A snapshot that another node waits for: the history is kept for it all the while.
     pub(crate) const FULL_SYNC: Work = Work { least: 0.3, ..Work::SAVE };
-    /// The snapshot of slots that move. It must only keep up with [`Work::EXPORT`].
-    pub(crate) const EXPORT_WALK: Work = Work { least: 0.2, most: 0.2, yields: true, ..Work::SAVE };
-    /// Sending slots. The target spends about twice this thread's time on them
-    /// (`tessera-bench moving`).
-    pub(crate) const EXPORT: Work =
-        Work { least: 0.17, most: 0.17, longest_rest: Duration::from_millis(2), yields: true };
-    /// Deleting the keys of slots that have moved. Only their return waits for it.
-    pub(crate) const DELETE: Work =
-        Work { least: 0.05, most: 0.05, longest_rest: Duration::from_millis(2), yields: false };
     /// Freeing flushed tables. The I/O threads need up to twice as long to take the memory back.
     pub(crate) const FREE: Work =
-        Work { least: 0.04, most: 0.04, longest_rest: Duration::from_millis(2), yields: false };
+        Work { least: 0.04, most: 0.04, longest_rest: Duration::from_millis(2) };
 }
 
 /// A background thread's share of a core.
@@ -96,9 +85,6 @@ impl Share {
         if self.due >= SHORTEST_REST {
             std::thread::sleep(self.due.min(self.work.longest_rest));
             self.due = Duration::ZERO;
-            if self.work.yields {
-                std::thread::yield_now();
-            }
         }
     }
 }
@@ -132,7 +118,5 @@ mod tests {
             assert!((found - expected).abs() < 1e-9, "{cores} cores, {busy} busy: {found}");
         }
         assert!((share(1.0, 1.0, Work::FULL_SYNC) - 0.3).abs() < 1e-9);
-        let [beside_clients, alone] = [0.5, 0.0].map(|busy| share(8.0, busy, Work::EXPORT_WALK));
-        assert!(beside_clients < 0.5 && alone >= 1.0);
     }
 }

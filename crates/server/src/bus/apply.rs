@@ -142,7 +142,7 @@ impl Applier {
         let task = self.tasks.lock().pop_front();
         let Some(task) = task else {
             return match deletion {
-                Some(deletion) if !deletion.is_done() => deletion.step_and_rest(),
+                Some(deletion) if !deletion.is_done() => deletion.step(),
                 _ => self.end_deletion(thread, deletion),
             };
         };

@@ -5,7 +5,6 @@
 //!
 //! Not here: when a deletion begins, and what must wait for it (`apply.rs`).
 
-use crate::background::share::{Share, Work};
 use crate::server::Server;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,7 +23,6 @@ pub(super) struct Deletion<'s> {
     server: &'s Server,
     /// The shard of the world lock of the thread that deletes.
     thread: usize,
-    share: Share,
     /// All its slots, also those that are empty by now.
     pub(super) slots: SlotSet,
     /// The failed imports that end with it.
@@ -35,26 +33,13 @@ pub(super) struct Deletion<'s> {
     told: Vec<Slot>,
     /// The count of snapshots before the first of these was told.
     snapshots: u32,
-    /// Slots are told a second time. That takes no rests, so that it ends before the next snapshot.
-    is_hurried: bool,
 }
 
 impl<'s> Deletion<'s> {
     /// A deletion without slots, for the calling thread.
     pub(super) fn new(server: &'s Server, thread: usize) -> Deletion<'s> {
-        let (share, slots) = (Share::new(&server.engine, Work::DELETE), SlotSet::EMPTY);
         let (imports, untold, told) = Default::default();
-        Deletion {
-            server,
-            thread,
-            share,
-            slots,
-            imports,
-            untold,
-            told,
-            snapshots: 0,
-            is_hurried: false,
-        }
+        Deletion { server, thread, slots: SlotSet::EMPTY, imports, untold, told, snapshots: 0 }
     }
 
     pub(super) fn add(&mut self, slots: &SlotSet) {
@@ -84,15 +69,8 @@ impl<'s> Deletion<'s> {
         self.untold.is_empty()
     }
 
-    /// Deletes a little, and rests if clients need the processor.
-    pub(super) fn step_and_rest(&mut self) {
-        self.step();
-        if !self.is_hurried {
-            self.share.rest(&self.server.engine);
-        }
-    }
-
-    fn step(&mut self) {
+    /// Deletes a little.
+    pub(super) fn step(&mut self) {
         let Some(slot) = self.untold.pop_front() else { return };
         let engine = &self.server.engine;
         if self.told.is_empty() {
@@ -107,7 +85,7 @@ impl<'s> Deletion<'s> {
         }
     }
 
-    /// Deletes all that is left, without rests. Ends the failed imports.
+    /// Deletes all that is left. Ends the failed imports.
     pub(super) fn finish(&mut self) {
         while !self.is_done() {
             self.step();
@@ -123,8 +101,7 @@ impl<'s> Deletion<'s> {
     fn flush(&mut self) {
         let engine = &self.server.engine;
         let (mut world, mut flushed) = (engine.keyspace.enter_exclusive(), Flushed::default());
-        self.is_hurried = engine.keyspace.snapshots_begun() != self.snapshots;
-        if self.is_hurried {
+        if engine.keyspace.snapshots_begun() != self.snapshots {
             // A new snapshot has the keys, and its reader has missed their deletion.
             self.told.drain(..).for_each(|slot| self.untold.push_front(slot));
             return;

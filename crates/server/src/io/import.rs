@@ -2,7 +2,6 @@
 //!
 //! The source of a slot migration connects as a client, and then sends commands for seconds. Its
 //! connection moves to an I/O thread of its own, so that no client waits behind these commands.
-//! The snapshot runs with a low priority (`priority.rs`), and the rest with the normal one.
 //! The thread ends with the connection. The allocator then gives its pages to the other threads.
 //!
 //! There is one such thread. Further imports stay on their I/O threads meanwhile, with a budget
@@ -12,13 +11,11 @@ use super::conn::{Conn, State};
 use super::conns::ConnId;
 use super::thread::{EVENTS, IoThread};
 use crate::system::logging::limited;
-use crate::system::priority::with_low_priority;
 use rustix::event::epoll::{self, EventData, EventFlags};
 use rustix::io::Errno;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::mpsc::channel;
-use tessera_engine::Session;
 
 impl Conn {
     /// Whether its thread has nothing under way for it.
@@ -71,8 +68,7 @@ impl IoThread {
         let token = EventData::new_u64(index.token());
         // The first turn looks for killed clients. Such news may have gone to the former thread.
         let went = epoll::add(&self.epoll, conn.fd(), token, EventFlags::IN)
-            .and_then(|()| self.import_snapshot(index))
-            .and_then(|()| self.serve_while(index, |_| true));
+            .and_then(|()| self.serve_until_closed(index));
         if let Err(error) = went {
             tracing::warn!("The import of slots cannot go on: epoll: {error}");
         }
@@ -81,26 +77,11 @@ impl IoThread {
         self.server.has_import_thread.store(false, Release);
     }
 
-    /// Serves the connection with a low priority, until the snapshot ends or the thread starves. A
-    /// target that starves would have the source hold its writers back.
-    fn import_snapshot(&mut self, index: ConnId) -> Result<(), Errno> {
-        let served = with_low_priority(|mut starvation| {
-            self.serve_while(index, |session| {
-                session.brings_snapshot() && !starvation.is_starving()
-            })
-        });
-        served.unwrap_or(Ok(()))
-    }
-
-    /// Takes turns on the calling thread, as long as the connection is open and `goes_on` holds.
-    fn serve_while(
-        &mut self,
-        index: ConnId,
-        mut goes_on: impl FnMut(&Session) -> bool,
-    ) -> Result<(), Errno> {
+    /// Runs the event loop on the calling thread, as long as the connection is open.
+    fn serve_until_closed(&mut self, index: ConnId) -> Result<(), Errno> {
         super::deliver::begin(self.index);
         let mut events = Vec::with_capacity(EVENTS);
-        while !self.inbox.quit && self.conns.get_mut(index).is_some_and(|it| goes_on(&it.session)) {
+        while !self.inbox.quit && self.conns.get_mut(index).is_some() {
             self.step(&mut events)?;
         }
         Ok(())

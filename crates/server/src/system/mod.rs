@@ -6,7 +6,6 @@ pub(crate) mod crash;
 pub(crate) mod descriptors;
 pub(crate) mod logging;
 pub(crate) mod oom_score;
-pub(crate) mod priority;
 pub(crate) mod sleep;
 pub(crate) mod sources;
 pub(crate) mod supervisor;

@@ -17,7 +17,6 @@ mod brake;
 mod uncounted;
 mod wire;
 
-use crate::background::share::{Share, Work};
 use crate::io::Mailbox;
 use crate::net::outgoing::Route;
 use crate::net::output_limit::Excess;
@@ -176,8 +175,6 @@ struct Export<'a> {
     /// The part of the history that was read and not given to the connection yet.
     writes: Vec<u8>,
     excess: Excess,
-    /// `None` once writes pile up: the snapshot is then sent at full speed.
-    share: Option<Share>,
     /// `None` once writes are held back for the hand-over.
     brake: Option<Brake<'a>>,
     /// Writes are held back since then, in microseconds, and the history has to be sent up to here.
@@ -208,7 +205,6 @@ impl<'a> Export<'a> {
             history: None,
             writes: Vec::new(),
             excess: Excess::default(),
-            share: Some(Share::new(&server.engine, Work::EXPORT)),
             brake: Some(Brake::new(&server.engine, job)),
             hold: None,
             drains_to: None,
@@ -396,7 +392,7 @@ impl<'a> Export<'a> {
         self.tell(SourceEvent::Failed(why.to_owned()))
     }
 
-    /// Sends bytes of the snapshot as fast as the target and the clients allow.
+    /// Sends bytes of the snapshot as fast as the target takes them.
     fn send(&mut self, bytes: &[u8]) -> Result<(), Over> {
         while self.unsent() > AHEAD {
             self.turn(NAP)?;
@@ -406,9 +402,6 @@ impl<'a> Export<'a> {
             wire.out().extend_from_slice(bytes);
             // The next turn finds a broken connection.
             let _ = wire.send();
-        }
-        if let Some(share) = &mut self.share {
-            share.rest(&self.server.engine);
         }
         if time::monotonic().since(self.turned_at) >= TURN_EVERY {
             self.turn(Duration::ZERO)?;
@@ -453,7 +446,6 @@ impl<'a> Export<'a> {
         if let Some(brake) = &mut self.brake {
             let is_due = self.source.is_catching_up() && brake.is_due(lag);
             let room = brake::room(&limit, self.job.status().keys);
-            self.share.take_if(|_| pending > room / 2);
             brake.set((is_due || pending > room) && !is_stalled);
         }
         if self.excess.is_too_much(pending, &limit, now) && is_stalled {

@@ -11,7 +11,6 @@
 //!
 //! Not here: the files (`tessera-persist`), and loading them (`replay.rs`).
 
-mod gathering;
 mod rewrite;
 mod syncing;
 mod writing;

@@ -1,6 +1,5 @@
 //! The thread that writes the append-only file.
 
-use super::gathering::Gathering;
 use super::syncing::{Synced, Syncer};
 use super::{Beginning, MOST_BEHIND, MOST_KEPT, Order, directory};
 use crate::persistence::disk::OsDisk;
@@ -58,9 +57,7 @@ pub(crate) fn run(server: &Arc<Server>) {
         }
     };
     let synced_at = time::monotonic();
-    let gathering = Gathering::default();
-    let mut thread =
-        Writing { server: Arc::clone(server), file: None, syncer, synced_at, gathering };
+    let mut thread = Writing { server: Arc::clone(server), file: None, syncer, synced_at };
     while thread.step() {}
     server.persistence.aof.writer_status.lock().has_ended = true;
 }
@@ -83,7 +80,6 @@ struct Writing {
     syncer: Syncer,
     /// When the last sync ended, by the monotonic clock.
     synced_at: Millis,
-    gathering: Gathering,
 }
 
 /// The thread's next action after a step.
@@ -129,7 +125,6 @@ impl Writing {
             file.writer.set_time(present_time(&config));
             file.writer.set_offsets(config.persistence.aof_manifest_offsets);
         }
-        self.gather();
         // The end first: an order that comes later is about a later place.
         let end = server.engine.log.offset();
         while let Some(order) = self.next_order()? {
@@ -335,16 +330,6 @@ impl Writing {
         installed
     }
 
-    /// Lets the clients that the last sync has answered join the next one.
-    fn gather(&mut self) {
-        let Some(file) = &self.file else { return };
-        let engine = &self.server.engine;
-        if engine.mode().any(Mode::DURABLE) {
-            let written = file.writer.written().0;
-            self.gathering.wait(|| engine.log.offset().0.saturating_sub(written));
-        }
-    }
-
     /// Copies the log up to this offset into the file.
     fn write_until(&mut self, end: Offset) -> Result<(), Fault> {
         let Some(file) = &mut self.file else { return Ok(()) };
@@ -388,12 +373,9 @@ impl Writing {
         }
         let Some(file) = &mut self.file else { return Ok(()) };
         self.server.persistence.aof.writer_status.lock().is_syncing = true;
-        let (started, before) = (Instant::now(), file.writer.synced());
+        let started = Instant::now();
         let synced = file.writer.sync();
-        let took = started.elapsed();
-        self.note_sync(took);
-        let written = self.server.engine.log.offset().0.saturating_sub(before.0);
-        self.gathering.note_sync(took, self.server.waiting_clients(), written);
+        self.note_sync(started.elapsed());
         synced
     }
 

@@ -209,11 +209,7 @@ impl Job {
             false => SnapshotEncoder::new(self.preserved.format()),
         };
         let is_awaited = self.sinks.iter().any(|sink| sink.is_awaited());
-        let work = match is_awaited {
-            true if self.slots != SlotSet::FULL => Work::EXPORT_WALK,
-            true => Work::FULL_SYNC,
-            false => Work::SAVE,
-        };
+        let work = if is_awaited { Work::FULL_SYNC } else { Work::SAVE };
         let mut share = Share::new(&self.engine, work);
         let mut more = true;
         while more {
