@@ -39,9 +39,10 @@ pub use exec::execute::Prepared;
 pub use exec::iteration::{Beside, Stopwatch, Turn};
 pub use exec::not_applied::{Cause, NotApplied};
 pub use host::{
-    AofFacts, BackgroundSave, CertificateFacts, ConfigChange, CpuTime, DebugRequest, Facts,
-    FailoverPhase, FailoverRequest, Health, Host, LoadFacts, PersistenceFacts, PrimaryFacts, Rates,
-    ReplicaFacts, Replication, SaveFacts, ShutdownMode,
+    AofFacts, BackgroundSave, CertificateFacts, ClusterHost, ConfigChange, CpuTime, DebugRequest,
+    Facts, FailoverPhase, FailoverRequest, Health, Host, LoadFacts, MigrationHost,
+    PersistenceFacts, PersistenceHost, PrimaryFacts, ProcessHost, Rates, ReplicaFacts, Replication,
+    ReplicationHost, SaveFacts, SettingsHost, ShutdownMode, ThreadHost,
 };
 pub use keys::db::{Db, Key, deletion};
 pub use keys::evict::Room;

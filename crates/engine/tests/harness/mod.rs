@@ -2,23 +2,22 @@
 
 #![allow(dead_code, unreachable_pub)] // each test file uses its part of what is here
 
+mod host;
 pub mod peer;
 pub mod reply;
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex};
 use tessera_cluster::RoutingView;
-use tessera_config::special::{PrimaryAddress, ReplicaOf};
-use tessera_config::{Config, Directive};
+use tessera_config::Config;
 use tessera_engine::{
-    Answer, Args, Beside, ClientInfo, Command, ConfigChange, DebugRequest, Deferred, Engine,
-    EngineOptions, Facts, Fail, Host, Outcome, Prepared, Promise, Rates, Replication, Session,
-    ShutdownMode, Turn,
+    Args, Beside, ClientInfo, Command, ConfigChange, Deferred, Engine, EngineOptions, Outcome,
+    Prepared, Replication, Session, Turn,
 };
 use tessera_log::ReplId;
 use tessera_resp::{Protocol, Reply, Span};
 use tessera_slot::{Millis, Offset};
-use tessera_store::{Flushed, Patience};
+use tessera_store::Patience;
 
 /// A host that records the calls to it.
 #[derive(Default)]
@@ -55,115 +54,6 @@ impl ConfigChange for FakeChange<'_> {
 impl FakeHost {
     fn note(&self, call: impl Into<String>) {
         self.calls.lock().unwrap().push(call.into());
-    }
-}
-
-impl Host for FakeHost {
-    fn cluster(
-        &self,
-        _: &Arc<ClientInfo>,
-        args: Args<'_>,
-        may_wait: bool,
-        reply: &mut Reply,
-    ) -> Outcome {
-        if !may_wait {
-            self.note("at once");
-        }
-        self.note(String::from_utf8_lossy(args.at(1)).to_ascii_lowercase());
-        reply.simple("CORE");
-        Outcome::Next
-    }
-    fn after_cluster(&self, client: &Arc<ClientInfo>, answer: Answer) -> Option<Answer> {
-        if !self.busy.load(Relaxed) {
-            return Some(answer);
-        }
-        self.answer(client, answer);
-        None
-    }
-    fn routing(&self) -> Option<Arc<RoutingView>> {
-        self.routing.lock().unwrap().clone()
-    }
-    fn shutdown(&self, _: &Arc<ClientInfo>, mode: ShutdownMode) -> Result<(), Fail> {
-        self.note(format!("shutdown {mode:?}"));
-        Ok(())
-    }
-    fn disconnect(&self, client: &ClientInfo) {
-        self.note(format!("disconnect {}", client.id));
-    }
-    fn broadcast(&self, channel: &[u8], message: &[u8], sharded: bool) {
-        let text = |bytes| String::from_utf8_lossy(bytes);
-        self.note(format!("broadcast {} {} {sharded}", text(channel), text(message)));
-    }
-    fn answer(&self, client: &ClientInfo, answer: Answer) {
-        self.answers.lock().unwrap().push((client.id, answer.bytes));
-    }
-    fn replicate(
-        &self,
-        _: &Arc<ClientInfo>,
-        primary: Option<(&str, u16)>,
-        _: bool,
-    ) -> Result<Outcome, Fail> {
-        self.note(format!("replicate {primary:?}"));
-        Ok(Outcome::Next)
-    }
-    fn replication(&self) -> Replication {
-        self.replication.lock().unwrap().clone()
-    }
-    fn debug(&self, request: DebugRequest) -> Result<(), Fail> {
-        match request {
-            DebugRequest::Save => Ok(()),
-            request => {
-                self.note(format!("debug {request:?}"));
-                Err(Fail::text("ERR this DEBUG subcommand is not supported here"))
-            }
-        }
-    }
-    fn end_wait(&self, client: &ClientInfo) {
-        self.note(format!("end wait {}", client.id));
-    }
-    fn acknowledged(&self, Promise { offset, .. }: Promise) -> usize {
-        self.awaited.lock().unwrap().push(offset);
-        self.replicas.load(Relaxed)
-    }
-    fn rewrite_config(&self) -> Result<(), String> {
-        Err("The server is running without a config file".to_owned())
-    }
-    fn prepare_config(
-        &self,
-        changed: &[&'static Directive],
-        _: &mut Config,
-    ) -> Result<Box<dyn ConfigChange + '_>, (&'static str, String)> {
-        let names: Vec<&str> = changed.iter().map(|directive| directive.name).collect();
-        self.note(format!("prepare {names:?}"));
-        match *self.stubborn.lock().unwrap() {
-            Some(name) if names.contains(&name) => Err((name, "it will not".to_owned())),
-            _ => Ok(Box::new(FakeChange(self))),
-        }
-    }
-    fn followed(&self) -> ReplicaOf {
-        ReplicaOf(Some(PrimaryAddress { host: "h".to_owned(), port: 7 }))
-    }
-    fn defer(&self, _: &Arc<ClientInfo>, deferred: Deferred) -> Option<Deferred> {
-        if !self.busy.load(Relaxed) {
-            return Some(deferred);
-        }
-        self.deferred.lock().unwrap().push(deferred);
-        None
-    }
-    fn facts(&self) -> Facts {
-        let rates = Rates { commands: 12.4, bytes_in: 2048.0, ..Rates::default() };
-        Facts { config_file: "/etc/x.conf".to_owned(), rates, ..Facts::default() }
-    }
-    fn stall(&self, time: std::time::Duration) -> Result<(), Fail> {
-        self.note(format!("stall {time:?}"));
-        Ok(())
-    }
-    fn fill_random(&self, bytes: &mut [u8]) -> Result<(), Fail> {
-        bytes.fill(0xab);
-        Ok(())
-    }
-    fn free_later(&self, flushed: Flushed) {
-        drop(flushed);
     }
 }
 

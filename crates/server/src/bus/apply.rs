@@ -242,10 +242,10 @@ impl Applier {
             Effect::Follow { primary, host, port, from_elsewhere } => {
                 let host = host.map_or_else(String::new, |ip| ip.to_string());
                 let primary = Primary { host, port, id: Some(primary) };
-                crate::host::follow(&self.server, Some(primary));
+                crate::replication::role::follow(&self.server, Some(primary));
                 self.server.follow.set_other_data(from_elsewhere);
             }
-            Effect::Promote => crate::host::follow(&self.server, None),
+            Effect::Promote => crate::replication::role::follow(&self.server, None),
             Effect::Routing(view) => {
                 self.cluster.set_routing(engine, Arc::clone(&view));
                 engine.settle_claims(&view);

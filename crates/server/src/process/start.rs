@@ -239,7 +239,7 @@ fn load_data(server: &Arc<Server>, config: &Config) -> Result<bool> {
     }
     if let Some(primary) = &config.replication.replicaof.0 {
         let primary = Primary { host: primary.host.clone(), port: primary.port, id: None };
-        crate::host::follow(server, Some(primary));
+        crate::replication::role::follow(server, Some(primary));
     }
     if config.network.port != 0 {
         tracing::info!("Ready to accept connections tcp");

@@ -6,8 +6,8 @@
 //!
 //! Not here: failovers of a cluster (`bus/`), and the replica's side (`feed.rs`).
 
-use crate::host::follow;
 use crate::replication::receiver::Primary;
+use crate::replication::role::follow;
 use crate::server::Server;
 use crate::system::time;
 use parking_lot::{Condvar, Mutex};

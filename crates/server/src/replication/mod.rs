@@ -4,5 +4,6 @@
 
 pub(crate) mod failover;
 pub(crate) mod receiver;
+pub(crate) mod role;
 pub(crate) mod sender;
 pub(crate) mod stream;

@@ -497,7 +497,7 @@ fn take_over(
     let (taking, has_taken, from) = (Arc::clone(server), Arc::clone(&done), from.to_owned());
     // It waits until no command is under way, of which this is one.
     let started = std::thread::Builder::new().name("takeover".to_owned()).spawn(move || {
-        crate::host::follow(&taking, None);
+        crate::replication::role::follow(&taking, None);
         tracing::info!("PRIMARY MODE enabled (failover request from '{from}')");
         has_taken.store(true, Release);
         taking.mailboxes[thread].wake();

@@ -7,11 +7,16 @@ use super::Bug;
 use crate::rng::Rng;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+use tessera_cluster::ClusterFigures;
 use tessera_cluster::{CannotTake, Cluster, CommandContext, LinkId, Now, RoutingView};
+use tessera_config::special::ReplicaOf;
 use tessera_config::{Config, Directive};
 use tessera_engine::{
-    Answer, Args, ClientInfo, ClientKind, ConfigChange, Facts, Fail, Host, Outcome, Promise,
-    ReplicaFacts, Replication, ShutdownMode, SlotMigration,
+    Answer, Args, BackgroundSave, ClientInfo, ClientKind, ClusterHost, ConfigChange, DebugRequest,
+    Deferred, Facts, Fail, FailoverRequest, Host, ImportTask, Migration, MigrationHost, Outcome,
+    PersistenceHost, ProcessHost, Promise, ReplicaFacts, Replication, ReplicationHost,
+    SettingsHost, ShutdownMode, SlotMigration, ThreadHost, Users,
 };
 use tessera_log::Log;
 use tessera_resp::Reply;
@@ -107,7 +112,9 @@ impl tessera_cluster::Keyspace for SimHost {
     }
 }
 
-impl Host for SimHost {
+impl Host for SimHost {}
+
+impl ClusterHost for SimHost {
     fn cluster(
         &self,
         client: &Arc<ClientInfo>,
@@ -120,6 +127,10 @@ impl Host for SimHost {
         reply.value(&value.expect("the core is lent while commands run"));
         Outcome::Next
     }
+
+    fn begin_slot_edits(&self) {}
+
+    fn end_slot_edits(&self) {}
 
     fn replicas_for_setslot(
         &self,
@@ -153,32 +164,41 @@ impl Host for SimHost {
         Some(answer)
     }
 
+    fn reset_stats(&self) {}
+
     fn routing(&self) -> Option<Arc<RoutingView>> {
         self.noted().routing.clone()
     }
 
-    fn shutdown(&self, _: &Arc<ClientInfo>, _: ShutdownMode) -> Result<(), Fail> {
-        Err(Fail::text("ERR not here"))
+    fn cluster_figures(&self) -> Option<ClusterFigures> {
+        None
     }
 
-    fn disconnect(&self, client: &ClientInfo) {
-        self.noted().killed.push(client.id);
+    fn broadcast(&self, _: &[u8], _: &[u8], _: bool) {}
+
+    fn hold_broadcasts(&self) {}
+
+    fn release_broadcasts(&self) {}
+
+    fn close_links(&self, _: NodeId, _: bool, _: bool) {}
+}
+
+impl MigrationHost for SimHost {
+    fn migrate(&self, _: usize, _: &Migration) -> Result<bool, Fail> {
+        Err(Fail::text("IOERR error or timeout writing to target instance"))
     }
 
-    fn now(&self) -> Millis {
-        self.noted().now.map_or(Millis(0), |now| now.unix)
-    }
-
-    fn fill_random(&self, bytes: &mut [u8]) -> Result<(), Fail> {
-        let mut noted = self.noted();
-        let names = noted.names.as_mut().ok_or(Fail::text("ERR there are no names"))?;
-        bytes.fill_with(|| names.next_u64() as u8);
-        Ok(())
+    fn migrate_connections(&self) -> usize {
+        0
     }
 
     fn export_slots(&self, job: &Arc<SlotMigration>) -> Result<(), Fail> {
         self.noted().exports.push(Arc::clone(job));
         Ok(())
+    }
+
+    fn import_slots(&self, _: &Arc<ImportTask>) -> Result<(), Fail> {
+        Err(Fail::text("ERR This instance has cluster support disabled"))
     }
 
     fn expect_slots(&self, job: &SlotMigration) {
@@ -200,9 +220,9 @@ impl Host for SimHost {
         let noted = self.noted();
         noted.is_dropping || !noted.failed.is_empty()
     }
+}
 
-    fn answer(&self, _: &ClientInfo, _: Answer) {}
-
+impl ReplicationHost for SimHost {
     fn replicate(
         &self,
         _: &Arc<ClientInfo>,
@@ -210,6 +230,10 @@ impl Host for SimHost {
         _: bool,
     ) -> Result<Outcome, Fail> {
         Err(Fail::text("ERR not here"))
+    }
+
+    fn fail_over(&self, _: FailoverRequest) -> Result<(), Fail> {
+        Err(Fail::text("ERR FAILOVER requires connected replicas."))
     }
 
     fn replication(&self) -> Replication {
@@ -225,7 +249,9 @@ impl Host for SimHost {
         Replication { replicas: replicas.collect(), ..Replication::default() }
     }
 
-    fn end_wait(&self, _: &ClientInfo) {}
+    fn replica_count(&self) -> usize {
+        self.replication().replicas.len()
+    }
 
     /// As the server does it: replicas are asked, once for each end of the log.
     fn acknowledged(&self, Promise { replicas: wanted, offset, .. }: Promise) -> usize {
@@ -242,10 +268,70 @@ impl Host for SimHost {
         reached
     }
 
-    fn rewrite_config(&self) -> Result<(), String> {
-        Err("The server is running without a config file".to_owned())
+    fn followed(&self) -> ReplicaOf {
+        ReplicaOf::default()
+    }
+}
+
+impl PersistenceHost for SimHost {
+    fn save(&self, _: &Arc<ClientInfo>) -> Result<(), Fail> {
+        Err(Fail::text("ERR there is no disk here"))
     }
 
+    fn background_save(&self, _: BackgroundSave) -> Result<&'static str, Fail> {
+        Err(Fail::text("ERR there is no disk here"))
+    }
+
+    fn rewrite_aof(&self, _: bool) -> Result<&'static str, Fail> {
+        Err(Fail::text("ERR there is no disk here"))
+    }
+
+    fn flushed(&self, _: Option<&Arc<ClientInfo>>) -> bool {
+        false
+    }
+
+    fn last_save(&self) -> u64 {
+        0
+    }
+
+    fn disk_error(&self) -> String {
+        "MISCONF the data cannot be written to disk".to_owned()
+    }
+
+    fn is_load_brief(&self) -> bool {
+        false
+    }
+
+    fn is_on_disk(&self, _: Offset) -> Option<bool> {
+        None
+    }
+}
+
+impl ThreadHost for SimHost {
+    fn disconnect(&self, client: &ClientInfo) {
+        self.noted().killed.push(client.id);
+    }
+
+    fn wake(&self, _: usize) {}
+
+    fn wake_for_chores(&self) {}
+
+    fn answer(&self, _: &ClientInfo, _: Answer) {}
+
+    fn end_wait(&self, _: &ClientInfo) {}
+
+    fn defer(&self, _: &Arc<ClientInfo>, deferred: Deferred) -> Option<Deferred> {
+        Some(deferred)
+    }
+
+    fn purge_memory(&self) {}
+
+    fn free_later(&self, flushed: Flushed) {
+        drop(flushed);
+    }
+}
+
+impl SettingsHost for SimHost {
     fn prepare_config(
         &self,
         changed: &[&'static Directive],
@@ -255,11 +341,60 @@ impl Host for SimHost {
         Err((name, "not here".to_owned()))
     }
 
+    fn rewrite_config(&self) -> Result<(), String> {
+        Err("The server is running without a config file".to_owned())
+    }
+
+    fn load_users(&self) -> Result<Users, String> {
+        Err("there is no disk here".to_owned())
+    }
+
+    fn save_users(&self, _: &[Vec<u8>]) -> Result<(), String> {
+        Err("there is no disk here".to_owned())
+    }
+}
+
+impl ProcessHost for SimHost {
+    fn shutdown(&self, _: &Arc<ClientInfo>, _: ShutdownMode) -> Result<(), Fail> {
+        Err(Fail::text("ERR not here"))
+    }
+
+    fn abort_shutdown(&self) -> bool {
+        false
+    }
+
+    fn warn(&self, _: &str) {}
+
+    fn log(&self, _: u8, _: &str) {}
+
+    fn now(&self) -> Millis {
+        self.noted().now.map_or(Millis(0), |now| now.unix)
+    }
+
+    fn clock_us(&self) -> u64 {
+        0
+    }
+
+    fn unix_us(&self) -> u64 {
+        0
+    }
+
+    fn fill_random(&self, bytes: &mut [u8]) -> Result<(), Fail> {
+        let mut noted = self.noted();
+        let names = noted.names.as_mut().ok_or(Fail::text("ERR there are no names"))?;
+        bytes.fill_with(|| names.next_u64() as u8);
+        Ok(())
+    }
+
     fn facts(&self) -> Facts {
         Facts::default()
     }
 
-    fn free_later(&self, flushed: Flushed) {
-        drop(flushed);
+    fn stall(&self, _: Duration) -> Result<(), Fail> {
+        Err(Fail::text("ERR DEBUG SLEEP is not supported here"))
+    }
+
+    fn debug(&self, _: DebugRequest) -> Result<(), Fail> {
+        Err(Fail::text("ERR this DEBUG subcommand is not supported here"))
     }
 }

@@ -1,0 +1,40 @@
+//! Everything outside of the engine, as commands need it: one trait for each subject.
+//!
+//! No method has a default. So a new one must be written for the simulator too.
+
+mod cluster;
+mod migration;
+mod persistence;
+mod process;
+mod replication;
+mod settings;
+mod threads;
+
+pub use cluster::ClusterHost;
+pub use migration::MigrationHost;
+pub use persistence::{
+    AofFacts, BackgroundSave, Health, LoadFacts, PersistenceFacts, PersistenceHost, SaveFacts,
+};
+pub use process::{
+    CertificateFacts, CpuTime, DebugRequest, Facts, ProcessHost, Rates, ShutdownMode,
+};
+pub use replication::{
+    FailoverPhase, FailoverRequest, PrimaryFacts, ReplicaFacts, Replication, ReplicationHost,
+};
+pub use settings::{ConfigChange, SettingsHost};
+pub use threads::ThreadHost;
+
+/// The server crate, as commands see it. Nothing here blocks for long, unless it says that it is
+/// called with nothing locked.
+pub trait Host:
+    ClusterHost
+    + MigrationHost
+    + ReplicationHost
+    + PersistenceHost
+    + ThreadHost
+    + SettingsHost
+    + ProcessHost
+    + Send
+    + Sync
+{
+}

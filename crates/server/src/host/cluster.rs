@@ -1,0 +1,121 @@
+//! The cluster core and its bus.
+
+use super::ServerHost;
+use std::sync::Arc;
+use tessera_cluster::{ClusterFigures, RoutingView};
+use tessera_engine::{Answer, Args, ClientInfo, ClusterHost, Fail, Outcome};
+use tessera_resp::Reply;
+use tessera_slot::{NodeId, SlotSet};
+
+impl ClusterHost for ServerHost {
+    fn cluster(
+        &self,
+        client: &Arc<ClientInfo>,
+        args: Args<'_>,
+        may_wait: bool,
+        reply: &mut Reply,
+    ) -> Outcome {
+        let server = self.server();
+        let Some(cluster) = &server.cluster else {
+            reply.error("ERR This instance has cluster support disabled");
+            return Outcome::Next;
+        };
+        let argv: Vec<&[u8]> = args.from(1).collect();
+        cluster.command(&server.engine, client, &argv, may_wait, reply)
+    }
+
+    fn begin_slot_edits(&self) {
+        if let Some(cluster) = &self.server().cluster {
+            cluster.begin_slot_edits();
+        }
+    }
+
+    fn end_slot_edits(&self) {
+        if let Some(cluster) = &self.server().cluster {
+            cluster.end_slot_edits();
+        }
+    }
+
+    fn replicas_for_setslot(
+        &self,
+        client: &Arc<ClientInfo>,
+        args: Args<'_>,
+    ) -> Result<Option<(usize, u64)>, Fail> {
+        let server = self.server();
+        let Some(cluster) = &server.cluster else { return Ok(None) };
+        let argv: Vec<&[u8]> = args.from(1).collect();
+        let timeout = cluster.check_set_slot(&server.engine, client, &argv).map_err(Fail::text)?;
+        let replicas = server.replicas.that_take_setslot();
+        Ok((replicas > 0).then_some((replicas, timeout)))
+    }
+
+    fn open_slots(&self) -> String {
+        let server = self.server();
+        server.cluster.as_ref().map_or_else(String::new, |cluster| cluster.open_slots())
+    }
+
+    fn slot_rivals(&self) -> String {
+        let server = self.server();
+        server.cluster.as_ref().map_or_else(String::new, |cluster| cluster.slot_rivals())
+    }
+
+    fn spared_field(&self) -> Option<String> {
+        self.server().cluster.as_ref().map(|cluster| cluster.spared_field())
+    }
+
+    fn spared_slots(&self) -> SlotSet {
+        self.server().cluster.as_ref().map_or(SlotSet::EMPTY, |cluster| cluster.spared_slots())
+    }
+
+    fn after_cluster(&self, client: &Arc<ClientInfo>, answer: Answer) -> Option<Answer> {
+        let server = self.server();
+        match &server.cluster {
+            Some(cluster) => cluster.answer_when_idle(client, answer),
+            None => Some(answer),
+        }
+    }
+
+    fn reset_stats(&self) {
+        if let Some(cluster) = &self.server().cluster {
+            cluster.reset_stats();
+        }
+    }
+
+    fn routing(&self) -> Option<Arc<RoutingView>> {
+        let server = self.server();
+        server.cluster.as_ref()?.routing()
+    }
+
+    fn cluster_figures(&self) -> Option<ClusterFigures> {
+        Some(self.server().cluster.as_ref()?.figures())
+    }
+
+    fn broadcast(&self, channel: &[u8], message: &[u8], sharded: bool) {
+        let server = self.server();
+        if let Some(cluster) = &server.cluster
+            && cluster.published.add(channel, message, sharded)
+        {
+            cluster.look();
+        }
+    }
+
+    fn hold_broadcasts(&self) {
+        if let Some(cluster) = &self.server().cluster {
+            cluster.published.hold();
+        }
+    }
+
+    fn release_broadcasts(&self) {
+        if let Some(cluster) = &self.server().cluster
+            && cluster.published.release()
+        {
+            cluster.look();
+        }
+    }
+
+    fn close_links(&self, node: NodeId, to: bool, from: bool) {
+        if let Some(cluster) = &self.server().cluster {
+            cluster.close_links(node, to, from);
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! Other threads: those of clients, and those that work in the background.
+
+use super::ServerHost;
+use std::sync::Arc;
+use tessera_engine::{Answer, ClientInfo, Deferred, ThreadHost};
+use tessera_store::Flushed;
+
+impl ThreadHost for ServerHost {
+    fn disconnect(&self, client: &ClientInfo) {
+        let server = self.server();
+        server.disconnect(client);
+    }
+
+    fn wake(&self, thread: usize) {
+        if !crate::io::is_own(thread) {
+            let server = self.server();
+            server.mailboxes[thread].wake();
+        }
+    }
+
+    fn wake_for_chores(&self) {
+        let server = self.server();
+        if let Some(mailbox) = server.mailboxes.first() {
+            mailbox.wake();
+        }
+    }
+
+    fn answer(&self, client: &ClientInfo, answer: Answer) {
+        let server = self.server();
+        server.answer(client, answer);
+    }
+
+    fn end_wait(&self, client: &ClientInfo) {
+        let server = self.server();
+        server.end_wait(client);
+    }
+
+    fn defer(&self, client: &Arc<ClientInfo>, deferred: Deferred) -> Option<Deferred> {
+        let server = self.server();
+        let queue = if deferred.is_lengthy() { &server.migrations } else { &server.deferred };
+        queue.push(Arc::clone(client), deferred);
+        None
+    }
+
+    fn purge_memory(&self) {
+        let server = self.server();
+        server.purge.ask();
+    }
+
+    fn free_later(&self, flushed: Flushed) {
+        let server = self.server();
+        server.engine.keyspace.discards().flushed(flushed);
+    }
+}
