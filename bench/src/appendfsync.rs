@@ -1,5 +1,5 @@
 //! Writes a second with the append-only file on, by `appendfsync`, and what readers lose beside
-//! writers whose answers wait for the disk.
+//! writers whose replies wait for the disk.
 
 use std::time::Duration;
 

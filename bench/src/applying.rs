@@ -13,7 +13,7 @@ use crate::server::{Program, Server};
 use crate::workload::{Workload, set_all};
 
 /// How long a replica may take to have all.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The options that make a primary buffer the whole stream for a halted replica.
 const KEEP_ALL: [&str; 4] =
@@ -113,7 +113,7 @@ fn await_all(primary: &Server, replica: &Server) -> Result<()> {
         server.info("replication", field)?.parse().context("an offset is a number")
     };
     let wanted = offset(primary, "master_repl_offset")?;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while replica.info("replication", "master_link_status")? != "up"
         || offset(replica, "slave_repl_offset")? < wanted
     {

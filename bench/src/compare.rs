@@ -127,8 +127,8 @@ pub(crate) fn measure(server: &Server, load: &Load) -> Result<Sample> {
 }
 
 /// The two servers take turns in going first.
-fn order_of(turn: u64) -> [usize; 2] {
-    if turn.is_multiple_of(2) { [0, 1] } else { [1, 0] }
+fn order_of(round: u64) -> [usize; 2] {
+    if round.is_multiple_of(2) { [0, 1] } else { [1, 0] }
 }
 
 /// Gives each of two servers the load for `duration`, in alternating slices. Work that a server

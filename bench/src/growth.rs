@@ -17,7 +17,7 @@ pub struct Plan {
     pub programs: Vec<Program>,
     /// How many keys.
     pub keys: u64,
-    /// How often.
+    /// The number of rounds.
     pub rounds: usize,
     /// Connections.
     pub connections: usize,

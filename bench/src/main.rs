@@ -416,7 +416,7 @@ fn run_moving(args: MovingArgs) -> Result<()> {
         keys: args.keys,
         slots: args.slots,
         members: args.members,
-        hand_overs: args.hand_overs,
+        cutovers: args.hand_overs,
         connections: args.shape.connections,
         value_size: args.shape.value_size,
         flood: args.flood,

@@ -3,8 +3,8 @@
 //! Three primaries hold the keys. Clients read and write at half of what the cluster can do, or as
 //! fast as they can. Meanwhile the first node gives slots to the second: as a whole, by CLUSTER
 //! MIGRATESLOTS, or key by key, by `redis-cli --cluster reshard`. One more client writes to the
-//! last of these slots again and again. The pause at the hand-over is the time of its write that
-//! gets MOVED. Its longest wait may also be one for a core.
+//! last of these slots again and again. The pause at the cutover is the time of its write that gets
+//! MOVED. Its longest wait may also be one for a core.
 //!
 //! The load keeps a fixed pace, and its p99 is given twice. The *response time* counts from when a
 //! request was sent. The time *from due* also counts its wait behind the requests before it. Only
@@ -28,7 +28,7 @@ use crate::workload::{Workload, set_all};
 /// Primaries of a cluster.
 const NODES: usize = 3;
 /// How long the slots may take to move.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 /// How long the same clients are measured without a move.
 const BASELINE: Duration = Duration::from_secs(10);
 /// For how many seconds the cluster's full speed is measured. Single seconds differ by half, with
@@ -49,7 +49,7 @@ pub struct Plan {
     /// Members of a sorted set among the keys that move; 0: there is none.
     pub members: u64,
     /// How often the last slot then goes back and forth, for a percentile of the pause.
-    pub hand_overs: usize,
+    pub cutovers: usize,
     /// Connections.
     pub connections: usize,
     /// Bytes of a value.
@@ -73,14 +73,14 @@ enum Way {
 #[derive(Default)]
 struct Waits {
     /// The writes that were sent on to a new owner.
-    hand_overs: Vec<Duration>,
+    cutovers: Vec<Duration>,
     longest: Duration,
 }
 
 impl Waits {
-    /// This percentile of the hand-overs, in milliseconds.
-    fn hand_over_ms(&self, percent: usize) -> f64 {
-        let mut all = self.hand_overs.clone();
+    /// This percentile of the cutovers, in milliseconds.
+    fn cutover_ms(&self, percent: usize) -> f64 {
+        let mut all = self.cutovers.clone();
         all.sort_unstable();
         let at = (all.len() * percent).div_ceil(100).saturating_sub(1);
         all.get(at).map_or(0.0, |wait| wait.as_secs_f64() * 1000.0)
@@ -130,7 +130,7 @@ pub fn run(plan: &Plan) -> Result<()> {
                 format!("{:.2}", moved.took.as_secs_f64()),
                 thousands(moved.keys as f64 / moved.took.as_secs_f64()),
                 thousands(moved.loads[1].throughput()),
-                format!("{:.1}", moved.waits.hand_over_ms(100)),
+                format!("{:.1}", moved.waits.cutover_ms(100)),
                 format!("{:.1}", moved.waits.longest.as_secs_f64() * 1000.0),
             ]);
             for (kind, [before, meanwhile, after]) in p99s(&moved.loads) {
@@ -181,7 +181,7 @@ fn measure(plan: &Plan, program: &Program, way: Way) -> Result<Moved> {
     let paced = Load { pace: (!plan.flood).then_some(Pace::Fixed(speed / 2.0)), ..full };
     let before = baseline(plan, &nodes, &paced)?;
 
-    let (took, meanwhile, waits) = beside_load(plan, &nodes, &paced, || {
+    let (took, meanwhile, waits) = under_load(plan, &nodes, &paced, || {
         let started = Instant::now();
         match way {
             Way::Whole => move_whole(&nodes[0], &nodes[1], Slot::MIN, last_slot(plan))?,
@@ -195,8 +195,8 @@ fn measure(plan: &Plan, program: &Program, way: Way) -> Result<Moved> {
     ensure!(after == all + 1, "{all} keys before, {} after", after - 1);
     let keys = keys(&nodes[1..2])? - others;
     let control = baseline(plan, &nodes, &paced)?;
-    if way == Way::Whole && plan.hand_overs > 0 {
-        repeat_hand_overs(plan, &nodes, &paced)?;
+    if way == Way::Whole && plan.cutovers > 0 {
+        repeat_cutovers(plan, &nodes, &paced)?;
     }
     Ok(Moved { took, keys, loads: [before, meanwhile, control], waits })
 }
@@ -207,7 +207,7 @@ fn baseline(plan: &Plan, nodes: &[Server], load: &Load) -> Result<Outcome> {
         std::thread::sleep(BASELINE);
         Ok(())
     };
-    beside_load(plan, nodes, load, wait).map(|((), outcome, _)| outcome)
+    under_load(plan, nodes, load, wait).map(|((), outcome, _)| outcome)
 }
 
 /// Commands a second, as the median of several runs of a load.
@@ -248,7 +248,7 @@ fn add_sorted_set(plan: &Plan, node: &Server) -> Result<()> {
 }
 
 /// Acts while clients go on. Gives the action's result, what they saw, and one writer's waits.
-fn beside_load<T>(
+fn under_load<T>(
     plan: &Plan,
     nodes: &[Server],
     load: &Load,
@@ -281,7 +281,7 @@ fn beside_load<T>(
 
 /// Waits until the source has deleted and freed the keys that have moved. Clients notice that too.
 fn await_cleanup(plan: &Plan, source: &Server) -> Result<()> {
-    let (mut client, deadline) = (source.client()?, Instant::now() + PATIENCE);
+    let (mut client, deadline) = (source.client()?, Instant::now() + TIMEOUT);
     let count = ["CLUSTER", "COUNTKEYSINSLOT", &last_slot(plan).to_string()];
     while client.command(&count)?.integer() != Some(0)
         || source.info("memory", "lazyfree_pending_objects")? != "0"
@@ -303,7 +303,7 @@ fn time_writes(plan: &Plan, nodes: &[Server], is_over: &AtomicBool) -> Result<Wa
         let took = asked.elapsed();
         waits.longest = waits.longest.max(took);
         if at != owner {
-            waits.hand_overs.push(took);
+            waits.cutovers.push(took);
         }
         std::thread::sleep(Duration::from_millis(1));
     }
@@ -333,19 +333,19 @@ fn is_written(clients: &mut [Client; 2], at: &mut usize, key: &str) -> Result<bo
 }
 
 /// Moves the last slot back and forth, and prints the pauses.
-fn repeat_hand_overs(plan: &Plan, nodes: &[Server], load: &Load) -> Result<()> {
+fn repeat_cutovers(plan: &Plan, nodes: &[Server], load: &Load) -> Result<()> {
     let slot = last_slot(plan);
-    let ((), _, mut waits) = beside_load(plan, nodes, load, || {
-        for to in (0..2).cycle().take(plan.hand_overs) {
+    let ((), _, mut waits) = under_load(plan, nodes, load, || {
+        for to in (0..2).cycle().take(plan.cutovers) {
             std::thread::sleep(Duration::from_millis(100));
             move_whole(&nodes[1 - to], &nodes[to], slot, slot)?;
         }
         Ok(())
     })?;
     // The first write went to the former owner.
-    waits.hand_overs.drain(..waits.hand_overs.len().min(1));
-    let [p50, p99, most] = [50, 99, 100].map(|percent| waits.hand_over_ms(percent));
-    let count = waits.hand_overs.len();
+    waits.cutovers.drain(..waits.cutovers.len().min(1));
+    let [p50, p99, most] = [50, 99, 100].map(|percent| waits.cutover_ms(percent));
+    let count = waits.cutovers.len();
     println!(
         "{count} hand-overs of one slot: p50 {p50:.1} ms, p99 {p99:.1} ms, longest {most:.1} ms"
     );
@@ -357,7 +357,7 @@ fn move_whole(source: &Server, target: &Server, first: Slot, last: Slot) -> Resu
     let [first, last] = [first, last].map(|slot| slot.to_string());
     let words = ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", &first, &last, "NODE", &target];
     source.command(&words)?;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let state = state_of_first(&source.command(&["CLUSTER", "GETSLOTMIGRATIONS"])?)?;
         match state.as_str() {

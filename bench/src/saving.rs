@@ -18,7 +18,7 @@ use crate::server::{Program, Server};
 use crate::workload::{Workload, set_all};
 
 /// How long one save may take.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// How often it is looked whether a save is over.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
@@ -43,7 +43,7 @@ pub struct Plan {
 
 /// The server's work beside its clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Beside {
+enum Background {
     Nothing,
     Snapshots,
     FullSyncs,
@@ -52,58 +52,61 @@ enum Beside {
     Rewrites,
 }
 
-impl Beside {
-    const ALL: [Beside; 5] = [
-        Beside::Nothing,
-        Beside::Snapshots,
-        Beside::FullSyncs,
-        Beside::AppendOnly,
-        Beside::Rewrites,
+impl Background {
+    const ALL: [Background; 5] = [
+        Background::Nothing,
+        Background::Snapshots,
+        Background::FullSyncs,
+        Background::AppendOnly,
+        Background::Rewrites,
     ];
 
     fn name(self) -> &'static str {
         match self {
-            Beside::Nothing => "nothing",
-            Beside::Snapshots => "BGSAVE",
-            Beside::FullSyncs => "full syncs",
-            Beside::AppendOnly => "append-only file",
-            Beside::Rewrites => "its rewrites",
+            Background::Nothing => "nothing",
+            Background::Snapshots => "BGSAVE",
+            Background::FullSyncs => "full syncs",
+            Background::AppendOnly => "append-only file",
+            Background::Rewrites => "its rewrites",
         }
     }
 
     /// The index of the baseline that this case is compared with.
     fn base(self) -> usize {
         match self {
-            Beside::Nothing | Beside::Snapshots | Beside::FullSyncs | Beside::AppendOnly => 0,
-            Beside::Rewrites => 3,
+            Background::Nothing
+            | Background::Snapshots
+            | Background::FullSyncs
+            | Background::AppendOnly => 0,
+            Background::Rewrites => 3,
         }
     }
 
     /// Has the server do it once, and waits for the end.
     fn once(self, server: &Server) -> Result<()> {
         match self {
-            Beside::Nothing | Beside::AppendOnly => {
+            Background::Nothing | Background::AppendOnly => {
                 std::thread::sleep(LOOK_EVERY);
                 Ok(())
             }
-            Beside::Snapshots => {
+            Background::Snapshots => {
                 server.say("BGSAVE")?;
                 await_zero(server, "rdb_bgsave_in_progress")
             }
-            Beside::Rewrites => {
+            Background::Rewrites => {
                 server.say("BGREWRITEAOF")?;
                 await_zero(server, "aof_rewrite_in_progress")
             }
-            Beside::FullSyncs => synchronise(server),
+            Background::FullSyncs => synchronise(server),
         }
     }
 }
 
 fn await_zero(server: &Server, field: &str) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while server.info("persistence", field)? != "0" {
         if Instant::now() > deadline {
-            bail!("{field} for {} s", PATIENCE.as_secs());
+            bail!("{field} for {} s", TIMEOUT.as_secs());
         }
         std::thread::sleep(LOOK_EVERY);
     }
@@ -113,7 +116,7 @@ fn await_zero(server: &Server, field: &str) -> Result<()> {
 /// Reads the payload of a full synchronisation, as a replica does that has time for nothing else.
 fn synchronise(server: &Server) -> Result<()> {
     let mut stream = TcpStream::connect(server.node().address)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     greet(&mut stream, &["REPLCONF capa eof capa psync2"])?;
     stream.write_all(b"PSYNC ? -1\r\n")?;
     let (mut buffer, mut head) = (vec![0; 1 << 20], Vec::new());
@@ -154,7 +157,7 @@ fn read(stream: &mut TcpStream, buffer: &mut [u8]) -> Result<usize> {
 
 /// Runs the comparison and prints the table.
 pub fn run(plan: &Plan) -> Result<()> {
-    let mut measured = [(); 2].map(|()| vec![Vec::new(); Beside::ALL.len()]);
+    let mut measured = [(); 2].map(|()| vec![Vec::new(); Background::ALL.len()]);
     let mut paces = [0.0; 2];
     for round in 0..plan.rounds {
         for ((program, measured), pace) in plan.programs.iter().zip(&mut measured).zip(&mut paces) {
@@ -184,18 +187,18 @@ fn measure_round(plan: &Plan, program: &Program, measured: &mut [Vec<Seen>]) -> 
     let pace = measure(&server, &full)?.throughput / 2.0;
     let paced = Load { pace: Some(Pace::Fixed(pace)), ..full.clone() };
     let fast = Load { pipeline: 16, ..full };
-    for (beside, measured) in Beside::ALL.into_iter().zip(measured) {
-        eprintln!("  {}", beside.name());
-        if beside == Beside::AppendOnly {
+    for (background, measured) in Background::ALL.into_iter().zip(measured) {
+        eprintln!("  {}", background.name());
+        if background == Background::AppendOnly {
             // Rewrites are asked for here.
             server.say("CONFIG SET auto-aof-rewrite-percentage 0")?;
             server.say("CONFIG SET appendonly yes")?;
             await_zero(&server, "aof_rewrite_in_progress")?;
         }
-        let seen = while_busy(&server, beside, || {
+        let seen = while_busy(&server, background, || {
             Ok((measure(&server, &paced)?, measure(&server, &fast)?.throughput))
         });
-        measured.push(seen.with_context(|| beside.name())?);
+        measured.push(seen.with_context(|| background.name())?);
     }
     Ok(pace)
 }
@@ -203,14 +206,14 @@ fn measure_round(plan: &Plan, program: &Program, measured: &mut [Vec<Seen>]) -> 
 /// Measures while the server does something again and again.
 fn while_busy<T: Send>(
     server: &Server,
-    beside: Beside,
+    background: Background,
     measure: impl FnOnce() -> Result<T>,
 ) -> Result<T> {
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let busy = scope.spawn(|| {
             while !is_over.load(Relaxed) {
-                beside.once(server)?;
+                background.once(server)?;
             }
             Ok(())
         });
@@ -244,12 +247,12 @@ fn print_report(plan: &Plan, measured: &[Vec<Vec<Seen>>; 2], paces: [f64; 2]) {
         "k ops/s at P=16",
         "of that without",
     ]);
-    for (at, beside) in Beside::ALL.into_iter().enumerate() {
+    for (at, background) in Background::ALL.into_iter().enumerate() {
         for (program, measured) in plan.programs.iter().zip(measured) {
             let [(row, speed), (base, base_speed)] =
-                [at, beside.base()].map(|at| median_seen(&measured[at]));
+                [at, background.base()].map(|at| median_seen(&measured[at]));
             table.row([
-                beside.name().to_owned(),
+                background.name().to_owned(),
                 program.name.clone(),
                 format!("{:.0}", row.p50),
                 format!("{:.0}", row.p99),

@@ -13,8 +13,8 @@ use tessera_cli::client::Client;
 use tessera_cli::load::{self, Node};
 use tessera_slot::SLOT_COUNT;
 
-/// How long a server may take to start or to answer.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// How long a server may take to start or to reply.
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A program to compare, and how to start it.
 #[derive(Clone, Debug)]
@@ -41,7 +41,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts it in a fresh directory on a free port, pinned to `core`, and waits until it answers.
+    /// Starts it in a fresh directory on a free port, pinned to `core`, and waits until it replies.
     /// With `cluster` it becomes a cluster of one node with all slots.
     pub fn start(program: &Program, core: Option<usize>, cluster: bool) -> Result<Server> {
         let server = Server::start_node(program, core, cluster)?;
@@ -71,7 +71,7 @@ impl Server {
         let process = spawn(program, core, dir.path(), port, &more)?;
         let node = load::single(&format!("127.0.0.1:{port}"))?;
         let mut server = Server { process, node, program: program.clone(), core, dir };
-        server.await_ready(PATIENCE).with_context(|| program.name.clone())?;
+        server.await_ready(TIMEOUT).with_context(|| program.name.clone())?;
         Ok(server)
     }
 
@@ -118,17 +118,17 @@ impl Server {
 
     /// A connection to it.
     pub(crate) fn client(&self) -> Result<Client> {
-        Ok(Client::connect(self.node.address, PATIENCE)?)
+        Ok(Client::connect(self.node.address, TIMEOUT)?)
     }
 
-    fn await_ready(&mut self, patience: Duration) -> Result<()> {
-        let deadline = Instant::now() + patience;
+    fn await_ready(&mut self, timeout: Duration) -> Result<()> {
+        let deadline = Instant::now() + timeout;
         loop {
             if let Some(status) = self.process.try_wait()? {
                 bail!("the server ended at once: {status}");
             }
-            let answer = self.client().and_then(|mut client| Ok(client.command(&["PING"])?));
-            match answer {
+            let reply = self.client().and_then(|mut client| Ok(client.command(&["PING"])?));
+            match reply {
                 Ok(_) => return Ok(()),
                 // It is there but does not let us in: waiting does not help.
                 Err(error) if format!("{error}").starts_with("NOAUTH") => return Err(error),
@@ -175,7 +175,7 @@ fn form(nodes: &[Server]) -> Result<()> {
             client.command(&["CLUSTER", "MEET", &ip, &port])?;
         }
     }
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let known = format!("cluster_known_nodes:{}\r", nodes.len());
     for node in nodes {
         let mut client = node.client()?;

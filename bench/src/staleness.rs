@@ -1,8 +1,8 @@
-//! How often a replica answers without what its primary has just acknowledged.
+//! How often a replica replies without what its primary has just acknowledged.
 //!
-//! One client writes to the primary and, as soon as it has the answer, reads the same key from the
-//! replica. Replication is asynchronous, so the answer may be old; how often it is depends on who
-//! is served first, replicas or clients.
+//! One client writes to the primary and, as soon as it has the reply, reads the same key from the
+//! replica. Replication is asynchronous, so the reply may be old; how often it is depends on who is
+//! served first, replicas or clients.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ use tessera_cli::load::Table;
 use crate::server::{Program, Server};
 
 /// How long a replica may take to follow its primary.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Keys that are written in turn, so that they lie on connections and slots of all kinds.
 const KEYS: usize = 64;
 
@@ -24,11 +24,11 @@ pub struct Plan {
     pub programs: Vec<Program>,
     /// How many writes in a round.
     pub writes: usize,
-    /// How often.
+    /// The number of rounds.
     pub rounds: usize,
 }
 
-/// Measures each server in turn and prints how many answers were old.
+/// Measures each server in turn and prints how many replies were old.
 pub fn run(plan: &Plan) -> Result<()> {
     println!("SET on a primary, then GET on its replica, {} times", plan.writes);
     let mut table = Table::new(&["server", "round", "stale", "of", "median us of both"]);
@@ -49,20 +49,20 @@ pub fn run(plan: &Plan) -> Result<()> {
     Ok(())
 }
 
-/// How many answers were old, and how many microseconds a write and a read take together.
+/// How many replies were old, and how many microseconds a write and a read take together.
 fn measure(program: &Program, writes: usize) -> Result<(usize, u128)> {
     let primary = Server::start(program, None, false)?;
     let replica = Server::start(program, None, false)?;
     let address = primary.node().address;
-    let mut reader = Client::connect(replica.node().address, PATIENCE)?;
+    let mut reader = Client::connect(replica.node().address, TIMEOUT)?;
     reader.command(&["REPLICAOF", &address.ip().to_string(), &address.port().to_string()])?;
     await_link(&mut reader)?;
 
     // Connections are dealt out to threads one after another: pairs of all threads are measured.
     let mut pairs = Vec::new();
     for _ in 0..4 {
-        let writer = Client::connect(address, PATIENCE)?;
-        pairs.push((writer, Client::connect(replica.node().address, PATIENCE)?));
+        let writer = Client::connect(address, TIMEOUT)?;
+        pairs.push((writer, Client::connect(replica.node().address, TIMEOUT)?));
     }
     let (mut stale, mut times) = (0, Vec::with_capacity(writes));
     for number in 0..writes {
@@ -79,7 +79,7 @@ fn measure(program: &Program, writes: usize) -> Result<(usize, u128)> {
 }
 
 fn await_link(replica: &mut Client) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while replica.info_field("replication", "master_link_status")?.as_deref() != Some("up") {
         if Instant::now() > deadline {
             bail!("the replica does not reach its primary");

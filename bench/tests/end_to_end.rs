@@ -64,7 +64,7 @@ fn keys_once_are_all_there_and_are_found() {
 fn errors_are_counted_and_end_a_comparison() {
     let Some(mut program) = redis() else { return };
     program.extra = vec!["--requirepass".to_owned(), "x".to_owned()];
-    // It answers PING with an error, which is no answer: it never becomes ready.
+    // It answers PING with an error, which is no reply: it never becomes ready.
     let error = Server::start(&program, None, false).err().expect("no way in without the password");
     assert!(format!("{error:#}").contains("NOAUTH"), "{error:#}");
 }

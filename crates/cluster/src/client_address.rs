@@ -1,12 +1,12 @@
-//! The addresses that clients are told of a node, where they are others than its peers use
+//! The addresses that clients get for a node, where they are others than its peers use
 //! (`cluster-announce-client-*`).
 
-/// How a client is connected: it is told addresses that it can use the same way.
+/// How a client is connected: it gets addresses that it can use the same way.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ClientWay {
-    /// Over TLS.
+    /// Whether the client is connected over TLS.
     pub tls: bool,
-    /// Over IPv6.
+    /// Whether the client is connected over IPv6.
     pub ipv6: bool,
 }
 

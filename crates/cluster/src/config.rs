@@ -118,7 +118,7 @@ impl ClusterConfig {
         base.checked_add(Self::BUS_PORT_OFFSET).unwrap_or(0)
     }
 
-    /// Whether peers and replicas are told the TLS port as the first one.
+    /// Whether peers and replicas get the TLS port as the first one.
     pub(crate) fn base_port_is_tls(&self) -> bool {
         self.tls_cluster
     }

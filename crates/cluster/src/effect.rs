@@ -22,7 +22,7 @@ pub struct NodesConf {
 /// reads it, but tools do not. Merged saves take the variant that is listed last.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SaveWay {
-    /// Clients wait for the save, during a hand-over of slots.
+    /// Clients wait for the save, during a cutover of slots.
     Journal,
     /// The file is replaced, unless many saves come in a row.
     Either,
@@ -44,13 +44,13 @@ pub struct Batch {
 /// How important a log line is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum LogLevel {
-    /// For developers.
+    /// Detail for developers.
     Debug,
     /// For operators who look closely.
     Verbose,
     /// An event worth knowing.
     Notice,
-    /// Something is wrong.
+    /// A problem that the operator should see.
     Warning,
 }
 
@@ -114,7 +114,7 @@ pub enum Effect {
     Resolve {
         /// Its name, or an address.
         host: String,
-        /// The port of the bus that is to stand in the answer.
+        /// The port of the bus that is to stand in the reply.
         port: u16,
     },
     /// Change what this node may do with slots, under the slots' locks. Slots that are not named
@@ -160,7 +160,7 @@ pub enum Effect {
     },
     /// A line for the log.
     Log {
-        /// Its importance.
+        /// The line's log level.
         level: LogLevel,
         /// Its text, without a line break.
         text: String,

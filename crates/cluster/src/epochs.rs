@@ -2,14 +2,14 @@
 //! the epochs that are believed. An epoch only grows, so one packet with the highest of all numbers
 //! would end all elections for ever: no node could claim anything by a higher one.
 
-use crate::surroundings::Surroundings;
+use crate::context::Context;
 use tessera_slot::{Epoch, Millis};
 
 /// By how much the current epoch may grow in [`PERIOD`]. A cluster takes one epoch for a failover
 /// or a slot that moves; two that have been apart for years meet within this. At this pace the
 /// highest epoch is 68 years away.
 pub(crate) const JUMP: u64 = 1 << 32;
-/// In milliseconds.
+/// The period in which the current epoch grows by [`JUMP`] at most, in milliseconds.
 const PERIOD: u64 = 1000;
 
 /// This node's epochs.
@@ -60,10 +60,10 @@ impl Epochs {
 
     /// The current epoch follows the highest one seen. It is a promise only together with a vote or
     /// a claim, so it is saved at leisure.
-    pub(crate) fn see(&mut self, epoch: Epoch, around: &mut Surroundings) {
+    pub(crate) fn see(&mut self, epoch: Epoch, context: &mut Context) {
         if epoch > self.current {
             self.current = epoch;
-            around.save_lazily();
+            context.save_lazily();
         }
     }
 

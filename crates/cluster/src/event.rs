@@ -99,10 +99,10 @@ pub enum Event {
     LinkDown {
         /// The link.
         link: LinkId,
-        /// Why.
+        /// Why the link went down.
         reason: LinkDownReason,
     },
-    /// The answer to [`Effect::Resolve`](crate::Effect::Resolve). None comes if there is no such
+    /// The reply to [`Effect::Resolve`](crate::Effect::Resolve). None comes if there is no such
     /// name.
     Resolved {
         /// The addresses, with the port that was asked for.
@@ -111,7 +111,8 @@ pub enum Event {
     /// Time has passed: at least every 100 ms, and when
     /// [`next_timeout`](crate::Cluster::next_timeout) is reached.
     Tick,
-    /// This node's position in the replication history: written by a primary, applied by a replica.
+    /// This node's position in the replication replication log: written by a primary, applied by a
+    /// replica.
     ReplicationOffset(Offset),
     /// The link to the primary went up or down, or something came over it (replicas only).
     PrimaryLink(PrimaryLink),
@@ -119,7 +120,7 @@ pub enum Event {
     Loading,
     /// This node has loaded its data files. Without files, or if they were lost, the offset is 0.
     Loaded {
-        /// Its place in the replication history.
+        /// Its place in the replication replication log.
         offset: Offset,
     },
     /// This replica has the data of its primary, whose open slots are these
@@ -127,10 +128,11 @@ pub enum Event {
     Synchronised {
         /// The open slots.
         open_slots: String,
-        /// The primary's [`Cluster::slot_rivals`](crate::Cluster::slot_rivals).
-        rivals: String,
-        /// Its [`Cluster::spared_field`](crate::Cluster::spared_field); `None` if it has sent none.
-        spared: Option<String>,
+        /// The primary's [`Cluster::stale_claimants`](crate::Cluster::stale_claimants).
+        claimants: String,
+        /// Its [`Cluster::retained_field`](crate::Cluster::retained_field); `None` if it has sent
+        /// none.
+        retained: Option<String>,
     },
     /// Writes are paused, as [`Effect::PauseWrites`](crate::Effect::PauseWrites) asked.
     WritesPaused {

@@ -1,11 +1,11 @@
 //! The body of a ping: gossip about some of the other nodes, and this node's own names.
 
 use crate::bus::{Extension, Gossip};
+use crate::context::Context;
 use crate::forgotten::Forgotten;
 use crate::node::{Address, Node};
 use crate::nodes::Nodes;
 use crate::rng::Rng;
-use crate::surroundings::Surroundings;
 use crate::{ClientAddress, ClusterConfig, Now};
 use tessera_slot::{Millis, NodeId};
 
@@ -58,7 +58,7 @@ pub(crate) fn extensions(
 /// A random choice of nodes, and every suspected one: those must become known fast.
 pub(crate) fn section(
     nodes: &Nodes,
-    around: &mut Surroundings,
+    context: &mut Context,
     receiver: Option<NodeId>,
 ) -> Vec<Gossip> {
     let worth_telling = |node: &&Node| {
@@ -70,11 +70,11 @@ pub(crate) fn section(
     };
     let wanted = (nodes.len() / GOSSIP_SHARE).max(MIN_GOSSIP);
     let mut chosen = match nodes.len() > MANY {
-        true => choose(nodes, around.rng(), wanted, worth_telling),
-        false => choose_from_all(nodes, around.rng(), wanted, worth_telling),
+        true => choose(nodes, context.rng(), wanted, worth_telling),
+        false => choose_from_all(nodes, context.rng(), wanted, worth_telling),
     };
     chosen.extend(nodes.suspected().filter(|node| !node.is_unproven()));
-    let (config, now) = (around.config(), around.clocks());
+    let (config, now) = (context.config(), context.clocks());
     chosen.into_iter().map(|node| entry(node, config, now)).collect()
 }
 

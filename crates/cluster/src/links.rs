@@ -1,11 +1,11 @@
 //! Connections of the bus: which node each leads to, when it is opened again, what its end says.
 
 use crate::bus::MessageType;
-use crate::guests::pause_before_retry;
-use crate::guests::{handshake_timeout, note_lost_return};
+use crate::context::Context;
 use crate::node::{Address, Node, Refusals};
 use crate::nodes::Nodes;
-use crate::surroundings::Surroundings;
+use crate::unverified::pause_before_retry;
+use crate::unverified::{handshake_timeout, note_lost_return};
 use crate::{Effect, LinkDownReason, LinkId, LogLevel, LogTopic, Now};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -24,7 +24,7 @@ pub(crate) struct Link {
     /// The name by which its other end has spoken.
     speaker: Option<NodeId>,
     pub(crate) created: Millis,
-    /// The same as Unix time, to be shown.
+    /// The creation time as Unix time, for display.
     pub(crate) since: Millis,
     pub(crate) up: bool,
     /// The driver knows that the node is known.
@@ -125,8 +125,8 @@ impl Links {
         known.pongs
     }
 
-    pub(crate) fn open(&mut self, nodes: &mut Nodes, around: &mut Surroundings, id: NodeId) {
-        let now = around.now();
+    pub(crate) fn open(&mut self, nodes: &mut Nodes, context: &mut Context, id: NodeId) {
+        let now = context.now();
         let Some(node) = nodes.get_mut(id) else { return };
         let Some(addr) = node.address.bus() else { return };
         let link = LinkId::Outgoing(self.next);
@@ -134,14 +134,14 @@ impl Links {
         node.link = Some(link);
         node.retry_at = now.plus(pause_before_retry(node, now, RETRY));
         if !node.in_handshake() {
-            // A node that never answers its connect must time out like one that never answers.
+            // A node that never answers its connect must time out like one that never replies.
             node.ping_sent.get_or_insert(now);
         }
         let state = Link {
             node: Some(id),
             speaker: None,
             created: now,
-            since: around.clocks().unix,
+            since: context.clocks().unix,
             up: false,
             trusted: false,
             pings: 0,
@@ -150,20 +150,20 @@ impl Links {
             local: None,
         };
         self.table.insert(link, state);
-        around.push(Effect::OpenLink { link, addr });
+        context.push(Effect::OpenLink { link, addr });
     }
 
-    pub(crate) fn close(&mut self, nodes: &mut Nodes, around: &mut Surroundings, link: LinkId) {
+    pub(crate) fn close(&mut self, nodes: &mut Nodes, context: &mut Context, link: LinkId) {
         if self.detach(nodes, link).is_some() {
-            around.push(Effect::CloseLink { link });
+            context.push(Effect::CloseLink { link });
         }
     }
 
     /// Closes both links of a node.
-    pub(crate) fn close_of(&mut self, nodes: &mut Nodes, around: &mut Surroundings, id: NodeId) {
+    pub(crate) fn close_of(&mut self, nodes: &mut Nodes, context: &mut Context, id: NodeId) {
         let Some(node) = nodes.get(id) else { return };
         for link in [node.link, node.inbound].into_iter().flatten() {
-            self.close(nodes, around, link);
+            self.close(nodes, context, link);
         }
     }
 
@@ -185,7 +185,7 @@ impl Links {
     pub(crate) fn bind(
         &mut self,
         nodes: &mut Nodes,
-        around: &mut Surroundings,
+        context: &mut Context,
         id: NodeId,
         link: LinkId,
     ) {
@@ -197,14 +197,14 @@ impl Links {
         }
         let Some(node) = nodes.get_mut(id) else { return };
         let older = node.inbound.replace(link);
-        node.returned_at = node.met_at.take().map(|_| around.now());
+        node.returned_at = node.met_at.take().map(|_| context.now());
         node.hung_up = false;
         if let Some(known) = self.table.get_mut(&link) {
             known.node = Some(id);
         }
         if let Some(older) = older.filter(|older| *older != link) {
             self.table.remove(&older);
-            around.push(Effect::CloseLink { link: older });
+            context.push(Effect::CloseLink { link: older });
         }
     }
 
@@ -216,21 +216,16 @@ impl Links {
     }
 
     /// Tells the driver once when the node at the other end of a link is known.
-    pub(crate) fn trust_if_known(
-        &mut self,
-        nodes: &Nodes,
-        around: &mut Surroundings,
-        link: LinkId,
-    ) {
+    pub(crate) fn trust_if_known(&mut self, nodes: &Nodes, context: &mut Context, link: LinkId) {
         let Some(known) = self.table.get_mut(&link).filter(|known| !known.trusted) else { return };
         let node = known.node.and_then(|id| nodes.get(id));
         if node.is_some_and(|node| !node.in_handshake()) {
             known.trusted = true;
-            around.push(Effect::LinkKnown { link });
+            context.push(Effect::LinkKnown { link });
         }
     }
 
-    /// A node has told its name.
+    /// A node has announced its name.
     pub(crate) fn rename(&mut self, old: NodeId, new: NodeId) {
         for link in self.table.values_mut().filter(|link| link.node == Some(old)) {
             link.node = Some(new);
@@ -265,19 +260,19 @@ impl Links {
     pub(crate) fn down(
         &mut self,
         nodes: &mut Nodes,
-        around: &mut Surroundings,
+        context: &mut Context,
         link: LinkId,
         reason: LinkDownReason,
     ) -> End {
         self.stats.overfull += u64::from(reason == LinkDownReason::Overfull);
         let Some(known) = self.detach(nodes, link) else { return End::Plain };
         let Some(id) = known.node else { return End::Plain };
-        let now = around.now();
-        let fast = around.config().fast_failover;
+        let now = context.now();
+        let fast = context.config().fast_failover;
         let Some(node) = nodes.get_mut(id) else { return End::Plain };
         node.hung_up |= known.up && reason == LinkDownReason::Eof;
         let LinkId::Outgoing(_) = link else {
-            note_lost_return(node, now, handshake_timeout(around.config()));
+            note_lost_return(node, now, handshake_timeout(context.config()));
             return End::Plain;
         };
         let was_up_for = if known.up { now.since(known.created) } else { 0 };
@@ -285,7 +280,7 @@ impl Links {
             LinkDownReason::Eof | LinkDownReason::Reset if fast && was_up_for >= RETRY => {
                 // The process may be gone: its host knows, so ask it at once.
                 node.retry_at = now;
-                self.open(nodes, around, id);
+                self.open(nodes, context, id);
                 End::Plain
             }
             LinkDownReason::Refused if fast && !known.up && node.reached => {
@@ -311,7 +306,7 @@ impl Links {
     pub(crate) fn set_address(
         &mut self,
         nodes: &mut Nodes,
-        around: &mut Surroundings,
+        context: &mut Context,
         id: NodeId,
         address: Address,
     ) -> bool {
@@ -322,22 +317,22 @@ impl Links {
         let old_link = node.link;
         node.address = address;
         node.retry_at = Millis(0);
-        let port = address.client_port(around.config().base_port_is_tls());
+        let port = address.client_port(context.config().base_port_is_tls());
         let place = format!("now {}:{port}", node.ip_text());
         if let Some(link) = old_link {
-            self.close(nodes, around, link);
+            self.close(nodes, context, link);
         }
         let name = nodes.name_of(id);
         let text = format!("Address updated for node {name}, {place}");
-        around.log_limited(LogTopic::Address, LogLevel::Notice, text);
-        around.changed();
+        context.log_limited(LogTopic::Address, LogLevel::Notice, text);
+        context.changed();
         true
     }
 
     /// Sends an encoded packet over a link.
     pub(crate) fn send(
         &mut self,
-        around: &mut Surroundings,
+        context: &mut Context,
         link: LinkId,
         kind: Option<MessageType>,
         bytes: Arc<[u8]>,
@@ -346,6 +341,6 @@ impl Links {
             self.stats.sent[kind as usize] += 1;
             self.stats.sent_bytes[kind as usize] += bytes.len() as u64;
         }
-        around.push(Effect::Send { link, bytes });
+        context.push(Effect::Send { link, bytes });
     }
 }

@@ -13,9 +13,9 @@
 //! may have new addresses, and this node could not serve before that anyway.
 
 use crate::LogLevel;
+use crate::context::Context;
 use crate::node::Node;
 use crate::nodes::Nodes;
-use crate::surroundings::Surroundings;
 use tessera_slot::{Millis, NodeId, Offset};
 
 /// The bounds of the time in which replicas are to show what they have, in ms; between them the
@@ -27,8 +27,9 @@ const MAX_ASKING: u64 = 5000;
 const GIVES_WAY_FOR: u64 = 2;
 /// ...and at least this, in milliseconds.
 const MIN_GIVES_WAY: u64 = 5000;
-/// The failure is told again this often, in milliseconds: not every link was up the first time.
-const TELL_EVERY: u64 = 500;
+/// The failure is announced again this often, in milliseconds: not every link was up the first
+/// time.
+const ANNOUNCE_EVERY: u64 = 500;
 
 /// Whether this node's data was lost when it started, and what follows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -41,7 +42,7 @@ pub(crate) enum LostData {
     /// Replicas are yet to show whether they have more than this.
     Asking { until: Millis, have: Offset, awaited: Option<Awaited> },
     /// A replica has more, and is to take over.
-    GivesWay { since: Millis, until: Millis, tell_at: Millis },
+    GivesWay { since: Millis, until: Millis, announce_at: Millis },
 }
 
 /// A replica that is awaited without a time limit.
@@ -56,8 +57,8 @@ pub(crate) enum Awaited {
 
 impl Awaited {
     fn find(nodes: &Nodes, have: Offset) -> Option<Awaited> {
-        let answers = |node: &&Node| node.data_received.is_some() && node.is_healthy();
-        let replicas = || nodes.replicas_of(nodes.my_id()).filter(answers);
+        let replies = |node: &&Node| node.data_received.is_some() && node.is_healthy();
+        let replicas = || nodes.replicas_of(nodes.my_id()).filter(replies);
         if let Some(node) = replicas().find(|node| node.is_loading) {
             return Some(Awaited::Loading(node.id));
         }
@@ -84,15 +85,15 @@ impl Awaited {
 
 /// Whether another node is still announcing its own failure.
 pub(crate) fn gives_way(node: &Node, now: Millis) -> bool {
-    node.gave_way_at.is_some_and(|at| now.since(at) <= 4 * TELL_EVERY)
+    node.gave_way_at.is_some_and(|at| now.since(at) <= 4 * ANNOUNCE_EVERY)
 }
 
 /// Whether the others are to hear that this node has failed, by its own word.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
 pub(crate) enum OwnFailure {
-    Untold,
-    Tell,
+    Unannounced,
+    Announce,
 }
 
 impl LostData {
@@ -120,63 +121,63 @@ impl LostData {
         *self = LostData::Loading;
     }
 
-    /// The data is loaded, up to this place in the history.
-    pub(crate) fn loaded(&mut self, have: Offset, nodes: &Nodes, around: &Surroundings) {
+    /// The data is loaded, up to this place in the replication log.
+    pub(crate) fn loaded(&mut self, have: Offset, nodes: &Nodes, context: &Context) {
         *self = LostData::No;
         if nodes.me().is_voter() {
-            let wait = if has_replicas(nodes) { time_for_replicas(around) } else { MIN_ASKING };
-            *self = LostData::Asking { until: around.now().plus(wait), have, awaited: None };
+            let wait = if has_replicas(nodes) { time_for_replicas(context) } else { MIN_ASKING };
+            *self = LostData::Asking { until: context.now().plus(wait), have, awaited: None };
         }
     }
 
-    pub(crate) fn tick(&mut self, nodes: &Nodes, around: &mut Surroundings) -> OwnFailure {
-        let now = around.now();
+    pub(crate) fn tick(&mut self, nodes: &Nodes, context: &mut Context) -> OwnFailure {
+        let now = context.now();
         if self.is_loading() {
-            return OwnFailure::Untold;
+            return OwnFailure::Unannounced;
         }
         if !nodes.me().is_voter() {
             // Replaced, perhaps.
             *self = LostData::No;
         }
-        self.ask(nodes, around);
+        self.ask(nodes, context);
         match *self {
             LostData::GivesWay { until, .. } if now >= until => {
                 let text = "No replica has taken over. I serve without the data that I had.";
-                around.log(LogLevel::Warning, text);
+                context.log(LogLevel::Warning, text);
                 *self = LostData::No;
-                OwnFailure::Untold
+                OwnFailure::Unannounced
             }
-            LostData::GivesWay { since, until, tell_at } if now >= tell_at => {
-                *self = LostData::GivesWay { since, until, tell_at: now.plus(TELL_EVERY) };
-                OwnFailure::Tell
+            LostData::GivesWay { since, until, announce_at } if now >= announce_at => {
+                *self = LostData::GivesWay { since, until, announce_at: now.plus(ANNOUNCE_EVERY) };
+                OwnFailure::Announce
             }
             LostData::GivesWay { .. }
             | LostData::No
             | LostData::Loading
-            | LostData::Asking { .. } => OwnFailure::Untold,
+            | LostData::Asking { .. } => OwnFailure::Unannounced,
         }
     }
 
     /// Decides by what the replicas have shown so far.
-    fn ask(&mut self, nodes: &Nodes, around: &mut Surroundings) {
+    fn ask(&mut self, nodes: &Nodes, context: &mut Context) {
         let LostData::Asking { until, have, awaited: before } = *self else { return };
-        let now = around.now();
+        let now = context.now();
         let awaited = Awaited::find(nodes, have);
         // A replica that is loading may have more than any that has spoken.
         let is_one_loading = matches!(awaited, Some(Awaited::Loading(_)));
         if !is_one_loading && let Some(replica) = replica_with_more(nodes, have) {
             // The replica's time would run out while no majority can elect it.
             if has_heard_majority(nodes) {
-                self.give_way_to(replica, nodes, around);
+                self.give_way_to(replica, nodes, context);
             }
         } else if let Some(awaited) = awaited {
             if before != Some(awaited) {
-                around.log(LogLevel::Warning, awaited.warning(nodes));
+                context.log(LogLevel::Warning, awaited.warning(nodes));
             }
             let until = until.max(now.plus(MIN_ASKING));
             *self = LostData::Asking { until, have, awaited: Some(awaited) };
         } else if is_cut_off(nodes) {
-            let until = now.plus(time_for_replicas(around));
+            let until = now.plus(time_for_replicas(context));
             *self = LostData::Asking { until, have, awaited: None };
         } else if now >= until || no_replica_has_more(nodes, have) {
             for replica in nodes.replicas_of(nodes.my_id()).filter(|node| node.offset > have) {
@@ -185,24 +186,24 @@ impl LostData {
                     "Replica {name} does not take over. It will lose the last {lost} bytes of \
                      writes, which I do not have."
                 );
-                around.log(LogLevel::Warning, text);
+                context.log(LogLevel::Warning, text);
             }
             *self = LostData::No;
         }
     }
 
-    fn give_way_to(&mut self, replica: NodeId, nodes: &Nodes, around: &mut Surroundings) {
-        let now = around.now();
+    fn give_way_to(&mut self, replica: NodeId, nodes: &Nodes, context: &mut Context) {
+        let now = context.now();
         let name = nodes.name_of(replica);
         let text = format!(
             "I have started with less data than replica {name} has: it is to take over, and THE \
              DATA THAT I HAVE LOADED IS GIVEN UP for its data. To restore a backup, stop the whole \
              shard and remove the data files of its replicas too."
         );
-        around.log(LogLevel::Warning, text);
-        let timeout = around.config().node_timeout;
+        context.log(LogLevel::Warning, text);
+        let timeout = context.config().node_timeout;
         let limit = timeout.saturating_mul(GIVES_WAY_FOR).max(MIN_GIVES_WAY);
-        *self = LostData::GivesWay { since: now, until: now.plus(limit), tell_at: now };
+        *self = LostData::GivesWay { since: now, until: now.plus(limit), announce_at: now };
     }
 }
 
@@ -211,8 +212,8 @@ fn has_replicas(nodes: &Nodes) -> bool {
 }
 
 /// How long silent replicas are awaited, in milliseconds.
-fn time_for_replicas(around: &Surroundings) -> u64 {
-    around.config().node_timeout.clamp(MIN_ASKING, MAX_ASKING)
+fn time_for_replicas(context: &Context) -> u64 {
+    context.config().node_timeout.clamp(MIN_ASKING, MAX_ASKING)
 }
 
 /// Whether a majority of the voters, this one included, has spoken since this node started.
@@ -247,110 +248,110 @@ fn no_replica_has_more(nodes: &Nodes, have: Offset) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{around, hear, pass, three_shards};
+    use crate::testing::{context, hear, pass, three_shards};
 
     /// Primary 1, which has started empty and has heard a majority.
-    fn empty_primary() -> (LostData, Nodes, Surroundings) {
-        let (mut lost, mut nodes, around) = (LostData::default(), three_shards(1), around());
-        hear(&mut nodes, 2, 0, &around);
-        lost.loaded(Offset(0), &nodes, &around);
-        (lost, nodes, around)
+    fn empty_primary() -> (LostData, Nodes, Context) {
+        let (mut lost, mut nodes, context) = (LostData::default(), three_shards(1), context());
+        hear(&mut nodes, 2, 0, &context);
+        lost.loaded(Offset(0), &nodes, &context);
+        (lost, nodes, context)
     }
 
     #[test]
     fn while_it_loads_it_waits_and_then_asks_who_has_more() {
-        let (mut lost, mut nodes, mut around) = (LostData::default(), three_shards(1), around());
+        let (mut lost, mut nodes, mut context) = (LostData::default(), three_shards(1), context());
         lost.loading();
-        hear(&mut nodes, 2, 0, &around);
-        hear(&mut nodes, 4, 100, &around);
-        hear(&mut nodes, 5, 99, &around);
-        pass(&mut around, 10 * MAX_ASKING);
-        assert_eq!(lost.tick(&nodes, &mut around), OwnFailure::Untold);
+        hear(&mut nodes, 2, 0, &context);
+        hear(&mut nodes, 4, 100, &context);
+        hear(&mut nodes, 5, 99, &context);
+        pass(&mut context, 10 * MAX_ASKING);
+        assert_eq!(lost.tick(&nodes, &mut context), OwnFailure::Unannounced);
         assert!(lost.withholds_data(&nodes) && lost.gives_way_since().is_none());
 
         let mut current = lost;
-        current.loaded(Offset(100), &nodes, &around);
+        current.loaded(Offset(100), &nodes, &context);
         assert!(current.withholds_data(&nodes), "it has not looked yet");
-        assert_eq!(current.tick(&nodes, &mut around), OwnFailure::Untold);
+        assert_eq!(current.tick(&nodes, &mut context), OwnFailure::Unannounced);
         assert!(!current.withholds_data(&nodes), "nobody has more");
 
-        lost.loaded(Offset(99), &nodes, &around);
-        assert_eq!(lost.tick(&nodes, &mut around), OwnFailure::Tell, "replica 4 has more");
+        lost.loaded(Offset(99), &nodes, &context);
+        assert_eq!(lost.tick(&nodes, &mut context), OwnFailure::Announce, "replica 4 has more");
     }
 
     #[test]
     fn a_replica_with_old_data_does_not_take_over_while_another_loads() {
-        let (mut lost, mut nodes, mut around) = empty_primary();
-        hear(&mut nodes, 4, 10, &around);
-        hear(&mut nodes, 5, 0, &around);
+        let (mut lost, mut nodes, mut context) = empty_primary();
+        hear(&mut nodes, 4, 10, &context);
+        hear(&mut nodes, 5, 0, &context);
         crate::testing::node(&mut nodes, 5).is_loading = true;
-        assert_eq!(lost.tick(&nodes, &mut around), OwnFailure::Untold);
+        assert_eq!(lost.tick(&nodes, &mut context), OwnFailure::Unannounced);
         crate::testing::node(&mut nodes, 5).is_loading = false;
-        assert_eq!(lost.tick(&nodes, &mut around), OwnFailure::Tell);
+        assert_eq!(lost.tick(&nodes, &mut context), OwnFailure::Announce);
     }
 
     #[test]
     fn a_replica_that_is_loading_is_waited_for() {
-        let (mut lost, mut nodes, mut around) = empty_primary();
-        hear(&mut nodes, 4, 0, &around);
-        hear(&mut nodes, 5, 0, &around);
+        let (mut lost, mut nodes, mut context) = empty_primary();
+        hear(&mut nodes, 4, 0, &context);
+        hear(&mut nodes, 5, 0, &context);
         crate::testing::node(&mut nodes, 5).no_failover = true;
         crate::testing::node(&mut nodes, 5).is_loading = true;
-        pass(&mut around, 10 * MAX_ASKING);
-        let _ = lost.tick(&nodes, &mut around);
+        pass(&mut context, 10 * MAX_ASKING);
+        let _ = lost.tick(&nodes, &mut context);
         assert!(lost.withholds_data(&nodes), "however long it takes");
         crate::testing::node(&mut nodes, 5).is_loading = false;
-        hear(&mut nodes, 5, 7, &around);
+        hear(&mut nodes, 5, 7, &context);
         crate::testing::node(&mut nodes, 5).no_failover = false;
-        assert_eq!(lost.tick(&nodes, &mut around), OwnFailure::Tell);
+        assert_eq!(lost.tick(&nodes, &mut context), OwnFailure::Announce);
     }
 
     #[test]
     fn a_replica_with_data_is_given_way() {
-        let (mut lost, mut nodes, mut around) = empty_primary();
+        let (mut lost, mut nodes, mut context) = empty_primary();
         assert!(lost.withholds_data(&nodes));
-        assert_eq!(lost.tick(&nodes, &mut around), OwnFailure::Untold);
-        hear(&mut nodes, 4, 0, &around);
-        hear(&mut nodes, 5, 100, &around);
-        assert_eq!(lost.tick(&nodes, &mut around), OwnFailure::Tell);
-        assert_eq!(lost.gives_way_since(), Some(around.now()));
-        assert_eq!(lost.tick(&nodes, &mut around), OwnFailure::Untold);
-        pass(&mut around, TELL_EVERY);
-        assert_eq!(lost.tick(&nodes, &mut around), OwnFailure::Tell, "now and then again");
-        pass(&mut around, MIN_GIVES_WAY);
-        assert_eq!(lost.tick(&nodes, &mut around), OwnFailure::Untold);
+        assert_eq!(lost.tick(&nodes, &mut context), OwnFailure::Unannounced);
+        hear(&mut nodes, 4, 0, &context);
+        hear(&mut nodes, 5, 100, &context);
+        assert_eq!(lost.tick(&nodes, &mut context), OwnFailure::Announce);
+        assert_eq!(lost.gives_way_since(), Some(context.now()));
+        assert_eq!(lost.tick(&nodes, &mut context), OwnFailure::Unannounced);
+        pass(&mut context, ANNOUNCE_EVERY);
+        assert_eq!(lost.tick(&nodes, &mut context), OwnFailure::Announce, "now and then again");
+        pass(&mut context, MIN_GIVES_WAY);
+        assert_eq!(lost.tick(&nodes, &mut context), OwnFailure::Unannounced);
         assert!(!lost.withholds_data(&nodes), "nobody has taken over");
     }
 
     #[test]
     fn no_time_runs_before_a_majority_has_spoken() {
-        let (mut lost, mut nodes, mut around) = (LostData::default(), three_shards(1), around());
-        lost.loaded(Offset(0), &nodes, &around);
-        pass(&mut around, 10 * MAX_ASKING);
-        let _ = lost.tick(&nodes, &mut around);
+        let (mut lost, mut nodes, mut context) = (LostData::default(), three_shards(1), context());
+        lost.loaded(Offset(0), &nodes, &context);
+        pass(&mut context, 10 * MAX_ASKING);
+        let _ = lost.tick(&nodes, &mut context);
         assert!(lost.withholds_data(&nodes), "it has not found its cluster yet");
-        hear(&mut nodes, 4, 100, &around);
-        assert_eq!(lost.tick(&nodes, &mut around), OwnFailure::Untold, "nobody could vote");
-        hear(&mut nodes, 2, 0, &around);
-        assert_eq!(lost.tick(&nodes, &mut around), OwnFailure::Tell);
+        hear(&mut nodes, 4, 100, &context);
+        assert_eq!(lost.tick(&nodes, &mut context), OwnFailure::Unannounced, "nobody could vote");
+        hear(&mut nodes, 2, 0, &context);
+        assert_eq!(lost.tick(&nodes, &mut context), OwnFailure::Announce);
     }
 
     #[test]
     fn where_nobody_has_data_it_serves() {
-        let (mut lost, mut nodes, mut around) = empty_primary();
-        hear(&mut nodes, 4, 0, &around);
-        let _ = lost.tick(&nodes, &mut around);
+        let (mut lost, mut nodes, mut context) = empty_primary();
+        hear(&mut nodes, 4, 0, &context);
+        let _ = lost.tick(&nodes, &mut context);
         assert!(lost.withholds_data(&nodes), "the other replica has not spoken");
-        hear(&mut nodes, 5, 0, &around);
-        let _ = lost.tick(&nodes, &mut around);
+        hear(&mut nodes, 5, 0, &context);
+        let _ = lost.tick(&nodes, &mut context);
         assert!(!lost.withholds_data(&nodes));
 
-        let (mut lost, nodes, mut around) = empty_primary();
-        pass(&mut around, MIN_ASKING - 1);
-        let _ = lost.tick(&nodes, &mut around);
+        let (mut lost, nodes, mut context) = empty_primary();
+        pass(&mut context, MIN_ASKING - 1);
+        let _ = lost.tick(&nodes, &mut context);
         assert!(lost.withholds_data(&nodes));
-        pass(&mut around, 1);
-        let _ = lost.tick(&nodes, &mut around);
+        pass(&mut context, 1);
+        let _ = lost.tick(&nodes, &mut context);
         assert!(!lost.withholds_data(&nodes), "their silence is not waited for for ever");
     }
 }

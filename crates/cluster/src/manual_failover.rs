@@ -1,9 +1,9 @@
 //! CLUSTER FAILOVER: the primary pauses writes, the replica catches up, then stands for election.
 //! Packets are sent, and the election is begun, by the caller, whom a [`Next`] says what is due.
 
+use crate::context::Context;
 use crate::nodes::Nodes;
 use crate::progress::Progress;
-use crate::surroundings::Surroundings;
 use crate::{Effect, LogLevel};
 use tessera_slot::{Millis, NodeId, Offset};
 
@@ -30,7 +30,7 @@ pub(crate) enum ManualFailover {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
 pub(crate) enum Next {
-    /// Nothing now.
+    /// There is nothing to do yet.
     Wait,
     /// This replica has all that its primary wrote: its election begins.
     Stand,
@@ -68,45 +68,45 @@ impl ManualFailover {
         }
     }
 
-    pub(crate) fn reset(&mut self, around: &mut Surroundings) {
+    pub(crate) fn reset(&mut self, context: &mut Context) {
         if self.replica().is_some() {
-            around.push(Effect::ResumeWrites);
+            context.push(Effect::ResumeWrites);
         }
         *self = ManualFailover::None;
     }
 
     /// CLUSTER FAILOVER: waits for the primary, which the caller asks to pause.
-    pub(crate) fn begin(&mut self, around: &mut Surroundings) {
-        self.reset(around);
-        *self = ManualFailover::CatchingUp { end: end_after(1, around), target: None };
+    pub(crate) fn begin(&mut self, context: &mut Context) {
+        self.reset(context);
+        *self = ManualFailover::CatchingUp { end: end_after(1, context), target: None };
     }
 
     /// CLUSTER FAILOVER FORCE: stands without the primary's consent.
-    pub(crate) fn begin_forced(&mut self, around: &mut Surroundings) -> Next {
-        self.reset(around);
-        *self = ManualFailover::Ready { end: end_after(1, around) };
+    pub(crate) fn begin_forced(&mut self, context: &mut Context) -> Next {
+        self.reset(context);
+        *self = ManualFailover::Ready { end: end_after(1, context) };
         Next::Stand
     }
 
     /// MFSTART has arrived, and this node cannot yield yet.
-    pub(crate) fn postpone(&mut self, nodes: &Nodes, around: &mut Surroundings, sender: NodeId) {
+    pub(crate) fn postpone(&mut self, nodes: &Nodes, context: &mut Context, sender: NodeId) {
         if nodes.get(sender).is_some_and(|node| node.is_replica_of(nodes.my_id())) {
-            self.reset(around);
-            *self = ManualFailover::Postponed { replica: sender, end: end_after(1, around) };
+            self.reset(context);
+            *self = ManualFailover::Postponed { replica: sender, end: end_after(1, context) };
         }
     }
 
     /// MFSTART has arrived.
-    pub(crate) fn take_start(&mut self, nodes: &Nodes, around: &mut Surroundings, sender: NodeId) {
+    pub(crate) fn take_start(&mut self, nodes: &Nodes, context: &mut Context, sender: NodeId) {
         if !nodes.get(sender).is_some_and(|node| node.is_replica_of(nodes.my_id())) {
             return;
         }
         // An earlier pause goes on. A batch resumes writes last, which would end the new pause too.
-        let end = end_after(1, around);
+        let end = end_after(1, context);
         *self = ManualFailover::Yielding { replica: sender, end, paused: false };
-        around.push(Effect::PauseWrites { until: end_after(PAUSE_LIMITS, around) });
+        context.push(Effect::PauseWrites { until: end_after(PAUSE_LIMITS, context) });
         let name = nodes.name_of(sender);
-        around.log(LogLevel::Notice, format!("Manual failover requested by replica {name}."));
+        context.log(LogLevel::Notice, format!("Manual failover requested by replica {name}."));
     }
 
     /// The driver has paused writes: the offset is final, the replica may know it.
@@ -114,22 +114,23 @@ impl ManualFailover {
         if let ManualFailover::Yielding { paused, .. } = self {
             *paused = true;
         }
-        self.tell_replica()
+        self.notify_replica()
     }
 
-    fn tell_replica(self) -> Next {
+    fn notify_replica(self) -> Next {
         match self {
             ManualFailover::Yielding { replica, paused: true, .. } => Next::Ping(replica),
             _ => Next::Wait,
         }
     }
 
-    /// A node says that it has paused, and where its history ends. It counts if it is our primary.
+    /// A node says that it has paused, and where its replication log ends. It counts if it is our
+    /// primary.
     pub(crate) fn primary_has_paused(
         &mut self,
         nodes: &Nodes,
         progress: &Progress,
-        around: &mut Surroundings,
+        context: &mut Context,
         (sender, offset): (NodeId, Offset),
     ) -> Next {
         if nodes.me().primary() != Some(sender) {
@@ -141,15 +142,15 @@ impl ManualFailover {
         *target = Some(offset);
         let text =
             format!("Received replication offset for paused primary manual failover: {offset}");
-        around.log(LogLevel::Notice, text);
-        self.stand_if_caught_up(progress, around)
+        context.log(LogLevel::Notice, text);
+        self.stand_if_caught_up(progress, context)
     }
 
     /// Looks whether this replica has all that its primary wrote.
     pub(crate) fn stand_if_caught_up(
         &mut self,
         progress: &Progress,
-        around: &mut Surroundings,
+        context: &mut Context,
     ) -> Next {
         match *self {
             ManualFailover::CatchingUp { end, target: Some(target) }
@@ -157,66 +158,66 @@ impl ManualFailover {
             {
                 *self = ManualFailover::Ready { end };
                 let text = "All primary replication stream processed, manual failover can start.";
-                around.log(LogLevel::Notice, text);
+                context.log(LogLevel::Notice, text);
                 Next::Stand
             }
             _ => Next::Wait,
         }
     }
 
-    pub(crate) fn tick(&mut self, around: &mut Surroundings) -> Next {
-        if self.end().is_some_and(|end| around.now() > end) {
-            around.log(LogLevel::Warning, "Manual failover timed out.");
-            self.reset(around);
+    pub(crate) fn tick(&mut self, context: &mut Context) -> Next {
+        if self.end().is_some_and(|end| context.now() > end) {
+            context.log(LogLevel::Warning, "Manual failover timed out.");
+            self.reset(context);
         }
-        self.tell_replica()
+        self.notify_replica()
     }
 }
 
 /// The moment at which so many timeouts of a manual failover that begins now are over.
-fn end_after(timeouts: u64, around: &Surroundings) -> Millis {
-    around.now().plus(around.config().manual_failover_timeout.saturating_mul(timeouts))
+fn end_after(timeouts: u64, context: &Context) -> Millis {
+    context.now().plus(context.config().manual_failover_timeout.saturating_mul(timeouts))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{around, effects, id, pass, three_shards};
+    use crate::testing::{context, effects, id, pass, three_shards};
 
     #[test]
     fn a_replica_stands_once_it_has_all_that_its_primary_wrote() {
-        let (nodes, mut around) = (three_shards(4), around());
+        let (nodes, mut context) = (three_shards(4), context());
         let (mut manual, mut progress) = (ManualFailover::default(), Progress::none());
-        manual.begin(&mut around);
+        manual.begin(&mut context);
         let mut paused = |manual: &mut ManualFailover, sender, offset, progress: &Progress| {
-            manual.primary_has_paused(&nodes, progress, &mut around, (id(sender), Offset(offset)))
+            manual.primary_has_paused(&nodes, progress, &mut context, (id(sender), Offset(offset)))
         };
         assert_eq!(paused(&mut manual, 2, 0, &progress), Next::Wait, "another primary");
         assert_eq!(paused(&mut manual, 1, 100, &progress), Next::Wait);
         assert_eq!(paused(&mut manual, 1, 0, &progress), Next::Wait, "the first word counts");
         progress.set_offset(Offset(99));
-        assert_eq!(manual.stand_if_caught_up(&progress, &mut around), Next::Wait);
+        assert_eq!(manual.stand_if_caught_up(&progress, &mut context), Next::Wait);
         progress.set_offset(Offset(100));
-        assert_eq!(manual.stand_if_caught_up(&progress, &mut around), Next::Stand);
+        assert_eq!(manual.stand_if_caught_up(&progress, &mut context), Next::Stand);
         assert!(manual.can_start());
     }
 
     #[test]
     fn a_primary_pauses_for_its_own_replica_and_resumes_in_time() {
-        let (nodes, mut around) = (three_shards(1), around());
+        let (nodes, mut context) = (three_shards(1), context());
         let mut manual = ManualFailover::default();
-        manual.take_start(&nodes, &mut around, id(3));
+        manual.take_start(&nodes, &mut context, id(3));
         assert_eq!(manual, ManualFailover::None, "not for another primary");
-        manual.take_start(&nodes, &mut around, id(4));
-        let until = around.now().plus(10_000);
-        assert_eq!(effects(&mut around).0, [Effect::PauseWrites { until }]);
-        assert_eq!(manual.tick(&mut around), Next::Wait, "the offset is not final yet");
+        manual.take_start(&nodes, &mut context, id(4));
+        let until = context.now().plus(10_000);
+        assert_eq!(effects(&mut context).0, [Effect::PauseWrites { until }]);
+        assert_eq!(manual.tick(&mut context), Next::Wait, "the offset is not final yet");
         assert_eq!(manual.writes_paused(), Next::Ping(id(4)));
-        pass(&mut around, 5000);
-        assert_eq!(manual.tick(&mut around), Next::Ping(id(4)));
-        pass(&mut around, 1);
-        assert_eq!(manual.tick(&mut around), Next::Wait);
-        assert_eq!(effects(&mut around).0, [Effect::ResumeWrites]);
+        pass(&mut context, 5000);
+        assert_eq!(manual.tick(&mut context), Next::Ping(id(4)));
+        pass(&mut context, 1);
+        assert_eq!(manual.tick(&mut context), Next::Wait);
+        assert_eq!(effects(&mut context).0, [Effect::ResumeWrites]);
         assert!(!manual.is_under_way());
     }
 }

@@ -1,21 +1,21 @@
 //! How nodes get known: handshakes, and the names and addresses by which nodes answer.
 
 use crate::bus::{Header, MessageFlags, PingKind};
+use crate::context::Context;
 use crate::forgotten::Forgotten;
-use crate::guests::handshake_in_progress;
 use crate::links::Links;
 use crate::node::{Address, Node, Role, ShardId, Source, Stage};
 use crate::nodes::Nodes;
-use crate::surroundings::Surroundings;
+use crate::unverified::handshake_in_progress;
 use crate::{LinkId, LogLevel, LogTopic};
 use std::net::SocketAddr;
 use tessera_slot::{Millis, NodeId};
 
-/// The peer that has answered on a link that this node has opened.
+/// The peer that has replied on a link that this node has opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
-pub(crate) enum Answerer {
-    /// The node that was to be reached, or a new one, which has told its name.
+pub(crate) enum Responder {
+    /// The node that was to be reached, or a new one, which has announced its name.
     Expected,
     /// A node that is known already: the record of its handshake is to be removed.
     KnownAlready { handshake: NodeId },
@@ -31,7 +31,7 @@ pub(crate) struct Membership<'a> {
     pub(crate) nodes: &'a mut Nodes,
     pub(crate) links: &'a mut Links,
     pub(crate) forgotten: &'a mut Forgotten,
-    pub(crate) around: &'a mut Surroundings,
+    pub(crate) context: &'a mut Context,
 }
 
 impl Membership<'_> {
@@ -39,7 +39,7 @@ impl Membership<'_> {
     pub(crate) fn meet(&mut self, address: Address) {
         if !handshake_in_progress(self.nodes, &address) {
             let id = self.begin_handshake(address, None);
-            self.links.open(self.nodes, self.around, id);
+            self.links.open(self.nodes, self.context, id);
         }
     }
 
@@ -48,23 +48,24 @@ impl Membership<'_> {
         let address = Address { ip: Some(bus.ip()), bus_port: bus.port(), ..Address::default() };
         if !handshake_in_progress(self.nodes, &address) {
             let id = self.begin_handshake(address, Some(Source::Search));
-            self.links.open(self.nodes, self.around, id);
+            self.links.open(self.nodes, self.context, id);
         }
     }
 
     /// Somebody unknown has introduced itself: its address and source, unless it is not to be met,
     /// or is being met already.
-    pub(crate) fn guest(&self, link: LinkId, header: &Header) -> Option<(Address, Source)> {
+    pub(crate) fn unverified(&self, link: LinkId, header: &Header) -> Option<(Address, Source)> {
         let address = self.address_in(link, header);
-        let source = Source::Guest(self.links.get(link)?.peer?);
+        let source = Source::Unverified(self.links.get(link)?.peer?);
         let is_new = self.links.node_of(link).is_none()
             && address.ip.is_some()
             && !handshake_in_progress(self.nodes, &address);
         is_new.then_some((address, source))
     }
 
-    /// Meets a guest in turn, to learn its name over a link that this node has opened itself.
-    pub(crate) fn meet_guest(
+    /// Meets an unverified node in turn, to learn its name over a link that this node has opened
+    /// itself.
+    pub(crate) fn meet_unverified(
         &mut self,
         link: LinkId,
         header: &Header,
@@ -74,13 +75,13 @@ impl Membership<'_> {
         if let Some(node) = self.nodes.get_mut(id) {
             node.extensions = header.message_flags.has(MessageFlags::EXT_DATA);
         }
-        self.links.bind(self.nodes, self.around, id, link);
-        self.links.open(self.nodes, self.around, id);
+        self.links.bind(self.nodes, self.context, id, link);
+        self.links.open(self.nodes, self.context, id);
     }
 
     fn begin_handshake(&mut self, address: Address, source: Option<Source>) -> NodeId {
-        let (id, shard) = (self.around.rng().node_id(), ShardId(self.around.rng().node_id()));
-        let mut node = Node::new(id, shard, self.around.now());
+        let (id, shard) = (self.context.rng().node_id(), ShardId(self.context.rng().node_id()));
+        let mut node = Node::new(id, shard, self.context.now());
         node.stage = Stage::Handshake;
         node.source = source;
         node.send_meet = source.is_none();
@@ -96,7 +97,7 @@ impl Membership<'_> {
         if std::mem::take(&mut node.send_meet) {
             let name = self.nodes.name_of(id);
             let text = format!("Successfully completed handshake with {name}");
-            self.around.log_limited(LogTopic::Handshake, LogLevel::Notice, text);
+            self.context.log_limited(LogTopic::Handshake, LogLevel::Notice, text);
         }
     }
 
@@ -107,46 +108,46 @@ impl Membership<'_> {
         link: LinkId,
         sender: Option<NodeId>,
         header: &Header,
-    ) -> Answerer {
-        let Some(id) = self.links.node_of(link) else { return Answerer::Other };
-        let Some(node) = self.nodes.get_mut(id) else { return Answerer::Other };
+    ) -> Responder {
+        let Some(id) = self.links.node_of(link) else { return Responder::Other };
+        let Some(node) = self.nodes.get_mut(id) else { return Responder::Other };
         if node.in_handshake() {
             if let Some(known) = sender {
                 // Met again, perhaps at a new address.
                 let address = self.address_in(link, header);
-                self.links.set_address(self.nodes, self.around, known, address);
-                return Answerer::KnownAlready { handshake: id };
+                self.links.set_address(self.nodes, self.context, known, address);
+                return Responder::KnownAlready { handshake: id };
             }
             if node.source == Some(Source::Search) {
-                return Answerer::Stranger { handshake: id };
+                return Responder::Stranger { handshake: id };
             }
-            let is_guest = node.source.is_some();
-            node.role = Role::told_by(header.flags);
+            let is_unverified = node.source.is_some();
+            node.role = Role::from_flags(header.flags);
             self.forgotten.lift(header.sender);
             self.rename(id, header.sender);
             self.nodes.prove(header.sender);
-            self.around.learned();
+            self.context.learned();
             // Gossip brings all other nodes back after a crash, but no other may know this one yet.
             // It would not introduce itself again, and the pings of strangers are not believed.
-            match is_guest {
-                true => self.around.save_for_guest(),
-                false => self.around.save_durably(),
+            match is_unverified {
+                true => self.context.save_for_unverified(),
+                false => self.context.save_durably(),
             }
         } else if id != header.sender {
             self.drop_address(id, link);
-            return Answerer::Other;
+            return Responder::Other;
         }
-        Answerer::Expected
+        Responder::Expected
     }
 
-    /// Another node has answered on the link to this one, so its address is not known any more.
+    /// Another node has replied on the link to this one, so its address is not known any more.
     pub(crate) fn drop_address(&mut self, id: NodeId, link: LinkId) {
         let Some(node) = self.nodes.get_mut(id) else { return };
         node.address.ip = None;
         let text = format!("PONG contains mismatching sender ID. About node {id}");
-        self.around.log_limited(LogTopic::Packet, LogLevel::Notice, text);
-        self.links.close(self.nodes, self.around, link);
-        self.around.changed();
+        self.context.log_limited(LogTopic::Packet, LogLevel::Notice, text);
+        self.links.close(self.nodes, self.context, link);
+        self.context.changed();
     }
 
     /// A node has another name: its record and its links get it.
@@ -160,14 +161,14 @@ impl Membership<'_> {
         let own_link = self.nodes.get(id).and_then(|node| node.link);
         if own_link != Some(link) {
             let address = self.address_in(link, header);
-            self.links.set_address(self.nodes, self.around, id, address);
+            self.links.set_address(self.nodes, self.context, id, address);
         }
     }
 
     fn address_in(&self, link: LinkId, header: &Header) -> Address {
         let peer = self.links.get(link).and_then(|known| known.peer);
         let ports = (header.port, header.secondary_port);
-        let base_is_tls = self.around.config().base_port_is_tls();
+        let base_is_tls = self.context.config().base_port_is_tls();
         Address::from_wire(header.ip.or(peer), ports, header.bus_port, base_is_tls)
     }
 
@@ -176,7 +177,7 @@ impl Membership<'_> {
         let me = self.nodes.me();
         // The address of before a restart may be an old one.
         let wanted = kind == PingKind::Meet || me.address.ip.is_none() || !me.reached;
-        let announced = self.around.config().announce_ip.parse::<std::net::IpAddr>().is_ok();
+        let announced = self.context.config().announce_ip.parse::<std::net::IpAddr>().is_ok();
         let local = self.links.get(link).and_then(|known| known.local);
         self.nodes.me_mut().reached = true;
         let me = self.nodes.me();
@@ -187,16 +188,16 @@ impl Membership<'_> {
         {
             self.nodes.me_mut().address.ip = Some(ip);
             let text = format!("IP address for this node updated to {ip}");
-            self.around.log_limited(LogTopic::Address, LogLevel::Notice, text);
-            self.around.changed();
+            self.context.log_limited(LogTopic::Address, LogLevel::Notice, text);
+            self.context.changed();
         }
     }
 
-    /// A node has answered a ping over the link that this node has opened; its answer arrived at
-    /// the time `heard` at the latest.
+    /// A node has answered a ping over the link that this node has opened; its reply arrived at the
+    /// time `heard` at the latest.
     pub(crate) fn take_pong(&mut self, id: NodeId, heard: Millis) {
         if let Some(node) = self.nodes.get_mut(id) {
-            node.pong_received = Some(self.around.now());
+            node.pong_received = Some(self.context.now());
             node.heard(heard);
             node.ping_sent = None;
             node.reached = true;
@@ -209,14 +210,14 @@ impl Membership<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{around, header, id, node, three_shards};
+    use crate::testing::{context, header, id, node, three_shards};
 
     /// Node 2, which has a link to a node at some address.
     struct Member {
         nodes: Nodes,
         links: Links,
         forgotten: Forgotten,
-        around: Surroundings,
+        context: Context,
     }
 
     const LINK: LinkId = LinkId::Outgoing(0);
@@ -224,7 +225,7 @@ mod tests {
     impl Member {
         fn new() -> Member {
             let (links, forgotten) = (Links::default(), Forgotten::default());
-            Member { nodes: three_shards(2), links, forgotten, around: around() }
+            Member { nodes: three_shards(2), links, forgotten, context: context() }
         }
 
         fn borrow(&mut self) -> Membership<'_> {
@@ -232,7 +233,7 @@ mod tests {
                 nodes: &mut self.nodes,
                 links: &mut self.links,
                 forgotten: &mut self.forgotten,
-                around: &mut self.around,
+                context: &mut self.context,
             }
         }
     }
@@ -250,7 +251,7 @@ mod tests {
         assert_eq!(member.nodes.len(), 6, "it is met once");
         let mut header = header(&member.nodes, 1);
         (header.sender, header.flags) = (id(9), crate::bus::NodeFlags::PRIMARY);
-        assert_eq!(member.borrow().check_name(LINK, None, &header), Answerer::Expected);
+        assert_eq!(member.borrow().check_name(LINK, None, &header), Responder::Expected);
         let node = node(&mut member.nodes, 9);
         assert!(node.is_primary() && !node.is_unproven());
         assert_eq!(member.links.node_of(LINK), Some(id(9)));
@@ -264,7 +265,7 @@ mod tests {
         let handshake = member.links.node_of(LINK).expect("it was opened");
         let header = header(&member.nodes, 1);
         let answerer = member.borrow().check_name(LINK, Some(id(1)), &header);
-        assert_eq!(answerer, Answerer::KnownAlready { handshake });
+        assert_eq!(answerer, Responder::KnownAlready { handshake });
         assert_eq!(node(&mut member.nodes, 1).address, address(1));
     }
 
@@ -279,8 +280,8 @@ mod tests {
             let sender = is_known.then_some(id(byte));
             let answerer = member.borrow().check_name(LINK, sender, &header);
             let wanted = match is_known {
-                true => Answerer::KnownAlready { handshake },
-                false => Answerer::Stranger { handshake },
+                true => Responder::KnownAlready { handshake },
+                false => Responder::Stranger { handshake },
             };
             assert_eq!(answerer, wanted);
             let place = member.nodes.get(id(1)).and_then(|node| node.address.ip);
@@ -292,9 +293,9 @@ mod tests {
     fn an_address_at_which_another_node_answers_is_dropped() {
         let mut member = Member::new();
         node(&mut member.nodes, 1).address = address(1);
-        member.links.open(&mut member.nodes, &mut member.around, id(1));
+        member.links.open(&mut member.nodes, &mut member.context, id(1));
         let header = header(&member.nodes, 3);
-        assert_eq!(member.borrow().check_name(LINK, Some(id(3)), &header), Answerer::Other);
+        assert_eq!(member.borrow().check_name(LINK, Some(id(3)), &header), Responder::Other);
         assert_eq!(node(&mut member.nodes, 1).address, Address { ip: None, ..address(1) });
         assert!(member.links.get(LINK).is_none());
     }

@@ -24,8 +24,8 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    /// The role that flags in a packet tell. They do not say whose replica a replica is.
-    pub(crate) fn told_by(flags: NodeFlags) -> Role {
+    /// The role according to a packet's flags. They do not say whose replica a replica is.
+    pub(crate) fn from_flags(flags: NodeFlags) -> Role {
         if flags.has(NodeFlags::PRIMARY) {
             Role::Primary
         } else if flags.has(NodeFlags::REPLICA) {
@@ -63,7 +63,7 @@ pub(crate) enum Stage {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Source {
     /// It has introduced itself, from this address.
-    Guest(IpAddr),
+    Unverified(IpAddr),
     /// This node has told of it.
     Gossip(NodeId),
     /// This node looks for one that it knows, and that may be there.
@@ -75,7 +75,7 @@ impl Source {
     pub(crate) fn is_like(self, other: Source) -> bool {
         matches!(
             (self, other),
-            (Source::Guest(_), Source::Guest(_)) | (Source::Gossip(_), Source::Gossip(_))
+            (Source::Unverified(_), Source::Unverified(_)) | (Source::Gossip(_), Source::Gossip(_))
         )
     }
 }
@@ -142,7 +142,7 @@ pub(crate) struct Node {
     pub(crate) id: NodeId,
     pub(crate) shard: ShardId,
     pub(crate) stage: Stage,
-    /// Its source, until it has answered; `None` too if that is the operator or the file.
+    /// Its source, until it has replied; `None` too if that is the operator or the file.
     pub(crate) source: Option<Source>,
     /// Whether the link to it begins with MEET.
     pub(crate) send_meet: bool,
@@ -374,12 +374,12 @@ impl Node {
         }
     }
 
-    /// The IP address that clients are told.
+    /// The IP address that is announced to clients.
     pub(crate) fn client_ip_text(&self, way: ClientWay) -> String {
         self.for_clients.ip(way).map_or_else(|| self.ip_text(), str::to_owned)
     }
 
-    /// The port that clients are told.
+    /// The port that is announced to clients.
     pub(crate) fn client_port(&self, way: ClientWay) -> u16 {
         self.for_clients.port(way.tls).unwrap_or_else(|| self.address.client_port(way.tls))
     }

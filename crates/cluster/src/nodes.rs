@@ -135,7 +135,7 @@ impl Nodes {
         Some(node)
     }
 
-    /// Gives a node the name it has told. Its links must be told too.
+    /// Gives a node the name it has announced. Its links must be told too.
     pub(crate) fn rename(&mut self, old: NodeId, new: NodeId) {
         if let Some(mut node) = self.table.remove(&old) {
             node.id = new;

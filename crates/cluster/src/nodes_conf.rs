@@ -8,10 +8,10 @@ use crate::epochs::Epochs;
 use crate::node::{self, FLAG_NAMES, Health, Node, Role, ShardId};
 use crate::nodes::Nodes;
 use crate::open_slots::OpenSlots;
-use crate::rivals::Rivals;
+use crate::orphaned_keys::OrphanedKeys;
 use crate::rng::Rng;
 use crate::slot_sets::{common, union};
-use crate::strays::Strays;
+use crate::stale_claimants::StaleClaimants;
 use crate::vote::Voting;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -33,7 +33,7 @@ pub(crate) struct Loaded {
     pub(crate) epochs: Epochs,
     pub(crate) open: OpenSlots,
     pub(crate) voting: Voting,
-    pub(crate) strays: Strays,
+    pub(crate) orphans: OrphanedKeys,
     pub(crate) fresh: bool,
 }
 
@@ -44,8 +44,8 @@ impl Loaded {
         me.role = Role::Primary;
         me.extensions = true;
         let epochs = Epochs::new(now, Epoch(0), Epoch(0));
-        let (open, voting, strays) = Default::default();
-        Loaded { nodes: Nodes::new(me), epochs, open, voting, strays, fresh: true }
+        let (open, voting, orphans) = Default::default();
+        Loaded { nodes: Nodes::new(me), epochs, open, voting, orphans, fresh: true }
     }
 }
 
@@ -55,7 +55,7 @@ pub(crate) fn write(
     register: Register<'_>,
     epochs: &Epochs,
     votes: &str,
-    strays: &Strays,
+    orphans: &OrphanedKeys,
 ) -> String {
     let mut text = String::new();
     for node in register.nodes.iter().filter(|node| !node.in_handshake()) {
@@ -67,17 +67,17 @@ pub(crate) fn write(
     if !votes.is_empty() {
         text.push_str(&format!(" openVotes {votes}"));
     }
-    let rivals = register.open.rivals.to_text();
-    if !rivals.is_empty() {
-        text.push_str(&format!(" slotRivals {rivals}"));
+    let claimants = register.open.claimants.to_text();
+    if !claimants.is_empty() {
+        text.push_str(&format!(" slotRivals {claimants}"));
     }
     if register.open.provisional.is_open() {
         let sources = register.open.provisional.sources.to_text();
         text.push_str(&format!(" provisionalSlots {sources}"));
     }
-    let spared = strays.to_text(register.open);
-    if !spared.is_empty() {
-        text.push_str(&format!(" sparedSlots {spared}"));
+    let retained = orphans.to_text(register.open);
+    if !retained.is_empty() {
+        text.push_str(&format!(" sparedSlots {retained}"));
     }
     if register.open.has_successor && !register.open.importing().is_empty() {
         text.push_str(" hasSuccessor 1");
@@ -100,7 +100,7 @@ struct Parser<'a> {
     has_vars: bool,
     voting: Voting,
     open: OpenSlots,
-    strays: Strays,
+    orphans: OrphanedKeys,
 }
 
 /// Reads the content of nodes.conf.
@@ -122,7 +122,7 @@ pub(crate) fn parse(
         has_vars: false,
         voting: Voting::default(),
         open: OpenSlots::default(),
-        strays: Strays::default(),
+        orphans: OrphanedKeys::default(),
     };
     let mut last = 0;
     for (index, line) in text.lines().enumerate() {
@@ -167,7 +167,7 @@ impl Parser<'_> {
                 "hassuccessor" => self.open.has_successor = *value == "1",
                 "provisionalslots" => {
                     self.open.provisional.sources =
-                        Rivals::parse(value).ok_or("provisionalSlots is malformed")?;
+                        StaleClaimants::parse(value).ok_or("provisionalSlots is malformed")?;
                     self.open.provisional.is_withdrawn = true;
                 }
                 "openvotes" => {
@@ -175,10 +175,11 @@ impl Parser<'_> {
                         .ok_or("openVotes is malformed")?;
                 }
                 "sparedslots" => {
-                    self.strays = Strays::parse(value).ok_or("sparedSlots is malformed")?;
+                    self.orphans = OrphanedKeys::parse(value).ok_or("sparedSlots is malformed")?;
                 }
                 "slotrivals" => {
-                    self.open.rivals = Rivals::parse(value).ok_or("slotRivals is malformed")?;
+                    self.open.claimants =
+                        StaleClaimants::parse(value).ok_or("slotRivals is malformed")?;
                 }
                 _ => {}
             }
@@ -385,8 +386,8 @@ impl Parser<'_> {
         }
         let current = self.current_epoch.max(nodes.max_epoch()).max(self.last_vote);
         let epochs = Epochs::new(self.now.mono, current, self.last_vote);
-        let (open, voting, strays) = (self.open, self.voting, self.strays);
-        Ok(Loaded { nodes, epochs, open, voting, strays, fresh: false })
+        let (open, voting, orphans) = (self.open, self.voting, self.orphans);
+        Ok(Loaded { nodes, epochs, open, voting, orphans, fresh: false })
     }
 
     /// A replica whose line names no shard is in its primary's.

@@ -1,11 +1,11 @@
 //! Slots on the move, and slots whose owner no longer claims them.
 
 use crate::LogLevel;
+use crate::context::Context;
 use crate::nodes::Nodes;
 use crate::provisional::ProvisionalClaim;
-use crate::rivals::Rivals;
 use crate::slot_sets::{common, minus, union};
-use crate::surroundings::Surroundings;
+use crate::stale_claimants::StaleClaimants;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use tessera_slot::{Epoch, Millis, NodeId, Slot, SlotSet};
@@ -37,10 +37,11 @@ pub(crate) struct OpenSlots {
     /// may have a higher epoch that this node has not heard of. A restart forgets them on purpose:
     /// such an owner keeps its keys until it is beaten, and serves them again after a while.
     outdone: BTreeSet<NodeId>,
-    pub(crate) rivals: Rivals,
+    pub(crate) claimants: StaleClaimants,
     pub(crate) provisional: ProvisionalClaim,
     /// Slots that this shard has lost to a claim which may be provisional. Their keys stay until
-    /// the new owner says that it is not. After a restart they are strays (`strays.rs`).
+    /// the new owner says that it is not. After a restart they are orphaned keys
+    /// (`orphaned_keys.rs`).
     pub(crate) kept: SlotSet,
     /// Another node of this shard has replaced this one, which may have kept a few slots. The
     /// imports are the successor's to end. nodes.conf says so as long as there are any.
@@ -85,10 +86,10 @@ impl OpenSlots {
     }
 
     /// This node has replaced its primary. Imports are open again if the primary's claim was never
-    /// heard, or was beaten. Otherwise their keys would be deleted as strays.
+    /// heard, or was beaten. Otherwise their keys would be deleted as orphaned keys.
     pub(crate) fn resume_unclaimed(&mut self, nodes: &Nodes) {
         for node in nodes.others() {
-            let Some(slots) = self.rivals.slots_of(node.id) else { continue };
+            let Some(slots) = self.claimants.slots_of(node.id) else { continue };
             let unclaimed = common(slots, node.slots.set());
             self.importing.extend(unclaimed.iter().map(|slot| (slot, node.id)));
         }
@@ -96,7 +97,7 @@ impl OpenSlots {
 
     /// The nodes that are yet to show that they have given slots up.
     pub(crate) fn former_owners(&self) -> Vec<NodeId> {
-        self.outdone.iter().copied().chain(self.rivals.ids()).collect()
+        self.outdone.iter().copied().chain(self.claimants.ids()).collect()
     }
 
     /// This node has a slot that was another's.
@@ -135,7 +136,7 @@ impl OpenSlots {
         is_news
     }
 
-    /// Whether another node is said to claim slots of this one, and has not answered yet.
+    /// Whether another node is said to claim slots of this one, and has not replied yet.
     pub(crate) fn has_hearsay(&self) -> bool {
         !self.hearsay.is_empty()
     }
@@ -148,8 +149,8 @@ impl OpenSlots {
     }
 
     /// Takes out a claim that is older than this many milliseconds: its owner has kept silent.
-    pub(crate) fn take_overdue(&mut self, now: Millis, patience: u64) -> Option<(NodeId, Hearsay)> {
-        let is_due = |claim: &Hearsay| now.since(claim.since) >= patience;
+    pub(crate) fn take_overdue(&mut self, now: Millis, timeout: u64) -> Option<(NodeId, Hearsay)> {
+        let is_due = |claim: &Hearsay| now.since(claim.since) >= timeout;
         let owner = self.hearsay.iter().find(|(_, claim)| is_due(claim)).map(|(id, _)| *id)?;
         self.hearsay.remove_entry(&owner)
     }
@@ -175,7 +176,7 @@ impl OpenSlots {
     pub(crate) fn end_all(&mut self) {
         self.migrating.clear();
         self.importing.clear();
-        self.rivals = Rivals::default();
+        self.claimants = StaleClaimants::default();
     }
 
     /// Ends the moves from and to a node that is no longer in the table.
@@ -183,7 +184,7 @@ impl OpenSlots {
         self.migrating.retain(|_, to| *to != id);
         self.importing.retain(|_, from| *from != id);
         self.outdone.remove(&id);
-        self.rivals.release(id, &SlotSet::FULL);
+        self.claimants.release(id, &SlotSet::FULL);
         self.provisional.sources.release(id, &SlotSet::FULL);
         self.hearsay.remove(&id);
     }
@@ -256,18 +257,18 @@ impl OpenSlots {
     pub(crate) fn close_taken(
         &mut self,
         nodes: &Nodes,
-        around: &mut Surroundings,
+        context: &mut Context,
         taker: NodeId,
         taken: &SlotSet,
     ) {
         if !nodes.same_shard(taker, nodes.my_id()) {
-            self.rivals
-                .give_up(&minus(taken, self.rivals.slots_of(taker).unwrap_or(&SlotSet::EMPTY)));
+            self.claimants
+                .give_up(&minus(taken, self.claimants.slots_of(taker).unwrap_or(&SlotSet::EMPTY)));
             self.migrating.retain(|slot, to| {
                 let ended = taken.contains(*slot);
                 if ended {
                     let text = format!("Slot {slot} is no longer being migrated to node {to}");
-                    around.log(LogLevel::Notice, text);
+                    context.log(LogLevel::Notice, text);
                 }
                 !ended
             });
@@ -282,10 +283,10 @@ impl OpenSlots {
             }
             if nodes.me().is_replica_of(taker) {
                 // The primary's claim has overtaken its SETSLOT NODE.
-                self.rivals.add(nodes, *from, &SlotSet::from_iter([*slot]));
+                self.claimants.add(nodes, *from, &SlotSet::from_iter([*slot]));
             }
             let text = format!("Slot {slot} is no longer being imported from node {from}");
-            around.log(LogLevel::Notice, text);
+            context.log(LogLevel::Notice, text);
             false
         });
     }

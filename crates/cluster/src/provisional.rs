@@ -8,8 +8,8 @@
 //! 2. The claim is *provisional*. The target's clients wait, and the source keeps its keys.
 //! 3. A voter *accepts* the claim if it has saved it, and has not voted for another owner. From
 //!    then on it tells each candidate of the source's shard that the slots have moved.
-//! 4. A majority of such answers *confirms* the claim. The target serves the slots, and defends
-//!    them against the source's shard (`rivals.rs`). The source deletes its keys.
+//! 4. A majority of such replies *confirms* the claim. The target serves the slots, and defends
+//!    them against the source's shard (`stale_claimants.rs`). The source deletes its keys.
 //!
 //! The target gives the slots back to the source's shard in three cases:
 //! - A replica that has not heard of the claim has replaced it.
@@ -19,15 +19,15 @@
 //! A Redis or Valkey source deletes its keys as soon as it hears the claim. So its own word
 //! confirms the claim, and it gets nothing back.
 //!
-//! Not here: the packets of these steps (`core/handover.rs`).
+//! Not here: the packets of these steps (`core/cutover.rs`).
 
 use crate::LinkId;
 use crate::bus::{Header, MessageFlags};
 use crate::links::Links;
 use crate::node::Node;
 use crate::nodes::Nodes;
-use crate::rivals::Rivals;
 use crate::slot_sets::minus;
+use crate::stale_claimants::StaleClaimants;
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_slot::{Epoch, Millis, NodeId, SlotSet};
 
@@ -50,11 +50,11 @@ pub(crate) fn is_passed(nodes: &Nodes, epoch: Epoch) -> bool {
     others.count() + usize::from(nodes.me().is_voter()) >= nodes.quorum()
 }
 
-/// A voter's last answer to the claim.
+/// A voter's last reply to the claim.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Verdict {
     Accepts,
-    /// A Redis or Valkey voter has answered at this time with a newer epoch, perhaps an election's.
+    /// A Redis or Valkey voter has replied at this time with a newer epoch, perhaps an election's.
     Unclear(Millis),
 }
 
@@ -62,7 +62,7 @@ enum Verdict {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ProvisionalClaim {
     /// The slots, by the nodes of their former shards. nodes.conf keeps them.
-    pub(crate) sources: Rivals,
+    pub(crate) sources: StaleClaimants,
     /// The nodes that have handed the slots over, since this node's start.
     givers: BTreeSet<NodeId>,
     /// The slots are to go back, although this node was not replaced.
@@ -158,7 +158,7 @@ impl ProvisionalClaim {
             .collect()
     }
 
-    pub(crate) fn has_answered(&self, node: NodeId) -> bool {
+    pub(crate) fn has_replied(&self, node: NodeId) -> bool {
         self.gives_verdicts.contains_key(&node)
     }
 

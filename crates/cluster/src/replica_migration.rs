@@ -2,9 +2,9 @@
 //! lost all of its own.
 
 use crate::LogLevel;
+use crate::context::Context;
 use crate::node::Node;
 use crate::nodes::Nodes;
-use crate::surroundings::Surroundings;
 use std::collections::BTreeMap;
 use tessera_slot::{Millis, NodeId};
 
@@ -15,18 +15,18 @@ const ORPHANED_FOR: u64 = 5000;
 /// without replicas.
 pub(crate) fn orphan_to_join(
     nodes: &mut Nodes,
-    around: &mut Surroundings,
+    context: &mut Context,
     cluster_is_ok: bool,
 ) -> Option<NodeId> {
     let primary = nodes.me().primary()?;
-    let config = around.config();
+    let config = context.config();
     if !config.allow_replica_migration || !cluster_is_ok {
         return None;
     }
     // Without a second one its shard cannot spare it, whatever the others lack.
     nodes.replicas_of(primary).nth(1)?;
     let replicas = working_replicas(nodes);
-    track_orphans(nodes, &replicas, around.now());
+    track_orphans(nodes, &replicas, context.now());
     let mine = replicas.get(&primary).map_or(0, Vec::len);
     let most = replicas.values().map(Vec::len).max().unwrap_or(0);
     let barrier = config.migration_barrier as usize;
@@ -38,9 +38,9 @@ pub(crate) fn orphan_to_join(
     if chosen != Some(&nodes.my_id()) {
         return None;
     }
-    let orphan = longest_orphan(nodes, around.now())?;
+    let orphan = longest_orphan(nodes, context.now())?;
     let name = nodes.name_of(orphan);
-    around.log(LogLevel::Notice, format!("Migrating to orphaned primary {name}"));
+    context.log(LogLevel::Notice, format!("Migrating to orphaned primary {name}"));
     Some(orphan)
 }
 
@@ -74,42 +74,42 @@ fn longest_orphan(nodes: &Nodes, now: Millis) -> Option<NodeId> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{around, id, node, pass, three_shards};
+    use crate::testing::{context, id, node, pass, three_shards};
 
     /// Replica 4 or 5 of primary 1, which has both, beside primary 3, which has lost its own.
-    fn spare(me: u8) -> (Nodes, Surroundings) {
+    fn spare(me: u8) -> (Nodes, Context) {
         let mut nodes = three_shards(me);
         node(&mut nodes, 3).had_replicas = true;
-        (nodes, around())
+        (nodes, context())
     }
 
     /// Where the node goes after it has seen an orphan for so long.
-    fn goes_after(millis: u64, nodes: &mut Nodes, around: &mut Surroundings) -> Option<NodeId> {
-        assert_eq!(orphan_to_join(nodes, around, true), None, "not at first sight");
-        pass(around, millis);
-        orphan_to_join(nodes, around, true)
+    fn goes_after(millis: u64, nodes: &mut Nodes, context: &mut Context) -> Option<NodeId> {
+        assert_eq!(orphan_to_join(nodes, context, true), None, "not at first sight");
+        pass(context, millis);
+        orphan_to_join(nodes, context, true)
     }
 
     #[test]
     fn the_smallest_name_of_the_largest_shard_goes() {
-        let (mut nodes, mut around) = spare(4);
-        assert_eq!(goes_after(ORPHANED_FOR, &mut nodes, &mut around), None, "too early");
-        let (mut nodes, mut around) = spare(4);
-        assert_eq!(goes_after(ORPHANED_FOR + 1, &mut nodes, &mut around), Some(id(3)));
-        let (mut nodes, mut around) = spare(5);
-        assert_eq!(goes_after(ORPHANED_FOR + 1, &mut nodes, &mut around), None, "not both");
+        let (mut nodes, mut context) = spare(4);
+        assert_eq!(goes_after(ORPHANED_FOR, &mut nodes, &mut context), None, "too early");
+        let (mut nodes, mut context) = spare(4);
+        assert_eq!(goes_after(ORPHANED_FOR + 1, &mut nodes, &mut context), Some(id(3)));
+        let (mut nodes, mut context) = spare(5);
+        assert_eq!(goes_after(ORPHANED_FOR + 1, &mut nodes, &mut context), None, "not both");
     }
 
     #[test]
     fn a_primary_that_never_had_replicas_is_no_orphan() {
-        let (mut nodes, mut around) = (three_shards(4), around());
-        assert_eq!(goes_after(ORPHANED_FOR + 1, &mut nodes, &mut around), None);
+        let (mut nodes, mut context) = (three_shards(4), context());
+        assert_eq!(goes_after(ORPHANED_FOR + 1, &mut nodes, &mut context), None);
     }
 
     #[test]
     fn the_last_working_replica_stays() {
-        let (mut nodes, mut around) = spare(4);
-        crate::testing::fail(&mut nodes, 5, &around);
-        assert_eq!(goes_after(ORPHANED_FOR + 1, &mut nodes, &mut around), None);
+        let (mut nodes, mut context) = spare(4);
+        crate::testing::fail(&mut nodes, 5, &context);
+        assert_eq!(goes_after(ORPHANED_FOR + 1, &mut nodes, &mut context), None);
     }
 }

@@ -1,16 +1,16 @@
 //! Tells the driver what has changed for commands: slot states, the routing view, the role.
 
+use crate::context::Context;
 use crate::node::{Role, ShardId};
 use crate::nodes::Nodes;
 use crate::open_slots::OpenSlots;
 use crate::slot_sets::{minus, union};
-use crate::surroundings::Surroundings;
 use crate::{ClientWay, ClusterConfig, ClusterState, Effect, NodeView, RoutingView, ViewRole};
 use std::net::IpAddr;
 use std::sync::Arc;
 use tessera_slot::{NodeId, Slot, SlotRange, SlotState};
 
-/// The state that the driver was told last.
+/// The state that was last reported.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Published {
     slots: Vec<(SlotRange, SlotState)>,
@@ -37,39 +37,39 @@ impl Published {
         nodes: &Nodes,
         open: &OpenSlots,
         state: ClusterState,
-        around: &mut Surroundings,
+        context: &mut Context,
     ) {
-        self.publish_slots(slot_states(nodes, open), around);
-        self.publish_view(build_view(nodes, open, state, around.config()), around);
-        self.publish_role(nodes, around);
+        self.publish_slots(slot_states(nodes, open), context);
+        self.publish_view(build_view(nodes, open, state, context.config()), context);
+        self.publish_role(nodes, context);
     }
 
-    fn publish_slots(&mut self, now: Vec<(SlotRange, SlotState)>, around: &mut Surroundings) {
+    fn publish_slots(&mut self, now: Vec<(SlotRange, SlotState)>, context: &mut Context) {
         let mut changed = Vec::new();
         for (range, state) in &now {
             push_differences(&mut changed, *range, *state, &self.slots);
         }
         if !changed.is_empty() {
-            around.push(Effect::SetSlots(changed));
+            context.push(Effect::SetSlots(changed));
             self.slots = now;
         }
     }
 
-    fn publish_view(&mut self, view: RoutingView, around: &mut Surroundings) {
+    fn publish_view(&mut self, view: RoutingView, context: &mut Context) {
         if self.view.as_deref() != Some(&view) {
             let view = Arc::new(view);
             self.view = Some(Arc::clone(&view));
-            around.push(Effect::Routing(view));
+            context.push(Effect::Routing(view));
         }
     }
 
     /// Follows the primary, or stops following. Derived from the role, so that no path forgets it.
-    fn publish_role(&mut self, nodes: &Nodes, around: &mut Surroundings) {
+    fn publish_role(&mut self, nodes: &Nodes, context: &mut Context) {
         let shard = nodes.me().shard;
         let Some(primary) = nodes.me().primary() else {
             self.data_of = Some(shard);
             if nodes.me().is_primary() && self.following.take().is_some() {
-                around.push(Effect::Promote);
+                context.push(Effect::Promote);
             }
             return;
         };
@@ -78,12 +78,12 @@ impl Published {
         if host.is_none() && self.following.is_some_and(|(followed, ..)| followed == primary) {
             return;
         }
-        let port = node.address.client_port(around.config().tls_replication);
+        let port = node.address.client_port(context.config().tls_replication);
         let target = (primary, host, port);
         if self.following != Some(target) {
             self.following = Some(target);
             let from_elsewhere = *self.data_of.get_or_insert(shard) != shard;
-            around.push(Effect::Follow { primary, host, port, from_elsewhere });
+            context.push(Effect::Follow { primary, host, port, from_elsewhere });
         }
     }
 }

@@ -7,10 +7,10 @@
 //! another cluster by now, and the two must not become one.
 
 use crate::Effect;
+use crate::context::Context;
 use crate::links::Links;
 use crate::node::Node;
 use crate::nodes::Nodes;
-use crate::surroundings::Surroundings;
 use std::net::SocketAddr;
 use tessera_slot::Millis;
 
@@ -31,8 +31,8 @@ pub(crate) struct Search {
 
 impl Search {
     /// Has names resolved, if it is time.
-    pub(crate) fn tick(&mut self, nodes: &Nodes, links: &Links, around: &mut Surroundings) {
-        let now = around.now();
+    pub(crate) fn tick(&mut self, nodes: &Nodes, links: &Links, context: &mut Context) {
+        let now = context.now();
         let is_lost = |node: &&Node| {
             let is_silent = node.ping_sent.is_some_and(|at| now.since(at) >= LOST_AFTER);
             (is_silent || node.address.ip.is_none()) && links.to(node).is_none()
@@ -46,11 +46,11 @@ impl Search {
         self.last = Some(now);
         let named = lost.iter().filter(|node| !node.hostname.is_empty());
         let names = named.map(|node| (node.hostname.clone(), node.address.bus_port));
-        let mut places: Vec<(String, u16)> = names.chain(around.config().seeds.clone()).collect();
+        let mut places: Vec<(String, u16)> = names.chain(context.config().seeds.clone()).collect();
         places.sort_unstable();
         places.dedup();
         for (host, port) in places {
-            around.push(Effect::Resolve { host, port });
+            context.push(Effect::Resolve { host, port });
         }
     }
 }
@@ -66,13 +66,13 @@ pub(crate) fn is_known(nodes: &Nodes, links: &Links, address: SocketAddr) -> boo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{around, effects, id, node, three_shards};
+    use crate::testing::{context, effects, id, node, three_shards};
     use std::collections::BTreeSet;
 
     /// The places that are looked up in a search at this time.
-    fn places(search: &mut Search, nodes: &Nodes, around: &mut Surroundings) -> BTreeSet<String> {
-        search.tick(nodes, &Links::default(), around);
-        let effects = effects(around).0.into_iter();
+    fn places(search: &mut Search, nodes: &Nodes, context: &mut Context) -> BTreeSet<String> {
+        search.tick(nodes, &Links::default(), context);
+        let effects = effects(context).0.into_iter();
         let place = |effect| match effect {
             Effect::Resolve { host, port } => Some(format!("{host}:{port}")),
             _ => None,
@@ -82,17 +82,17 @@ mod tests {
 
     #[test]
     fn lost_nodes_are_looked_for_by_name_and_at_the_seeds() {
-        let (mut nodes, mut around, mut search) = (three_shards(2), around(), Search::default());
-        let mut config = around.config().clone();
+        let (mut nodes, mut context, mut search) = (three_shards(2), context(), Search::default());
+        let mut config = context.config().clone();
         config.seeds = vec![("seed".to_owned(), 17_000)];
-        around.set_config(config);
-        let now = around.now();
+        context.set_config(config);
+        let now = context.now();
         let ids = nodes.other_ids();
         for &other in &ids {
             let node = nodes.get_mut(other).expect("it is one of them");
             (node.ping_sent, node.address.ip) = (Some(now), Some([10, 0, 0, 1].into()));
         }
-        assert!(places(&mut search, &nodes, &mut around).is_empty(), "they have a second");
+        assert!(places(&mut search, &nodes, &mut context).is_empty(), "they have a second");
 
         // When they were not reached for so long.
         for &other in &ids {
@@ -101,8 +101,8 @@ mod tests {
         node(&mut nodes, 1).hostname = "one.example".to_owned();
         node(&mut nodes, 1).address.bus_port = 17_001;
         let wanted = ["one.example:17001", "seed:17000"].map(str::to_owned);
-        assert_eq!(places(&mut search, &nodes, &mut around), BTreeSet::from(wanted));
-        assert!(places(&mut search, &nodes, &mut around).is_empty(), "not again at once");
+        assert_eq!(places(&mut search, &nodes, &mut context), BTreeSet::from(wanted));
+        assert!(places(&mut search, &nodes, &mut context).is_empty(), "not again at once");
         assert_ne!(nodes.my_id(), id(1));
     }
 }

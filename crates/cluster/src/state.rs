@@ -1,9 +1,9 @@
 //! `cluster_state`: whether this node, as it sees the cluster, may serve.
 
+use crate::context::{Context, Step};
 use crate::links::Links;
 use crate::node::Node;
 use crate::nodes::Nodes;
-use crate::surroundings::{Step, Surroundings};
 use crate::{ClusterState, FailReason, LogLevel};
 use tessera_slot::{Millis, SLOT_COUNT};
 
@@ -59,20 +59,20 @@ impl StateTracker {
         &mut self,
         nodes: &Nodes,
         links: &Links,
-        around: &mut Surroundings,
+        context: &mut Context,
         withholds_data: bool,
     ) {
-        let now = around.now();
+        let now = context.now();
         let primary = nodes.me().is_primary();
         let failing = !self.is_ok();
         if primary && failing && now < self.waits_until {
             return;
         }
         if withholds_data {
-            self.enter(ClusterState::Fail(FailReason::Settling), around);
+            self.enter(ClusterState::Fail(FailReason::Settling), context);
             return;
         }
-        let new_state = judge(nodes, links, around);
+        let new_state = judge(nodes, links, context);
         // Where no node serves slots yet, there is no majority that could have replaced this node.
         if new_state == ClusterState::Fail(FailReason::Minority) && nodes.voters() > 0 {
             self.in_minority = Some(now);
@@ -80,38 +80,38 @@ impl StateTracker {
         // Before it has served, it waits no longer than it would have if it had heard the others at
         // once.
         let longest = if self.has_served { MAX_REJOIN_DELAY } else { STARTUP_DELAY };
-        let rejoin_delay = around.config().node_timeout.clamp(MIN_REJOIN_DELAY, longest);
+        let rejoin_delay = context.config().node_timeout.clamp(MIN_REJOIN_DELAY, longest);
         let too_soon = self.in_minority.is_some_and(|minority| now.since(minority) < rejoin_delay);
         if new_state == ClusterState::Ok && failing && primary && too_soon {
             return;
         }
         let is_new = new_state != self.state;
-        self.enter(new_state, around);
+        self.enter(new_state, context);
         if let Some(why) = explain(new_state).filter(|_| is_new && nodes.voters() > 0) {
-            around.log(LogLevel::Warning, format!("Cluster is currently down: {why}"));
+            context.log(LogLevel::Warning, format!("Cluster is currently down: {why}"));
         }
     }
 
-    fn enter(&mut self, new_state: ClusterState, around: &mut Surroundings) {
+    fn enter(&mut self, new_state: ClusterState, context: &mut Context) {
         let old = std::mem::replace(&mut self.state, new_state);
         if old == new_state {
             return;
         }
-        around.want(Step::View);
+        context.want(Step::View);
         self.has_served |= new_state == ClusterState::Ok;
         match (old, new_state) {
             (ClusterState::Fail(_), ClusterState::Fail(_)) => {}
-            (_, ClusterState::Ok) => around.log(LogLevel::Notice, "Cluster state changed: ok"),
-            _ => around.log(LogLevel::Warning, "Cluster state changed: fail"),
+            (_, ClusterState::Ok) => context.log(LogLevel::Notice, "Cluster state changed: ok"),
+            _ => context.log(LogLevel::Warning, "Cluster state changed: fail"),
         }
     }
 
     /// This process was stopped for long. A primary may have been replaced meanwhile: it waits, as
     /// if it came back from a minority.
-    pub(crate) fn distrust(&mut self, nodes: &Nodes, around: &mut Surroundings) {
+    pub(crate) fn distrust(&mut self, nodes: &Nodes, context: &mut Context) {
         if nodes.me().is_primary() && self.is_ok() {
-            self.in_minority = Some(around.now());
-            self.enter(ClusterState::Fail(FailReason::Settling), around);
+            self.in_minority = Some(context.now());
+            self.enter(ClusterState::Fail(FailReason::Settling), context);
         }
     }
 }
@@ -130,12 +130,12 @@ fn explain(state: ClusterState) -> Option<&'static str> {
     }
 }
 
-fn judge(nodes: &Nodes, links: &Links, around: &Surroundings) -> ClusterState {
+fn judge(nodes: &Nodes, links: &Links, context: &Context) -> ClusterState {
     let is_isolated = is_isolated(nodes, links);
     let (mut voters, mut reachable, mut served) = (0, 0, 0);
     for node in nodes.iter().filter(|node| node.is_voter()) {
         voters += 1;
-        reachable += usize::from(is_with_us(node, nodes, around, is_isolated));
+        reachable += usize::from(is_with_us(node, nodes, context, is_isolated));
         if !node.has_failed() {
             // No slot has two owners, so their numbers add up.
             served += node.slots.len();
@@ -144,7 +144,7 @@ fn judge(nodes: &Nodes, links: &Links, around: &Surroundings) -> ClusterState {
     if reachable < voters / 2 + 1 {
         return ClusterState::Fail(FailReason::Minority);
     }
-    if around.config().require_full_coverage && served != SLOT_COUNT {
+    if context.config().require_full_coverage && served != SLOT_COUNT {
         return ClusterState::Fail(FailReason::Coverage);
     }
     ClusterState::Ok
@@ -158,11 +158,11 @@ fn judge(nodes: &Nodes, links: &Links, around: &Surroundings) -> ClusterState {
 /// do not matter either: as long as it can be heard, it can say that this one was replaced. A node
 /// whose process has ended cannot replace this one, so it counts until the timeout, as it does
 /// where the end goes unnoticed.
-fn is_with_us(node: &Node, nodes: &Nodes, around: &Surroundings, is_isolated: bool) -> bool {
+fn is_with_us(node: &Node, nodes: &Nodes, context: &Context, is_isolated: bool) -> bool {
     if node.id == nodes.my_id() {
         return true;
     }
-    let (now, limit) = (around.now(), around.config().node_timeout.max(MIN_SILENCE));
+    let (now, limit) = (context.now(), context.config().node_timeout.max(MIN_SILENCE));
     let is_heard = node.data_received.is_some_and(|at| now.since(at) <= limit);
     if nodes.me().is_replica() {
         // It takes no writes, and may have been asleep until now.

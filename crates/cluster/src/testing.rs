@@ -1,11 +1,11 @@
-//! Nodes and surroundings for the tests beside the handlers.
+//! Nodes and context for the tests beside the handlers.
 
 use crate::bus::{Header, MessageFlags, NodeFlags};
+use crate::context::Context;
 use crate::epochs::Epochs;
 use crate::node::{Health, Node, Role, ShardId};
 use crate::nodes::Nodes;
 use crate::rng::Rng;
-use crate::surroundings::Surroundings;
 use crate::{ClusterConfig, Effect, Now};
 use std::ops::RangeInclusive;
 use tessera_slot::{Epoch, Millis, NodeId, Offset, Slot, SlotSet};
@@ -26,12 +26,12 @@ pub(crate) fn config() -> ClusterConfig {
     ClusterConfig { node_timeout: TIMEOUT, ..ClusterConfig::default() }
 }
 
-pub(crate) fn around() -> Surroundings {
-    around_with(config())
+pub(crate) fn context() -> Context {
+    context_with(config())
 }
 
-pub(crate) fn around_with(config: ClusterConfig) -> Surroundings {
-    Surroundings::new(config, at(START), Rng::new(1))
+pub(crate) fn context_with(config: ClusterConfig) -> Context {
+    Context::new(config, at(START), Rng::new(1))
 }
 
 fn at(mono: u64) -> Now {
@@ -39,17 +39,17 @@ fn at(mono: u64) -> Now {
 }
 
 /// Lets time pass, in milliseconds.
-pub(crate) fn pass(around: &mut Surroundings, millis: u64) {
-    let now = around.now().0 + millis;
-    around.set_now(at(now));
+pub(crate) fn pass(context: &mut Context, millis: u64) {
+    let now = context.now().0 + millis;
+    context.set_now(at(now));
 }
 
 /// The effects since the last call, log lines left out, and whether nodes.conf must be on disk
 /// before them.
-pub(crate) fn effects(around: &mut Surroundings) -> (Vec<Effect>, bool) {
-    let is_durable = around.take_save() == Some(crate::outbox::Save::Durable);
-    around.close_batch(None);
-    let then = around.next_batch().map(|batch| batch.then).unwrap_or_default();
+pub(crate) fn effects(context: &mut Context) -> (Vec<Effect>, bool) {
+    let is_durable = context.take_save() == Some(crate::outbox::Save::Durable);
+    context.close_batch(None);
+    let then = context.next_batch().map(|batch| batch.then).unwrap_or_default();
     let is_log = |effect: &Effect| matches!(effect, Effect::Log { .. });
     (then.into_iter().filter(|effect| !is_log(effect)).collect(), is_durable)
 }
@@ -86,15 +86,15 @@ pub(crate) fn epochs() -> Epochs {
 }
 
 /// A node has failed, at the present.
-pub(crate) fn fail(nodes: &mut Nodes, byte: u8, around: &Surroundings) {
-    node(nodes, byte).health = Health::Failed { since: around.now(), gone: false };
+pub(crate) fn fail(nodes: &mut Nodes, byte: u8, context: &Context) {
+    node(nodes, byte).health = Health::Failed { since: context.now(), gone: false };
 }
 
 /// A node is heard now, with so much data.
-pub(crate) fn hear(nodes: &mut Nodes, byte: u8, offset: u64, around: &Surroundings) {
+pub(crate) fn hear(nodes: &mut Nodes, byte: u8, offset: u64, context: &Context) {
     let node = node(nodes, byte);
     node.offset = Offset(offset);
-    node.heard(around.now());
+    node.heard(context.now());
 }
 
 pub(crate) fn node(nodes: &mut Nodes, byte: u8) -> &mut Node {

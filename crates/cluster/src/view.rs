@@ -34,7 +34,7 @@ pub enum ViewRole {
     Replica(Option<NodeId>),
 }
 
-/// A node as clients are told of it.
+/// A node as clients see it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeView {
     /// Its name.
@@ -60,7 +60,7 @@ pub struct NodeView {
 
 impl NodeView {
     /// Host and port for a client that is connected this way.
-    fn told(&self, way: ClientWay) -> String {
+    fn endpoint_for(&self, way: ClientWay) -> String {
         let port = self.for_clients.port(way.tls).unwrap_or_else(|| self.client_port(way.tls));
         format!("{}:{port}", self.endpoints[usize::from(way.ipv6)])
     }
@@ -204,14 +204,14 @@ impl RoutingView {
     /// `MOVED slot endpoint:port` towards the owner; `None` if the slot has none.
     pub fn moved(&self, slot: Slot, way: ClientWay) -> Option<String> {
         let owner = self.owner(slot)?;
-        Some(format!("MOVED {slot} {}", owner.told(way)))
+        Some(format!("MOVED {slot} {}", owner.endpoint_for(way)))
     }
 
     /// `ASK slot endpoint:port` towards the node that the slot migrates to; `None` if it is
     /// unknown.
     pub fn ask(&self, slot: Slot, to: NodeId, way: ClientWay) -> Option<String> {
         let target = self.node(to)?;
-        Some(format!("ASK {slot} {}", target.told(way)))
+        Some(format!("ASK {slot} {}", target.endpoint_for(way)))
     }
 }
 

@@ -47,7 +47,7 @@ pub enum Part<'a> {
     },
     /// The history of a stream, and how many groups follow.
     History {
-        /// The history.
+        /// The stream's length, last id and counters.
         history: StreamHistory,
         /// The id of the first entry that is still there.
         first_id: StreamId,

@@ -14,7 +14,7 @@ const MAX_LITERALS: usize = 32;
 const MIN_MATCH: usize = 3;
 /// 7 + 255 in the length's two fields, plus 2.
 const MAX_MATCH: usize = 264;
-/// 13 bits.
+/// The longest distance of a back reference, which has 13 bits.
 const MAX_DISTANCE: usize = 8192;
 const LONG_MATCH: usize = 7;
 /// Size of the table of positions, in bits of the hash.

@@ -97,8 +97,8 @@ impl Config {
         Config::for_cores(usize::from(self.cores))
     }
 
-    /// The answer of CONFIG GET to these patterns: names and values, each name once, in the order
-    /// of the table.
+    /// The reply of CONFIG GET to these patterns: names and values, each name once, in the order of
+    /// the table.
     ///
     /// A name without `[`, `*` or `?` is looked up as it is (any case, hidden ones too) and
     /// answered as it was spelled; a pattern sees everything that is not hidden, aliases included.

@@ -78,7 +78,7 @@ pub struct RenamedCommand {
 }
 
 impl PartialEq for RenamedCommand {
-    /// Wherever they stand.
+    /// Equality ignores where a directive stands.
     fn eq(&self, other: &Self) -> bool {
         (&self.from, &self.to) == (&other.from, &other.to)
     }
@@ -698,8 +698,11 @@ mod tests {
         let config = &loaded.config;
         let [renamed] = config.renamed_commands.as_slice() else { panic!("one such line") };
         assert_eq!((renamed.from.as_slice(), renamed.to.as_slice()), (&b"FLUSHALL"[..], &b""[..]));
-        let told = renamed.refused("no").to_string();
-        assert!(told.contains("'redis.conf', at line 2\n>>> 'rename-command FLUSHALL"), "{told}");
+        let message = renamed.refused("no").to_string();
+        assert!(
+            message.contains("'redis.conf', at line 2\n>>> 'rename-command FLUSHALL"),
+            "{message}"
+        );
         assert_eq!(config.users.len(), 1);
         assert_eq!(config.users[0][0], b"default");
         assert_eq!(

@@ -19,7 +19,7 @@ pub enum SetError {
     /// No directive has this name.
     #[error("ERR Unknown option or number of arguments for CONFIG SET - '{0}'")]
     Unknown(String),
-    /// This directive cannot be set so, for the reason given. Also what the server answers when it
+    /// This directive cannot be set so, for the reason given. Also what the server replies when it
     /// cannot apply a value that was good by itself.
     #[error("ERR CONFIG SET failed (possibly related to argument '{name}') - {reason}")]
     Refused {
@@ -156,7 +156,7 @@ mod tests {
         assert_eq!(error(&[("dir", "/")]), failed("dir", "can't set protected config"));
         let twice = [("timeout", "1"), ("TIMEOUT", "2")];
         assert_eq!(error(&twice), failed("TIMEOUT", "duplicate parameter"));
-        // The first that is wrong is told.
+        // The first that is wrong is reported.
         assert_eq!(error(&[("databases", "2"), ("nonsense", "1")]), failed("databases", immutable));
     }
 

@@ -67,7 +67,7 @@ impl Setting for SavePoints {
     }
 }
 
-/// When a client that does not read its answers is disconnected.
+/// When a client that does not read its replies is disconnected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OutputLimit {
     /// At once beyond this many bytes; 0 means no limit.

@@ -37,8 +37,8 @@ const ELEMENTS: usize = 64;
 const PORTION: usize = 64 << 10;
 /// Bytes after which an MSET ends, and after which progress is told.
 const CHUNK: usize = 8 << 10;
-/// The fields of a hash that have not been deleted are written, expired or not: the history says
-/// when they go.
+/// The fields of a hash that have not been deleted are written, expired or not: the replication log
+/// says when they go.
 const ALL: u64 = 0;
 
 /// The use of the commands.
@@ -77,7 +77,7 @@ pub fn translate(
     let mut reader = Reader::new(input, limits).map_err(LoadError::from)?;
     let bytes = Vec::with_capacity(PORTION + 2 * CHUNK);
     let mut out = Commands { bytes, pairs: Pairs::default(), purpose, write };
-    let (mut keys, mut told) = (0, 0);
+    let (mut keys, mut reported) = (0, 0);
     let mut divided: Option<Divided> = None;
     loop {
         let (offset, is_first) = (reader.offset(), !reader.is_within_value());
@@ -122,8 +122,8 @@ pub fn translate(
             Item::Aux { .. } | Item::ResizeDb { .. } | Item::SlotInfo { .. } => {}
         }
         let bytes = reader.offset();
-        if bytes - told >= CHUNK as u64 {
-            told = bytes;
+        if bytes - reported >= CHUNK as u64 {
+            reported = bytes;
             if observer.progress(Progress { bytes, keys, expired: 0 }).is_break() {
                 return Err(LoadError::Stopped.into());
             }
@@ -143,7 +143,7 @@ struct Divided {
     len: usize,
     /// The bytes of a string, or the entries of a stream, that are written.
     written: usize,
-    /// The latest piece of a stream. The last one has its history.
+    /// The latest piece of a stream. The last one has its counters.
     stream: Option<Stream>,
 }
 

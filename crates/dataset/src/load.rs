@@ -16,26 +16,26 @@ use std::ops::ControlFlow;
 use tessera_config::Config;
 use tessera_rdb::{Eviction, VersionCheck};
 use tessera_slot::{Millis, Slot};
-use tessera_store::{Keyspace, WorldExclusive};
+use tessera_store::{ExclusiveGuard, Keyspace};
 
 /// Where keys go.
 pub enum Target<'t, 'k> {
     /// Into a keyspace that others may use meanwhile; it is entered for each key. `thread` is the
-    /// shard of its world lock, as for [`Keyspace::enter`].
+    /// shard of its global lock, as for [`Keyspace::enter`].
     Shared {
         /// The keyspace.
         keyspace: &'k Keyspace,
-        /// The shard.
+        /// The loading thread's shard of the global lock.
         thread: usize,
     },
     /// Into a keyspace that the caller has for itself.
-    Alone(&'t mut WorldExclusive<'k>),
+    Alone(&'t mut ExclusiveGuard<'k>),
 }
 
 /// The policy for a key that already exists.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Existing {
-    /// It is replaced.
+    /// The loaded key replaces the existing one.
     Replace,
     /// Loading fails.
     Refuse,
@@ -47,7 +47,8 @@ pub enum Expired {
     /// It is taken in, as on a replica: its primary says when it goes.
     Keep,
     /// It is left out and counted, as on a primary that loads its file. It is taken in all the same
-    /// if the data belongs to a history that goes on: whoever follows that is to see it deleted.
+    /// if the data belongs to a replication log that goes on: whoever follows that is to see it
+    /// deleted.
     Drop,
 }
 
@@ -127,7 +128,8 @@ impl Observer for () {}
 pub struct Loaded {
     /// Keys taken in.
     pub keys: u64,
-    /// Keys that had expired ([`Expired::Drop`]). They were taken in only if the history goes on.
+    /// Keys that had expired ([`Expired::Drop`]). They were taken in only if the replication log
+    /// goes on.
     pub expired: u64,
     /// Bytes of the input up to the end of the data. What follows, such as the commands behind the
     /// preamble of an append-only file, begins there.
@@ -207,7 +209,7 @@ impl Target<'_, '_> {
     fn keyspace(&self) -> &Keyspace {
         match self {
             Target::Shared { keyspace, .. } => keyspace,
-            Target::Alone(world) => world.keyspace(),
+            Target::Alone(global) => global.keyspace(),
         }
     }
 

@@ -15,7 +15,7 @@ use tessera_rdb::{
     Checksum, Encode, Encoder, Item, Limits, Options, Reader, ValueType, Version, Writer,
 };
 
-/// At this time all fields are there. The history says when they go.
+/// At this time all fields are there. The replication log says when they go.
 const ALL: u64 = 0;
 /// Bytes that are collected before they are written.
 const PORTION: usize = 256 << 10;

@@ -31,7 +31,7 @@ pub struct PreservedEntries {
 }
 
 impl PreservedEntries {
-    /// None yet.
+    /// Begins without entries.
     pub fn new(format: EntryFormat) -> PreservedEntries {
         PreservedEntries { entries: Mutex::default(), keys: AtomicU64::new(0), format }
     }
@@ -127,7 +127,8 @@ impl SnapshotSink for PreservedEntries {
 pub struct EncodedBatch {
     /// The entries.
     pub entries: Vec<(usize, Vec<u8>)>,
-    /// How much has been encoded, or copied: it measures for how long the world has been entered.
+    /// How much has been encoded, or copied: it measures for how long the global lock has been
+    /// taken.
     pub bytes: usize,
     /// Keys, of large values those that begin here.
     pub keys: u64,

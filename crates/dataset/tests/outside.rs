@@ -57,17 +57,18 @@ fn through_us(file: &[u8], wanted: RdbSaveVersion) -> Result<(u64, Vec<u8>), Str
     let keyspace = Keyspace::new(options);
     let config = Config::default();
     let options = LoadOptions { expired: Expired::Drop, ..LoadOptions::of(&config, now()) };
-    let mut world = keyspace.enter_exclusive();
-    let loaded = load(file, &mut Target::Alone(&mut world), &options, &mut ())
+    let mut global = keyspace.enter_exclusive();
+    let loaded = load(file, &mut Target::Alone(&mut global), &options, &mut ())
         .map_err(|error| error.to_string())?;
-    let version =
-        Versions::of(wanted, false).choose(world.has_aging()).map_err(|error| error.to_string())?;
+    let version = Versions::of(wanted, false)
+        .choose(global.has_aging())
+        .map_err(|error| error.to_string())?;
     let format = EntryFormat::of(&config, &keyspace, version, now());
     let mut writer = Writer::new(Vec::new(), version, Checksum::On).expect("memory");
     for db in 0..keyspace.databases() {
         let mut entries = Vec::new();
         for slot in Slot::all() {
-            world.lock(slot).for_each(db, |entry| format.encode(&mut entries, entry));
+            global.lock(slot).for_each(db, |entry| format.encode(&mut entries, entry));
         }
         if !entries.is_empty() {
             writer.select_db(db as u32).expect("memory");
@@ -170,7 +171,7 @@ fn fields_with_a_time_to_live_are_read_where_they_are_known() {
             peer.command(&hset);
             for (at, n) in [("4102444800000", 0), ("4102444800001", 2), ("33000000000000", 3)] {
                 let field = format!("field:{n}");
-                // An answer of many parts, of which only the first is read: a connection each.
+                // A reply of many parts, of which only the first is read: a connection each.
                 let mut other = peer.another();
                 let _ = other.try_command(&["HPEXPIREAT", key, at, "FIELDS", "1", &field]);
             }

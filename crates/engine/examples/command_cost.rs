@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::time::Instant;
 use tessera_config::Config;
-use tessera_engine::{Args, Beside, ClientInfo, Engine, EngineOptions, Session, Turn};
+use tessera_engine::{Args, ClientInfo, Engine, EngineOptions, Hooks, Iteration, Session};
 use tessera_log::ReplId;
 use tessera_resp::{Protocol, Reply, Span};
 use tessera_slot::Millis;
-use tessera_store::Patience;
+use tessera_store::WaitBudget;
 
 const KEYS: u64 = 1_000_000;
 const RUNS: u64 = 2_000_000;
@@ -60,7 +60,7 @@ impl Driver {
         let mut request = Request::default();
         let begin = Instant::now();
         for batch in 0..runs / 32 {
-            let mut world = None;
+            let mut global = None;
             self.reply.buf.clear();
             for number in batch * 32..batch * 32 + 32 {
                 request.bytes.clear();
@@ -68,18 +68,18 @@ impl Driver {
                 build(&mut request, number.wrapping_mul(0x9E37_79B9_7F4A_7C15) % KEYS);
                 let args = Args::new(&request.bytes, &request.spans);
                 let prepared = self.engine.prepare(args);
-                let mut turn = Turn {
+                let mut iteration = Iteration {
                     thread: 0,
                     now: Millis(0),
                     config: &config,
-                    patience: &Patience::for_turn(),
-                    beside: &Beside::NOTHING,
+                    wait_budget: &WaitBudget::for_iteration(),
+                    hooks: &Hooks::NOTHING,
                     hashes: &mut hashes,
                     slots: &mut slots,
                 };
                 self.engine.execute(
-                    &mut world,
-                    &mut turn,
+                    &mut global,
+                    &mut iteration,
                     &mut self.session,
                     prepared,
                     args,

@@ -38,7 +38,7 @@ impl Mode {
     pub const DISK_ERROR: Mode = Mode(512);
     /// The disk does not keep up with what is to be kept: writes wait.
     pub const DISK_BEHIND: Mode = Mode(1024);
-    /// Answers wait until what they depend on is on disk (`appendfsync always`).
+    /// Replies wait until what they depend on is on disk (`appendfsync always`).
     pub const DURABLE: Mode = Mode(2048);
     /// A script has been running for longer than `busy-reply-threshold`.
     pub(crate) const SCRIPT_BUSY: Mode = Mode(4096);
@@ -48,7 +48,7 @@ impl Mode {
     pub(crate) const RESTRICTED: Mode = Mode(16_384);
     /// The data of a full synchronisation is being loaded beside the old data, which is served
     /// still (`repl-diskless-load swapdb`).
-    pub const LOADING_BESIDE: Mode = Mode(32_768);
+    pub const ASYNC_LOADING: Mode = Mode(32_768);
 
     /// Writes to some slots are held back, which are about to leave this node.
     pub(crate) const HOLDS_SLOTS: Mode = Mode(65_536);
@@ -79,7 +79,7 @@ impl Mode {
         self.0 & of.0 != 0
     }
 
-    /// Both.
+    /// The union of both sets of bits.
     pub const fn or(self, other: Mode) -> Mode {
         Mode(self.0 | other.0)
     }
@@ -110,7 +110,7 @@ pub struct EngineOptions {
 pub struct Engine {
     /// All keys.
     pub keyspace: Arc<Keyspace>,
-    /// The ordered history of writes.
+    /// The ordered log of writes.
     pub log: Arc<Log>,
     /// Counters.
     pub stats: Stats,
@@ -132,7 +132,7 @@ pub struct Engine {
     pub(crate) slot_offsets: crate::wait::durable::SlotOffsets,
     pub(crate) pause: crate::wait::pause::Pause,
     pub(crate) blocking: crate::wait::blocking::Blocking,
-    pub(crate) chores: crate::wait::cleanup::Chores,
+    pub(crate) cleanups: crate::wait::cleanup::CleanupQueue,
     pub(crate) events: crate::push::events::Sink,
     /// The subscriptions, and the messages in flight.
     pub pubsub: crate::PubSub,
@@ -208,7 +208,7 @@ impl Engine {
             slot_offsets: crate::wait::durable::SlotOffsets::new(),
             pause: Default::default(),
             blocking: Default::default(),
-            chores: Default::default(),
+            cleanups: Default::default(),
             events: Default::default(),
             pubsub: crate::PubSub::new(options.threads),
             tracking: Default::default(),
@@ -242,8 +242,8 @@ impl Engine {
         &**self.host.get().expect("the host is set before the first command")
     }
 
-    /// Chooses who is told of keyspace notifications; once, before the first command. Without it
-    /// nobody is.
+    /// Chooses who is notified of keyspace notifications; once, before the first command. Without
+    /// it nobody is.
     pub fn set_event_sink(&self, sink: Arc<dyn crate::EventSink>) {
         assert!(self.events.set(sink).is_ok(), "the sink is set once");
     }

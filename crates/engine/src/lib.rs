@@ -36,22 +36,22 @@ pub use commands::{WITHOUT_AOF, reply_to_wait};
 pub use engine::{Engine, EngineOptions, Mode};
 pub use exec::context::{Cx, Level, Outcome, Park, Promise};
 pub use exec::execute::Prepared;
-pub use exec::iteration::{Beside, Stopwatch, Turn};
+pub use exec::iteration::{Hooks, Iteration, Stopwatch};
 pub use exec::not_applied::{Cause, NotApplied};
 pub use host::{
-    AofFacts, BackgroundSave, CertificateFacts, ClusterHost, ConfigChange, CpuTime, DebugRequest,
-    Facts, FailoverPhase, FailoverRequest, Health, Host, LoadFacts, MigrationHost,
-    PersistenceFacts, PersistenceHost, PrimaryFacts, ProcessHost, Rates, ReplicaFacts, Replication,
-    ReplicationHost, SaveFacts, SettingsHost, ShutdownMode, ThreadHost,
+    AofStatus, BackgroundSave, CertificateStatus, ClusterHost, ConfigChange, CpuTime, DebugRequest,
+    FailoverPhase, FailoverRequest, Health, Host, HostStatus, LoadStatus, MigrationHost,
+    PersistenceHost, PersistenceStatus, PrimaryStatus, ProcessHost, Rates, ReplicaStatus,
+    Replication, ReplicationHost, SaveStatus, SettingsHost, ShutdownMode, ThreadHost,
 };
 pub use keys::db::{Db, Key, deletion};
 pub use keys::evict::Room;
 pub use keys::expire::{ExpireCursor, Expired};
 pub use keys::typed::FoundAs;
 pub use migration::atomic::{
-    Holder, ImportTask, Operation, Phase, SILENT, SlotFilter, SlotHold, SlotMigration,
+    FilterError, Holder, ImportTask, Operation, Phase, SILENT, SlotFilter, SlotHold, SlotMigration,
     SlotMigrations, SlotSource, SourceEnd, SourceEvent, SourceOrder, SourceView, Status,
-    TargetWord, Untold, may_lack,
+    TargetWord, may_lack,
 };
 pub use migration::by_key::{LargeParcel, Login, Migration, Packed, Parcel, Piece, Undelivered};
 pub use observe::metrics::{Exposition, Metric, MetricKind, MetricValue, Metrics, Unit};
@@ -68,6 +68,6 @@ pub use table::command::{Command, Flags, Group, Handler, KeyPlace, Keys, Role};
 pub use table::error::{Done, Fail};
 pub use types::hll;
 pub(crate) use wait::blocking::deadline_in_ms;
-pub use wait::blocking::{Answer, Blocked, Served, Waiter, deadline_in_seconds};
+pub use wait::blocking::{Blocked, DelayedReply, Served, Waiter, deadline_in_seconds};
 pub use wait::deferred::Deferred;
 pub use wait::pause::PauseKind;

@@ -5,9 +5,9 @@ mod harness;
 use harness::Client;
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
-use tessera_engine::{Args, Beside, Turn};
+use tessera_engine::{Args, Hooks, Iteration};
 use tessera_resp::{Protocol, Reply, Span};
-use tessera_store::Patience;
+use tessera_store::WaitBudget;
 
 thread_local! {
     static COUNT: Cell<usize> = const { Cell::new(0) };
@@ -44,19 +44,26 @@ fn allocations(client: &mut Client, line: &str) -> usize {
     reply.buf.reserve(4096);
     let config = client.engine.config();
     let (mut hashes, mut slots) = (Vec::with_capacity(8), Vec::with_capacity(8));
-    let mut world = None;
-    let mut turn = Turn {
+    let mut global = None;
+    let mut iteration = Iteration {
         thread: 0,
         now: client.now,
         config: &config,
-        patience: &Patience::for_turn(),
-        beside: &Beside::NOTHING,
+        wait_budget: &WaitBudget::for_iteration(),
+        hooks: &Hooks::NOTHING,
         hashes: &mut hashes,
         slots: &mut slots,
     };
     let before = COUNT.get();
     let prepared = client.engine.prepare(args);
-    client.engine.execute(&mut world, &mut turn, &mut client.session, prepared, args, &mut reply);
+    client.engine.execute(
+        &mut global,
+        &mut iteration,
+        &mut client.session,
+        prepared,
+        args,
+        &mut reply,
+    );
     COUNT.get() - before
 }
 
@@ -68,7 +75,7 @@ fn simple_commands_do_not_allocate() {
     client.run("hset {k}small a 1 b two");
     client.run(&format!("hset {{k}}large a 1 b two c {}", "x".repeat(100)));
     let mut reader = client.follow();
-    client.run("incr {k}number"); // the history's first piece of memory
+    client.run("incr {k}number"); // the replication log's first piece of memory
     for line in [
         "get {k}text",
         "get {k}number",

@@ -39,7 +39,7 @@ impl Full {
         assert_eq!(self.client.run(&format!("config set maxmemory {bytes}")), "+OK");
     }
 
-    /// Adds keys `more0` …; gives the first answer that is no OK.
+    /// Adds keys `more0` …; gives the first reply that is no OK.
     fn add(&mut self, keys: usize) -> Option<String> {
         (0..keys)
             .map(|i| self.client.run(&format!("set more{i} {}", "y".repeat(VALUE))))
@@ -246,16 +246,16 @@ fn replicas_and_listeners_are_told() {
         full.limit_to(1);
         assert_eq!(full.client.run("set a 1"), OOM);
         assert_eq!(*notes.0.lock().unwrap(), ["3 evicted gone"]);
-        let mut told = Vec::new();
+        let mut logged = Vec::new();
         while let Ok(chunk) = reader.peek()
             && !chunk.is_empty()
         {
             let chunk = chunk.to_vec();
-            told.extend_from_slice(&chunk);
+            logged.extend_from_slice(&chunk);
             reader.advance(chunk.len());
         }
-        let told = String::from_utf8(told).expect("text");
-        assert!(told.ends_with(&format!("*2\r\n{verb}\r\n$4\r\ngone\r\n")), "{told:?}");
+        let logged = String::from_utf8(logged).expect("text");
+        assert!(logged.ends_with(&format!("*2\r\n{verb}\r\n$4\r\ngone\r\n")), "{logged:?}");
     }
 }
 
@@ -314,12 +314,12 @@ fn large_values_are_freed_in_the_background() {
         assert!(used_memory() > before + 10_000_000);
         let started = std::time::Instant::now();
         assert_eq!(full.client.run("unlink large"), ":1");
-        let answered = started.elapsed();
+        let replied = started.elapsed();
         while full.info("lazyfreed_objects") == 0 {
             std::thread::yield_now();
         }
         let freed = started.elapsed();
-        assert!(answered * 4 < freed, "answered after {answered:?}, freed after {freed:?}");
+        assert!(replied * 4 < freed, "answered after {replied:?}, freed after {freed:?}");
         assert!(used_memory() < before + 1_000_000, "the memory has come back");
         assert_eq!(full.info("lazyfree_pending_objects"), 0);
         // Small ones are freed at once; a flushed database counts as its keys.

@@ -45,7 +45,7 @@ const FIELDS: [&str; 31] = [
     "fragmentation.bytes",
 ];
 
-/// The answer to MEMORY STATS in RESP2: names and numbers, those of databases under `db.N/` and
+/// The reply to MEMORY STATS in RESP2: names and numbers, those of databases under `db.N/` and
 /// their own names.
 fn stats(client: &mut Client) -> BTreeMap<String, f64> {
     let reply = client.run("memory stats");

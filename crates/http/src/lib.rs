@@ -1,8 +1,8 @@
 //! HTTP/1.1 as far as monitoring needs it: the head of a request becomes a [`Request`], an
-//! [`Answer`] becomes bytes.
+//! [`Response`] becomes bytes.
 //!
 //! Prometheus, probes and people ask for a path and send nothing else. So [`read`] takes GET and
-//! HEAD, and looks at no header. Each connection carries one request: the answer says so
+//! HEAD, and looks at no header. Each connection carries one request: the reply says so
 //! (`Connection: close`), and whoever asks again connects again.
 //!
 //! Deliberately not here: sockets and time limits, which `server` has, bodies of requests,
@@ -18,7 +18,7 @@ const HEADERS_MAX: usize = 64;
 pub struct Request {
     /// The path, without what follows `?`.
     pub path: String,
-    /// Only the head of the answer is wanted.
+    /// Only the head of the reply is wanted.
     pub is_head: bool,
 }
 
@@ -33,7 +33,7 @@ pub enum Reading {
     Refused(Status),
 }
 
-/// The status of an answer.
+/// The status of a reply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Status {
     /// 200.
@@ -94,9 +94,9 @@ pub fn read(bytes: &[u8]) -> Reading {
     }
 }
 
-/// An answer with a text.
+/// A response with a text body.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct Response {
     /// Its status.
     pub status: Status,
     /// The type of the text, such as `text/plain`.
@@ -105,15 +105,15 @@ pub struct Answer {
     pub body: String,
 }
 
-impl Answer {
-    /// An answer for people and probes.
-    pub fn text(status: Status, body: impl Into<String>) -> Answer {
-        Answer { status, content_type: "text/plain; charset=utf-8", body: body.into() }
+impl Response {
+    /// A reply for people and probes.
+    pub fn text(status: Status, body: impl Into<String>) -> Response {
+        Response { status, content_type: "text/plain; charset=utf-8", body: body.into() }
     }
 
     /// Its bytes; without the text for a request that wants only the head.
     pub fn into_bytes(self, is_head: bool) -> Vec<u8> {
-        let Answer { status, content_type, body } = self;
+        let Response { status, content_type, body } = self;
         let allow = if status == Status::MethodNotAllowed { "Allow: GET, HEAD\r\n" } else { "" };
         let mut bytes = format!(
             "HTTP/1.1 {}\r\nContent-Type: {content_type}\r\nContent-Length: {}\r\n{allow}\
@@ -166,12 +166,12 @@ mod tests {
 
     #[test]
     fn answers_tell_their_length_and_that_they_are_the_last() {
-        let answer = Answer::text(Status::Ok, "ok\n");
-        let whole = String::from_utf8(answer.clone().into_bytes(false)).expect("text");
+        let response = Response::text(Status::Ok, "ok\n");
+        let whole = String::from_utf8(response.clone().into_bytes(false)).expect("text");
         assert!(whole.starts_with("HTTP/1.1 200 OK\r\n") && whole.ends_with("\r\n\r\nok\n"));
         assert!(whole.contains("\r\nContent-Length: 3\r\n"), "{whole}");
         assert!(whole.contains("\r\nConnection: close\r\n"), "{whole}");
-        let head = answer.into_bytes(true);
+        let head = response.into_bytes(true);
         assert_eq!(head, whole.as_bytes()[..whole.len() - 3]);
     }
 }

@@ -21,7 +21,7 @@ fn main() {
     let active = append(&log);
     let size = (log.offset().0 - before) / u64::from(COMMANDS);
     println!("active, {size} bytes         {active:6.1}");
-    println!("beside a reader          {:6.1}", beside_reader(&log));
+    println!("beside a reader          {:6.1}", with_reader(&log));
     println!("two appenders at once    {:6.1}", two_appenders(&log));
     println!("memory kept              {:6} KiB", log.bytes() / 1024);
 }
@@ -35,7 +35,7 @@ fn append(log: &Log) -> f64 {
     start.elapsed().as_nanos() as f64 / f64::from(COMMANDS)
 }
 
-fn beside_reader(log: &Log) -> f64 {
+fn with_reader(log: &Log) -> f64 {
     let (_, mut reader) = log.start_full_sync();
     let done = AtomicBool::new(false);
     thread::scope(|scope| {

@@ -3,8 +3,8 @@
 use crate::inner::Inner;
 use crate::omission::{Omission, is_for_nodes};
 
-/// Adds to the history while its mutex is held. Everything that one [`crate::Log::append`] adds
-/// becomes visible to readers at once.
+/// Adds to the log while its mutex is held. Everything that one [`crate::Log::append`] adds becomes
+/// visible to readers at once.
 pub struct Appender<'a> {
     inner: &'a mut Inner,
 }
@@ -57,7 +57,7 @@ impl<'a> Appender<'a> {
     }
 
     /// Whole commands in database `db`, encoded by [`encode_command`] beforehand: they become part
-    /// of the history without being copied. None of them [`is_for_nodes`].
+    /// of the log without being copied. None of them [`is_for_nodes`].
     pub fn encoded(&mut self, db: u32, commands: Vec<u8>) {
         if self.inner.select_next || self.inner.stream_db != db {
             self.select(db);

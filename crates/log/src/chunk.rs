@@ -1,8 +1,8 @@
-//! A piece of the history: bytes that one writer appends while others read those before them.
+//! A piece of the log: bytes that one writer appends while others read those before them.
 //!
 //! | part | what |
 //! | --- | --- |
-//! | `start` | the offset of the first byte in the history |
+//! | `start` | the offset of the first byte in the log |
 //! | `committed` | one atomic number: this many bytes are there, and will never change again |
 //! | `bytes` | 64 KiB, or exactly one large append that was encoded elsewhere |
 //!
@@ -20,7 +20,7 @@ use tessera_collections::table::prefetch;
 /// cache when it is reused, and unlocking the log waits for all stores.
 const AHEAD: [usize; 3] = [256, 320, 384];
 
-/// Bytes of the history from `start` on. The bytes before `committed` never change again.
+/// Bytes of the log from `start` on. The bytes before `committed` never change again.
 pub(crate) struct Chunk {
     start: u64,
     committed: AtomicUsize,
@@ -58,18 +58,18 @@ pub(crate) struct ChunkWriter {
 }
 
 impl ChunkWriter {
-    /// A new chunk for `capacity` bytes of the history from `start` on.
+    /// A new chunk for `capacity` bytes of the log from `start` on.
     pub(crate) fn new(start: u64, capacity: usize) -> ChunkWriter {
         ChunkWriter::of(start, vec![0; capacity].into_boxed_slice(), 0)
     }
 
-    /// A chunk that is full already: these bytes of the history, from `start` on.
+    /// A chunk that is full already: these bytes of the log, from `start` on.
     pub(crate) fn filled(start: u64, bytes: Box<[u8]>) -> ChunkWriter {
         let len = bytes.len();
         ChunkWriter::of(start, bytes, len)
     }
 
-    /// Reuses a chunk for the history from `start` on. Gives it back if a reader still has it.
+    /// Reuses a chunk for the log from `start` on. Gives it back if a reader still has it.
     pub(crate) fn reuse(mut chunk: Arc<Chunk>, start: u64) -> Result<ChunkWriter, Arc<Chunk>> {
         let Some(unshared) = Arc::get_mut(&mut chunk) else { return Err(chunk) };
         (unshared.start, unshared.committed) = (start, AtomicUsize::new(0));

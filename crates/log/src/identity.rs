@@ -1,10 +1,10 @@
-//! The identity of a history: PSYNC's replication ids.
+//! The identity of a log: PSYNC's replication ids.
 
 use std::fmt;
 
 use tessera_slot::Offset;
 
-/// The name of a replication history: 40 hexadecimal digits, kept in lower case.
+/// The name of a replication log: 40 hexadecimal digits, kept in lower case.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplId([u8; 40]);
 
@@ -57,7 +57,7 @@ impl fmt::Debug for ReplId {
     }
 }
 
-/// The name that a history had until a failover, and how far it is the same history.
+/// The name that a log had until a failover, and how far it is the same log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SecondId {
     /// The former name.
@@ -67,7 +67,7 @@ pub struct SecondId {
     pub until: Offset,
 }
 
-/// Under which names the history is known.
+/// Under which names the log is known.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Identity {
     /// The current name (`master_replid`).
@@ -77,18 +77,18 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// A history without a past.
+    /// A log without a past.
     pub fn new(id: ReplId) -> Identity {
         Identity { id, second: None }
     }
 
-    /// The history goes on under a new name from `at` on.
+    /// The log goes on under a new name from `at` on.
     pub(crate) fn shift(&mut self, new: ReplId, at: Offset) {
         self.second = Some(SecondId { id: self.id, until: at });
         self.id = new;
     }
 
-    /// Whether `offset` of the history called `id` is the same moment in this one.
+    /// Whether `offset` of the log called `id` is the same moment in this one.
     pub(crate) fn covers(&self, id: &ReplId, offset: Offset) -> Result<(), CannotServe> {
         if *id == self.id {
             return Ok(());
@@ -98,7 +98,7 @@ impl Identity {
             Some(second) if second.id == *id => {
                 Err(CannotServe::BeyondSecondId { until: second.until })
             }
-            _ => Err(CannotServe::OtherHistory),
+            _ => Err(CannotServe::OtherLog),
         }
     }
 }
@@ -106,13 +106,13 @@ impl Identity {
 /// Why a replica cannot continue from where it is, and needs a full resync.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CannotServe {
-    /// No history is kept.
+    /// No log is kept.
     #[error("there is no backlog")]
     Inactive,
     /// The id is neither the current nor the former one.
     #[error("the replication id belongs to another history")]
-    OtherHistory,
-    /// The former id, but the histories had parted before that offset.
+    OtherLog,
+    /// The former id, but the replication logs had parted before that offset.
     #[error("the former replication id is valid up to offset {until} only")]
     BeyondSecondId {
         /// The last offset in common.
@@ -123,7 +123,7 @@ pub enum CannotServe {
     NotInBacklog {
         /// The oldest offset that can be served.
         first: Offset,
-        /// The end of the history.
+        /// The end of the log.
         end: Offset,
     },
 }
@@ -151,6 +151,6 @@ mod tests {
         assert_eq!(identity.covers(&old, Offset(50)), Ok(()));
         let beyond = CannotServe::BeyondSecondId { until: Offset(50) };
         assert_eq!(identity.covers(&old, Offset(51)), Err(beyond));
-        assert_eq!(identity.covers(&other, Offset(1)), Err(CannotServe::OtherHistory));
+        assert_eq!(identity.covers(&other, Offset(1)), Err(CannotServe::OtherLog));
     }
 }

@@ -1,4 +1,4 @@
-//! The state behind the mutex: the chunks, their readers, and the name of the history.
+//! The state behind the mutex: the chunks, their readers, and the name of the log.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,12 +24,12 @@ pub(crate) type Position = Arc<AtomicU64>;
 pub(crate) struct Inner {
     pub(crate) active: bool,
     pub(crate) identity: Identity,
-    /// The database in which the stream stands at the end of the history.
+    /// The database in which the stream stands at the end of the log.
     pub(crate) stream_db: u32,
     /// The next command selects its database even if the stream stands there: not every reader
     /// knows.
     pub(crate) select_next: bool,
-    /// End of the history. The atomic copy of it that readers see follows when an append is whole.
+    /// End of the log. The atomic copy of it that readers see follows when an append is whole.
     pub(crate) end: u64,
     /// Bytes to keep for replicas that come back.
     pub(crate) limit: u64,
@@ -66,7 +66,7 @@ impl Inner {
         }
     }
 
-    /// Copies `bytes` to the end of the history.
+    /// Copies `bytes` to the end of the log.
     pub(crate) fn put(&mut self, mut bytes: &[u8]) {
         loop {
             if let Some(tail) = &mut self.tail {
@@ -77,8 +77,8 @@ impl Inner {
             if bytes.is_empty() {
                 return;
             }
-            // A reader that is behind has the history grow, whatever the backlog: there are few
-            // chunks for it, each of which takes some memory beside its bytes.
+            // A reader that is behind has the log grow, whatever the backlog: there are few chunks
+            // for it, each of which takes some memory beside its bytes.
             let is_small = self.limit.max(self.allocated) < 4 * CHUNK as u64;
             let size = if is_small { SMALL_CHUNK } else { CHUNK };
             let writer = self.next_chunk(size);
@@ -101,7 +101,7 @@ impl Inner {
         ChunkWriter::new(self.end, size)
     }
 
-    /// Makes `bytes` the end of the history without copying them.
+    /// Makes `bytes` the end of the log without copying them.
     pub(crate) fn put_chunk(&mut self, bytes: Box<[u8]>) {
         let len = bytes.len() as u64;
         self.trim();
@@ -109,7 +109,7 @@ impl Inner {
         self.end += len;
     }
 
-    /// Space for `len` bytes at the end of the history, if they fit in the last chunk.
+    /// Space for `len` bytes at the end of the log, if they fit in the last chunk.
     #[inline]
     pub(crate) fn space(&mut self, len: usize) -> Option<&mut [u8]> {
         self.tail.as_mut()?.space().get_mut(..len)
@@ -164,7 +164,7 @@ impl Inner {
         std::mem::take(&mut self.garbage)
     }
 
-    /// Forgets all bytes; the history goes on from `end`. Readers of the old bytes are cut off.
+    /// Forgets all bytes; the log goes on from `end`. Readers of the old bytes are cut off.
     pub(crate) fn reset(&mut self, end: u64) {
         self.garbage.extend(self.chunks.drain(..));
         self.tail = None;
@@ -181,7 +181,7 @@ impl Inner {
         self.chunks.front().map_or(self.end, |chunk| chunk.start())
     }
 
-    /// Checks that the history called `id` can be followed from `offset` on.
+    /// Checks that the log called `id` can be followed from `offset` on.
     pub(crate) fn check(&self, id: &crate::ReplId, offset: Offset) -> Result<(), CannotServe> {
         if !self.active {
             return Err(CannotServe::Inactive);

@@ -1,9 +1,9 @@
-//! The ordered history of writes: one sequence of bytes with one offset.
+//! The ordered log of writes: one sequence of bytes with one offset.
 //!
 //! Every write is appended under its slot's lock, in the form in which replicas receive it (RESP
 //! arrays of bulk strings, with SELECT where the database changes). Readers ([`Reader`]) stand
-//! anywhere in the history and follow it at their own speed: a replica's connection, the
-//! append-only file.
+//! anywhere in the log and follow it at their own speed: a replica's connection, the append-only
+//! file.
 //!
 //! How it works: the bytes lie in chunks of 64 KiB. An appender holds one short mutex while it
 //! copies into the last chunk; the end that it reaches becomes visible as one atomic number when
@@ -11,25 +11,25 @@
 //! chunk of its own. A reader takes the mutex only to find its next chunk, once per chunk. Chunks
 //! that are older than the backlog's size, and that no reader needs, are reused or dropped.
 //!
-//! The history has an identity ([`ReplId`], [`Identity`]), by which a replica may continue
-//! where it was cut off (PSYNC, version 2).
+//! The log has an identity ([`ReplId`], [`Identity`]), by which a replica may continue where it was
+//! cut off (PSYNC, version 2).
 //!
 //! Deliberately not here: files, sockets, clocks, randomness, waking of readers. Until the first
-//! reader needs the history it is inactive, and an append costs one relaxed load.
+//! reader needs the log it is inactive, and an append costs one relaxed load.
 //!
 //! Invariant: a reader sees whole appends only, in the order of their offsets, and never blocks an
 //! appender for longer than it takes to look up a chunk.
 
 mod append;
 mod chunk;
-mod history;
 mod identity;
 mod inner;
+mod log;
 mod omission;
 mod reader;
 
 pub use append::{Appender, encode_command};
-pub use history::Log;
 pub use identity::{CannotServe, Identity, ParseReplIdError, ReplId, SecondId};
+pub use log::Log;
 pub use omission::{Omission, ends_import, import_end_in, is_for_nodes};
-pub use reader::{HistoryReplaced, Reader};
+pub use reader::{LogReplaced, Reader};

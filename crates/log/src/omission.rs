@@ -1,10 +1,10 @@
-//! Commands of the history that the append-only file leaves out.
+//! Commands of the log that the append-only file leaves out.
 //!
 //! Replicas need their primary's CLUSTER commands. Redis and Valkey would run them again when they
 //! load the file, and CLUSTER SETSLOT then deletes keys. A command that a replica has skipped must
 //! not be in its file either.
 //!
-//! The file gets a PING of the same length in their place. So its bytes still count the history's
+//! The file gets a PING of the same length in their place. So its bytes still count the log's
 //! offsets, and every server loads it.
 
 use crate::append::{encode_command, encoded_len};
@@ -16,7 +16,7 @@ const WORDS_OF_IMPORT_END: usize = 7;
 /// A command that the append-only file leaves out.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Omission {
-    /// Where it stands in the history, or in the bytes that it is given with.
+    /// Where it stands in the log, or in the bytes that it is given with.
     pub range: Range<u64>,
     /// The words that the placeholder keeps, with spaces between them.
     note: Vec<u8>,

@@ -1,4 +1,4 @@
-//! One who follows the history.
+//! One who follows the log.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,17 +7,17 @@ use std::sync::atomic::Ordering;
 use tessera_slot::Offset;
 
 use crate::chunk::Chunk;
-use crate::history::Shared;
 use crate::inner::Position;
+use crate::log::Shared;
 use crate::omission::Omission;
 
-/// The history that the reader follows has been dropped or replaced: it needs a full resync.
+/// The log that the reader follows has been dropped or replaced: it needs a full resync.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the replication history was replaced")]
-pub struct HistoryReplaced;
+pub struct LogReplaced;
 
-/// A place in the history. While the reader lives, the history from its place on is kept, whatever
-/// the backlog's size: the reader's owner looks at [`Reader::lag`] and drops one that is too slow.
+/// A place in the log. While the reader lives, the log from its place on is kept, whatever the
+/// backlog's size: the reader's owner looks at [`Reader::lag`] and drops one that is too slow.
 ///
 /// ```
 /// # use std::io::Write;
@@ -50,11 +50,11 @@ impl Reader {
     /// Another reader at the same place.
     ///
     /// # Errors
-    /// If the history was replaced since.
-    pub fn duplicate(&self) -> Result<Reader, HistoryReplaced> {
+    /// If the log was replaced since.
+    pub fn duplicate(&self) -> Result<Reader, LogReplaced> {
         let mut inner = self.shared.inner.lock();
         if self.shared.generation.load(Ordering::Acquire) != self.generation {
-            return Err(HistoryReplaced);
+            return Err(LogReplaced);
         }
         let position = inner.register(self.offset().0);
         drop(inner);
@@ -69,23 +69,23 @@ impl Reader {
         Offset(self.position.load(Ordering::Relaxed))
     }
 
-    /// Whether the history goes on under another name than when the reader began. If not, what
+    /// Whether the log goes on under another name than when the reader began. If not, what
     /// [`Reader::peek`] gave before belongs to the name that the reader's owner knows.
     pub fn is_renamed(&self) -> bool {
         self.shared.names.load(Ordering::Acquire) != self.names
     }
 
-    /// Bytes of history that have not been read yet.
+    /// Bytes of log that have not been read yet.
     pub fn lag(&self) -> u64 {
         self.shared.end.load(Ordering::Acquire).saturating_sub(self.offset().0)
     }
 
     /// The next bytes, as many as lie together; none if the reader is at the end. They stay the
     /// next ones until [`Reader::advance`]. No lock is held while the caller uses them.
-    pub fn peek(&mut self) -> Result<&[u8], HistoryReplaced> {
+    pub fn peek(&mut self) -> Result<&[u8], LogReplaced> {
         let at = self.offset().0;
         if self.shared.generation.load(Ordering::Acquire) != self.generation {
-            return Err(HistoryReplaced);
+            return Err(LogReplaced);
         }
         let end = self.shared.end.load(Ordering::Acquire);
         if at >= end {
@@ -118,20 +118,20 @@ impl Reader {
     }
 
     /// The next command that the append-only file leaves out. The reader may stand within it.
-    pub fn next_omission(&self) -> Result<Option<Omission>, HistoryReplaced> {
+    pub fn next_omission(&self) -> Result<Option<Omission>, LogReplaced> {
         let inner = self.shared.inner.lock();
         if self.shared.generation.load(Ordering::Acquire) != self.generation {
-            return Err(HistoryReplaced);
+            return Err(LogReplaced);
         }
         let at = self.offset().0;
         let passed = inner.omissions.partition_point(|omission| omission.range.end <= at);
         Ok(inner.omissions.get(passed).cloned())
     }
 
-    fn find_chunk(&mut self, at: u64) -> Result<(), HistoryReplaced> {
+    fn find_chunk(&mut self, at: u64) -> Result<(), LogReplaced> {
         let inner = self.shared.inner.lock();
         if self.shared.generation.load(Ordering::Acquire) != self.generation {
-            return Err(HistoryReplaced);
+            return Err(LogReplaced);
         }
         self.chunk = inner.chunk_at(at);
         Ok(())

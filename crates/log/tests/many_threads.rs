@@ -87,8 +87,8 @@ fn read_to_the_last(mut reader: Reader) -> Vec<u8> {
     stream
 }
 
-/// Opens readers in the middle of the history again and again: either the bytes are there, or the
-/// answer says that they are not.
+/// Opens readers in the middle of the log again and again: either the bytes are there, or the reply
+/// says that they are not.
 fn read_late(log: &Log, name: &ReplId, done: &AtomicBool) {
     while !done.load(Ordering::Relaxed) {
         let from = Offset(log.offset().0.saturating_sub(100_000));

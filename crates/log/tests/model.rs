@@ -1,4 +1,4 @@
-//! The history against a plain vector of all bytes ever appended.
+//! The log against a plain vector of all bytes ever appended.
 
 use proptest::prelude::*;
 use tessera_log::{Log, Reader, ReplId, encode_command};
@@ -84,7 +84,7 @@ proptest! {
                 prop_assert!(log.first_offset() <= reader.offset());
             }
         }
-        // Without readers the history takes no more than its limit and the chunks at both ends.
+        // Without readers the log takes no more than its limit and the chunks at both ends.
         readers.clear();
         prop_assert!(log.bytes() <= limit + 2 * 300_000);
     }

@@ -19,8 +19,8 @@ pub mod simulated;
 
 pub use aof::{
     Action, AofDir, AofFile, AofWriter, BaseKind, Batch, Command, CommandCheck, CommandReader,
-    Event, Fault, FileKind, HistoryMark, Manifest, ManifestError, ManifestFile, OWN_CHANGES,
-    OpenError, ReadError, Start, Tail, check_commands,
+    Event, Fault, FileKind, LogMark, Manifest, ManifestError, ManifestFile, OWN_CHANGES, OpenError,
+    ReadError, Start, Tail, check_commands,
 };
 pub use data_file::DataFile;
 pub use disk::{Disk, DiskFile};

@@ -11,7 +11,7 @@ use std::process::Command;
 use tessera_log::{Identity, ReplId, SecondId, encode_command};
 use tessera_persist::simulated::SimulatedDisk;
 use tessera_persist::{
-    AofDir, AofWriter, BaseKind, CommandReader, DataFile, Disk, Event, HistoryMark, Start,
+    AofDir, AofWriter, BaseKind, CommandReader, DataFile, Disk, Event, LogMark, Start,
     check_commands,
 };
 use tessera_slot::Offset;
@@ -39,7 +39,7 @@ fn write_files(disk: &SimulatedDisk) {
     let mut identity = Identity::new(id(1));
     let offset = Offset(1_000_000);
     let dir = AofDir::open(disk.clone(), DIR, FILE).unwrap();
-    let mut writer = AofWriter::start_fresh(dir, HistoryMark { identity, offset, db: 3 });
+    let mut writer = AofWriter::start_fresh(dir, LogMark { identity, offset, db: 3 });
     writer.write(&commands(&["SET in3 1", "PING", "SELECT 0", "SET in0 1"])).unwrap();
     writer.annotate_time(1_700_000_000);
     writer.write(&commands(&["MULTI", "SET a 1", "SET b 1", "EXEC", "REPLCONF GETACK *"])).unwrap();
@@ -47,10 +47,10 @@ fn write_files(disk: &SimulatedDisk) {
     install_base(disk, &mut writer);
     let second = SecondId { id: identity.id, until: writer.written() };
     identity = Identity { id: id(2), second: Some(second) };
-    writer.rename_history(identity, writer.written());
+    writer.rename_log(identity, writer.written());
     writer.write(&commands(&["SET c 1", "SELECT 2", "SET in2 1"])).unwrap();
     let offset = writer.written();
-    writer.rotate(HistoryMark { identity, offset, db: 2 }).unwrap();
+    writer.rotate(LogMark { identity, offset, db: 2 }).unwrap();
     writer.annotate_time(1_700_000_001);
     writer.write(&commands(&["APPEND in2 2", "FLUSHDB", "SET in2 3", "SELECT 0"])).unwrap();
     writer.write(&commands(&["SET last 1"])).unwrap();

@@ -76,14 +76,14 @@ fn commands_marks_and_times_come_in_order() {
         let (seen, end, tail) = read(&bytes, piece, most);
         assert!(end.is_ok());
         assert_eq!(seen, ["mark 500 2", "SELECT 2", "SET a 1", "PING", "time 77", "SET b 1"]);
-        let history = 500 + file(&["SET a 1", "PING", "SET b 1"]).len() as u64;
-        assert_eq!(tail.history, Some((identity(), Offset(history))), "without annotations");
+        let position = 500 + file(&["SET a 1", "PING", "SET b 1"]).len() as u64;
+        assert_eq!(tail.position, Some((identity(), Offset(position))), "without annotations");
         assert_eq!((tail.len, tail.db), (bytes.len() as u64, 2));
     }
 }
 
 #[test]
-fn a_mark_in_the_middle_says_where_the_history_stands() {
+fn a_mark_in_the_middle_says_where_the_log_stands() {
     let first = format!("#HISTORY:{}:500:0", id());
     let select = file(&["SELECT 0"]).len();
     assert_eq!(select, 23);
@@ -93,21 +93,21 @@ fn a_mark_in_the_middle_says_where_the_history_stands() {
         let (_, end, tail) = read(&bytes, 1 << 20, 32);
         assert_eq!(end.is_ok(), is_right, "{offset}: {end:?}");
         let expected = if is_right { 554 } else { 527 };
-        assert_eq!(tail.history.map(|(_, offset)| offset.0), Some(expected));
+        assert_eq!(tail.position.map(|(_, offset)| offset.0), Some(expected));
     }
 }
 
 #[test]
-fn a_history_goes_on_in_the_next_file() {
+fn a_log_goes_on_in_the_next_file() {
     let go_on = |lines: &[&str], before: u64| {
         let bytes = file(lines);
-        let history = Some((identity(), Offset(before)));
-        let start = Start { history, ..Start::of(bytes.len() as u64) };
+        let position = Some((identity(), Offset(before)));
+        let start = Start { position, ..Start::of(bytes.len() as u64) };
         let mut reader = CommandReader::new(&bytes[..], start);
         loop {
             match reader.next(32) {
                 Ok(Some(_)) => {}
-                Ok(None) => return Ok(reader.tail().history.map(|(_, offset)| offset.0)),
+                Ok(None) => return Ok(reader.tail().position.map(|(_, offset)| offset.0)),
                 Err(error) => return Err(error.to_string()),
             }
         }
@@ -138,7 +138,7 @@ fn the_selected_database_is_known() {
 }
 
 #[test]
-fn what_is_wrong_is_told() {
+fn a_fault_is_reported() {
     let good = file(&["SET a 1"]);
     let unselected = format!("#HISTORY:{}:5:1\r\n", id());
     let wrong = format!("#HISTORY:{}:5:1\r\n*2\r\n$6\r\nSELECT\r\n$1\r\n2\r\n", id());
@@ -177,9 +177,9 @@ fn what_is_wrong_is_told() {
 }
 
 #[test]
-fn a_file_that_is_cut_short_is_valid_up_to_its_last_whole_unit() {
+fn a_file_that_is_cut_short_is_valid_up_to_its_last_whole_atomic_batch() {
     let mark = format!("#HISTORY:{}:500:2", id());
-    let units: [&[&str]; 6] = [
+    let batches: [&[&str]; 6] = [
         &[&mark, "SELECT 2"],
         &["SET a 1"],
         &["#TS:77"],
@@ -189,8 +189,8 @@ fn a_file_that_is_cut_short_is_valid_up_to_its_last_whole_unit() {
     ];
     let mut ends = vec![0];
     let mut bytes = Vec::new();
-    for unit in units {
-        bytes.extend_from_slice(&file(unit));
+    for batch in batches {
+        bytes.extend_from_slice(&file(batch));
         ends.push(bytes.len());
     }
     for len in 0..=bytes.len() {
@@ -243,7 +243,7 @@ fn the_part_behind_a_preamble_is_read() {
     let mut reader = CommandReader::new(&bytes[19..], start);
     assert!(matches!(reader.next(32), Ok(Some(Event::Commands(_)))));
     assert!(matches!(reader.next(32), Ok(None)));
-    assert_eq!(reader.tail(), Tail { len: 46, history: None, db: 0 });
+    assert_eq!(reader.tail(), Tail { len: 46, position: None, db: 0 });
 }
 
 #[test]

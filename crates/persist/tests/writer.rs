@@ -4,7 +4,7 @@ use tessera_log::{Identity, ReplId, encode_command};
 use tessera_persist::simulated::{Faults, SimulatedDisk};
 use tessera_persist::{
     Action, AofDir, AofWriter, BaseKind, CommandReader, DataFile, Disk, DiskFile, Event, FileKind,
-    HistoryMark, OpenError, Start, Tail,
+    LogMark, OpenError, Start, Tail,
 };
 use tessera_slot::Offset;
 
@@ -16,8 +16,8 @@ fn id(byte: u8) -> ReplId {
     ReplId::from_random([byte; 20])
 }
 
-fn mark(offset: u64, db: u32) -> HistoryMark {
-    HistoryMark { identity: Identity::new(id(1)), offset: Offset(offset), db }
+fn mark(offset: u64, db: u32) -> LogMark {
+    LogMark { identity: Identity::new(id(1)), offset: Offset(offset), db }
 }
 
 fn command(line: &str) -> Vec<u8> {
@@ -129,11 +129,11 @@ fn writing_goes_on_where_it_was_torn() {
     let disk = SimulatedDisk::new(5);
     let mut writer = installed(&disk);
     disk.set_faults(Faults { short_writes: 990, no_room: 600, errors: 0 });
-    let history: Vec<u8> = (0..50).flat_map(|key| command(&format!("SET {key} 1"))).collect();
+    let log: Vec<u8> = (0..50).flat_map(|key| command(&format!("SET {key} 1"))).collect();
     let mut refusals = 0;
-    while (writer.written().0 - 100) < history.len() as u64 {
+    while (writer.written().0 - 100) < log.len() as u64 {
         let at = (writer.written().0 - 100) as usize;
-        if let Err(fault) = writer.write(&history[at..]) {
+        if let Err(fault) = writer.write(&log[at..]) {
             assert!(fault.is_disk_full() && fault.action == Action::Write);
             refusals += 1;
         }
@@ -145,8 +145,8 @@ fn writing_goes_on_where_it_was_torn() {
     writer.write(&command("SET last 1")).unwrap();
     let written = text(&disk, "appendonly.aof.1.incr.aof");
     let (_, behind) = written.split_once("0\r\n").unwrap().1.split_once("$1\r\n0\r\n").unwrap();
-    let history = String::from_utf8([&history[..], b"#TS:5\r\n", &command("SET last 1")].concat());
-    assert_eq!(behind, history.unwrap());
+    let log = String::from_utf8([&log[..], b"#TS:5\r\n", &command("SET last 1")].concat());
+    assert_eq!(behind, log.unwrap());
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn after_a_failed_sync_nothing_since_the_last_is_believed() {
     writer.sync().unwrap();
     let len = writer.increment_size();
     let renamed = Identity::new(id(2));
-    writer.rename_history(renamed, writer.written());
+    writer.rename_log(renamed, writer.written());
     writer.annotate_time(7);
     writer.write(&command("SET b 1")).unwrap();
     // Everything fails: the sync, and the cut behind it.
@@ -177,7 +177,7 @@ fn after_a_failed_sync_nothing_since_the_last_is_believed() {
     let behind = format!("#HISTORY:{}:127:-\r\n*3\r\n$3\r\nSET\r\n$1\r\nb\r\n$1\r\n1\r\n", id(2));
     assert_eq!(&written[len as usize..], behind, "the name again, and the bytes once");
     disk.crash();
-    assert_eq!(tail_of_last(&disk).history, Some((renamed, Offset(154))));
+    assert_eq!(tail_of_last(&disk).position, Some((renamed, Offset(154))));
 }
 
 #[test]
@@ -185,16 +185,16 @@ fn a_name_that_is_still_to_come_outlasts_a_rotation() {
     let disk = SimulatedDisk::new(5);
     let renamed = Identity::new(id(2));
     let mut writer = AofWriter::start_fresh(open(&disk), mark(100, 0));
-    writer.rename_history(renamed, Offset(127));
+    writer.rename_log(renamed, Offset(127));
     writer.rotate(mark(100, 0)).unwrap();
     write_base(&disk);
     writer.install_base(BASE, BaseKind::Rdb).unwrap();
     writer.rotate(mark(100, 0)).unwrap();
     writer.write(&command("SET a 1")[..10]).unwrap();
-    assert_eq!(tail_of_last(&disk).history, Some((mark(0, 0).identity, Offset(100))));
+    assert_eq!(tail_of_last(&disk).position, Some((mark(0, 0).identity, Offset(100))));
     writer.write(&command("SET a 1")[10..]).unwrap();
     writer.write(&command("SET b 1")).unwrap();
-    assert_eq!(tail_of_last(&disk).history, Some((renamed, Offset(154))));
+    assert_eq!(tail_of_last(&disk).position, Some((renamed, Offset(154))));
     assert!(
         text(&disk, "appendonly.aof.2.incr.aof").contains(&format!("#HISTORY:{}:127:-", id(2)))
     );
@@ -209,15 +209,15 @@ fn a_restart_goes_on_in_the_last_increment() {
     drop(writer);
     let tail = tail_of_last(&disk);
     let at = Offset(100 + command("SELECT 4").len() as u64);
-    assert_eq!((tail.history, tail.db), (Some((mark(0, 0).identity, at)), 4));
+    assert_eq!((tail.position, tail.db), (Some((mark(0, 0).identity, at)), 4));
 
-    let now = HistoryMark { identity: Identity::new(id(9)), offset: at, db: 4 };
+    let now = LogMark { identity: Identity::new(id(9)), offset: at, db: 4 };
     let mut writer = AofWriter::resume(open(&disk), &tail, now).unwrap();
     assert_eq!((writer.written(), writer.durable()), (at, Some(at)));
     writer.write(&command("SET b 1")).unwrap();
     writer.sync().unwrap();
     let again = tail_of_last(&disk);
-    assert_eq!(again.history, Some((now.identity, at.plus(27))));
+    assert_eq!(again.position, Some((now.identity, at.plus(27))));
     assert_eq!((again.len, again.db), (writer.increment_size(), 4));
 }
 
@@ -231,15 +231,15 @@ fn files_of_other_servers_are_gone_on_with() {
     let theirs = [command("SELECT 2"), command("SET a 1")].concat();
     disk.put("appendonlydir/appendonly.aof.9.incr.aof", &theirs);
     let tail = tail_of_last(&disk);
-    assert_eq!(tail, Tail { len: theirs.len() as u64, history: None, db: 2 });
-    // The history begins anew, in another database.
+    assert_eq!(tail, Tail { len: theirs.len() as u64, position: None, db: 2 });
+    // The replication log begins anew, in another database.
     let mut writer = AofWriter::resume(open(&disk), &tail, mark(5, 0)).unwrap();
     writer.write(&command("SET b 1")).unwrap();
     let behind = text(&disk, "appendonly.aof.9.incr.aof").split_off(theirs.len());
     let start = format!("#HISTORY:{}:5:0\r\n*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n", id(1));
     assert!(behind.starts_with(&start), "{behind}");
     let end = (mark(0, 0).identity, Offset(32));
-    assert_eq!((tail_of_last(&disk).history, tail_of_last(&disk).db), (Some(end), 0));
+    assert_eq!((tail_of_last(&disk).position, tail_of_last(&disk).db), (Some(end), 0));
     writer.rotate(mark(32, 0)).unwrap();
     assert!(text(&disk, "appendonly.aof.manifest").contains("appendonly.aof.10.incr.aof seq 10"));
 }

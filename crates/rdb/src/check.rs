@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told_with_its_key() {
+    fn a_fault_is_reported_with_its_key() {
         let value = || Value::String(vec![b'v'; 100]);
         let good = file(&[(b"first", None, value()), (b"second", None, value())]);
         let cut = check(&good[..good.len() - 60], Millis(0), |_| {}).expect_err("it is cut off");

@@ -136,7 +136,7 @@ pub struct SourceVersion {
 /// The policy for a version that is newer than all known ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum VersionCheck {
-    /// It is refused.
+    /// The file is refused.
     Strict,
     /// It is read as the newest known one of its project. Unknown types are still refused.
     Relaxed,

@@ -10,9 +10,9 @@
 //! and reports back by further events. Effects are plain data. Bytes that were received are passed
 //! on as ranges of the received buffer, so nothing is copied.
 //!
-//! Deliberately not here: sockets, files, clocks, randomness, the history itself (`tessera-log`)
-//! and the format of the payload (`tessera-rdb`). Falling back to SYNC (before Redis 2.8) as a
-//! replica is not supported.
+//! Deliberately not here: sockets, files, clocks, randomness, the replication log itself
+//! (`tessera-log`) and the format of the payload (`tessera-rdb`). Falling back to SYNC (before
+//! Redis 2.8) as a replica is not supported.
 
 mod link;
 mod ping;
@@ -24,7 +24,7 @@ pub use link::{
 };
 pub use ping::PingSchedule;
 pub use session::{
-    Contents, Framing, OTHER_HISTORY, ReplicaSession, SessionEffect, SessionEvent, SessionFault,
+    Contents, Framing, OTHER_LOG, ReplicaSession, SessionEffect, SessionEvent, SessionFault,
     SessionState, SessionStatus, Software, SyncPermission,
 };
 

@@ -2,7 +2,8 @@
 
 use tessera_slot::Millis;
 
-/// A PING goes into the history every `repl-ping-replica-period` seconds. The driver appends it.
+/// A PING goes into the replication log every `repl-ping-replica-period` seconds. The driver
+/// appends it.
 #[derive(Clone, Copy, Debug)]
 pub struct PingSchedule {
     period_ms: u64,

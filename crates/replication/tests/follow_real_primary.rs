@@ -17,10 +17,10 @@ use tessera_rdb::{Item, Limits, Reader, Value};
 use tessera_replication::{LinkConfig, LinkEffect, LinkEvent, LinkPhase, ReplicaLink};
 use tessera_slot::{Millis, Offset};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A replica of strings: a link, a socket, a history and a map.
-struct Follower {
+/// A replica of strings: a link, a socket, a replication log and a map.
+struct Receiver {
     link: ReplicaLink,
     primary: SocketAddr,
     socket: Option<TcpStream>,
@@ -33,8 +33,8 @@ struct Follower {
     partial_resyncs: usize,
 }
 
-impl Follower {
-    fn new(primary: SocketAddr) -> Follower {
+impl Receiver {
+    fn new(primary: SocketAddr) -> Receiver {
         let config = LinkConfig {
             listening_port: 7001,
             announce_ip: Some("10.0.0.7".to_owned()),
@@ -44,9 +44,9 @@ impl Follower {
             password: Some(b"secret".to_vec()),
             version: "8.1.0".to_owned(),
             timeout_ms: 10_000,
-            hands_over: false,
+            fails_over: false,
         };
-        Follower {
+        Receiver {
             link: ReplicaLink::new(config, None, Millis(0)),
             primary,
             socket: None,
@@ -64,10 +64,10 @@ impl Follower {
         Millis(self.begun.elapsed().as_millis() as u64)
     }
 
-    fn run_until(&mut self, what: &str, done: impl Fn(&Follower) -> bool) {
+    fn run_until(&mut self, what: &str, done: impl Fn(&Receiver) -> bool) {
         let begun = Instant::now();
         while !done(self) {
-            assert!(begun.elapsed() < PATIENCE, "in vain: {what}");
+            assert!(begun.elapsed() < TIMEOUT, "in vain: {what}");
             self.step();
         }
     }
@@ -193,35 +193,35 @@ fn follow(program: &Path, diskless: &str) {
         primary.command(&[&b"SET"[..], format!("key:{number}").as_bytes(), &text(number)]);
     }
 
-    let mut follower = Follower::new(primary.address());
+    let mut receiver = Receiver::new(primary.address());
     let up =
-        |follower: &Follower| follower.link.status(follower.now()).phase == LinkPhase::Connected;
-    follower.run_until("the full resync", up);
-    assert_eq!(follower.data.len(), 300);
-    assert!((0..300).all(|n| follower.data[format!("key:{n}").as_bytes()] == text(n)));
+        |receiver: &Receiver| receiver.link.status(receiver.now()).phase == LinkPhase::Connected;
+    receiver.run_until("the full resync", up);
+    assert_eq!(receiver.data.len(), 300);
+    assert!((0..300).all(|n| receiver.data[format!("key:{n}").as_bytes()] == text(n)));
 
     // WAIT asks for acknowledgements through the stream, and gets one.
     primary.command(&["SET", "late", "1"]);
     thread::scope(|scope| {
         let waiting = scope.spawn(|| primary.command(&["WAIT", "1", "15000"]));
-        follower.run_until("WAIT", |_| waiting.is_finished());
+        receiver.run_until("WAIT", |_| waiting.is_finished());
         assert_eq!(waiting.join().unwrap(), b"1");
     });
-    assert_eq!(follower.data[&b"late"[..]], b"1");
+    assert_eq!(receiver.data[&b"late"[..]], b"1");
     let shown = info(&mut primary, "slave0");
     assert!(shown.starts_with("ip=10.0.0.7,port=7001,state=online"), "{shown}");
 
-    // Writes made while the follower is away come by a partial resync.
-    follower.disconnect();
+    // Writes made while the receiver is away come by a partial resync.
+    receiver.disconnect();
     primary.command(&[&b"SET"[..], b"missed", &text(300)]);
-    follower.run_until("the partial resync", |f| f.data.contains_key(&b"missed"[..]));
-    assert_eq!(follower.data[&b"missed"[..]], text(300));
-    assert_eq!((follower.full_resyncs, follower.partial_resyncs), (1, 1));
+    receiver.run_until("the partial resync", |f| f.data.contains_key(&b"missed"[..]));
+    assert_eq!(receiver.data[&b"missed"[..]], text(300));
+    assert_eq!((receiver.full_resyncs, receiver.partial_resyncs), (1, 1));
 
     let end = Offset(info(&mut primary, "master_repl_offset").parse().unwrap());
-    follower.run_until("the same offset", |f| f.log.offset() >= end);
+    receiver.run_until("the same offset", |f| f.log.offset() >= end);
     let id = ReplId::parse(info(&mut primary, "master_replid").as_bytes()).unwrap();
-    assert_eq!(follower.log.identity().id, id);
+    assert_eq!(receiver.log.identity().id, id);
 }
 
 #[test]

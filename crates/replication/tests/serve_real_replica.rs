@@ -17,7 +17,7 @@ use tessera_rdb::{Checksum, Compression, ValueRef, Version, Writer, encode_entry
 use tessera_replication::{Framing, ReplicaSession, SessionEffect, SessionEvent, SyncPermission};
 use tessera_slot::{Millis, Offset};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const KEYS: usize = 300;
 
 /// How the payload's end is made known.
@@ -78,7 +78,7 @@ impl Primary {
     fn run_until(&mut self, what: &str, mut done: impl FnMut(&Primary) -> bool) {
         let begun = Instant::now();
         while !done(self) {
-            assert!(begun.elapsed() < PATIENCE, "in vain: {what}");
+            assert!(begun.elapsed() < TIMEOUT, "in vain: {what}");
             self.step();
         }
     }
@@ -241,7 +241,7 @@ fn serve(program: &Path, style: Style) {
     assert_eq!(replica.command(&["GET", "live"]), b"1");
     assert_eq!(info(&mut replica, "master_link_status"), "up");
 
-    // The connection is lost, and the history goes on under a new name.
+    // The connection is lost, and the replication log goes on under a new name.
     primary.disconnect();
     let renamed_at = primary.log.offset();
     let new_name = ReplId::from_random([2; 20]);

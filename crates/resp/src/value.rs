@@ -1,4 +1,4 @@
-//! A reply as a tree: for answers that are built away from the hot path, such as those of the
+//! A reply as a tree: for replies that are built away from the hot path, such as those of the
 //! cluster core. Commands on keys write their replies directly instead.
 
 /// One RESP value. It is encoded for RESP2 or RESP3 when it is written, by Redis' own rules: a map

@@ -10,7 +10,7 @@ use tessera_script::{Arguments, BadCommand, Caller, Control, Interpreter, Refusa
 const CALLS: u32 = 1_000_000;
 const LOOP: &str = "for i = 1, 1000000 do redis.call('get', 'key:000000001') end";
 
-/// Answers 64 bytes.
+/// Replies with 64 bytes.
 struct Store;
 
 impl Caller for Store {

@@ -10,7 +10,7 @@ fn bits(frame: &Frame<'_>, at: i32) -> Result<u32, Raise> {
     Ok((number + SHIFT).to_bits() as u32)
 }
 
-fn answer(frame: &mut Frame<'_>, bits: u32) -> Outcome {
+fn push_result(frame: &mut Frame<'_>, bits: u32) -> Outcome {
     frame.push_number(f64::from(bits as i32))?;
     Ok(1)
 }
@@ -20,12 +20,12 @@ fn fold(frame: &mut Frame<'_>, combine: fn(u32, u32) -> u32) -> Outcome {
     for at in 2..=frame.top() {
         all = combine(all, bits(frame, at)?);
     }
-    answer(frame, all)
+    push_result(frame, all)
 }
 
 fn shift(frame: &mut Frame<'_>, by: fn(u32, u32) -> u32) -> Outcome {
     let (value, count) = (bits(frame, 1)?, bits(frame, 2)? & 31);
-    answer(frame, by(value, count))
+    push_result(frame, by(value, count))
 }
 
 fn tohex(frame: &mut Frame<'_>) -> Outcome {
@@ -53,8 +53,8 @@ pub(crate) fn push_library(frame: &mut Frame<'_>) -> Result<(), Raise> {
         };
     }
     functions! {
-        "tobit" |frame: &mut Frame<'_>| answer(frame, bits(frame, 1)?);
-        "bnot" |frame: &mut Frame<'_>| answer(frame, !bits(frame, 1)?);
+        "tobit" |frame: &mut Frame<'_>| push_result(frame, bits(frame, 1)?);
+        "bnot" |frame: &mut Frame<'_>| push_result(frame, !bits(frame, 1)?);
         "band" |frame: &mut Frame<'_>| fold(frame, |a, b| a & b);
         "bor" |frame: &mut Frame<'_>| fold(frame, |a, b| a | b);
         "bxor" |frame: &mut Frame<'_>| fold(frame, |a, b| a ^ b);
@@ -63,7 +63,7 @@ pub(crate) fn push_library(frame: &mut Frame<'_>) -> Result<(), Raise> {
         "arshift" |frame: &mut Frame<'_>| shift(frame, |value, by| (value as i32 >> by) as u32);
         "rol" |frame: &mut Frame<'_>| shift(frame, u32::rotate_left);
         "ror" |frame: &mut Frame<'_>| shift(frame, u32::rotate_right);
-        "bswap" |frame: &mut Frame<'_>| answer(frame, bits(frame, 1)?.swap_bytes());
+        "bswap" |frame: &mut Frame<'_>| push_result(frame, bits(frame, 1)?.swap_bytes());
         "tohex" tohex;
     }
     Ok(())

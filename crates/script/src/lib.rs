@@ -81,7 +81,7 @@ pub enum Refusal {
 /// Whether a running script continues or is killed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Control {
-    /// It goes on.
+    /// The script goes on.
     Continue,
     /// It ends with this error.
     Kill(&'static str),

@@ -5,7 +5,7 @@
 pub struct ScriptFlags(u8);
 
 impl ScriptFlags {
-    /// It writes nothing.
+    /// The script writes nothing.
     pub const NO_WRITES: ScriptFlags = ScriptFlags(1);
     /// It may run when there is no memory left.
     pub const ALLOW_OOM: ScriptFlags = ScriptFlags(2);
@@ -30,7 +30,7 @@ impl ScriptFlags {
         self.0 & flags.0 == flags.0
     }
 
-    /// Both.
+    /// The union of both sets of flags.
     pub fn or(self, flags: ScriptFlags) -> ScriptFlags {
         ScriptFlags(self.0 | flags.0)
     }

@@ -1,10 +1,10 @@
-//! The server: everything that touches the world outside.
+//! The server: everything that touches the environment.
 //!
 //! How it works: [`run`] reads the configuration, starts the I/O threads (`io/`), the control
 //! thread with the cluster bus (`bus/`), the thread that follows a primary (`follow/`), the one
 //! that makes snapshots for replicas (`snapshots/`), the one that removes keys whose time has come
 //! (`expire.rs`) the one for commands that may block (`deferred.rs`) and, if wanted, the one that
-//! answers for monitoring (`monitoring/`), and waits until it is told to stop.
+//! answers for monitoring (`monitoring/`), and waits until it is asked to stop.
 //!
 //! Deliberately not here: what commands do (`engine`), what the cluster decides (`cluster`), how
 //! PSYNC goes (`replication`). This crate carries out what these ask for.

@@ -5,7 +5,7 @@ use crate::io::{Mailbox, Message};
 use crate::persistence::Persistence;
 use crate::persistence::snapshots::SnapshotService;
 use crate::process::shutdown::Stop;
-use crate::replication::receiver::{Follow, Primary};
+use crate::replication::receiver::{Primary, ReceiverHandle};
 use crate::replication::stream::Streams;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -18,12 +18,12 @@ use tessera_engine::{ClientInfo, ClientKind, Engine, Level, Mode, Promise};
 use tessera_log::ReplId;
 use tessera_replication::SessionStatus;
 use tessera_slot::{Millis, Offset};
-use tessera_store::Patience;
+use tessera_store::WaitBudget;
 
-/// The version of Redis that snapshots name as their writer. It is not the one that clients are
-/// told: tools take 7.4 to mean RDB 12.
+/// The version of Redis that snapshots name as their writer. It is not the one that is announced to
+/// clients: tools take 7.4 to mean RDB 12.
 pub(crate) const REDIS_VERSION: &str = "7.2.4";
-/// The version of Valkey whose history this server understands as a replica.
+/// The version of Valkey whose replication log this server understands as a replica.
 pub(crate) const REPLICA_VERSION: &str = "9.0.0";
 /// The last version, as replicas tell it, that knows nothing of CLUSTER SETSLOT from a primary.
 const LAST_WITHOUT_SETSLOT: [u8; 3] = [7, 2, 255];
@@ -46,12 +46,12 @@ pub(crate) struct Server {
     pub(crate) tls: crate::net::tls::Encryption,
     pub(crate) snapshots: SnapshotService,
     pub(crate) persistence: Persistence,
-    pub(crate) follow: Arc<Follow>,
+    pub(crate) receiver: Arc<ReceiverHandle>,
     pub(crate) cluster: Option<Arc<ClusterHandle>>,
     pub(crate) stop: Stop,
     pub(crate) sampler: crate::monitoring::rates::Sampler,
     pub(crate) purge: crate::background::purge::Purge,
-    /// Since when nobody reads the history, by the monotonic clock.
+    /// Since when nobody reads the replication log, by the monotonic clock.
     unread_since: Mutex<Option<Millis>>,
     pub(crate) paths: Paths,
     /// By I/O thread: whether it serves replicas.
@@ -69,9 +69,9 @@ pub(crate) struct Server {
     /// The queue of the thread that sends keys to other servers.
     pub(crate) migrations: crate::background::deferred::DeferredQueue,
     pub(crate) migrate_connections: crate::migration::by_key::Connections,
-    pub(crate) handover: crate::replication::failover::Handover,
+    pub(crate) failover: crate::replication::failover::Failover,
     pub(crate) monitoring: crate::monitoring::Monitoring,
-    pub(crate) doors: crate::net::listeners::Doors,
+    pub(crate) listeners: crate::net::listeners::Listeners,
     pub(crate) oom_score: crate::system::oom_score::OomScore,
     pub(crate) halt: crate::system::sleep::Halt,
 }
@@ -89,11 +89,11 @@ impl Server {
     pub(crate) fn new(
         engine: Arc<Engine>,
         mailboxes: Vec<Arc<Mailbox>>,
-        follow: Arc<Follow>,
+        receiver: Arc<ReceiverHandle>,
         cluster: Option<Arc<ClusterHandle>>,
         paths: Paths,
     ) -> Server {
-        follow.report_to(&engine);
+        receiver.report_to(&engine);
         Server {
             io_threads: usize::from(engine.config().network.io_threads),
             engine,
@@ -108,7 +108,7 @@ impl Server {
             tls: Default::default(),
             snapshots: SnapshotService::default(),
             persistence: Persistence::new(),
-            follow,
+            receiver,
             cluster,
             stop: Stop::default(),
             sampler: Default::default(),
@@ -120,9 +120,9 @@ impl Server {
             deferred: Default::default(),
             migrations: Default::default(),
             migrate_connections: Default::default(),
-            handover: Default::default(),
+            failover: Default::default(),
             monitoring: Default::default(),
-            doors: Default::default(),
+            listeners: Default::default(),
             oom_score: Default::default(),
             halt: Default::default(),
         }
@@ -141,8 +141,8 @@ impl Server {
             replication_id: ReplId::from_random([1; 20]),
             now: crate::system::time::unix(),
         }));
-        let follow = Arc::new(Follow::default());
-        let server = Server::new(engine, mailboxes, follow, cluster, Paths::default());
+        let receiver = Arc::new(ReceiverHandle::default());
+        let server = Server::new(engine, mailboxes, receiver, cluster, Paths::default());
         let server = Arc::new(server);
         server.engine.set_host(Arc::new(crate::host::ServerHost::of(&server)));
         server
@@ -168,7 +168,7 @@ impl Server {
     }
 
     /// Whether this I/O thread serves replicas.
-    pub(crate) fn note_feeder(&self, thread: usize, serves: bool) {
+    pub(crate) fn note_sender_thread(&self, thread: usize, serves: bool) {
         self.feeders[thread].store(serves, Ordering::Release);
     }
 
@@ -179,7 +179,7 @@ impl Server {
 
     /// The log has grown: sends it to the replicas, but for those of the I/O thread `own`, which
     /// does that itself.
-    pub(crate) fn feed_replicas(&self, own: usize) {
+    pub(crate) fn wake_senders(&self, own: usize) {
         self.persistence.aof.note_growth(self);
         self.streams.send(own, |thread| self.mailboxes[thread].wake());
     }
@@ -197,7 +197,7 @@ impl Server {
     /// Whom this node follows, from the moment in which a client has ordered it.
     pub(crate) fn followed(&self) -> ReplicaOf {
         let address = |primary: Primary| PrimaryAddress { host: primary.host, port: primary.port };
-        ReplicaOf(self.follow.shown().map(|(primary, _)| address(primary)))
+        ReplicaOf(self.receiver.shown().map(|(primary, _)| address(primary)))
     }
 
     /// How many clients wait for something.
@@ -215,9 +215,9 @@ impl Server {
         }
     }
 
-    /// At how many replicas a client's writes are; asks them if they are too few. To be called with
-    /// the world entered: the question goes into the log, which must still be this node's own to
-    /// write.
+    /// At how many replicas a client's writes are; asks them if they are too few. To be called
+    /// under the global lock: the question goes into the log, which must still be this node's own
+    /// to write.
     pub(crate) fn acknowledged(&self, promise: Promise) -> usize {
         let reached = self.replicas.reached(promise);
         if reached < promise.replicas {
@@ -227,7 +227,7 @@ impl Server {
     }
 
     /// Asks the replicas how far they are, if they were not asked since the log had this offset. To
-    /// be called with the world entered.
+    /// be called under the global lock.
     pub(crate) fn ask_acknowledgements(&self, offset: Offset) {
         let is_own =
             !self.log_closed.load(Ordering::Acquire) && !self.engine.mode().any(Mode::REPLICA);
@@ -235,16 +235,16 @@ impl Server {
             return;
         }
         let asked = Offset(self.asked_until.load(Ordering::Acquire));
-        // Beyond the end: that was asked in another history.
+        // Beyond the end: that was asked in another replication log.
         let is_asked = asked > offset && asked <= self.engine.log.offset();
         if !is_asked {
             let end = self.engine.log.append_control(&["REPLCONF", "GETACK", "*"]);
             self.asked_until.store(end.0, Ordering::Release);
-            self.feed_replicas(usize::MAX);
+            self.wake_senders(usize::MAX);
         }
     }
 
-    /// This node's history ends: what was asked about it says nothing about the next one.
+    /// This node's replication log ends: what was asked about it says nothing about the next one.
     pub(crate) fn forget_asking(&self) {
         self.asked_until.store(0, Ordering::Release);
     }
@@ -254,14 +254,14 @@ impl Server {
         if let Some(mailbox) = self.mailboxes.get(client.thread()) {
             mailbox.send(Message::Disconnect);
         } else if client.kind() == ClientKind::Primary {
-            self.follow.hang_up();
+            self.receiver.hang_up();
         }
     }
 
-    /// Passes a whole answer on to a client that waits, and lets it go on.
-    pub(crate) fn answer(&self, client: &ClientInfo, answer: tessera_engine::Answer) {
+    /// Passes a whole reply on to a client that waits, and lets it go on.
+    pub(crate) fn send_reply(&self, client: &ClientInfo, reply: tessera_engine::DelayedReply) {
         if let Some(mailbox) = self.mailboxes.get(client.thread()) {
-            mailbox.send(Message::Answer { client: client.id, answer });
+            mailbox.send(Message::DelayedReply { client: client.id, reply });
         }
     }
 
@@ -272,14 +272,15 @@ impl Server {
         }
     }
 
-    /// Answers a client that waits for another thread, and lets it go on.
-    pub(crate) fn complete(&self, client: &ClientInfo, answer: tessera_resp::Value) {
+    /// Replies to a client that waits for another thread, and lets it go on.
+    pub(crate) fn complete(&self, client: &ClientInfo, reply: tessera_resp::Value) {
         if let Some(mailbox) = self.mailboxes.get(client.thread()) {
-            mailbox.send(Message::Complete { client: client.id, answer });
+            mailbox.send(Message::Complete { client: client.id, reply });
         }
     }
 
-    /// Disconnects all replicas: what they follow is no longer their history by the same name.
+    /// Disconnects all replicas: what they follow is no longer their replication log by the same
+    /// name.
     pub(crate) fn disconnect_replicas(&self) {
         let filter = tessera_engine::ClientFilter::of_kind(ClientKind::Replica);
         for client in self.engine.clients.matching(&filter, crate::system::time::unix().0) {
@@ -299,34 +300,35 @@ impl Server {
             bytes_out: stats.sum(|thread| &thread.net_out) + repl_out,
             repl_in,
             repl_out,
-            turns: stats.sum(|thread| &thread.turns),
-            turn_nanos: stats.sum(|thread| &thread.turn_nanos),
+            iterations: stats.sum(|thread| &thread.iterations),
+            iteration_nanos: stats.sum(|thread| &thread.iteration_nanos),
             resets: stats.sum(|thread| &thread.resets),
         };
         self.sampler.sample(crate::system::time::monotonic(), totals);
     }
 
-    /// Once a second or so: who counts as a good replica, and the PING that keeps replicas' links
+    /// Once a second or so: which replicas count as good, and the PING that keeps replicas' links
     /// alive.
     pub(crate) fn replication_tick(self: &Arc<Server>) {
         self.persistence.tick(self);
         self.migrate_connections.close_idle(crate::system::time::monotonic());
         let config = self.engine.config();
-        let patience = u64::from(config.replication.repl_timeout) * 1000;
-        self.engine.end_silent_imports(crate::system::time::unix(), patience);
+        let timeout = u64::from(config.replication.repl_timeout) * 1000;
+        self.engine.end_silent_imports(crate::system::time::unix(), timeout);
         let remembered = config.cluster.slot_migration_log_max_len;
         self.engine.slot_migrations.trim(usize::try_from(remembered).unwrap_or(usize::MAX));
         self.count_good_replicas(&config);
         self.engine.log.trim();
-        self.expire_history(
+        self.expire_log(
             config.replication.repl_backlog_ttl * 1000,
             crate::system::time::monotonic(),
         );
     }
 
-    /// Frees the history of a primary which has had no replica for `ttl` milliseconds; 0: never.
+    /// Frees the replication log of a primary which has had no replica for `ttl` milliseconds; 0:
+    /// never.
     /// If the append-only file still reads it, its backlog only stops counting for `maxmemory`.
-    fn expire_history(&self, ttl: u64, now: Millis) {
+    fn expire_log(&self, ttl: u64, now: Millis) {
         let log = &self.engine.log;
         let is_alone = || {
             let is_primary = !self.engine.mode().any(Mode::REPLICA);
@@ -345,14 +347,14 @@ impl Server {
                 return;
             }
             // Where a command runs for long, the next second will do.
-            let patience = Patience::none();
-            let Ok(world) = self.engine.keyspace.enter_exclusive_within(&patience) else { return };
+            let timeout = WaitBudget::none();
+            let Ok(global) = self.engine.keyspace.enter_exclusive_within(&timeout) else { return };
             *since = None;
             let is_over = is_unread();
             if is_over {
                 self.engine.log.deactivate();
             }
-            drop(world);
+            drop(global);
             if is_over {
                 tracing::info!(
                     "Replication backlog freed after {} seconds without connected replicas.",
@@ -392,7 +394,8 @@ impl ReplicaEntry {
         (ip, self.status.listening_port)
     }
 
-    /// Up to where it has the history there; `None`: it is not online, or has said nothing of it.
+    /// Up to where it has the replication log there; `None`: it is not online, or has said nothing
+    /// of it.
     fn reached(&self, level: Level) -> Option<Offset> {
         let status = &self.status;
         self.online.then_some(())?;
@@ -518,8 +521,8 @@ impl Server {
     pub(crate) fn put(&self, key: &[u8]) -> tessera_slot::Slot {
         use tessera_store::{Lookup, NewValue};
         let hash = self.engine.keyspace.locate(key);
-        let mut world = self.engine.keyspace.enter(1);
-        let mut guard = world.lock(hash.slot());
+        let mut global = self.engine.keyspace.enter(1);
+        let mut guard = global.lock(hash.slot());
         guard.set_state(tessera_slot::SlotState::Served);
         match guard.lookup(0, key, hash) {
             Lookup::Vacant(vacant) => vacant.insert(NewValue::String(b"v"), None, 0),

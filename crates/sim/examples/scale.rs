@@ -8,7 +8,7 @@
 
 use tessera_cluster::{Cluster, ClusterConfig};
 use tessera_sim::invariants::agreement::disagreement;
-use tessera_sim::{DataOptions, Setup, World};
+use tessera_sim::{DataOptions, Setup, Simulation};
 use tessera_slot::{Slot, SlotSet};
 
 /// The longest time that anything may take, in virtual milliseconds.
@@ -36,91 +36,90 @@ fn main() {
 
 /// Moves a slot that clients use. The oracle judges all that they were told.
 fn measure_move(setup: Setup) {
-    let mut world = setup.resumed_with_data(1, ClusterConfig::default(), DataOptions::default());
-    world.run_for(3000);
-    let slot = world.slots_in_use()[0];
-    let owns =
-        |host: &usize| world.cluster(*host).is_some_and(|it| it.claims().slots.contains(slot));
+    let mut sim = setup.resumed_with_data(1, ClusterConfig::default(), DataOptions::default());
+    sim.run_for(3000);
+    let slot = sim.slots_in_use()[0];
+    let owns = |host: &usize| sim.cluster(*host).is_some_and(|it| it.claims().slots.contains(slot));
     let source = (0..setup.shards).find(owns).expect("all slots are served");
     let successor = (source + 1) % setup.shards;
-    let target = world.id(successor).expect("it runs");
-    assert!(world.move_slots(source, &SlotSet::from_iter([slot]), target));
-    let deadline = world.now + LIMIT;
-    let is_paused = |answer: String| answer.contains("failover-");
-    while !world.order(source, "CLUSTER GETSLOTMIGRATIONS").is_some_and(is_paused) {
-        assert!(world.now < deadline, "the hand-over does not begin");
-        world.run_for(1);
+    let target = sim.id(successor).expect("it runs");
+    assert!(sim.move_slots(source, &SlotSet::from_iter([slot]), target));
+    let deadline = sim.now + LIMIT;
+    let is_paused = |reply: String| reply.contains("failover-");
+    while !sim.order(source, "CLUSTER GETSLOTMIGRATIONS").is_some_and(is_paused) {
+        assert!(sim.now < deadline, "the hand-over does not begin");
+        sim.run_for(1);
     }
-    let paused = world.now;
-    let serves = |world: &World| {
-        let view = world.cluster(successor).and_then(Cluster::routing_view);
+    let paused = sim.now;
+    let serves = |sim: &Simulation| {
+        let view = sim.cluster(successor).and_then(Cluster::routing_view);
         view.is_some_and(|view| view.is_mine(slot) && !view.provisional.contains(slot))
     };
-    world.run_while_looking_every(1, LIMIT, |world| !serves(world)).expect("it is confirmed");
-    let served = world.now - paused;
-    let knows = |world: &World, host| {
-        let view = world.cluster(host).and_then(Cluster::routing_view);
+    sim.run_while_looking_every(1, LIMIT, |sim| !serves(sim)).expect("it is confirmed");
+    let served = sim.now - paused;
+    let knows = |sim: &Simulation, host| {
+        let view = sim.cluster(host).and_then(Cluster::routing_view);
         view.is_some_and(|view| view.owner(slot).is_some_and(|owner| owner.id == target))
     };
-    let all_know = |world: &World| (0..setup.nodes()).all(|host| knows(world, host));
-    world.run_while_looking_every(1, LIMIT, |world| !all_know(world)).expect("all hear of it");
-    println!("| {} | {served} ms | {} ms |", setup.nodes(), world.now - paused);
-    world.run_for(500);
-    world.stop_clients();
-    world.run_for(500);
-    let (violations, lost) = (world.verdict(), world.lost_writes());
+    let all_know = |sim: &Simulation| (0..setup.nodes()).all(|host| knows(sim, host));
+    sim.run_while_looking_every(1, LIMIT, |sim| !all_know(sim)).expect("all hear of it");
+    println!("| {} | {served} ms | {} ms |", setup.nodes(), sim.now - paused);
+    sim.run_for(500);
+    sim.stop_clients();
+    sim.run_for(500);
+    let (violations, lost) = (sim.verdict(), sim.lost_writes());
     assert!(violations.is_empty() && lost.is_empty(), "{violations:?}, lost: {lost:?}");
 }
 
 fn measure(setup: Setup) {
     let began = std::time::Instant::now();
-    let told = |what: &str, world: &World| {
+    let report = |what: &str, sim: &Simulation| {
         let took = began.elapsed().as_secs();
         eprintln!(
             "{} nodes: {what} at {} ms, after {took} s of this machine",
             setup.nodes(),
-            world.now
+            sim.now
         );
     };
     let config = ClusterConfig::default();
-    let mut world = setup.formed(1, config);
-    told("all know all others", &world);
-    let agree = |world: &World| disagreement(world).is_some();
-    world.run_while_looking_every(LOOK_EVERY, LIMIT, agree).expect("they agree");
-    let agreed = world.now;
-    told("all agree", &world);
+    let mut sim = setup.formed(1, config);
+    report("all know all others", &sim);
+    let agree = |sim: &Simulation| disagreement(sim).is_some();
+    sim.run_while_looking_every(LOOK_EVERY, LIMIT, agree).expect("they agree");
+    let agreed = sim.now;
+    report("all agree", &sim);
 
-    world.run_for(1000);
-    let before = world.bus_traffic();
-    world.run_for(MEASURED);
-    let after = world.bus_traffic();
-    told("the bus was measured", &world);
+    sim.run_for(1000);
+    let before = sim.bus_traffic();
+    sim.run_for(MEASURED);
+    let after = sim.bus_traffic();
+    report("the bus was measured", &sim);
     let rate = |count: u64| count as f64 * 1000.0 / MEASURED as f64 / setup.nodes() as f64;
 
-    let dead = world.id(0).expect("it runs");
+    let dead = sim.id(0).expect("it runs");
     let replica = setup.shards;
-    world.kill(0);
-    let killed = world.now;
-    world.run_while(LIMIT, |world| !world.takes_writes(replica)).expect("the replica takes over");
-    let served = world.now - killed;
-    let knows = |world: &World, host| {
-        let view = world.cluster(host).and_then(Cluster::routing_view);
+    sim.kill(0);
+    let killed = sim.now;
+    sim.run_while(LIMIT, |sim| !sim.takes_writes(replica)).expect("the replica takes over");
+    let served = sim.now - killed;
+    let knows = |sim: &Simulation, host| {
+        let view = sim.cluster(host).and_then(Cluster::routing_view);
         view.is_some_and(|view| view.owner(Slot::MIN).is_some_and(|owner| owner.id != dead))
     };
-    let all_know = |world: &World| (1..setup.nodes()).all(|host| knows(world, host));
-    world.run_while_looking_every(10, LIMIT, |world| !all_know(world)).expect("all hear of it");
-    let known = world.now - killed;
+    let all_know = |sim: &Simulation| (1..setup.nodes()).all(|host| knows(sim, host));
+    sim.run_while_looking_every(10, LIMIT, |sim| !all_know(sim)).expect("all hear of it");
+    let known = sim.now - killed;
 
-    told("all know the new primary", &world);
-    world.run_for(1000);
-    world.start(0);
-    let back = world.now;
-    world.run_while_looking_every(LOOK_EVERY, LIMIT, agree).expect("it is one of them again");
+    report("all know the new primary", &sim);
+    sim.run_for(1000);
+    sim.start(0);
+    let back = sim.now;
+    sim.run_while_looking_every(LOOK_EVERY, LIMIT, agree).expect("it is one of them again");
     println!(
         "| {} | {:.1} s | {served} ms | {known} ms | {:.1} s | {:.1} | {:.0} |",
         setup.nodes(),
         agreed as f64 / 1000.0,
-        (world.now - back) as f64 / 1000.0,
+        (sim.now - back) as f64 / 1000.0,
         rate(after.bytes - before.bytes) / 1000.0,
         rate(after.packets - before.packets),
     );

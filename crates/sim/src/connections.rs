@@ -1,12 +1,12 @@
 //! Connections between processes: how they come about, what goes over them, how they end.
 
 use crate::net::{self, CLIENTS, DATA_LINKS, End, HostId, addr_of, ip_of};
-use crate::world::{Happening, World};
+use crate::simulation::{Happening, Simulation};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tessera_cluster::{Event, LinkDownReason, LinkId};
 
-impl World {
+impl Simulation {
     /// The end of a link of the process that runs on a host.
     pub(crate) fn end(&self, host: HostId, link: LinkId) -> End {
         End { host, generation: self.hosts[host].generation, link }
@@ -21,24 +21,24 @@ impl World {
         self.schedule(at, target, 0, Happening::Syn { opener, target });
     }
 
-    /// Whether who has opened this end is still there.
+    /// Whether the process that opened this end is still there.
     fn is_there(&self, end: End) -> bool {
         end.generation == CLIENTS || self.hosts[end.host].generation == end.generation
     }
 
     pub(crate) fn syn_arrives(&mut self, opener: End, target: HostId) {
         // In a partition the packet is lost, and so are those that repeat it: the core gives up. So
-        // it does where the answer is refused: that resets the target's side alone.
-        let is_answered = self.net.is_refused(opener.host, target);
+        // it does where the reply is refused: that resets the target's side alone.
+        let has_reply = self.net.is_refused(opener.host, target);
         let is_lost = self.net.is_cut(opener.host, target);
-        if is_lost || (!is_answered && self.net.is_refused(target, opener.host)) {
+        if is_lost || (!has_reply && self.net.is_refused(target, opener.host)) {
             return;
         }
         let back = self.now + self.net.delay(target, opener.host, &mut self.rng);
         if !self.is_there(opener) {
             return;
         }
-        let process = self.hosts[target].process.as_mut().filter(|_| !is_answered);
+        let process = self.hosts[target].process.as_mut().filter(|_| !has_reply);
         let Some(process) = process else {
             let event = Event::LinkDown { link: opener.link, reason: LinkDownReason::Refused };
             self.schedule(back, opener.host, opener.generation, Happening::Event(event));

@@ -2,11 +2,11 @@
 
 use crate::net::{self, HostId};
 use crate::process::SaveFault;
-use crate::world::{Happening, MONO_START, World};
+use crate::simulation::{Happening, MONO_START, Simulation};
 use tessera_cluster::{Batch, ClusterState, Effect, Event, LogLevel, PrimaryLink};
 use tessera_slot::{Offset, SlotSet};
 
-impl World {
+impl Simulation {
     pub(crate) fn carry_out(&mut self, host: HostId) {
         loop {
             let disk_delay = self.hosts[host].disk_delay;
@@ -86,7 +86,7 @@ impl World {
     }
 
     /// The core learns something from another thread than the one that may wait for the disk.
-    pub(crate) fn tell_at_once(&mut self, host: HostId, event: Event) {
+    pub(crate) fn report_at_once(&mut self, host: HostId, event: Event) {
         let now = self.clock(host);
         if let Some(process) = &mut self.hosts[host].process {
             process.cluster.handle(now, event);

@@ -2,7 +2,7 @@
 
 use crate::net::HostId;
 use crate::process::SaveFault;
-use crate::world::World;
+use crate::simulation::Simulation;
 
 /// How unkind a run is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -16,14 +16,14 @@ pub struct Faults {
 /// The longest that a durable save takes, in milliseconds.
 pub(crate) const SLOWEST_SAVE: u64 = 400;
 
-impl World {
+impl Simulation {
     /// Runs with faults, then ends them: every cut is mended, every process runs.
     pub fn suffer(&mut self, faults: Faults) {
         self.suffer_while(faults, |_| {});
     }
 
-    /// As [`World::suffer`], with something that somebody does between two faults.
-    pub fn suffer_while(&mut self, faults: Faults, mut act: impl FnMut(&mut World)) {
+    /// As [`Simulation::suffer`], with something that somebody does between two faults.
+    pub fn suffer_while(&mut self, faults: Faults, mut act: impl FnMut(&mut Simulation)) {
         self.full_syncs = true;
         let end = self.now + faults.duration;
         while self.now < end {
@@ -114,14 +114,14 @@ impl World {
             1 => self.hosts[host].save_fault = Some(SaveFault::After),
             2 => drop(self.command(host, "FAILOVER")),
             3 => drop(self.command(host, "FAILOVER FORCE")),
-            4 => self.rivalry(),
+            4 => self.competing_candidates(),
             _ => self.double_death(),
         }
     }
 
     /// Replicas of several shards stand for election at once, so in the same epoch, while some
     /// voters lose power.
-    fn rivalry(&mut self) {
+    fn competing_candidates(&mut self) {
         for host in 0..self.host_count() {
             self.command(host, "FAILOVER FORCE");
         }

@@ -1,6 +1,6 @@
 //! The deterministic simulator over the cluster core, and over data that is replicated.
 //!
-//! A [`World`] holds hosts, each with at most one process (a `Cluster`) and a disk (its
+//! A [`Simulation`] holds hosts, each with at most one process (a `Cluster`) and a disk (its
 //! nodes.conf), a network with TCP's semantics (what is sent over a connection arrives in order, or
 //! the connection goes down) and a queue of what happens next on virtual time. Everything follows
 //! from one seed: delays, faults, ticks. Packets go through the real codec.
@@ -24,12 +24,12 @@ mod process;
 mod replication;
 mod rng;
 mod setup;
-mod world;
+mod simulation;
 
-pub use data::oracle::{Counts, HandOver, Rule, Violation};
+pub use data::oracle::{Counts, Cutover, Rule, Violation};
 pub use data::{Bug, DataOptions};
 pub use net::HostId;
 pub use process::SaveFault;
 pub use rng::Rng;
 pub use setup::Setup;
-pub use world::{Traffic, World};
+pub use simulation::{Simulation, Traffic};

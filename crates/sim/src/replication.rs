@@ -1,7 +1,7 @@
 //! Replication, as far as offsets go: the model for runs without data (`data/mod.rs` has the rest).
 
 use crate::net::HostId;
-use crate::world::World;
+use crate::simulation::Simulation;
 use tessera_cluster::{Event, PrimaryLink, ViewRole};
 use tessera_slot::Offset;
 
@@ -16,7 +16,7 @@ enum Source {
     Gone,
 }
 
-impl World {
+impl Simulation {
     /// The core has ordered to follow another primary.
     pub(crate) fn follow(&mut self, host: HostId, primary: Option<HostId>) {
         if let Some(process) = &mut self.hosts[host].process {

@@ -2,7 +2,7 @@
 
 use crate::data::DataOptions;
 use crate::net::{BUS_PORT, CLIENT_PORT, HostId, ip_of};
-use crate::world::World;
+use crate::simulation::Simulation;
 use tessera_cluster::ClusterConfig;
 use tessera_slot::{NodeId, SLOT_COUNT};
 
@@ -34,8 +34,8 @@ impl Setup {
     }
 
     /// A cluster that was formed before: every node starts from its nodes.conf.
-    pub fn resumed(self, seed: u64, config: ClusterConfig) -> World {
-        self.resume(World::new(seed, self.nodes(), config))
+    pub fn resumed(self, seed: u64, config: ClusterConfig) -> Simulation {
+        self.resume(Simulation::new(seed, self.nodes(), config))
     }
 
     /// As [`Setup::resumed`], with data and clients.
@@ -44,23 +44,23 @@ impl Setup {
         seed: u64,
         config: ClusterConfig,
         options: DataOptions,
-    ) -> World {
-        let mut world = World::new(seed, self.nodes(), config);
-        world.give_data(self, options);
-        self.resume(world)
+    ) -> Simulation {
+        let mut sim = Simulation::new(seed, self.nodes(), config);
+        sim.give_data(self, options);
+        self.resume(sim)
     }
 
-    fn resume(self, mut world: World) -> World {
-        let seed = world.seed;
+    fn resume(self, mut sim: Simulation) -> Simulation {
+        let seed = sim.seed;
         for host in 0..self.nodes() {
             let file = self.nodes_conf(seed, host);
-            world.hosts[host].disk.file = Some(file.clone());
-            world.hosts[host].disk.synced = Some(file);
+            sim.hosts[host].disk.file = Some(file.clone());
+            sim.hosts[host].disk.synced = Some(file);
         }
         for host in 0..self.nodes() {
-            world.start(host);
+            sim.start(host);
         }
-        world
+        sim
     }
 
     fn nodes_conf(self, seed: u64, me: HostId) -> String {
@@ -89,34 +89,34 @@ impl Setup {
     ///
     /// # Panics
     /// If it does not form.
-    pub fn formed(self, seed: u64, config: ClusterConfig) -> World {
-        let mut world = World::new(seed, self.nodes(), config);
+    pub fn formed(self, seed: u64, config: ClusterConfig) -> Simulation {
+        let mut sim = Simulation::new(seed, self.nodes(), config);
         for host in 0..self.nodes() {
-            world.start(host);
-            world.command(host, &format!("SET-CONFIG-EPOCH {}", host + 1));
+            sim.start(host);
+            sim.command(host, &format!("SET-CONFIG-EPOCH {}", host + 1));
         }
         for shard in 0..self.shards {
             let (start, end) = self.slots_of(shard);
-            world.command(shard, &format!("ADDSLOTSRANGE {start} {end}"));
+            sim.command(shard, &format!("ADDSLOTSRANGE {start} {end}"));
         }
         for host in 1..self.nodes() {
-            world.meet(host, 0);
+            sim.meet(host, 0);
         }
         let all = self.nodes();
-        let knows = |world: &World, host| {
-            let view = world.cluster(host).and_then(|cluster| cluster.routing_view());
+        let knows = |sim: &Simulation, host| {
+            let view = sim.cluster(host).and_then(|cluster| cluster.routing_view());
             view.is_some_and(|view| view.nodes.len() == all)
         };
-        let met = world
-            .run_while_looking_every(250, 60_000, |world| !(0..all).all(|host| knows(world, host)));
+        let met =
+            sim.run_while_looking_every(250, 60_000, |sim| !(0..all).all(|host| knows(sim, host)));
         assert!(met.is_some(), "the nodes do not all know each other, seed {seed}");
         for host in self.shards..all {
-            let primary = world.id(self.shard_of(host));
-            world.command(host, &format!("REPLICATE {}", primary.expect("it was started")));
-            // The tool waits for each answer.
-            world.run_for(1);
+            let primary = sim.id(self.shard_of(host));
+            sim.command(host, &format!("REPLICATE {}", primary.expect("it was started")));
+            // The tool waits for each reply.
+            sim.run_for(1);
         }
-        world
+        sim
     }
 }
 

@@ -95,7 +95,7 @@ number!(
     Epoch
 );
 number!(
-    /// A position in the replication history, in bytes since the history began.
+    /// A position in the replication log, in bytes since the log began.
     Offset
 );
 number!(

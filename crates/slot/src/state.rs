@@ -3,7 +3,7 @@
 use crate::NodeId;
 
 /// The state of one hash slot on this node. It lives beside the slot's tables under the slot's
-/// mutex, so that a command never acts on a stale answer.
+/// mutex, so that a command never acts on a stale reply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum SlotState {
     /// Commands on the slot's keys run here. The only state outside cluster mode.

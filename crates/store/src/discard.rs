@@ -190,11 +190,11 @@ mod tests {
     }
 
     fn fill(keyspace: &Keyspace, keys: usize) {
-        let mut world = keyspace.enter(0);
+        let mut global = keyspace.enter(0);
         for i in 0..keys {
             let key = format!("k{i}").into_bytes();
             let hash = keyspace.locate(&key);
-            match world.lock(hash.slot()).lookup(0, &key, hash) {
+            match global.lock(hash.slot()).lookup(0, &key, hash) {
                 Lookup::Vacant(vacant) => vacant.insert(NewValue::Integer(1), None, 0),
                 Lookup::Found(mut found) => found.set_expiry(Some(Millis(1))),
             }

@@ -19,7 +19,7 @@ use tessera_collections::table::{Item, Ref, RefMut, prefetch, prefetch_start};
 use tessera_collections::{AGING, AnyCollection, Collection, Kind, canonical_integer};
 use tessera_slot::Millis;
 
-/// A string, seen.
+/// A borrowed string value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StringRef<'a> {
     /// A string that is a 64-bit integer in canonical decimal form.

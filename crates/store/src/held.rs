@@ -1,16 +1,16 @@
-//! Whether this thread has entered the world. A thread that has must not call into the system in a
-//! way that can block: others would wait for it, and with them all of their clients. Debug builds
-//! check it where such calls are made, so every test does.
+//! Whether this thread has taken the global lock. A thread that has must not call into the system
+//! in a way that can block: others would wait for it, and with them all of their clients. Debug
+//! builds check it where such calls are made, so every test does.
 
 use std::marker::PhantomData;
 
 #[cfg(debug_assertions)]
 thread_local! {
-    /// How many worlds this thread has entered and not left.
+    /// How many guards of the global lock this thread has entered and not left.
     static HELD: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
-/// Stands for a world that this thread has entered. Nothing, in a release build.
+/// Stands for this thread's hold of the global lock. Nothing, in a release build.
 pub(crate) struct Held(PhantomData<*const ()>);
 
 impl Held {
@@ -54,7 +54,8 @@ impl Drop for Outside {
     }
 }
 
-/// Checks that this thread has no slot locked and has left the world, since `what` can block.
+/// Checks that this thread has no slot locked and has released the global lock, since `what` can
+/// block.
 ///
 /// # Panics
 /// In a debug build, if it has not.

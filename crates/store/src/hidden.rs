@@ -52,7 +52,8 @@ impl Keyspace {
 #[cfg(test)]
 mod tests {
     use crate::{
-        Among, Keyspace, KeyspaceOptions, Lookup, NewValue, Patience, Placement, ScanCursor, Survey,
+        Among, Keyspace, KeyspaceOptions, Lookup, NewValue, Placement, ScanCursor, Survey,
+        WaitBudget,
     };
     use tessera_slot::{Millis, Slot, SlotSet};
 
@@ -64,20 +65,20 @@ mod tests {
         let keyspace = Keyspace::new(options);
         for key in [&b"{06S}"[..], b"{6ZJ}"] {
             let hash = keyspace.locate(key);
-            let mut world = keyspace.enter(0);
-            let mut guard = world.lock(hash.slot());
+            let mut global = keyspace.enter(0);
+            let mut guard = global.lock(hash.slot());
             let Lookup::Vacant(vacant) = guard.lookup(0, key, hash) else { panic!("it is new") };
             vacant.insert(NewValue::Integer(1), Some(Millis(1 << 40)), 0);
         }
         let walks = || {
-            let (mut world, mut scanned) = (keyspace.enter(0), 0);
-            let counted = world.count(0..1, &Patience::none())[0].keys;
+            let (mut global, mut scanned) = (keyspace.enter(0), 0);
+            let counted = global.count(0..1, &WaitBudget::none())[0].keys;
             let cursor = ScanCursor::default();
-            let end = world.scan(0, cursor, 100, Slot::MAX, &Patience::none(), |_| scanned += 1);
+            let end = global.scan(0, cursor, 100, Slot::MAX, &WaitBudget::none(), |_| scanned += 1);
             assert_eq!(end, Ok(cursor));
             let drawn = [Among::All, Among::Expiring].map(|among| {
                 let mut survey = Survey::default();
-                survey.take(&mut world, among, true);
+                survey.take(&mut global, among, true);
                 survey.draw(0).map(|(slot, ..)| slot)
             });
             (counted, scanned, drawn)

@@ -1,4 +1,4 @@
-//! All slots, and the world lock above them.
+//! All slots, and the global lock above them.
 
 mod all_slots;
 
@@ -10,13 +10,14 @@ use crate::entry::Entry;
 use crate::hash::{KeyHash, MemberHash};
 use crate::held::{Held, Outside};
 use crate::hidden::HiddenSlots;
-use crate::patience::{
-    Busy, Counted, Counts, LONG_WORLD_WAIT, LONGEST_WORLD_WAIT, Patience, WORLD_WAIT, WantedStates,
-};
 use crate::rest::Rest;
 use crate::sample::NoneExpires;
 use crate::slot::{ManySlots, SlotCell, SlotGuard, SlotHint};
 use crate::snapshot::Snapshots;
+use crate::wait_budget::{
+    Busy, Counted, Counts, GLOBAL_WAIT, LONG_GLOBAL_WAIT, LONGEST_GLOBAL_WAIT, WaitBudget,
+    WantedStates,
+};
 use crossbeam_utils::CachePadded;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use smallvec::SmallVec;
@@ -47,11 +48,11 @@ pub struct KeyspaceOptions {
     pub placement: Placement,
     /// The secret seed of the hash function.
     pub seed: u64,
-    /// Shards of the world lock: one for each thread that runs commands.
+    /// Shards of the global lock: one for each thread that runs commands.
     pub threads: usize,
 }
 
-/// A shard of the world lock.
+/// A shard of the global lock.
 #[derive(Default)]
 struct Shard {
     lock: RwLock<()>,
@@ -64,7 +65,7 @@ struct Shard {
 pub struct Keyspace {
     cells: Box<[SlotCell]>,
     hints: Box<[SlotHint]>,
-    world: Box<[CachePadded<Shard>]>,
+    global: Box<[CachePadded<Shard>]>,
     /// Held while a thread gathers all shards, so that no two take them from each other.
     turnstile: Mutex<()>,
     /// All shards are being gathered: a thread that would begin a batch waits at the turnstile, so
@@ -98,7 +99,7 @@ impl Keyspace {
         Keyspace {
             cells: (0..SLOT_COUNT).map(|_| SlotCell::default()).collect(),
             hints: (0..SLOT_COUNT).map(|_| SlotHint::default()).collect(),
-            world: (0..options.threads.max(1)).map(|_| CachePadded::default()).collect(),
+            global: (0..options.threads.max(1)).map(|_| CachePadded::default()).collect(),
             turnstile: Mutex::default(),
             is_closed: AtomicBool::new(false),
             wanted_states: WantedStates::default(),
@@ -201,10 +202,10 @@ impl Keyspace {
         self.cell(hash.slot).prefetch_value(hash, step, member.0)
     }
 
-    /// Enters the world for a batch of commands; `thread` chooses the shard of the lock.
+    /// Takes the global lock for a batch of commands; `thread` chooses the shard of the lock.
     #[inline]
-    pub fn enter(&self, thread: usize) -> World<'_> {
-        let shard = &self.world[thread % self.world.len()];
+    pub fn enter(&self, thread: usize) -> SharedGuard<'_> {
+        let shard = &self.global[thread % self.global.len()];
         let lock = match shard.is_interrupted.load(Relaxed) {
             false => {
                 if self.is_closed.load(Relaxed) {
@@ -215,37 +216,37 @@ impl Keyspace {
             // A queued writer waits for this thread, so queueing behind it would deadlock.
             true => shard.lock.read_recursive(),
         };
-        World { keyspace: self, hold: Hold::Shard(lock), _held: Held::new() }
+        SharedGuard { keyspace: self, hold: Hold::Shard(lock), _held: Held::new() }
     }
 
     /// As [`Keyspace::enter`], for work that can be left out. `None`: it would have to wait.
-    pub fn try_enter(&self, thread: usize) -> Option<World<'_>> {
-        let lock = self.world[thread % self.world.len()].lock.try_read()?;
-        Some(World { keyspace: self, hold: Hold::Shard(lock), _held: Held::new() })
+    pub fn try_enter(&self, thread: usize) -> Option<SharedGuard<'_>> {
+        let lock = self.global[thread % self.global.len()].lock.try_read()?;
+        Some(SharedGuard { keyspace: self, hold: Hold::Shard(lock), _held: Held::new() })
     }
 
-    /// This thread, which is in the world with a long command, runs others until the guard is
-    /// dropped: it may enter the world again. It must take slots with [`World::lock_within`] only,
-    /// since some are locked by that command.
+    /// This thread, which is under the global lock with a long command, runs others until the guard
+    /// is dropped: it may take the global lock again. It must take slots with
+    /// [`SharedGuard::lock_within`] only, since some are locked by that command.
     pub fn interrupt(&self, thread: usize) -> Interrupted<'_> {
-        let shard = &self.world[thread % self.world.len()];
+        let shard = &self.global[thread % self.global.len()];
         let was = shard.is_interrupted.swap(true, Relaxed);
         Interrupted { shard, was, _outside: Outside::new() }
     }
 
     /// Whether this thread runs commands in the middle of a long one ([`Keyspace::interrupt`]).
     pub fn is_interrupted(&self, thread: usize) -> bool {
-        self.world[thread % self.world.len()].is_interrupted.load(Relaxed)
+        self.global[thread % self.global.len()].is_interrupted.load(Relaxed)
     }
 
-    /// Enters the world alone. Waits until all batches under way are through, however long that
-    /// takes; others go on meanwhile.
-    pub fn enter_exclusive(&self) -> WorldExclusive<'_> {
+    /// Takes the global lock exclusively. Waits until all batches under way are through, however
+    /// long that takes; others go on meanwhile.
+    pub fn enter_exclusive(&self) -> ExclusiveGuard<'_> {
         let mut slowest = 0;
-        let mut wait = LONG_WORLD_WAIT;
+        let mut wait = LONG_GLOBAL_WAIT;
         loop {
             // Nothing else is held while this one is waited for: only its own thread stands still.
-            let first = self.world[slowest].lock.write();
+            let first = self.global[slowest].lock.write();
             let turnstile = self.turnstile.lock();
             match self.gather(slowest, Some(first), wait) {
                 Ok(shards) => return self.alone(shards),
@@ -253,7 +254,7 @@ impl Keyspace {
             }
             // Batches that were let in together end together: the same wait could always be too
             // short.
-            wait = LONGEST_WORLD_WAIT;
+            wait = LONGEST_GLOBAL_WAIT;
             drop(turnstile);
         }
     }
@@ -262,11 +263,14 @@ impl Keyspace {
     ///
     /// # Errors
     /// If a batch under way does not come to its end.
-    pub fn enter_exclusive_within(&self, patience: &Patience) -> Result<WorldExclusive<'_>, Busy> {
-        if patience.is_unlimited() {
+    pub fn enter_exclusive_within(
+        &self,
+        wait_budget: &WaitBudget,
+    ) -> Result<ExclusiveGuard<'_>, Busy> {
+        if wait_budget.is_unlimited() {
             return Ok(self.enter_exclusive());
         }
-        let wait = if patience.is_left() { WORLD_WAIT } else { Duration::ZERO };
+        let wait = if wait_budget.is_left() { GLOBAL_WAIT } else { Duration::ZERO };
         let shards = self
             .turnstile
             .try_lock_for(wait)
@@ -274,13 +278,13 @@ impl Keyspace {
         match shards {
             Some(shards) => Ok(self.alone(shards)),
             None => {
-                patience.has_waited_in_vain();
-                Err(Busy::WORLD)
+                wait_budget.has_waited_in_vain();
+                Err(Busy::GLOBAL)
             }
         }
     }
 
-    /// Takes, behind the turnstile, all shards of the world lock, of which `held` is the one with
+    /// Takes, behind the turnstile, all shards of the global lock, of which `held` is the one with
     /// the number `at`. If one is not to be had soon, all are given back, and its number is the
     /// error.
     fn gather<'k>(
@@ -290,7 +294,7 @@ impl Keyspace {
         wait: Duration,
     ) -> Result<Vec<RwLockWriteGuard<'k, ()>>, usize> {
         self.is_closed.store(true, Relaxed);
-        let shards = self.world.iter().enumerate();
+        let shards = self.global.iter().enumerate();
         let gathered = shards
             .map(|(index, shard)| match held.take_if(|_| index == at) {
                 Some(shard) => Ok(shard),
@@ -301,8 +305,12 @@ impl Keyspace {
         gathered
     }
 
-    fn alone<'k>(&'k self, shards: Vec<RwLockWriteGuard<'k, ()>>) -> WorldExclusive<'k> {
-        WorldExclusive(World { keyspace: self, hold: Hold::Alone(shards), _held: Held::new() })
+    fn alone<'k>(&'k self, shards: Vec<RwLockWriteGuard<'k, ()>>) -> ExclusiveGuard<'k> {
+        ExclusiveGuard(SharedGuard {
+            keyspace: self,
+            hold: Hold::Alone(shards),
+            _held: Held::new(),
+        })
     }
 
     /// Changes what this node may do with a slot's keys: at once, or, if somebody has the slot
@@ -326,12 +334,12 @@ impl Keyspace {
     }
 
     /// Locks a slot for a thread that holds others, which need not be below it. So that nobody
-    /// waits in a circle, the wait is short, whatever the thread's patience.
+    /// waits in a circle, the wait is short, whatever the thread's lock-wait budget.
     ///
     /// # Errors
     /// If somebody has it locked for longer.
     pub fn lock_further(&self, slot: Slot) -> Result<SlotGuard<'_>, Busy> {
-        SlotGuard::within(self, slot, &Patience::for_turn())
+        SlotGuard::within(self, slot, &WaitBudget::for_iteration())
     }
 
     /// Whether nobody has this slot locked just now.
@@ -460,10 +468,10 @@ impl Keyspace {
     }
 
     /// The number of keys of all databases in a slot just now; if somebody has it locked, what was
-    /// last counted, and at least 1. To be called by whoever holds no slot's lock, in the world or
-    /// out of it.
+    /// last counted, and at least 1. To be called by whoever holds no slot's lock, with or without
+    /// the global lock.
     pub fn peek_len(&self, slot: Slot) -> usize {
-        self.peek_len_within(slot, crate::patience::WAIT)
+        self.peek_len_within(slot, crate::wait_budget::WAIT)
     }
 
     /// As [`Keyspace::peek_len`], but waits this long for a slot that is locked.
@@ -497,19 +505,19 @@ impl Drop for Interrupted<'_> {
     }
 }
 
-/// Commands are running: nobody else can have the world alone. Slots are locked through it, one
-/// guard at a time, which keeps the lock order.
-pub struct World<'k> {
+/// A shared hold of the global lock: no other thread can take it exclusively. Slots are locked
+/// through it, one guard at a time, which keeps the lock order.
+pub struct SharedGuard<'k> {
     keyspace: &'k Keyspace,
     hold: Hold<'k>,
     _held: Held,
 }
 
-/// How much of the world lock is held.
+/// How much of the global lock is held.
 enum Hold<'k> {
     /// The thread's own shard, with others.
     Shard(RwLockReadGuard<'k, ()>),
-    /// All of it.
+    /// Every shard of the global lock, exclusively.
     Alone(Vec<RwLockWriteGuard<'k, ()>>),
     /// The thread's own shard, and all others alone.
     Others(RwLockReadGuard<'k, ()>, #[allow(dead_code)] Vec<RwLockWriteGuard<'k, ()>>),
@@ -528,7 +536,7 @@ impl Hold<'_> {
     }
 }
 
-impl<'k> World<'k> {
+impl<'k> SharedGuard<'k> {
     /// The keyspace.
     pub fn keyspace(&self) -> &'k Keyspace {
         self.keyspace
@@ -541,7 +549,7 @@ impl<'k> World<'k> {
     }
 
     /// Locks one slot, for a background thread that tries again. If the slot stays locked, this
-    /// leaves the world for a moment: the slot's holder may be waiting to be alone.
+    /// releases the global lock for a moment: the slot's holder may be waiting to be alone.
     pub fn lock_or_yield<'w>(&'w mut self, slot: Slot) -> Option<SlotGuard<'w>> {
         let guard = self.keyspace.lock_further(slot).ok();
         if let (None, Hold::Shard(shard)) = (&guard, &mut self.hold) {
@@ -564,9 +572,9 @@ impl<'k> World<'k> {
     pub fn lock_within<'w>(
         &'w mut self,
         slot: Slot,
-        patience: &Patience,
+        wait_budget: &WaitBudget,
     ) -> Result<SlotGuard<'w>, Busy> {
-        SlotGuard::within(self.keyspace, slot, patience)
+        SlotGuard::within(self.keyspace, slot, wait_budget)
     }
 
     /// Locks several slots, in ascending order, each once.
@@ -576,13 +584,13 @@ impl<'k> World<'k> {
     pub fn lock_many_within<'w>(
         &'w mut self,
         slots: &mut Vec<Slot>,
-        patience: &Patience,
+        wait_budget: &WaitBudget,
     ) -> Result<ManySlots<'w>, Busy> {
         slots.sort_unstable();
         slots.dedup();
         let mut guards = Vec::with_capacity(slots.len());
         for &slot in slots.iter() {
-            guards.push(SlotGuard::within(self.keyspace, slot, patience)?);
+            guards.push(SlotGuard::within(self.keyspace, slot, wait_budget)?);
         }
         Ok(ManySlots(guards))
     }
@@ -591,11 +599,11 @@ impl<'k> World<'k> {
     /// somebody has locked for longer than the thread waits.
     pub fn for_each_free_slot(
         &mut self,
-        patience: &Patience,
+        wait_budget: &WaitBudget,
         mut see: impl FnMut(&mut SlotGuard<'_>),
     ) {
         for slot in Slot::all() {
-            if let Ok(mut guard) = self.lock_within(slot, patience) {
+            if let Ok(mut guard) = self.lock_within(slot, wait_budget) {
                 see(&mut guard);
             }
         }
@@ -604,11 +612,11 @@ impl<'k> World<'k> {
     /// Counts the keys of some databases. Each slot is counted at its own moment; one that somebody
     /// has locked for long counts as it was counted last, which is only known of database 0. Hidden
     /// ones do not count.
-    pub fn count(&mut self, dbs: Range<usize>, patience: &Patience) -> Vec<Counted> {
+    pub fn count(&mut self, dbs: Range<usize>, wait_budget: &WaitBudget) -> Vec<Counted> {
         let mut all = vec![Counted::default(); dbs.len()];
         for slot in Slot::all().filter(|&slot| !self.keyspace.is_hidden(slot)) {
             let counts = &self.keyspace.counts;
-            let Ok(guard) = SlotGuard::within(self.keyspace, slot, patience) else {
+            let Ok(guard) = SlotGuard::within(self.keyspace, slot, wait_budget) else {
                 if dbs.start == 0 {
                     all[0].add(counts.last(slot));
                 }
@@ -626,8 +634,8 @@ impl<'k> World<'k> {
     }
 }
 
-/// The world, entered by this thread alone.
-pub struct WorldExclusive<'k>(World<'k>);
+/// The global lock, held exclusively by this thread.
+pub struct ExclusiveGuard<'k>(SharedGuard<'k>);
 
 /// Tables that were flushed. Dropping it frees them, which may take long.
 #[derive(Default)]
@@ -644,22 +652,23 @@ impl Flushed {
     }
 }
 
-impl<'k> WorldExclusive<'k> {
+impl<'k> ExclusiveGuard<'k> {
     /// The keyspace.
     pub fn keyspace(&self) -> &'k Keyspace {
         self.0.keyspace
     }
 
-    /// The world, for those who do not need it alone.
-    pub fn as_world(&mut self) -> &mut World<'k> {
+    /// The global lock, for those who do not need it alone.
+    pub fn as_shared(&mut self) -> &mut SharedGuard<'k> {
         &mut self.0
     }
 
-    /// Lets other threads in again, except those that want the world alone: the caller's next steps
-    /// come before theirs. `thread` chooses the shard of the lock, as for [`Keyspace::enter`].
-    pub fn share(self, thread: usize) -> World<'k> {
+    /// Lets other threads in again, except those that want the exclusive global lock: the caller's
+    /// next steps come before theirs. `thread` chooses the shard of the lock, as for
+    /// [`Keyspace::enter`].
+    pub fn share(self, thread: usize) -> SharedGuard<'k> {
         let keyspace = self.0.keyspace;
-        World { keyspace, hold: self.0.hold.shared(thread), _held: Held::new() }
+        SharedGuard { keyspace, hold: self.0.hold.shared(thread), _held: Held::new() }
     }
 
     /// Locks one slot; no other thread contends for it.

@@ -18,7 +18,7 @@ use tessera_slot::Millis;
 pub enum Lookup<'g, 'k, 'key> {
     /// There is an entry.
     Found(Found<'g, 'k>),
-    /// There is none.
+    /// The key does not exist.
     Vacant(Vacant<'g, 'k, 'key>),
 }
 
@@ -144,7 +144,7 @@ impl Found<'_, '_> {
         self.entry_mut().set_access(access);
     }
 
-    /// Tells those who watch the key, or wait for it, of a change.
+    /// Notifies the clients that watch the key, or wait for it, of a change.
     #[cold]
     fn note(&mut self, change: Change) {
         let key = self.entry().key().to_vec();

@@ -21,10 +21,10 @@ use tessera_slot::Slot;
 
 /// Notes that are kept, at most: 6 MB. Values that grow beyond that keep their room.
 const MOST: usize = 1 << 18;
-/// Values that are looked at before another thread may have the world alone.
+/// Values that are looked at before another thread may have the exclusive global lock.
 const AT_ONCE: usize = 64;
 /// The longest wait of a value that changes all the time: 2 to this power, calls.
-const PATIENCE: u8 = 6;
+const MAX_BACKOFF_LOG2: u8 = 6;
 
 /// A value that has room to grow.
 struct Note {
@@ -102,7 +102,7 @@ impl Rest {
 impl Keyspace {
     /// Looks at values that have grown, and fits those that have come to rest, as long as
     /// `has_time` says so. To be called every so often, with no slot locked. `thread` chooses the
-    /// shard of the world lock. Whether there is something to be looked at again.
+    /// shard of the global lock. Whether there is something to be looked at again.
     pub fn fit_rested(&self, thread: usize, has_time: impl Fn() -> bool) -> bool {
         let mut notes = self.rest().take();
         let taken = notes.len();
@@ -110,7 +110,7 @@ impl Keyspace {
             return false;
         }
         let (mut looked_at, mut is_late) = (0, false);
-        let mut world = Some(self.enter(thread));
+        let mut global = Some(self.enter(thread));
         notes.retain_mut(|note| {
             if note.wait > 0 || is_late {
                 note.wait = note.wait.saturating_sub(1);
@@ -118,23 +118,23 @@ impl Keyspace {
             }
             looked_at += 1;
             if looked_at % AT_ONCE == 0 {
-                // A thread that wants the world alone gets it now.
-                drop(world.take());
+                // A thread that wants the exclusive global lock gets it now.
+                drop(global.take());
                 is_late = !has_time();
             }
-            let world = world.get_or_insert_with(|| self.enter(thread));
+            let global = global.get_or_insert_with(|| self.enter(thread));
             let hash = KeyHash { slot: note.slot, code: note.code };
-            let Some(mut guard) = world.try_lock(note.slot) else { return true };
+            let Some(mut guard) = global.try_lock(note.slot) else { return true };
             let Some(extent) = guard.fit_rested(note.db.into(), hash, note.extent) else {
                 return false;
             };
             note.extent = extent;
             // 0, 1, 3, 7 … calls are let pass.
             note.wait = (1 << note.changes) - 1;
-            note.changes = (note.changes + 1).min(PATIENCE);
+            note.changes = (note.changes + 1).min(MAX_BACKOFF_LOG2);
             true
         });
-        drop(world);
+        drop(global);
         let is_left = !notes.is_empty();
         self.rest().put_back(notes, taken);
         is_left

@@ -6,9 +6,9 @@
 //! gives another one's keys.
 
 use crate::entry::Entry;
-use crate::keyspace::{Keyspace, World};
-use crate::patience::Patience;
+use crate::keyspace::{Keyspace, SharedGuard};
 use crate::slot::SlotGuard;
+use crate::wait_budget::WaitBudget;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::SeqCst};
 use tessera_slot::Slot;
 
@@ -76,13 +76,13 @@ pub struct Survey(Vec<Place>);
 impl Survey {
     /// Looks where keys are. `exact`: places without such keys are left out for certain, which
     /// takes the slots' locks; so does every survey of keys that expire, or of several databases.
-    pub fn take(&mut self, world: &mut World<'_>, among: Among, exact: bool) {
+    pub fn take(&mut self, global: &mut SharedGuard<'_>, among: Among, exact: bool) {
         self.0.clear();
-        let keyspace = world.keyspace();
+        let keyspace = global.keyspace();
         match among {
             Among::All if !exact && !keyspace.has_other_databases() => self.by_hints(keyspace),
             Among::All => {
-                self.by_locks(world, among);
+                self.by_locks(global, among);
             }
             Among::Expiring => {
                 let none = keyspace.none_expires();
@@ -91,7 +91,7 @@ impl Survey {
                     return;
                 }
                 none.state.store(NoneExpires::SURVEYED, SeqCst);
-                let has_seen_all = self.by_locks(world, among);
+                let has_seen_all = self.by_locks(global, among);
                 let found = match has_seen_all && self.0.is_empty() {
                     true => NoneExpires::KNOWN,
                     false => NoneExpires::UNKNOWN,
@@ -117,18 +117,18 @@ impl Survey {
 
     /// Passes over slots that somebody has locked for long, and over hidden ones. Whether there
     /// were none of them.
-    fn by_locks(&mut self, world: &mut World<'_>, among: Among) -> bool {
-        let (patience, mut has_seen_all) = (Patience::for_turn(), true);
-        let others = world.keyspace().has_other_databases();
+    fn by_locks(&mut self, global: &mut SharedGuard<'_>, among: Among) -> bool {
+        let (wait_budget, mut has_seen_all) = (WaitBudget::for_iteration(), true);
+        let others = global.keyspace().has_other_databases();
         for slot in Slot::all() {
-            if !others && world.keyspace().seems_empty(slot) {
+            if !others && global.keyspace().seems_empty(slot) {
                 continue;
             }
-            if world.keyspace().is_hidden(slot) {
+            if global.keyspace().is_hidden(slot) {
                 has_seen_all = false;
                 continue;
             }
-            let Ok(guard) = world.lock_within(slot, &patience) else {
+            let Ok(guard) = global.lock_within(slot, &wait_budget) else {
                 has_seen_all = false;
                 continue;
             };
@@ -206,8 +206,8 @@ mod tests {
 
     fn put(keyspace: &Keyspace, db: usize, key: &str, expiry: Option<Millis>) {
         let hash = keyspace.locate(key.as_bytes());
-        let mut world = keyspace.enter(0);
-        let mut guard = world.lock(hash.slot());
+        let mut global = keyspace.enter(0);
+        let mut guard = global.lock(hash.slot());
         match guard.lookup(db, key.as_bytes(), hash) {
             Lookup::Vacant(vacant) => vacant.insert(NewValue::Integer(1), expiry, 0),
             Lookup::Found(mut found) => found.set_expiry(expiry),
@@ -217,12 +217,12 @@ mod tests {
     /// How often each key comes in this many draws.
     fn drawn(keyspace: &Keyspace, among: Among, draws: u64) -> BTreeMap<(usize, Vec<u8>), usize> {
         let (mut survey, mut seen) = (Survey::default(), BTreeMap::new());
-        let mut world = keyspace.enter(0);
-        survey.take(&mut world, among, false);
+        let mut global = keyspace.enter(0);
+        survey.take(&mut global, among, false);
         for draw in 0..draws {
             let random = draw.wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(23);
             let Some((slot, db, bucket)) = survey.draw(random) else { break };
-            world.lock(slot).sample(db, bucket, among, |entry| {
+            global.lock(slot).sample(db, bucket, among, |entry| {
                 *seen.entry((db, entry.key().to_vec())).or_default() += 1;
             });
         }
@@ -276,12 +276,12 @@ mod tests {
         let keyspace = keyspace(Placement::Local);
         put(&keyspace, 0, "a", None);
         let hash = keyspace.locate(b"a");
-        let mut world = keyspace.enter(0);
-        if let Lookup::Found(found) = world.lock(hash.slot()).lookup(0, b"a", hash) {
+        let mut global = keyspace.enter(0);
+        if let Lookup::Found(found) = global.lock(hash.slot()).lookup(0, b"a", hash) {
             found.delete();
         }
         let mut survey = Survey::default();
-        survey.take(&mut world, Among::All, true);
+        survey.take(&mut global, Among::All, true);
         assert!(survey.is_empty() && survey.draw(7).is_none());
     }
 }

@@ -1,9 +1,9 @@
 //! The cursor of SCAN: a slot, and a position in that slot's table.
 
 use crate::entry::Entry;
-use crate::keyspace::World;
-use crate::patience::{Busy, Patience};
+use crate::keyspace::SharedGuard;
 use crate::slot::FIRST_BUCKETS;
+use crate::wait_budget::{Busy, WaitBudget};
 use std::cell::Cell;
 use tessera_collections::table::{Table, prefetch};
 use tessera_slot::{SLOT_COUNT, Slot};
@@ -42,7 +42,7 @@ fn is_prefetched(table: &Table<Entry>) -> bool {
     table.bucket_count() <= FIRST_BUCKETS
 }
 
-impl World<'_> {
+impl SharedGuard<'_> {
     /// Scans on from `cursor`, slot by slot, until about `count` entries were shown, or ten times
     /// as many buckets were passed. An entry that is there from the first to the last step is shown
     /// at least once, within one call just once, though a slot with many buckets is not locked all
@@ -57,7 +57,7 @@ impl World<'_> {
         cursor: ScanCursor,
         count: usize,
         last: Slot,
-        patience: &Patience,
+        wait_budget: &WaitBudget,
         mut see: impl FnMut(&Entry),
     ) -> Result<ScanCursor, Busy> {
         let (mut slot, mut position) = cursor.parts();
@@ -70,7 +70,7 @@ impl World<'_> {
                 if db == 0 && is_long {
                     self.prefetch_ahead(slot);
                 }
-                let guard = self.lock_within(slot, patience)?;
+                let guard = self.lock_within(slot, wait_budget)?;
                 let (start, breath) = (position, steps + BREATH);
                 // Buckets may have merged meanwhile: only the first can have been shown before.
                 let is_shown = |entry: &Entry| {

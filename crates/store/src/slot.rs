@@ -5,9 +5,9 @@ use crate::hash::KeyHash;
 use crate::keyspace::Keyspace;
 use crate::lookup::Lookup;
 use crate::marks::{Change, Marks};
-use crate::patience::{Busy, Counted, Patience, WAIT};
 use crate::tracked::Tracked;
 use crate::traffic::Traffic;
+use crate::wait_budget::{Busy, Counted, WAIT, WaitBudget};
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicPtr, AtomicU32, Ordering};
@@ -353,16 +353,16 @@ impl<'k> SlotGuard<'k> {
         Some(SlotGuard::of(keyspace, slot, keyspace.cell(slot).try_lock()?))
     }
 
-    /// Locks a slot within the patience of the thread.
+    /// Locks a slot within the lock-wait budget of the thread.
     #[inline]
     pub(crate) fn within(
         keyspace: &'k Keyspace,
         slot: Slot,
-        patience: &Patience,
+        wait_budget: &WaitBudget,
     ) -> Result<SlotGuard<'k>, Busy> {
         match keyspace.cell(slot).try_lock() {
             Some(data) => Ok(SlotGuard::of(keyspace, slot, data)),
-            None => SlotGuard::await_free(keyspace, slot, patience),
+            None => SlotGuard::await_free(keyspace, slot, wait_budget),
         }
     }
 
@@ -370,18 +370,18 @@ impl<'k> SlotGuard<'k> {
     fn await_free(
         keyspace: &'k Keyspace,
         slot: Slot,
-        patience: &Patience,
+        wait_budget: &WaitBudget,
     ) -> Result<SlotGuard<'k>, Busy> {
-        if patience.is_unlimited() {
+        if wait_budget.is_unlimited() {
             return Ok(SlotGuard::new(keyspace, slot));
         }
-        if !patience.is_left() {
+        if !wait_budget.is_left() {
             return Err(Busy::slot(slot));
         }
         match keyspace.cell(slot).try_lock_for(WAIT) {
             Some(data) => Ok(SlotGuard::of(keyspace, slot, data)),
             None => {
-                patience.has_waited_in_vain();
+                wait_budget.has_waited_in_vain();
                 Err(Busy::slot(slot))
             }
         }
@@ -592,7 +592,7 @@ impl<'k> ManySlots<'k> {
         self
     }
 
-    /// All of them.
+    /// The guards of all locked slots.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut SlotGuard<'k>> {
         self.0.iter_mut()
     }

@@ -31,8 +31,8 @@ fn change<T: Collection + Default>(
     change: impl FnOnce(&mut T),
 ) {
     let hash = keyspace.locate(key.as_bytes());
-    let mut world = keyspace.enter(thread);
-    let mut guard = world.lock(hash.slot());
+    let mut global = keyspace.enter(thread);
+    let mut guard = global.lock(hash.slot());
     let mut found = match guard.lookup(1, key.as_bytes(), hash) {
         Lookup::Found(found) => found,
         Lookup::Vacant(vacant) => vacant.fill(NewValue::from(T::default()), None, 0),

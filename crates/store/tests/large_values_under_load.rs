@@ -18,8 +18,8 @@ use tessera_collections::capture::Part;
 use tessera_collections::{Collection, Expiry, Hash, HashLimits};
 use tessera_slot::Millis;
 use tessera_store::{
-    Entry, Found, Keyspace, KeyspaceOptions, Lookup, NewValue, Patience, Placement, Shown,
-    Snapshot, SnapshotSink, StringRef, World,
+    Entry, Found, Keyspace, KeyspaceOptions, Lookup, NewValue, Placement, SharedGuard, Shown,
+    Snapshot, SnapshotSink, StringRef, WaitBudget,
 };
 
 const WRITERS: usize = 3;
@@ -41,7 +41,7 @@ type Model = BTreeMap<(usize, Vec<u8>), Row>;
 
 struct Shared {
     keyspace: Arc<Keyspace>,
-    /// By key and database. Locked with the keys' slots, or the world, locked.
+    /// By key and database. Locked with the keys' slots, or the global lock, locked.
     rows: Mutex<Model>,
     done: AtomicBool,
 }
@@ -127,47 +127,47 @@ fn write(shared: &Shared, thread: usize, mut random: Random) {
             change_all(shared, &mut random);
             continue;
         }
-        let mut world = shared.keyspace.enter(thread);
+        let mut global = shared.keyspace.enter(thread);
         for _ in 0..random.below(20) {
             match random.below(6) {
-                0 => rename(shared, &mut world, &mut random),
-                _ => change_one(shared, &mut world, &mut random),
+                0 => rename(shared, &mut global, &mut random),
+                _ => change_one(shared, &mut global, &mut random),
             }
         }
-        drop(world);
+        drop(global);
         // Snapshots get on.
         std::thread::sleep(Duration::from_micros(200));
     }
 }
 
-/// Flushes or exchanges databases, with the world locked.
+/// Flushes or exchanges databases, under the global lock.
 fn change_all(shared: &Shared, random: &mut Random) {
-    let mut world = shared.keyspace.enter_exclusive();
+    let mut global = shared.keyspace.enter_exclusive();
     let mut rows = shared.rows.lock();
     if random.below(2) == 0 {
-        world.swap(0, 1, Millis(0));
+        global.swap(0, 1, Millis(0));
         let old = std::mem::take(&mut *rows).into_iter();
         rows.extend(old.map(|((db, key), row)| ((1 - db, key), row)));
         return;
     }
     let db = random.below(DATABASES);
-    let flushed = world.flush(Some(db));
+    let flushed = global.flush(Some(db));
     rows.retain(|(at, _), _| *at != db);
-    drop((rows, world));
+    drop((rows, global));
     shared.keyspace.discards().flushed(flushed);
 }
 
 /// Moves a value to another key, which may be in another database and slot and have a value
 /// already.
-fn rename(shared: &Shared, world: &mut World<'_>, random: &mut Random) {
+fn rename(shared: &Shared, global: &mut SharedGuard<'_>, random: &mut Random) {
     let (from, to) = (key(random.below(KEYS)), key(random.below(KEYS)));
     let (from_db, to_db) = (random.below(DATABASES), random.below(DATABASES));
     let (from_hash, to_hash) = (shared.keyspace.locate(&from), shared.keyspace.locate(&to));
     if (from_db, &from) == (to_db, &to) {
         return;
     }
-    let mut slots = world
-        .lock_many_within(&mut vec![from_hash.slot(), to_hash.slot()], &Patience::unlimited())
+    let mut slots = global
+        .lock_many_within(&mut vec![from_hash.slot(), to_hash.slot()], &WaitBudget::unlimited())
         .expect("it waits as long as it takes");
     let found = slots.get(from_hash.slot()).lookup(from_db, &from, from_hash);
     let Lookup::Found(found) = found else { return };
@@ -184,10 +184,10 @@ fn rename(shared: &Shared, world: &mut World<'_>, random: &mut Random) {
 }
 
 /// Changes one key, in the keyspace and in the model.
-fn change_one(shared: &Shared, world: &mut World<'_>, random: &mut Random) {
+fn change_one(shared: &Shared, global: &mut SharedGuard<'_>, random: &mut Random) {
     let (key, db) = (key(random.below(KEYS)), random.below(DATABASES));
     let hash = shared.keyspace.locate(&key);
-    let mut guard = world.lock(hash.slot());
+    let mut guard = global.lock(hash.slot());
     let at = (db, key.clone());
     match guard.lookup(db, &key, hash) {
         Lookup::Found(found) => {
@@ -336,18 +336,18 @@ impl Seen {
 /// up.
 fn snapshot(shared: &Shared, random: &mut Random) -> usize {
     let handed = Arc::new(Handed::default());
-    let world = shared.keyspace.enter_exclusive();
+    let global = shared.keyspace.enter_exclusive();
     let wanted = shared.rows.lock().clone();
-    let started = Snapshot::start(&shared.keyspace, &world, handed.clone());
-    drop(world);
+    let started = Snapshot::start(&shared.keyspace, &global, handed.clone());
+    drop(global);
     let mut snapshot = started.expect("no other is under way");
     let give_up_after = if random.below(8) == 0 { random.below(17_000) } else { usize::MAX };
     let (mut seen, mut steps, mut more) = (Seen::default(), 0, true);
     while more {
-        let mut world = shared.keyspace.enter(WRITERS);
+        let mut global = shared.keyspace.enter(WRITERS);
         // Some steps in a row: most slots are empty.
         for _ in 0..=random.below(100) {
-            more = more && snapshot.step(&mut world, |shown| seen.take(shown));
+            more = more && snapshot.step(&mut global, |shown| seen.take(shown));
             steps += 1;
             if snapshot.is_within_large() {
                 break;
@@ -377,27 +377,27 @@ fn what_is_deleted_and_kept_for_a_snapshot_counts_as_freed() {
     let keyspace = Arc::new(Keyspace::new(options));
     let (key, hash) = (b"key".as_slice(), keyspace.locate(b"key"));
     for is_given_up in [false, true] {
-        let mut world = keyspace.enter(0);
-        match world.lock(hash.slot()).lookup(0, key, hash) {
+        let mut global = keyspace.enter(0);
+        match global.lock(hash.slot()).lookup(0, key, hash) {
             Lookup::Vacant(vacant) => vacant.insert(NewValue::String(&[b'x'; LEN]), None, 0),
             Lookup::Found(_) => panic!("it has been evicted"),
         }
-        drop(world);
-        let world = keyspace.enter_exclusive();
+        drop(global);
+        let global = keyspace.enter_exclusive();
         let sink = Arc::new(Handed::default());
-        let mut snapshot = Snapshot::start(&keyspace, &world, sink).expect("the only one");
-        drop(world);
+        let mut snapshot = Snapshot::start(&keyspace, &global, sink).expect("the only one");
+        drop(global);
 
-        let mut world = keyspace.enter(0);
-        match world.lock(hash.slot()).lookup(0, key, hash) {
+        let mut global = keyspace.enter(0);
+        match global.lock(hash.slot()).lookup(0, key, hash) {
             Lookup::Found(found) => assert!(found.evict() >= LEN),
             Lookup::Vacant(_) => panic!("it was just added"),
         }
         assert!(keyspace.kept_for_snapshot() >= LEN as u64);
         let mut seen = Seen::default();
-        while !is_given_up && snapshot.step(&mut world, |shown| seen.take(shown)) {}
+        while !is_given_up && snapshot.step(&mut global, |shown| seen.take(shown)) {}
         assert_eq!(seen.larges, usize::from(!is_given_up));
-        drop(world);
+        drop(global);
         drop(snapshot);
         assert_eq!(keyspace.kept_for_snapshot(), 0);
     }

@@ -13,8 +13,8 @@ fn what_comes_and_goes_leaves_nothing_behind() {
     let keyspace = Keyspace::new(KeyspaceOptions { databases, placement, seed: 7, threads: 1 });
     let come_and_go = |db: usize| {
         let hash = keyspace.locate(b"key");
-        let mut world = keyspace.enter(0);
-        let mut guard = world.lock(hash.slot());
+        let mut global = keyspace.enter(0);
+        let mut guard = global.lock(hash.slot());
         let Lookup::Vacant(vacant) = guard.lookup(db, b"key", hash) else { unreachable!() };
         vacant.fill(NewValue::Integer(7), None, 0).delete();
     };

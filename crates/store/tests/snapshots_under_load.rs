@@ -1,7 +1,7 @@
 //! Writers on several threads, snapshots one after another: each is exactly the state at its start.
 //!
 //! A model beside the keyspace says what that state was: writers change both under the slot's lock;
-//! the thread that starts a snapshot copies the model while the world is locked.
+//! the thread that starts a snapshot copies the model while the global lock is held.
 
 mod common;
 
@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tessera_slot::{Millis, Slot};
 use tessera_store::{
-    Entry, Found, Keyspace, KeyspaceOptions, Lookup, NewValue, Patience, Placement, ScanCursor,
-    Shown, Snapshot, SnapshotSink, StringRef, World,
+    Entry, Found, Keyspace, KeyspaceOptions, Lookup, NewValue, Placement, ScanCursor, SharedGuard,
+    Shown, Snapshot, SnapshotSink, StringRef, WaitBudget,
 };
 
 const WRITERS: usize = 4;
@@ -33,7 +33,7 @@ type Model = BTreeMap<(usize, Vec<u8>), Row>;
 
 struct Shared {
     keyspace: Arc<Keyspace>,
-    /// By hash tag; locked with the tag's slot, or the world, locked.
+    /// By hash tag; locked with the tag's slot, or the global lock, locked.
     models: Vec<Mutex<Model>>,
     done: AtomicBool,
 }
@@ -110,20 +110,20 @@ fn write(shared: &Shared, thread: usize, mut random: Random) {
             change_all(shared, &mut random);
             continue;
         }
-        let mut world = shared.keyspace.enter(thread);
+        let mut global = shared.keyspace.enter(thread);
         for _ in 0..random.below(20) {
-            change_one(shared, &mut world, &mut random);
+            change_one(shared, &mut global, &mut random);
         }
     }
 }
 
-/// Flushes or exchanges databases, with the world locked.
+/// Flushes or exchanges databases, under the global lock.
 fn change_all(shared: &Shared, random: &mut Random) {
-    let mut world = shared.keyspace.enter_exclusive();
+    let mut global = shared.keyspace.enter_exclusive();
     let (a, b) = (random.below(DATABASES), random.below(DATABASES));
     match random.below(4) {
         0 => {
-            world.swap(a, b, Millis(0));
+            global.swap(a, b, Millis(0));
             let other = |db| {
                 if db == a {
                     b
@@ -140,26 +140,26 @@ fn change_all(shared: &Shared, random: &mut Random) {
             }
         }
         1 => {
-            drop(world.flush(None));
+            drop(global.flush(None));
             shared.models.iter().for_each(|model| model.lock().clear());
         }
         _ => {
-            let flushed = world.flush(Some(a));
+            let flushed = global.flush(Some(a));
             for model in &shared.models {
                 model.lock().retain(|(db, _), _| *db != a);
             }
-            drop(world);
+            drop(global);
             drop(flushed);
         }
     }
 }
 
 /// Changes one key, in the keyspace and in the model.
-fn change_one(shared: &Shared, world: &mut World<'_>, random: &mut Random) {
+fn change_one(shared: &Shared, global: &mut SharedGuard<'_>, random: &mut Random) {
     let (tag, db) = (random.below(TAGS), random.below(DATABASES));
     let key = format!("{{tag{tag}}}{}", random.below(KEYS)).into_bytes();
     let hash = shared.keyspace.locate(&key);
-    let mut guard = world.lock(hash.slot());
+    let mut guard = global.lock(hash.slot());
     let mut model = shared.models[tag].lock();
     let at = (db, key.clone());
     match guard.lookup(db, &key, hash) {
@@ -227,20 +227,20 @@ fn new_expiry(random: &mut Random) -> Option<Millis> {
 /// Takes a snapshot and compares it; gives the number of its entries. One in eight is given up.
 fn snapshot(shared: &Shared, random: &mut Random) -> usize {
     let handed = Arc::new(Handed::default());
-    let world = shared.keyspace.enter_exclusive();
+    let global = shared.keyspace.enter_exclusive();
     let wanted = shared.model();
-    let started = Snapshot::start(&shared.keyspace, &world, handed.clone());
-    drop(world);
+    let started = Snapshot::start(&shared.keyspace, &global, handed.clone());
+    drop(global);
     let mut snapshot = started.expect("no other is under way");
     let give_up_after = if random.below(8) == 0 { random.below(20_000) } else { usize::MAX };
     let (mut seen, mut steps) = (Model::new(), 0);
     let mut more = true;
     while more {
-        let mut world = shared.keyspace.enter(WRITERS);
+        let mut global = shared.keyspace.enter(WRITERS);
         // Some steps in a row: most slots are empty.
         for _ in 0..=random.below(100) {
             more = more
-                && snapshot.step(&mut world, |shown| {
+                && snapshot.step(&mut global, |shown| {
                     let Shown::Entry(db, entry) = shown else { panic!("no value is large") };
                     add(&mut seen, db, entry.key().to_vec(), row(entry));
                 });
@@ -269,16 +269,16 @@ fn add(seen: &mut Model, db: usize, key: Vec<u8>, row: Row) {
 /// The keyspace equals the model in the end, and is counted right.
 fn compare_at_the_end(shared: &Shared) {
     let wanted = shared.model();
-    let (mut world, patience) = (shared.keyspace.enter(0), Patience::unlimited());
+    let (mut global, wait_budget) = (shared.keyspace.enter(0), WaitBudget::unlimited());
     for db in 0..DATABASES {
         let rows = wanted.iter().filter(|((at, _), _)| *at == db);
         let expiring = rows.clone().filter(|(_, (_, expiry))| expiry.is_some()).count();
-        let counted = world.count(db..db + 1, &patience)[0];
+        let counted = global.count(db..db + 1, &wait_budget)[0];
         assert_eq!((counted.keys, counted.expiring), (rows.count(), expiring));
         let mut cursor = ScanCursor(0);
         let mut seen = 0;
         loop {
-            let scanned = world.scan(db, cursor, 100, Slot::MAX, &patience, |entry| {
+            let scanned = global.scan(db, cursor, 100, Slot::MAX, &wait_budget, |entry| {
                 assert_eq!(wanted.get(&(db, entry.key().to_vec())), Some(&row(entry)));
                 seen += 1;
             });

@@ -17,7 +17,7 @@ pub(crate) const CHAIN_MAX: usize = 6;
 /// The configured certificates.
 #[derive(Debug, Default)]
 pub(crate) struct Authorities {
-    /// By their bytes.
+    /// The certificates, by their bytes.
     entries: BTreeMap<Vec<u8>, Entry>,
     /// The reasons why certificates were left out.
     pub(crate) warnings: Vec<String>,

@@ -49,7 +49,7 @@ pub struct Session {
     incomplete: Vec<u8>,
     /// Records that wait to be written.
     output: Vec<u8>,
-    /// Something has come.
+    /// Whether the peer has sent any bytes.
     has_begun: bool,
     /// Why it cannot go on.
     fault: Option<Fault>,

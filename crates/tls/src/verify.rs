@@ -245,7 +245,7 @@ impl ClientCertVerifier for Verifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        // Clients are not told the authorities' names, as elsewhere: some would then keep a
+        // Clients do not get the authorities' names, as elsewhere: some would then keep a
         // certificate to themselves whose chain they do not have.
         &[]
     }

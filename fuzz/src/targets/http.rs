@@ -2,7 +2,7 @@
 
 use crate::{Meter, Vary};
 use std::sync::LazyLock;
-use tessera_http::{Answer, HEAD_MAX, Reading, Status, read};
+use tessera_http::{HEAD_MAX, Reading, Response, Status, read};
 
 /// The memory that a request may take beside its bytes: its path, and room for its headers.
 const MEMORY_MAX: usize = 2 * HEAD_MAX;
@@ -40,6 +40,6 @@ pub fn http_requests(bytes: &[u8]) {
         }
     }
     assert!(meter.peak() <= MEMORY_MAX, "{} bytes for a request", meter.peak());
-    let answer = Answer::text(Status::NotFound, "no such path\n").into_bytes(false);
-    assert!(answer.ends_with(b"\r\n\r\nno such path\n"));
+    let response = Response::text(Status::NotFound, "no such path\n").into_bytes(false);
+    assert!(response.ends_with(b"\r\n\r\nno such path\n"));
 }

@@ -97,7 +97,7 @@ static TEXTS: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
     .to_vec()
 });
 
-/// Answers 1 unless a value changes when it is written and read again. JSON keeps 14 digits,
+/// Replies with 1 unless a value changes when it is written and read again. JSON keeps 14 digits,
 /// MessagePack 16 levels. A table that is a key cannot be looked up in the copy.
 const ROUND_TRIP: &str = "
     local function same(a, b, depth)

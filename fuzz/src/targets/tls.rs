@@ -9,10 +9,10 @@ use tessera_config::table::tls::{Tls, TlsAuthClients};
 use tessera_tls::{Contexts, Files, Session};
 
 /// The memory that a stranger may take: a handshake message of 64 KiB, that message read into its
-/// parts, and the answer to it.
+/// parts, and the reply to it.
 const MEMORY_MAX: usize = 512 << 10;
 /// The most bytes that a stranger is answered with: certificates, and what belongs to them.
-const ANSWER_MAX: usize = 16 << 10;
+const REPLY_MAX: usize = 16 << 10;
 
 /// A certificate of its own authority, its key, and that authority.
 struct Own([String; 3]);
@@ -63,11 +63,11 @@ fn said(session: &mut Session) -> Vec<u8> {
 }
 
 /// A server's session after so many turns of a good client, and what that has said.
-fn conversation(contexts: &Contexts, turns: usize) -> (Session, Vec<Vec<u8>>) {
+fn conversation(contexts: &Contexts, rounds: usize) -> (Session, Vec<Vec<u8>>) {
     let mut server = Session::with_client(contexts).expect("there is randomness");
     let client = Session::with_server(contexts).expect("there is an authority");
     let (mut client, mut all) = (client.expect("there is randomness"), Vec::new());
-    while all.len() < turns && client.has_output() {
+    while all.len() < rounds && client.has_output() {
         let records = said(&mut client);
         server.receive(&mut records.clone(), &mut Vec::new()).expect("it is a good client");
         client.receive(&mut said(&mut server), &mut Vec::new()).expect("it is a good server");
@@ -79,15 +79,15 @@ fn conversation(contexts: &Contexts, turns: usize) -> (Session, Vec<Vec<u8>>) {
 /// Records that come at any moment of a handshake, or after it.
 pub fn tls_records(bytes: &[u8]) {
     let mut vary = Vary::new(bytes);
-    let (which, turns) = (vary.below(2), vary.below(3));
-    let (mut server, _) = conversation(&CONTEXTS[which], turns);
+    let (which, rounds) = (vary.below(2), vary.below(3));
+    let (mut server, _) = conversation(&CONTEXTS[which], rounds);
     let input = vary.input(&VALID);
     let pieces = vary.cut(&input);
     let meter = Meter::start();
-    let (mut plain, mut answered) = (Vec::new(), 0);
+    let (mut plain, mut replied) = (Vec::new(), 0);
     for piece in pieces {
         let outcome = server.receive(&mut piece.to_vec(), &mut plain);
-        answered += said(&mut server).len();
+        replied += said(&mut server).len();
         if let Err(fault) = outcome {
             // Some faults are equal to none, not even to themselves.
             let again =
@@ -97,6 +97,6 @@ pub fn tls_records(bytes: &[u8]) {
         }
     }
     assert!(plain.is_empty(), "nobody has encrypted anything");
-    assert!(answered <= ANSWER_MAX, "{answered} bytes for a stranger");
+    assert!(replied <= REPLY_MAX, "{replied} bytes for a stranger");
     assert!(meter.peak() <= MEMORY_MAX, "{} bytes for a stranger", meter.peak());
 }

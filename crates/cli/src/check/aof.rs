@@ -186,7 +186,7 @@ impl Check<'_> {
 
     /// Compares the end of a finished increment with what the manifest says.
     fn compare_end(&mut self, file: &ManifestFile) -> Result<(), Stop> {
-        let found = self.before.as_ref().and_then(|check| check.history).map(|(_, at)| at);
+        let found = self.before.as_ref().and_then(|check| check.position).map(|(_, at)| at);
         match (file.end, found) {
             (Some(end), Some(found)) if end != found => stop(format!(
                 "AOF {} ends at offset {} of the replication history, and the manifest says {}",
@@ -203,8 +203,8 @@ impl Check<'_> {
             return Ok(Outcome::Empty);
         }
         let (from, ahead) = if has_rdb { self.preamble(&mut file)? } else { (0, Vec::new()) };
-        let history = self.before.as_ref().and_then(|before| before.history);
-        let start = Start { from, history, ..Start::of(size) };
+        let position = self.before.as_ref().and_then(|before| before.position);
+        let start = Start { from, position, ..Start::of(size) };
         let source = Cursor::new(ahead).chain(file);
         let mut objection = None;
         let check = check_commands(source, start, self.args.truncate_to_timestamp, |command| {

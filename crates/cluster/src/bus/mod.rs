@@ -175,7 +175,7 @@ pub struct Publish {
 pub enum PingKind {
     /// To be answered by a pong.
     Ping,
-    /// The answer, or an announcement.
+    /// The reply, or an announcement.
     Pong,
     /// A ping that also introduces its sender.
     Meet,

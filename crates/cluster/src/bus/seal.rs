@@ -35,7 +35,7 @@ pub struct LinkKeys<'a> {
 }
 
 impl std::fmt::Debug for LinkKeys<'_> {
-    /// Without the secret.
+    /// Prints no part of the secret.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("LinkKeys")
     }
@@ -109,7 +109,7 @@ pub struct Seal {
 }
 
 impl std::fmt::Debug for Seal {
-    /// Without the key.
+    /// Prints no part of the key.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Seal").field("sequence", &self.sequence).finish_non_exhaustive()
     }

@@ -2,16 +2,16 @@
 
 use super::Cluster;
 use crate::bus::{Body, Header, MessageFlags, PingKind};
+use crate::context::Step;
 use crate::election::{Election, Move};
 use crate::failure::Finding;
-use crate::guests::{handshake_timeout, place_for};
 use crate::links::End;
 use crate::lost_data::OwnFailure;
 use crate::manual_failover::{ManualFailover, Next};
 use crate::node::{Node, Source};
 use crate::ownership::Outcome;
-use crate::surroundings::Step;
-use crate::vote::{Answer, Deferred};
+use crate::unverified::{handshake_timeout, place_for};
+use crate::vote::{Deferred, Verdict};
 use crate::{ClusterState, Effect, FailReason, LinkDownReason, LinkId, PrimaryLink};
 use std::net::SocketAddr;
 use tessera_slot::{Epoch, Millis, NodeId, Offset};
@@ -20,11 +20,11 @@ impl Cluster {
     // ---- nodes and their links
 
     pub(super) fn open_link(&mut self, id: NodeId) {
-        self.links.open(&mut self.nodes, &mut self.around, id);
+        self.links.open(&mut self.nodes, &mut self.context, id);
     }
 
     pub(super) fn close_link(&mut self, link: LinkId) {
-        self.links.close(&mut self.nodes, &mut self.around, link);
+        self.links.close(&mut self.nodes, &mut self.context, link);
     }
 
     pub(super) fn close_links(&mut self, id: NodeId, to: bool, from: bool) {
@@ -40,13 +40,13 @@ impl Cluster {
         node.refusals = None;
         let kind = if node.send_meet { PingKind::Meet } else { PingKind::Ping };
         if node.send_meet {
-            node.met_at = Some(self.around.now());
+            node.met_at = Some(self.context.now());
         }
         self.send_ping(link, kind);
     }
 
     pub(super) fn link_down(&mut self, link: LinkId, reason: LinkDownReason) {
-        match self.links.down(&mut self.nodes, &mut self.around, link, reason) {
+        match self.links.down(&mut self.nodes, &mut self.context, link, reason) {
             End::Plain => {}
             End::Gone(id) => self.suspect(id, true),
             End::Probe(link) => self.send_ping(link, PingKind::Ping),
@@ -55,8 +55,8 @@ impl Cluster {
 
     /// Makes place for one more node from this source, if there is one to be had.
     pub(super) fn make_place(&mut self, source: Source) -> bool {
-        let patience = handshake_timeout(self.around.config());
-        let place = place_for(&self.nodes, source, self.around.now(), patience);
+        let timeout = handshake_timeout(self.context.config());
+        let place = place_for(&self.nodes, source, self.context.now(), timeout);
         if let Some(stale) = place.stale {
             self.remove_node(stale);
         }
@@ -65,15 +65,15 @@ impl Cluster {
 
     /// Takes a node out of the table, with its links and every reference to it.
     pub(super) fn remove_node(&mut self, id: NodeId) {
-        self.links.close_of(&mut self.nodes, &mut self.around, id);
+        self.links.close_of(&mut self.nodes, &mut self.context, id);
         if self.nodes.remove(id).is_some_and(|node| node.in_handshake()) {
             return;
         }
         self.open.forget(id);
         if self.manual.replica() == Some(id) {
-            self.manual.reset(&mut self.around);
+            self.manual.reset(&mut self.context);
         }
-        self.around.changed();
+        self.context.changed();
     }
 
     // ---- failure detection
@@ -94,7 +94,7 @@ impl Cluster {
                 self.ask_replicas_of(id);
                 self.broadcast(Body::Fail(id), MessageFlags::default());
             }
-            Finding::Told => self.ask_replicas_of(id),
+            Finding::Reported => self.ask_replicas_of(id),
         }
     }
 
@@ -111,23 +111,23 @@ impl Cluster {
     pub(super) fn take_claims(&mut self, sender: NodeId, header: &Header) {
         let outcomes = self.ownership().take_claims(sender, header);
         self.act_on_claims(outcomes);
-        self.outbid_rivals();
-        self.ownership().hear_rival(sender, header);
+        self.outbid_claimants();
+        self.ownership().hear_claimant(sender, header);
         self.ownership().hear_own_primary(sender, header);
         if header.primary.is_none() {
             self.ownership().resolve_epoch_collision(sender, header.config_epoch);
         }
     }
 
-    fn outbid_rivals(&mut self) {
-        let outcome = self.ownership().outbid_rivals();
+    fn outbid_claimants(&mut self) {
+        let outcome = self.ownership().outbid_claimants();
         self.act_on_claims(outcome.into_iter().collect());
     }
 
     /// Asks the former owners of slots what they claim. The slots cannot move back to them before
-    /// they have answered.
+    /// they have replied.
     pub(super) fn ask_former_owners(&mut self) {
-        self.outbid_rivals();
+        self.outbid_claimants();
         for id in self.open.former_owners() {
             if self.nodes.get(id).is_some_and(|node| node.ping_sent.is_none()) {
                 self.ping(id);
@@ -139,9 +139,9 @@ impl Cluster {
         for outcome in outcomes {
             match outcome {
                 Outcome::NowReplica => self.end_former_role(),
-                Outcome::HasStrays => self.strays.look(self.around.now()),
-                Outcome::Tell(id) => self.broadcast_pong(|node| node.id == id),
-                Outcome::TellAll => self.broadcast_pong(|_| true),
+                Outcome::HasOrphans => self.orphans.look(self.context.now()),
+                Outcome::Announce(id) => self.broadcast_pong(|node| node.id == id),
+                Outcome::AnnounceToAll => self.broadcast_pong(|_| true),
                 Outcome::Ask(id) => self.ping(id),
                 Outcome::Correct { node, update } => self.send_to(node, update),
             }
@@ -157,18 +157,19 @@ impl Cluster {
     pub(super) fn end_former_role(&mut self) {
         self.contested_until = Millis(0);
         self.election = Election::default();
-        self.manual.reset(&mut self.around);
+        self.manual.reset(&mut self.context);
     }
 
     /// Takes role and slots of this node's primary, and tells everybody.
     pub(super) fn replace_primary(&mut self, elected_in: Option<Epoch>) {
         let Some(former) = self.ownership().replace_primary(elected_in) else { return };
-        self.voting.succeed(former, self.around.now());
+        self.voting.succeed(former, self.context.now());
         self.open.resume_unclaimed(&self.nodes);
-        // A primary that was never heard may be a Redis, whose imported keys would pass for strays.
+        // A primary that was never heard may be a Redis, whose imported keys would pass for
+        // orphaned keys.
         let is_known = |node: &Node| node.replicates_open_slots() || node.data_received.is_some();
         if self.nodes.get(former).is_some_and(is_known) {
-            self.strays.look(self.around.now());
+            self.orphans.look(self.context.now());
         }
         self.end_former_role();
         self.update_state();
@@ -181,7 +182,7 @@ impl Cluster {
     pub(super) fn run_election(&mut self) {
         match self.candidacy().proceed() {
             Move::Wait => {}
-            Move::TellReplicasOf(primary) => {
+            Move::NotifyReplicasOf(primary) => {
                 self.broadcast_pong(|node| node.is_replica_of(primary));
             }
             Move::AskForVotes => {
@@ -201,16 +202,16 @@ impl Cluster {
     pub(super) fn take_auth_request(&mut self, candidate: NodeId, header: &Header) {
         if header.primary == Some(self.id()) {
             // A forced failover is won or given up within this time.
-            let timeout = self.around.config().manual_failover_timeout;
-            self.contested_until = self.around.now().plus(timeout);
+            let timeout = self.context.config().manual_failover_timeout;
+            self.contested_until = self.context.now().plus(timeout);
         }
-        let answer = self.voter().take_request(candidate, header);
+        let reply = self.voter().take_request(candidate, header);
         // A refused candidate is corrected too, since the new owner may be unable to tell it.
-        if answer != Answer::Deferred && self.nodes.me().is_voter() {
+        if reply != Verdict::Deferred && self.nodes.me().is_voter() {
             let corrections = self.ownership().correct_candidate(candidate, header);
             self.act_on_claims(corrections);
         }
-        if answer == Answer::Granted {
+        if reply == Verdict::Granted {
             self.send_to(candidate, Body::AuthAck);
         }
     }
@@ -230,18 +231,18 @@ impl Cluster {
     /// epoch for them would undo the failover, and without it their latest writes would be lost.
     pub(super) fn take_failover_start(&mut self, replica: NodeId) {
         match self.open.awaits_former_owner(&self.nodes) {
-            true => self.manual.postpone(&self.nodes, &mut self.around, replica),
-            false => self.manual.take_start(&self.nodes, &mut self.around, replica),
+            true => self.manual.postpone(&self.nodes, &mut self.context, replica),
+            false => self.manual.take_start(&self.nodes, &mut self.context, replica),
         }
     }
 
     pub(super) fn tick_manual_failover(&mut self) {
-        let next = self.manual.tick(&mut self.around);
+        let next = self.manual.tick(&mut self.context);
         self.act_on_manual_failover(next);
         if let ManualFailover::Postponed { replica, .. } = self.manual
             && !self.open.awaits_former_owner(&self.nodes)
         {
-            self.manual.take_start(&self.nodes, &mut self.around, replica);
+            self.manual.take_start(&self.nodes, &mut self.context, replica);
         }
     }
 
@@ -250,7 +251,7 @@ impl Cluster {
             Next::Wait => {}
             Next::Stand => {
                 self.election = Election::default();
-                self.around.want(Step::Election);
+                self.context.want(Step::Election);
             }
             Next::Ping(replica) => self.ping(replica),
         }
@@ -264,14 +265,14 @@ impl Cluster {
 
     pub(super) fn offset_moved(&mut self, offset: Offset) {
         self.progress.set_offset(offset);
-        let next = self.manual.stand_if_caught_up(&self.progress, &mut self.around);
+        let next = self.manual.stand_if_caught_up(&self.progress, &mut self.context);
         self.act_on_manual_failover(next);
     }
 
-    /// A node says that it has paused writes, and where its history ends.
+    /// A node says that it has paused writes, and where its replication log ends.
     pub(super) fn primary_has_paused(&mut self, sender: NodeId, offset: Offset) {
-        let (nodes, progress, around) = (&self.nodes, &self.progress, &mut self.around);
-        let next = self.manual.primary_has_paused(nodes, progress, around, (sender, offset));
+        let (nodes, progress, context) = (&self.nodes, &self.progress, &mut self.context);
+        let next = self.manual.primary_has_paused(nodes, progress, context, (sender, offset));
         self.act_on_manual_failover(next);
     }
 
@@ -282,9 +283,9 @@ impl Cluster {
     }
 
     pub(super) fn loaded(&mut self, offset: Offset) {
-        self.lost_data.loaded(offset, &self.nodes, &self.around);
+        self.lost_data.loaded(offset, &self.nodes, &self.context);
         self.progress.set_link(PrimaryLink::Down { since: None });
-        self.strays.look(self.around.now());
+        self.orphans.look(self.context.now());
         self.apply_own_config();
         self.offset_moved(offset);
         // A primary that has restarted too is waiting for this offset.
@@ -294,20 +295,20 @@ impl Cluster {
     }
 
     /// Has the keys deleted that this node holds in slots of others, as soon as it is sure of them.
-    pub(super) fn drop_strays(&mut self) {
-        if !self.strays.is_looking() || self.may_be_replaced() {
+    pub(super) fn drop_orphans(&mut self) {
+        if !self.orphans.is_looking() || self.may_be_replaced() {
             return;
         }
-        let found = self.strays.take_found(&self.nodes, &self.open);
+        let found = self.orphans.take_found(&self.nodes, &self.open);
         if !found.is_empty() {
-            self.around.push(Effect::DropKeys(Box::new(found)));
+            self.context.push(Effect::DropKeys(Box::new(found)));
         }
     }
 
     pub(super) fn tick_lost_data(&mut self) {
-        match self.lost_data.tick(&self.nodes, &mut self.around) {
-            OwnFailure::Untold => {}
-            OwnFailure::Tell => self.broadcast(Body::Fail(self.id()), MessageFlags::default()),
+        match self.lost_data.tick(&self.nodes, &mut self.context) {
+            OwnFailure::Unannounced => {}
+            OwnFailure::Announce => self.broadcast(Body::Fail(self.id()), MessageFlags::default()),
         }
     }
 
@@ -327,12 +328,12 @@ impl Cluster {
 
     /// Whether a replica of this node has asked for its place, and may still get it.
     pub(super) fn is_contested(&self) -> bool {
-        self.manual.replica().is_some() || self.around.now() < self.contested_until
+        self.manual.replica().is_some() || self.context.now() < self.contested_until
     }
 
     pub(super) fn update_state(&mut self) {
         let withholds_data = self.withholds_data();
-        self.state.update(&self.nodes, &self.links, &mut self.around, withholds_data);
+        self.state.update(&self.nodes, &self.links, &mut self.context, withholds_data);
         if self.is_behind() {
             self.open.outdo_nobody();
         }

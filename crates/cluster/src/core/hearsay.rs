@@ -3,9 +3,9 @@
 use super::Cluster;
 use crate::ClientAddress;
 use crate::bus::{Extension, Gossip, NodeFlags};
+use crate::context::Step;
 use crate::gossip::address_in;
 use crate::node::{Health, Node, Role, ShardId, Source};
-use crate::surroundings::Step;
 use tessera_slot::NodeId;
 
 impl Cluster {
@@ -37,24 +37,24 @@ impl Cluster {
     /// addresses of nodes.conf may be old ones, so a timeout is not waited for.
     fn is_lost(&self, node: &Node, entry: &Gossip) -> bool {
         let was_never_reached = !node.reached && self.links.to(node).is_none();
-        let answers_sender = entry.ping_sent == 0 && entry.pong_received != 0;
-        !node.is_healthy() || node.address.ip.is_none() || was_never_reached && answers_sender
+        let replies_to_sender = entry.ping_sent == 0 && entry.pong_received != 0;
+        !node.is_healthy() || node.address.ip.is_none() || was_never_reached && replies_to_sender
     }
 
     /// A node that we cannot reach may have moved: others who reach it say where it is.
     fn take_gossiped_address(&mut self, entry: &Gossip) {
         let Some(node) = self.nodes.get(entry.node) else { return };
         let reachable_to_sender = !entry.flags.has(NodeFlags::PFAIL | NodeFlags::FAIL);
-        let address = address_in(entry, self.around.config());
+        let address = address_in(entry, self.context.config());
         if self.is_lost(node, entry) && reachable_to_sender && address.ip.is_some() {
-            self.links.set_address(&mut self.nodes, &mut self.around, entry.node, address);
+            self.links.set_address(&mut self.nodes, &mut self.context, entry.node, address);
         }
     }
 
     /// A node that we have not heard of. The sender is one of us, so it is too: but until it has
     /// answered it is hearsay.
     fn add_gossiped(&mut self, sender: NodeId, entry: &Gossip) {
-        let now = self.around.now();
+        let now = self.context.now();
         let source = Source::Gossip(sender);
         if entry.ip.is_none()
             || entry.flags.has(NodeFlags::NOADDR)
@@ -63,21 +63,21 @@ impl Cluster {
         {
             return;
         }
-        let shard = ShardId(self.around.rng().node_id());
+        let shard = ShardId(self.context.rng().node_id());
         let mut node = Node::new(entry.node, shard, now);
         node.source = Some(source);
-        node.address = address_in(entry, self.around.config());
-        node.role = Role::told_by(entry.flags);
+        node.address = address_in(entry, self.context.config());
+        node.role = Role::from_flags(entry.flags);
         if entry.flags.has(NodeFlags::FAIL) {
             node.health = Health::Failed { since: now, gone: false };
         }
         self.nodes.insert(node);
-        self.around.learned();
+        self.context.learned();
     }
 
     /// Takes the extensions of a known node's ping.
     pub(super) fn take_extensions(&mut self, sender: NodeId, extensions: Vec<Extension>) {
-        let told = !extensions.is_empty();
+        let has_extensions = !extensions.is_empty();
         let (mut hostname, mut human_name, mut shard) = (String::new(), String::new(), None);
         let (mut for_clients, mut zone) = (ClientAddress::default(), String::new());
         for extension in extensions {
@@ -97,18 +97,18 @@ impl Cluster {
         let Some(node) = self.nodes.get_mut(sender) else { return };
         // Nodes with light headers leave the shard out of their first pings only.
         node.names_no_shard = shard.is_none() && !node.light_headers;
-        if told {
+        if has_extensions {
             node.zone = zone;
         }
         let known = (&node.hostname, &node.human_name, &node.for_clients);
-        if told && known != (&hostname, &human_name, &for_clients) {
+        if has_extensions && known != (&hostname, &human_name, &for_clients) {
             (node.hostname, node.human_name, node.for_clients) =
                 (hostname, human_name, for_clients);
             if !node.slots.is_empty() {
                 // Redirections must name the address that CLUSTER SLOTS shows from now on.
-                self.around.want(Step::View);
+                self.context.want(Step::View);
             }
-            self.around.learned();
+            self.context.learned();
         }
         self.take_shard(sender, shard);
     }
@@ -128,7 +128,7 @@ impl Cluster {
         if let Some(shard) = named.or(primary.map(|primary| primary.shard))
             && self.nodes.set_shard(sender, shard)
         {
-            self.around.learned();
+            self.context.learned();
         }
     }
 
@@ -137,7 +137,7 @@ impl Cluster {
         if id == self.id() || mine || self.nodes.get(id).is_none() {
             return;
         }
-        let until = self.around.now().plus(ttl_seconds.saturating_mul(1000));
+        let until = self.context.now().plus(ttl_seconds.saturating_mul(1000));
         self.forgotten.ban(id, until);
         self.remove_node(id);
     }

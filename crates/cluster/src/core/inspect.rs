@@ -73,23 +73,23 @@ impl Cluster {
 
     /// The nodes that may still claim imported slots, for a replica that gets this node's data: the
     /// field `cluster-slot-rivals` of the payload.
-    pub fn slot_rivals(&self) -> String {
-        self.open.rivals.to_text()
+    pub fn stale_claimants(&self) -> String {
+        self.open.claimants.to_text()
     }
 
     /// Other shards' slots in which this node may have keys that came by MIGRATE. Such keys may be
     /// the only copy.
-    pub fn spared_slots(&self) -> &SlotSet {
-        self.strays.spared()
+    pub fn retained_slots(&self) -> &SlotSet {
+        self.orphans.retained()
     }
 
-    /// The spared slots whose import is closed, for a replica that gets this node's data: the field
-    /// `cluster-slots-spared` of the payload.
-    pub fn spared_field(&self) -> String {
-        self.strays.to_text(&self.open)
+    /// The retained slots whose import is closed, for a replica that gets this node's data: the
+    /// field `cluster-slots-spared` of the payload.
+    pub fn retained_field(&self) -> String {
+        self.orphans.to_text(&self.open)
     }
 
-    /// Whether this node is a replica whose primary does not answer on the bus.
+    /// Whether this node is a replica whose primary does not reply on the bus.
     pub fn suspects_primary(&self) -> bool {
         let primary = self.nodes.me().primary().and_then(|id| self.nodes.get(id));
         primary.is_some_and(|node| !node.is_healthy())
@@ -127,7 +127,7 @@ impl Cluster {
     pub fn replica_at(&self, ip: IpAddr, port: u16) -> Option<NodeId> {
         let mut replicas = self.nodes.replicas_of(self.id());
         // Replicas tell their primary the port by which they would be followed.
-        let tls = self.around.config().tls_replication;
+        let tls = self.context.config().tls_replication;
         let is_there =
             |address: &Address| address.ip == Some(ip) && address.client_port(tls) == port;
         let found = replicas.find(|node| is_there(&node.address));

@@ -8,8 +8,8 @@
 
 mod command;
 mod consequences;
+mod cutover;
 mod figures;
-mod handover;
 mod hearsay;
 mod inspect;
 mod receive;
@@ -17,6 +17,7 @@ mod send;
 mod tick;
 
 use crate::attention::Attention;
+use crate::context::{Context, Step};
 use crate::describe::Register;
 use crate::election::{Candidacy, Election};
 use crate::epochs::Epochs;
@@ -29,6 +30,7 @@ use crate::membership::Membership;
 use crate::nodes::Nodes;
 use crate::nodes_conf::{self, Loaded, NodesConfError};
 use crate::open_slots::OpenSlots;
+use crate::orphaned_keys::OrphanedKeys;
 use crate::outbox::Save;
 use crate::ownership::Ownership;
 use crate::progress::Progress;
@@ -36,13 +38,11 @@ use crate::rng::Rng;
 use crate::routing::Published;
 use crate::search::{self, Search};
 use crate::state::StateTracker;
-use crate::strays::Strays;
-use crate::surroundings::{Step, Surroundings};
 use crate::vote::{Voter, Voting};
 use crate::{Batch, ClusterConfig, Event, LogLevel, NodesConf, Now, PrimaryLink, SaveWay};
 pub use command::{CommandContext, Keyspace};
+pub use cutover::CannotTake;
 pub use figures::ClusterFigures;
-pub use handover::CannotTake;
 pub use inspect::{Claims, Member, Snapshot};
 use std::net::SocketAddr;
 use tessera_slot::{Millis, NodeId, Slot};
@@ -50,7 +50,7 @@ use tessera_slot::{Millis, NodeId, Slot};
 /// A cluster node.
 #[derive(Clone, Debug)]
 pub struct Cluster {
-    around: Surroundings,
+    context: Context,
     nodes: Nodes,
     links: Links,
     forgotten: Forgotten,
@@ -63,7 +63,7 @@ pub struct Cluster {
     manual: ManualFailover,
     voting: Voting,
     lost_data: LostData,
-    strays: Strays,
+    orphans: OrphanedKeys,
     published: Published,
     search: Search,
     /// Until when a replica of this node may win the election that it has asked for.
@@ -93,7 +93,7 @@ impl Cluster {
             _ => Loaded::fresh(&mut rng, now.mono),
         };
         let mut cluster = Cluster {
-            around: Surroundings::new(config, now, rng),
+            context: Context::new(config, now, rng),
             nodes: loaded.nodes,
             links: Links::default(),
             forgotten: Forgotten::default(),
@@ -106,7 +106,7 @@ impl Cluster {
             manual: ManualFailover::default(),
             voting: loaded.voting,
             lost_data: LostData::default(),
-            strays: loaded.strays,
+            orphans: loaded.orphans,
             published: Published::default(),
             search: Search::default(),
             contested_until: Millis(0),
@@ -120,8 +120,8 @@ impl Cluster {
             "Node configuration loaded"
         };
         let text = format!("{found}, I'm {}", cluster.id());
-        cluster.around.log(LogLevel::Notice, text);
-        cluster.around.changed_durably();
+        cluster.context.log(LogLevel::Notice, text);
+        cluster.context.changed_durably();
         cluster.settle();
         Ok(cluster)
     }
@@ -133,7 +133,7 @@ impl Cluster {
 
     /// Takes an event. Drain [`Cluster::poll_batch`] afterwards.
     pub fn handle(&mut self, now: Now, event: Event) {
-        self.around.set_now(now);
+        self.context.set_now(now);
         match event {
             Event::LinkConnected { link, local } => self.link_connected(link, local),
             Event::LinkAccepted { link, peer, local } => {
@@ -151,25 +151,25 @@ impl Cluster {
             }
             Event::Loading => self.loading(),
             Event::Loaded { offset } => self.loaded(offset),
-            Event::Synchronised { open_slots, rivals, spared } => {
+            Event::Synchronised { open_slots, claimants, retained } => {
                 if self.nodes.me().is_replica() {
                     self.open.take_field(&open_slots);
-                    self.open.rivals.adopt(&rivals);
-                    self.strays.adopt(spared.as_deref());
-                    self.around.changed();
+                    self.open.claimants.adopt(&claimants);
+                    self.orphans.adopt(retained.as_deref());
+                    self.context.changed();
                 }
             }
             Event::WritesPaused { offset } => self.writes_paused(offset),
             Event::ConfigChanged(config) => {
-                if *config != *self.around.config() {
+                if *config != *self.context.config() {
                     // Clients of other nodes are to get a new name or address soon.
-                    self.around.want(Step::Announce);
+                    self.context.want(Step::Announce);
                     // Directives change rarely, so the limit of announcements does not apply.
                     self.last_announcement = None;
                 }
-                self.around.set_config(*config);
+                self.context.set_config(*config);
                 self.apply_own_config();
-                self.around.changed();
+                self.context.changed();
             }
             Event::Resolved { addresses } => self.try_addresses(&addresses),
             Event::RandomPings(on) => self.last_random_ping = on.then_some(now.mono),
@@ -184,14 +184,14 @@ impl Cluster {
     /// Stops sparing the slots that have no keys left from a move key by key. The driver calls this
     /// about once a second, unless it is loading. The change is saved with the next tick.
     pub fn forget_empty_slots(&mut self, is_empty: impl Fn(Slot) -> bool) {
-        if self.strays.forget_empty(&self.nodes, &self.open, is_empty) {
-            self.around.save_lazily();
+        if self.orphans.forget_empty(&self.nodes, &self.open, is_empty) {
+            self.context.save_lazily();
         }
     }
 
     /// The next batch of effects; `None` when there is no more.
     pub fn poll_batch(&mut self) -> Option<Batch> {
-        self.around.next_batch()
+        self.context.next_batch()
     }
 
     /// When [`Event::Tick`] is due at the latest, by the monotonic clock.
@@ -203,35 +203,35 @@ impl Cluster {
         if let Some(at) = self.links.next_retry(&self.nodes) {
             next = next.min(at);
         }
-        next.max(self.around.now().plus(1))
+        next.max(self.context.now().plus(1))
     }
 
     /// Takes the steps that a call has made necessary, then closes the batch. Every call but
     /// [`Cluster::command_unsettled`] ends so by itself.
     pub fn settle(&mut self) {
-        if self.around.take_wanted(Step::Election) {
+        if self.context.take_wanted(Step::Election) {
             self.run_election();
         }
-        if self.around.take_wanted(Step::State) {
+        if self.context.take_wanted(Step::State) {
             self.update_state();
         }
         self.confirm_claim();
         self.announce_if_due();
-        let changed = self.around.take_wanted(Step::View);
+        let changed = self.context.take_wanted(Step::View);
         if changed {
             self.open.match_owned(&self.nodes);
-            self.strays.note_imports(&self.nodes, &self.open);
+            self.orphans.note_imports(&self.nodes, &self.open);
             let state = self.state.get();
-            self.published.publish(&self.nodes, &self.open, state, &mut self.around);
+            self.published.publish(&self.nodes, &self.open, state, &mut self.context);
         }
-        let way = match [Step::WriteFile, Step::Hurry].map(|step| self.around.take_wanted(step)) {
+        let way = match [Step::WriteFile, Step::Hurry].map(|step| self.context.take_wanted(step)) {
             [true, _] => SaveWay::File,
             [false, true] => SaveWay::Journal,
             [false, false] => SaveWay::Either,
         };
-        let save = self.around.take_save().map(|save| self.nodes_conf(save == Save::Durable));
+        let save = self.context.take_save().map(|save| self.nodes_conf(save == Save::Durable));
         let save = save.map(|save| NodesConf { way, ..save });
-        self.around.close_batch(save);
+        self.context.close_batch(save);
         if cfg!(debug_assertions) && changed {
             self.validate();
         }
@@ -239,24 +239,24 @@ impl Cluster {
 
     /// The port on which this node's bus listens, by its configuration.
     pub fn bus_port(&self) -> u16 {
-        self.around.config().bus_port()
+        self.context.config().bus_port()
     }
 
     /// nodes.conf, if it says something that was not given yet to be written at leisure. To be
     /// asked for at the end; before that it comes with a batch.
     pub fn last_save(&mut self) -> Option<NodesConf> {
-        self.around.take_unsaved().then(|| self.nodes_conf(false))
+        self.context.take_unsaved().then(|| self.nodes_conf(false))
     }
 
     fn nodes_conf(&self, durable: bool) -> NodesConf {
-        let votes = self.voting.to_text(&self.nodes, self.around.now());
-        let text = nodes_conf::write(self.register(), &self.epochs, &votes, &self.strays);
+        let votes = self.voting.to_text(&self.nodes, self.context.now());
+        let text = nodes_conf::write(self.register(), &self.epochs, &votes, &self.orphans);
         NodesConf { text, durable, way: SaveWay::Either }
     }
 
     /// Puts what the operator announces into this node's own record.
     fn apply_own_config(&mut self) {
-        let config = self.around.config().clone();
+        let config = self.context.config().clone();
         let me = self.nodes.me_mut();
         me.address.port = config.announced_port();
         me.address.tls_port = config.announced_tls_port();
@@ -288,7 +288,7 @@ impl Cluster {
 
     /// The nodes as lines of text.
     fn register(&self) -> Register<'_> {
-        let now = self.around.clocks();
+        let now = self.context.clocks();
         Register { nodes: &self.nodes, links: &self.links, open: &self.open, now }
     }
 
@@ -297,7 +297,7 @@ impl Cluster {
             nodes: &mut self.nodes,
             links: &mut self.links,
             forgotten: &mut self.forgotten,
-            around: &mut self.around,
+            context: &mut self.context,
         }
     }
 
@@ -308,12 +308,12 @@ impl Cluster {
         Ownership {
             is_behind: self.may_be_replaced()
                 || self.open.provisional.is_open()
-                || self.attention.is_waking(self.around.now()),
+                || self.attention.is_waking(self.context.now()),
             is_contested: self.is_contested(),
             nodes: &mut self.nodes,
             open: &mut self.open,
             epochs: &mut self.epochs,
-            around: &mut self.around,
+            context: &mut self.context,
         }
     }
 
@@ -321,7 +321,7 @@ impl Cluster {
         Candidacy {
             election: &mut self.election,
             epochs: &mut self.epochs,
-            around: &mut self.around,
+            context: &mut self.context,
             nodes: &self.nodes,
             progress: &self.progress,
             manual: &self.manual,
@@ -333,14 +333,14 @@ impl Cluster {
             voting: &mut self.voting,
             epochs: &mut self.epochs,
             nodes: &mut self.nodes,
-            around: &mut self.around,
+            context: &mut self.context,
             disowned: self.open.disowned(),
             gives_way_since: self.lost_data.gives_way_since(),
         }
     }
 
     fn detection(&mut self) -> FailureDetection<'_> {
-        FailureDetection { nodes: &mut self.nodes, around: &mut self.around }
+        FailureDetection { nodes: &mut self.nodes, context: &mut self.context }
     }
 
     /// Checks what must hold between any two calls.

@@ -2,7 +2,7 @@
 
 use super::Cluster;
 use crate::bus::{self, Body, Header, MessageFlags, NodeFlags, Packet, PingKind};
-use crate::membership::Answerer;
+use crate::membership::Responder;
 use crate::node::Node;
 use crate::{Effect, LinkId, LogLevel, LogTopic};
 use tessera_slot::{Epoch, NodeId};
@@ -45,7 +45,7 @@ impl Cluster {
             }
             Packet::Full(header, body) => self.receive_full(link, &header, body),
         }
-        self.links.trust_if_known(&self.nodes, &mut self.around, link);
+        self.links.trust_if_known(&self.nodes, &mut self.context, link);
     }
 
     /// Closes a link on which something has come that no sound node sends.
@@ -53,7 +53,7 @@ impl Cluster {
         let peer = self.links.get(link).and_then(|known| known.peer);
         let peer = peer.map_or_else(|| "an unknown address".to_owned(), |ip| ip.to_string());
         let text = format!("Closing the link to {peer}: it has sent {what}");
-        self.around.log_limited(LogTopic::Packet, LogLevel::Warning, text);
+        self.context.log_limited(LogTopic::Packet, LogLevel::Warning, text);
         self.close_link(link);
     }
 
@@ -66,7 +66,7 @@ impl Cluster {
 
     fn receive_light(&mut self, link: LinkId, publish: bus::Publish) {
         let sender = self.links.node_of(link);
-        let heard = self.attention.hearing_time(self.around.now());
+        let heard = self.attention.hearing_time(self.context.now());
         let known =
             sender.and_then(|id| self.nodes.get_mut(id)).filter(|node| !node.in_handshake());
         let Some(node) = known else {
@@ -79,10 +79,10 @@ impl Cluster {
 
     fn publish_locally(&mut self, publish: bus::Publish) {
         let bus::Publish { sharded, channel, message } = publish;
-        self.around.push(Effect::Published { channel, message, sharded });
+        self.context.push(Effect::Published { channel, message, sharded });
     }
 
-    /// This node has reached itself, and answers. If it was told to meet itself, it then drops the
+    /// This node has reached itself, and answers. If it was asked to meet itself, it then drops the
     /// record of the handshake. If it has got the address of another node, that node is elsewhere.
     fn receive_own(&mut self, link: LinkId, body: &Body) {
         match body {
@@ -113,7 +113,7 @@ impl Cluster {
         }
         let named = self.nodes.get(header.sender)?.id;
         if bound.is_none() {
-            self.links.bind(&mut self.nodes, &mut self.around, named, link);
+            self.links.bind(&mut self.nodes, &mut self.context, named, link);
         }
         Some(named)
     }
@@ -148,7 +148,7 @@ impl Cluster {
             (Body::Fail(node), None) => {
                 let from = header.sender;
                 let text = format!("Ignoring FAIL message from unknown node {from} about {node}");
-                self.around.log_limited(LogTopic::Report, LogLevel::Notice, text);
+                self.context.log_limited(LogTopic::Report, LogLevel::Notice, text);
             }
             (Body::Publish(publish), Some(_)) => self.publish_locally(publish),
             (Body::AuthRequest, Some(sender)) => {
@@ -194,12 +194,12 @@ impl Cluster {
             _ => Epoch(0),
         };
         let highest = header.current_epoch.max(header.config_epoch).max(of_body);
-        self.epochs.is_believable(highest, self.around.now())
+        self.epochs.is_believable(highest, self.context.now())
     }
 
     /// Takes in the header, which every packet of a known node has.
     fn take_header(&mut self, sender: NodeId, header: &Header) {
-        let heard = self.attention.hearing_time(self.around.now());
+        let heard = self.attention.hearing_time(self.context.now());
         let Some(node) = self.nodes.get_mut(sender) else { return };
         node.heard(heard);
         node.extensions |= header.message_flags.has(MessageFlags::EXT_DATA);
@@ -223,15 +223,16 @@ impl Cluster {
     ) -> Go {
         let is_provisional = header.message_flags.has(MessageFlags::PROVISIONAL);
         if kind != PingKind::Pong {
-            let is_refused =
-                sender.is_none() && kind == PingKind::Meet && !self.receive_guest(link, header);
+            let is_refused = sender.is_none()
+                && kind == PingKind::Meet
+                && !self.receive_unverified(link, header);
             if !is_refused {
                 self.membership().learn_own_ip(link, kind);
             }
             // The pong for a provisional claim has a verdict, so it follows the claim.
             match (is_provisional, sender, kind) {
                 (true, _, _) => {}
-                (false, None, PingKind::Ping) => self.answer_stranger(link, header),
+                (false, None, PingKind::Ping) => self.reply_to_stranger(link, header),
                 (false, _, _) => self.send_ping(link, PingKind::Pong),
             }
         }
@@ -240,12 +241,12 @@ impl Cluster {
         }
         if let LinkId::Outgoing(_) = link {
             match self.membership().check_name(link, sender, header) {
-                Answerer::Expected => {}
-                Answerer::KnownAlready { handshake } | Answerer::Stranger { handshake } => {
+                Responder::Expected => {}
+                Responder::KnownAlready { handshake } | Responder::Stranger { handshake } => {
                     self.remove_node(handshake);
                     return Go::Stop;
                 }
-                Answerer::Other => return Go::Stop,
+                Responder::Other => return Go::Stop,
             }
         }
         if let Some(id) = sender {
@@ -266,11 +267,13 @@ impl Cluster {
     }
 
     /// Somebody unknown has introduced itself. False if it is refused.
-    fn receive_guest(&mut self, link: LinkId, header: &Header) -> bool {
-        let Some((address, source)) = self.membership().guest(link, header) else { return false };
+    fn receive_unverified(&mut self, link: LinkId, header: &Header) -> bool {
+        let Some((address, source)) = self.membership().unverified(link, header) else {
+            return false;
+        };
         let has_place = self.make_place(source);
         if has_place {
-            self.membership().meet_guest(link, header, (address, source));
+            self.membership().meet_unverified(link, header, (address, source));
         }
         has_place
     }
@@ -278,7 +281,7 @@ impl Cluster {
     fn take_pong(&mut self, link: LinkId) {
         let LinkId::Outgoing(_) = link else { return };
         let Some(id) = self.links.node_of(link) else { return };
-        let heard = self.attention.hearing_time(self.around.now());
+        let heard = self.attention.hearing_time(self.context.now());
         self.membership().take_pong(id, heard);
         self.detection().clear_suspicion(id);
     }

@@ -6,10 +6,10 @@ use crate::attention::TICK;
 use crate::bus::{
     self, Body, Extension, Header, MessageFlags, NodeFlags, Packet, PingKind, Publish,
 };
+use crate::context::Step;
 use crate::forgotten::Forgotten;
 use crate::gossip;
 use crate::node::Node;
-use crate::surroundings::Step;
 use std::sync::Arc;
 use tessera_slot::NodeId;
 
@@ -19,7 +19,7 @@ impl Cluster {
     }
 
     pub(super) fn send_ping_with(&mut self, link: LinkId, kind: PingKind, flags: MessageFlags) {
-        let now = self.around.now();
+        let now = self.context.now();
         let node = self.links.node_of(link);
         let extensions = match node.and_then(|id| self.nodes.get(id)) {
             Some(node) if node.extensions => {
@@ -31,13 +31,13 @@ impl Cluster {
         self.send_ping_of(link, kind, flags, extensions);
     }
 
-    /// Answers the ping of a node that this one does not know. After CLUSTER RESET the others still
-    /// know this node, and only this answer tells them its new shard.
-    pub(super) fn answer_stranger(&mut self, link: LinkId, header: &Header) {
+    /// Replies to the ping of a node that this one does not know. After CLUSTER RESET the others
+    /// still know this node, and only this reply tells them its new shard.
+    pub(super) fn reply_to_stranger(&mut self, link: LinkId, header: &Header) {
         let mut extensions = Vec::new();
         if header.message_flags.has(MessageFlags::EXT_DATA) {
             let knows_clients = header.flags.has(NodeFlags::LIGHT_HEADERS);
-            let (me, now) = (self.nodes.me(), self.around.now());
+            let (me, now) = (self.nodes.me(), self.context.now());
             extensions = gossip::extensions(me, &Forgotten::default(), now, knows_clients);
         }
         self.send_ping_of(link, PingKind::Pong, MessageFlags::default(), extensions);
@@ -50,7 +50,7 @@ impl Cluster {
         flags: MessageFlags,
         extensions: Vec<Extension>,
     ) {
-        let now = self.around.now();
+        let now = self.context.now();
         let node = self.links.node_of(link);
         if kind == PingKind::Ping
             && let (LinkId::Outgoing(_), Some(node)) = (link, node)
@@ -62,7 +62,7 @@ impl Cluster {
         let is_stranger = node.and_then(|id| self.nodes.get(id)).is_none_or(Node::in_handshake);
         let gossip = match (is_stranger, link) {
             (true, LinkId::Accepted(_)) => Vec::new(),
-            _ => gossip::section(&self.nodes, &mut self.around, node),
+            _ => gossip::section(&self.nodes, &mut self.context, node),
         };
         let packet = self.packet(Body::Ping { kind, gossip, extensions }, flags);
         if self.links.get(link).is_some_and(|known| known.up) {
@@ -97,9 +97,9 @@ impl Cluster {
     /// Tells all of what a command has changed: at once, but once in a tick at most, since an
     /// operator may give thousands of slots one by one.
     pub(super) fn announce_if_due(&mut self) {
-        let now = self.around.now();
+        let now = self.context.now();
         let is_due = self.last_announcement.is_none_or(|at| now.since(at) >= TICK);
-        if is_due && self.around.take_wanted(Step::Announce) {
+        if is_due && self.context.take_wanted(Step::Announce) {
             self.last_announcement = Some(now);
             self.broadcast_pong(|_| true);
         }
@@ -138,7 +138,7 @@ impl Cluster {
     fn send_to_links(&mut self, links: &[LinkId], packet: &Packet) {
         let bytes: Arc<[u8]> = bus::encode(packet).into();
         for link in links {
-            self.links.send(&mut self.around, *link, packet.message_type(), Arc::clone(&bytes));
+            self.links.send(&mut self.context, *link, packet.message_type(), Arc::clone(&bytes));
         }
     }
 
@@ -165,7 +165,7 @@ impl Cluster {
     /// The header of every packet that this node sends now.
     pub(super) fn header(&self) -> Header {
         let me = self.nodes.me();
-        let config = self.around.config();
+        let config = self.context.config();
         let speaks_for = me.primary().and_then(|id| self.nodes.get(id)).unwrap_or(me);
         let (port, secondary_port) = me.address.wire_ports(config.base_port_is_tls());
         let mut message_flags = MessageFlags::EXT_DATA;

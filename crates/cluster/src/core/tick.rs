@@ -2,11 +2,11 @@
 
 use super::Cluster;
 use crate::bus::PingKind;
+use crate::context::Step;
 use crate::failure::{Silence, silence_of};
-use crate::guests::{handshake_timeout, is_due_for_meet};
 use crate::node::Node;
 use crate::replica_migration::orphan_to_join;
-use crate::surroundings::Step;
+use crate::unverified::{handshake_timeout, is_due_for_meet};
 use tessera_slot::{Millis, NodeId};
 
 /// One random node is pinged this often, in ms...
@@ -17,7 +17,7 @@ const RANDOM_PING_CHOICE: usize = 5;
 impl Cluster {
     pub(super) fn tick(&mut self) {
         self.notice_sleep();
-        let now = self.around.now();
+        let now = self.context.now();
         self.forgotten.expire(now);
         self.links.forget_refusals(&self.nodes);
         for id in self.unconnected() {
@@ -34,18 +34,18 @@ impl Cluster {
         self.act_on_claims(outcomes);
         self.ask_former_owners();
         self.tick_claim();
-        self.search.tick(&self.nodes, &self.links, &mut self.around);
+        self.search.tick(&self.nodes, &self.links, &mut self.context);
         self.tick_manual_failover();
         self.tick_lost_data();
-        self.drop_strays();
+        self.drop_orphans();
         self.retry_deferred_votes();
         self.migrate_to_orphan();
-        self.around.want(Step::Election);
-        self.around.want(Step::Write);
+        self.context.want(Step::Election);
+        self.context.want(Step::Write);
         // Silence is no event, and a node that hears no other must not serve.
-        self.around.want(Step::State);
-        if self.around.take_wanted(Step::LaterView) {
-            self.around.want(Step::View);
+        self.context.want(Step::State);
+        if self.context.take_wanted(Step::LaterView) {
+            self.context.want(Step::View);
         }
     }
 
@@ -55,11 +55,11 @@ impl Cluster {
         self.nodes.others().filter(is_due).map(|node| node.id).collect()
     }
 
-    /// The nodes that may be due for a ping, or have one to answer. The others of a large cluster
+    /// The nodes that may be due for a ping, or have one to reply. The others of a large cluster
     /// are not looked at more closely.
     fn to_watch(&self) -> Vec<NodeId> {
-        let now = self.around.now();
-        let shortest = self.around.config().node_timeout / 4;
+        let now = self.context.now();
+        let shortest = self.context.config().node_timeout / 4;
         let is_due = |node: &&Node| {
             let is_old = node.pong_received.is_none_or(|pong| now.since(pong) > shortest);
             is_old || node.ping_sent.is_some() || node.met_at.is_some()
@@ -70,30 +70,31 @@ impl Cluster {
     /// A primary that was stopped for long may have been replaced: it asks around before it serves.
     fn notice_sleep(&mut self) {
         if self.has_overslept() {
-            self.state.distrust(&self.nodes, &mut self.around);
+            self.state.distrust(&self.nodes, &mut self.context);
         }
-        self.attention.tick(self.around.now());
+        self.attention.tick(self.context.now());
     }
 
     /// Whether the tick is overdue by so long that others may take this node for failed. Packets
     /// and commands can come before that tick.
     pub(super) fn has_overslept(&self) -> bool {
-        let slept = self.attention.slept(self.around.now());
-        slept.is_some_and(|slept| slept > self.around.config().node_timeout) && self.nodes.len() > 1
+        let slept = self.attention.slept(self.context.now());
+        slept.is_some_and(|slept| slept > self.context.config().node_timeout)
+            && self.nodes.len() > 1
     }
 
     fn migrate_to_orphan(&mut self) {
         let is_ok = self.state.is_ok();
-        if let Some(orphan) = orphan_to_join(&mut self.nodes, &mut self.around, is_ok) {
+        if let Some(orphan) = orphan_to_join(&mut self.nodes, &mut self.context, is_ok) {
             self.become_replica_of(orphan);
         }
     }
 
     fn keep_connected(&mut self, id: NodeId) {
-        let now = self.around.now();
+        let now = self.context.now();
         let Some(node) = self.nodes.get(id) else { return };
-        let patience = handshake_timeout(self.around.config());
-        if node.in_handshake() && now.since(node.created) > patience {
+        let timeout = handshake_timeout(self.context.config());
+        if node.in_handshake() && now.since(node.created) > timeout {
             self.remove_node(id);
         } else if node.link.is_none() && now >= node.retry_at {
             self.open_link(id);
@@ -107,7 +108,7 @@ impl Cluster {
         }
         let mut oldest: Option<(Option<Millis>, NodeId)> = None;
         for _ in 0..RANDOM_PING_CHOICE {
-            let id = ids[self.around.rng().below(ids.len() as u64) as usize];
+            let id = ids[self.context.rng().below(ids.len() as u64) as usize];
             let Some(node) = self.nodes.get(id) else { continue };
             if node.in_handshake() || node.ping_sent.is_some() || self.links.to(node).is_none() {
                 continue;
@@ -126,18 +127,18 @@ impl Cluster {
     /// takes one and a half.
     fn ping_interval(&self, node: &Node) -> u64 {
         let near = node.is_voter() || node.shard == self.nodes.me().shard;
-        let config = self.around.config();
+        let config = self.context.config();
         let share = if config.fast_failover && near { 4 } else { 2 };
         config.node_timeout / share
     }
 
-    /// Pings a node that has not answered for a while, and judges its silence.
+    /// Pings a node that has not replied for a while, and judges its silence.
     fn watch(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get(id) else { return };
         if node.in_handshake() {
             return;
         }
-        let (now, timeout) = (self.around.now(), self.around.config().node_timeout);
+        let (now, timeout) = (self.context.now(), self.context.config().node_timeout);
         if node.address.ip.is_none() {
             // Another node has its address, so it cannot be pinged. If it lives, it pings us.
             let silent_for = now.since(node.data_received.unwrap_or(node.created));
@@ -167,9 +168,9 @@ impl Cluster {
     }
 
     /// A node that this one has met, but that has not opened a link in return, has had no place for
-    /// one more guest: it gets another MEET.
+    /// one more unverified node: it gets another MEET.
     fn introduce_again(&mut self, id: NodeId) {
-        let (now, longest) = (self.around.now(), handshake_timeout(self.around.config()));
+        let (now, longest) = (self.context.now(), handshake_timeout(self.context.config()));
         let Some(link) = self.link_to(id) else { return };
         let Some(node) = self.nodes.get_mut(id) else { return };
         if is_due_for_meet(node, now, longest) {

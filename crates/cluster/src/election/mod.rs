@@ -5,13 +5,13 @@
 mod tests;
 
 use crate::LogLevel;
+use crate::context::{Context, Step};
 use crate::epochs::Epochs;
 use crate::lost_data::gives_way;
 use crate::manual_failover::ManualFailover;
 use crate::node::{Health, Node};
 use crate::nodes::Nodes;
 use crate::progress::Progress;
-use crate::surroundings::{Step, Surroundings};
 use std::collections::BTreeSet;
 use tessera_slot::{Epoch, Millis, NodeId, Offset};
 
@@ -22,7 +22,7 @@ const FAST_ATTEMPT: u64 = 1000;
 /// How long after a primary's failure worse replicas, and the voters, wait for a better replica, in
 /// ms: its disk may be slow. They do not wait for one that was not heard since the failure, or is
 /// suspected.
-const PATIENCE: u64 = 2000;
+const BETTER_REPLICA_TIMEOUT: u64 = 2000;
 /// How often a worse replica looks whether it is still waited for a better one, in milliseconds.
 const LOOK_EVERY: u64 = 50;
 /// The same reason for not standing is logged again after this long, in milliseconds.
@@ -80,10 +80,10 @@ impl Election {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
 pub(crate) enum Move {
-    /// Nothing now.
+    /// There is nothing to do yet.
     Wait,
     /// The other replicas of this primary must know this one's offset to know their ranks.
-    TellReplicasOf(NodeId),
+    NotifyReplicasOf(NodeId),
     /// The voters are to be asked.
     AskForVotes,
     /// A majority has voted for this node, in this epoch.
@@ -94,7 +94,7 @@ pub(crate) enum Move {
 pub(crate) struct Candidacy<'a> {
     pub(crate) election: &'a mut Election,
     pub(crate) epochs: &'a mut Epochs,
-    pub(crate) around: &'a mut Surroundings,
+    pub(crate) context: &'a mut Context,
     pub(crate) nodes: &'a Nodes,
     pub(crate) progress: &'a Progress,
     pub(crate) manual: &'a ManualFailover,
@@ -113,16 +113,16 @@ impl Candidacy<'_> {
             Phase::Idle => self.schedule(primary),
             Phase::Waiting { at, rank, per_rank } => self.wait(primary, at, rank, per_rank),
             Phase::Asking { epoch, votes, .. } if votes.len() >= self.nodes.quorum() => {
-                self.around.log(LogLevel::Notice, "Failover election won: I'm the new primary.");
+                self.context.log(LogLevel::Notice, "Failover election won: I'm the new primary.");
                 Move::Won(epoch)
             }
-            Phase::Asking { until, votes, .. } if self.around.now() >= until => {
+            Phase::Asking { until, votes, .. } if self.context.now() >= until => {
                 let (needed, got) = (self.nodes.quorum(), votes.len());
                 let text = format!(
                     "Currently unable to failover: Failover attempt expired. Needed quorum: \
                      {needed}. Number of votes received so far: {got}"
                 );
-                self.around.log(LogLevel::Notice, text);
+                self.context.log(LogLevel::Notice, text);
                 self.schedule(primary)
             }
             Phase::Asking { .. } => Move::Wait,
@@ -147,12 +147,12 @@ impl Candidacy<'_> {
         if self.manual.can_start() {
             return Some(primary);
         }
-        let stands = !self.around.config().replica_no_failover;
+        let stands = !self.context.config().replica_no_failover;
         if !node.has_failed() || node.slots.is_empty() || !stands {
             return None;
         }
         // Old data is better than what a primary has that asks to be replaced.
-        let is_wanted = gives_way(node, self.around.now()) && self.progress.offset() > node.offset;
+        let is_wanted = gives_way(node, self.context.now()) && self.progress.offset() > node.offset;
         if self.data_is_too_old() && !is_wanted {
             self.complain(
                 "Disconnected from primary for longer than allowed. Please check the \
@@ -165,46 +165,46 @@ impl Candidacy<'_> {
 
     /// `cluster-replica-validity-factor`: how long ago this replica may have lost its primary.
     fn data_is_too_old(&self) -> bool {
-        let config = self.around.config();
+        let config = self.context.config();
         let (factor, timeout) = (config.replica_validity_factor, config.node_timeout);
-        let age = self.progress.age(self.around.now());
+        let age = self.progress.age(self.context.now());
         let limit = config.repl_ping_period.saturating_add(timeout.saturating_mul(factor));
         factor != 0 && age.saturating_sub(timeout) > limit
     }
 
     /// Says, now and then, why there is no election.
     fn complain(&mut self, why: &str) {
-        let now = self.around.now();
+        let now = self.context.now();
         if self.election.complained_at.is_some_and(|at| now.since(at) < RELOG_AFTER) {
             return;
         }
         self.election.complained_at = Some(now);
-        self.around.log(LogLevel::Notice, format!("Currently unable to failover: {why}"));
+        self.context.log(LogLevel::Notice, format!("Currently unable to failover: {why}"));
     }
 
     fn schedule(&mut self, primary: NodeId) -> Move {
-        let now = self.around.now();
+        let now = self.context.now();
         if self.manual.can_start() {
             self.election.phase = Phase::Waiting { at: now, rank: 0, per_rank: 0 };
-            self.around.log(LogLevel::Notice, "Start of election for a manual failover.");
+            self.context.log(LogLevel::Notice, "Start of election for a manual failover.");
             return self.wait(primary, now, 0, 0);
         }
         let delay = self.delay(primary);
         let rank = self.rank(primary);
-        let wait = delay.fixed + self.around.rng().below(delay.random) + rank * delay.per_rank;
+        let wait = delay.fixed + self.context.rng().below(delay.random) + rank * delay.per_rank;
         let at = now.plus(wait);
         self.election.phase = Phase::Waiting { at, rank, per_rank: delay.per_rank };
         let offset = self.progress.offset();
         let text = format!(
             "Start of election delayed for {wait} milliseconds (rank #{rank}, offset {offset})."
         );
-        self.around.log(LogLevel::Notice, text);
-        Move::TellReplicasOf(primary)
+        self.context.log(LogLevel::Notice, text);
+        Move::NotifyReplicasOf(primary)
     }
 
     fn delay(&self, primary: NodeId) -> Delay {
         let health = self.nodes.get(primary).map(|node| node.health);
-        match (self.around.config().fast_failover, health) {
+        match (self.context.config().fast_failover, health) {
             (false, _) => DELAY,
             (true, Some(Health::Failed { gone: true, .. })) => GONE_DELAY,
             (true, _) => FAST_DELAY,
@@ -226,7 +226,7 @@ impl Candidacy<'_> {
     }
 
     fn wait(&mut self, primary: NodeId, at: Millis, rank: u64, per_rank: u64) -> Move {
-        let (mut at, now) = (at, self.around.now());
+        let (mut at, now) = (at, self.context.now());
         if !self.manual.can_start() {
             let new_rank = self.rank(primary);
             if new_rank != rank {
@@ -234,7 +234,7 @@ impl Candidacy<'_> {
                 at = Millis(base).plus(new_rank * per_rank);
                 self.election.phase = Phase::Waiting { at, rank: new_rank, per_rank };
                 let text = format!("Replica rank updated to #{new_rank}.");
-                self.around.log(LogLevel::Notice, text);
+                self.context.log(LogLevel::Notice, text);
             }
         }
         if now < at {
@@ -252,25 +252,25 @@ impl Candidacy<'_> {
         let candidate = (self.nodes.my_id(), self.progress.offset());
         let failed = self.nodes.get(primary).and_then(Node::failed_since);
         let better = |since| {
-            better_replica(self.nodes, primary, candidate, since, self.around.now()).is_some()
+            better_replica(self.nodes, primary, candidate, since, self.context.now()).is_some()
         };
         failed.is_some_and(better)
     }
 
     fn ask_for_votes(&mut self) -> Move {
         let epoch = self.epochs.advance();
-        let until = self.around.now().plus(self.attempt_length());
+        let until = self.context.now().plus(self.attempt_length());
         self.election.attempts = self.election.attempts.saturating_add(1);
         self.election.phase = Phase::Asking { epoch, until, votes: BTreeSet::new() };
         let text = format!("Starting a failover election for epoch {epoch}.");
-        self.around.log(LogLevel::Notice, text);
-        self.around.changed_durably();
+        self.context.log(LogLevel::Notice, text);
+        self.context.changed_durably();
         Move::AskForVotes
     }
 
     /// How long votes are waited for before the next attempt.
     fn attempt_length(&self) -> u64 {
-        let config = self.around.config();
+        let config = self.context.config();
         let longest = config.node_timeout.saturating_mul(2).max(MIN_ATTEMPT).saturating_mul(2);
         if !config.fast_failover {
             return longest;
@@ -286,7 +286,7 @@ impl Candidacy<'_> {
             && in_epoch == *epoch
         {
             votes.insert(voter);
-            self.around.want(Step::Election);
+            self.context.want(Step::Election);
         }
     }
 }
@@ -300,7 +300,7 @@ pub(crate) fn better_replica(
     since: Millis,
     now: Millis,
 ) -> Option<NodeId> {
-    if now.since(since) >= PATIENCE {
+    if now.since(since) >= BETTER_REPLICA_TIMEOUT {
         return None;
     }
     let better = |node: &&Node| {

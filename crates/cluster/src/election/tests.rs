@@ -2,13 +2,13 @@
 
 use super::*;
 use crate::testing::{START, TIMEOUT, three_shards};
-use crate::testing::{around_with, config, effects, epochs, fail, hear, id, node, pass};
+use crate::testing::{config, context_with, effects, epochs, fail, hear, id, node, pass};
 use crate::{ClusterConfig, PrimaryLink};
 
-/// Replica 4 of primary 1, with so much data. Replica 5 is its rival.
+/// Replica 4 of primary 1, with so much data. Replica 5 is its competitor.
 struct Replica {
     nodes: Nodes,
-    around: Surroundings,
+    context: Context,
     election: Election,
     epochs: Epochs,
     progress: Progress,
@@ -26,7 +26,7 @@ impl Replica {
         progress.set_link(PrimaryLink::Up { heard: Millis(START) });
         Replica {
             nodes: three_shards(4),
-            around: around_with(config),
+            context: context_with(config),
             election: Election::default(),
             epochs: epochs(),
             progress,
@@ -37,7 +37,7 @@ impl Replica {
     /// The same, its primary having failed.
     fn orphaned(offset: u64) -> Replica {
         let mut replica = Replica::new(offset);
-        fail(&mut replica.nodes, 1, &replica.around);
+        fail(&mut replica.nodes, 1, &replica.context);
         replica
     }
 
@@ -45,7 +45,7 @@ impl Replica {
         Candidacy {
             election: &mut self.election,
             epochs: &mut self.epochs,
-            around: &mut self.around,
+            context: &mut self.context,
             nodes: &self.nodes,
             progress: &self.progress,
             manual: &self.manual,
@@ -58,27 +58,27 @@ impl Replica {
 
     /// How long until something is due, in milliseconds.
     fn due_in(&self) -> u64 {
-        self.election.due().expect("an election is under way").since(self.around.now())
+        self.election.due().expect("an election is under way").since(self.context.now())
     }
 
     /// Proceeds at the moment at which something is due.
     fn proceed_when_due(&mut self) -> Move {
         let wait = self.due_in();
-        pass(&mut self.around, wait);
+        pass(&mut self.context, wait);
         self.proceed()
     }
 }
 
 #[test]
 fn the_delay_grows_with_the_rank() {
-    // This replica's data, its rival's; the bounds of the delay.
+    // This replica's data, its competitor's; the bounds of the delay.
     let cases = [(100, 50, 150..300), (100, 100, 150..300), (100, 150, 550..700)];
-    for (mine, rivals, expected) in cases {
+    for (mine, theirs, expected) in cases {
         let mut replica = Replica::orphaned(mine);
-        node(&mut replica.nodes, 5).offset = Offset(rivals);
-        assert_eq!(replica.proceed(), Move::TellReplicasOf(id(1)));
+        node(&mut replica.nodes, 5).offset = Offset(theirs);
+        assert_eq!(replica.proceed(), Move::NotifyReplicasOf(id(1)));
         let delay = replica.due_in();
-        assert!(expected.contains(&delay), "{mine} beside {rivals}: {delay} ms");
+        assert!(expected.contains(&delay), "{mine} beside {theirs}: {delay} ms");
         assert_eq!(replica.proceed(), Move::Wait);
     }
 }
@@ -91,13 +91,13 @@ fn the_delay_is_short_where_the_process_is_gone_and_long_without_fast_failover()
     assert!((50..100).contains(&replica.due_in()), "{}", replica.due_in());
 
     let mut slow = Replica::with(ClusterConfig { fast_failover: false, ..config() }, 100);
-    fail(&mut slow.nodes, 1, &slow.around);
+    fail(&mut slow.nodes, 1, &slow.context);
     let _ = slow.proceed();
     assert!((500..1000).contains(&slow.due_in()), "{}", slow.due_in());
 }
 
 #[test]
-fn a_rival_that_turns_out_to_have_more_goes_first() {
+fn a_competitor_that_turns_out_to_have_more_goes_first() {
     let mut replica = Replica::orphaned(100);
     let _ = replica.proceed();
     let before = replica.due_in();
@@ -112,11 +112,14 @@ fn a_rival_that_turns_out_to_have_more_goes_first() {
 #[test]
 fn a_better_replica_that_lives_is_waited_for_but_not_for_ever() {
     let mut replica = Replica::orphaned(100);
-    hear(&mut replica.nodes, 5, 200, &replica.around);
+    hear(&mut replica.nodes, 5, 200, &replica.context);
     let _ = replica.proceed();
     while replica.proceed_when_due() == Move::Wait {}
-    let waited = replica.around.now().since(Millis(START));
-    assert!((PATIENCE..PATIENCE + LOOK_EVERY).contains(&waited), "{waited} ms");
+    let waited = replica.context.now().since(Millis(START));
+    assert!(
+        (BETTER_REPLICA_TIMEOUT..BETTER_REPLICA_TIMEOUT + LOOK_EVERY).contains(&waited),
+        "{waited} ms"
+    );
     assert!(matches!(replica.election.phase, Phase::Asking { .. }));
 
     // One that was not heard since the failure may be dead.
@@ -133,9 +136,9 @@ fn why_a_replica_does_not_stand_is_said_now_and_then() {
     let mut said = 0;
     for _ in 0..=300 {
         assert_eq!(replica.proceed(), Move::Wait);
-        pass(&mut replica.around, 100);
-        replica.around.close_batch(None);
-        let effects = replica.around.next_batch().map(|batch| batch.then).unwrap_or_default();
+        pass(&mut replica.context, 100);
+        replica.context.close_batch(None);
+        let effects = replica.context.next_batch().map(|batch| batch.then).unwrap_or_default();
         said += effects.len();
     }
     // At once, and each 10 s of 30.
@@ -146,10 +149,10 @@ fn why_a_replica_does_not_stand_is_said_now_and_then() {
 fn a_majority_of_votes_of_the_epoch_wins() {
     let mut replica = Replica::orphaned(100);
     let _ = replica.proceed();
-    effects(&mut replica.around);
+    effects(&mut replica.context);
     assert_eq!(replica.proceed_when_due(), Move::AskForVotes);
     assert_eq!(replica.epochs.current(), Epoch(6), "an epoch of its own");
-    assert!(effects(&mut replica.around).1, "which is on disk before anybody is asked");
+    assert!(effects(&mut replica.context).1, "which is on disk before anybody is asked");
 
     // A vote of before, a replica's, and the same vote twice are none.
     for (voter, epoch) in [(3, 5), (5, 6), (2, 6), (2, 6)] {
@@ -157,7 +160,7 @@ fn a_majority_of_votes_of_the_epoch_wins() {
         assert_eq!(replica.proceed(), Move::Wait, "node {voter}, epoch {epoch}");
     }
     replica.borrow().take_vote(id(3), Epoch(6));
-    assert!(replica.around.take_wanted(Step::Election));
+    assert!(replica.context.take_wanted(Step::Election));
     assert_eq!(replica.proceed(), Move::Won(Epoch(6)));
 }
 
@@ -171,7 +174,7 @@ fn an_attempt_without_a_majority_is_made_again_in_a_new_epoch() {
         assert_eq!(replica.epochs.current(), Epoch(epoch));
         assert_eq!(replica.due_in(), length);
         replica.borrow().take_vote(id(2), Epoch(epoch));
-        assert_eq!(replica.proceed_when_due(), Move::TellReplicasOf(id(1)));
+        assert_eq!(replica.proceed_when_due(), Move::NotifyReplicasOf(id(1)));
     }
 }
 
@@ -187,10 +190,10 @@ fn a_replica_stands_only_where_it_should() {
         ("never in sync", |replica| {
             replica.progress.set_link(PrimaryLink::Down { since: None });
         }),
-        ("old data", |replica| pass(&mut replica.around, 10_000 + 11 * TIMEOUT + 1)),
+        ("old data", |replica| pass(&mut replica.context, 10_000 + 11 * TIMEOUT + 1)),
         ("it is not to", |replica| {
             let config = ClusterConfig { replica_no_failover: true, ..config() };
-            replica.around.set_config(config);
+            replica.context.set_config(config);
         }),
     ];
     for (name, change) in cases {
@@ -200,14 +203,14 @@ fn a_replica_stands_only_where_it_should() {
         assert_eq!(replica.election.due(), None, "{name}");
     }
     let mut replica = Replica::orphaned(100);
-    pass(&mut replica.around, 10_000 + 11 * TIMEOUT);
-    assert_eq!(replica.proceed(), Move::TellReplicasOf(id(1)), "data that is just young enough");
+    pass(&mut replica.context, 10_000 + 11 * TIMEOUT);
+    assert_eq!(replica.proceed(), Move::NotifyReplicasOf(id(1)), "data that is just young enough");
 }
 
 #[test]
 fn an_operator_need_not_wait() {
     let mut replica = Replica::orphaned(100);
-    hear(&mut replica.nodes, 5, 200, &replica.around);
+    hear(&mut replica.nodes, 5, 200, &replica.context);
     replica.manual = ManualFailover::Ready { end: Millis(START + 5000) };
     assert_eq!(replica.proceed(), Move::AskForVotes, "though a better replica lives");
 

@@ -5,10 +5,10 @@
 mod tests;
 
 use crate::attention::Attention;
+use crate::context::{Context, Step};
 use crate::links::Link;
 use crate::node::{Health, Node, ShardId};
 use crate::nodes::Nodes;
-use crate::surroundings::{Step, Surroundings};
 use crate::{LogLevel, LogTopic};
 use tessera_slot::{Millis, NodeId};
 
@@ -43,20 +43,20 @@ pub(crate) enum Finding {
     /// The node has failed: a majority agrees, by what this node knows. All must hear of it.
     Agreed,
     /// The node has failed, by the word of another node.
-    Told,
+    Reported,
 }
 
 /// Changes the nodes' health, and the reports about it.
 pub(crate) struct FailureDetection<'a> {
     pub(crate) nodes: &'a mut Nodes,
-    pub(crate) around: &'a mut Surroundings,
+    pub(crate) context: &'a mut Context,
 }
 
 impl FailureDetection<'_> {
     /// How many voters report a node as unreachable. Older reports are dropped.
     pub(crate) fn reports_about(&mut self, id: NodeId) -> usize {
-        let validity = self.around.config().node_timeout.saturating_mul(REPORT_VALIDITY);
-        self.nodes.failure_reports(id, self.around.now(), validity)
+        let validity = self.context.config().node_timeout.saturating_mul(REPORT_VALIDITY);
+        self.nodes.failure_reports(id, self.context.now(), validity)
     }
 
     /// This node cannot reach another. `gone`: its host says that the process is not there.
@@ -68,11 +68,11 @@ impl FailureDetection<'_> {
         let shard = node.shard;
         self.nodes.set_health(id, Health::Suspected { gone });
         let name = self.nodes.name_of(id);
-        self.around.log(LogLevel::Notice, format!("NODE {name} possibly failing."));
-        self.around.changed();
+        self.context.log(LogLevel::Notice, format!("NODE {name} possibly failing."));
+        self.context.changed();
         match self.fail_if_agreed(id) {
             Finding::Nothing
-                if self.around.config().fast_failover && self.nodes.me().is_voter() =>
+                if self.context.config().fast_failover && self.nodes.me().is_voter() =>
             {
                 Finding::Suspected { shard }
             }
@@ -87,7 +87,7 @@ impl FailureDetection<'_> {
         about: NodeId,
         is_unreachable: bool,
     ) -> Finding {
-        let now = self.around.now();
+        let now = self.context.now();
         let Some(node) = self.nodes.get_mut(about) else { return Finding::Nothing };
         let was_reported = match is_unreachable {
             true => node.reports.insert(from, now).is_some(),
@@ -97,7 +97,7 @@ impl FailureDetection<'_> {
             let (from, about) = (self.nodes.name_of(from), self.nodes.name_of(about));
             let what = if is_unreachable { "as not reachable" } else { "is back online" };
             let text = format!("Node {from} reported node {about} {what}.");
-            self.around.log_limited(LogTopic::Report, LogLevel::Notice, text);
+            self.context.log_limited(LogTopic::Report, LogLevel::Notice, text);
         }
         if is_unreachable { self.fail_if_agreed(about) } else { Finding::Nothing }
     }
@@ -113,23 +113,23 @@ impl FailureDetection<'_> {
         }
         let name = self.nodes.name_of(id);
         let text = format!("Marking node {name} as failing (quorum reached).");
-        self.around.log(LogLevel::Notice, text);
+        self.context.log(LogLevel::Notice, text);
         self.mark_failed(id, gone);
         Finding::Agreed
     }
 
     fn mark_failed(&mut self, id: NodeId, gone: bool) {
-        self.nodes.set_health(id, Health::Failed { since: self.around.now(), gone });
-        self.around.want(Step::Election);
-        self.around.changed();
+        self.nodes.set_health(id, Health::Failed { since: self.context.now(), gone });
+        self.context.want(Step::Election);
+        self.context.changed();
     }
 
     /// FAIL has arrived.
     pub(crate) fn take_fail(&mut self, sender: NodeId, failing: NodeId) -> Finding {
         // A node that speaks of its own failure is not going to serve.
-        let told_by_itself = sender == failing;
-        if told_by_itself && let Some(node) = self.nodes.get_mut(failing) {
-            node.gave_way_at = Some(self.around.now());
+        let is_self_reported = sender == failing;
+        if is_self_reported && let Some(node) = self.nodes.get_mut(failing) {
+            node.gave_way_at = Some(self.context.now());
         }
         let Some(node) = self.nodes.get(failing) else { return Finding::Nothing };
         if failing == self.nodes.my_id() || node.has_failed() {
@@ -137,32 +137,32 @@ impl FailureDetection<'_> {
         }
         let seen_gone = node.health == Health::Suspected { gone: true }
             || (node.refusals.is_some() && node.hung_up);
-        let gone = told_by_itself || seen_gone;
+        let gone = is_self_reported || seen_gone;
         let (from, about) = (self.nodes.name_of(sender), self.nodes.name_of(failing));
         let text = format!("FAIL message received from {from} about {about}");
-        self.around.log(LogLevel::Notice, text);
+        self.context.log(LogLevel::Notice, text);
         self.mark_failed(failing, gone);
-        Finding::Told
+        Finding::Reported
     }
 
-    /// A node has answered: it is there.
+    /// A node has replied: it is there.
     pub(crate) fn clear_suspicion(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get(id) else { return };
         match node.health {
             Health::Ok => {}
             Health::Suspected { .. } => {
                 self.nodes.set_health(id, Health::Ok);
-                self.around.changed();
+                self.context.changed();
             }
             Health::Failed { since, .. } => self.clear_failure_if_due(id, since),
         }
     }
 
-    /// A failed node has answered. A replica or a primary without slots is back at once; a primary
+    /// A failed node has replied. A replica or a primary without slots is back at once; a primary
     /// with slots only if no other node has taken them over for a while.
     fn clear_failure_if_due(&mut self, id: NodeId, since: Millis) {
-        let undo_after = self.around.config().node_timeout.saturating_mul(UNDO_AFTER);
-        let waited = self.around.now().since(since) > undo_after;
+        let undo_after = self.context.config().node_timeout.saturating_mul(UNDO_AFTER);
+        let waited = self.context.now().since(since) > undo_after;
         let Some(node) = self.nodes.get(id) else { return };
         let reason = match (node.is_voter(), node.is_replica()) {
             (true, _) if !waited => return,
@@ -171,13 +171,13 @@ impl FailureDetection<'_> {
             (false, false) => "primary without slots is reachable again.",
         };
         let name = self.nodes.name_of(id);
-        self.around.log(LogLevel::Notice, format!("Clear FAIL state for node {name}: {reason}"));
+        self.context.log(LogLevel::Notice, format!("Clear FAIL state for node {name}: {reason}"));
         self.nodes.set_health(id, Health::Ok);
-        self.around.changed();
+        self.context.changed();
     }
 }
 
-/// Judges a node by how long it has been silent while a ping was waiting for its answer. `link` is
+/// Judges a node by how long it has been silent while a ping was waiting for its reply. `link` is
 /// the node's own.
 pub(crate) fn silence_of(
     node: &Node,

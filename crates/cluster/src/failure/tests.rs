@@ -4,20 +4,20 @@ use super::*;
 use crate::LinkId;
 use crate::links::Links;
 use crate::testing::three_shards;
-use crate::testing::{START, TIMEOUT, around, around_with, config, fail, id, node, pass};
+use crate::testing::{START, TIMEOUT, config, context, context_with, fail, id, node, pass};
 
 struct Detector {
     nodes: Nodes,
-    around: Surroundings,
+    context: Context,
 }
 
 impl Detector {
     fn new(me: u8) -> Detector {
-        Detector { nodes: three_shards(me), around: around() }
+        Detector { nodes: three_shards(me), context: context() }
     }
 
     fn borrow(&mut self) -> FailureDetection<'_> {
-        FailureDetection { nodes: &mut self.nodes, around: &mut self.around }
+        FailureDetection { nodes: &mut self.nodes, context: &mut self.context }
     }
 
     fn reports(&mut self, from: u8, about: u8) -> Finding {
@@ -35,10 +35,10 @@ fn a_majority_makes_a_suspicion_a_failure() {
     let shard = ShardId(id(0xA1));
     assert_eq!(voter.borrow().suspect(id(1), false), Finding::Suspected { shard });
     assert_eq!(voter.health(1), Health::Suspected { gone: false });
-    assert!(!voter.around.take_wanted(Step::Election));
+    assert!(!voter.context.take_wanted(Step::Election));
     assert_eq!(voter.reports(3, 1), Finding::Agreed);
     assert_eq!(voter.health(1), Health::Failed { since: Millis(START), gone: false });
-    assert!(voter.around.take_wanted(Step::Election));
+    assert!(voter.context.take_wanted(Step::Election));
 }
 
 #[test]
@@ -61,8 +61,8 @@ fn a_replica_has_no_voice_in_it() {
 #[test]
 fn without_fast_failover_a_suspicion_waits_for_the_next_ping() {
     let mut nodes = three_shards(2);
-    let mut around = around_with(crate::ClusterConfig { fast_failover: false, ..config() });
-    let mut detection = FailureDetection { nodes: &mut nodes, around: &mut around };
+    let mut context = context_with(crate::ClusterConfig { fast_failover: false, ..config() });
+    let mut detection = FailureDetection { nodes: &mut nodes, context: &mut context };
     assert_eq!(detection.suspect(id(1), false), Finding::Nothing);
     assert!(node(&mut nodes, 1).is_suspected());
 }
@@ -71,9 +71,9 @@ fn without_fast_failover_a_suspicion_waits_for_the_next_ping() {
 fn a_report_counts_for_two_timeouts() {
     let mut voter = Detector::new(2);
     let _ = voter.reports(3, 1);
-    pass(&mut voter.around, 2 * TIMEOUT);
+    pass(&mut voter.context, 2 * TIMEOUT);
     assert_eq!(voter.borrow().reports_about(id(1)), 1);
-    pass(&mut voter.around, 1);
+    pass(&mut voter.context, 1);
     assert!(matches!(voter.borrow().suspect(id(1), false), Finding::Suspected { .. }));
     assert_eq!(voter.borrow().reports_about(id(1)), 0);
     assert_eq!(voter.reports(3, 1), Finding::Agreed, "it is told again");
@@ -92,22 +92,22 @@ fn fail_is_believed_but_about_oneself() {
     let mut voter = Detector::new(2);
     assert_eq!(voter.borrow().take_fail(id(3), id(2)), Finding::Nothing);
     assert_eq!(voter.health(2), Health::Ok);
-    assert_eq!(voter.borrow().take_fail(id(3), id(1)), Finding::Told);
+    assert_eq!(voter.borrow().take_fail(id(3), id(1)), Finding::Reported);
     assert_eq!(voter.health(1), Health::Failed { since: Millis(START), gone: false });
     assert_eq!(voter.borrow().take_fail(id(3), id(1)), Finding::Nothing, "it is known");
     // A node that speaks of its own failure serves no more.
-    assert_eq!(voter.borrow().take_fail(id(3), id(3)), Finding::Told);
+    assert_eq!(voter.borrow().take_fail(id(3), id(3)), Finding::Reported);
     assert_eq!(voter.health(3), Health::Failed { since: Millis(START), gone: true });
 }
 
 #[test]
 fn a_failed_node_comes_back_when_nobody_has_taken_its_place() {
-    // A node; how long ago it failed; whether it is back when it answers.
+    // A node; how long ago it failed; whether it is back when it replies.
     let cases = [(4, 0, true), (1, 0, false), (1, 2 * TIMEOUT, false), (1, 2 * TIMEOUT + 1, true)];
     for (failed, ago, is_back) in cases {
         let mut voter = Detector::new(2);
-        fail(&mut voter.nodes, failed, &voter.around);
-        pass(&mut voter.around, ago);
+        fail(&mut voter.nodes, failed, &voter.context);
+        pass(&mut voter.context, ago);
         voter.borrow().clear_suspicion(id(failed));
         assert_eq!(voter.health(failed) == Health::Ok, is_back, "node {failed} after {ago} ms");
     }
@@ -119,9 +119,9 @@ fn a_failed_node_comes_back_when_nobody_has_taken_its_place() {
 
 #[test]
 fn silence_counts_from_the_ping_that_waits() {
-    let (mut nodes, mut links, mut around) = (three_shards(2), Links::default(), around());
+    let (mut nodes, mut links, mut context) = (three_shards(2), Links::default(), context());
     node(&mut nodes, 1).address.ip = Some([127, 0, 0, 1].into());
-    links.open(&mut nodes, &mut around, id(1));
+    links.open(&mut nodes, &mut context, id(1));
     links.connected(LinkId::Outgoing(0), "127.0.0.1:1".parse().expect("an address"));
     let attention = Attention::new(Millis(START));
     // How long ago the ping was sent, and how long ago the node was heard; the judgement.

@@ -1,4 +1,4 @@
-//! Defends imported slots against their former shard (`rivals.rs` says why).
+//! Defends imported slots against their former shard (`stale_claimants.rs` says why).
 
 use super::{Outcome, Ownership};
 use crate::LogLevel;
@@ -7,37 +7,40 @@ use crate::node::Node;
 use crate::slot_sets::{common, minus};
 use tessera_slot::{Epoch, NodeId, SlotSet};
 
-fn beats(rival: &Node, me: &Node) -> bool {
-    rival.is_primary() && rival.config_epoch >= me.config_epoch
+fn beats(claimant: &Node, me: &Node) -> bool {
+    claimant.is_primary() && claimant.config_epoch >= me.config_epoch
 }
 
 impl Ownership<'_> {
-    /// Takes a higher epoch if a rival's is as high as this node's.
-    pub(crate) fn outbid_rivals(&mut self) -> Option<Outcome> {
+    /// Takes a higher epoch if a stale claimant's is as high as this node's.
+    pub(crate) fn outbid_claimants(&mut self) -> Option<Outcome> {
         let (me, mut is_beaten) = (self.nodes.me(), false);
-        for id in self.open.rivals.ids().into_iter().filter(|_| me.is_primary() && !self.is_behind)
+        for id in
+            self.open.claimants.ids().into_iter().filter(|_| me.is_primary() && !self.is_behind)
         {
-            self.open.rivals.release(id, &minus(&SlotSet::FULL, me.slots.set()));
-            is_beaten |= self.nodes.get(id).is_some_and(|rival| beats(rival, me))
-                && self.open.rivals.bid(id);
+            self.open.claimants.release(id, &minus(&SlotSet::FULL, me.slots.set()));
+            is_beaten |= self.nodes.get(id).is_some_and(|claimant| beats(claimant, me))
+                && self.open.claimants.bid(id);
         }
         if !is_beaten || self.epochs.current() >= Epoch::HIGHEST {
             return None;
         }
         let epoch = self.raise_own_epoch();
-        self.around.log(LogLevel::Notice, format!("Imported slots stay mine, by epoch {epoch}"));
-        Some(Outcome::TellAll)
+        self.context.log(LogLevel::Notice, format!("Imported slots stay mine, by epoch {epoch}"));
+        Some(Outcome::AnnounceToAll)
     }
 
-    /// Whether a rival's epoch is as high as this node's.
-    pub(crate) fn is_beaten_by_rival(&self) -> bool {
-        let mut rivals = self.open.rivals.ids().into_iter().filter_map(|id| self.nodes.get(id));
-        rivals.any(|rival| beats(rival, self.nodes.me()))
+    /// Whether a stale claimant's epoch is as high as this node's.
+    pub(crate) fn is_beaten_by_claimant(&self) -> bool {
+        let mut claimants =
+            self.open.claimants.ids().into_iter().filter_map(|id| self.nodes.get(id));
+        claimants.any(|claimant| beats(claimant, self.nodes.me()))
     }
 
-    /// A node is no rival any more for the slots of this shard that its header leaves out.
-    pub(crate) fn hear_rival(&mut self, sender: NodeId, header: &Header) {
-        if self.open.rivals.slots_of(sender).is_none() {
+    /// A node is not a stale claimant any more for the slots of this shard that its header leaves
+    /// out.
+    pub(crate) fn hear_claimant(&mut self, sender: NodeId, header: &Header) {
+        if self.open.claimants.slots_of(sender).is_none() {
             return;
         }
         let me = self.nodes.me();
@@ -51,8 +54,8 @@ impl Ownership<'_> {
             None if me.is_primary() && known >= me.config_epoch => return,
             _ => minus(&minus(mine.slots.set(), self.open.disowned()), &header.slots),
         };
-        if self.open.rivals.release(sender, &released) {
-            self.around.save_lazily();
+        if self.open.claimants.release(sender, &released) {
+            self.context.save_lazily();
         }
     }
 
@@ -62,22 +65,22 @@ impl Ownership<'_> {
         let is_mine = self.nodes.me().is_replica_of(sender) && header.primary.is_none();
         let is_current = |node: &&Node| is_mine && header.config_epoch >= node.config_epoch;
         let Some(primary) = self.nodes.get(sender).filter(is_current) else { return };
-        let before = self.open.rivals.clone();
-        let claimed = self.open.rivals.note_claim(&header.slots);
+        let before = self.open.claimants.clone();
+        let claimed = self.open.claimants.note_claim(&header.slots);
         let gone = minus(&minus(&claimed, &header.slots), primary.slots.set());
-        self.open.rivals.give_up(&gone);
-        if self.open.rivals != before {
-            self.around.save_lazily();
+        self.open.claimants.give_up(&gone);
+        if self.open.claimants != before {
+            self.context.save_lazily();
         }
     }
 
     /// The slots of this node that a claim would take, but for those that are defended.
     pub(super) fn undefended(&mut self, sender: NodeId, lost: SlotSet) -> SlotSet {
-        let rest = minus(&lost, self.open.rivals.slots_of(sender).unwrap_or(&SlotSet::EMPTY));
+        let rest = minus(&lost, self.open.claimants.slots_of(sender).unwrap_or(&SlotSet::EMPTY));
         if !rest.is_empty() && self.nodes.same_shard(sender, self.nodes.my_id()) {
             // This node was replaced. Its successor has the keys.
             self.open.has_successor = true;
-            self.open.rivals.give_up(&minus(&SlotSet::FULL, &lost));
+            self.open.claimants.give_up(&minus(&SlotSet::FULL, &lost));
             return lost;
         }
         rest
@@ -97,11 +100,11 @@ impl Ownership<'_> {
         }
         for slot in ended.iter() {
             let source = self.open.importing()[&slot];
-            self.open.rivals.add(self.nodes, source, &SlotSet::from_iter([slot]));
+            self.open.claimants.add(self.nodes, source, &SlotSet::from_iter([slot]));
             let text = format!("Slot {slot} is mine, as my former primary has imported it");
-            self.around.log(LogLevel::Notice, text);
+            self.context.log(LogLevel::Notice, text);
         }
-        self.open.rivals.add(self.nodes, former, &ended);
+        self.open.claimants.add(self.nodes, former, &ended);
         self.add_slots(&ended);
         true
     }

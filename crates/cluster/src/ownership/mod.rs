@@ -7,18 +7,18 @@ mod slots;
 mod tests;
 
 use crate::bus::{Body, Header, MessageFlags};
+use crate::context::Context;
 use crate::epochs::Epochs;
 use crate::node::{Role, ShardId};
 use crate::nodes::Nodes;
 use crate::open_slots::{Hearsay, OpenSlots};
 use crate::slot_sets::{common, minus};
-use crate::surroundings::Surroundings;
 use crate::{Effect, LogLevel};
 use slots::Claim;
 use tessera_slot::{Epoch, NodeId, SlotSet};
 
 /// How long a node may take to say itself what others have said of it, in milliseconds.
-const ANSWERS_WITHIN: u64 = 1000;
+const CONFIRM_TIMEOUT: u64 = 1000;
 
 /// A cluster of more nodes than this collects news of newcomers until the next tick.
 const LARGE: usize = 64;
@@ -29,11 +29,11 @@ pub(crate) enum Outcome {
     /// This node replicates another from now on: whatever it did in its former role is over.
     NowReplica,
     /// This node keeps keys of slots that it has lost. They go unless it becomes a replica soon.
-    HasStrays,
+    HasOrphans,
     /// A node must hear at once what this one is now.
-    Tell(NodeId),
-    /// All nodes must.
-    TellAll,
+    Announce(NodeId),
+    /// All nodes must hear of the change.
+    AnnounceToAll,
     /// A node is asked what it claims.
     Ask(NodeId),
     /// A node's claim is stale, and it is to hear this UPDATE.
@@ -45,7 +45,7 @@ pub(crate) struct Ownership<'a> {
     pub(crate) nodes: &'a mut Nodes,
     pub(crate) open: &'a mut OpenSlots,
     pub(crate) epochs: &'a mut Epochs,
-    pub(crate) around: &'a mut Surroundings,
+    pub(crate) context: &'a mut Context,
     /// This node may have been replaced without knowing it, or its claim is provisional. A new
     /// epoch could then take slots from a node that a majority has elected.
     pub(crate) is_behind: bool,
@@ -97,10 +97,10 @@ impl Ownership<'_> {
     /// Notes a change by `note`, unless it can wait. A newcomer's first epoch, slots and role
     /// replace nothing, and its pings repeat them. A large cluster that forms would otherwise make
     /// each node build its view and its file anew for each other node.
-    fn note_change(&mut self, of_newcomer: bool, note: fn(&mut Surroundings)) {
+    fn note_change(&mut self, of_newcomer: bool, note: fn(&mut Context)) {
         match of_newcomer && self.nodes.len() > LARGE {
-            true => self.around.learned(),
-            false => note(self.around),
+            true => self.context.learned(),
+            false => note(self.context),
         }
     }
 
@@ -111,7 +111,7 @@ impl Ownership<'_> {
             && node.primary().is_none()
             && !node.had_replicas
             && claimed != self.nodes.my_id();
-        // A node that has not told its role yet may have been given slots by a command.
+        // A node that has not announced its role yet may have been given slots by a command.
         if !node.is_replica() {
             match known_primary.filter(|primary| self.nodes.same_shard(*primary, sender)) {
                 Some(_) if node.config_epoch > epoch && !node.slots.is_empty() => {
@@ -123,7 +123,7 @@ impl Ownership<'_> {
                 _ => {}
             }
             self.release_all_slots(sender);
-            self.note_change(is_newcomer, Surroundings::changed);
+            self.note_change(is_newcomer, Context::changed);
         }
         let new_role = Role::Replica { of: known_primary };
         let Some(node) = self.nodes.get_mut(sender) else { return Vec::new() };
@@ -132,7 +132,7 @@ impl Ownership<'_> {
             return Vec::new();
         }
         node.role = new_role;
-        self.note_change(is_newcomer, Surroundings::changed);
+        self.note_change(is_newcomer, Context::changed);
         let joined = known_primary.and_then(|primary| self.joined_shard(sender, primary));
         joined.into_iter().collect()
     }
@@ -141,7 +141,7 @@ impl Ownership<'_> {
     /// came back with an old disk. It is told what it owns.
     fn remind(&mut self, id: NodeId) -> Option<Outcome> {
         let name = self.nodes.name_of(id);
-        self.around.log(LogLevel::Verbose, format!("Ignore stale message from {name}"));
+        self.context.log(LogLevel::Verbose, format!("Ignore stale message from {name}"));
         let node = self.nodes.get(id)?;
         let slots = Box::new(node.slots.set().clone());
         let update = Body::Update { node: id, config_epoch: node.config_epoch, slots };
@@ -166,7 +166,7 @@ impl Ownership<'_> {
         if !is_remote || !is_beaten || lost.is_empty() {
             return self.believe_update(owner, epoch, slots);
         }
-        let claim = Hearsay { epoch, slots: slots.clone(), since: self.around.now() };
+        let claim = Hearsay { epoch, slots: slots.clone(), since: self.context.now() };
         match self.open.hear_of(owner, claim) {
             true => vec![Outcome::Ask(owner)],
             false => Vec::new(),
@@ -175,7 +175,7 @@ impl Ownership<'_> {
 
     /// A node that was asked what it claims has kept silent: the others are believed.
     pub(crate) fn take_overdue_update(&mut self) -> Vec<Outcome> {
-        match self.open.take_overdue(self.around.now(), ANSWERS_WITHIN) {
+        match self.open.take_overdue(self.context.now(), CONFIRM_TIMEOUT) {
             Some((owner, claim)) => self.believe_update(owner, claim.epoch, &claim.slots),
             None => Vec::new(),
         }
@@ -194,9 +194,9 @@ impl Ownership<'_> {
             return Vec::new();
         }
         node.config_epoch = epoch;
-        self.epochs.see(epoch, self.around);
+        self.epochs.see(epoch, self.context);
         self.make_primary(owner);
-        self.around.changed_durably();
+        self.context.changed_durably();
         let mut outcomes = self.outdo(owner, epoch);
         let claim = Claim { epoch, slots, has_replaced_me: false, may_be_provisional: true };
         outcomes.extend(self.take_slots(owner, claim));
@@ -212,11 +212,11 @@ impl Ownership<'_> {
             return Vec::new();
         }
         let epoch = epoch.next();
-        self.epochs.see(epoch, self.around);
+        self.epochs.see(epoch, self.context);
         self.nodes.me_mut().config_epoch = epoch;
-        self.around.changed_durably();
-        self.around.log(LogLevel::Notice, format!("New configEpoch set to {epoch}"));
-        vec![Outcome::TellAll]
+        self.context.changed_durably();
+        self.context.log(LogLevel::Notice, format!("New configEpoch set to {epoch}"));
+        vec![Outcome::AnnounceToAll]
     }
 
     /// The others hold this node for the owner of slots by a claim that it does not remember. Where
@@ -233,14 +233,14 @@ impl Ownership<'_> {
         }
         let me = self.nodes.my_id();
         let text = format!("I own slots by a forgotten claim of epoch {epoch}");
-        self.around.log(LogLevel::Warning, text);
+        self.context.log(LogLevel::Warning, text);
         self.make_primary(me);
         self.nodes.me_mut().config_epoch = epoch;
-        self.epochs.see(epoch, self.around);
+        self.epochs.see(epoch, self.context);
         self.nodes.assign(&taken, Some(me));
         self.open.changed_hands(&taken);
-        self.around.changed_durably();
-        Some(Outcome::TellAll)
+        self.context.changed_durably();
+        Some(Outcome::AnnounceToAll)
     }
 
     /// A node is a primary from now on. Its slots do not change.
@@ -252,8 +252,8 @@ impl Ownership<'_> {
             node.role = Role::Primary;
         }
         match is_new {
-            true => self.around.learned(),
-            false => self.around.changed(),
+            true => self.context.learned(),
+            false => self.context.changed(),
         }
     }
 
@@ -265,18 +265,18 @@ impl Ownership<'_> {
             self.nodes.assign(&slots, Some(primary));
             self.open.inherited(&slots);
         }
-        self.epochs.see(epoch, self.around);
+        self.epochs.see(epoch, self.context);
         if let Some(node) = self.nodes.get_mut(primary)
             && epoch > node.config_epoch
         {
             node.config_epoch = epoch;
-            self.around.changed_durably();
+            self.context.changed_durably();
         }
     }
 
     fn joined_shard(&mut self, replica: NodeId, primary: NodeId) -> Option<Outcome> {
         let (name, of) = (self.nodes.name_of(replica), self.nodes.name_of(primary));
-        self.around.log(LogLevel::Notice, format!("Node {name} is now a replica of node {of}"));
+        self.context.log(LogLevel::Notice, format!("Node {name} is now a replica of node {of}"));
         if let Some(node) = self.nodes.get_mut(primary) {
             node.had_replicas = true;
         }
@@ -293,7 +293,7 @@ impl Ownership<'_> {
         let above = above.filter(|above| *above != self.nodes.my_id())?;
         let name = self.nodes.name_of(above);
         let text = format!("I'm a sub-replica! Reconfiguring myself as a replica of {name}");
-        self.around.log(LogLevel::Notice, text);
+        self.context.log(LogLevel::Notice, text);
         Some(self.replicate(above, true))
     }
 
@@ -303,7 +303,7 @@ impl Ownership<'_> {
         assert!(self.nodes.me().slots.is_empty(), "a replica owns no slots");
         assert_ne!(primary, me, "a node does not replicate itself");
         self.open.has_successor = false;
-        self.open.rivals.forget_claims();
+        self.open.claimants.forget_claims();
         if !self.nodes.same_shard(primary, me) {
             self.open.kept = SlotSet::EMPTY;
         }
@@ -317,7 +317,7 @@ impl Ownership<'_> {
         if let Some(node) = self.nodes.get_mut(primary) {
             node.had_replicas = true;
         }
-        self.around.changed_durably();
+        self.context.changed_durably();
         Outcome::NowReplica
     }
 
@@ -328,14 +328,14 @@ impl Ownership<'_> {
         if let Some(epoch) = elected_in.filter(|epoch| me.config_epoch < *epoch) {
             (me.config_epoch, me.elected_in) = (epoch, elected_in);
             let text = format!("configEpoch set to {epoch} after successful failover");
-            self.around.log(LogLevel::Notice, text);
+            self.context.log(LogLevel::Notice, text);
         }
         let (me, former) = (self.nodes.my_id(), self.nodes.me().primary()?);
         let slots = self.nodes.get(former)?.slots.set().clone();
         self.make_primary(me);
         self.nodes.assign(&slots, Some(me));
         self.open.changed_hands(&slots);
-        self.around.changed_durably();
+        self.context.changed_durably();
         Some(former)
     }
 
@@ -352,14 +352,14 @@ impl Ownership<'_> {
         let epoch = self.raise_own_epoch();
         let name = self.nodes.name_of(sender);
         let text = format!("configEpoch collision with node {name}. configEpoch set to {epoch}");
-        self.around.log(LogLevel::Notice, text);
+        self.context.log(LogLevel::Notice, text);
     }
 
     /// Takes a new epoch without asking the other nodes.
     fn raise_own_epoch(&mut self) -> Epoch {
         let epoch = self.epochs.advance();
         self.nodes.me_mut().config_epoch = epoch;
-        self.around.changed_durably();
+        self.context.changed_durably();
         epoch
     }
 
@@ -371,7 +371,7 @@ impl Ownership<'_> {
             return false;
         }
         let epoch = self.raise_own_epoch();
-        self.around.log(LogLevel::Notice, format!("New configEpoch set to {epoch}"));
+        self.context.log(LogLevel::Notice, format!("New configEpoch set to {epoch}"));
         true
     }
 
@@ -381,25 +381,25 @@ impl Ownership<'_> {
         if self.epochs.current().next() < Epoch::HIGHEST {
             self.epochs.advance();
             let epoch = self.raise_own_epoch();
-            self.around.log(LogLevel::Notice, format!("My slots stay mine, by epoch {epoch}"));
+            self.context.log(LogLevel::Notice, format!("My slots stay mine, by epoch {epoch}"));
         }
     }
 
     /// Takes the config epoch that an operator has chosen.
     pub(crate) fn set_epoch(&mut self, epoch: Epoch) {
         self.nodes.me_mut().config_epoch = epoch;
-        self.epochs.see(epoch, self.around);
+        self.epochs.see(epoch, self.context);
         let text = format!("configEpoch set to {epoch} via CLUSTER SET-CONFIG-EPOCH");
-        self.around.log(LogLevel::Notice, text);
-        self.around.changed_durably();
+        self.context.log(LogLevel::Notice, text);
+        self.context.changed_durably();
     }
 
     /// This replica becomes an empty primary of a new shard (CLUSTER REPLICATE NO ONE).
     pub(crate) fn leave_for(&mut self, shard: ShardId) {
         self.become_empty_primary();
         self.nodes.set_shard(self.nodes.my_id(), shard);
-        self.around.log(LogLevel::Notice, format!("Moving myself to a new shard {}", shard.0));
-        self.around.changed_durably();
+        self.context.log(LogLevel::Notice, format!("Moving myself to a new shard {}", shard.0));
+        self.context.changed_durably();
     }
 
     /// Gives up the role, all slots and their moves (CLUSTER RESET). A replica's keys go too, and
@@ -413,7 +413,7 @@ impl Ownership<'_> {
         let me = self.nodes.me_mut();
         me.had_replicas = false;
         me.role = Role::Primary;
-        self.around.push(Effect::DropAllKeys);
+        self.context.push(Effect::DropAllKeys);
         *self.open = OpenSlots::default();
     }
 
@@ -432,9 +432,9 @@ impl Ownership<'_> {
         if is_claim {
             node.config_epoch = header.config_epoch;
         }
-        self.epochs.see(header.current_epoch.max(header.config_epoch), self.around);
+        self.epochs.see(header.current_epoch.max(header.config_epoch), self.context);
         if is_claim {
-            self.note_change(is_newcomer, Surroundings::changed_durably);
+            self.note_change(is_newcomer, Context::changed_durably);
         }
     }
 }

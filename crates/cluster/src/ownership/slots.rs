@@ -2,9 +2,9 @@
 
 use super::{Outcome, Ownership};
 use crate::bus::{Body, Header};
+use crate::context::{Context, Step};
 use crate::node::Node;
 use crate::slot_sets::{common, minus, union};
-use crate::surroundings::{Step, Surroundings};
 use crate::{Effect, LogLevel};
 use tessera_slot::{Epoch, NodeId, Slot, SlotSet};
 
@@ -53,13 +53,13 @@ impl Ownership<'_> {
         let taken = self.transfer(sender, claim, my_primary);
         if !taken.all.is_empty() {
             takes_over |= taken.mine.is_empty() && self.inherit_imports(sender, &taken.all);
-            self.open.close_taken(self.nodes, self.around, sender, &taken.all);
+            self.open.close_taken(self.nodes, self.context, sender, &taken.all);
         }
         if self.open.follow_target(self.nodes, sender, epoch, claimed) {
-            self.around.changed_durably();
+            self.context.changed_durably();
         }
         let mut outcomes = self.after_transfer(sender, claim, &taken);
-        outcomes.extend(takes_over.then_some(Outcome::TellAll));
+        outcomes.extend(takes_over.then_some(Outcome::AnnounceToAll));
         outcomes
     }
 
@@ -74,9 +74,9 @@ impl Ownership<'_> {
         let name = self.nodes.name_of(former);
         for slot in mine.iter() {
             let text = format!("Slot {slot} is mine, as node {name} does not claim it any longer");
-            self.around.log(LogLevel::Notice, text);
+            self.context.log(LogLevel::Notice, text);
         }
-        self.open.rivals.add(self.nodes, former, &mine);
+        self.open.claimants.add(self.nodes, former, &mine);
         self.add_slots(&mine);
         self.bump_epoch();
         true
@@ -123,7 +123,7 @@ impl Ownership<'_> {
         if !taken.all.is_empty() {
             self.nodes.assign(&taken.all, Some(sender));
             self.open.changed_hands(&taken.all);
-            self.note_change(taken.all == unowned, Surroundings::changed_durably);
+            self.note_change(taken.all == unowned, Context::changed_durably);
         }
         taken
     }
@@ -149,21 +149,21 @@ impl Ownership<'_> {
         if !taken.mine.is_empty() && same_shard && self.is_behind {
             // This node was replaced, and is yet to hear that its other slots have moved away.
             // Without its keys it would become a replica whose offset promises data that it lacks.
-            return vec![Outcome::HasStrays];
+            return vec![Outcome::HasOrphans];
         }
         if !taken.mine.is_empty() && self.is_contested {
             // The replica may win these slots too. It may also have been told where the log ends.
-            return vec![Outcome::HasStrays];
+            return vec![Outcome::HasOrphans];
         }
         if !taken.mine.is_empty() {
-            if self.nodes.me().slots.is_empty() && !self.around.config().allow_replica_migration {
+            if self.nodes.me().slots.is_empty() && !self.context.config().allow_replica_migration {
                 let name = self.nodes.name_of(sender);
                 let text =
                     format!("My last slot was migrated to node {name}. I am now an empty primary.");
-                self.around.log(LogLevel::Notice, text);
+                self.context.log(LogLevel::Notice, text);
             }
             if !keeps_keys {
-                self.around.push(Effect::DropKeys(Box::new(taken.mine.clone())));
+                self.context.push(Effect::DropKeys(Box::new(taken.mine.clone())));
             }
         }
         Vec::new()
@@ -177,7 +177,7 @@ impl Ownership<'_> {
         if self.nodes.get(my_primary).is_some_and(|node| !node.slots.is_empty()) {
             return None;
         }
-        let may_leave = self.around.config().allow_replica_migration && self.open.kept.is_empty();
+        let may_leave = self.context.config().allow_replica_migration && self.open.kept.is_empty();
         let next = match self.nodes.same_shard(winner, me.id) {
             true => winner,
             false => self.successor_of(my_primary).or(may_leave.then_some(winner))?,
@@ -186,10 +186,10 @@ impl Ownership<'_> {
         let text = format!(
             "Configuration change detected. Reconfiguring myself as a replica of node {name}"
         );
-        self.around.log(LogLevel::Notice, text);
+        self.context.log(LogLevel::Notice, text);
         let leaves_shard = !self.nodes.same_shard(next, me.id);
         // The successor takes over this node's vote as soon as it hears of the change.
-        Some(vec![self.replicate(next, leaves_shard), Outcome::Tell(next)])
+        Some(vec![self.replicate(next, leaves_shard), Outcome::Announce(next)])
     }
 
     /// A primary's claim is not provisional. The keys that were kept in its slots can go.
@@ -201,15 +201,15 @@ impl Ownership<'_> {
             return Vec::new();
         }
         self.open.kept = minus(&self.open.kept, &moved);
-        self.around.want(Step::View);
+        self.context.want(Step::View);
         if let Some(outcomes) = self.follow_if_empty(owner) {
             return outcomes;
         }
         if self.is_contested {
-            return vec![Outcome::HasStrays];
+            return vec![Outcome::HasOrphans];
         }
         if self.nodes.me().is_primary() {
-            self.around.push(Effect::DropKeys(Box::new(moved)));
+            self.context.push(Effect::DropKeys(Box::new(moved)));
         }
         Vec::new()
     }
@@ -258,8 +258,8 @@ impl Ownership<'_> {
         if !moved.is_empty() && moved != *primary.slots.set() && owner != primary.id {
             self.nodes.assign(&moved, Some(owner));
             self.open.changed_hands(&moved);
-            self.open.close_taken(self.nodes, self.around, owner, &moved);
-            self.around.changed_durably();
+            self.open.close_taken(self.nodes, self.context, owner, &moved);
+            self.context.changed_durably();
         }
     }
 
@@ -268,11 +268,11 @@ impl Ownership<'_> {
         let Some(node) = self.nodes.get(id).filter(|node| !node.slots.is_empty()) else { return };
         let (lost, slots) = (node.slots.len(), node.slots.set().clone());
         self.nodes.assign(&slots, None);
-        self.around.changed_durably();
+        self.context.changed_durably();
         let name = self.nodes.name_of(id);
         let text =
             format!("Node {name} is no longer primary; removed all {lost} slot(s) it used to own");
-        self.around.log(LogLevel::Notice, text);
+        self.context.log(LogLevel::Notice, text);
     }
 
     /// This node owns more slots by command.
@@ -281,7 +281,7 @@ impl Ownership<'_> {
         self.nodes.assign(slots, Some(me));
         self.open.changed_hands(slots);
         self.open.end_imports_of(slots);
-        self.around.changed_durably();
+        self.context.changed_durably();
     }
 
     /// Slots have no owner from now on, as far as this node knows.
@@ -289,7 +289,7 @@ impl Ownership<'_> {
         self.nodes.assign(slots, None);
         self.open.end_imports_of(slots);
         self.open.end_migrations_of(slots);
-        self.around.changed_durably();
+        self.context.changed_durably();
     }
 
     /// None of this node's slots has an owner from now on.
@@ -297,7 +297,7 @@ impl Ownership<'_> {
         let mine = self.nodes.me().slots.set().clone();
         self.nodes.assign(&mine, None);
         self.open.end_migrations_of(&SlotSet::FULL);
-        self.around.changed_durably();
+        self.context.changed_durably();
     }
 
     /// This node has the data of slots that another one hands over, and claims them by `epoch`.
@@ -305,20 +305,20 @@ impl Ownership<'_> {
         let (me, name) = (self.nodes.my_id(), self.nodes.name_of(from));
         let text =
             format!("Taking {} slot(s) over from node {name}, by epoch {epoch}", slots.len());
-        self.around.log(LogLevel::Notice, text);
+        self.context.log(LogLevel::Notice, text);
         self.nodes.assign(slots, Some(me));
         self.open.changed_hands(slots);
         self.open.end_imports_of(slots);
         // The new owner must win over the old one's claim.
         self.open.outdo(from);
         self.nodes.me_mut().config_epoch = epoch;
-        self.around.changed_durably();
+        self.context.changed_durably();
     }
 
     /// Gives one slot to a node by command. Its migration has ended if no key is left here.
     pub(crate) fn give_slot(&mut self, slot: Slot, to: NodeId, keys_left: usize) {
         let name = self.nodes.name_of(to);
-        self.around.log(LogLevel::Notice, format!("Assigning slot {slot} to node {name}"));
+        self.context.log(LogLevel::Notice, format!("Assigning slot {slot} to node {name}"));
         if keys_left == 0 {
             self.open.end_migration(slot);
         }

@@ -4,7 +4,7 @@ use super::*;
 use crate::ClusterConfig;
 use crate::testing::three_shards;
 use crate::testing::{
-    SLOTS, around, around_with, config, effects, epochs, header, id, node, pass, slots,
+    SLOTS, config, context, context_with, effects, epochs, header, id, node, pass, slots,
 };
 use tessera_slot::Slot;
 
@@ -12,13 +12,13 @@ struct Owner {
     nodes: Nodes,
     open: OpenSlots,
     epochs: Epochs,
-    around: Surroundings,
+    context: Context,
 }
 
 impl Owner {
     fn new(me: u8) -> Owner {
-        let (open, around) = (OpenSlots::default(), around());
-        Owner { nodes: three_shards(me), open, epochs: epochs(), around }
+        let (open, context) = (OpenSlots::default(), context());
+        Owner { nodes: three_shards(me), open, epochs: epochs(), context }
     }
 
     fn borrow(&mut self) -> Ownership<'_> {
@@ -28,7 +28,7 @@ impl Owner {
             nodes: &mut self.nodes,
             open: &mut self.open,
             epochs: &mut self.epochs,
-            around: &mut self.around,
+            context: &mut self.context,
         }
     }
 
@@ -60,7 +60,7 @@ fn slots_that_are_taken_over_are_claimed_by_a_higher_epoch() {
     owner.borrow().take_over(&taken, id(2), Epoch(4));
 
     // Then its claim is on disk before anybody hears of it, and beats that of the former owner...
-    assert!(effects(&mut owner.around).1);
+    assert!(effects(&mut owner.context).1);
     assert!(owner.nodes.me().config_epoch > owner.nodes.epoch_of(id(2)));
     assert_eq!(owner.claim(2, 2, slots(SLOTS[1].clone())).len(), 1, "it is told so");
     assert_eq!(
@@ -108,10 +108,10 @@ fn a_slot_without_owner_goes_to_whoever_claims_it() {
     let mut third = Owner::new(2);
     third.borrow().delete_slots(&slots(0..=0));
     assert_eq!(third.owner(0), None);
-    effects(&mut third.around);
+    effects(&mut third.context);
     third.claim(3, 3, with(&slots(SLOTS[2].clone()), 0));
     assert_eq!(third.owner(0), Some(id(3)));
-    assert!(effects(&mut third.around).1, "owners are on disk before others hear of it");
+    assert!(effects(&mut third.context).1, "owners are on disk before others hear of it");
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn a_node_that_has_got_a_slot_wins_over_the_old_owner_whenever_it_hears_of_a_hig
             true => owner.borrow().take_update(id(3), Epoch(8), &slots(SLOTS[2].clone())),
             false => owner.claim(3, 8, slots(SLOTS[2].clone())),
         };
-        assert_eq!(outcomes.first(), Some(&Outcome::TellAll));
+        assert_eq!(outcomes.first(), Some(&Outcome::AnnounceToAll));
         assert_eq!(owner.nodes.me().config_epoch, Epoch(9));
         assert_eq!(owner.owner(16_383), Some(id(1)));
     }
@@ -147,7 +147,7 @@ fn a_replica_that_was_elected_in_the_primary_s_own_epoch_replaces_it() {
     let mut loser = Owner::new(1);
     node(&mut loser.nodes, 1).config_epoch = Epoch(6);
     let outcomes = loser.claim(4, 6, slots(SLOTS[0].clone()));
-    assert_eq!(outcomes, [Outcome::NowReplica, Outcome::Tell(id(4))]);
+    assert_eq!(outcomes, [Outcome::NowReplica, Outcome::Announce(id(4))]);
 }
 
 #[test]
@@ -180,7 +180,10 @@ fn a_reminder_is_believed_where_nobody_has_a_newer_claim() {
     loser.nodes.assign(&slots(5461..=5461), Some(id(1)));
     loser.nodes.assign(&slots(3..=3), Some(id(3)));
     node(&mut loser.nodes, 3).config_epoch = Epoch(8);
-    assert_eq!(loser.borrow().take_update(id(1), Epoch(7), &slots(0..=9)), [Outcome::TellAll]);
+    assert_eq!(
+        loser.borrow().take_update(id(1), Epoch(7), &slots(0..=9)),
+        [Outcome::AnnounceToAll]
+    );
     assert_eq!((loser.owner(0), loser.owner(3)), (Some(id(1)), Some(id(3))));
     assert_eq!(loser.nodes.me().config_epoch, Epoch(7));
     assert_eq!(loser.epochs.current(), Epoch(7));
@@ -191,9 +194,9 @@ fn a_reminder_is_believed_where_nobody_has_a_newer_claim() {
 fn a_primary_that_has_lost_its_last_slot_follows_the_winner() {
     let mut loser = Owner::new(1);
     let outcomes = loser.claim(4, 9, slots(SLOTS[0].clone()));
-    assert_eq!(outcomes, [Outcome::NowReplica, Outcome::Tell(id(4))]);
+    assert_eq!(outcomes, [Outcome::NowReplica, Outcome::Announce(id(4))]);
     assert!(loser.nodes.me().is_replica_of(id(4)));
-    let (effects, is_durable) = effects(&mut loser.around);
+    let (effects, is_durable) = effects(&mut loser.context);
     assert!(effects.is_empty(), "its keys are its new primary's: {effects:?}");
     assert!(is_durable);
 }
@@ -203,7 +206,7 @@ fn a_primary_that_has_lost_a_slot_drops_the_keys() {
     let mut loser = Owner::new(1);
     assert_eq!(loser.claim(3, 9, with(&slots(SLOTS[2].clone()), 7)), []);
     let dropped = vec![Effect::DropKeys(Box::new(slots(7..=7)))];
-    assert_eq!(effects(&mut loser.around).0, dropped);
+    assert_eq!(effects(&mut loser.context).0, dropped);
     assert_eq!(loser.nodes.me().slots.len(), 5460);
 }
 
@@ -223,7 +226,7 @@ fn a_primary_without_slots_follows_a_newer_one_of_its_shard() {
 fn a_primary_follows_into_another_shard_only_where_replicas_migrate() {
     for allow_replica_migration in [true, false] {
         let mut loser = Owner::new(1);
-        loser.around = around_with(ClusterConfig { allow_replica_migration, ..config() });
+        loser.context = context_with(ClusterConfig { allow_replica_migration, ..config() });
         let outcomes = loser.claim(3, 9, SlotSet::FULL);
         assert_eq!(!outcomes.is_empty(), allow_replica_migration);
         assert_eq!(loser.nodes.me().is_replica_of(id(3)), allow_replica_migration);
@@ -266,7 +269,7 @@ fn an_elected_replica_takes_role_slots_and_epoch() {
     let me = replica.nodes.me();
     assert!(me.is_primary());
     assert_eq!((me.config_epoch, me.slots.len()), (Epoch(6), 5461));
-    assert!(effects(&mut replica.around).1);
+    assert!(effects(&mut replica.context).1);
     assert_eq!(replica.borrow().replace_primary(None), None, "it has no primary any more");
 }
 
@@ -286,7 +289,7 @@ fn an_epoch_is_bumped_unless_it_is_the_highest() {
     assert!(owner.borrow().bump_epoch());
     assert_eq!(owner.nodes.me().config_epoch, Epoch(6));
     assert!(!owner.borrow().bump_epoch(), "it has the highest");
-    owner.epochs.see(Epoch::HIGHEST, &mut owner.around);
+    owner.epochs.see(Epoch::HIGHEST, &mut owner.context);
     assert!(!owner.borrow().bump_epoch(), "there is none beyond");
 }
 
@@ -311,7 +314,7 @@ fn moves_of_a_slot_end_or_follow_when_it_changes_hands() {
 #[test]
 fn who_is_said_to_own_a_slot_of_this_node_is_asked_itself() {
     let claimed = with(&slots(SLOTS[2].clone()), 7);
-    let told = || {
+    let announced = || {
         let mut owner = Owner::new(1);
         assert_eq!(owner.borrow().take_update(id(3), Epoch(9), &claimed), [Outcome::Ask(id(3))]);
         assert_eq!(owner.borrow().take_update(id(3), Epoch(9), &claimed), [], "it is asked once");
@@ -321,19 +324,19 @@ fn who_is_said_to_own_a_slot_of_this_node_is_asked_itself() {
 
     // It speaks for itself: it does not claim the slot, or it does.
     for (claims, taker) in [(slots(SLOTS[2].clone()), 1), (claimed.clone(), 3)] {
-        let mut owner = told();
+        let mut owner = announced();
         owner.claim(3, 9, claims);
         assert_eq!(owner.owner(7), Some(id(taker)));
-        pass(&mut owner.around, ANSWERS_WITHIN);
+        pass(&mut owner.context, CONFIRM_TIMEOUT);
         assert_eq!(owner.borrow().take_overdue_update(), []);
         assert_eq!(owner.owner(7), Some(id(taker)));
     }
 
     // It is silent: the others are believed.
-    let mut owner = told();
+    let mut owner = announced();
     assert_eq!(owner.borrow().take_overdue_update(), []);
     assert_eq!(owner.owner(7), Some(id(1)));
-    pass(&mut owner.around, ANSWERS_WITHIN);
+    pass(&mut owner.context, CONFIRM_TIMEOUT);
     owner.borrow().take_overdue_update();
     assert_eq!(owner.owner(7), Some(id(3)));
 
@@ -382,7 +385,7 @@ fn a_primary_that_was_replaced_during_a_migration_follows_its_successor() {
     // The former primary and its other replica hear of both claims in either order.
     for (me, order) in [(1, [0, 1]), (1, [1, 0]), (5, [0, 1]), (5, [1, 0])] {
         let mut former = Owner::new(me);
-        former.around = around_with(ClusterConfig { allow_replica_migration: false, ..config() });
+        former.context = context_with(ClusterConfig { allow_replica_migration: false, ..config() });
         for (node, epoch, slots) in order.map(|at| claims[at].clone()) {
             former.claim(node, epoch, slots);
         }
@@ -393,7 +396,7 @@ fn a_primary_that_was_replaced_during_a_migration_follows_its_successor() {
 #[test]
 fn a_promoted_replica_resumes_the_imports_that_its_primary_never_claimed() {
     let mut owner = Owner::new(4);
-    owner.open.rivals.add(&owner.nodes, id(3), &slots(16_382..=16_383));
+    owner.open.claimants.add(&owner.nodes, id(3), &slots(16_382..=16_383));
     owner.nodes.assign(&slots(16_382..=16_382), Some(id(4)));
     owner.open.resume_unclaimed(&owner.nodes);
     let importing = owner.open.importing().iter().map(|(slot, from)| (slot.number(), *from));
@@ -401,17 +404,17 @@ fn a_promoted_replica_resumes_the_imports_that_its_primary_never_claimed() {
 }
 
 #[test]
-fn an_imported_slot_is_defended_until_the_rival_gives_it_up_or_has_outbid_too_often() {
+fn an_imported_slot_is_defended_until_the_stale_claimant_gives_it_up_or_has_outbid_too_often() {
     for (gives_up, bids) in [(true, 1), (false, 8)] {
         let (mut owner, theirs) = (Owner::new(1), slots(SLOTS[2].clone()));
         owner.borrow().add_slots(&slots(16_383..=16_383));
-        owner.open.rivals.add(&owner.nodes, id(3), &slots(16_383..=16_383));
+        owner.open.claimants.add(&owner.nodes, id(3), &slots(16_383..=16_383));
         let outbids = |round: &u64| {
             owner.claim(3, 10 * round, theirs.clone());
-            let has_bid = owner.borrow().outbid_rivals().is_some();
+            let has_bid = owner.borrow().outbid_claimants().is_some();
             if gives_up {
                 let without_slot = header(&owner.nodes, 3);
-                owner.borrow().hear_rival(id(3), &without_slot);
+                owner.borrow().hear_claimant(id(3), &without_slot);
             }
             has_bid
         };
@@ -425,12 +428,12 @@ fn a_node_that_may_have_been_replaced_takes_no_epoch_for_an_imported_slot() {
     for is_behind in [false, true] {
         let mut owner = Owner::new(1);
         owner.open.import(Slot::MAX, id(3));
-        owner.open.rivals.add(&owner.nodes, id(2), &slots(0..=0));
+        owner.open.claimants.add(&owner.nodes, id(2), &slots(0..=0));
         let mut released = header(&owner.nodes, 3);
         released.slots = without(&released.slots, 16_383);
         let mut ownership = Ownership { is_behind, ..owner.borrow() };
         ownership.take_claims(id(3), &released);
-        ownership.outbid_rivals();
+        ownership.outbid_claimants();
         assert_eq!(owner.nodes.me().config_epoch == Epoch(1), is_behind);
         assert_eq!(owner.owner(16_383) == Some(id(3)), is_behind);
     }
@@ -476,8 +479,8 @@ fn a_replaced_primary_keeps_its_keys_while_it_has_not_heard_of_its_last_slot() {
     let mut loser = Owner::new(1);
     let most = without(&slots(SLOTS[0].clone()), 0);
     let mut ownership = Ownership { is_behind: true, ..loser.borrow() };
-    assert_eq!(ownership.take_update(id(4), Epoch(9), &most), [Outcome::HasStrays]);
-    let (effects, _) = effects(&mut loser.around);
+    assert_eq!(ownership.take_update(id(4), Epoch(9), &most), [Outcome::HasOrphans]);
+    let (effects, _) = effects(&mut loser.context);
     assert!(!effects.iter().any(|effect| matches!(effect, Effect::DropKeys(_))));
 }
 

@@ -5,12 +5,12 @@
 mod tests;
 
 use crate::bus::{Header, MessageFlags};
+use crate::context::Context;
 use crate::election::better_replica;
 use crate::epochs::Epochs;
 use crate::node::Node;
 use crate::nodes::Nodes;
 use crate::slot_sets::{common, minus, parse_range, union};
-use crate::surroundings::Surroundings;
 use crate::{LogLevel, LogTopic};
 use std::cmp::Reverse;
 use tessera_slot::{Epoch, Millis, NodeId, SlotSet};
@@ -20,7 +20,7 @@ use tessera_slot::{Epoch, Millis, NodeId, SlotSet};
 const VOTE_PAUSE: u64 = 2;
 /// How long a new primary waits at most for its predecessor to follow it before it votes, in
 /// milliseconds.
-const HANDOVER: u64 = 1000;
+const FAILOVER_GRACE: u64 = 1000;
 
 /// A request for a vote that waits, because a replica with more data may ask too.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -35,7 +35,7 @@ struct Cast {
     candidate: NodeId,
     epoch: Epoch,
     slots: SlotSet,
-    /// The winner has told everybody by then.
+    /// By then the winner has announced its victory to all nodes.
     until: Millis,
 }
 
@@ -111,10 +111,10 @@ impl Voting {
     }
 }
 
-/// The answer to a request for a vote.
+/// The reply to a request for a vote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
-pub(crate) enum Answer {
+pub(crate) enum Verdict {
     /// The vote is given: it leaves once it is on disk.
     Granted,
     /// It is too early to say.
@@ -128,7 +128,7 @@ pub(crate) struct Voter<'a> {
     pub(crate) voting: &'a mut Voting,
     pub(crate) epochs: &'a mut Epochs,
     pub(crate) nodes: &'a mut Nodes,
-    pub(crate) around: &'a mut Surroundings,
+    pub(crate) context: &'a mut Context,
     /// Slots that their owner, by our table, no longer claims.
     pub(crate) disowned: &'a SlotSet,
     /// Since when this node itself wants to be replaced.
@@ -137,38 +137,38 @@ pub(crate) struct Voter<'a> {
 
 impl Voter<'_> {
     /// A replica asks for this node's vote.
-    pub(crate) fn take_request(&mut self, candidate: NodeId, header: &Header) -> Answer {
+    pub(crate) fn take_request(&mut self, candidate: NodeId, header: &Header) -> Verdict {
         if !self.nodes.me().is_voter() {
-            return Answer::Denied;
+            return Verdict::Denied;
         }
         let primary = match self.check_candidate(candidate, header) {
             Ok(primary) => primary,
             Err(reason) => {
                 let name = self.nodes.name_of(candidate);
                 let text = format!("Failover auth denied to {name}: {reason}");
-                self.around.log_limited(LogTopic::Vote, LogLevel::Warning, text);
-                return Answer::Denied;
+                self.context.log_limited(LogTopic::Vote, LogLevel::Warning, text);
+                return Verdict::Denied;
             }
         };
         if let Some(why) = self.why_too_early(primary, candidate, header) {
             self.defer(candidate, header, &why);
-            return Answer::Deferred;
+            return Verdict::Deferred;
         }
         self.epochs.vote();
         if let Some(node) = self.nodes.get_mut(primary) {
-            node.voted = Some((self.around.now(), node.config_epoch));
+            node.voted = Some((self.context.now(), node.config_epoch));
         }
         self.note_vote(candidate, header);
-        self.around.changed_durably();
+        self.context.changed_durably();
         let (name, epoch) = (self.nodes.name_of(candidate), self.epochs.current());
         let text = format!("Failover auth granted to {name} for epoch {epoch}");
-        self.around.log(LogLevel::Notice, text);
-        Answer::Granted
+        self.context.log(LogLevel::Notice, text);
+        Verdict::Granted
     }
 
     fn note_vote(&mut self, candidate: NodeId, header: &Header) {
-        let (now, epoch) = (self.around.now(), self.epochs.current());
-        let until = now.plus(self.around.config().node_timeout.saturating_mul(VOTE_PAUSE));
+        let (now, epoch) = (self.context.now(), self.epochs.current());
+        let until = now.plus(self.context.config().node_timeout.saturating_mul(VOTE_PAUSE));
         self.voting.cast.retain(|vote| vote.candidate != candidate && now < vote.until);
         self.voting.cast.push(Cast { candidate, epoch, slots: header.slots.clone(), until });
     }
@@ -184,7 +184,7 @@ impl Voter<'_> {
     fn predecessor_may_vote(&self) -> bool {
         let Some((predecessor, at)) = self.voting.predecessor else { return false };
         let node = self.nodes.get(predecessor).filter(|node| node.is_healthy());
-        node.is_some_and(Node::is_primary) && self.around.now().since(at) < HANDOVER
+        node.is_some_and(Node::is_primary) && self.context.now().since(at) < FAILOVER_GRACE
     }
 
     /// Keeps a request for a while.
@@ -195,7 +195,7 @@ impl Voter<'_> {
         deferred.push(Deferred { candidate, header: header.clone() });
         if is_new {
             let name = self.nodes.name_of(candidate);
-            self.around.log(LogLevel::Notice, format!("Failover auth of {name} deferred: {why}"));
+            self.context.log(LogLevel::Notice, format!("Failover auth of {name} deferred: {why}"));
         }
     }
 
@@ -210,7 +210,7 @@ impl Voter<'_> {
         }
         let gives_way = self.gives_way_since.filter(|_| primary == self.nodes.my_id());
         let since = self.nodes.get(primary)?.failed_since().or(gives_way)?;
-        let (candidate, now) = ((candidate, header.offset), self.around.now());
+        let (candidate, now) = ((candidate, header.offset), self.context.now());
         let better = better_replica(self.nodes, primary, candidate, since, now)?;
         Some(format!("{} has more data", self.nodes.name_of(better)))
     }
@@ -236,11 +236,11 @@ impl Voter<'_> {
         {
             return Err("its primary is up".to_owned());
         }
-        let pause = self.around.config().node_timeout.saturating_mul(VOTE_PAUSE);
+        let pause = self.context.config().node_timeout.saturating_mul(VOTE_PAUSE);
         // The pause gives the winner time to tell everybody. A primary whose epoch has grown since
         // has been replaced and was elected again, so the vote before is over.
         let voted = primary.voted.filter(|(_, epoch)| primary.config_epoch <= *epoch);
-        let age = voted.map(|(at, _)| self.around.now().since(at));
+        let age = voted.map(|(at, _)| self.context.now().since(at));
         // A candidate that asks again has not won. Voters that took turns would never elect it.
         let mut voted_for = self.voting.cast.iter().rev().map(|vote| vote.candidate);
         let asks_again =
@@ -249,7 +249,7 @@ impl Voter<'_> {
             let left = pause - age;
             return Err(format!("can't vote about this primary before {left} milliseconds"));
         }
-        let mut contenders = self.voting.contenders(self.nodes, header, self.around.now());
+        let mut contenders = self.voting.contenders(self.nodes, header, self.context.now());
         if contenders.any(|other| !self.nodes.same_shard(other, candidate)) {
             return Err("a replica of another shard has my vote for its slots".to_owned());
         }

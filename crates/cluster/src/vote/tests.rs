@@ -1,14 +1,16 @@
 //! Tests of voting: which replica gets the vote, how often, and when a request is too early.
 
 use super::*;
-use crate::testing::{START, TIMEOUT, around, effects, epochs, fail, header, hear, id, node, pass};
+use crate::testing::{
+    START, TIMEOUT, context, effects, epochs, fail, header, hear, id, node, pass,
+};
 use crate::testing::{slots, three_shards};
 use tessera_slot::{Epoch, Offset, SlotSet};
 
 /// Primary 2, which is asked by replicas 4 and 5 of primary 1.
 struct Elector {
     nodes: Nodes,
-    around: Surroundings,
+    context: Context,
     epochs: Epochs,
     voting: Voting,
     gives_way_since: Option<Millis>,
@@ -18,7 +20,7 @@ impl Elector {
     fn new(me: u8) -> Elector {
         Elector {
             nodes: three_shards(me),
-            around: around(),
+            context: context(),
             epochs: epochs(),
             voting: Voting::default(),
             gives_way_since: None,
@@ -28,7 +30,7 @@ impl Elector {
     /// The same, primary 1 having failed.
     fn after_a_failure() -> Elector {
         let mut elector = Elector::new(2);
-        fail(&mut elector.nodes, 1, &elector.around);
+        fail(&mut elector.nodes, 1, &elector.context);
         elector
     }
 
@@ -37,21 +39,21 @@ impl Elector {
             voting: &mut self.voting,
             epochs: &mut self.epochs,
             nodes: &mut self.nodes,
-            around: &mut self.around,
+            context: &mut self.context,
             disowned: &SlotSet::EMPTY,
             gives_way_since: self.gives_way_since,
         }
     }
 
     /// A node asks in an epoch, of which this one has heard by its header.
-    fn ask(&mut self, candidate: u8, epoch: u64) -> Answer {
+    fn ask(&mut self, candidate: u8, epoch: u64) -> Verdict {
         let mut header = header(&self.nodes, candidate);
         header.current_epoch = Epoch(epoch);
         self.ask_by(&header)
     }
 
-    fn ask_by(&mut self, header: &Header) -> Answer {
-        self.epochs.see(header.current_epoch, &mut self.around);
+    fn ask_by(&mut self, header: &Header) -> Verdict {
+        self.epochs.see(header.current_epoch, &mut self.context);
         self.borrow().take_request(header.sender, header)
     }
 }
@@ -59,46 +61,46 @@ impl Elector {
 #[test]
 fn one_vote_in_an_epoch() {
     let mut elector = Elector::after_a_failure();
-    effects(&mut elector.around);
-    assert_eq!(elector.ask(4, 6), Answer::Granted);
+    effects(&mut elector.context);
+    assert_eq!(elector.ask(4, 6), Verdict::Granted);
     assert_eq!(elector.epochs.last_vote(), Epoch(6));
-    assert!(effects(&mut elector.around).1, "it is on disk before it leaves");
-    assert_eq!(elector.ask(4, 6), Answer::Denied, "twice");
+    assert!(effects(&mut elector.context).1, "it is on disk before it leaves");
+    assert_eq!(elector.ask(4, 6), Verdict::Denied, "twice");
 
     // The replica of another shard, in the same epoch and in the next one.
-    fail(&mut elector.nodes, 3, &elector.around);
+    fail(&mut elector.nodes, 3, &elector.context);
     node(&mut elector.nodes, 5).role = crate::node::Role::Replica { of: Some(id(3)) };
-    assert_eq!(elector.ask(5, 6), Answer::Denied, "another shard in the same epoch");
-    assert_eq!(elector.ask(5, 7), Answer::Granted);
+    assert_eq!(elector.ask(5, 6), Verdict::Denied, "another shard in the same epoch");
+    assert_eq!(elector.ask(5, 7), Verdict::Granted);
     assert_eq!(elector.epochs.last_vote(), Epoch(7));
 }
 
 #[test]
 fn a_primary_is_voted_about_once_in_two_timeouts() {
     let mut elector = Elector::after_a_failure();
-    assert_eq!(elector.ask(4, 6), Answer::Granted);
-    pass(&mut elector.around, 2 * TIMEOUT - 1);
-    assert_eq!(elector.ask(5, 7), Answer::Denied);
-    pass(&mut elector.around, 1);
-    assert_eq!(elector.ask(5, 7), Answer::Granted);
+    assert_eq!(elector.ask(4, 6), Verdict::Granted);
+    pass(&mut elector.context, 2 * TIMEOUT - 1);
+    assert_eq!(elector.ask(5, 7), Verdict::Denied);
+    pass(&mut elector.context, 1);
+    assert_eq!(elector.ask(5, 7), Verdict::Granted);
 }
 
 #[test]
 fn a_primary_that_was_elected_again_is_voted_about_at_once() {
     let mut elector = Elector::after_a_failure();
-    assert_eq!(elector.ask(4, 6), Answer::Granted);
-    assert_eq!(elector.ask(5, 7), Answer::Denied);
+    assert_eq!(elector.ask(4, 6), Verdict::Granted);
+    assert_eq!(elector.ask(5, 7), Verdict::Denied);
     node(&mut elector.nodes, 1).config_epoch = Epoch(7);
-    assert_eq!(elector.ask(5, 8), Answer::Granted);
-    assert_eq!(elector.ask(4, 9), Answer::Denied, "the last vote was for the other");
+    assert_eq!(elector.ask(5, 8), Verdict::Granted);
+    assert_eq!(elector.ask(4, 9), Verdict::Denied, "the last vote was for the other");
 }
 
 #[test]
 fn a_candidate_that_asks_again_gets_the_vote_again() {
     let mut elector = Elector::after_a_failure();
-    assert_eq!(elector.ask(4, 6), Answer::Granted);
-    assert_eq!(elector.ask(4, 7), Answer::Granted);
-    assert_eq!(elector.ask(5, 8), Answer::Denied);
+    assert_eq!(elector.ask(4, 6), Verdict::Granted);
+    assert_eq!(elector.ask(4, 7), Verdict::Granted);
+    assert_eq!(elector.ask(5, 8), Verdict::Denied);
 }
 
 #[test]
@@ -122,7 +124,7 @@ fn no_vote_without_cause() {
         let mut header = header(&elector.nodes, 4);
         header.current_epoch = Epoch(6);
         change(&mut elector, &mut header);
-        assert_eq!(elector.ask_by(&header), Answer::Denied, "{name}");
+        assert_eq!(elector.ask_by(&header), Verdict::Denied, "{name}");
         assert_eq!(elector.epochs.last_vote(), Epoch(0), "{name}");
     }
 }
@@ -132,30 +134,30 @@ fn an_operator_gets_the_vote_though_the_primary_lives() {
     let mut elector = Elector::new(2);
     let mut header = header(&elector.nodes, 4);
     header.current_epoch = Epoch(6);
-    assert_eq!(elector.ask_by(&header), Answer::Denied);
+    assert_eq!(elector.ask_by(&header), Verdict::Denied);
     header.message_flags = MessageFlags::FORCE_ACK;
-    assert_eq!(elector.ask_by(&header), Answer::Granted);
+    assert_eq!(elector.ask_by(&header), Verdict::Granted);
 }
 
 #[test]
 fn a_better_replica_that_lives_is_waited_for() {
     let mut elector = Elector::after_a_failure();
-    hear(&mut elector.nodes, 4, 100, &elector.around);
-    hear(&mut elector.nodes, 5, 200, &elector.around);
-    assert_eq!(elector.ask(4, 6), Answer::Deferred);
+    hear(&mut elector.nodes, 4, 100, &elector.context);
+    hear(&mut elector.nodes, 5, 200, &elector.context);
+    assert_eq!(elector.ask(4, 6), Verdict::Deferred);
     assert_eq!(elector.epochs.last_vote(), Epoch(0), "the vote is still to be given");
-    assert_eq!(elector.ask(5, 6), Answer::Granted, "to that one");
+    assert_eq!(elector.ask(5, 6), Verdict::Granted, "to that one");
 
     // It does not ask: after two seconds the other one will do.
     let mut elector = Elector::after_a_failure();
-    hear(&mut elector.nodes, 5, 200, &elector.around);
-    pass(&mut elector.around, 1999);
-    assert_eq!(elector.ask(4, 6), Answer::Deferred);
-    pass(&mut elector.around, 1);
+    hear(&mut elector.nodes, 5, 200, &elector.context);
+    pass(&mut elector.context, 1999);
+    assert_eq!(elector.ask(4, 6), Verdict::Deferred);
+    pass(&mut elector.context, 1);
     let waiting = elector.voting.take_deferred();
     assert_eq!(waiting.len(), 1);
     assert!(elector.borrow().is_open(&waiting[0].header));
-    assert_eq!(elector.ask_by(&waiting[0].header), Answer::Granted);
+    assert_eq!(elector.ask_by(&waiting[0].header), Verdict::Granted);
     assert!(!elector.borrow().is_open(&waiting[0].header), "the epoch's vote is given");
 }
 
@@ -166,7 +168,7 @@ fn of_those_that_wait_the_one_with_the_most_data_comes_first() {
     for (candidate, offset) in [(4, 100), (5, 200), (4, 110)] {
         let mut header = header(&elector.nodes, candidate);
         (header.current_epoch, header.offset) = (Epoch(6), Offset(offset));
-        assert_eq!(elector.ask_by(&header), Answer::Deferred, "its predecessor may vote");
+        assert_eq!(elector.ask_by(&header), Verdict::Deferred, "its predecessor may vote");
     }
     let waiting = elector.voting.take_deferred();
     let waiting = waiting.iter().map(|request| (request.candidate, request.header.offset));
@@ -178,23 +180,23 @@ fn of_those_that_wait_the_one_with_the_most_data_comes_first() {
 fn a_new_primary_waits_until_its_predecessor_knows() {
     let mut elector = Elector::after_a_failure();
     elector.voting.succeed(id(3), Millis(START));
-    pass(&mut elector.around, HANDOVER - 1);
-    assert_eq!(elector.ask(4, 6), Answer::Deferred);
-    pass(&mut elector.around, 1);
-    assert_eq!(elector.ask(4, 6), Answer::Granted, "but not for long");
+    pass(&mut elector.context, FAILOVER_GRACE - 1);
+    assert_eq!(elector.ask(4, 6), Verdict::Deferred);
+    pass(&mut elector.context, 1);
+    assert_eq!(elector.ask(4, 6), Verdict::Granted, "but not for long");
 
     let mut elector = Elector::after_a_failure();
     elector.voting.succeed(id(3), Millis(START));
     node(&mut elector.nodes, 3).role = crate::node::Role::Replica { of: Some(id(2)) };
-    assert_eq!(elector.ask(4, 6), Answer::Granted, "it has followed");
+    assert_eq!(elector.ask(4, 6), Verdict::Granted, "it has followed");
 }
 
 #[test]
 fn a_primary_that_gives_way_votes_for_its_own_replica() {
     let mut elector = Elector::new(1);
-    assert_eq!(elector.ask(4, 6), Answer::Denied);
+    assert_eq!(elector.ask(4, 6), Verdict::Denied);
     elector.gives_way_since = Some(Millis(START));
-    hear(&mut elector.nodes, 5, 200, &elector.around);
-    assert_eq!(elector.ask(4, 6), Answer::Deferred);
-    assert_eq!(elector.ask(5, 6), Answer::Granted);
+    hear(&mut elector.nodes, 5, 200, &elector.context);
+    assert_eq!(elector.ask(4, 6), Verdict::Deferred);
+    assert_eq!(elector.ask(5, 6), Verdict::Granted);
 }

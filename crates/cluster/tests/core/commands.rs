@@ -212,20 +212,20 @@ fn a_replica_is_told_whom_to_follow_and_a_reset_ends_it() {
 #[test]
 fn a_node_that_changes_its_shard_has_no_data_of_the_new_one() {
     let mut replica = Node::from_conf(&three_shards(4));
-    let told = |effects: Vec<Effect>| {
+    let announced = |effects: Vec<Effect>| {
         effects.into_iter().find_map(|effect| match effect {
             Effect::Follow { primary, from_elsewhere, .. } => Some((primary, from_elsewhere)),
             _ => None,
         })
     };
     assert_eq!(replica.command(&format!("replicate {}", id(2))), Value::ok());
-    assert_eq!(told(replica.effects()), Some((id(2), true)));
+    assert_eq!(announced(replica.effects()), Some((id(2), true)));
     // Back before it was in sync there.
     assert_eq!(replica.command(&format!("replicate {}", id(1))), Value::ok());
-    assert_eq!(told(replica.effects()), Some((id(1), false)));
+    assert_eq!(announced(replica.effects()), Some((id(1), false)));
     replica.handle(Event::PrimaryLink(PrimaryLink::Up { heard: Millis(0) }));
     assert_eq!(replica.command(&format!("replicate {}", id(3))), Value::ok());
-    assert_eq!(told(replica.effects()), Some((id(3), true)));
+    assert_eq!(announced(replica.effects()), Some((id(3), true)));
 }
 
 #[test]
@@ -240,7 +240,7 @@ fn meeting_oneself_leaves_no_trace() {
 }
 
 /// The slots that the node claims in the pongs of these effects, by link.
-fn claims_told(effects: &[Effect]) -> Vec<(LinkId, SlotSet)> {
+fn announced_claims(effects: &[Effect]) -> Vec<(LinkId, SlotSet)> {
     let pongs = sent(effects).into_iter().filter_map(|(link, packet)| match packet {
         Packet::Full(header, Body::Ping { kind: PingKind::Pong, .. }) => Some((link, header.slots)),
         _ => None,
@@ -249,7 +249,7 @@ fn claims_told(effects: &[Effect]) -> Vec<(LinkId, SlotSet)> {
 }
 
 #[test]
-fn slots_changed_by_command_are_told_to_all_at_once() {
+fn slots_changed_by_command_are_announced_to_all_at_once() {
     let other = id(2);
     for (line, numbers) in [
         ("delslots 7".to_owned(), 7..=7),
@@ -262,32 +262,32 @@ fn slots_changed_by_command_are_told_to_all_at_once() {
         assert_eq!(links.len(), 3);
         node.effects();
         assert_eq!(node.command(&line), Value::ok());
-        let told = claims_told(&node.effects());
+        let announced = announced_claims(&node.effects());
         let gone = |slots: &SlotSet| {
             numbers.clone().all(|number| !slots.contains(Slot::from_low_bits(number)))
         };
-        assert_eq!(told.iter().map(|(link, _)| *link).collect::<Vec<_>>(), links, "{line}");
-        assert!(told.iter().all(|(_, slots)| gone(slots)), "{line}");
+        assert_eq!(announced.iter().map(|(link, _)| *link).collect::<Vec<_>>(), links, "{line}");
+        assert!(announced.iter().all(|(_, slots)| gone(slots)), "{line}");
     }
 }
 
 #[test]
-fn many_changes_by_command_are_told_once_in_a_tick() {
+fn many_changes_by_command_are_announced_once_in_a_tick() {
     let mut node = Node::from_conf(&three_shards(1));
     node.connect_all();
     node.effects();
     assert_eq!(node.command("delslots 1"), Value::ok());
-    assert_eq!(claims_told(&node.effects()).len(), 3);
+    assert_eq!(announced_claims(&node.effects()).len(), 3);
 
     // If more of them follow before the tick, the others learn of all at once, at the tick.
     for line in ["delslots 2", "delslots 3", "addslots 1", "addslots 2"] {
         assert_eq!(node.command(line), Value::ok());
-        assert_eq!(claims_told(&node.effects()), [], "{line}");
+        assert_eq!(announced_claims(&node.effects()), [], "{line}");
     }
     node.pass(100);
-    let told = claims_told(&node.effects());
-    assert_eq!(told.len(), 3);
-    for (_, slots) in told {
+    let announced = announced_claims(&node.effects());
+    assert_eq!(announced.len(), 3);
+    for (_, slots) in announced {
         let [one, two, three] = [1, 2, 3].map(|number| slots.contains(Slot::from_low_bits(number)));
         assert!(one && two && !three);
     }
@@ -310,8 +310,8 @@ fn shards_of(node: &mut Node) -> Vec<Vec<String>> {
 
 #[test]
 fn a_replica_is_in_its_primarys_shard_before_it_has_said_so() {
-    // Given: a node that has just become a replica of another one, and has told its role but not
-    // its shard.
+    // Given: a node that has just become a replica of another one, and has announced its role but
+    // not its shard.
     let conf = three_shards(1).replace(
         &format!("shard-id={} slave {}", id(0xA1), id(1)),
         &format!("shard-id={} master -", id(0xA4)),
@@ -392,7 +392,7 @@ fn a_manual_failover_is_given_up_after_as_long_as_is_configured() {
 }
 
 #[test]
-fn the_name_for_people_is_told_to_other_nodes() {
+fn the_name_for_people_is_sent_to_other_nodes() {
     let mut node = Node::from_conf(&three_shards(1));
     let config = ClusterConfig { announce_human_nodename: "first".to_owned(), ..config() };
     node.handle(Event::ConfigChanged(Box::new(config)));
@@ -404,13 +404,13 @@ fn the_name_for_people_is_told_to_other_nodes() {
     node.receive(link, peer, Body::Ping { kind, gossip, extensions });
 
     let packets = sent(&node.effects());
-    let told = Extension::HumanNodename("first".to_owned());
-    let tells = |packet: &Packet| match packet {
-        Packet::Full(_, Body::Ping { extensions, .. }) => extensions.contains(&told),
+    let announced = Extension::HumanNodename("first".to_owned());
+    let announces = |packet: &Packet| match packet {
+        Packet::Full(_, Body::Ping { extensions, .. }) => extensions.contains(&announced),
         _ => false,
     };
     let to_peer = packets.iter().filter(|(to, _)| *to == link);
-    assert!(to_peer.clone().any(|(_, packet)| tells(packet)), "{packets:?}");
+    assert!(to_peer.clone().any(|(_, packet)| announces(packet)), "{packets:?}");
 }
 
 #[test]
@@ -483,10 +483,10 @@ fn a_takeover_in_the_replication_stream_is_passed_over() {
 
 #[test]
 fn a_replica_spares_the_keys_of_an_import_whose_end_alone_it_hears() {
-    for (keys, spared) in [(0, ""), (3, "6000")] {
+    for (keys, retained) in [(0, ""), (3, "6000")] {
         let mut node = Node::from_conf(&three_shards(4));
         node.keys = keys;
         node.replicated("setslot 6000 stable");
-        assert_eq!(node.cluster.spared_field(), spared);
+        assert_eq!(node.cluster.retained_field(), retained);
     }
 }

@@ -4,7 +4,7 @@ use crate::common::{Node, header, id, sent, three_shards};
 use tessera_cluster::bus::{Body, Packet, PingKind};
 use tessera_cluster::{Effect, Event, LinkDownReason, LinkId};
 
-/// Node 2, with a link to each other node, which has answered; and the link to node 1.
+/// Node 2, with a link to each other node, which has replied; and the link to node 1.
 fn settled() -> (Node, LinkId) {
     let mut node = Node::from_conf(&three_shards(2));
     let links = node.connect_all();

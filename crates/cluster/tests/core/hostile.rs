@@ -248,7 +248,7 @@ proptest! {
     }
 }
 
-/// The links of which the driver is told that their node is known.
+/// The links of which the driver is informed that their node is known.
 fn known(effects: &[Effect]) -> Vec<LinkId> {
     let links = effects.iter().filter_map(|effect| match effect {
         Effect::LinkKnown { link } => Some(*link),
@@ -272,7 +272,7 @@ fn a_link_is_known_once_its_node_is() {
     node.receive(link, Header { slots: SlotSet::EMPTY, ..stranger }, ping(PingKind::Meet));
     assert_eq!(known(&node.effects()), []);
 
-    // A known node's link is known from its first packet on; that is told once.
+    // A known node's link is known from its first packet on; that is reported once.
     let link = node.accept();
     node.receive(link, header(2), ping(PingKind::Ping));
     assert_eq!(known(&node.effects()), [link]);

@@ -7,7 +7,7 @@ mod gone;
 mod hostile;
 mod nodes_conf;
 mod provisional;
-mod rivals;
+mod stale_claimants;
 mod strangers;
 mod validity;
 mod votes;

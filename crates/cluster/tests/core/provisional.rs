@@ -1,12 +1,12 @@
 //! A claim to whole slots counts once a majority has confirmed it.
 
 use crate::common::{Node, at, header, id, sent, three_shards};
-use crate::rivals::{claim, hear, pass_in_majority, ping, restarted};
+use crate::stale_claimants::{claim, hear, pass_in_majority, ping, restarted};
 use tessera_cluster::bus::{Body, Header, MessageFlags, Packet, PingKind};
 use tessera_cluster::{CannotTake, Effect, LinkId};
 use tessera_slot::{Epoch, Slot, SlotSet, SlotState};
 
-/// The answer of a Redis or Valkey node.
+/// The reply of a Redis or Valkey node.
 const NO_VERDICT: MessageFlags = MessageFlags(0);
 
 fn started(me: u8) -> Node {
@@ -73,7 +73,7 @@ fn a_source_without_verdicts_confirms_the_claim_by_giving_the_slots_up() {
         for _ in 0..3 {
             node.receive(link, pong.clone(), ping(PingKind::Pong));
         }
-        assert_eq!(answer(&mut node, header(2)).has(MessageFlags::PROVISIONAL), !serves);
+        assert_eq!(pong_flags(&mut node, header(2)).has(MessageFlags::PROVISIONAL), !serves);
     }
 }
 
@@ -83,7 +83,7 @@ fn a_replica_of_the_source_confirms_nothing_by_following_the_target() {
     for _ in 0..3 {
         node.receive(link, Header { primary: Some(id(3)), ..header(4) }, ping(PingKind::Pong));
     }
-    assert!(answer(&mut node, header(2)).has(MessageFlags::PROVISIONAL));
+    assert!(pong_flags(&mut node, header(2)).has(MessageFlags::PROVISIONAL));
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn a_voter_without_verdicts_gets_time_to_tell_of_a_newer_epoch() {
 }
 
 /// The flags of the pong that answers a ping.
-fn answer(node: &mut Node, header: Header) -> MessageFlags {
+fn pong_flags(node: &mut Node, header: Header) -> MessageFlags {
     node.effects();
     hear(node, header);
     match sent(&node.effects()).pop() {
@@ -116,7 +116,7 @@ fn answer(node: &mut Node, header: Header) -> MessageFlags {
 #[test]
 fn a_claim_is_still_provisional_after_a_restart_and_yields_to_an_election() {
     let mut node = restarted(target().0);
-    assert!(answer(&mut node, header(2)).has(MessageFlags::PROVISIONAL));
+    assert!(pong_flags(&mut node, header(2)).has(MessageFlags::PROVISIONAL));
     hear(&mut node, claim(4, 10, true));
     assert!(!node.cluster.claims().slots.contains(Slot::MIN));
 }
@@ -128,7 +128,7 @@ fn provisional_claim() -> Header {
 #[test]
 fn a_voter_disputes_a_claim_while_its_vote_may_give_the_slots_away() {
     let mut node = Node::from_conf(&three_shards(2));
-    assert!(answer(&mut node, provisional_claim()).has(MessageFlags::ACCEPTS));
+    assert!(pong_flags(&mut node, provisional_claim()).has(MessageFlags::ACCEPTS));
 
     for restarts in [false, true] {
         let mut node = Node::from_conf(&three_shards(2));
@@ -136,9 +136,15 @@ fn a_voter_disputes_a_claim_while_its_vote_may_give_the_slots_away() {
         let request = Header { message_flags, current_epoch: Epoch(11), ..header(4) };
         node.receive(link, request, Body::AuthRequest);
         let mut node = if restarts { restarted(node) } else { node };
-        assert!(answer(&mut node, provisional_claim()).has(MessageFlags::DISPUTES), "{restarts}");
+        assert!(
+            pong_flags(&mut node, provisional_claim()).has(MessageFlags::DISPUTES),
+            "{restarts}"
+        );
         node.pass(4000);
-        assert!(answer(&mut node, provisional_claim()).has(MessageFlags::ACCEPTS), "{restarts}");
+        assert!(
+            pong_flags(&mut node, provisional_claim()).has(MessageFlags::ACCEPTS),
+            "{restarts}"
+        );
     }
 }
 

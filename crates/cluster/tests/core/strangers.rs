@@ -108,7 +108,7 @@ fn a_flood_of_introductions_takes_few_links_and_no_file() {
     // A node that the operator asks for has its place nevertheless.
     node.command("meet 10.9.9.9 7000");
     assert_eq!(opened(&node.effects()), 1);
-    // If no node answers, the places are free again.
+    // If no node replies, the places are free again.
     node.pass(2200);
     node.effects();
     let link = accept_from(&mut node, 1, 1);
@@ -117,7 +117,7 @@ fn a_flood_of_introductions_takes_few_links_and_no_file() {
 }
 
 #[test]
-fn a_link_brings_one_guest() {
+fn a_link_brings_one_unverified_node() {
     let mut node = node();
     let link = node.accept();
     for number in 0..MANY {
@@ -170,7 +170,7 @@ fn a_packet_full_of_invented_nodes_takes_few_places_and_is_not_told_on() {
         let Packet::Full(_, Body::Ping { gossip, .. }) = packet else { continue };
         assert!(gossip.iter().all(|entry| entry.node.0[4] != 0x77), "{gossip:?}");
     }
-    // A node that has not answered in its time gives way to a later one.
+    // A node that has not replied in its time gives way to a later one.
     let link = node.accept();
     let later = vec![invented(MANY + 1)];
     let body = Body::Ping { kind: PingKind::Ping, gossip: later, extensions: vec![] };
@@ -231,7 +231,7 @@ fn a_node_that_was_turned_away_introduces_itself_again() {
     assert_eq!(meets(&mut node), 1);
     let peer = stranger(9);
     node.receive(link, peer.clone(), ping(PingKind::Pong));
-    // It answers, but opens no link of its own.
+    // It replies, but opens no link of its own.
     for _ in 0..11 {
         node.pass(100);
         node.receive(link, peer.clone(), ping(PingKind::Pong));
@@ -258,19 +258,19 @@ fn a_node_that_gives_its_side_of_a_handshake_up_is_met_again() {
         let mut node = node();
         node.command("meet 10.0.0.9 7000");
         let [(link, _)] = node.connect_all()[..] else { panic!("one link is opened") };
-        let answer_for = |node: &mut Node, millis: u64| {
+        let reply_after = |node: &mut Node, millis: u64| {
             for _ in 0..millis / 100 {
                 node.receive(link, stranger(9), ping(PingKind::Pong));
                 node.pass(100);
             }
         };
-        answer_for(&mut node, 100);
+        reply_after(&mut node, 100);
         let inbound = node.accept();
         (0..pings).for_each(|_| node.receive(inbound, stranger(9), ping(PingKind::Ping)));
-        answer_for(&mut node, open_for);
+        reply_after(&mut node, open_for);
         node.handle(Event::LinkDown { link: inbound, reason: LinkDownReason::Eof });
         node.effects();
-        answer_for(&mut node, 3 * timeout);
+        reply_after(&mut node, 3 * timeout);
         let is_meet = |(_, packet): &(LinkId, Packet)| {
             matches!(packet, Packet::Full(_, Body::Ping { kind: PingKind::Meet, .. }))
         };
@@ -386,11 +386,11 @@ fn commands_do_not_bring_epochs_near_their_end() {
 }
 
 #[test]
-fn a_flood_of_guests_that_answer_waits_for_the_disk_only_a_few_times_a_second() {
+fn a_flood_of_unverified_nodes_that_answer_waits_for_the_disk_only_a_few_times_a_second() {
     let mut node = node();
-    for guests in [0..40, 40..80] {
+    for unverified in [0..40, 40..80] {
         let mut syncs = 0;
-        for number in guests {
+        for number in unverified {
             let link = node.accept();
             node.receive(link, stranger(number), ping(PingKind::Meet));
             for effect in node.effects() {
@@ -412,14 +412,17 @@ fn a_replica_that_was_reset_tells_its_former_peers_of_a_new_shard() {
     let mut node = Node::from_conf(&three_shards(4));
     node.command("reset soft");
     let link = node.accept();
-    let mut told_to = |message_flags| {
+    let mut sent_to = |message_flags| {
         node.receive(link, Header { message_flags, ..header(1) }, ping(PingKind::Ping));
         match sent(&node.effects()).pop() {
             Some((_, Packet::Full(_, Body::Ping { extensions, .. }))) => extensions,
             other => panic!("no pong: {other:?}"),
         }
     };
-    let told = told_to(MessageFlags::EXT_DATA);
-    assert!(matches!(told[..], [Extension::ShardId(shard)] if shard != id(0xA1)), "{told:?}");
-    assert_eq!(told_to(MessageFlags::default()), [], "this peer may not know extensions");
+    let announced = sent_to(MessageFlags::EXT_DATA);
+    assert!(
+        matches!(announced[..], [Extension::ShardId(shard)] if shard != id(0xA1)),
+        "{announced:?}"
+    );
+    assert_eq!(sent_to(MessageFlags::default()), [], "this peer may not know extensions");
 }

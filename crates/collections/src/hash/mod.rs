@@ -40,7 +40,7 @@ pub enum Expiry {
     Never,
     /// When it would have expired anyway.
     Keep,
-    /// Then, Unix ms.
+    /// The field expires at this time, in Unix ms.
     At(u64),
 }
 
@@ -83,7 +83,7 @@ pub enum Changed {
     Missing,
     /// The condition did not hold, or there was nothing to remove.
     No,
-    /// It is changed.
+    /// The field is changed.
     Yes,
 }
 

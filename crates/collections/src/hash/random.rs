@@ -5,7 +5,7 @@ use super::{FieldRef, Hash, pairs};
 use std::collections::BTreeSet;
 
 /// How often a field is drawn again when it had expired, before all are looked through.
-const PATIENCE: usize = 100;
+const RETRY_LIMIT: usize = 100;
 /// A sample is drawn field by field if the hash has so many times as many; else all fields are
 /// passed once.
 const SPARSE: usize = 3;
@@ -21,7 +21,7 @@ impl Hash {
                 Some(FieldRef { name: elements.next()?, value: elements.next()?, expiry: None })
             }
             Hash::Table(fields) => {
-                for _ in 0..PATIENCE {
+                for _ in 0..RETRY_LIMIT {
                     let field = fields.table().draw_item(&mut random)?;
                     if !is_expired(&field, as_of) {
                         return Some(seen(field));

@@ -135,7 +135,7 @@ impl CapturableSpine {
         self.spine.join(near);
     }
 
-    /// Tells the capture of a node that is about to be added, beginning with element number
+    /// Notifies the capture of a node that is about to be added, beginning with element number
     /// `start`.
     #[inline]
     fn note(&mut self, start: usize) {

@@ -8,9 +8,9 @@ const COUNTED_NODE_BYTES: usize = 8192;
 /// How much a node may hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fill {
-    /// Bytes.
+    /// A limit on a node's bytes.
     Bytes(usize),
-    /// Elements.
+    /// A limit on a node's elements.
     Count(usize),
 }
 

@@ -11,7 +11,7 @@
 
 use super::{END, HEADER, UNCOUNTED};
 
-/// An element, seen.
+/// A borrowed element.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Element<'a> {
     /// An integer.

@@ -29,11 +29,11 @@ use std::ptr::NonNull;
 /// A set.
 #[derive(Clone)]
 pub enum Set {
-    /// Integers.
+    /// Integers only, as an intset.
     Ints(IntSet),
     /// Few small members.
     Packed(Listpack),
-    /// Any others.
+    /// Any members, in a hash table.
     Table(Box<Members>),
 }
 
@@ -133,7 +133,7 @@ impl Set {
                     }
                     return;
                 }
-                None if fits_beside(ints, probe.text().len(), limits) => self.become_listpack(),
+                None if fits_with(ints, probe.text().len(), limits) => self.become_listpack(),
                 None => self.become_table(),
             },
             Set::Packed(listpack) => {
@@ -220,7 +220,7 @@ impl Set {
 }
 
 /// Whether the integers fit a listpack together with a text of this length.
-fn fits_beside(ints: &IntSet, len: usize, limits: &Limits) -> bool {
+fn fits_with(ints: &IntSet, len: usize, limits: &Limits) -> bool {
     /// Bytes of the longest integer in a listpack.
     const INTEGER: usize = 10;
     // The longest of ascending integers is the first or the last.

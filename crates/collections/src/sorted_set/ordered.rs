@@ -85,7 +85,7 @@ impl Ordered {
         Some(taken.score())
     }
 
-    /// Tells the capture of a member that has left the table.
+    /// Notifies the capture of a member that has left the table.
     #[inline]
     fn on_removed(&mut self, member: &Member, hash: HashCode) {
         if let Some(capture) = &mut self.capture {

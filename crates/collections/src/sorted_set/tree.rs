@@ -161,8 +161,8 @@ impl Tree {
         let (at, len) = self.mend_way_to(rank);
         // A leaf is never left empty but at the root: a later call finds it small, and joins it.
         let is_root = matches!(&*self.root, Node::Leaf(_));
-        let spared = usize::from(at == 0 && !is_root && most >= len);
-        let count = most.min(len - at).saturating_sub(spared).max(1);
+        let kept = usize::from(at == 0 && !is_root && most >= len);
+        let count = most.min(len - at).saturating_sub(kept).max(1);
         let (mut node, mut rank) = (&mut *self.root, rank);
         let renamed = loop {
             match node {

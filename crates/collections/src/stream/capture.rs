@@ -25,7 +25,7 @@ impl<T> Captured<T> {
     /// No capture.
     pub(super) const NONE: Captured<T> = Captured(None);
 
-    /// Begins one.
+    /// Begins a capture.
     pub(super) fn begin(&mut self, capture: T) {
         assert!(self.0.is_none(), "a stream is captured once at a time");
         self.0 = Some(Box::new(capture));

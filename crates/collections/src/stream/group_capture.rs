@@ -24,7 +24,7 @@ pub(super) struct GroupCapture {
     pub(super) pending: Walk<StreamId, Pending>,
     /// How many consumers there are.
     consumer_count: u64,
-    /// By their names.
+    /// The consumers, by name.
     pub(super) consumers: Walk<Box<[u8]>, Frozen>,
     /// The pending entries of the consumers that are still to be shown.
     ids: BTreeMap<ConsumerId, Ids>,

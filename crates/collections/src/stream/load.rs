@@ -53,7 +53,7 @@ impl StreamLoader {
         self.entries.len
     }
 
-    /// Whether none have.
+    /// Whether no entries have been added yet.
     pub fn is_empty(&self) -> bool {
         self.entries.len == 0
     }

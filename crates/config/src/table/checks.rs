@@ -7,7 +7,7 @@ use crate::value::Refused;
 /// Longest host name, in bytes.
 const HOST_NAME_MAX: usize = 255;
 
-/// Every text.
+/// Accepts every text.
 pub(super) fn anything(_: &str) -> Result<(), Refused> {
     Ok(())
 }

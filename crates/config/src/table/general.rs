@@ -17,7 +17,7 @@ choices! {
         Notice = "notice",
         /// Only what is wrong.
         Warning = "warning",
-        /// Nothing.
+        /// No line is logged.
         Nothing = "nothing",
     }
 }
@@ -55,7 +55,7 @@ choices! {
         Systemd = "systemd",
         /// Found out from the environment.
         Auto = "auto",
-        /// Nobody.
+        /// No supervisor is notified.
         No = "no",
     }
 }
@@ -87,9 +87,9 @@ choices! {
 choices! {
     /// Whom a dangerous action is allowed to.
     ProtectedAction {
-        /// Nobody.
+        /// No client may.
         No = "no",
-        /// Everybody.
+        /// Every client may.
         Yes = "yes",
         /// Clients on the same machine.
         Local = "local",
@@ -111,9 +111,9 @@ choices! {
 choices! {
     /// The channels that a new ACL user may use.
     AclPubsubDefault {
-        /// All.
+        /// A new user may use all channels.
         AllChannels = "allchannels",
-        /// None.
+        /// A new user may use no channel.
         ResetChannels = "resetchannels",
     }
 }
@@ -127,7 +127,7 @@ choices! {
         Ignore = "ignore",
         /// A replica aborts, and a start ends.
         Panic = "panic",
-        /// The same.
+        /// Treated like `panic`.
         PanicOnReplicas = "panic-on-replicas",
     }
 }

@@ -79,7 +79,7 @@ pub enum Effect {
     Title,
     /// The kernel judges its process otherwise when memory is short.
     OomScore,
-    /// It keeps more or less history for replicas.
+    /// It keeps more or less replication log for replicas.
     Backlog,
     /// The new limit is compared with the memory in use, for a warning.
     MemoryLimit,
@@ -93,7 +93,7 @@ pub enum Effect {
     Disk,
     /// It turns the append-only file on or off.
     AppendOnly,
-    /// Its answers wait for the disk, or no longer.
+    /// Its replies wait for the disk, or no longer.
     AppendFsync,
 }
 
@@ -119,7 +119,7 @@ impl Spec {
     }
 
     /// Marks an immutable directive that is newer than Redis 7.2 and Valkey 8.0. Tools of that time
-    /// write the answer of `CONFIG GET *` back, and leave out only the immutable ones they know.
+    /// write the reply of `CONFIG GET *` back, and leave out only the immutable ones they know.
     const fn recently_immutable(self) -> Spec {
         Spec { may_be_restated: true, ..self.immutable() }
     }

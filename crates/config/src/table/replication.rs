@@ -11,7 +11,7 @@ choices! {
     ReplDisklessLoad {
         /// It keeps its data, and serves it, until the new has come whole into a file.
         Disabled = "disabled",
-        /// The same.
+        /// Treated like `disabled`.
         OnEmptyDb = "on-empty-db",
         /// It keeps its data until the new is loaded beside it, which takes the memory of both.
         Swapdb = "swapdb",

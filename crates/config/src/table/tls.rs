@@ -8,7 +8,7 @@ choices! {
     TlsAuthClients {
         /// They are not asked.
         No = "no",
-        /// They must.
+        /// Clients must present a certificate.
         Yes = "yes",
         /// Certificates that they show are checked.
         Optional = "optional",

@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::TestRunner;
-use server::{Answer, Server};
+use server::{Reply, Server};
 use tessera_config::{Config, SetContext, Source, glob_match, load, quote};
 
-/// The answers that differ from both on purpose: the name and the reason.
+/// The replies that differ from both on purpose: the name and the reason.
 const OUR_CHOICE: &[(&str, &str)] = &[
     ("port", "the test gives the server one"),
     ("bind", "the test keeps the server on the loopback; our default is in a unit test"),
@@ -72,7 +72,7 @@ fn differences(peer: &BTreeMap<String, String>, allowed: &[(&str, &str)]) -> Vec
         .collect()
 }
 
-/// Pairs for CONFIG SET, good and bad; the same answer is expected everywhere.
+/// Pairs for CONFIG SET, good and bad; the same reply is expected everywhere.
 const SETS: &[&[&str]] = &[
     &["timeout", "5"],
     &["timeout", "x"],
@@ -148,20 +148,20 @@ const SETS: &[&[&str]] = &[
     &["proc-title-template", ""],
 ];
 
-/// Sets everything of [`SETS`] in both and compares the answers, and the value that is then there.
+/// Sets everything of [`SETS`] in both and compares the replies, and the value that is then there.
 fn compare_sets(peer: &mut Server) {
     let mut ours = Config::default();
     let mut complaints = Vec::new();
     for set in SETS {
         let pairs: Vec<(&str, &str)> = set.chunks(2).map(|pair| (pair[0], pair[1])).collect();
-        let our_answer = match ours.set(&pairs, SetContext::default()) {
-            Ok(_) => Answer::Status("OK".to_owned()),
-            Err(error) => Answer::Error(error.to_string()),
+        let our_reply = match ours.set(&pairs, SetContext::default()) {
+            Ok(_) => Reply::Status("OK".to_owned()),
+            Err(error) => Reply::Error(error.to_string()),
         };
         let command: Vec<&str> = ["CONFIG", "SET"].iter().chain(*set).copied().collect();
-        let their_answer = peer.ask(&command);
-        if our_answer != their_answer {
-            complaints.push(format!("{set:?}: theirs {their_answer:?}, ours {our_answer:?}"));
+        let their_reply = peer.ask(&command);
+        if our_reply != their_reply {
+            complaints.push(format!("{set:?}: theirs {their_reply:?}, ours {our_reply:?}"));
         }
         for (name, _) in &pairs {
             let their_value = peer.config_get(name).into_values().next();
@@ -245,7 +245,7 @@ fn globs_match_as_in_redis() {
     }
     for _ in 0..2000 {
         let pattern = draw("[abC*?\\[\\]^\\\\-]{1,7}");
-        let Answer::Words(theirs) = server.ask(&["KEYS", pattern.as_str()]) else {
+        let Reply::Words(theirs) = server.ask(&["KEYS", pattern.as_str()]) else {
             panic!("KEYS answers no list")
         };
         for key in &keys {
@@ -306,7 +306,7 @@ fn values_named(peer: &mut Server, name: &str, default: &str) -> Vec<String> {
     if name == "bind" || default.is_empty() {
         return Vec::new();
     }
-    let Answer::Error(error) = peer.ask(&["CONFIG", "SET", name, wrong]) else { return Vec::new() };
+    let Reply::Error(error) = peer.ask(&["CONFIG", "SET", name, wrong]) else { return Vec::new() };
     let words = error.split_once("following: ").map(|(_, words)| words.split(", "));
     let limits = error.split_once("between ").and_then(|(_, rest)| rest.strip_suffix(" inclusive"));
     words

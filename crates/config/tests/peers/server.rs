@@ -23,7 +23,7 @@ impl Drop for Server {
 
 /// A simple reply, or the elements of an array of strings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum Reply {
     Status(String),
     Error(String),
     Words(Vec<Vec<u8>>),
@@ -47,8 +47,8 @@ impl Server {
         Server { process, stream: BufReader::new(connect(port)) }
     }
 
-    /// Sends a command and waits for its answer.
-    pub(crate) fn ask<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Answer {
+    /// Sends a command and waits for its reply.
+    pub(crate) fn ask<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Reply {
         let mut request = format!("*{}\r\n", args.len()).into_bytes();
         for arg in args {
             request.extend(format!("${}\r\n", arg.as_ref().len()).bytes());
@@ -58,19 +58,19 @@ impl Server {
         self.stream.get_mut().write_all(&request).expect("the request is sent");
         let (kind, rest) = self.line();
         match kind {
-            '+' | ':' => Answer::Status(rest),
-            '-' => Answer::Error(rest),
+            '+' | ':' => Reply::Status(rest),
+            '-' => Reply::Error(rest),
             '*' => {
                 let count: usize = rest.parse().expect("a number of elements");
-                Answer::Words((0..count).map(|_| self.word()).collect())
+                Reply::Words((0..count).map(|_| self.word()).collect())
             }
             _ => panic!("unexpected reply {kind}{rest}"),
         }
     }
 
-    /// The answer of CONFIG GET to a pattern.
+    /// The reply of CONFIG GET to a pattern.
     pub(crate) fn config_get(&mut self, pattern: &str) -> BTreeMap<String, String> {
-        let Answer::Words(words) = self.ask(&["CONFIG", "GET", pattern]) else {
+        let Reply::Words(words) = self.ask(&["CONFIG", "GET", pattern]) else {
             panic!("CONFIG GET answers no list")
         };
         let text = |word: &Vec<u8>| String::from_utf8(word.clone()).expect("values are text");

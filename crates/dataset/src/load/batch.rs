@@ -6,7 +6,7 @@ use crate::value::take_in_packed;
 use std::io::Read;
 use tessera_rdb::{Item, Limits, Packed, PackedEntry, Reader, SourceVersion};
 use tessera_slot::Millis;
-use tessera_store::{KeyHash, Lookup, NewValue, World};
+use tessera_store::{KeyHash, Lookup, NewValue, SharedGuard};
 
 /// Bytes of a string at most: its length and what stands before it fit 32 bits.
 pub(crate) const LONGEST_STRING: u64 = u32::MAX as u64 - (64 << 10);
@@ -14,8 +14,8 @@ pub(crate) const LONGEST_STRING: u64 = u32::MAX as u64 - (64 << 10);
 const BATCH_BYTES: usize = 64 << 10;
 /// Entries of a batch at most.
 const BATCH_ENTRIES: usize = 1024;
-/// Entries that are prefetched, and put in with the world entered once: few enough that nobody
-/// waits for long.
+/// Entries that are prefetched, and put in under one hold of the global lock: few enough that
+/// nobody waits for long.
 const GROUP: usize = 32;
 
 /// Entries that have been read, to be put into a keyspace.
@@ -244,15 +244,15 @@ fn put(
     existing: Existing,
 ) -> Result<(), LoadError> {
     let mut entered;
-    let world: &mut World<'_> = match target {
+    let global: &mut SharedGuard<'_> = match target {
         Target::Shared { keyspace, thread } => {
             entered = keyspace.enter(*thread);
             &mut entered
         }
-        Target::Alone(world) => world.as_world(),
+        Target::Alone(global) => global.as_shared(),
     };
     for Ready { db, key, hash, value, expiry, access } in group.drain(..) {
-        let mut guard = world.lock(hash.slot());
+        let mut guard = global.lock(hash.slot());
         match guard.lookup(db, key, hash) {
             Lookup::Vacant(vacant) => vacant.insert(value, expiry, access),
             Lookup::Found(mut found) if existing == Existing::Replace => {

@@ -7,8 +7,8 @@ const ID_LEN: usize = 40;
 /// Longest text of a version that is kept, in bytes.
 const VERSION_MAX: usize = 64;
 
-/// The auxiliary field of a file whose data the history does not tell in full: a replica has
-/// changed it by itself. Other servers pass over it.
+/// The auxiliary field of a file whose data the replication log does not tell in full: a replica
+/// has changed it by itself. Other servers pass over it.
 pub const OWN_CHANGES: &str = "tessera-own-changes";
 
 /// The auxiliary field with the version of the Tessera server that has written a file.
@@ -20,11 +20,11 @@ pub const OF_REDIS: &str = "tessera-of-redis";
 /// The auxiliary fields of a file. A field that is missing, or is not what it should be, is `None`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Origin {
-    /// `repl-id`: the history which the data belongs to, as 40 hexadecimal digits.
+    /// `repl-id`: the replication log which the data belongs to, as 40 hexadecimal digits.
     pub repl_id: Option<[u8; ID_LEN]>,
-    /// `repl-offset`: where in that history the data stands.
+    /// `repl-offset`: where in that replication log the data stands.
     pub repl_offset: Option<Offset>,
-    /// `repl-stream-db`: the database which the history behind the data begins in.
+    /// `repl-stream-db`: the database which the replication log behind the data begins in.
     pub stream_db: Option<u64>,
     /// `ctime`: when the file was made, Unix ms.
     pub created: Option<Millis>,
@@ -40,9 +40,9 @@ pub struct Origin {
     /// `cluster-slot-states`: the slots that are on the move from or to the writing server.
     pub open_slots: Option<String>,
     /// `cluster-slot-rivals`: the nodes that may still claim slots of the writing server.
-    pub slot_rivals: Option<String>,
+    pub stale_claimants: Option<String>,
     /// `cluster-slots-spared`: other shards' slots in which the writing server keeps moved keys.
-    pub spared_slots: Option<String>,
+    pub retained_slots: Option<String>,
     /// `cluster-slot-imports`: the slots whose data other nodes were sending to the writing server.
     pub slot_imports: Option<String>,
     /// [`OWN_CHANGES`].
@@ -81,8 +81,8 @@ impl Origin {
             b"aof-base" | b"aof-preamble" => self.aof_base = number(value) == Some(1),
             b"used-mem" => self.used_memory = number(value),
             b"cluster-slot-states" => self.open_slots = String::from_utf8(value.to_vec()).ok(),
-            b"cluster-slot-rivals" => self.slot_rivals = String::from_utf8(value.to_vec()).ok(),
-            b"cluster-slots-spared" => self.spared_slots = String::from_utf8(value.to_vec()).ok(),
+            b"cluster-slot-rivals" => self.stale_claimants = String::from_utf8(value.to_vec()).ok(),
+            b"cluster-slots-spared" => self.retained_slots = String::from_utf8(value.to_vec()).ok(),
             b"cluster-slot-imports" => self.slot_imports = String::from_utf8(value.to_vec()).ok(),
             name if name == OF_REDIS.as_bytes() => self.of_redis = Some(number(value) == Some(1)),
             name if name == OWN_CHANGES.as_bytes() => self.own_changes = number(value) == Some(1),
@@ -142,8 +142,8 @@ mod tests {
             aof_base: true,
             used_memory: Some(1_048_576),
             open_slots: Some("7>0123,".to_owned()),
-            slot_rivals: Some("0123:7".to_owned()),
-            spared_slots: Some("9-12".to_owned()),
+            stale_claimants: Some("0123:7".to_owned()),
+            retained_slots: Some("9-12".to_owned()),
             slot_imports: Some("x 1-2;".to_owned()),
             own_changes: true,
             of_redis: None,

@@ -22,8 +22,8 @@ fn options() -> LoadOptions {
 
 fn put(keyspace: &Keyspace, db: usize, key: &[u8], value: &[u8]) {
     let hash = keyspace.locate(key);
-    let mut world = keyspace.enter(0);
-    let mut guard = world.lock(hash.slot());
+    let mut global = keyspace.enter(0);
+    let mut guard = global.lock(hash.slot());
     match guard.lookup(db, key, hash) {
         Lookup::Vacant(vacant) => vacant.insert(NewValue::String(value), None, 0),
         Lookup::Found(_) => panic!("it is new"),
@@ -32,8 +32,8 @@ fn put(keyspace: &Keyspace, db: usize, key: &[u8], value: &[u8]) {
 
 fn get(keyspace: &Keyspace, db: usize, key: &[u8]) -> Option<Vec<u8>> {
     let hash = keyspace.locate(key);
-    let mut world = keyspace.enter(0);
-    let guard = world.lock(hash.slot());
+    let mut global = keyspace.enter(0);
+    let guard = global.lock(hash.slot());
     let entry = guard.entry(db, key, hash)?;
     match entry.string()? {
         StringRef::Integer(number) => Some(number.to_string().into_bytes()),
@@ -45,7 +45,7 @@ fn get(keyspace: &Keyspace, db: usize, key: &[u8]) -> Option<Vec<u8>> {
 fn file_of(keyspace: &Keyspace, db: u32) -> Vec<u8> {
     let format = EntryFormat::of(&Config::default(), keyspace, Version::V11, NOW);
     let mut entries = Vec::new();
-    keyspace.enter(0).for_each_free_slot(&tessera_store::Patience::unlimited(), |guard| {
+    keyspace.enter(0).for_each_free_slot(&tessera_store::WaitBudget::unlimited(), |guard| {
         guard.for_each(0, |entry| format.encode(&mut entries, entry));
     });
     let mut writer = Writer::new(Vec::new(), Version::V11, Checksum::On).expect("memory");
@@ -71,12 +71,12 @@ fn all_keys_of_a_file_are_there_after_it() {
     assert_eq!(get(&to, 1, b"b").as_deref(), Some(&b"two"[..]));
 
     // The same where the caller has everything for itself; what is there can be kept.
-    let mut world = to.enter_exclusive();
+    let mut global = to.enter_exclusive();
     let refuse = LoadOptions { existing: Existing::Refuse, ..options() };
-    let again = load(&*file, &mut Target::Alone(&mut world), &refuse, &mut ());
+    let again = load(&*file, &mut Target::Alone(&mut global), &refuse, &mut ());
     assert!(matches!(again, Err(LoadError::Exists(_))), "{again:?}");
-    drop(world.flush(None));
-    let again = load(&*file, &mut Target::Alone(&mut world), &refuse, &mut ());
+    drop(global.flush(None));
+    let again = load(&*file, &mut Target::Alone(&mut global), &refuse, &mut ());
     assert_eq!(again.expect("nothing is there").keys, 2);
 }
 
@@ -242,8 +242,8 @@ fn small_and_large_values_of_every_type_are_taken_in() {
         for (index, value) in values.iter().enumerate() {
             let key = index.to_string();
             let hash = to.locate(key.as_bytes());
-            let mut world = to.enter(0);
-            let guard = world.lock(hash.slot());
+            let mut global = to.enter(0);
+            let guard = global.lock(hash.slot());
             let entry = guard.entry(0, key.as_bytes(), hash).expect("it is there");
             let again = dump(Payload::of(&entry), Options { version: Version::V11, compression });
             // A loaded value is dumped as it was read, unless it has become a hash table.

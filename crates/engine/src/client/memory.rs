@@ -1,9 +1,9 @@
 //! The memory that clients take, and the choice of clients to disconnect when it is too much
 //! (`maxmemory-clients`).
 //!
-//! A client's thread says at the end of a turn how much the client has; only a difference costs
-//! more than a comparison. So the sum is one look away, and the list of clients is walked only when
-//! the sum is above the limit.
+//! A client's thread says at the end of a loop iteration how much the client has; only a difference
+//! costs more than a comparison. So the sum is one look away, and the list of clients is walked
+//! only when the sum is above the limit.
 
 use crate::Session;
 use crate::client::registry::{ClientInfo, ClientKind, Clients};
@@ -56,8 +56,8 @@ impl ClientInfo {
         bytes + size_of::<ClientInfo>() + size_of::<Session>()
     }
 
-    /// Whether its memory counts: that of replicas and of the primary does not, nor that of who is
-    /// gone already.
+    /// Whether its memory counts: that of replicas and of the primary does not, nor that of a
+    /// client that is gone already.
     fn counts(&self) -> bool {
         matches!(self.kind(), ClientKind::Normal | ClientKind::PubSub) && !self.killed.load(Relaxed)
     }
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn some_are_spared() {
+    fn some_are_exempt() {
         let (clients, infos) = clients(&[900_000, 800_000, 700_000, 10]);
         infos[0].no_evict.store(true, Relaxed);
         infos[1].set_kind(ClientKind::Replica);

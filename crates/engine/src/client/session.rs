@@ -10,7 +10,7 @@ pub enum ReplyMode {
     /// Every command is answered.
     #[default]
     On,
-    /// Nothing is answered.
+    /// Nothing gets a reply.
     Off,
     /// The command after CLIENT REPLY SKIP is not answered.
     SkipNext,
@@ -37,11 +37,11 @@ pub struct Session {
     pub readonly: bool,
     /// ASKING: the next command may use a slot that is being imported.
     pub asking: bool,
-    /// The command runs again after replicas were told of it: whether enough of them know.
-    pub is_told: Option<bool>,
+    /// Set when the command runs again after its propagation: whether enough replicas confirmed.
+    pub replicas_confirmed: Option<bool>,
     /// The mode set by CLIENT REPLY.
     pub reply_mode: ReplyMode,
-    /// Up to here the reply is settled: EXEC's answer goes out as a whole, whatever its commands
+    /// Up to here the reply is settled: EXEC's reply goes out as a whole, whatever its commands
     /// chose.
     kept: usize,
     /// CLIENT NO-TOUCH: reads leave the access clock alone.
@@ -58,8 +58,8 @@ pub struct Session {
     pub(crate) lacks_memory: bool,
     /// The log's offset after this client's last write, for WAIT.
     pub last_write: tessera_slot::Offset,
-    /// The offset in the history that the client's replies so far depend on. It is used only when
-    /// replies wait for the disk.
+    /// The offset in the replication log that the client's replies so far depend on. It is used
+    /// only when replies wait for the disk.
     pub depends: tessera_slot::Offset,
     /// The commands since MULTI.
     pub(crate) transaction: Option<Box<crate::exec::transaction::Transaction>>,
@@ -67,7 +67,8 @@ pub struct Session {
     pub(crate) failed_in_exec: Vec<(usize, crate::NotApplied)>,
     /// The undo log of the transaction that is running, if it has one.
     pub(crate) undo: Option<Box<crate::script::UndoLog>>,
-    /// The command was rolled back. It runs again with the turn, or an undo log of so many bytes.
+    /// The command was rolled back. It runs again with the iteration, or an undo log of so many
+    /// bytes.
     pub(crate) undo_needs: usize,
     /// Keys of WATCH.
     pub(crate) watched:
@@ -77,7 +78,7 @@ pub struct Session {
     /// Client-side caching; `None`: the client has none.
     pub(crate) tracking: Option<Box<crate::push::tracking::Mode>>,
     /// Clients in MONITOR know of the script that the client has called and that has to run again.
-    pub(crate) is_told_to_monitors: bool,
+    pub(crate) is_shown_to_monitors: bool,
     /// CLIENT CAPA redirect: the client can be sent from a replica to its primary.
     pub(crate) takes_redirects: bool,
     /// The number of the first message to its thread that it has not got yet, if it has caught up
@@ -101,7 +102,7 @@ impl Session {
             barred_until: tessera_slot::Millis(0),
             readonly: false,
             asking: false,
-            is_told: None,
+            replicas_confirmed: None,
             reply_mode: ReplyMode::On,
             kept: 0,
             no_touch: false,
@@ -118,7 +119,7 @@ impl Session {
             watched: BTreeMap::new(),
             subscriptions: None,
             tracking: None,
-            is_told_to_monitors: false,
+            is_shown_to_monitors: false,
             takes_redirects: false,
             mail_seen: 0,
             metered: Default::default(),
@@ -160,8 +161,8 @@ impl Session {
         self.transaction.is_some()
     }
 
-    /// Applies CLIENT REPLY to an answer that begins at `start`. Once for each command, when it is
-    /// answered.
+    /// Applies CLIENT REPLY to a reply that begins at `start`. Once for each command, when it gets
+    /// its reply.
     #[inline]
     pub fn settle_reply(&mut self, reply: &mut tessera_resp::Reply, start: usize) {
         if self.reply_mode == ReplyMode::On {
@@ -180,7 +181,7 @@ impl Session {
     }
 
     /// The settled part comes later, wherever it will stand then.
-    pub(crate) fn keep_whole_answer(&mut self) {
+    pub(crate) fn keep_whole_reply(&mut self) {
         if self.kept > 0 {
             self.kept = usize::MAX;
         }

@@ -1,8 +1,8 @@
 //! The commands of the admin port (`admin-port`, `admin-socket`).
 //!
 //! Its thread answers whatever the others do. So it runs only what is done at once: no commands on
-//! keys, none that need the world to themselves, and none that may run for long. Nor does it serve
-//! replicas, subscribers or clients in MONITOR, of whose messages there can be any number.
+//! keys, none that need the exclusive global lock, and none that may run for long. Nor does it
+//! serve replicas, subscribers or clients in MONITOR, of whose messages there can be any number.
 
 use super::index::ALL;
 use super::{full_name, joined_name};

@@ -9,7 +9,8 @@ use tessera_dataset::version_check;
 use tessera_rdb::{Checksum, DumpBody, Limits, dump_functions};
 
 const SCRIPTING: Group = Group::Scripting;
-/// Libraries change with the world alone, so that the history has the changes in their order.
+/// Libraries change with the exclusive global lock, so that the replication log has the changes in
+/// their order.
 const CHANGE: Flags = Flags::NOSCRIPT.or(Flags::WRITE).or(Flags::EXCLUSIVE);
 const LOAD: Flags = CHANGE.or(Flags::DENYOOM);
 const SUCCEEDED: &[&str] = &["request_policy:all_shards", "response_policy:all_succeeded"];

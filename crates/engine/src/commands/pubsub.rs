@@ -201,7 +201,7 @@ fn show_help(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
     Ok(())
 }
 
-/// The words with which clients are told that they listen, and that they do not any more.
+/// The words with which clients learn that they listen, and that they do not any more.
 fn words(space: Space) -> (&'static [u8], &'static [u8]) {
     match space {
         Space::Channels => (b"subscribe", b"unsubscribe"),
@@ -278,7 +278,7 @@ fn publish(cx: &mut Cx<'_>, args: Args<'_>, sharded: bool) -> Done {
         cx.engine.publish_or_hold(channel, message, sharded)
     };
     if !cx.config.cluster.enabled {
-        cx.tell_replicas();
+        cx.force_propagation();
     } else if sharded && cx.config.cluster.slot_stats_enabled.is_on() {
         let each = encoded_len([b"smessage", channel, message].into_iter());
         let (slot, reply) = (Slot::of_key(channel), receivers * each);

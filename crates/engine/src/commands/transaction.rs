@@ -75,9 +75,9 @@ fn watch(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 }
 
 fn unwatch(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
-    // In a transaction EXEC has done so already, and more than the world may be locked.
+    // In a transaction EXEC has done so already, and more than the global lock may be held.
     if !cx.session.watched.is_empty() {
-        cx.engine.unwatch_all(db.world(), cx.session);
+        cx.engine.unwatch_all(db.global(), cx.session);
     }
     cx.reply.ok();
     Ok(())

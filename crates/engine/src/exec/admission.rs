@@ -4,9 +4,9 @@
 //! Not here: memory (`evict`), and whether this node serves the slot (`redirect.rs`).
 
 use crate::client::acl::Denied;
-use crate::exec::execute::{Refusal, TOLD};
+use crate::exec::execute::{PROPAGATED, Refusal};
 use crate::table::command::{Command, Flags, Keys, Role};
-use crate::{Args, ClientKind, Engine, Fail, Mode, Park, Session, Turn, commands};
+use crate::{Args, ClientKind, Engine, Fail, Iteration, Mode, Park, Session, commands};
 use tessera_store::Busy;
 
 /// Commands that are refused while the disk does not take what is to be kept: writes, and PING, so
@@ -21,7 +21,7 @@ impl Engine {
         session: &Session,
         entry @ (command, _): (&'static Command, u32),
         args: Args<'_>,
-        turn: &Turn<'_>,
+        iteration: &Iteration<'_>,
     ) -> Result<(), Refusal> {
         if !command.takes(args.len()) {
             return Err(Fail::Arity(commands::full_name(command).into()).into());
@@ -39,8 +39,8 @@ impl Engine {
             // A source may write, but need not have @dangerous, to which RESTORE belongs.
             && !(session.brings_slots() && command.name == "restore" && denied == Denied::Command)
         {
-            let stats = self.stats.thread(turn.thread);
-            return Err(self.deny(session, stats, denied, entry, args, turn.now).into());
+            let stats = self.stats.thread(iteration.thread);
+            return Err(self.deny(session, stats, denied, entry, args, iteration.now).into());
         }
         if session.subscriptions.is_some() && !command.flags.has(Flags::IN_PUBSUB) {
             crate::push::pubsub::check_mode(session, command)?;
@@ -50,11 +50,11 @@ impl Engine {
         }
         match &session.transaction {
             Some(transaction) if command.role == Role::Exec => {
-                self.check_mode(command.keys, transaction.flags(), true, mode, turn, session)
+                self.check_mode(command.keys, transaction.flags(), true, mode, iteration, session)
             }
             _ => {
                 let flags = self.flags_of(command, args);
-                self.check_mode(command.keys, flags, false, mode, turn, session)
+                self.check_mode(command.keys, flags, false, mode, iteration, session)
             }
         }
     }
@@ -68,7 +68,7 @@ impl Engine {
         flags: Flags,
         is_exec: bool,
         mode: Mode,
-        turn: &Turn<'_>,
+        iteration: &Iteration<'_>,
         session: &Session,
     ) -> Result<(), Refusal> {
         if flags.has(Flags::SAYS_HEALTH)
@@ -84,20 +84,20 @@ impl Engine {
         }
         // A load may wait for the end of a script, so the commands that kill one must run.
         let text = if mode.any(Mode::LOADING) && !flags.any(Flags::LOADING.or(Flags::ALLOW_BUSY))
-            || mode.any(Mode::LOADING_BESIDE) && flags.has(Flags::NO_ASYNC_LOADING)
+            || mode.any(Mode::ASYNC_LOADING) && flags.has(Flags::NO_ASYNC_LOADING)
         {
             if self.host().is_load_brief() {
-                return Err(Refusal::Wait(Park::Locked(Busy::WORLD)));
+                return Err(Refusal::Wait(Park::Locked(Busy::GLOBAL)));
             }
             "LOADING Redis is loading the dataset in memory"
         } else if mode.any(Mode::STALE)
-            && !turn.config.replication.replica_serve_stale_data
+            && !iteration.config.replication.replica_serve_stale_data
             && !flags.has(Flags::STALE)
         {
             "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'."
         } else if mode.any(Mode::DISK_ERROR) && flags.any(REFUSED_WITHOUT_DISK) {
             return Err(Fail::text(self.host().disk_error()).into());
-        } else if flags.any(TOLD) && mode.any(Mode::WRITES_PAUSED.or(Mode::DISK_BEHIND)) {
+        } else if flags.any(PROPAGATED) && mode.any(Mode::WRITES_PAUSED.or(Mode::DISK_BEHIND)) {
             return Err(Refusal::Wait(Park::WritesPaused));
         } else if flags.has(Flags::WRITE)
             && mode.any(Mode::READ_ONLY)
@@ -115,7 +115,7 @@ impl Engine {
         } else if mode.any(Mode::PAUSED)
             && session.info.kind() != ClientKind::Replica
             && !session.info.admin
-            && self.is_held_back(flags.any(TOLD), turn.now)
+            && self.is_held_back(flags.any(PROPAGATED), iteration.now)
         {
             return Err(Refusal::Wait(Park::WritesPaused));
         } else {

@@ -1,11 +1,11 @@
-//! The surroundings of a command, beside its keys.
+//! The context of a command, beside its keys.
 
-use crate::exec::iteration::Around;
-use crate::keys::atomic_batch::Unit;
+use crate::exec::iteration::CallContext;
+use crate::keys::atomic_batch::AtomicBatch;
 use crate::keys::db::Key;
 use crate::push::events::{EventClass, Notifier};
 use crate::wait::blocking::{After, Blocked, ReadyKey, Request};
-use crate::{Beside, Db, Done, Engine, Served, Session, ThreadStats};
+use crate::{Db, Done, Engine, Hooks, Served, Session, ThreadStats};
 use std::sync::Arc;
 use tessera_collections::Kind;
 use tessera_config::Config;
@@ -20,15 +20,16 @@ pub enum Park {
     Acknowledged {
         /// The condition that the client waits for.
         promise: Promise,
-        /// When the client is answered at the latest; `None`: never.
+        /// When the client gets its reply at the latest; `None`: never.
         deadline: Option<Millis>,
-        /// The client is not answered: its command runs again, with [`Session::is_told`].
+        /// The client is not answered: its command runs again, with
+        /// [`Session::replicas_confirmed`].
         runs_again: bool,
     },
-    /// A blocking command: until a key is fed, or the time is up. The answer comes through
-    /// [`crate::Host::answer`], or from [`Engine::time_out`].
+    /// A blocking command: until a key is fed, or the time is up. The reply comes through
+    /// [`crate::Host::send_reply`], or from [`Engine::time_out`].
     Blocked {
-        /// When the client is answered at the latest; `None`: never.
+        /// When the client gets its reply at the latest; `None`: never.
         deadline: Option<Millis>,
     },
     /// Writes are paused: the command runs again when they go on.
@@ -54,10 +55,10 @@ pub enum Level {
     OnDiskHereToo,
 }
 
-/// The point that the history must have reached.
+/// The point that the replication log must have reached.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Promise {
-    /// Where.
+    /// How far the writes must have come.
     pub level: Level,
     /// At how many replicas.
     pub replicas: usize,
@@ -95,7 +96,7 @@ pub enum Outcome {
     Replication,
 }
 
-/// The surroundings of a command.
+/// The context of a command.
 pub struct Cx<'a> {
     /// The engine.
     pub engine: &'a Engine,
@@ -103,11 +104,11 @@ pub struct Cx<'a> {
     pub session: &'a mut Session,
     /// The reply.
     pub reply: &'a mut Reply,
-    /// The configuration of this turn.
+    /// The configuration of this iteration.
     pub config: &'a Arc<Config>,
-    /// The time of the turn, Unix ms.
+    /// The time of the iteration, Unix ms.
     pub now: Millis,
-    pub(crate) beside: &'a Beside<'a>,
+    pub(crate) hooks: &'a Hooks<'a>,
     /// The thread's counters.
     pub stats: &'a ThreadStats,
     /// The error that is answered was counted when a command ran that this one has called.
@@ -119,7 +120,7 @@ pub struct Cx<'a> {
     pub may_block: bool,
     pub(crate) dirty: u64,
     /// Replicas are to run the command though it has changed nothing.
-    pub(crate) told: bool,
+    pub(crate) must_propagate: bool,
     pub(crate) propagate: Propagate,
     /// The work after the command; nearly always none.
     pub(crate) after: Option<Box<After>>,
@@ -136,23 +137,23 @@ pub(crate) enum Propagate {
     /// These commands, as one.
     Many(Vec<Vec<Vec<u8>>>),
     /// These writes, in several databases, as one.
-    InDatabases(Unit),
+    InDatabases(AtomicBatch),
     /// Nothing: what it has called was appended, or kept for the log, when it ran.
     Done,
 }
 
 impl Cx<'_> {
-    /// The surroundings and the session of a command that this one calls.
+    /// The context and the session of a command that this one calls.
     #[inline]
-    pub(crate) fn parts(&mut self) -> (Around<'_>, &mut Session) {
-        let Cx { config, now, beside, stats, session, .. } = self;
-        (Around { config, now: *now, beside, stats }, session)
+    pub(crate) fn parts(&mut self) -> (CallContext<'_>, &mut Session) {
+        let Cx { config, now, hooks, stats, session, .. } = self;
+        (CallContext { config, now: *now, hooks, stats }, session)
     }
 
     /// Serves the thread's other clients, in the middle of a command with
     /// [`Flags::YIELDS`](crate::Flags::YIELDS). What this command has locked stays locked.
     pub(crate) fn let_others_run(&self) {
-        if let Some(others) = self.beside.others {
+        if let Some(others) = self.hooks.others {
             // Their messages must not wait for this command's transaction.
             self.engine.host().release_broadcasts();
             crate::push::outbox::bypass(others);
@@ -165,9 +166,9 @@ impl Cx<'_> {
         self.dirty += count;
     }
 
-    /// Has replicas run the command too, which has changed nothing.
-    pub(crate) fn tell_replicas(&mut self) {
-        self.told = true;
+    /// Propagates the command although it has changed nothing.
+    pub(crate) fn force_propagation(&mut self) {
+        self.must_propagate = true;
     }
 
     /// Says what has happened to a key of the client's database, for keyspace notifications.

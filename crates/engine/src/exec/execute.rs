@@ -1,9 +1,9 @@
 //! From a request to its reply: what is common to all commands.
 
 use crate::exec::context::{Cx, Outcome, Park, Propagate};
-use crate::exec::iteration::{Around, Turn};
+use crate::exec::iteration::{CallContext, Iteration};
 use crate::exec::redirect::{GUARDED, Holds, cross_slot};
-use crate::keys::atomic_batch::Unit;
+use crate::keys::atomic_batch::AtomicBatch;
 use crate::keys::db::{Db, ExpiredKeys, Hashes, Locks, Observers};
 use crate::observe::stats::CommandStats;
 use crate::push::events::Notifier;
@@ -15,10 +15,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
 use tessera_resp::{Protocol, Reply};
 use tessera_slot::Offset;
-use tessera_store::{AllSlots, Busy, KeyHash, MemberHash, World, WorldExclusive};
+use tessera_store::{AllSlots, Busy, ExclusiveGuard, KeyHash, MemberHash, SharedGuard};
 
-/// Commands that replicas may be told of: they are held back while writes are paused.
-pub(crate) const TOLD: Flags = Flags::WRITE.or(Flags::MAY_REPLICATE);
+/// Commands that may be propagated to replicas: they are held back while writes are paused.
+pub(crate) const PROPAGATED: Flags = Flags::WRITE.or(Flags::MAY_REPLICATE);
 
 /// A request that has been looked up.
 #[derive(Clone, Copy)]
@@ -82,25 +82,25 @@ impl Engine {
         Prepared { command: Some(command), index, first, member }
     }
 
-    /// Runs a request. `world` is entered; a command that needs the world alone leaves and enters
-    /// it again.
+    /// Runs a request. `global` is entered; a command that needs the exclusive global lock leaves
+    /// and enters it again.
     pub fn execute<'k>(
         &'k self,
-        world: &mut Option<World<'k>>,
-        turn: &mut Turn<'_>,
+        global: &mut Option<SharedGuard<'k>>,
+        iteration: &mut Iteration<'_>,
         session: &mut Session,
         prepared: Prepared,
         args: Args<'_>,
         reply: &mut Reply,
     ) -> Outcome {
         let start = reply.buf.len();
-        let mut outcome = self.dispatch(world, turn, session, prepared, args, reply);
+        let mut outcome = self.dispatch(global, iteration, session, prepared, args, reply);
         if let (Outcome::Wait(Park::Locked(busy)), Some(command)) = (outcome, prepared.command)
             && let Some(fail) = self.busy_error(busy)
         {
-            outcome = match self.give_up_exec(world, turn, session, command, fail.into()) {
+            outcome = match self.give_up_exec(global, iteration, session, command, fail.into()) {
                 Refusal::Fail(fail) => {
-                    self.refuse(session, reply, turn, Some(prepared.index), fail)
+                    self.refuse(session, reply, iteration, Some(prepared.index), fail)
                 }
                 Refusal::Wait(park) => Outcome::Wait(park),
             };
@@ -127,8 +127,8 @@ impl Engine {
     #[inline]
     fn dispatch<'k>(
         &'k self,
-        world: &mut Option<World<'k>>,
-        turn: &mut Turn<'_>,
+        global: &mut Option<SharedGuard<'k>>,
+        iteration: &mut Iteration<'_>,
         session: &mut Session,
         prepared: Prepared,
         args: Args<'_>,
@@ -138,15 +138,15 @@ impl Engine {
             if crate::exec::http::is_http(args) {
                 return Outcome::Foreign;
             }
-            return self.refuse(session, reply, turn, None, self.missing_error(session, args));
+            return self.refuse(session, reply, iteration, None, self.missing_error(session, args));
         };
-        if let Err(refusal) = self.check(session, (command, prepared.index), args, turn) {
+        if let Err(refusal) = self.check(session, (command, prepared.index), args, iteration) {
             if !command.takes(args.len()) && crate::exec::http::is_http(args) {
                 return Outcome::Foreign;
             }
-            return match self.give_up_exec(world, turn, session, command, refusal) {
+            return match self.give_up_exec(global, iteration, session, command, refusal) {
                 Refusal::Fail(fail) => {
-                    self.refuse(session, reply, turn, Some(prepared.index), fail)
+                    self.refuse(session, reply, iteration, Some(prepared.index), fail)
                 }
                 Refusal::Wait(park) => {
                     session.info.last_command.store(prepared.index as usize + 1, Relaxed);
@@ -154,45 +154,45 @@ impl Engine {
                 }
             };
         }
-        if turn.config.memory.maxmemory.0 != 0
-            && !self.may_take_memory(world, turn, session, command)
+        if iteration.config.memory.maxmemory.0 != 0
+            && !self.may_take_memory(global, iteration, session, command)
             && !self.leave_to_script(session, command)
         {
-            return self.deny_memory(world, turn, session, prepared, command, args, reply);
+            return self.deny_memory(global, iteration, session, prepared, command, args, reply);
         }
         if session.transaction.is_some() && command.role != Role::AtOnce {
-            return self.in_transaction(world, turn, session, prepared, command, args, reply);
+            return self.in_transaction(global, iteration, session, prepared, command, args, reply);
         }
-        let outcome = self.run(world, turn, session, prepared, command, args, reply);
-        if outcome == Outcome::Wait(Park::Locked(Busy::WORLD)) && command.role.is_script() {
-            // It may have found out only now that it needs the world to itself.
+        let outcome = self.run(global, iteration, session, prepared, command, args, reply);
+        if outcome == Outcome::Wait(Park::Locked(Busy::GLOBAL)) && command.role.is_script() {
+            // It may have found out only now that it needs the exclusive global lock.
             session.metered.slot = None;
-            return self.run(world, turn, session, prepared, command, args, reply);
+            return self.run(global, iteration, session, prepared, command, args, reply);
         }
         outcome
     }
 
-    // the pieces of one turn, all borrowed from different owners
+    // the pieces of one iteration, all borrowed from different owners
     #[allow(clippy::too_many_arguments)]
     fn run<'k>(
         &'k self,
-        world: &mut Option<World<'k>>,
-        turn: &mut Turn<'_>,
+        global: &mut Option<SharedGuard<'k>>,
+        iteration: &mut Iteration<'_>,
         session: &mut Session,
         prepared: Prepared,
         command: &'static Command,
         args: Args<'_>,
         reply: &mut Reply,
     ) -> Outcome {
-        let locks = match self.locks_of(world, turn, session, prepared, command, args) {
+        let locks = match self.locks_of(global, iteration, session, prepared, command, args) {
             Ok(locks) => locks,
             Err(Refusal::Wait(park)) => return Outcome::Wait(park),
             Err(Refusal::Fail(fail)) => {
-                return self.refuse(session, reply, turn, Some(prepared.index), fail);
+                return self.refuse(session, reply, iteration, Some(prepared.index), fail);
             }
         };
         let mode = self.mode();
-        let mut db = self.db(turn, session, mode, locks, command.flags);
+        let mut db = self.db(iteration, session, mode, locks, command.flags);
         if mode.any(GUARDED)
             && let Some(redirect) = self.redirect(&mut db, session, command, args, Holds::Await)
         {
@@ -200,20 +200,20 @@ impl Engine {
             return match redirect.into() {
                 Refusal::Wait(park) => Outcome::Wait(park),
                 Refusal::Fail(fail) => {
-                    self.refuse(session, reply, turn, Some(prepared.index), fail)
+                    self.refuse(session, reply, iteration, Some(prepared.index), fail)
                 }
             };
         }
         let (may_block, start) = (!session.is_primary, reply.buf.len());
-        let around = turn.around(self);
+        let context = iteration.context(self);
         let called =
-            self.call(&mut db, around, session, (command, prepared.index), args, reply, may_block);
+            self.call(&mut db, context, session, (command, prepared.index), args, reply, may_block);
         if called.has_changed && mode.any(Mode::REPLICA) && !session.is_primary {
             self.note_replica_keys(&mut db, command, args);
         }
         let left = self.serve_after(
             &mut db,
-            turn,
+            iteration,
             session,
             reply.protocol,
             called.has_changed,
@@ -224,18 +224,18 @@ impl Engine {
             session.last_write = self.log.offset();
         }
         self.note_dependence(&mut db.locks, session, command.flags, called.has_changed);
-        if turn.config.cluster.slot_stats_enabled.is_on() {
+        if iteration.config.cluster.slot_stats_enabled.is_on() {
             let lens = (args.wire_len(), reply.buf.len().saturating_sub(start));
             self.meter(&db, session, lens, called.outcome);
         }
         if let Some(alone) = db.unlock() {
             // No other thread has it alone before the next steps, such as the log of a replica, are
             // done.
-            *world = Some(alone.share(turn.thread));
+            *global = Some(alone.share(iteration.thread));
         }
         if let Some(left) = left {
-            let world = world.get_or_insert_with(|| self.keyspace.enter(turn.thread));
-            self.serve_left(world, turn, left);
+            let global = global.get_or_insert_with(|| self.keyspace.enter(iteration.thread));
+            self.serve_left(global, iteration, left);
         }
         called.outcome
     }
@@ -244,33 +244,33 @@ impl Engine {
     #[inline]
     fn locks_of<'w, 'k>(
         &'k self,
-        world: &'w mut Option<World<'k>>,
-        turn: &mut Turn<'_>,
+        global: &'w mut Option<SharedGuard<'k>>,
+        iteration: &mut Iteration<'_>,
         session: &Session,
         prepared: Prepared,
         command: &Command,
         args: Args<'_>,
     ) -> Result<Locks<'w, 'k>, Refusal> {
         if !self.runs_alone(command, args) {
-            return Ok(self.lock(world, turn, session, prepared.first, command, args)?);
+            return Ok(self.lock(global, iteration, session, prepared.first, command, args)?);
         }
         let needs = (command.keys, self.flags_of(command, args), false);
-        let alone = self.be_alone(world, turn, session, needs)?;
-        turn.hashes.clear();
+        let alone = self.be_alone(global, iteration, session, needs)?;
+        iteration.hashes.clear();
         if command.role.is_script() {
             let places = command.keys.positions(args)?;
-            turn.hashes.extend(places.into_iter().map(|at| self.keyspace.locate(args.at(at))));
+            iteration.hashes.extend(places.into_iter().map(|at| self.keyspace.locate(args.at(at))));
             if self.mode().any(Mode::CLUSTER)
-                && turn.hashes.windows(2).any(|pair| pair[0].slot() != pair[1].slot())
+                && iteration.hashes.windows(2).any(|pair| pair[0].slot() != pair[1].slot())
             {
-                *world = Some(alone.share(turn.thread));
+                *global = Some(alone.share(iteration.thread));
                 return Err(cross_slot().into());
             }
         }
         Ok(Locks::All(AllSlots::new(alone)))
     }
 
-    /// Whether a call runs with the world to itself.
+    /// Whether a call runs with the exclusive global lock.
     #[inline]
     pub(crate) fn runs_alone(&self, command: &Command, args: Args<'_>) -> bool {
         command.runs_alone(args, self.mode().any(Mode::CLUSTER))
@@ -279,22 +279,24 @@ impl Engine {
                 && self.script_reach(command, args) == Reach::Everything
     }
 
-    /// The world alone, if a command with these keys and flags may still run then; the last says
-    /// that it is EXEC.
+    /// The exclusive global lock, if a command with these keys and flags may still run then; the
+    /// last says that it is EXEC.
     pub(crate) fn be_alone<'k>(
         &'k self,
-        world: &mut Option<World<'k>>,
-        turn: &Turn<'_>,
+        global: &mut Option<SharedGuard<'k>>,
+        iteration: &Iteration<'_>,
         session: &Session,
         (keys, flags, is_exec): (Keys, Flags, bool),
-    ) -> Result<WorldExclusive<'k>, Refusal> {
-        *world = None;
-        let alone = self.keyspace.enter_exclusive_within(turn.patience).map_err(Fail::from)?;
+    ) -> Result<ExclusiveGuard<'k>, Refusal> {
+        *global = None;
+        let alone =
+            self.keyspace.enter_exclusive_within(iteration.wait_budget).map_err(Fail::from)?;
         // The role may have changed while this command waited to be alone.
         if !session.is_primary
-            && let Err(refusal) = self.check_mode(keys, flags, is_exec, self.mode(), turn, session)
+            && let Err(refusal) =
+                self.check_mode(keys, flags, is_exec, self.mode(), iteration, session)
         {
-            *world = Some(alone.share(turn.thread));
+            *global = Some(alone.share(iteration.thread));
             return Err(refusal);
         }
         Ok(alone)
@@ -304,7 +306,7 @@ impl Engine {
     #[inline]
     pub(crate) fn db<'w, 'k: 'w>(
         &'k self,
-        turn: &'w Turn<'_>,
+        iteration: &'w Iteration<'_>,
         session: &Session,
         mode: Mode,
         locks: Locks<'w, 'k>,
@@ -313,32 +315,36 @@ impl Engine {
         // A write that has come so far came before the pause: what it removes, replicas must be
         // told.
         let is_kept = || {
-            !flags.any(TOLD)
-                && (mode.any(Mode::KEEPS_EXPIRED) || self.pause_end(turn.now).is_some())
+            !flags.any(PROPAGATED)
+                && (mode.any(Mode::KEEPS_EXPIRED) || self.pause_end(iteration.now).is_some())
         };
         let is_source = session.is_import_source && mode.any(Mode::IMPORTS);
         Db {
             locks,
             keyspace: &self.keyspace,
-            thread: turn.thread,
+            thread: iteration.thread,
             index: session.db,
-            now: turn.now,
-            hashes: Hashes::Found(turn.hashes),
-            patience: turn.patience,
-            access: self.keyspace.fresh_access(turn.now),
+            now: iteration.now,
+            hashes: Hashes::Found(iteration.hashes),
+            wait_budget: iteration.wait_budget,
+            access: self.keyspace.fresh_access(iteration.now),
             touch: !session.no_touch,
-            counts_reads: turn.config.memory.maxmemory_policy.counts_reads(),
+            counts_reads: iteration.config.memory.maxmemory_policy.counts_reads(),
             expired: expired_keys(session.follows() || is_source, mode, is_kept),
-            told: self.told(self.stats.thread(turn.thread), turn.config),
+            observers: self.observers(self.stats.thread(iteration.thread), iteration.config),
             changed: Vec::new(),
             retired: Vec::new(),
-            unit: None,
+            batch: None,
         }
     }
 
     /// The receivers of events that no command has asked for.
     #[inline]
-    pub(crate) fn told<'w>(&'w self, stats: &'w ThreadStats, config: &Config) -> Observers<'w> {
+    pub(crate) fn observers<'w>(
+        &'w self,
+        stats: &'w ThreadStats,
+        config: &Config,
+    ) -> Observers<'w> {
         Observers {
             log: &self.log,
             stats,
@@ -348,19 +354,19 @@ impl Engine {
     }
 
     /// Runs a command's handler, and has the log get what it has changed.
-    #[inline(always)] // its surroundings would be moved otherwise
+    #[inline(always)] // its context would be moved otherwise
     #[allow(clippy::too_many_arguments)] // as above
     pub(crate) fn call(
         &self,
         db: &mut Db<'_, '_>,
-        around: Around<'_>,
+        context: CallContext<'_>,
         session: &mut Session,
         (command, index): (&'static Command, u32),
         args: Args<'_>,
         reply: &mut Reply,
         may_block: bool,
     ) -> Called {
-        let Around { config, now, beside, stats } = around;
+        let CallContext { config, now, hooks, stats } = context;
         let start = reply.buf.len();
         // Before it runs: CLIENT LIST shows itself.
         session.info.last_command.store(index as usize + 1, Relaxed);
@@ -370,13 +376,13 @@ impl Engine {
             reply,
             config,
             now,
-            beside,
+            hooks,
             stats,
             error_is_counted: false,
             outcome: Outcome::Next,
             may_block,
             dirty: 0,
-            told: false,
+            must_propagate: false,
             propagate: Propagate::AsIs,
             after: None,
         };
@@ -389,7 +395,7 @@ impl Engine {
             return Called::waits(Park::Locked(busy));
         }
         let has_changed = cx.dirty > 0;
-        if has_changed || cx.told {
+        if has_changed || cx.must_propagate {
             cx.stats.bump(|stats| &stats.dirty, cx.dirty);
             if self.log.is_active() {
                 self.record(&mut cx, db, args);
@@ -397,7 +403,7 @@ impl Engine {
         }
         let Cx { outcome, mut after, error_is_counted, .. } = cx;
         if self.mode().any(Mode::MONITORED) {
-            self.tell_of_call(db, session, command, args, (outcome, now));
+            self.monitor_call(db, session, command, args, (outcome, now));
         }
         if session.has_tracking()
             && self.note_reads(db, session, (command, args), has_changed)
@@ -426,7 +432,7 @@ impl Engine {
     pub(crate) fn serve_after(
         &self,
         db: &mut Db<'_, '_>,
-        turn: &Turn<'_>,
+        iteration: &Iteration<'_>,
         session: &mut Session,
         protocol: Protocol,
         has_changed: bool,
@@ -440,9 +446,10 @@ impl Engine {
         if !has_news && after.is_none() && db.changed.is_empty() {
             return None;
         }
-        let left = self.serve_waiters(db, turn.config, has_changed, *after.unwrap_or_default());
+        let left =
+            self.serve_waiters(db, iteration.config, has_changed, *after.unwrap_or_default());
         if !db.changed.is_empty() {
-            self.tell_changed_by(session.info.id, db);
+            self.invalidate_changed_by(session.info.id, db);
         }
         (!left.is_empty()).then_some(left)
     }
@@ -452,40 +459,42 @@ impl Engine {
         self.blocking.has_clients() || self.tracking.is_on()
     }
 
-    /// Locks what the command needs: the slots of its keys, or the world.
+    /// Locks what the command needs: the slots of its keys, or the global lock.
     #[inline(always)] // what it gives would be moved otherwise
     pub(crate) fn lock<'w, 'k>(
         &'k self,
-        world: &'w mut Option<World<'k>>,
-        turn: &mut Turn<'_>,
+        global: &'w mut Option<SharedGuard<'k>>,
+        iteration: &mut Iteration<'_>,
         session: &Session,
         first: Option<KeyHash>,
         command: &Command,
         args: Args<'_>,
     ) -> Result<Locks<'w, 'k>, Fail> {
-        turn.hashes.clear();
-        let world = world.get_or_insert_with(|| self.keyspace.enter(turn.thread));
+        iteration.hashes.clear();
+        let global = global.get_or_insert_with(|| self.keyspace.enter(iteration.thread));
         match (first, command.keys) {
             (Some(hash), keys) if keys.is_one() => {
-                turn.hashes.push(hash);
-                Ok(Locks::One(world.lock_within(hash.slot(), turn.patience)?))
+                iteration.hashes.push(hash);
+                Ok(Locks::One(global.lock_within(hash.slot(), iteration.wait_budget)?))
             }
-            (_, Keys::None) => Ok(Locks::World(world)),
-            (first, keys) => self.lock_keys(world, turn, session, command, (keys, first), args),
+            (_, Keys::None) => Ok(Locks::SharedGuard(global)),
+            (first, keys) => {
+                self.lock_keys(global, iteration, session, command, (keys, first), args)
+            }
         }
     }
 
     /// Appends a write to the log, which is kept, under the locks of its slots; in a transaction it
     /// is kept for later.
     fn record(&self, cx: &mut Cx<'_>, db: &mut Db<'_, '_>, args: Args<'_>) {
-        // A replica's history is its primary's: what clients write to a writable replica stays
-        // there.
+        // A replica's replication log is its primary's: what clients write to a writable replica
+        // stays there.
         if cx.session.is_primary || self.mode().any(Mode::REPLICA) {
             return;
         }
         self.charge_replicas(cx, db, args);
         let index = db.index;
-        if db.unit.is_none() {
+        if db.batch.is_none() {
             // It is not moved: the processor would wait for the stores that have just made it.
             match &mut cx.propagate {
                 Propagate::Done => {}
@@ -497,24 +506,24 @@ impl Engine {
                     self.log.append_command(index as u32, command);
                 }
                 Propagate::Many(commands) => {
-                    let mut unit = Unit::default();
-                    commands.drain(..).for_each(|command| unit.push(index, command));
-                    unit.append_to(&self.log);
+                    let mut batch = AtomicBatch::default();
+                    commands.drain(..).for_each(|command| batch.push(index, command));
+                    batch.append_to(&self.log);
                 }
-                Propagate::InDatabases(unit) => unit.append_to(&self.log),
+                Propagate::InDatabases(batch) => batch.append_to(&self.log),
             }
             cx.propagate = Propagate::default();
             return;
         }
-        let unit = db.unit.as_mut().expect("just looked at");
+        let batch = db.batch.as_mut().expect("just looked at");
         match std::mem::take(&mut cx.propagate) {
             Propagate::Done => {}
-            Propagate::AsIs => unit.push(index, args.from(0).map(<[u8]>::to_vec).collect()),
-            Propagate::Instead(command) => unit.push(index, command),
+            Propagate::AsIs => batch.push(index, args.from(0).map(<[u8]>::to_vec).collect()),
+            Propagate::Instead(command) => batch.push(index, command),
             Propagate::Many(commands) => {
-                commands.into_iter().for_each(|command| unit.push(index, command));
+                commands.into_iter().for_each(|command| batch.push(index, command));
             }
-            Propagate::InDatabases(writes) => unit.extend(writes),
+            Propagate::InDatabases(writes) => batch.extend(writes),
         }
     }
 
@@ -549,8 +558,8 @@ impl Engine {
     #[inline(never)]
     fn lock_keys<'w, 'k>(
         &'k self,
-        world: &'w mut World<'k>,
-        turn: &mut Turn<'_>,
+        global: &'w mut SharedGuard<'k>,
+        iteration: &mut Iteration<'_>,
         session: &Session,
         command: &Command,
         (keys, first): (Keys, Option<KeyHash>),
@@ -560,32 +569,33 @@ impl Engine {
         match keys {
             Keys::Range { first: from, last, step } => {
                 let end = range_end(last, args.len());
-                turn.hashes.extend(first);
+                iteration.hashes.extend(first);
                 let skip = usize::from(first.is_some());
-                turn.hashes.extend((from..=end).step_by(step).skip(skip).map(place));
+                iteration.hashes.extend((from..=end).step_by(step).skip(skip).map(place));
             }
             _ if command.role.is_script() => {
-                turn.hashes.extend(first);
-                turn.hashes
-                    .extend(crate::script::declared_keys(args).skip(turn.hashes.len()).map(place));
+                iteration.hashes.extend(first);
+                iteration.hashes.extend(
+                    crate::script::declared_keys(args).skip(iteration.hashes.len()).map(place),
+                );
             }
-            keys => turn.hashes.extend(keys.positions(args)?.into_iter().map(place)),
+            keys => iteration.hashes.extend(keys.positions(args)?.into_iter().map(place)),
         }
-        let Some(&one) = turn.hashes.first() else {
-            return Ok(Locks::World(world));
+        let Some(&one) = iteration.hashes.first() else {
+            return Ok(Locks::SharedGuard(global));
         };
-        self.keyspace.prefetch_keys(turn.hashes);
-        if turn.hashes.iter().all(|hash| hash.slot() == one.slot()) {
-            return Ok(Locks::One(world.lock_within(one.slot(), turn.patience)?));
+        self.keyspace.prefetch_keys(iteration.hashes);
+        if iteration.hashes.iter().all(|hash| hash.slot() == one.slot()) {
+            return Ok(Locks::One(global.lock_within(one.slot(), iteration.wait_budget)?));
         }
         // The append-only file may be that of a server outside a cluster.
         if self.mode().any(Mode::CLUSTER) && command.role != Role::Inspect && !session.is_primary {
             debug_assert!(!command.flags.has(Flags::EXCLUSIVE));
             return Err(cross_slot());
         }
-        turn.slots.clear();
-        turn.slots.extend(turn.hashes.iter().map(|hash| hash.slot()));
-        Ok(Locks::Many(world.lock_many_within(turn.slots, turn.patience)?))
+        iteration.slots.clear();
+        iteration.slots.extend(iteration.hashes.iter().map(|hash| hash.slot()));
+        Ok(Locks::Many(global.lock_many_within(iteration.slots, iteration.wait_budget)?))
     }
 
     /// There is no memory left, which is no matter for a script before it calls what takes some.
@@ -600,8 +610,8 @@ impl Engine {
     #[allow(clippy::too_many_arguments)] // as above
     fn deny_memory<'k>(
         &'k self,
-        world: &mut Option<World<'k>>,
-        turn: &mut Turn<'_>,
+        global: &mut Option<SharedGuard<'k>>,
+        iteration: &mut Iteration<'_>,
         session: &mut Session,
         prepared: Prepared,
         command: &'static Command,
@@ -610,22 +620,25 @@ impl Engine {
     ) -> Outcome {
         let mut fail = Fail::text("OOM command not allowed when used memory > 'maxmemory'.");
         if self.mode().any(Mode::CLUSTER)
-            && let Err(other) = self.check_slots(world, turn, session, prepared, command, args)
+            && let Err(other) =
+                self.check_slots(global, iteration, session, prepared, command, args)
         {
             fail = other;
         }
-        match self.give_up_exec(world, turn, session, command, fail.into()) {
-            Refusal::Fail(fail) => self.refuse(session, reply, turn, Some(prepared.index), fail),
+        match self.give_up_exec(global, iteration, session, command, fail.into()) {
+            Refusal::Fail(fail) => {
+                self.refuse(session, reply, iteration, Some(prepared.index), fail)
+            }
             Refusal::Wait(park) => Outcome::Wait(park),
         }
     }
 
-    /// The answer to a command that is refused. EXEC says that the transaction is over, and why.
+    /// The reply to a command that is refused. EXEC says that the transaction is over, and why.
     #[cold]
     fn give_up_exec<'k>(
         &'k self,
-        world: &mut Option<World<'k>>,
-        turn: &Turn<'_>,
+        global: &mut Option<SharedGuard<'k>>,
+        iteration: &Iteration<'_>,
         session: &mut Session,
         command: &Command,
         refusal: Refusal,
@@ -637,7 +650,10 @@ impl Engine {
             return refusal;
         }
         session.set_transaction(None);
-        self.unwatch_all(world.get_or_insert_with(|| self.keyspace.enter(turn.thread)), session);
+        self.unwatch_all(
+            global.get_or_insert_with(|| self.keyspace.enter(iteration.thread)),
+            session,
+        );
         if matches!(&refusal, Refusal::Fail(fail) if fail.to_string().starts_with(crate::exec::to_primary::REDIRECT))
         {
             return refusal;
@@ -645,24 +661,24 @@ impl Engine {
         crate::exec::transaction::aborted(refusal)
     }
 
-    /// Answers an error without running the command. A transaction which it should have been part
-    /// of is spoiled, but not that of a primary, which has run it.
+    /// Replies with an error without running the command. A transaction which it should have been
+    /// part of is spoiled, but not that of a primary, which has run it.
     pub(crate) fn refuse(
         &self,
         session: &mut Session,
         reply: &mut Reply,
-        turn: &Turn<'_>,
+        iteration: &Iteration<'_>,
         index: Option<u32>,
         fail: Fail,
     ) -> Outcome {
-        let stats = self.stats.thread(turn.thread);
-        session.is_told_to_monitors = false;
+        let stats = self.stats.thread(iteration.thread);
+        session.is_shown_to_monitors = false;
         session.undo_needs = 0;
         if let Some(index) = index {
             crate::observe::stats::bump(&stats.by_command[index as usize].rejected, 1);
         }
         let text = fail.to_string();
-        self.stats.count_error(turn.thread, text.as_bytes());
+        self.stats.count_error(iteration.thread, text.as_bytes());
         reply.error(text);
         if let Some(transaction) = &mut session.transaction
             && !session.is_primary

@@ -4,10 +4,10 @@ use crate::{Engine, Limits, ThreadStats};
 use std::sync::Arc;
 use tessera_config::Config;
 use tessera_slot::{Millis, Slot};
-use tessera_store::{KeyHash, Patience};
+use tessera_store::{KeyHash, WaitBudget};
 
-/// The state that a thread keeps from batch to batch.
-pub struct Turn<'a> {
+/// The state of one iteration of a thread's event loop, which its commands share.
+pub struct Iteration<'a> {
     /// The thread's number.
     pub thread: usize,
     /// The time, Unix ms.
@@ -15,9 +15,9 @@ pub struct Turn<'a> {
     /// The configuration.
     pub config: &'a Arc<Config>,
     /// How long the thread still waits for what others have locked.
-    pub patience: &'a Patience,
+    pub wait_budget: &'a WaitBudget,
     /// The hooks for serving other clients and timing calls while a command runs.
-    pub beside: &'a Beside<'a>,
+    pub hooks: &'a Hooks<'a>,
     /// Room for the places of a command's keys.
     pub hashes: &'a mut Vec<KeyHash>,
     /// Room for the slots of a command's keys.
@@ -26,7 +26,7 @@ pub struct Turn<'a> {
 
 /// The hooks for commands that run for long or call other commands.
 #[derive(Clone, Copy)]
-pub struct Beside<'a> {
+pub struct Hooks<'a> {
     /// Serves the thread's other clients, while a command with [`Flags::YIELDS`] runs.
     ///
     /// [`Flags::YIELDS`]: crate::Flags::YIELDS
@@ -35,45 +35,45 @@ pub struct Beside<'a> {
     pub stopwatch: &'a Stopwatch,
 }
 
-impl std::fmt::Debug for Beside<'_> {
+impl std::fmt::Debug for Hooks<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Beside").field("stopwatch", self.stopwatch).finish_non_exhaustive()
     }
 }
 
-impl Beside<'_> {
+impl Hooks<'_> {
     /// Nobody is served, and nothing is timed.
-    pub const NOTHING: Beside<'static> = Beside { others: None, stopwatch: &Stopwatch::STOPPED };
+    pub const NOTHING: Hooks<'static> = Hooks { others: None, stopwatch: &Stopwatch::STOPPED };
 }
 
-impl<'a> Turn<'a> {
+impl<'a> Iteration<'a> {
     /// For what runs apart from a thread's clients. It serves nobody meanwhile, and is not timed.
     pub fn apart(
         thread: usize,
         now: Millis,
         config: &'a Arc<Config>,
-        patience: &'a Patience,
+        wait_budget: &'a WaitBudget,
         hashes: &'a mut Vec<KeyHash>,
         slots: &'a mut Vec<Slot>,
-    ) -> Turn<'a> {
-        Turn { thread, now, config, patience, beside: &Beside::NOTHING, hashes, slots }
+    ) -> Iteration<'a> {
+        Iteration { thread, now, config, wait_budget, hooks: &Hooks::NOTHING, hashes, slots }
     }
 }
 
-/// The part of a turn that a command's handler sees.
+/// The part of an [`Iteration`] that a command's handler sees.
 #[derive(Clone, Copy)]
-pub(crate) struct Around<'a> {
+pub(crate) struct CallContext<'a> {
     pub(crate) config: &'a Arc<Config>,
     pub(crate) now: Millis,
-    pub(crate) beside: &'a Beside<'a>,
+    pub(crate) hooks: &'a Hooks<'a>,
     pub(crate) stats: &'a ThreadStats,
 }
 
-impl Turn<'_> {
+impl Iteration<'_> {
     #[inline]
-    pub(crate) fn around<'t>(&'t self, engine: &'t Engine) -> Around<'t> {
+    pub(crate) fn context<'t>(&'t self, engine: &'t Engine) -> CallContext<'t> {
         let stats = engine.stats.thread(self.thread);
-        Around { config: self.config, now: self.now, beside: self.beside, stats }
+        CallContext { config: self.config, now: self.now, hooks: self.hooks, stats }
     }
 }
 

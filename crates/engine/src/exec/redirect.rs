@@ -23,7 +23,7 @@ const HOLDS: Mode = Mode::HOLDS_KEYS.or(Mode::HOLDS_SLOTS);
 
 impl Engine {
     /// The redirection or refusal for a command whose slot is not simply served here. Called under
-    /// the slot's lock, so the answer is never stale. To be asked where [`GUARDED`] says so.
+    /// the slot's lock, so the reply is never stale. To be asked where [`GUARDED`] says so.
     pub(crate) fn redirect(
         &self,
         db: &mut Db<'_, '_>,

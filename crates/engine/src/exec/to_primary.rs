@@ -6,12 +6,12 @@ use crate::exec::execute::Refusal;
 use crate::table::command::Flags;
 use crate::{Engine, Fail, Mode, Session};
 
-/// The code word of such an answer.
+/// The code word of such a reply.
 pub(crate) const REDIRECT: &str = "REDIRECT";
 
 impl Engine {
     /// Where a client of a replica is sent for the keys of a command with these flags. It waits
-    /// while this node hands its role over: that may still fail.
+    /// while this node fails over: that may still fail.
     #[cold]
     pub(crate) fn redirect_to_primary(
         &self,

@@ -9,7 +9,7 @@ use tessera_slot::{NodeId, SlotSet};
 /// The cluster core and its bus.
 pub trait ClusterHost {
     /// Runs a CLUSTER command of the cluster core. `args` begins with `CLUSTER`. A client that may
-    /// not wait is answered at once, also while the node is still busy with what the answer tells.
+    /// not wait is answered at once, also while the node is still busy with what the reply tells.
     fn cluster(
         &self,
         client: &Arc<ClientInfo>,
@@ -18,7 +18,8 @@ pub trait ClusterHost {
         reply: &mut Reply,
     ) -> Outcome;
     /// This thread's CLUSTER commands are one change until [`Host::end_slot_edits`]. Other threads
-    /// that need the cluster core wait meanwhile. Called with the world alone and no slot locked.
+    /// that need the cluster core wait meanwhile. Called with the exclusive global lock and no slot
+    /// locked.
     fn begin_slot_edits(&self);
     /// Lets the commands since [`Host::begin_slot_edits`] take effect.
     fn end_slot_edits(&self);
@@ -26,7 +27,7 @@ pub trait ClusterHost {
     /// long they may take, in milliseconds (0: any time). `None`: no replica would understand it.
     ///
     /// # Errors
-    /// The answer to the command, if it cannot be carried out.
+    /// The reply to the command, if it cannot be carried out.
     fn replicas_for_setslot(
         &self,
         client: &Arc<ClientInfo>,
@@ -35,19 +36,19 @@ pub trait ClusterHost {
     /// The open slots of this node, for the data that a replica gets; empty: none.
     fn open_slots(&self) -> String;
     /// The nodes that may still claim imported slots, for the same data; empty: none.
-    fn slot_rivals(&self) -> String;
-    /// The spared slots whose import is closed, for the same data; `None` outside of a cluster.
-    fn spared_field(&self) -> Option<String>;
+    fn stale_claimants(&self) -> String;
+    /// The retained slots whose import is closed, for the same data; `None` outside of a cluster.
+    fn retained_field(&self) -> Option<String>;
     /// Other shards' slots in which this node may have the only copy of keys that came by MIGRATE.
-    fn spared_slots(&self) -> SlotSet;
-    /// The answer of a transaction with CLUSTER commands: given back if the node has done already
-    /// what these want; else the client gets it as from [`Host::answer`] when that is so. Called
-    /// without any lock.
+    fn retained_slots(&self) -> SlotSet;
+    /// The reply of a transaction with CLUSTER commands: given back if the node has done already
+    /// what these want; else the client gets it as from [`Host::send_reply`] when that is so.
+    /// Called without any lock.
     fn after_cluster(
         &self,
         client: &Arc<ClientInfo>,
-        answer: crate::Answer,
-    ) -> Option<crate::Answer>;
+        reply: crate::DelayedReply,
+    ) -> Option<crate::DelayedReply>;
     /// CONFIG RESETSTAT, for the counters that the engine does not keep. Slots may be locked.
     fn reset_stats(&self);
     /// The view by which commands are routed; `None` outside cluster mode.

@@ -13,13 +13,13 @@ mod threads;
 pub use cluster::ClusterHost;
 pub use migration::MigrationHost;
 pub use persistence::{
-    AofFacts, BackgroundSave, Health, LoadFacts, PersistenceFacts, PersistenceHost, SaveFacts,
+    AofStatus, BackgroundSave, Health, LoadStatus, PersistenceHost, PersistenceStatus, SaveStatus,
 };
 pub use process::{
-    CertificateFacts, CpuTime, DebugRequest, Facts, ProcessHost, Rates, ShutdownMode,
+    CertificateStatus, CpuTime, DebugRequest, HostStatus, ProcessHost, Rates, ShutdownMode,
 };
 pub use replication::{
-    FailoverPhase, FailoverRequest, PrimaryFacts, ReplicaFacts, Replication, ReplicationHost,
+    FailoverPhase, FailoverRequest, PrimaryStatus, ReplicaStatus, Replication, ReplicationHost,
 };
 pub use settings::{ConfigChange, SettingsHost};
 pub use threads::ThreadHost;

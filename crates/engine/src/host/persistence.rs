@@ -21,7 +21,7 @@ pub enum Health {
     /// It went well, or was not tried yet.
     #[default]
     Good,
-    /// It failed.
+    /// The attempt failed.
     Bad,
 }
 
@@ -37,7 +37,7 @@ impl Health {
 
 /// Snapshots in files, as INFO shows them. Times are in seconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct SaveFacts {
+pub struct SaveStatus {
     /// Changes of the data since it was last saved.
     pub changes: u64,
     /// How long the snapshot under way has taken so far; for replicas, too.
@@ -60,8 +60,8 @@ pub struct SaveFacts {
 
 /// The append-only file, as INFO shows it. Times are in seconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct AofFacts {
-    /// It is on.
+pub struct AofStatus {
+    /// Whether the append-only file is on.
     pub enabled: bool,
     /// How long the rewrite under way has taken so far.
     pub rewriting: Option<u64>,
@@ -81,7 +81,7 @@ pub struct AofFacts {
     pub size: u64,
     /// Bytes of them when they were last rewritten.
     pub base_size: u64,
-    /// Bytes of the history that are not written yet.
+    /// Bytes of the replication log that are not written yet.
     pub behind: u64,
     /// A sync to disk is under way.
     pub syncing: bool,
@@ -91,7 +91,7 @@ pub struct AofFacts {
 
 /// A load of the data, as INFO shows it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct LoadFacts {
+pub struct LoadStatus {
     /// When the load under way began, Unix seconds.
     pub started: Option<u64>,
     /// Bytes to be loaded; 0: unknown.
@@ -108,7 +108,7 @@ pub struct LoadFacts {
     pub expired: u64,
 }
 
-impl LoadFacts {
+impl LoadStatus {
     /// The part that is loaded, in percent; 0 if the total is unknown.
     pub fn percent(&self) -> f64 {
         if self.total == 0 { 0.0 } else { self.done as f64 * 100.0 / self.total as f64 }
@@ -123,28 +123,28 @@ impl LoadFacts {
 
 /// The state of persistence.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct PersistenceFacts {
-    /// Snapshots.
-    pub saves: SaveFacts,
+pub struct PersistenceStatus {
+    /// The status of snapshots in files.
+    pub saves: SaveStatus,
     /// The append-only file.
-    pub aof: AofFacts,
-    /// Loading.
-    pub load: LoadFacts,
+    pub aof: AofStatus,
+    /// The status of loading.
+    pub load: LoadStatus,
 }
 
 /// Snapshots, the append-only file, and loading.
 pub trait PersistenceHost {
-    /// SAVE: the client waits, and gets `OK` or an error as from [`Host::answer`].
+    /// SAVE: the client waits, and gets `OK` or an error as from [`Host::send_reply`].
     ///
     /// # Errors
     /// Why it cannot begin.
     fn save(&self, client: &Arc<ClientInfo>) -> Result<(), Fail>;
-    /// BGSAVE; gives the status that is the answer.
+    /// BGSAVE; gives the status that is the reply.
     ///
     /// # Errors
     /// Why not.
     fn background_save(&self, how: BackgroundSave) -> Result<&'static str, Fail>;
-    /// BGREWRITEAOF; gives the status that is the answer. In a transaction the rewrite begins only
+    /// BGREWRITEAOF; gives the status that is the reply. In a transaction the rewrite begins only
     /// after EXEC.
     ///
     /// # Errors
@@ -152,7 +152,7 @@ pub trait PersistenceHost {
     fn rewrite_aof(&self, in_transaction: bool) -> Result<&'static str, Fail>;
     /// All data was deleted by a client, which is to show on disk soon where snapshots are written.
     /// `waiting` is that client, if it may wait for this. True: it waits, and gets `OK` as from
-    /// [`Host::answer`].
+    /// [`Host::send_reply`].
     fn flushed(&self, waiting: Option<&Arc<ClientInfo>>) -> bool;
     /// When the data was saved last, Unix seconds.
     fn last_save(&self) -> u64;
@@ -163,6 +163,7 @@ pub trait PersistenceHost {
     /// Whether the load under way has only just begun. Commands then wait for its end, and are not
     /// refused.
     fn is_load_brief(&self) -> bool;
-    /// Whether the history up to here is on this node's disk; `None`: it keeps no append-only file.
+    /// Whether the replication log up to here is on this node's disk; `None`: it keeps no
+    /// append-only file.
     fn is_on_disk(&self, offset: Offset) -> Option<bool>;
 }

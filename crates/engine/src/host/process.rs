@@ -1,6 +1,6 @@
 //! The process: its end, its clocks, its log, and chance.
 
-use super::PersistenceFacts;
+use super::PersistenceStatus;
 use crate::{ClientInfo, Fail};
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,8 +28,8 @@ pub struct ShutdownMode {
 pub enum DebugRequest {
     /// LOG: writes a line to the log.
     Log(String),
-    /// CHANGE-REPL-ID: goes on with the history under a new name, so that nobody can resynchronise
-    /// partially.
+    /// CHANGE-REPL-ID: goes on with the replication log under a new name, so that nobody can
+    /// resynchronise partially.
     ChangeReplicationId,
     /// DROP-CLUSTER-PACKET-FILTER: packets of this type of the cluster bus are dropped when they
     /// come; -1: none, -2: all.
@@ -74,10 +74,10 @@ pub struct Rates {
     pub repl_in: f64,
     /// Bytes sent to replicas.
     pub repl_out: f64,
-    /// Turns of the threads that serve clients.
-    pub turns: f64,
+    /// Loop iterations of the threads that serve clients.
+    pub iterations: f64,
     /// Their time in nanoseconds, without waiting.
-    pub turn_nanos: f64,
+    pub iteration_nanos: f64,
 }
 
 /// Processor time of some threads.
@@ -89,9 +89,9 @@ pub struct CpuTime {
     pub user: Duration,
 }
 
-/// Facts about the process and the machine that only the host knows.
+/// The status of the process and the machine, which only the host knows.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct Facts {
+pub struct HostStatus {
     /// The system's name, release and machine.
     pub os: String,
     /// The process id.
@@ -117,18 +117,18 @@ pub struct Facts {
     /// How much is going on.
     pub rates: Rates,
     /// The state of persistence.
-    pub persistence: PersistenceFacts,
+    pub persistence: PersistenceStatus,
     /// How long the shutdown under way still waits for replicas, in milliseconds.
     pub shutdown_in_ms: Option<u64>,
     /// How many links the cluster bus has, and the bytes of its buffers.
     pub cluster_links: (usize, usize),
     /// The certificate for clients, that for other servers, and the authorities' that ends first.
-    pub certificates: [Option<CertificateFacts>; 3],
+    pub certificates: [Option<CertificateStatus>; 3],
 }
 
 /// A certificate of TLS.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct CertificateFacts {
+pub struct CertificateStatus {
     /// Its serial number, hexadecimal.
     pub serial: String,
     /// When it ends, in seconds since 1970.
@@ -137,8 +137,8 @@ pub struct CertificateFacts {
 
 /// The process: its end, its clocks, its log, and chance.
 pub trait ProcessHost {
-    /// Starts to shut the server down. The client waits: its answer is that the connection closes,
-    /// or an error as from [`Host::answer`] if the server goes on.
+    /// Starts to shut the server down. The client waits: its reply is that the connection closes,
+    /// or an error as from [`Host::send_reply`] if the server goes on.
     ///
     /// # Errors
     /// Why it cannot be shut down.
@@ -162,8 +162,8 @@ pub trait ProcessHost {
     /// # Errors
     /// If this host has none.
     fn fill_random(&self, bytes: &mut [u8]) -> Result<(), Fail>;
-    /// Facts about the process and the machine that only the host knows.
-    fn facts(&self) -> Facts;
+    /// The status of the process and the machine, which only the host knows.
+    fn status(&self) -> HostStatus;
     /// DEBUG SLEEP: stops the server for a while.
     ///
     /// # Errors

@@ -10,9 +10,9 @@ use tessera_slot::Offset;
 #[derive(Clone, Debug, Default)]
 pub struct Replication {
     /// The primary that this node follows, from the moment in which somebody has ordered it.
-    pub primary: Option<PrimaryFacts>,
+    pub primary: Option<PrimaryStatus>,
     /// This node's replicas.
-    pub replicas: Vec<ReplicaFacts>,
+    pub replicas: Vec<ReplicaStatus>,
     /// How far a FAILOVER is.
     pub failover: FailoverPhase,
 }
@@ -26,7 +26,7 @@ impl Replication {
 
 /// A primary, and the link to it.
 #[derive(Clone, Debug)]
-pub struct PrimaryFacts {
+pub struct PrimaryStatus {
     /// Its name or address.
     pub host: String,
     /// Its port.
@@ -39,7 +39,7 @@ pub struct PrimaryFacts {
     pub error: Option<String>,
 }
 
-impl PrimaryFacts {
+impl PrimaryStatus {
     /// Whether a full synchronisation is under way.
     pub fn is_synchronising(&self) -> bool {
         self.link.is_some_and(|link| link.phase == LinkPhase::Sync)
@@ -48,7 +48,7 @@ impl PrimaryFacts {
 
 /// A replica of this node.
 #[derive(Clone, Debug)]
-pub struct ReplicaFacts {
+pub struct ReplicaStatus {
     /// Its address, as it announces it.
     pub ip: String,
     /// The port of its clients.
@@ -76,7 +76,7 @@ pub enum FailoverPhase {
 }
 
 impl FailoverPhase {
-    /// All of them.
+    /// Every phase.
     pub const ALL: [FailoverPhase; 3] =
         [FailoverPhase::None, FailoverPhase::WaitingForSync, FailoverPhase::InProgress];
 

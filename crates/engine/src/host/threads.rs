@@ -11,18 +11,18 @@ pub trait ThreadHost {
     /// There are messages for clients of this thread ([`Engine::pubsub`](crate::Engine::pubsub)).
     /// Called with slots locked.
     fn wake(&self, thread: usize);
-    /// Something was left to do: an I/O thread is to call [`crate::Engine::do_chores`] soon.
-    fn wake_for_chores(&self);
-    /// Passes the answer on to a client that waits in a blocking command. Called with slots locked:
+    /// Something was left to do: an I/O thread is to call [`crate::Engine::run_cleanup`] soon.
+    fn wake_for_cleanup(&self);
+    /// Passes the reply on to a client that waits in a blocking command. Called with slots locked:
     /// it only leaves a message for the client's thread.
-    fn answer(&self, client: &ClientInfo, answer: crate::Answer);
+    fn send_reply(&self, client: &ClientInfo, reply: crate::DelayedReply);
     /// Has the thread of a client that waits for replicas answer it: its wait was cut
     /// ([`ClientInfo::cut_ack_wait`]).
     fn end_wait(&self, client: &ClientInfo);
-    /// Takes away what is to be carried out when nothing is locked. The client gets the answer of
-    /// [`Engine::carry_out`](crate::Engine::carry_out) as from [`Host::answer`]. Called with locks
-    /// held, so it only leaves a message for another thread. A host without such a thread gives it
-    /// back, and the caller carries it out itself.
+    /// Takes away what is to be carried out when nothing is locked. The client gets the reply of
+    /// [`Engine::carry_out`](crate::Engine::carry_out) as from [`Host::send_reply`]. Called with
+    /// locks held, so it only leaves a message for another thread. A host without such a thread
+    /// gives it back, and the caller carries it out itself.
     fn defer(&self, client: &Arc<ClientInfo>, deferred: Deferred) -> Option<Deferred>;
     /// Has all other threads give memory back to the system that they have freed.
     fn purge_memory(&self);

@@ -8,19 +8,19 @@ const ENCODE_BEFOREHAND: usize = 64 << 10;
 
 /// The writes of a transaction, or of a command that becomes several, in their order.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Unit {
+pub(crate) struct AtomicBatch {
     /// Each with the number of its database.
     writes: Vec<(u32, Vec<Vec<u8>>)>,
 }
 
-impl Unit {
+impl AtomicBatch {
     /// Adds a write.
     pub(crate) fn push(&mut self, db: usize, command: Vec<Vec<u8>>) {
         self.writes.push((db as u32, command));
     }
 
     /// Adds the writes of another.
-    pub(crate) fn extend(&mut self, other: Unit) {
+    pub(crate) fn extend(&mut self, other: AtomicBatch) {
         self.writes.extend(other.writes);
     }
 
@@ -34,7 +34,7 @@ impl Unit {
         self.writes.len()
     }
 
-    /// Forgets the writes behind the first `len`: nobody is to be told of them.
+    /// Forgets the writes behind the first `len`: nobody is to be notified of them.
     pub(crate) fn truncate(&mut self, len: usize) {
         self.writes.truncate(len);
     }

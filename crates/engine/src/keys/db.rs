@@ -1,25 +1,25 @@
 //! The keys of a command, while their slots are locked.
 
-use crate::keys::atomic_batch::Unit;
+use crate::keys::atomic_batch::AtomicBatch;
 use crate::observe::stats::ThreadStats;
 use crate::push::events::{EventClass, Notifier};
 use tessera_collections::Kind;
 use tessera_log::Log;
 use tessera_slot::{Millis, Slot};
 use tessera_store::{
-    AllSlots, Busy, Found, KeyHash, Keyspace, Lookup, ManySlots, Patience, SlotGuard, Vacant,
-    World, WorldExclusive,
+    AllSlots, Busy, ExclusiveGuard, Found, KeyHash, Keyspace, Lookup, ManySlots, SharedGuard,
+    SlotGuard, Vacant, WaitBudget,
 };
 
 /// The locks of a command.
 pub(crate) enum Locks<'w, 'k> {
-    /// Only the world: the command locks slots by itself, one at a time.
-    World(&'w mut World<'k>),
+    /// Only the global lock: the command locks slots by itself, one at a time.
+    SharedGuard(&'w mut SharedGuard<'k>),
     /// The slot of its key.
     One(SlotGuard<'w>),
     /// The slots of its keys.
     Many(ManySlots<'w>),
-    /// Everything.
+    /// The whole keyspace is locked.
     All(AllSlots<'w, 'k>),
 }
 
@@ -34,7 +34,7 @@ impl<'w, 'k: 'w> Locks<'w, 'k> {
             Locks::One(guard) => guard,
             Locks::Many(guards) => guards.get(slot),
             Locks::All(all) => all.get(slot),
-            Locks::World(_) => panic!("a command with keys"),
+            Locks::SharedGuard(_) => panic!("a command with keys"),
         }
     }
 
@@ -49,7 +49,7 @@ impl<'w, 'k: 'w> Locks<'w, 'k> {
             Locks::One(guard) => guard,
             Locks::Many(guards) => guards.peek(slot),
             Locks::All(all) => all.peek(slot),
-            Locks::World(_) => panic!("a command with keys"),
+            Locks::SharedGuard(_) => panic!("a command with keys"),
         }
     }
 
@@ -60,7 +60,7 @@ impl<'w, 'k: 'w> Locks<'w, 'k> {
     pub(crate) fn extend(&mut self, keyspace: &'k Keyspace, slot: Slot) -> Result<(), Busy> {
         let further = keyspace.lock_further(slot)?;
         *self = match std::mem::replace(self, Locks::Many(ManySlots::default())) {
-            Locks::World(_) => Locks::One(further),
+            Locks::SharedGuard(_) => Locks::One(further),
             Locks::One(guard) => Locks::Many(ManySlots::default().with(guard).with(further)),
             Locks::Many(guards) => Locks::Many(guards.with(further)),
             all @ Locks::All(_) => all,
@@ -68,7 +68,7 @@ impl<'w, 'k: 'w> Locks<'w, 'k> {
         Ok(())
     }
 
-    /// Takes the world alone, without letting go of a slot before that.
+    /// Takes the exclusive global lock, without letting go of a slot before that.
     ///
     /// # Errors
     /// As [`Keyspace::upgrade`].
@@ -76,13 +76,13 @@ impl<'w, 'k: 'w> Locks<'w, 'k> {
         if let Locks::All(slots) = self {
             return slots.be_alone_again(thread);
         }
-        let world = keyspace.upgrade(thread)?;
+        let global = keyspace.upgrade(thread)?;
         let slots = match std::mem::replace(self, Locks::Many(ManySlots::default())) {
             Locks::One(guard) => ManySlots::default().with(guard),
             Locks::Many(guards) => guards,
-            Locks::World(_) | Locks::All(_) => ManySlots::default(),
+            Locks::SharedGuard(_) | Locks::All(_) => ManySlots::default(),
         };
-        *self = Locks::All(AllSlots::holding(world, slots));
+        *self = Locks::All(AllSlots::holding(global, slots));
         Ok(())
     }
 
@@ -91,7 +91,7 @@ impl<'w, 'k: 'w> Locks<'w, 'k> {
         match self {
             Locks::One(guard) => vec![guard.slot()],
             Locks::Many(guards) => guards.iter_mut().map(|guard| guard.slot()).collect(),
-            Locks::World(_) | Locks::All(_) => Vec::new(),
+            Locks::SharedGuard(_) | Locks::All(_) => Vec::new(),
         }
     }
 
@@ -101,7 +101,7 @@ impl<'w, 'k: 'w> Locks<'w, 'k> {
             Locks::One(guard) => guard.slot() == slot,
             Locks::Many(guards) => guards.has(slot),
             Locks::All(_) => true,
-            Locks::World(_) => false,
+            Locks::SharedGuard(_) => false,
         }
     }
 }
@@ -154,23 +154,23 @@ pub struct Db<'w, 'k> {
     pub(crate) thread: usize,
     /// The number of the database.
     pub index: usize,
-    /// The time of the turn, Unix ms.
+    /// The time of the iteration, Unix ms.
     pub now: Millis,
     pub(crate) hashes: Hashes<'w>,
     /// How long the thread still waits for what others have locked.
-    pub(crate) patience: &'w Patience,
+    pub(crate) wait_budget: &'w WaitBudget,
     pub(crate) access: u32,
     pub(crate) touch: bool,
     /// Reads touch it as writes do: the policy of eviction is not LRM.
     pub(crate) counts_reads: bool,
     pub(crate) expired: ExpiredKeys,
-    pub(crate) told: Observers<'w>,
+    pub(crate) observers: Observers<'w>,
     /// The changed keys that clients may have cached.
     pub(crate) changed: Vec<tessera_store::ChangedKey>,
     /// The recorded changes that no client has made: keys that expired, or were rolled back.
     pub(crate) retired: Vec<Box<[u8]>>,
     /// In a transaction: what the log is to get of it.
-    pub(crate) unit: Option<Box<Unit>>,
+    pub(crate) batch: Option<Box<AtomicBatch>>,
 }
 
 /// The receivers of events that no command has asked for: expired keys, reads that found nothing.
@@ -179,19 +179,19 @@ pub(crate) struct Observers<'a> {
     pub(crate) log: &'a Log,
     pub(crate) stats: &'a ThreadStats,
     pub(crate) notifier: Notifier<'a>,
-    /// `lazyfree-lazy-expire`, which decides how replicas are told of keys whose time has come.
+    /// `lazyfree-lazy-expire`, which decides how replicas are notified of keys whose time has come.
     pub(crate) lazy_expire: bool,
 }
 
 impl Observers<'_> {
-    /// Tells of a key whose time has come. The caller removes it under the same lock.
+    /// Notifies of a key whose time has come. The caller removes it under the same lock.
     #[cold]
-    pub(crate) fn expired(self, unit: Option<&mut Unit>, db: usize, key: &[u8]) {
+    pub(crate) fn expired(self, batch: Option<&mut AtomicBatch>, db: usize, key: &[u8]) {
         self.stats.bump(|stats| &stats.expired, 1);
         let command = [deletion(self.lazy_expire), key];
-        match unit {
+        match batch {
             _ if !self.log.is_active() => {}
-            Some(unit) => unit.push(db, command.map(<[u8]>::to_vec).to_vec()),
+            Some(batch) => batch.push(db, command.map(<[u8]>::to_vec).to_vec()),
             None => {
                 self.log.append_command(db as u32, &command);
             }
@@ -201,12 +201,12 @@ impl Observers<'_> {
 }
 
 impl<'w, 'k> Db<'w, 'k> {
-    /// Lets go of the slots; gives the world back if the command had it alone.
+    /// Lets go of the slots; gives the global lock back if the command had it alone.
     #[inline(always)] // it would be moved otherwise, and it is large
-    pub(crate) fn unlock(self) -> Option<WorldExclusive<'k>> {
+    pub(crate) fn unlock(self) -> Option<ExclusiveGuard<'k>> {
         match self.locks {
-            Locks::All(all) => Some(all.into_world()),
-            Locks::World(_) | Locks::One(_) | Locks::Many(_) => None,
+            Locks::All(all) => Some(all.into_shared()),
+            Locks::SharedGuard(_) | Locks::One(_) | Locks::Many(_) => None,
         }
     }
 
@@ -217,7 +217,7 @@ impl<'w, 'k> Db<'w, 'k> {
         match &mut self.locks {
             Locks::One(guard) => guard.has_news(),
             Locks::Many(guards) => guards.iter_mut().any(|guard| guard.has_news()),
-            Locks::World(_) | Locks::All(_) => false,
+            Locks::SharedGuard(_) | Locks::All(_) => false,
         }
     }
 
@@ -225,7 +225,7 @@ impl<'w, 'k> Db<'w, 'k> {
     /// transaction.
     pub(crate) fn hear_all_changes(&mut self) {
         match &mut self.locks {
-            Locks::World(_) => {}
+            Locks::SharedGuard(_) => {}
             Locks::One(guard) => guard.hear_all_changes(),
             Locks::Many(guards) => guards.iter_mut().for_each(|guard| guard.hear_all_changes()),
             Locks::All(all) => Slot::all().for_each(|slot| all.get(slot).hear_all_changes()),
@@ -243,25 +243,25 @@ impl<'w, 'k> Db<'w, 'k> {
         Key { bytes, hash: self.keyspace.locate(bytes) }
     }
 
-    /// The world, for commands without keys.
+    /// The global lock, for commands without keys.
     ///
     /// # Panics
     /// If the command's table entry says that it has keys.
-    pub fn world(&mut self) -> &mut World<'k> {
+    pub fn global(&mut self) -> &mut SharedGuard<'k> {
         match &mut self.locks {
-            Locks::World(world) => world,
-            Locks::All(all) => all.world().as_world(),
+            Locks::SharedGuard(global) => global,
+            Locks::All(all) => all.global().as_shared(),
             Locks::One(_) | Locks::Many(_) => panic!("a command without keys"),
         }
     }
 
-    /// The world alone, for commands with [`crate::Flags::EXCLUSIVE`].
+    /// The exclusive global lock, for commands with [`crate::Flags::EXCLUSIVE`].
     ///
     /// # Panics
     /// If the command's table entry does not have that flag.
-    pub(crate) fn exclusive(&mut self) -> &mut WorldExclusive<'k> {
+    pub(crate) fn exclusive(&mut self) -> &mut ExclusiveGuard<'k> {
         match &mut self.locks {
-            Locks::All(all) => all.world(),
+            Locks::All(all) => all.global(),
             _ => panic!("an exclusive command"),
         }
     }
@@ -311,7 +311,7 @@ impl<'w, 'k> Db<'w, 'k> {
                 if mode != ExpiredKeys::Show && found.expiry().is_some_and(|at| at <= now) =>
             {
                 if mode == ExpiredKeys::Remove {
-                    self.told.expired(self.unit.as_deref_mut(), db, key.bytes);
+                    self.observers.expired(self.batch.as_deref_mut(), db, key.bytes);
                 }
                 if is_marked {
                     self.retired.push(key.bytes.into());
@@ -355,10 +355,10 @@ impl<'w, 'k> Db<'w, 'k> {
     where
         'k: 'g,
     {
-        let (told, db) = (self.told, self.index);
+        let (observers, db) = (self.observers, self.index);
         let found = self.look_quietly(key);
         if found.is_none() {
-            told.notifier.happened(db, EventClass::Miss, "keymiss", key.bytes);
+            observers.notifier.happened(db, EventClass::Miss, "keymiss", key.bytes);
         }
         found
     }
@@ -369,7 +369,7 @@ impl<'w, 'k> Db<'w, 'k> {
     where
         'k: 'g,
     {
-        let stats = self.told.stats;
+        let stats = self.observers.stats;
         let found = self.peek(key);
         match found {
             Some(_) => stats.bump(|stats| &stats.hits, 1),
@@ -428,17 +428,17 @@ impl<'w, 'k> Db<'w, 'k> {
             return;
         }
         let (db, now, hash) = (self.index, self.now, self.keyspace.locate(key));
-        let world = match &mut self.locks {
-            Locks::World(world) => &mut **world,
-            Locks::All(all) => all.world().as_world(),
+        let global = match &mut self.locks {
+            Locks::SharedGuard(global) => &mut **global,
+            Locks::All(all) => all.global().as_shared(),
             Locks::One(_) | Locks::Many(_) => panic!("a command without keys"),
         };
         // One that somebody has locked by now is left to others.
-        let Some(mut guard) = world.try_lock(hash.slot()) else { return };
+        let Some(mut guard) = global.try_lock(hash.slot()) else { return };
         if let Lookup::Found(found) = guard.lookup(db, key, hash)
             && found.expiry().is_some_and(|at| at <= now)
         {
-            self.told.expired(self.unit.as_deref_mut(), db, key);
+            self.observers.expired(self.batch.as_deref_mut(), db, key);
             found.delete();
         }
     }
@@ -457,12 +457,12 @@ impl<'w, 'k> Db<'w, 'k> {
     /// # Errors
     /// If somebody has the slot locked for longer than the thread waits.
     pub(crate) fn lock_slot(&mut self, slot: Slot) -> Result<SlotGuard<'_>, Busy> {
-        let patience = self.patience;
-        self.world().lock_within(slot, patience)
+        let wait_budget = self.wait_budget;
+        self.global().lock_within(slot, wait_budget)
     }
 }
 
-/// The command by which others are told to delete a key: freeing in the background is asked for by
+/// The command by which others are asked to delete a key: freeing in the background is asked for by
 /// UNLINK.
 pub fn deletion(lazy: bool) -> &'static [u8] {
     if lazy { b"UNLINK" } else { b"DEL" }

@@ -8,7 +8,7 @@ use crate::observe::ttl::TtlSum;
 use crate::{Engine, Mode};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_slot::{Millis, SLOT_COUNT, Slot};
-use tessera_store::{Lookup, SlotGuard, World};
+use tessera_store::{Lookup, SharedGuard, SlotGuard};
 
 /// Buckets that one step looks at.
 const BUCKETS: usize = 16;
@@ -51,8 +51,8 @@ impl Engine {
     /// what clients have written to it: of all else its primary tells it what to. While clients are
     /// paused, or data comes from elsewhere (`import-mode`), nothing is removed.
     ///
-    /// `thread` is the number of the calling thread, whose counters are used; it must not be inside
-    /// the world.
+    /// `thread` is the number of the calling thread, whose counters are used; it must not be under
+    /// the global lock.
     pub fn expire_cycle(
         &self,
         thread: usize,
@@ -62,9 +62,9 @@ impl Engine {
     ) -> Expired {
         let (mut removed, mut any) = (0, false);
         loop {
-            // Entered anew for each slot, since whoever wants the world alone must not wait for a
-            // whole round.
-            let mut world = self.keyspace.enter(thread);
+            // Entered anew for each slot, since whoever wants the exclusive global lock must not
+            // wait for a whole round.
+            let mut global = self.keyspace.enter(thread);
             let mode = self.mode();
             let keeps_keys = Mode::WRITES_PAUSED.or(Mode::KEEPS_EXPIRED);
             let is_paused = mode.any(keeps_keys) || self.pause_end(now).is_some();
@@ -72,7 +72,7 @@ impl Engine {
                 return Expired { removed, complete: true, any: true };
             }
             if mode.any(Mode::REPLICA) {
-                drop(world);
+                drop(global);
                 self.observed.ttls.end_round();
                 removed += self.expire_replica_keys(thread, now);
                 return Expired { removed, complete: true, any: true };
@@ -80,7 +80,7 @@ impl Engine {
             self.replica_keys.clear();
             // Whoever sends a hidden slot's keys deletes those whose time has come, too.
             let is_shown = !self.keyspace.is_hidden(Slot::from_low_bits(cursor.slot));
-            while is_shown && let Some(count) = self.step(&mut world, thread, now, cursor) {
+            while is_shown && let Some(count) = self.step(&mut global, thread, now, cursor) {
                 removed += count;
                 any = true;
                 if !time_left() {
@@ -100,31 +100,31 @@ impl Engine {
     /// One step in the cursor's slot, whose keys come first, and then the fields of its hashes.
     fn step(
         &self,
-        world: &mut World<'_>,
+        global: &mut SharedGuard<'_>,
         thread: usize,
         now: Millis,
         cursor: &mut ExpireCursor,
     ) -> Option<u64> {
         if !cursor.fields {
-            if let Some(count) = self.expire_step(world, thread, now, cursor) {
+            if let Some(count) = self.expire_step(global, thread, now, cursor) {
                 return Some(count);
             }
             *cursor = ExpireCursor { slot: cursor.slot, fields: true, ..ExpireCursor::default() };
         }
-        self.sweep_step(world, thread, now, cursor)
+        self.sweep_step(global, thread, now, cursor)
     }
 
     /// One step in the cursor's slot: a few buckets of one database. Gives the number of keys
     /// removed, `None` if the slot has nothing left to look at.
     fn expire_step(
         &self,
-        world: &mut World<'_>,
+        global: &mut SharedGuard<'_>,
         thread: usize,
         now: Millis,
         cursor: &mut ExpireCursor,
     ) -> Option<u64> {
         // The next round comes to a slot that somebody has locked.
-        let mut guard = world.try_lock(Slot::from_low_bits(cursor.slot))?;
+        let mut guard = global.try_lock(Slot::from_low_bits(cursor.slot))?;
         let mut databases = cursor.db..self.keyspace.databases();
         let db = databases.find(|&db| guard.expiring(db) > 0)?;
         let from = if db == cursor.db { cursor.bucket } else { 0 };
@@ -140,7 +140,7 @@ impl Engine {
         self.settle_apart(&mut guard, &mut news);
         drop(guard);
         self.observed.ttls.note(db, living);
-        self.serve_news(world, thread, now, news);
+        self.serve_news(global, thread, now, news);
         (cursor.db, cursor.bucket) = if next == 0 { (db + 1, 0) } else { (db, next) };
         Some(due.len() as u64)
     }
@@ -150,7 +150,7 @@ impl Engine {
         let mut changed = Vec::new();
         guard.settle(true, &mut changed, |db, key| news.push((db, key.to_vec())));
         if !changed.is_empty() {
-            self.tell_changed(None, &changed);
+            self.invalidate_changed(None, &changed);
         }
     }
 
@@ -165,7 +165,7 @@ impl Engine {
         let config = self.config();
         match guard.lookup(db, key, hash) {
             Lookup::Found(found) => {
-                self.told(self.stats.thread(thread), &config).expired(None, db, key);
+                self.observers(self.stats.thread(thread), &config).expired(None, db, key);
                 found.delete();
                 true
             }

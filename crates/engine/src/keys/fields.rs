@@ -5,14 +5,14 @@
 //! tells its replicas with HDEL. A replica waits for that.
 
 use crate::Engine;
-use crate::keys::atomic_batch::Unit;
+use crate::keys::atomic_batch::AtomicBatch;
 use crate::keys::db::Observers;
 use crate::keys::db::{Db, ExpiredKeys, Key};
 use crate::keys::expire::ExpireCursor;
 use crate::push::events::EventClass;
 use tessera_collections::{Collection, Hash};
 use tessera_slot::{Millis, Slot};
-use tessera_store::{Found, Lookup, SlotGuard, World};
+use tessera_store::{Found, Lookup, SharedGuard, SlotGuard};
 
 /// Buckets of the keyspace that one step looks at.
 const KEY_BUCKETS: usize = 16;
@@ -51,11 +51,11 @@ fn delete_if_empty(found: Found<'_, '_>) -> bool {
 }
 
 impl Observers<'_> {
-    /// Tells of fields whose time had come, and of the key that went with the last of them.
+    /// Notifies of fields whose time had come, and of the key that went with the last of them.
     #[cold]
     fn fields_expired<F: AsRef<[u8]>>(
         self,
-        unit: Option<&mut Unit>,
+        batch: Option<&mut AtomicBatch>,
         db: usize,
         key: &[u8],
         fields: &[F],
@@ -65,8 +65,8 @@ impl Observers<'_> {
         if self.log.is_active() {
             let mut command: Vec<&[u8]> = vec![b"HDEL", key];
             command.extend(fields.iter().map(AsRef::as_ref));
-            match unit {
-                Some(unit) => unit.push(db, command.iter().map(|arg| arg.to_vec()).collect()),
+            match batch {
+                Some(batch) => batch.push(db, command.iter().map(|arg| arg.to_vec()).collect()),
                 None => drop(self.log.append_command(db as u32, &command)),
             }
         }
@@ -82,12 +82,12 @@ impl Engine {
     /// removed, `None` if the slot has nothing left to look at.
     pub(crate) fn sweep_step(
         &self,
-        world: &mut World<'_>,
+        global: &mut SharedGuard<'_>,
         thread: usize,
         now: Millis,
         cursor: &mut ExpireCursor,
     ) -> Option<u64> {
-        let mut guard = world.try_lock(Slot::from_low_bits(cursor.slot))?;
+        let mut guard = global.try_lock(Slot::from_low_bits(cursor.slot))?;
         let mut databases = cursor.db..self.keyspace.databases();
         let db = databases.find(|&db| guard.aging(db) > 0)?;
         let from = if db == cursor.db { cursor.bucket } else { 0 };
@@ -109,7 +109,7 @@ impl Engine {
         let mut news = Vec::new();
         self.settle_apart(&mut guard, &mut news);
         drop(guard);
-        self.serve_news(world, thread, now, news);
+        self.serve_news(global, thread, now, news);
         (cursor.db, cursor.bucket) = match (is_done, next) {
             (false, _) => (db, from),
             (true, 0) => (db + 1, 0),
@@ -131,8 +131,8 @@ impl Engine {
         };
         let swept = sweep(found, now.0)?;
         if !swept.fields.is_empty() {
-            let told = self.told(self.stats.thread(thread), &self.config());
-            told.fields_expired(None, db, key, &swept.fields, swept.deleted);
+            let observers = self.observers(self.stats.thread(thread), &self.config());
+            observers.fields_expired(None, db, key, &swept.fields, swept.deleted);
         }
         Some(swept)
     }
@@ -190,7 +190,7 @@ impl Db<'_, '_> {
             return;
         }
         let deleted = delete_if_empty(found);
-        let (told, db) = (self.told, self.index);
-        told.fields_expired(self.unit.as_deref_mut(), db, key.bytes, &fields, deleted);
+        let (observers, db) = (self.observers, self.index);
+        observers.fields_expired(self.batch.as_deref_mut(), db, key.bytes, &fields, deleted);
     }
 }

@@ -1,6 +1,6 @@
 //! A replica's local changes: writes by clients (`replica-read-only no`), and evictions. They are
-//! not in the primary's history, so no other reader of that history has the same data. This matters
-//! when the replica becomes a primary ([`Engine::take_own_changes`]).
+//! not in the primary's replication log, so no other reader of that log has the same data. This
+//! matters when the replica becomes a primary ([`Engine::take_own_changes`]).
 //!
 //! The replica records the keys that its clients wrote with an expiry, and expires them itself. All
 //! other keys stay until the primary deletes them.
@@ -41,7 +41,7 @@ impl ReplicaKeys {
 
 impl Engine {
     /// Whether this node, as a replica, has changed its data by itself since that was last asked.
-    /// The caller has the world alone.
+    /// The caller has the exclusive global lock.
     pub fn take_own_changes(&self) -> bool {
         self.replica_keys.has_changes.swap(false, Relaxed)
     }
@@ -77,8 +77,8 @@ impl Engine {
         let mut removed = 0;
         for (db, key) in noted {
             let hash = self.keyspace.locate(&key);
-            let mut world = self.keyspace.enter(thread);
-            let Some(mut guard) = world.lock_or_yield(hash.slot()) else { continue };
+            let mut global = self.keyspace.enter(thread);
+            let Some(mut guard) = global.lock_or_yield(hash.slot()) else { continue };
             if let Lookup::Found(found) = guard.lookup(db, &key, hash)
                 && let Some(at) = found.expiry()
             {

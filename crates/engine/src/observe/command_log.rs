@@ -1,4 +1,4 @@
-//! The command log: calls that took long (the slow log), and those with much to ask or to answer.
+//! The command log: calls that took long (the slow log), and those with much to ask or to reply.
 //!
 //! An entry keeps the first arguments and their first bytes, and nothing that is secret.
 
@@ -15,7 +15,7 @@ pub(crate) enum About {
     Slow,
     /// Calls that arrived in many bytes.
     LargeRequest,
-    /// Calls whose answer has many bytes.
+    /// Calls whose reply has many bytes.
     LargeReply,
 }
 

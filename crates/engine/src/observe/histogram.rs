@@ -112,8 +112,8 @@ impl Distribution {
 
     /// The entries of [`Distribution::bounds`] with more calls than the one before.
     pub(crate) fn powers(&self) -> Vec<(u64, u64)> {
-        let mut told = 0;
-        let is_news = |(_, seen): &(u64, u64)| std::mem::replace(&mut told, *seen) < *seen;
+        let mut reported = 0;
+        let is_news = |(_, seen): &(u64, u64)| std::mem::replace(&mut reported, *seen) < *seen;
         self.bounds().filter(is_news).collect()
     }
 }

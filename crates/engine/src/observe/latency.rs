@@ -14,7 +14,7 @@ const SAMPLES: usize = 160;
 pub(crate) struct Sample {
     /// Unix seconds.
     pub(crate) time: u64,
-    /// Milliseconds.
+    /// The event's duration, in milliseconds.
     pub(crate) took: u64,
 }
 
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn the_history_has_a_limit() {
+    fn the_log_has_a_limit() {
         let mut series = Series::default();
         (0..500).for_each(|time| series.add(Sample { time, took: 1000 - time }));
         assert_eq!((series.samples.len(), series.longest), (SAMPLES, 1000));

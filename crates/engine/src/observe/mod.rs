@@ -2,7 +2,7 @@
 //! send.
 //!
 //! Each I/O thread counts the times of its commands by itself ([`histogram`]). A call that took
-//! long, or had much to ask or to answer, is kept for people ([`command_log`]), and so is each kind
+//! long, or had much to ask or to reply, is kept for people ([`command_log`]), and so is each kind
 //! of work that held something up ([`latency`]). Clients in MONITOR are sent what others do
 //! ([`monitor`]). Slots are charged for the commands on their keys ([`slot_use`]), and so are
 //! single keys while somebody looks for hot ones ([`hot_keys`]).
@@ -25,7 +25,7 @@ pub(crate) mod slot_use;
 pub(crate) mod stats;
 pub(crate) mod ttl;
 
-use crate::exec::iteration::Around;
+use crate::exec::iteration::CallContext;
 use crate::exec::transaction::Queued;
 use crate::{Args, ClientInfo, Command, Engine, Flags};
 use command_log::{About, CommandLog, Entry};
@@ -62,7 +62,7 @@ pub struct Limits {
     pub nanos: u64,
     /// Bytes of the request; 0: every call is timed by itself.
     pub request: usize,
-    /// Bytes of the answer.
+    /// Bytes of the reply.
     pub reply: usize,
 }
 
@@ -113,13 +113,13 @@ pub struct FinishedCall<'a> {
     pub nanos: u64,
     /// Bytes of the request.
     pub request: usize,
-    /// Bytes of the answer.
+    /// Bytes of the reply.
     pub reply: usize,
     /// A script has called it.
     pub is_nested: bool,
 }
 
-/// A call that has run and whose client waits for the answer.
+/// A call that has run and whose client waits for the reply.
 pub struct WaitingCall {
     call: Queued,
     nanos: u64,
@@ -165,10 +165,10 @@ impl Engine {
     pub(crate) fn note_call(
         &self,
         client: &ClientInfo,
-        Around { config, now, stats, beside }: Around<'_>,
+        CallContext { config, now, stats, hooks }: CallContext<'_>,
         call: &FinishedCall<'_>,
     ) {
-        let stopwatch = beside.stopwatch;
+        let stopwatch = hooks.stopwatch;
         stats.took(call.index, call.nanos, 1, stopwatch.tracks);
         if stopwatch.limits.stands_out(call) {
             self.log_call(client, config, now, call);

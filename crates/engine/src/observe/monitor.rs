@@ -1,9 +1,10 @@
 //! MONITOR: clients that are sent each command as it runs.
 //!
-//! One bit of the mode ([`Mode::MONITORED`]) says whether there are any. A command is told under
-//! its slots' locks and one mutex, so every monitor sees commands in the same order, and those on
-//! one key in the order in which they ran. The lines go to the monitors' threads as messages of
-//! publishers do. A monitor that does not read is ended by its output limit; nobody waits for it.
+//! One bit of the mode ([`Mode::MONITORED`]) says whether there are any. A command is reported
+//! under its slots' locks and one mutex, so every monitor sees commands in the same order, and
+//! those on one key in the order in which they ran. The lines go to the monitors' threads as
+//! messages of publishers do. A monitor that does not read is ended by its output limit; nobody
+//! waits for it.
 
 use crate::push::outbox;
 use crate::push::outbox::Held;
@@ -55,21 +56,21 @@ impl Engine {
         }
     }
 
-    /// Tells monitors of a script before it runs, so that it stands before the commands that it
+    /// Notifies monitors of a script before it runs, so that it stands before the commands that it
     /// calls. One that has to wait, and runs again, is told once.
     #[cold]
-    pub(crate) fn tell_of_script(&self, session: &mut Session, args: Args<'_>, now: Millis) {
-        if !std::mem::replace(&mut session.is_told_to_monitors, true)
+    pub(crate) fn monitor_script(&self, session: &mut Session, args: Args<'_>, now: Millis) {
+        if !std::mem::replace(&mut session.is_shown_to_monitors, true)
             && let Some(index) = session.info.last_command.load(Relaxed).checked_sub(1)
         {
             let command = crate::commands::entry(index as u32);
-            self.tell_monitors(session, command, args, (Origin::Client, now));
+            self.show_to_monitors(session, command, args, (Origin::Client, now));
         }
     }
 
-    /// Tells monitors of a command that has run, or has begun to wait.
+    /// Notifies monitors of a command that has run, or has begun to wait.
     #[cold]
-    pub(crate) fn tell_of_call(
+    pub(crate) fn monitor_call(
         &self,
         db: &Db<'_, '_>,
         session: &mut Session,
@@ -77,16 +78,17 @@ impl Engine {
         args: Args<'_>,
         (outcome, now): (Outcome, Millis),
     ) {
-        let is_told = command.role.is_script() && std::mem::take(&mut session.is_told_to_monitors);
-        if !is_told && !matches!(outcome, Outcome::Wait(park) if park.runs_again()) {
+        let is_shown =
+            command.role.is_script() && std::mem::take(&mut session.is_shown_to_monitors);
+        if !is_shown && !matches!(outcome, Outcome::Wait(park) if park.runs_again()) {
             let origin = if db.is_in_script() { Origin::Script } else { Origin::Client };
-            self.tell_monitors(session, command, args, (origin, now));
+            self.show_to_monitors(session, command, args, (origin, now));
         }
     }
 
-    /// Tells monitors of a command. Administrators' commands are not shown.
+    /// Notifies monitors of a command. Administrators' commands are not shown.
     #[cold]
-    pub(crate) fn tell_monitors(
+    pub(crate) fn show_to_monitors(
         &self,
         session: &Session,
         command: &Command,

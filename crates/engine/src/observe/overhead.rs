@@ -6,7 +6,7 @@
 use crate::Engine;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tessera_slot::Millis;
-use tessera_store::{Patience, World};
+use tessera_store::{SharedGuard, WaitBudget};
 
 /// The time for which a survey is good, milliseconds.
 const FRESH: u64 = 1000;
@@ -19,7 +19,7 @@ const ENTRY_EXPIRY: u64 = 8;
 pub(crate) struct DbOverhead {
     pub(crate) index: usize,
     pub(crate) keys: u64,
-    /// Buckets.
+    /// Bytes of the tables' buckets.
     pub(crate) tables: u64,
     /// Buckets and headers of entries.
     pub(crate) main: u64,
@@ -29,14 +29,14 @@ pub(crate) struct DbOverhead {
 
 /// The databases that have keys. Each slot is looked at in its own moment.
 pub(crate) fn databases(
-    world: &mut World<'_>,
+    global: &mut SharedGuard<'_>,
     count: usize,
-    patience: &Patience,
+    wait_budget: &WaitBudget,
 ) -> Vec<DbOverhead> {
     let mut all: Vec<DbOverhead> = (0..count)
         .map(|index| DbOverhead { index, keys: 0, tables: 0, main: 0, expires: 0 })
         .collect();
-    world.for_each_free_slot(patience, |guard| {
+    global.for_each_free_slot(wait_budget, |guard| {
         for of in &mut all {
             let keys = guard.len(of.index) as u64;
             if keys > 0 {
@@ -67,11 +67,16 @@ impl KeyOverhead {
 
 impl Engine {
     /// Renews the [`KeyOverhead`], unless it is fresh.
-    pub(crate) fn survey_overhead(&self, world: &mut World<'_>, patience: &Patience, now: Millis) {
+    pub(crate) fn survey_overhead(
+        &self,
+        global: &mut SharedGuard<'_>,
+        wait_budget: &WaitBudget,
+        now: Millis,
+    ) {
         let KeyOverhead { bytes, surveyed } = &self.observed.key_overhead;
         if surveyed.load(Relaxed).abs_diff(now.0) >= FRESH {
             surveyed.store(now.0, Relaxed);
-            let all = databases(world, self.keyspace.databases(), patience);
+            let all = databases(global, self.keyspace.databases(), wait_budget);
             bytes.store(all.iter().map(|db| db.main + db.expires).sum(), Relaxed);
         }
     }

@@ -24,7 +24,7 @@ pub struct SlotCall {
     pub nanos: u64,
     /// Its bytes.
     pub request: usize,
-    /// The bytes of its answer, and of what others were sent for it.
+    /// The bytes of its reply, and of what others were sent for it.
     pub reply: usize,
 }
 
@@ -195,7 +195,7 @@ impl Engine {
             session.metered.slot = Some(guard.slot());
             return;
         }
-        let (uses, slot) = (&db.told.stats.slots, guard.slot());
+        let (uses, slot) = (&db.observers.stats.slots, guard.slot());
         uses.join_row(slot);
         if !guard.add_traffic(request, reply) {
             self.carry_traffic(uses, &SlotCall { slot, nanos: 0, request, reply });
@@ -231,12 +231,12 @@ impl Engine {
     #[inline]
     pub(crate) fn charge_replicas(&self, cx: &Cx<'_>, db: &Db<'_, '_>, args: Args<'_>) {
         if cx.config.cluster.slot_stats_enabled.is_on() {
-            self.count_told(cx, db, args);
+            self.count_propagated(cx, db, args);
         }
     }
 
     #[cold]
-    fn count_told(&self, cx: &Cx<'_>, db: &Db<'_, '_>, args: Args<'_>) {
+    fn count_propagated(&self, cx: &Cx<'_>, db: &Db<'_, '_>, args: Args<'_>) {
         let Some(slot) = db.hashes.first().map(|hash| hash.slot()) else { return };
         let len_of = |command: &Vec<Vec<u8>>| encoded_len(command.iter().map(Vec::as_slice));
         let bytes = match &cx.propagate {
@@ -244,7 +244,7 @@ impl Engine {
             Propagate::AsIs => encoded_len(args.from(0)),
             Propagate::Instead(command) => len_of(command),
             Propagate::Many(commands) => commands.iter().map(len_of).sum(),
-            Propagate::InDatabases(unit) => unit.commands().map(len_of).sum(),
+            Propagate::InDatabases(batch) => batch.commands().map(len_of).sum(),
         };
         let reply = bytes * self.host().replica_count();
         cx.stats.slots.add(&SlotCall { slot, nanos: 0, request: 0, reply });

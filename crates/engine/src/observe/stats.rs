@@ -15,7 +15,7 @@ use tessera_slot::Slot;
 /// Counters of one command.
 #[derive(Default, Debug)]
 pub struct CommandStats {
-    /// Runs.
+    /// How often the command has run.
     pub calls: AtomicU64,
     /// The runs that were timed: nearly all. The others count as long as these.
     timed: AtomicU64,
@@ -40,7 +40,7 @@ macro_rules! thread_stats {
             $($(#[doc = $kept_doc])+ pub $kept: AtomicU64,)*
             /// By index into the command table.
             pub by_command: Box<[CommandStats]>,
-            /// By slot.
+            /// The counters of each slot.
             pub slots: SlotUse,
             /// By index into the command table: how long calls took. One is made with the first
             /// call.
@@ -106,10 +106,10 @@ thread_stats! {
         reads,
         /// Writes to clients' sockets.
         writes,
-        /// Turns of the thread's event loop.
-        turns,
+        /// Iterations of the thread's event loop.
+        iterations,
         /// Their time in nanoseconds, without waiting.
-        turn_nanos,
+        iteration_nanos,
         /// The part of it that clients' commands took.
         command_nanos,
         /// Connections accepted.
@@ -313,7 +313,7 @@ impl Stats {
         self.note_code(thread, text, usize::MAX);
     }
 
-    /// As [`Stats::note_error`], for the answer of a command with this role: scripts may invent
+    /// As [`Stats::note_error`], for the reply of a command with this role: scripts may invent
     /// errors.
     pub(crate) fn note_failure(&self, thread: &ThreadStats, role: Role, text: &[u8]) {
         let most = if role.is_script() { ERROR_CODES_MAX } else { usize::MAX };

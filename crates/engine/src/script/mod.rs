@@ -2,9 +2,9 @@
 //!
 //! A script runs like a transaction whose commands are found out one by one. Its command, EVAL or
 //! the like, locks the slots of the keys that it declares, for the whole run. What the script
-//! writes is one unit in the log. Each thread has interpreters of its own ([`worker`]); the text of
-//! scripts is shared ([`cache`]). [`run`] carries out what a script calls;
-//! [`declared`] knows before what it will do.
+//! writes is one atomic batch in the log. Each thread has interpreters of its own ([`worker`]); the
+//! text of scripts is shared ([`cache`]). [`run`] carries out what a script calls; [`declared`]
+//! knows before what it will do.
 //!
 //! **Keys that were not declared** are a matter of this server outside of a cluster: a script that
 //! reaches for one must be correct all the same, at its own cost ([`reach`], [`undo`]).

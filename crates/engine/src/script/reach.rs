@@ -2,23 +2,23 @@
 //!
 //! A script's source shows whether it uses only its declared keys ([`Reach::of_source`]). Such a
 //! script locks their slots and nothing else. Any other script locks further slots while it runs,
-//! and takes the world alone for KEYS and its like. It keeps all locks to its end.
+//! and takes the exclusive global lock for KEYS and its like. It keeps all locks to its end.
 //!
 //! These locks are not taken in order, so three rules prevent deadlocks:
 //! - A run without effects does not wait. It begins anew if it cannot have a lock soon.
-//! - A run takes the *turn* before its first effect: a write or a published message. Only one
-//!   thread has the turn, and it waits for locks as long as it takes. A transaction with such a
-//!   script takes the turn before its first command.
-//! - If the turn is taken, the run or its transaction goes on with an undo log (`undo.rs`). Its
-//!   writes and messages then do not count as effects. So a script that hides its declared keys
+//! - A run takes the *write token* before its first effect: a write or a published message. Only
+//!   one thread has the write token, and it waits for locks as long as it takes. A transaction with
+//!   such a script takes the write token before its first command.
+//! - If the write token is taken, the run or its transaction goes on with an undo log (`undo.rs`).
+//!   Its writes and messages then do not count as effects. So a script that hides its declared keys
 //!   from the analysis need not wait.
 //!
-//! A script that has locked a further slot and then had to give way takes the turn first from then
-//! on. A script that keeps to its declared keys is never marked like this.
+//! A script that has locked a further slot and then had to give way takes the write token first
+//! from then on. A script that keeps to its declared keys is never marked like this.
 //!
-//! In a cluster a script's keys are expected in one slot. It takes the turn only if it has the flag
-//! `allow-cross-slot-keys`, or has used another slot before. A run that waits without the turn
-//! fails after some seconds, and says so.
+//! In a cluster a script's keys are expected in one slot. It takes the write token only if it has
+//! the flag `allow-cross-slot-keys`, or has used another slot before. A run that waits without the
+//! write token fails after some seconds, and says so.
 
 use crate::table::command::{Command, Flags, Keys, Role, ScriptBy};
 use crate::{Args, Db, Engine, Mode, commands};
@@ -34,38 +34,38 @@ use tessera_store::Busy;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[repr(u8)]
 pub(crate) enum Reach {
-    /// Nothing.
+    /// The script uses only its declared keys.
     Declared = 0,
-    /// The source does not show it. The script needs the turn or an undo log to write.
+    /// The source does not show it. The script needs the write token or an undo log to write.
     Unknown = 1,
-    /// Further slots. The script takes the turn before it begins.
+    /// Further slots. The script takes the write token before it begins.
     Slots = 2,
-    /// The whole keyspace. The script begins with the world alone.
+    /// The whole keyspace. The script begins with the exclusive global lock.
     Everything = 3,
 }
 
-/// How long a thread waits for the turn.
+/// How long a thread waits for the write token.
 const WAIT: Duration = Duration::from_micros(200);
 
 /// The right to wait for locks while others are held.
 #[derive(Default)]
 pub(crate) struct Reaching(ReentrantMutex<()>);
 
-/// This thread has the turn. A transaction and its script may both have it.
+/// This thread has the write token. A transaction and its script may both have it.
 pub(crate) type ReachingGuard<'e> = ReentrantMutexGuard<'e, ()>;
 
 impl Reaching {
-    /// The turn, if it can be had soon.
-    pub(crate) fn turn(&self) -> Option<ReachingGuard<'_>> {
+    /// The write token, if it can be had soon.
+    pub(crate) fn write_token(&self) -> Option<ReachingGuard<'_>> {
         self.0.try_lock_for(WAIT)
     }
 
-    /// Whether any thread has the turn just now.
+    /// Whether any thread has the write token just now.
     pub(super) fn is_taken(&self) -> bool {
         self.0.is_locked()
     }
 
-    /// Whether this thread has the turn.
+    /// Whether this thread has the write token.
     pub(super) fn is_mine(&self) -> bool {
         self.0.is_owned_by_current_thread()
     }
@@ -152,8 +152,8 @@ fn has_declared_keys(command: &Command, args: Args<'_>, operands: &[Operand<'_>]
 }
 
 impl Engine {
-    /// Prepares a script or a transaction for its first effect. Gives the turn if it needs that.
-    /// `slot`: the slot of its keys so far.
+    /// Prepares a script or a transaction for its first effect. Gives the write token if it needs
+    /// that. `slot`: the slot of its keys so far.
     ///
     /// # Errors
     /// The obstacle. The caller runs again later.
@@ -170,13 +170,14 @@ impl Engine {
         }
         // The slow script that this thread has interrupted could never give up its slots.
         if self.keyspace.is_interrupted(db.thread) {
-            return Err(Busy::WORLD);
+            return Err(Busy::GLOBAL);
         }
         // A transaction that can use an undo log does not wait in vain for a slow script.
         if reach == Reach::Unknown && self.slow_obstacle(db.thread).is_some() {
-            return Err(self.busy_turn(slot));
+            return Err(self.busy_token(slot));
         }
-        let turn = self.scripts.reaching.turn().ok_or_else(|| self.busy_turn(slot))?;
+        let write_token =
+            self.scripts.reaching.write_token().ok_or_else(|| self.busy_token(slot))?;
         if self.mode().any(Mode::HOLDS_KEYS) {
             return Err(Busy::slot(slot.unwrap_or(Slot::MIN)));
         }
@@ -184,14 +185,14 @@ impl Engine {
         if self.mode().any(Mode::REPLICA) {
             db.locks.upgrade(db.keyspace, db.thread)?;
         }
-        Ok(Some(turn))
+        Ok(Some(write_token))
     }
 
-    /// The obstacle of a command that waits for the turn. `slot`: a slot of its own.
-    pub(crate) fn busy_turn(&self, slot: Option<Slot>) -> Busy {
-        // A client that waits for the world hears BUSY from a slow script.
+    /// The obstacle of a command that waits for the write token. `slot`: a slot of its own.
+    pub(crate) fn busy_token(&self, slot: Option<Slot>) -> Busy {
+        // A client that waits for the global lock hears BUSY from a slow script.
         match self.mode().any(Mode::SCRIPT_BUSY) {
-            true => Busy::WORLD,
+            true => Busy::GLOBAL,
             false => Busy::slot(slot.unwrap_or(Slot::MIN)),
         }
     }

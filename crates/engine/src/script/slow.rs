@@ -32,7 +32,7 @@ pub(crate) struct Slow {
     is_from_primary: bool,
     /// The number of its thread.
     thread: usize,
-    has_turn: AtomicBool,
+    has_token: AtomicBool,
     /// The bytes that undo logs were granted in order to pass it.
     granted: AtomicUsize,
     /// [`UNDECIDED`], until it writes or is killed. Only one of the two can happen.
@@ -71,7 +71,7 @@ impl Slow {
             is_function,
             is_from_primary,
             thread,
-            has_turn: AtomicBool::new(false),
+            has_token: AtomicBool::new(false),
             granted: AtomicUsize::new(0),
             fate: AtomicU8::new(if has_written { HAS_WRITTEN } else { UNDECIDED }),
             holds_all: AtomicBool::new(false),
@@ -104,9 +104,9 @@ impl Slow {
         }
     }
 
-    /// Records that the script has the turn. It keeps the turn to its end.
-    pub(super) fn note_turn(&self) {
-        self.has_turn.store(true, Relaxed);
+    /// Records that the script has the write token. It keeps the write token to its end.
+    pub(super) fn note_token(&self) {
+        self.has_token.store(true, Relaxed);
     }
 
     /// Takes `bytes` from the budget of large undo logs. False: it has too few at the time `now`.
@@ -188,8 +188,8 @@ impl SlowScripts {
 }
 
 impl Engine {
-    /// The slow script that keeps a thread from the turn. It has the turn, or the thread has
-    /// interrupted it.
+    /// The slow script that keeps a thread from the write token. It has the write token, or the
+    /// thread has interrupted it.
     pub(super) fn slow_obstacle(&self, thread: usize) -> Option<Arc<Slow>> {
         let slow = &self.scripts.slow;
         if slow.count.load(Relaxed) == 0 {
@@ -197,12 +197,12 @@ impl Engine {
         }
         let is_obstacle = |script: &&Arc<Slow>| match script.thread == thread {
             true => self.keyspace.is_interrupted(thread),
-            false => script.has_turn.load(Relaxed),
+            false => script.has_token.load(Relaxed),
         };
         slow.running.lock().iter().find(is_obstacle).cloned()
     }
 
-    /// The answer to whoever needs this, if a script has held it for longer than
+    /// The reply to whoever needs this, if a script has held it for longer than
     /// `busy-reply-threshold`.
     #[cold]
     pub(crate) fn busy_error(&self, what: Busy) -> Option<Fail> {
@@ -229,7 +229,7 @@ impl Engine {
         self.scripts.slow.first().map(|script| script.begun)
     }
 
-    /// Microseconds after which a script is an obstacle that others are told of.
+    /// Microseconds after which a script is an obstacle that others are notified of.
     pub(super) fn busy_limit(&self) -> u64 {
         match self.config().general.busy_reply_threshold {
             // Nobody is told.
@@ -238,7 +238,7 @@ impl Engine {
         }
     }
 
-    /// The answer to those who ask whether the server is well, while a script is such an obstacle.
+    /// The reply to those who ask whether the server is well, while a script is such an obstacle.
     #[cold]
     pub(crate) fn busy_health(&self) -> Option<Fail> {
         self.mode()

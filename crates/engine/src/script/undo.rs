@@ -1,4 +1,5 @@
-//! The undo log of a script, or of a transaction with one, that runs without the turn (`reach.rs`).
+//! The undo log of a script, or of a transaction with one, that runs without the write token
+//! (`reach.rs`).
 //!
 //! It has a copy of each key from before the first write to it. The keys' slots stay locked, and
 //! the writes are not in the log yet. Messages and events wait in the thread's [`outbox`]. So no
@@ -10,7 +11,7 @@
 //! (`slow.rs`). A command that outgrows its log is rolled back. Its session remembers the size, so
 //! it copies nothing again before it can have that much.
 
-use crate::exec::execute::TOLD;
+use crate::exec::execute::PROPAGATED;
 use crate::keys::db::{Key, Locks, store};
 use crate::push::outbox;
 use crate::table::command::{ChannelUse, Command, Flags, Role};
@@ -23,7 +24,7 @@ use tessera_store::{Lookup, NewValue, Value, used_memory};
 const SAMPLES: usize = 16;
 /// The bytes that a key takes here, beside its name and its value.
 const OVERHEAD: usize = 64;
-/// A log up to this size costs less than an attempt to take the turn, in bytes.
+/// A log up to this size costs less than an attempt to take the write token, in bytes.
 const SMALL: usize = 16 << 10;
 /// Any log may grow to this size, in bytes.
 const ORDINARY: usize = 1 << 20;
@@ -58,7 +59,7 @@ impl std::fmt::Debug for UndoLog {
 }
 
 impl UndoLog {
-    /// Begins before the first effect. `None`: no log can take the place of the turn.
+    /// Begins before the first effect. `None`: no log can take the place of the write token.
     #[cold]
     pub(crate) fn begin(
         engine: &Engine,
@@ -72,9 +73,9 @@ impl UndoLog {
         if session.undo_needs > log.limit && !log.grow(engine, db.thread, session.undo_needs) {
             return None;
         }
-        // The unit has only deletions of expired keys so far. They are never undone.
-        if let Some(unit) = &mut db.unit {
-            unit.append_to(db.told.log);
+        // The atomic batch has only deletions of expired keys so far. They are never undone.
+        if let Some(batch) = &mut db.batch {
+            batch.append_to(db.observers.log);
         }
         outbox::open();
         Some(Box::new(log))
@@ -113,7 +114,7 @@ impl UndoLog {
         if command.channels == ChannelUse::Publish {
             return self.check_room(args.bytes());
         }
-        let writes = command.flags.any(TOLD);
+        let writes = command.flags.any(PROPAGATED);
         if writes && db.hashes.is_empty() || command.role == Role::Migrate {
             return Err(UNLIMITED);
         }
@@ -207,17 +208,17 @@ impl UndoLog {
                 db.retired.push(key.into());
             }
         }
-        if let Some(unit) = &mut db.unit {
-            unit.truncate(0);
+        if let Some(batch) = &mut db.batch {
+            batch.truncate(0);
         }
     }
 }
 
 /// Deletes an expired key for good. Replicas and subscribers are told at once.
 fn expire(db: &mut Db<'_, '_>, key: Key<'_>) {
-    let unit = db.unit.take();
+    let batch = db.batch.take();
     outbox::bypass(|| {
         db.peek(key);
     });
-    db.unit = unit;
+    db.batch = batch;
 }

@@ -66,14 +66,14 @@ impl KeyUse {
     pub(crate) const RO_ACCESS: KeyUse = KeyUse::RO.or(KeyUse::ACCESS);
     /// Reads and changes data.
     pub(crate) const RW_ACCESS: KeyUse = KeyUse::RW.or(KeyUse::ACCESS);
-    /// Answers what it changes.
+    /// Replies with what it changes.
     pub(crate) const RW_ACCESS_UPDATE: KeyUse = KeyUse::RW_ACCESS.or(KeyUse::UPDATE);
     /// The same, as the arguments say.
     pub(crate) const RW_ACCESS_UPDATE_VARIABLE_FLAGS: KeyUse =
         KeyUse::RW_ACCESS_UPDATE.or(KeyUse::VARIABLE_FLAGS);
-    /// Answers and adds.
+    /// Reads data and adds some.
     pub(crate) const RW_ACCESS_INSERT: KeyUse = KeyUse::RW_ACCESS.or(KeyUse::INSERT);
-    /// Answers what it removes.
+    /// Replies with what it removes.
     pub(crate) const RW_ACCESS_DELETE: KeyUse = KeyUse::RW_ACCESS.or(KeyUse::DELETE);
     /// Changes data.
     pub(crate) const RW_UPDATE: KeyUse = KeyUse::RW.or(KeyUse::UPDATE);

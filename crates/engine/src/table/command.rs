@@ -277,7 +277,7 @@ pub struct Command {
     pub use_by: Option<fn(Args<'_>) -> KeyUse>,
     /// The channels among the arguments.
     pub channels: ChannelUse,
-    /// The calls that run with the world to themselves, outside cluster mode; beside
+    /// The calls that run with the exclusive global lock, outside cluster mode; beside
     /// [`Flags::EXCLUSIVE`].
     pub alone_if: Option<fn(Args<'_>) -> bool>,
     /// The part of its first key's value that it reads first.
@@ -441,15 +441,15 @@ impl Command {
         self
     }
 
-    /// Sets which calls run with the world to themselves, since they reach keys that are not among
-    /// their arguments. In cluster mode such keys must be in the slot of the others, and no call
-    /// does.
+    /// Sets which calls run with the exclusive global lock, since they reach keys that are not
+    /// among their arguments. In cluster mode such keys must be in the slot of the others, and no
+    /// call does.
     pub(crate) const fn alone_if(mut self, alone_if: fn(Args<'_>) -> bool) -> Command {
         self.alone_if = Some(alone_if);
         self
     }
 
-    /// Whether a call runs with the world to itself.
+    /// Whether a call runs with the exclusive global lock.
     #[inline]
     pub(crate) fn runs_alone(&self, args: Args<'_>, is_cluster: bool) -> bool {
         self.flags.has(Flags::EXCLUSIVE)

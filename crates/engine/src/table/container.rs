@@ -2,7 +2,7 @@
 
 use crate::{Args, Cx, Db, Done, Fail};
 
-/// Answers what HELP of a command with subcommands shows: its name, then `lines`.
+/// Replies with what HELP of a command with subcommands shows: its name, then `lines`.
 pub(crate) fn help(cx: &mut Cx<'_>, name: &str, lines: &[&str]) {
     cx.reply.array(lines.len() + 3);
     cx.reply.simple(&format!("{name} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:"));

@@ -138,7 +138,7 @@ impl<'a> Options<'a> {
     }
 }
 
-/// Answers the scan of a key that is not there.
+/// Replies to the scan of a key that is not there.
 pub(crate) fn empty(reply: &mut Reply) -> Done {
     reply.array(2);
     reply.bulk(b"0");

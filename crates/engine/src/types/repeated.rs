@@ -4,21 +4,21 @@
 use crate::{Cx, Done, Fail};
 use tessera_resp::Reply;
 
-/// The longest answer to a client whose output has no limit, bytes.
+/// The longest reply to a client whose output has no limit, bytes.
 const LONGEST: usize = 1 << 30;
 
-/// How long such an answer may become.
+/// How long such a reply may become.
 #[derive(Clone, Copy)]
 pub(crate) struct Room {
-    /// The beginning of the answer in the buffer.
+    /// The beginning of the reply in the buffer.
     start: usize,
     longest: usize,
-    /// Whether the client is disconnected, by its output limit, if the answer becomes so long.
+    /// Whether the client is disconnected, by its output limit, if the reply becomes so long.
     is_fatal: bool,
 }
 
 impl Room {
-    /// The room for the answer that begins here.
+    /// The room for the reply that begins here.
     pub(crate) fn of(cx: &Cx<'_>) -> Room {
         let hard = cx.config.network.client_output_buffer_limit.normal.hard_bytes;
         let hard = usize::try_from(hard).ok().filter(|hard| (1..LONGEST).contains(hard));
@@ -29,12 +29,12 @@ impl Room {
         }
     }
 
-    /// Whether the answer may go on.
+    /// Whether the reply may go on.
     pub(crate) fn is_left(self, reply: &Reply) -> bool {
         reply.buf.len() - self.start < self.longest
     }
 
-    /// The end of an answer that may not go on. A client that is about to be disconnected needs no
+    /// The end of a reply that may not go on. A client that is about to be disconnected needs no
     /// other.
     ///
     /// # Errors

@@ -6,7 +6,7 @@
 //! program that is built for any x86-64 processor asks the one it runs on; all others take the
 //! plain loops, which the tests hold the wide ones against.
 //!
-//! Deliberately not here: what the loops mean. They are told in bytes.
+//! Deliberately not here: what the loops mean. They are reported in bytes.
 
 /// Bytes of four registers of 6 bits.
 const PACKED: usize = 3;

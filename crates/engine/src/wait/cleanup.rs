@@ -3,20 +3,20 @@
 //! A client that is gone leaves the queues of the keys it waited for; one that was answered leaves
 //! those of its other keys; a key that was fed serves those who wait for it. If the slot cannot be
 //! had, that must neither be forgotten nor hold the thread. It is noted here, and tried again by an
-//! I/O thread in its next turns, until it is done.
+//! I/O thread in its next iterations, until it is done.
 //!
 //! Not here: commands. Their clients are parked ([`crate::Park::Locked`]), and they run again.
 
 use crate::wait::blocking::{ReadyKey, Unserved, Waiter};
-use crate::{Engine, Turn};
+use crate::{Engine, Iteration};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tessera_slot::{Millis, Slot, SlotState};
-use tessera_store::Patience;
+use tessera_store::WaitBudget;
 
-/// Something that is left to do.
-pub(crate) enum Chore {
+/// One piece of deferred cleanup.
+pub(crate) enum Cleanup {
     /// A waiter that was answered, or is gone, leaves the queues of its keys.
     Leave(Arc<Waiter>),
     /// Somebody does not watch a key any more.
@@ -31,24 +31,24 @@ pub(crate) enum Chore {
     States,
 }
 
-/// All that is left to do. The mutex is a leaf.
+/// All deferred cleanup. The mutex is a leaf.
 #[derive(Default)]
-pub(crate) struct Chores {
+pub(crate) struct CleanupQueue {
     /// How many there are, as good as zero or not.
     count: AtomicUsize,
-    list: Mutex<Vec<Chore>>,
+    list: Mutex<Vec<Cleanup>>,
 }
 
 impl Engine {
     /// Leaves something to do for an I/O thread.
     #[cold]
-    pub(crate) fn leave_chore(&self, chore: Chore) {
-        let mut list = self.chores.list.lock();
-        list.push(chore);
-        let before = self.chores.count.swap(list.len(), Relaxed);
+    pub(crate) fn defer_cleanup(&self, cleanup: Cleanup) {
+        let mut list = self.cleanups.list.lock();
+        list.push(cleanup);
+        let before = self.cleanups.count.swap(list.len(), Relaxed);
         drop(list);
         if before == 0 {
-            self.host().wake_for_chores();
+            self.host().wake_for_cleanup();
         }
     }
 
@@ -63,41 +63,45 @@ impl Engine {
             is_left |= !self.keyspace.set_state_soon(slot, state);
         }
         if is_left {
-            self.leave_chore(Chore::States);
+            self.defer_cleanup(Cleanup::States);
         }
     }
 
-    /// Whether something is left to do: [`Engine::do_chores`] is to be called soon, and again.
+    /// Whether something is left to do: [`Engine::run_cleanup`] is to be called soon, and again.
     #[inline]
-    pub fn has_chores(&self) -> bool {
-        self.chores.count.load(Relaxed) != 0
+    pub fn has_cleanup(&self) -> bool {
+        self.cleanups.count.load(Relaxed) != 0
     }
 
-    /// Tries what is left to do. `thread` is the number of the calling thread, which is not inside
-    /// the world.
+    /// Tries what is left to do. `thread` is the number of the calling thread, which is not under
+    /// the global lock.
     #[cold]
-    pub fn do_chores(&self, thread: usize, now: Millis) {
-        let chores = std::mem::take(&mut *self.chores.list.lock());
-        let (config, patience) = (self.config(), Patience::none());
+    pub fn run_cleanup(&self, thread: usize, now: Millis) {
+        let cleanups = std::mem::take(&mut *self.cleanups.list.lock());
+        let (config, wait_budget) = (self.config(), WaitBudget::none());
         let (hashes, slots) = (&mut Vec::new(), &mut Vec::new());
-        let turn = Turn::apart(thread, now, &config, &patience, hashes, slots);
-        for chore in chores {
-            let mut world = self.keyspace.enter(thread);
-            match chore {
-                Chore::Leave(waiter) => self.leave(&mut world, &waiter),
-                Chore::Unwatch(key) => self.unwatch(&mut world, key),
-                Chore::Serve(left) => self.serve_left(&mut world, &turn, left),
-                Chore::News(db, key) => self.serve_news(&mut world, thread, now, vec![(db, key)]),
-                Chore::Redirect => {
-                    drop(world);
+        let iteration = Iteration::apart(thread, now, &config, &wait_budget, hashes, slots);
+        for cleanup in cleanups {
+            let mut global = self.keyspace.enter(thread);
+            match cleanup {
+                Cleanup::Leave(waiter) => self.leave(&mut global, &waiter),
+                Cleanup::Unwatch(key) => self.unwatch(&mut global, key),
+                Cleanup::Serve(left) => self.serve_left(&mut global, &iteration, left),
+                Cleanup::News(db, key) => {
+                    self.serve_news(&mut global, thread, now, vec![(db, key)])
+                }
+                Cleanup::Redirect => {
+                    drop(global);
                     self.redirect_blocked(thread);
                 }
-                Chore::States if !self.keyspace.settle_states() => self.leave_chore(Chore::States),
-                Chore::States => {}
+                Cleanup::States if !self.keyspace.settle_states() => {
+                    self.defer_cleanup(Cleanup::States)
+                }
+                Cleanup::States => {}
             }
         }
-        // Chores that could not be done have been queued again meanwhile.
-        let list = self.chores.list.lock();
-        self.chores.count.store(list.len(), Relaxed);
+        // Cleanup tasks that could not be done have been queued again meanwhile.
+        let list = self.cleanups.list.lock();
+        self.cleanups.count.store(list.len(), Relaxed);
     }
 }

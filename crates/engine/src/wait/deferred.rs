@@ -3,7 +3,7 @@
 //!
 //! A handler leaves such a command as a [`Task`] with [`Cx::defer`]. [`Host::defer`] takes it away,
 //! and the client waits. Another thread calls [`Engine::carry_out`], which gives the client's whole
-//! answer. A transaction waits as a whole: its answer has a gap for each task, and the tasks are
+//! reply. A transaction waits as a whole: its reply has a gap for each task, and the tasks are
 //! carried out in their order, after all of its other commands.
 //!
 //! [`Host::defer`]: crate::Host::defer
@@ -12,7 +12,7 @@ use crate::commands::UserQuery;
 use crate::commands::{key_sizes, server_config as config};
 use crate::migration::by_key::Migration;
 use crate::table::args::OwnedArgs;
-use crate::{Answer, Cx, DebugRequest, Done, Engine, Fail, FailoverRequest, Outcome, Park};
+use crate::{Cx, DebugRequest, DelayedReply, Done, Engine, Fail, FailoverRequest, Outcome, Park};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::SetContext;
 use tessera_resp::{Protocol, Reply};
@@ -53,17 +53,17 @@ pub(crate) enum Task {
 /// A task, and where its reply belongs.
 #[derive(Debug)]
 pub(crate) struct Gap {
-    /// The place in the answer, in bytes.
+    /// The place in the reply, in bytes.
     pub(crate) at: usize,
     /// The command's index in the table, for counters.
     pub(crate) index: usize,
     pub(crate) task: Task,
 }
 
-/// The answer of a client whose commands are still to be carried out.
+/// The reply of a client whose commands are still to be carried out.
 #[derive(Debug)]
 pub struct Deferred {
-    answer: Answer,
+    delayed: DelayedReply,
     protocol: Protocol,
     /// In ascending order of their places.
     gaps: Vec<Gap>,
@@ -72,12 +72,12 @@ pub struct Deferred {
 }
 
 impl Deferred {
-    pub(crate) fn new(answer: Answer, protocol: Protocol, gaps: Vec<Gap>) -> Deferred {
-        Deferred { answer, protocol, gaps, concerns_cluster: false }
+    pub(crate) fn new(delayed: DelayedReply, protocol: Protocol, gaps: Vec<Gap>) -> Deferred {
+        Deferred { delayed, protocol, gaps, concerns_cluster: false }
     }
 
     /// Whether the client is answered only after the cluster is as its transaction wants it: the
-    /// answer then goes through [`Host::after_cluster`](crate::Host::after_cluster).
+    /// reply then goes through [`Host::after_cluster`](crate::Host::after_cluster).
     pub fn concerns_cluster(&self) -> bool {
         self.concerns_cluster
     }
@@ -102,7 +102,7 @@ impl Task {
             }
             Task::GetConfig { patterns } => config::show(engine, patterns, reply),
             Task::DescribeCluster { call, client } => {
-                // A client that is gone reads no answer.
+                // A client that is gone reads no reply.
                 let client = engine.clients.get(*client);
                 let client = client.as_ref().unwrap_or(&engine.nobody);
                 engine.host().cluster(client, call.args(), false, reply);
@@ -149,7 +149,9 @@ impl Task {
                 reply.ok();
                 return Ok(disconnect_users(engine, &gone, *client));
             }
-            Task::QueryUsers(query, call, db) => query.answer(engine, call.args(), *db, reply)?,
+            Task::QueryUsers(query, call, db) => {
+                query.send_reply(engine, call.args(), *db, reply)?
+            }
             Task::SaveUsers => {
                 let saved = engine.host().save_users(&engine.user_lines());
                 saved.map_err(|reason| Fail::text(format!("ERR {reason}")))?;
@@ -160,7 +162,7 @@ impl Task {
     }
 
     /// As [`Task::run`]; an error is the reply, too.
-    fn answer(&self, engine: &Engine, thread: usize, reply: &mut Reply) -> Outcome {
+    fn send_reply(&self, engine: &Engine, thread: usize, reply: &mut Reply) -> Outcome {
         self.run(engine, thread, reply).unwrap_or_else(|fail| {
             reply.error(fail.to_string());
             Outcome::Next
@@ -168,8 +170,8 @@ impl Task {
     }
 }
 
-/// Disconnects the clients of users that were deleted. The one that has asked for it gets its
-/// answer first.
+/// Disconnects the clients of users that were deleted. The one that has asked for it gets its reply
+/// first.
 fn disconnect_users<N: AsRef<[u8]>>(engine: &Engine, names: &[N], asking: u64) -> Outcome {
     let names: Vec<&[u8]> = names.iter().map(AsRef::as_ref).collect();
     let mut outcome = Outcome::Next;
@@ -193,19 +195,19 @@ impl Cx<'_> {
             return Ok(());
         }
         let offset = self.session.last_write;
-        let answer = Answer { bytes: Vec::new(), offset, close: false };
-        // Redirections name hosts as the configuration wants it, from the answer on.
+        let delayed = DelayedReply { bytes: Vec::new(), offset, close: false };
+        // Redirections name hosts as the configuration wants it, from the reply on.
         let concerns_cluster =
             self.config.cluster.enabled && matches!(task, Task::SetConfig { .. });
         let gaps = vec![Gap { at: 0, index, task }];
         let deferred =
-            Deferred { concerns_cluster, ..Deferred::new(answer, self.reply.protocol, gaps) };
+            Deferred { concerns_cluster, ..Deferred::new(delayed, self.reply.protocol, gaps) };
         match self.engine.host().defer(&self.session.info, deferred) {
             // It is counted with this command's own reply.
             Some(deferred) => {
                 for gap in &deferred.gaps {
                     let thread = self.session.info.thread();
-                    self.outcome = gap.task.answer(self.engine, thread, self.reply);
+                    self.outcome = gap.task.send_reply(self.engine, thread, self.reply);
                 }
             }
             // Nobody waits for what a primary has sent.
@@ -217,23 +219,23 @@ impl Cx<'_> {
 }
 
 impl Engine {
-    /// Carries out what commands have left for when nothing is locked, and gives the whole answer.
+    /// Carries out what commands have left for when nothing is locked, and gives the whole reply.
     /// `thread` is the calling thread's number, for counters.
     ///
     /// Tasks are carried out one at a time: a host has one thread do it. Another one may have those
     /// that [are lengthy](Deferred::is_lengthy).
-    pub fn carry_out(&self, thread: usize, deferred: Deferred) -> Answer {
-        let Deferred { mut answer, protocol, gaps, .. } = deferred;
+    pub fn carry_out(&self, thread: usize, deferred: Deferred) -> DelayedReply {
+        let Deferred { mut delayed, protocol, gaps, .. } = deferred;
         let mut reply = Reply::new(protocol);
         let mut copied = 0;
         for Gap { at, index, task } in gaps {
-            reply.buf.extend_from_slice(&answer.bytes[copied..at]);
+            reply.buf.extend_from_slice(&delayed.bytes[copied..at]);
             copied = at;
             let start = reply.buf.len();
-            answer.close |= task.answer(self, thread, &mut reply) == Outcome::Close;
+            delayed.close |= task.send_reply(self, thread, &mut reply) == Outcome::Close;
             if matches!(task, Task::Migrate(_)) {
                 // The keys were deleted since the client's command ran.
-                answer.offset = self.log.offset();
+                delayed.offset = self.log.offset();
             }
             if reply.buf.get(start) == Some(&b'-') {
                 let stats = self.stats.thread(thread);
@@ -241,8 +243,8 @@ impl Engine {
                 crate::observe::stats::bump(&stats.by_command[index].failed, 1);
             }
         }
-        reply.buf.extend_from_slice(&answer.bytes[copied..]);
-        answer.bytes = reply.buf;
-        answer
+        reply.buf.extend_from_slice(&delayed.bytes[copied..]);
+        delayed.bytes = reply.buf;
+        delayed
     }
 }

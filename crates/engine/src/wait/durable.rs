@@ -1,9 +1,9 @@
-//! Which part of the history an answer depends on, where answers wait until that is on disk
+//! Which part of the replication log a reply depends on, where replies wait until that is on disk
 //! (`appendfsync always`).
 //!
 //! A write depends on what it has appended. A read depends on the last write to the slots that it
 //! has looked at, by whomever: so it waits only if one of them is not on disk yet. What looks at
-//! the whole keyspace depends on all of the history.
+//! the whole keyspace depends on all of the replication log.
 //!
 //! Not here: the waiting itself, which the server does ([`Session::depends`]).
 
@@ -16,8 +16,8 @@ use tessera_slot::{Offset, SLOT_COUNT, Slot};
 /// Commands that look at keys.
 const LOOKS: Flags = Flags::READONLY.or(Flags::WRITE);
 
-/// By slot: the end of the history after the last write to it. Read and written with the slot
-/// locked.
+/// By slot: the end of the replication log after the last write to it. Read and written with the
+/// slot locked.
 pub(crate) struct SlotOffsets(Box<[AtomicU64]>);
 
 impl SlotOffsets {
@@ -31,7 +31,7 @@ impl SlotOffsets {
 }
 
 impl Engine {
-    /// Notes what the answer of a command, or a transaction, with these flags depends on. Its slots
+    /// Notes what the reply of a command, or a transaction, with these flags depends on. Its slots
     /// are locked still.
     #[inline]
     pub(crate) fn note_dependence(
@@ -65,10 +65,10 @@ impl Engine {
             }
             Locks::All(_) if has_changed => Slot::all().map(look_at).max().unwrap_or(0),
             Locks::All(_) => end.0,
-            Locks::World(_) if has_changed || flags.any(LOOKS) => end.0,
-            Locks::World(_) => 0,
+            Locks::SharedGuard(_) if has_changed || flags.any(LOOKS) => end.0,
+            Locks::SharedGuard(_) => 0,
         };
-        // An offset past the end comes from a history that was replaced by a shorter one.
+        // An offset past the end comes from a replication log that was replaced by a shorter one.
         Offset(highest.min(end.0))
     }
 }

@@ -1,7 +1,7 @@
 //! CLIENT PAUSE: for a while no client's commands are run, or none that write. Nothing expires
 //! meanwhile, so that the data does not change at all.
 
-use crate::exec::execute::TOLD;
+use crate::exec::execute::PROPAGATED;
 use crate::{Args, Engine, Mode};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use tessera_slot::Millis;
@@ -18,7 +18,7 @@ pub enum PauseKind {
 /// The pause that clients have asked for. [`Mode::PAUSED`] says whether there may be one.
 #[derive(Debug, Default)]
 pub(crate) struct Pause {
-    /// Unix ms.
+    /// The end of the pause, in Unix ms.
     until: AtomicU64,
     all: AtomicBool,
     /// When the last pause for a manual failover ends at the latest, Unix ms. Only INFO reads it.
@@ -81,8 +81,8 @@ impl Engine {
             return false;
         }
         let prepared = self.prepare_replicated(args);
-        let writes =
-            prepared.is_exec() || prepared.command.is_some_and(|command| command.flags.any(TOLD));
+        let writes = prepared.is_exec()
+            || prepared.command.is_some_and(|command| command.flags.any(PROPAGATED));
         self.is_held_back(writes, now)
     }
 

@@ -281,7 +281,7 @@ fn clients_of_a_deleted_user_are_disconnected() {
     let mut admin = Client::new();
     let mut app = login(&mut admin, "app", "allkeys allchannels +@all");
     let other = login(&mut admin, "app", "");
-    // Whoever deletes itself gets the answer first.
+    // Whoever deletes itself gets the reply first.
     app.expect(&[("acl deluser app", ":1")]);
     assert_eq!(app.outcome, Outcome::Close);
     let calls = app.host.calls.lock().unwrap().clone();
@@ -303,9 +303,9 @@ fn rights_that_end_are_taken_from_clients_that_use_them() {
     admin.expect(&[("acl setuser app resetkeys resetchannels ~a", "+OK")]);
     let calls = admin.host.calls.lock().unwrap().clone();
     assert_eq!(calls, [format!("disconnect {}", listener.session.info.id)]);
-    let answers = admin.host.answers.lock().unwrap().clone();
-    let told = format!("{NO_KEY}\r\n").into_bytes();
-    assert_eq!(answers, [(waiting.session.info.id, told)]);
+    let replies = admin.host.replies.lock().unwrap().clone();
+    let text = format!("{NO_KEY}\r\n").into_bytes();
+    assert_eq!(replies, [(waiting.session.info.id, text)]);
     drop(other);
 }
 
@@ -321,8 +321,8 @@ fn wrong_passwords_are_answered_one_after_another() {
         assert_eq!(client.outcome, Outcome::Wait(Park::Blocked { deadline }));
     }
     let [_, late, _] = &clients;
-    let answer = admin.engine.time_out(0, &late.session.info).expect("its time is up");
-    assert!(answer.bytes.starts_with(b"-WRONGPASS"));
+    let reply = admin.engine.time_out(0, &late.session.info).expect("its time is up");
+    assert!(reply.bytes.starts_with(b"-WRONGPASS"));
     // The right one is never held back.
     clients[0].expect(&[("auth app p", "+OK")]);
 }

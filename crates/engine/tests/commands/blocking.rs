@@ -91,11 +91,11 @@ static BTAKE: Command = Command::new("btake", -3, btake).flags(WRITE).keys(1, -2
 static BPASS: Command = Command::new("bpass", 4, bpass).flags(WRITE).keys(1, 2, 1);
 static BGONE: Command = Command::new("bgone", 2, bgone).flags(WRITE).keys(1, 1, 1);
 
-/// The answers that came for clients which waited: id and reply.
-fn answers(client: &Client) -> Vec<(u64, String)> {
-    let answers = std::mem::take(&mut *client.host.answers.lock().unwrap());
+/// The replies that came for clients which waited: id and reply.
+fn replies(client: &Client) -> Vec<(u64, String)> {
+    let replies = std::mem::take(&mut *client.host.replies.lock().unwrap());
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).replace("\r\n", "|");
-    answers.into_iter().map(|(id, bytes)| (id, text(bytes))).collect()
+    replies.into_iter().map(|(id, bytes)| (id, text(bytes))).collect()
 }
 
 fn waits(client: &mut Client, command: &'static Command, line: &str) -> u64 {
@@ -115,18 +115,18 @@ fn a_key_that_is_there_serves_at_once() {
 
 #[test]
 fn first_come_first_served() {
-    let mut feeder = Client::new();
-    let (mut a, mut b) = (feeder.another(), feeder.another());
+    let mut pusher = Client::new();
+    let (mut a, mut b) = (pusher.another(), pusher.another());
     let (first, second) =
         (waits(&mut a, &BTAKE, "btake k 0"), waits(&mut b, &BTAKE, "btake k j k 0"));
-    assert!(feeder.run("info clients").contains("blocked_clients:2|"));
-    assert!(feeder.run("info clients").contains("total_blocking_keys:2|"));
-    feeder.expect(&[("set k 1", "+OK"), ("exists k", ":0")]);
-    assert_eq!(answers(&feeder), [(first, "*2|$1|k|$1|1|".to_owned())]);
-    feeder.run("set j 2");
-    assert_eq!(answers(&feeder), [(second, "*2|$1|j|$1|2|".to_owned())]);
-    feeder.expect(&[("set k 3", "+OK"), ("get k", "$1|3")]);
-    assert_eq!((feeder.engine.blocked_clients(), feeder.engine.blocking_keys()), (0, 0));
+    assert!(pusher.run("info clients").contains("blocked_clients:2|"));
+    assert!(pusher.run("info clients").contains("total_blocking_keys:2|"));
+    pusher.expect(&[("set k 1", "+OK"), ("exists k", ":0")]);
+    assert_eq!(replies(&pusher), [(first, "*2|$1|k|$1|1|".to_owned())]);
+    pusher.run("set j 2");
+    assert_eq!(replies(&pusher), [(second, "*2|$1|j|$1|2|".to_owned())]);
+    pusher.expect(&[("set k 3", "+OK"), ("get k", "$1|3")]);
+    assert_eq!((pusher.engine.blocked_clients(), pusher.engine.blocking_keys()), (0, 0));
 }
 
 #[test]
@@ -138,62 +138,62 @@ fn whatever_makes_a_key_serves() {
         ("swapdb 0 1", "in 1"),
         ("move k 0", "in 1"),
     ] {
-        let mut feeder = Client::new();
+        let mut pusher = Client::new();
         if setting == "in 1" {
-            feeder.expect(&[("select 1", "+OK"), ("set k v", "+OK")]);
+            pusher.expect(&[("select 1", "+OK"), ("set k v", "+OK")]);
         } else if !setting.is_empty() {
-            feeder.run(setting);
+            pusher.run(setting);
         }
-        let mut client = feeder.another();
+        let mut client = pusher.another();
         let id = waits(&mut client, &BTAKE, "btake k 0");
-        feeder.run(feed);
-        assert_eq!(answers(&feeder), [(id, "*2|$1|k|$1|v|".to_owned())], "{feed}");
-        assert_eq!(feeder.engine.blocking_keys(), 0, "{feed}");
+        pusher.run(feed);
+        assert_eq!(replies(&pusher), [(id, "*2|$1|k|$1|v|".to_owned())], "{feed}");
+        assert_eq!(pusher.engine.blocking_keys(), 0, "{feed}");
     }
 }
 
 #[test]
 fn what_is_moved_on_serves_others() {
-    let mut feeder = Client::new();
+    let mut pusher = Client::new();
     let ids: Vec<u64> = ["bpass a b 0", "bpass b c 0", "bpass c d 0"]
-        .map(|line| waits(&mut feeder.another(), &BPASS, line))
+        .map(|line| waits(&mut pusher.another(), &BPASS, line))
         .to_vec();
-    let mut reader = feeder.follow();
-    feeder.run("set a v");
-    let answered: Vec<u64> = answers(&feeder).into_iter().map(|(id, _)| id).collect();
-    assert_eq!(answered, ids);
-    feeder.expect(&[("exists a b c", ":0"), ("get d", "$1|v")]);
-    let told = String::from_utf8_lossy(reader.peek().expect("it goes on")).replace("\r\n", " ");
-    let at = |what: &str| told.find(what).unwrap_or_else(|| panic!("{what} in {told}"));
+    let mut reader = pusher.follow();
+    pusher.run("set a v");
+    let replied: Vec<u64> = replies(&pusher).into_iter().map(|(id, _)| id).collect();
+    assert_eq!(replied, ids);
+    pusher.expect(&[("exists a b c", ":0"), ("get d", "$1|v")]);
+    let text = String::from_utf8_lossy(reader.peek().expect("it goes on")).replace("\r\n", " ");
+    let at = |what: &str| text.find(what).unwrap_or_else(|| panic!("{what} in {text}"));
     assert!(
         at("set $1 a") < at("TAKE $1 a $1 b") && at("TAKE $1 a") < at("TAKE $1 b $1 c"),
-        "{told}"
+        "{text}"
     );
     reader.advance(1);
 }
 
 #[test]
 fn a_deletion_is_news_for_those_who_want_it() {
-    let mut feeder = Client::new();
-    feeder.run("set k v PX 10");
-    let id = waits(&mut feeder.another(), &BGONE, "bgone k");
-    let kept = waits(&mut feeder.another(), &BTAKE, "btake k2 k3 0");
-    feeder.run("del k");
-    assert_eq!(answers(&feeder), [(id, "-UNBLOCKED the key is gone|".to_owned())]);
-    feeder.run("set k3 v");
-    assert_eq!(answers(&feeder)[0].0, kept);
+    let mut pusher = Client::new();
+    pusher.run("set k v PX 10");
+    let id = waits(&mut pusher.another(), &BGONE, "bgone k");
+    let kept = waits(&mut pusher.another(), &BTAKE, "btake k2 k3 0");
+    pusher.run("del k");
+    assert_eq!(replies(&pusher), [(id, "-UNBLOCKED the key is gone|".to_owned())]);
+    pusher.run("set k3 v");
+    assert_eq!(replies(&pusher)[0].0, kept);
 }
 
 #[test]
 fn time_is_up() {
-    let feeder = Client::new();
-    let mut client = feeder.another();
+    let pusher = Client::new();
+    let mut client = pusher.another();
     waits(&mut client, &BTAKE, "btake a b 1.5");
     assert_eq!(client.outcome, Outcome::Wait(Park::Blocked { deadline: Some(START.plus(1500)) }));
-    let answer = client.engine.time_out(1, &client.session.info).expect("nobody served it");
-    assert_eq!(answer.bytes, b"*-1\r\n");
+    let reply = client.engine.time_out(1, &client.session.info).expect("nobody served it");
+    assert_eq!(reply.bytes, b"*-1\r\n");
     assert!(client.engine.time_out(1, &client.session.info).is_none());
-    assert_eq!((feeder.engine.blocked_clients(), feeder.engine.blocking_keys()), (0, 0));
+    assert_eq!((pusher.engine.blocked_clients(), pusher.engine.blocking_keys()), (0, 0));
 }
 
 #[test]
@@ -206,12 +206,12 @@ fn client_unblock_ends_waiting() {
         ("client unblock 1 never", "-ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"),
     ]);
     assert_eq!(other.run(&format!("client unblock {id}")), ":1");
-    assert_eq!(answers(&other), [(id, "*-1|".to_owned())]);
+    assert_eq!(replies(&other), [(id, "*-1|".to_owned())]);
     assert_eq!(other.run(&format!("client unblock {id}")), ":0");
     let id = waits(&mut other.another(), &BTAKE, "btake a 0");
     assert_eq!(other.run(&format!("client unblock {id} ERROR")), ":1");
     let text = "-UNBLOCKED client unblocked via CLIENT UNBLOCK|".to_owned();
-    assert_eq!(answers(&other), [(id, text)]);
+    assert_eq!(replies(&other), [(id, text)]);
     // The error counts for the command that waited.
     let mut client = other.another();
     client.run("blpop a 0");
@@ -270,25 +270,25 @@ fn client_unblock_ends_waiting_for_replicas() {
 
 #[test]
 fn who_is_gone_gets_nothing() {
-    let mut feeder = Client::new();
-    let mut client = feeder.another();
+    let mut pusher = Client::new();
+    let mut client = pusher.another();
     waits(&mut client, &BTAKE, "btake a b 0");
     client.engine.forget(1, &mut client.session);
-    feeder.expect(&[("set a v", "+OK"), ("get a", "$1|v")]);
-    assert_eq!(answers(&feeder), []);
-    assert_eq!((feeder.engine.blocked_clients(), feeder.engine.blocking_keys()), (0, 0));
+    pusher.expect(&[("set a v", "+OK"), ("get a", "$1|v")]);
+    assert_eq!(replies(&pusher), []);
+    assert_eq!((pusher.engine.blocked_clients(), pusher.engine.blocking_keys()), (0, 0));
 }
 
 #[test]
 fn a_change_of_role_sends_all_away() {
-    let feeder = Client::new();
-    let id = waits(&mut feeder.another(), &BTAKE, "btake a 0");
-    feeder.engine.unblock_all(1);
+    let pusher = Client::new();
+    let id = waits(&mut pusher.another(), &BTAKE, "btake a 0");
+    pusher.engine.unblock_all(1);
     let text = "-UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)|";
-    assert_eq!(answers(&feeder), [(id, text.to_owned())]);
+    assert_eq!(replies(&pusher), [(id, text.to_owned())]);
 }
 
-/// Waits for values until it is told to stop; gives what it was answered.
+/// Waits for values until it is asked to stop; gives what it was answered.
 fn waits_again_and_again(
     mut client: Client,
     stop: &AtomicBool,
@@ -308,22 +308,22 @@ fn waits_again_and_again(
             continue;
         }
         let id = client.session.info.id;
-        // Waits for the answer, or gives up, as a connection's thread would.
-        for turn in 0.. {
-            let mut answers = client.host.answers.lock().unwrap();
-            let mine = answers.iter().position(|(other, _)| *other == id);
+        // Waits for the reply, or gives up, as a connection's thread would.
+        for round in 0.. {
+            let mut replies = client.host.replies.lock().unwrap();
+            let mine = replies.iter().position(|(other, _)| *other == id);
             if let Some(at) = mine {
-                let bytes = answers.remove(at).1;
+                let bytes = replies.remove(at).1;
                 got.push(String::from_utf8_lossy(&bytes).replace("\r\n", "|"));
                 break;
             }
-            drop(answers);
-            let is_late = turn > random % 50 || stop.load(Relaxed);
+            drop(replies);
+            let is_late = round > random % 50 || stop.load(Relaxed);
             if is_late && client.engine.time_out(client.thread, &client.session.info).is_some() {
                 break;
             }
-            if client.engine.has_chores() {
-                client.engine.do_chores(client.thread, client.now);
+            if client.engine.has_cleanup() {
+                client.engine.run_cleanup(client.thread, client.now);
             }
             std::thread::yield_now();
         }
@@ -343,7 +343,7 @@ fn many_threads(seed: u64) {
             .map(|number| {
                 let (mut client, stop) = (main.another(), &stop);
                 client.thread = 1 + number as usize % 2;
-                client.is_patient = number == 0;
+                client.waits_for_locks = number == 0;
                 scope.spawn(move || {
                     waits_again_and_again(client, stop, seed * 7 + number + 1, number)
                 })
@@ -364,13 +364,13 @@ fn many_threads(seed: u64) {
                 })
             })
             .collect();
-        feeders.into_iter().for_each(|feeder| feeder.join().expect("a feeder ends"));
+        feeders.into_iter().for_each(|pusher| pusher.join().expect("a feeder ends"));
         stop.store(true, Relaxed);
         for waiter in waiters {
             taken.extend(waiter.join().expect("a waiter ends"));
         }
     });
-    main.engine.do_chores(0, main.now);
+    main.engine.run_cleanup(0, main.now);
     let mut values: Vec<String> =
         taken.iter().map(|reply| reply.split('|').nth(4).expect("a value").to_owned()).collect();
     for key in ["x", "y", "z"] {
@@ -393,25 +393,25 @@ fn every_value_is_taken_once() {
 
 #[test]
 fn who_waits_for_several_keys_takes_them_in_its_own_order() {
-    let mut feeder = Client::new();
-    let mut client = feeder.another();
+    let mut pusher = Client::new();
+    let mut client = pusher.another();
     assert_eq!(client.run("blpop {t}second {t}first 0"), "");
-    feeder.expect(&[
+    pusher.expect(&[
         ("multi", "+OK"),
         ("rpush {t}first x", "+QUEUED"),
         ("rpush {t}second y", "+QUEUED"),
         ("exec", "*2|:1|:1"),
     ]);
     let id = client.session.info.id;
-    assert_eq!(answers(&feeder), [(id, "*2|$9|{t}second|$1|y|".to_owned())]);
-    feeder.expect(&[("lrange {t}first 0 -1", "*1|$1|x"), ("exists {t}second", ":0")]);
+    assert_eq!(replies(&pusher), [(id, "*2|$9|{t}second|$1|y|".to_owned())]);
+    pusher.expect(&[("lrange {t}first 0 -1", "*1|$1|x"), ("exists {t}second", ":0")]);
 }
 
 #[test]
 fn who_waits_for_several_streams_gets_all_that_a_transaction_has_fed() {
-    let mut feeder = Client::new();
-    let (mut plain, mut consumer) = (feeder.another(), feeder.another());
-    feeder.expect(&[
+    let mut pusher = Client::new();
+    let (mut plain, mut consumer) = (pusher.another(), pusher.another());
+    pusher.expect(&[
         ("xgroup create a g $ mkstream", "+OK"),
         ("xgroup create b g $ mkstream", "+OK"),
         ("xgroup create c g $ mkstream", "+OK"),
@@ -419,8 +419,8 @@ fn who_waits_for_several_streams_gets_all_that_a_transaction_has_fed() {
     // One that is named twice is answered twice.
     assert_eq!(plain.run("xread count 1 block 0 streams b a c b $ $ 0 $"), "");
     assert_eq!(consumer.run("xreadgroup group g x block 0 streams c b a > > >"), "");
-    let mut reader = feeder.follow();
-    feeder.expect(&[
+    let mut reader = pusher.follow();
+    pusher.expect(&[
         ("multi", "+OK"),
         ("xadd a 1-1 f 1", "+QUEUED"),
         ("xadd b 2-1 f 2", "+QUEUED"),
@@ -432,32 +432,32 @@ fn who_waits_for_several_streams_gets_all_that_a_transaction_has_fed() {
     let read = format!("*3|*2|$1|b|*1|{b}*2|$1|a|*1|{a}*2|$1|b|*1|{b}");
     let given = format!("*2|*2|$1|b|*2|{b}{last}*2|$1|a|*1|{a}");
     let [plain, consumer] = [plain, consumer].map(|client| client.session.info.id);
-    assert_eq!(answers(&feeder), [(plain, read), (consumer, given)]);
-    feeder.expect(&[("xreadgroup group g x streams c b a > > >", "*-1")]);
-    let told = String::from_utf8_lossy(reader.peek().expect("it goes on")).into_owned();
-    assert_eq!(told.matches("XCLAIM").count(), 3, "{told}");
+    assert_eq!(replies(&pusher), [(plain, read), (consumer, given)]);
+    pusher.expect(&[("xreadgroup group g x streams c b a > > >", "*-1")]);
+    let text = String::from_utf8_lossy(reader.peek().expect("it goes on")).into_owned();
+    assert_eq!(text.matches("XCLAIM").count(), 3, "{text}");
     reader.advance(1);
-    assert_eq!((feeder.engine.blocked_clients(), feeder.engine.blocking_keys()), (0, 0));
+    assert_eq!((pusher.engine.blocked_clients(), pusher.engine.blocking_keys()), (0, 0));
 }
 
 #[test]
 fn those_who_need_different_slots_do_not_wait_for_each_other() {
     let (done, is_done) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
-        let mut feeder = Client::new();
-        let (mut first, mut second) = (feeder.another(), feeder.another());
+        let mut pusher = Client::new();
+        let (mut first, mut second) = (pusher.another(), pusher.another());
         for (client, line) in
             [(&mut first, "blmove k a left left 0"), (&mut second, "blmove k b left left 0")]
         {
             assert_eq!(client.run(line), "", "{line}");
         }
         // Nothing for either.
-        feeder.expect(&[("set k x", "+OK"), ("del k", ":1"), ("rpush k 1 2", ":2")]);
-        feeder.expect(&[("lrange a 0 -1", "*1|$1|1"), ("lrange b 0 -1", "*1|$1|2")]);
-        done.send(answers(&feeder)).expect("somebody waits for it");
+        pusher.expect(&[("set k x", "+OK"), ("del k", ":1"), ("rpush k 1 2", ":2")]);
+        pusher.expect(&[("lrange a 0 -1", "*1|$1|1"), ("lrange b 0 -1", "*1|$1|2")]);
+        done.send(replies(&pusher)).expect("somebody waits for it");
     });
-    let answers = is_done.recv_timeout(std::time::Duration::from_secs(60));
-    assert_eq!(answers.expect("it ends").len(), 2);
+    let replies = is_done.recv_timeout(std::time::Duration::from_secs(60));
+    assert_eq!(replies.expect("it ends").len(), 2);
 }
 
 #[test]
@@ -465,8 +465,8 @@ fn a_client_may_wait_for_very_many_keys() {
     const KEYS: usize = 200_000;
     let (done, is_done) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
-        let mut feeder = Client::new();
-        let (mut taking, mut reading) = (feeder.another(), feeder.another());
+        let mut pusher = Client::new();
+        let (mut taking, mut reading) = (pusher.another(), pusher.another());
         let keys = (0..KEYS).map(|number| format!("{{k}}{number}")).collect::<Vec<_>>();
         let command = |words: &[&str], last: &str| {
             let words = words.iter().map(|&word| word.to_owned());
@@ -475,17 +475,17 @@ fn a_client_may_wait_for_very_many_keys() {
         // Each key comes twice and is waited for once.
         let twice = [command(&["blpop"], "{k}0"), command(&[], "0")].concat();
         assert_eq!(taking.command(&twice), b"");
-        assert_eq!(feeder.engine.blocking_keys(), KEYS);
+        assert_eq!(pusher.engine.blocking_keys(), KEYS);
         let mut streams = command(&["xread", "block", "0", "streams"], "$");
         streams.resize(4 + 2 * KEYS, "$".to_owned());
         assert_eq!(reading.command(&streams), b"");
         // The last one of all.
         let last = &keys[KEYS - 1];
-        feeder.expect(&[(&format!("xadd {last} 1-1 f 1"), "$3|1-1")]);
-        feeder.expect(&[(&format!("rpush {} x", keys[0]), ":1")]);
-        assert_eq!(feeder.engine.blocking_keys(), 0);
-        done.send(answers(&feeder)).expect("somebody waits for it");
+        pusher.expect(&[(&format!("xadd {last} 1-1 f 1"), "$3|1-1")]);
+        pusher.expect(&[(&format!("rpush {} x", keys[0]), ":1")]);
+        assert_eq!(pusher.engine.blocking_keys(), 0);
+        done.send(replies(&pusher)).expect("somebody waits for it");
     });
-    let answers = is_done.recv_timeout(std::time::Duration::from_secs(60));
-    assert_eq!(answers.expect("it ends").len(), 2);
+    let replies = is_done.recv_timeout(std::time::Duration::from_secs(60));
+    assert_eq!(replies.expect("it ends").len(), 2);
 }

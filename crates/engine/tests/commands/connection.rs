@@ -181,7 +181,7 @@ fn replies_can_be_turned_off() {
 
 #[test]
 fn replies_can_be_turned_off_within_a_transaction() {
-    // EXEC's answer is whole, or nothing.
+    // EXEC's reply is whole, or nothing.
     let mut client = Client::new();
     let begin = |client: &mut Client, queue: &[&str]| {
         client.expect(&[("multi", "+OK")]);
@@ -245,7 +245,7 @@ fn paused_clients_wait_and_nothing_expires() {
         ("set k v", ""),
     ]);
     assert_eq!(client.outcome, waits);
-    // It may be told to replicas.
+    // It may be propagated to replicas.
     assert_eq!(client.run("pfcount k"), "");
     assert_eq!(client.outcome, waits);
     client.now = START.plus(5);

@@ -84,7 +84,7 @@ fn searches() {
 
 #[test]
 fn polygons() {
-    // Answers of Valkey 9.1.
+    // Replies of Valkey 9.1.
     sicily().expect(&[
         (
             "geosearch s BYPOLYGON 4 10 35 20 35 20 40 10 40 WITHDIST ASC",

@@ -421,9 +421,9 @@ fn a_replica_hides_due_fields_and_leaves_them() {
     client.expect(&[("hgetall h", "*4|$1|a|$1|1|$1|b|$1|2"), ("hdel h a", ":1")]);
 }
 
-/// The history of commands that run when the time of the field `due` of `h` has come, and that of
-/// `x` of `ttl` has not.
-fn told(commands: &[&str]) -> Vec<String> {
+/// The replication log of commands that run when the time of the field `due` of `h` has come, and
+/// that of `x` of `ttl` has not.
+fn logged(commands: &[&str]) -> Vec<String> {
     let mut client = Client::new();
     client.run("hset h a 1 due 5");
     client.run("hexpire h 1 FIELDS 1 due");
@@ -431,7 +431,7 @@ fn told(commands: &[&str]) -> Vec<String> {
     let mut reader = client.follow();
     client.now = START.plus(1000);
     commands.iter().for_each(|command| drop(client.run(command)));
-    crate::harness::told(&mut reader)
+    crate::harness::logged(&mut reader)
         .into_iter()
         .skip_while(|command| command == "SELECT 0")
         .collect()
@@ -464,7 +464,7 @@ fn replicas_are_told_what_was_done() {
         ("hdel h due", none),
         ("hget h due", none),
     ] {
-        assert_eq!(told(&[command]), expected, "{command}");
+        assert_eq!(logged(&[command]), expected, "{command}");
     }
 }
 

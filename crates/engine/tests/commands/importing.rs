@@ -1,6 +1,6 @@
 //! `import-mode` and CLIENT IMPORT-SOURCE: data comes from a server that knows when keys expire.
 
-use crate::harness::{Client, START, told};
+use crate::harness::{Client, START, logged};
 use tessera_engine::ExpireCursor;
 
 #[test]
@@ -36,12 +36,12 @@ fn an_import_source_sees_what_has_expired() {
         ("expire k -1", ":1"),
         ("get k", "$1|2"),
     ]);
-    let lines = told(&mut replica);
+    let lines = logged(&mut replica);
     assert!(!lines.iter().any(|line| line.contains("DEL") || line.contains("UNLINK")), "{lines:?}");
 
     // Another client's write begins anew, and replicas hear of both.
     other.expect(&[("incr old", ":1")]);
-    let lines = told(&mut replica);
+    let lines = logged(&mut replica);
     assert!(lines.iter().any(|line| line.contains("old") && !line.contains("incr")), "{lines:?}");
 
     // When the import is over all is as usual.

@@ -1,6 +1,6 @@
 //! Commands on keys of any type.
 
-use crate::harness::{Client, START, told};
+use crate::harness::{Client, START, logged};
 use std::collections::BTreeSet;
 use tessera_config::Config;
 use tessera_engine::{ExpireCursor, Mode, Outcome, Park};
@@ -169,11 +169,11 @@ fn in_a_cluster_databases_share_their_slots() {
         ("select 0", "+OK"),
         ("dbsize", ":0"),
     ]);
-    // Replicas are told of each database.
-    let told = told(&mut reader).join("; ").replace("UNLINK", "DEL");
+    // Replicas are notified of each database.
+    let logged = logged(&mut reader).join("; ").replace("UNLINK", "DEL");
     assert!(
-        told.ends_with("SELECT 0; DEL {x}b; SELECT 1; DEL {x}b; SELECT 2; DEL {x}a; EXEC"),
-        "{told}"
+        logged.ends_with("SELECT 0; DEL {x}b; SELECT 1; DEL {x}b; SELECT 2; DEL {x}a; EXEC"),
+        "{logged}"
     );
 }
 
@@ -203,8 +203,8 @@ fn expired_keys_are_found_without_being_asked_for() {
     assert_eq!(engine.stats.sum(|thread| &thread.expired), 251);
     assert_eq!(engine.expire_cycle(1, later, &mut cursor, || true).removed, 0);
     client.expect(&[("dbsize", ":0"), ("select 0", "+OK"), ("dbsize", ":750")]);
-    let history = String::from_utf8_lossy(reader.peek().expect("it goes on")).into_owned();
-    assert_eq!(history.matches("UNLINK").count(), 251);
+    let log = String::from_utf8_lossy(reader.peek().expect("it goes on")).into_owned();
+    assert_eq!(log.matches("UNLINK").count(), 251);
     // A replica waits for its primary.
     engine.set_mode(Mode::REPLICA, true);
     let much_later = START.plus(1_000_000);
@@ -301,13 +301,13 @@ fn a_random_key_is_found_among_many_that_have_expired() {
 }
 
 #[test]
-fn a_flushed_slot_is_told_as_the_directive_says() {
+fn a_flushed_slot_is_propagated_as_the_directive_says() {
     for (value, deletion) in [("yes", "UNLINK x"), ("no", "DEL x")] {
         let mut client = Client::in_cluster();
         let mut reader = client.follow();
         let set = format!("config set lazyfree-lazy-user-flush {value}");
         client.expect(&[(&set, "+OK"), ("set x 1", "+OK"), ("cluster flushslot 16287", "+OK")]);
-        let told = told(&mut reader);
-        assert!(told.iter().any(|command| command == deletion), "{told:?}");
+        let logged = logged(&mut reader);
+        assert!(logged.iter().any(|command| command == deletion), "{logged:?}");
     }
 }

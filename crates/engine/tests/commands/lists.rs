@@ -1,6 +1,6 @@
 //! List commands.
 
-use crate::harness::{Client, told};
+use crate::harness::{Client, logged};
 use tessera_config::Config;
 use tessera_engine::{Outcome, Park};
 
@@ -176,11 +176,11 @@ fn encodings_follow_the_configuration() {
     ]);
 }
 
-/// The answers that came for clients which waited: id and reply.
-fn answers(client: &Client) -> Vec<(u64, String)> {
-    let answers = std::mem::take(&mut *client.host.answers.lock().unwrap());
+/// The replies that came for clients which waited: id and reply.
+fn replies(client: &Client) -> Vec<(u64, String)> {
+    let replies = std::mem::take(&mut *client.host.replies.lock().unwrap());
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).replace("\r\n", "|");
-    answers.into_iter().map(|(id, bytes)| (id, text(bytes))).collect()
+    replies.into_iter().map(|(id, bytes)| (id, text(bytes))).collect()
 }
 
 fn waits(client: &mut Client, line: &str) -> u64 {
@@ -198,12 +198,12 @@ fn who_waits_is_served() {
         ("blmove l to right left 0", "$1|c|", "*2|$1|a|$1|b"),
         ("brpoplpush l to 0", "$1|c|", "*2|$1|a|$1|b"),
     ] {
-        let mut feeder = Client::new();
-        let mut waiting = feeder.another();
+        let mut pusher = Client::new();
+        let mut waiting = pusher.another();
         let id = waits(&mut waiting, wait);
-        feeder.expect(&[("rpush l a b c", ":3")]);
-        assert_eq!(answers(&feeder), [(id, reply.to_owned())], "{wait}");
-        feeder.expect(&[("lrange l 0 -1", left)]);
+        pusher.expect(&[("rpush l a b c", ":3")]);
+        assert_eq!(replies(&pusher), [(id, reply.to_owned())], "{wait}");
+        pusher.expect(&[("lrange l 0 -1", left)]);
     }
 }
 
@@ -228,31 +228,31 @@ fn who_need_not_wait_does_not() {
 }
 
 #[test]
-fn who_waits_is_told_of_a_destination_of_another_type() {
-    let mut feeder = Client::new();
-    let mut waiting = feeder.another();
-    feeder.expect(&[("set to v", "+OK")]);
+fn a_waiter_gets_an_error_for_a_destination_of_another_type() {
+    let mut pusher = Client::new();
+    let mut waiting = pusher.another();
+    pusher.expect(&[("set to v", "+OK")]);
     let id = waits(&mut waiting, "brpoplpush l to 0");
     // A key of another type in the place of the source does not concern it.
-    feeder.expect(&[("set l v", "+OK"), ("del l", ":1")]);
-    assert_eq!(answers(&feeder), []);
-    feeder.expect(&[("rpush l a b", ":2")]);
-    assert_eq!(answers(&feeder), [(id, format!("{WRONG}|"))]);
-    feeder.expect(&[("llen l", ":2")]);
+    pusher.expect(&[("set l v", "+OK"), ("del l", ":1")]);
+    assert_eq!(replies(&pusher), []);
+    pusher.expect(&[("rpush l a b", ":2")]);
+    assert_eq!(replies(&pusher), [(id, format!("{WRONG}|"))]);
+    pusher.expect(&[("llen l", ":2")]);
 }
 
 #[test]
-fn a_chain_of_moves_is_one_turn() {
-    let mut feeder = Client::new();
-    let (mut a, mut b, mut c) = (feeder.another(), feeder.another(), feeder.another());
+fn a_chain_of_moves_is_one_iteration() {
+    let mut pusher = Client::new();
+    let (mut a, mut b, mut c) = (pusher.another(), pusher.another(), pusher.another());
     let first = waits(&mut a, "brpoplpush l m 0");
     let second = waits(&mut b, "blmove m n left right 0");
     let third = waits(&mut c, "blpop n 0");
-    feeder.expect(&[("lpush l v", ":1"), ("dbsize", ":0")]);
-    let mut answers = answers(&feeder);
-    answers.sort();
+    pusher.expect(&[("lpush l v", ":1"), ("dbsize", ":0")]);
+    let mut replies = replies(&pusher);
+    replies.sort();
     assert_eq!(
-        answers,
+        replies,
         [
             (first, "$1|v|".to_owned()),
             (second, "$1|v|".to_owned()),
@@ -280,7 +280,7 @@ fn replicas_get_what_does_not_wait() {
     waits(&mut other, "blmove l m right right 0");
     client.run("rpush l h i");
     assert_eq!(
-        told(&mut reader),
+        logged(&mut reader),
         [
             "SELECT 0",
             "rpush l a b c d e f g",
@@ -310,7 +310,7 @@ fn what_changes_nothing_is_not_written() {
     ] {
         client.run(line);
     }
-    assert_eq!(told(&mut reader), Vec::<String>::new());
+    assert_eq!(logged(&mut reader), Vec::<String>::new());
 }
 
 #[test]
@@ -363,16 +363,16 @@ fn blocking_commands_in_a_transaction_do_not_wait() {
 fn what_expires_while_a_transaction_sleeps_feeds_nobody() {
     let mut config = Config::default();
     config.general.enable_debug_command = tessera_config::table::general::ProtectedAction::Yes;
-    let mut feeder = Client::with(config);
-    let mut waiting = feeder.another();
+    let mut pusher = Client::with(config);
+    let mut waiting = pusher.another();
     waits(&mut waiting, "brpop l 0");
-    feeder.expect(&[
+    pusher.expect(&[
         ("multi", "+OK"),
         ("rpush l a", "+QUEUED"),
         ("pexpire l 100", "+QUEUED"),
         ("debug sleep 0.2", "+QUEUED"),
         ("exec", "*3|:1|:1|+OK"),
     ]);
-    assert_eq!(answers(&feeder), []);
-    assert_eq!(feeder.engine.blocked_clients(), 1);
+    assert_eq!(replies(&pusher), []);
+    assert_eq!(pusher.engine.blocked_clients(), 1);
 }

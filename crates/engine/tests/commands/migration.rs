@@ -1,7 +1,7 @@
 //! MIGRATE, as far as it concerns this node's data: what is on its way can be read, and not
 //! changed.
 
-use crate::harness::{Client, told};
+use crate::harness::{Client, logged};
 use tessera_engine::{Migration, Mode, Outcome, Packed, Parcel, Park, Piece, Undelivered};
 use tessera_slot::Slot;
 
@@ -68,7 +68,7 @@ fn a_key_on_its_way_is_read_and_not_changed_until_it_has_arrived() {
     let parcel = parcel.expect("the key is there");
     assert_eq!(client.engine.delivered(1, client.now, &parcel), Ok(()));
     drop(parcel);
-    assert_eq!(told(&mut reader), ["SELECT 0", "set other w", "UNLINK k"]);
+    assert_eq!(logged(&mut reader), ["SELECT 0", "set other w", "UNLINK k"]);
     // And the transaction runs now.
     writer.expect(&[("exec", "*1|:1"), ("get k", "$1|w")]);
 }

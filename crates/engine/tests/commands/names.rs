@@ -1,6 +1,6 @@
 //! The names of commands on a server, and names that are unknown.
 
-use crate::harness::{Client, told};
+use crate::harness::{Client, logged};
 use tessera_config::{Config, Source, load};
 use tessera_engine::commands::check_renamed;
 
@@ -10,7 +10,7 @@ fn config(text: &str) -> Config {
 }
 
 #[test]
-fn unknown_names_are_in_no_answer() {
+fn unknown_names_are_in_no_reply() {
     let mut client = Client::new();
     client.expect(&[
         ("client nonsense", "-ERR unknown subcommand 'nonsense'. Try CLIENT HELP."),
@@ -58,7 +58,7 @@ fn a_command_that_was_renamed_is_found_by_its_new_name_alone() {
         "rename-command CONFIG secret-config\nrename-command SET put\nrename-command module part\n\
          rename-command del SET",
     ));
-    let mut history = client.follow();
+    let mut log = client.follow();
     client.expect(&[
         (
             "config get port",
@@ -81,7 +81,7 @@ fn a_command_that_was_renamed_is_found_by_its_new_name_alone() {
     assert!(client.run("command info secret-config|get").contains("|$10|config|get|"));
     assert_eq!(client.run("command info config|get"), "*1|$-1");
     // As in Redis: a replica must have the same names.
-    assert_eq!(told(&mut history), ["SELECT 0", "put k v", "set k"]);
+    assert_eq!(logged(&mut log), ["SELECT 0", "put k v", "set k"]);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The commands and options that came with Redis 8. The replies are those of Redis 8.8.
 
-use crate::harness::{Client, START, told};
+use crate::harness::{Client, START, logged};
 
 /// A client with five entries in `s`, of which the group `g` has four pending for `c`.
 fn with_stream() -> Client {
@@ -75,7 +75,7 @@ fn the_log_gets_commands_of_redis_7() {
         ["set a 1", "zadd z 5 m", "xack s g 1 3"].iter().for_each(|line| drop(client.run(line)));
         let mut reader = client.follow();
         client.run(command);
-        let mut logged = told(&mut reader);
+        let mut logged = logged(&mut reader);
         logged.retain(|line| !["SELECT 0", "MULTI", "EXEC"].contains(&line.as_str()));
         assert_eq!(logged.join("; "), expected, "{command}");
     }
@@ -145,7 +145,7 @@ fn a_client_cannot_write_the_note_that_changes_a_streams_producers() {
     source.run("xadd s 1 a 1");
     let mut reader = source.follow();
     source.run("xcfgset s IDMP-MAXSIZE 5");
-    let note = crate::harness::told_commands(&mut reader).pop().expect("a command");
+    let note = crate::harness::logged_commands(&mut reader).pop().expect("a command");
     for is_primary in [false, true] {
         let mut client = with_stream();
         client.session.is_primary = is_primary;

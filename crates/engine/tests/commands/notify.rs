@@ -1,4 +1,4 @@
-//! Keyspace notifications: what is told of each command.
+//! Keyspace notifications: what is reported of each command.
 
 use crate::harness::{Client, START};
 use std::sync::{Arc, Mutex};
@@ -38,7 +38,7 @@ fn events(classes: &str, command: &str) -> Vec<String> {
 #[test]
 fn what_each_command_tells() {
     let none: &[&str] = &[];
-    for (command, told) in [
+    for (command, expected) in [
         ("set a 2", &["0 $ set a"][..]),
         ("set k 2", &["0 n new k", "0 $ set k"]),
         ("set k 2 EX 10", &["0 n new k", "0 $ set k", "0 g expire k"]),
@@ -78,7 +78,7 @@ fn what_each_command_tells() {
         ("append old y", &["0 x expired old", "0 n new old", "0 $ append old"]),
         ("flushall", none),
     ] {
-        assert_eq!(events("AnmK", command), told, "{command}");
+        assert_eq!(events("AnmK", command), expected, "{command}");
     }
 }
 
@@ -94,7 +94,7 @@ fn only_what_was_asked_for_is_told() {
 #[test]
 fn values_that_are_replaced_are_told_of() {
     let (overwritten, changed) = ("0 o overwritten a", "0 c type_changed a");
-    for (command, told) in [
+    for (command, events) in [
         ("set a 2", &[overwritten][..]),
         ("set k 2", &[]),
         ("incr a", &[]),
@@ -108,7 +108,7 @@ fn values_that_are_replaced_are_told_of() {
         let (mut client, notes) = client("Koc");
         client.run("zadd z 1 m");
         client.run(command);
-        assert_eq!(*notes.0.lock().unwrap(), told, "{command}");
+        assert_eq!(*notes.0.lock().unwrap(), events, "{command}");
     }
 }
 

@@ -48,9 +48,9 @@ fn dump_of(client: &mut Client, key: &str) -> Vec<u8> {
     reply[start..reply.len() - 2].to_vec()
 }
 
-/// The commands of a history.
-fn commands_in(history: &[u8]) -> Vec<Vec<Vec<u8>>> {
-    let mut rest = history;
+/// The commands of a replication log.
+fn commands_in(log: &[u8]) -> Vec<Vec<Vec<u8>>> {
+    let mut rest = log;
     let number = |rest: &mut &[u8]| -> usize {
         let end = rest.iter().position(|&byte| byte == b'\r').expect("a line");
         let number = std::str::from_utf8(&rest[1..end]).expect("digits").parse().expect("a number");
@@ -300,7 +300,7 @@ fn digests_are_those_of_valkey() {
     for (key, value) in values {
         assert_eq!(restore(&mut client, key, &value), "+OK");
     }
-    // The answers of Valkey 8.1 for the same keys.
+    // The replies of Valkey 8.1 for the same keys.
     client.expect(&[
         (
             "DEBUG DIGEST-VALUE k l s",

@@ -2,20 +2,20 @@
 
 use crate::harness::{Client, START};
 
-/// Runs commands, and gives what the history got, with spaces between arguments and one command a
-/// line.
-fn history(commands: &[&str]) -> Vec<String> {
-    history_with(tessera_config::Config::default(), commands)
+/// Runs commands, and gives what the replication log got, with spaces between arguments and one
+/// command a line.
+fn propagated(commands: &[&str]) -> Vec<String> {
+    propagated_with(tessera_config::Config::default(), commands)
 }
 
-fn history_with(config: tessera_config::Config, commands: &[&str]) -> Vec<String> {
+fn propagated_with(config: tessera_config::Config, commands: &[&str]) -> Vec<String> {
     let mut client = Client::with(config);
     client.run("mset a 1 b 2 f 1.5");
     client.run("set old x PX 5");
     let mut reader = client.follow();
     client.now = START.plus(5);
     commands.iter().for_each(|command| drop(client.run(command)));
-    crate::harness::told(&mut reader)
+    crate::harness::logged(&mut reader)
         .into_iter()
         .skip_while(|command| command == "SELECT 0")
         .collect()
@@ -23,7 +23,7 @@ fn history_with(config: tessera_config::Config, commands: &[&str]) -> Vec<String
 
 #[test]
 fn what_depends_on_time_or_state_becomes_what_was_done() {
-    for (command, told) in [
+    for (command, logged) in [
         ("set k v", "set k v"),
         ("set k v EX 10", "SET k v PXAT 1700000010005"),
         ("set k v EXAT 1700000100", "SET k v PXAT 1700000100000"),
@@ -68,14 +68,14 @@ fn what_depends_on_time_or_state_becomes_what_was_done() {
         ("flushall ASYNC", "flushall ASYNC"),
         ("swapdb 0 1", "swapdb 0 1"),
     ] {
-        assert_eq!(history(&[command]), [told], "{command}");
+        assert_eq!(propagated(&[command]), [logged], "{command}");
     }
 }
 
 #[test]
-fn msetex_is_one_unit_of_sets() {
-    let told = ["MULTI", "SELECT 0", "SET k v", "SET l w", "EXEC"];
-    assert_eq!(history(&["msetex 2 k v l w"]), told);
+fn msetex_is_one_atomic_batch_of_sets() {
+    let logged = ["MULTI", "SELECT 0", "SET k v", "SET l w", "EXEC"];
+    assert_eq!(propagated(&["msetex 2 k v l w"]), logged);
 }
 
 #[test]
@@ -84,15 +84,15 @@ fn how_expired_keys_are_deleted_is_configured() {
     for (lazy, verb) in [(true, "UNLINK"), (false, "DEL")] {
         let mut config = tessera_config::Config::default();
         config.memory.lazyfree_lazy_expire = lazy;
-        let told = ["old", "a", "b", "f"].map(|key| format!("{verb} {key}"));
-        assert_eq!(history_with(config, &commands), told);
+        let logged = ["old", "a", "b", "f"].map(|key| format!("{verb} {key}"));
+        assert_eq!(propagated_with(config, &commands), logged);
     }
 }
 
 #[test]
 fn expired_keys_that_are_come_across_are_removed() {
-    assert_eq!(history(&["scan 0 COUNT 100000"]), ["UNLINK old"]);
-    assert_eq!(history(&["keys *"]), [""; 0]);
+    assert_eq!(propagated(&["scan 0 COUNT 100000"]), ["UNLINK old"]);
+    assert_eq!(propagated(&["keys *"]), [""; 0]);
     let mut client = Client::new();
     client.run("set old x PX 5");
     client.now = START.plus(5);
@@ -100,7 +100,7 @@ fn expired_keys_that_are_come_across_are_removed() {
 }
 
 #[test]
-fn what_changes_nothing_is_not_told() {
+fn a_command_that_changes_nothing_is_not_propagated() {
     for command in [
         "get a",
         "set a v NX",
@@ -138,31 +138,31 @@ fn what_changes_nothing_is_not_told() {
         "pfcount k",
         "set none v PXAT 1",
     ] {
-        assert_eq!(history(&[command]), [""; 0], "{command}");
+        assert_eq!(propagated(&[command]), [""; 0], "{command}");
     }
 }
 
 #[test]
 fn an_expired_key_is_removed_before_it_is_written() {
-    assert_eq!(history(&["append old y"]), ["UNLINK old", "append old y"]);
+    assert_eq!(propagated(&["append old y"]), ["UNLINK old", "append old y"]);
     assert_eq!(
-        history(&["set a x PX 10", "persist a"]),
+        propagated(&["set a x PX 10", "persist a"]),
         ["SET a x PXAT 1700000000015", "persist a"]
     );
     assert_eq!(
-        history(&["getex a EX 10", "getex a PERSIST"]),
+        propagated(&["getex a EX 10", "getex a PERSIST"]),
         ["PEXPIREAT a 1700000010005", "PERSIST a"]
     );
 }
 
 #[test]
-fn estimates_are_told_where_they_are_kept() {
-    assert_eq!(history(&["pfadd k x", "pfadd k x"]), ["pfadd k x"]);
-    // The second answer is in the key already; a union is kept nowhere.
+fn estimates_are_propagated_where_they_are_kept() {
+    assert_eq!(propagated(&["pfadd k x", "pfadd k x"]), ["pfadd k x"]);
+    // The second reply is in the key already; a union is kept nowhere.
     let commands = ["pfadd k x", "pfcount k k", "pfcount k", "pfcount k"];
-    assert_eq!(history(&commands), ["pfadd k x", "pfcount k"]);
+    assert_eq!(propagated(&commands), ["pfadd k x", "pfcount k"]);
     let commands = ["pfadd k x", "pfdebug todense k", "pfdebug getreg k"];
-    assert_eq!(history(&commands), ["pfadd k x", "pfdebug todense k"]);
+    assert_eq!(propagated(&commands), ["pfadd k x", "pfdebug todense k"]);
 }
 
 #[test]

@@ -132,7 +132,7 @@ fn replicas_publish_what_their_primary_does() {
     client.run("publish c m");
     client.expect(&[("multi", "+OK"), ("publish c n", "+QUEUED"), ("exec", "*1|:0")]);
     assert_eq!(
-        crate::harness::told(&mut reader),
+        crate::harness::logged(&mut reader),
         ["SELECT 0", "set k v", "publish c m", "publish c n"]
     );
     assert!(client.run("info persistence").contains("|rdb_changes_since_last_save:"));
@@ -140,7 +140,7 @@ fn replicas_publish_what_their_primary_does() {
     let mut node = Client::in_cluster();
     let mut reader = node.follow();
     assert_eq!(node.run("publish c m"), ":0");
-    assert_eq!(crate::harness::told(&mut reader), [""; 0], "the bus brings it to them");
+    assert_eq!(crate::harness::logged(&mut reader), [""; 0], "the bus brings it to them");
     assert_eq!(*node.host.calls.lock().unwrap(), ["broadcast c m false"]);
 }
 

@@ -58,7 +58,7 @@ impl Chain {
     }
 
     fn follow(&mut self) {
-        for command in crate::harness::told_commands(&mut self.reader) {
+        for command in crate::harness::logged_commands(&mut self.reader) {
             for replica in &mut self.replicas {
                 let reply = String::from_utf8_lossy(&replica.command(&command)).into_owned();
                 assert!(!reply.starts_with('-'), "{reply}, after {:#?}", self.story);

@@ -1,4 +1,4 @@
-//! Changes of role, paused writes and the history, for commands that are under way.
+//! Changes of role, paused writes and the replication log, for commands that are under way.
 
 use crate::harness::{Client, START};
 use std::sync::OnceLock;
@@ -19,7 +19,7 @@ fn await_sleep(thread: &OnceLock<std::path::PathBuf>) {
     }
 }
 
-/// The answer to a command that runs alone, when the mode changes while it waits to be alone.
+/// The reply to a command that runs alone, when the mode changes while it waits to be alone.
 fn while_it_waits(command: &str, mode: Mode) -> (String, Outcome, usize) {
     let mut client = Client::new();
     client.run("mset a 1 b 2 c 3");
@@ -63,7 +63,7 @@ fn a_command_that_waits_to_be_alone_goes_on_waiting_if_writes_are_paused() {
 #[test]
 fn nothing_expires_while_writes_are_paused() {
     let mut client = Client::new();
-    let _feed = client.follow();
+    let _push = client.follow();
     client.expect(&[("set read x PX 5", "+OK"), ("set unread x PX 5", "+OK")]);
     let end = client.engine.log.offset();
     client.engine.set_mode(Mode::WRITES_PAUSED, true);
@@ -92,7 +92,7 @@ fn awaited(client: &Client) -> Option<Offset> {
 fn wait_covers_what_the_client_was_told() {
     let mut writer = Client::new();
     let mut reader = writer.another();
-    let _feed = writer.follow();
+    let _push = writer.follow();
     writer.run("set k v");
     let written = writer.engine.log.offset();
 
@@ -111,9 +111,9 @@ fn wait_covers_what_the_client_was_told() {
 }
 
 #[test]
-fn an_offset_of_a_history_that_was_left_is_not_waited_for() {
+fn an_offset_of_a_log_that_was_left_is_not_waited_for() {
     let mut client = Client::new();
-    let _feed = client.follow();
+    let _push = client.follow();
     client.run("set k v");
     {
         let _alone = client.engine.keyspace.enter_exclusive();
@@ -126,7 +126,7 @@ fn an_offset_of_a_history_that_was_left_is_not_waited_for() {
 
 #[test]
 fn a_write_that_had_begun_when_clients_were_paused_tells_what_has_expired() {
-    for (line, told) in [
+    for (line, logged) in [
         ("append k x", &["UNLINK k", "append k x"][..]),
         ("hincrby h f 1", &["HDEL h f", "hincrby h f 1"]),
     ] {
@@ -137,9 +137,9 @@ fn a_write_that_had_begun_when_clients_were_paused_tells_what_has_expired() {
         client.now = START.plus(5);
         let (engine, thread) = (client.engine.clone(), OnceLock::new());
         let key = line.split(' ').nth(1).expect("a key");
-        let mut world = engine.keyspace.enter(1);
+        let mut global = engine.keyspace.enter(1);
         // Given: a write that waits for its slot when the pause begins.
-        let slot = world.lock(engine.keyspace.locate(key.as_bytes()).slot());
+        let slot = global.lock(engine.keyspace.locate(key.as_bytes()).slot());
         std::thread::scope(|scope| {
             scope.spawn(|| {
                 let me = std::path::Path::new("/proc")
@@ -151,7 +151,10 @@ fn a_write_that_had_begun_when_clients_were_paused_tells_what_has_expired() {
             engine.pause_clients(PauseKind::Writes, START.plus(60_000), START.plus(5));
             drop(slot);
         });
-        let told_all = crate::harness::told(&mut reader);
-        assert_eq!(told_all.iter().filter(|line| *line != "SELECT 0").collect::<Vec<_>>(), told);
+        let all_logged = crate::harness::logged(&mut reader);
+        assert_eq!(
+            all_logged.iter().filter(|line| *line != "SELECT 0").collect::<Vec<_>>(),
+            logged
+        );
     }
 }

@@ -78,15 +78,15 @@ fn client_of(me: u8, after: u64) -> Client {
     config.general.enable_debug_command = tessera_config::table::general::ProtectedAction::Yes;
     let client = Client::with(config);
     let routing = view(me, after);
-    let mut world = client.engine.keyspace.enter(1);
+    let mut global = client.engine.keyspace.enter(1);
     for slot in Slot::all() {
         let state = match routing.is_mine(slot) {
             true => SlotState::Served,
             false => SlotState::Remote { owner: routing.owner(slot).map(|node| node.id) },
         };
-        world.lock(slot).set_state(state);
+        global.lock(slot).set_state(state);
     }
-    drop(world);
+    drop(global);
     *client.host.routing.lock().unwrap() = Some(routing);
     client
 }
@@ -165,10 +165,10 @@ fn a_transaction_on_a_migrating_slot_looks_for_keys_in_the_database_that_it_sele
     client.expect(&[(&format!("set {tag}0 zero"), "+OK")]);
     set_state(&client, slot, SlotState::Migrating { to: id(2) });
     let ask = format!("-ASK {slot} 127.0.0.1:7002");
-    for (key, answer) in [(0, ask.as_str()), (1, "*2|+OK|:4")] {
+    for (key, reply) in [(0, ask.as_str()), (1, "*2|+OK|:4")] {
         let append = format!("append {tag}{key} x");
         client.expect(&[("multi", "+OK"), ("select 1", "+QUEUED"), (&append, "+QUEUED")]);
-        client.expect(&[("exec", answer)]);
+        client.expect(&[("exec", reply)]);
     }
 }
 
@@ -345,10 +345,10 @@ fn clients_that_wait_for_a_slot_go_with_it() {
     // With the routing of node 2 both slots are another node's. The slot's own state counts.
     *client.host.routing.lock().unwrap() = Some(view(2, SETTLED));
     client.engine.redirect_blocked(1);
-    let answers = std::mem::take(&mut *client.host.answers.lock().unwrap());
-    let ids: Vec<u64> = answers.iter().map(|(id, _)| *id).collect();
+    let replies = std::mem::take(&mut *client.host.replies.lock().unwrap());
+    let ids: Vec<u64> = replies.iter().map(|(id, _)| *id).collect();
     assert_eq!(ids, [first.session.info.id]);
-    let text = String::from_utf8_lossy(&answers[0].1).into_owned();
+    let text = String::from_utf8_lossy(&replies[0].1).into_owned();
     assert!(text.starts_with(&format!("-MOVED {slot} ")), "{text}");
     assert_eq!(client.engine.blocked_clients(), 1);
 }
@@ -357,7 +357,7 @@ fn clients_that_wait_for_a_slot_go_with_it() {
 fn a_consumer_that_waits_is_sent_after_its_stream() {
     let (mut client, (slot, key)) = (client_of(1, SETTLED), tag(0..8192));
     let ask = format!("-ASK {slot} 127.0.0.1:7002");
-    for (state, answer) in
+    for (state, reply) in
         [(SlotState::Served, "-NOGROUP"), (SlotState::Migrating { to: id(2) }, &ask)]
     {
         client.expect(&[(&format!("xgroup create {key} g $ mkstream"), "+OK")]);
@@ -365,9 +365,9 @@ fn a_consumer_that_waits_is_sent_after_its_stream() {
         assert_eq!(consumer.run(&format!("xreadgroup group g c block 0 streams {key} >")), "");
         set_state(&client, slot, state);
         client.expect(&[(&format!("del {key}"), ":1")]);
-        let answers = std::mem::take(&mut *client.host.answers.lock().unwrap());
-        let text = String::from_utf8_lossy(&answers[0].1).into_owned();
-        assert!(text.starts_with(answer), "{text}");
+        let replies = std::mem::take(&mut *client.host.replies.lock().unwrap());
+        let text = String::from_utf8_lossy(&replies[0].1).into_owned();
+        assert!(text.starts_with(reply), "{text}");
     }
 }
 
@@ -403,15 +403,15 @@ fn shard_channels_belong_to_the_shard_of_their_slot() {
     for delivery in mail.deliveries() {
         delivery.write(&mut client.session, &mut reply);
     }
-    let told = String::from_utf8(reply.buf).expect("text").replace("\r\n", "|");
-    assert!(told.ends_with(&format!("*3|$12|sunsubscribe|${len}|{ours}|:0|")), "{told}");
+    let text = String::from_utf8(reply.buf).expect("text").replace("\r\n", "|");
+    assert!(text.ends_with(&format!("*3|$12|sunsubscribe|${len}|{ours}|:0|")), "{text}");
     assert_eq!(client.run("ping"), "+PONG", "it listens to nothing any more");
 }
 
-/// The cursor and the keys of an answer of CLUSTERSCAN.
-fn page(answer: &str) -> (String, Vec<String>) {
-    let texts: Vec<&str> = answer.split('|').collect();
-    assert_eq!(texts[0], "*2", "{answer}");
+/// The cursor and the keys of a reply of CLUSTERSCAN.
+fn page(reply: &str) -> (String, Vec<String>) {
+    let texts: Vec<&str> = reply.split('|').collect();
+    assert_eq!(texts[0], "*2", "{reply}");
     (texts[2].to_owned(), texts[4..].iter().skip(1).step_by(2).map(|&key| key.to_owned()).collect())
 }
 
@@ -431,8 +431,8 @@ fn a_walk_through_the_cluster_goes_from_node_to_node() {
     let (mut cursor, mut found, mut steps) = ("0".to_owned(), Vec::new(), 0);
     while Slot::of_key(cursor.as_bytes()) != Slot::MAX {
         let owner = usize::from(Slot::of_key(cursor.as_bytes()).number() >= 8192);
-        let answer = nodes[owner].run(&format!("clusterscan {cursor} count 20"));
-        let (next, keys) = page(&answer);
+        let reply = nodes[owner].run(&format!("clusterscan {cursor} count 20"));
+        let (next, keys) = page(&reply);
         found.extend(keys);
         (cursor, steps) = (next, steps + 1);
     }

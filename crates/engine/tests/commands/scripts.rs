@@ -1,6 +1,6 @@
 //! EVAL and its kin: what scripts may reach, how they are undone or told to others.
 
-use crate::harness::{Client, told};
+use crate::harness::{Client, logged};
 use tessera_engine::{Outcome, Park};
 
 /// Runs a script with keys and other arguments, and gives the reply with `|` for line breaks.
@@ -114,15 +114,15 @@ fn the_last_500_scripts_of_eval_are_kept() {
 }
 
 #[test]
-fn what_a_script_writes_is_told_as_one() {
+fn the_writes_of_a_script_are_propagated_as_one() {
     let mut client = Client::new();
     client.run("set old x PX 5");
     let mut reader = client.follow();
-    let mut told_of = |client: &mut Client, script: &str| {
+    let mut logged_by = |client: &mut Client, script: &str| {
         eval(client, script, &["a", "b"], &[]);
-        told(&mut reader).into_iter().filter(|command| command != "SELECT 0").collect::<Vec<_>>()
+        logged(&mut reader).into_iter().filter(|command| command != "SELECT 0").collect::<Vec<_>>()
     };
-    for (script, history) in [
+    for (script, log) in [
         ("return redis.call('get', KEYS[1])", &[][..]),
         ("redis.call('set', KEYS[1], 1)", &["set a 1"]),
         (
@@ -136,7 +136,7 @@ fn what_a_script_writes_is_told_as_one() {
             &["set b 1"],
         ),
     ] {
-        assert_eq!(told_of(&mut client, script), history, "{script}");
+        assert_eq!(logged_by(&mut client, script), log, "{script}");
     }
 }
 
@@ -182,7 +182,7 @@ fn scripts_in_transactions() {
     client.expect(&[("multi", "+OK"), ("set a 1", "+QUEUED")]);
     assert_eq!(eval(&mut client, "return redis.call('incr', KEYS[1])", &["a"], &[]), "+QUEUED");
     client.expect(&[("exec", "*2|+OK|:2")]);
-    assert_eq!(told(&mut reader), ["MULTI", "SELECT 0", "set a 1", "incr a", "EXEC"]);
+    assert_eq!(logged(&mut reader), ["MULTI", "SELECT 0", "set a 1", "incr a", "EXEC"]);
 }
 
 #[test]
@@ -192,9 +192,9 @@ fn blocked_clients_are_served_after_the_script() {
     assert_eq!(waiting.run("blpop list 0"), "");
     let script = "redis.call('rpush', KEYS[1], 1, 2) return redis.call('rpop', KEYS[1])";
     assert_eq!(eval(&mut client, script, &["list"], &[]), "$1|2");
-    let answers = client.host.answers.lock().unwrap().clone();
-    assert_eq!(answers.len(), 1);
-    assert_eq!(answers[0].1, b"*2\r\n$4\r\nlist\r\n$1\r\n1\r\n");
+    let replies = client.host.replies.lock().unwrap().clone();
+    assert_eq!(replies.len(), 1);
+    assert_eq!(replies[0].1, b"*2\r\n$4\r\nlist\r\n$1\r\n1\r\n");
 }
 
 #[test]
@@ -289,16 +289,16 @@ fn functions_are_kept_in_libraries() {
 }
 
 #[test]
-fn changes_of_libraries_are_told_to_others() {
+fn changes_of_libraries_are_propagated() {
     let mut client = Client::new();
     let mut reader = client.follow();
     client.command(&["function", "load", LIBRARY]);
     client.run("fcall set 1 a 1");
     client.run("function delete lib");
-    let told: Vec<String> =
-        told(&mut reader).into_iter().filter(|command| command != "SELECT 0").collect();
-    assert_eq!(told[0], format!("function load {LIBRARY}"));
-    assert_eq!(told[1..], ["set a 1", "function delete lib"]);
+    let logged: Vec<String> =
+        logged(&mut reader).into_iter().filter(|command| command != "SELECT 0").collect();
+    assert_eq!(logged[0], format!("function load {LIBRARY}"));
+    assert_eq!(logged[1..], ["set a 1", "function delete lib"]);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use crate::harness::{Client, START};
 use std::collections::HashSet;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_engine::{
-    Engine, Exposition, Mode, Outcome, Park, PrimaryFacts, ReplicaFacts, Replication,
+    Engine, Exposition, Mode, Outcome, Park, PrimaryStatus, ReplicaStatus, Replication,
 };
 use tessera_replication::{LinkPhase, LinkStatus};
 use tessera_slot::Offset;
@@ -63,8 +63,8 @@ fn a_client_waits_for_what_is_done_when_nothing_is_locked() {
     assert_eq!(client.outcome, Outcome::Wait(Park::Elsewhere));
     assert_eq!(client.engine.config().network.timeout, 0, "nothing has been done yet");
     let deferred = client.host.deferred.lock().unwrap().pop().expect("it was left");
-    let answer = client.engine.carry_out(1, deferred);
-    assert_eq!(answer.bytes, b"+OK\r\n");
+    let reply = client.engine.carry_out(1, deferred);
+    assert_eq!(reply.bytes, b"+OK\r\n");
     assert_eq!(client.engine.config().network.timeout, 5);
 }
 
@@ -85,12 +85,12 @@ fn a_transaction_is_answered_with_what_is_done_when_nothing_is_locked() {
     assert_eq!(client.outcome, Outcome::Wait(Park::Elsewhere));
     let deferred = client.host.deferred.lock().unwrap().pop().expect("it was left");
     assert!(!deferred.concerns_cluster());
-    let answer = client.engine.carry_out(1, deferred);
-    let answer = String::from_utf8(answer.bytes).expect("text").replace("\r\n", "|");
+    let reply = client.engine.carry_out(1, deferred);
+    let reply = String::from_utf8(reply.bytes).expect("text").replace("\r\n", "|");
     let expected = "*6|+OK|+OK|*2|$7|timeout|$1|5|-ERR CONFIG SET failed (possibly related to argument \
                     'timeout') - argument couldn't be parsed into an integer|-ERR The server is running without \
                     a config file|$1|1|";
-    assert_eq!(answer, expected);
+    assert_eq!(reply, expected);
     client.host.busy.store(false, Relaxed);
     let stats = client.run("info errorstats commandstats");
     assert!(stats.contains("errorstat_ERR:count=2|"), "{stats}");
@@ -160,8 +160,8 @@ fn how_keys_are_used_may_depend_on_the_call() {
         ("bitfield k get u8 0 set u8 0 1", "+RW|+access|+update"),
         ("bitfield k get u8", "+RW|+access|+update"),
     ] {
-        let answer = client.run(&format!("command getkeysandflags {call}"));
-        assert!(answer.ends_with(uses), "{call}: {answer}");
+        let reply = client.run(&format!("command getkeysandflags {call}"));
+        assert!(reply.ends_with(uses), "{call}: {reply}");
     }
     for name in ["sort", "sort_ro", "georadius", "zunionstore"] {
         let info = client.run(&format!("command info {name}"));
@@ -259,7 +259,7 @@ fn a_standstill_is_shown_with_its_reason() {
 #[test]
 fn replication_is_shown_from_both_sides() {
     let mut client = Client::new();
-    let replica = |port, is_online| ReplicaFacts {
+    let replica = |port, is_online| ReplicaStatus {
         ip: "10.0.0.2".to_owned(),
         port,
         state: if is_online { "online" } else { "send_bulk" },
@@ -275,7 +275,7 @@ fn replication_is_shown_from_both_sides() {
         transfer: None,
     };
     let primary =
-        PrimaryFacts { host: "p".to_owned(), port: 9, link: Some(link), is_up: true, error: None };
+        PrimaryStatus { host: "p".to_owned(), port: 9, link: Some(link), is_up: true, error: None };
     *client.host.replication.lock().unwrap() = Replication { replicas, ..Replication::default() };
     client.expect(&[("role", "*3|$6|master|:0|*1|*3|$8|10.0.0.2|$1|1|$2|70")]);
     let info = client.run("info replication");

@@ -1,4 +1,4 @@
-//! Sets: replies, encodings, what is told of them.
+//! Sets: replies, encodings, what is reported of them.
 
 use crate::harness::{Client, limited_output};
 use std::collections::BTreeSet;
@@ -338,14 +338,14 @@ fn a_scan_meets_all_members() {
     ]);
 }
 
-/// The history of a command, after some others: arguments with spaces between them, one command a
-/// line.
-fn history(before: &[&str], command: &str) -> Vec<String> {
+/// The replication log of a command, after some others: arguments with spaces between them, one
+/// command a line.
+fn propagated(before: &[&str], command: &str) -> Vec<String> {
     let mut client = Client::new();
     before.iter().for_each(|line| drop(client.run(line)));
     let mut reader = client.follow();
     client.run(command);
-    let mut commands = crate::harness::told(&mut reader);
+    let mut commands = crate::harness::logged(&mut reader);
     commands.retain(|command| command != "SELECT 0");
     commands
 }
@@ -353,7 +353,7 @@ fn history(before: &[&str], command: &str) -> Vec<String> {
 #[test]
 fn replicas_do_what_was_done() {
     let before = ["sadd s a b c", "sadd t a", "config set lazyfree-lazy-server-del no"];
-    for (command, told) in [
+    for (command, logged) in [
         ("sadd s x", "sadd s x"),
         ("srem s a", "srem s a"),
         ("smove s t b", "smove s t b"),
@@ -363,7 +363,7 @@ fn replicas_do_what_was_done() {
         ("sunionstore r s t", "sunionstore r s t"),
         ("sdiffstore t s s", "sdiffstore t s s"),
     ] {
-        assert_eq!(history(&before, command), [told], "{command}");
+        assert_eq!(propagated(&before, command), [logged], "{command}");
     }
     for command in [
         "sadd s a b",
@@ -374,23 +374,23 @@ fn replicas_do_what_was_done() {
         "spop s 0",
         "sdiffstore r s s",
     ] {
-        assert_eq!(history(&before, command), [""; 0], "{command}");
+        assert_eq!(propagated(&before, command), [""; 0], "{command}");
     }
 }
 
 #[test]
-fn many_popped_members_are_told_in_batches() {
+fn many_popped_members_are_propagated_in_batches() {
     let members: BTreeSet<String> = (0..3000).map(|n| format!("m{n}")).collect();
     let add = format!("sadd s {}", members.iter().cloned().collect::<Vec<_>>().join(" "));
     for count in [2000, 2900] {
-        let told = history(&[&add], &format!("spop s {count}"));
+        let logged = propagated(&[&add], &format!("spop s {count}"));
         let mut gone = BTreeSet::new();
-        for command in &told[1..told.len() - 1] {
+        for command in &logged[1..logged.len() - 1] {
             let batch = words(command.strip_prefix("SREM s ").expect("a removal"));
             assert!(batch.len() <= 1024);
             gone.extend(batch);
         }
-        assert_eq!((told[0].as_str(), told[told.len() - 1].as_str()), ("MULTI", "EXEC"));
+        assert_eq!((logged[0].as_str(), logged[logged.len() - 1].as_str()), ("MULTI", "EXEC"));
         assert!(gone.len() == count && gone.is_subset(&members));
     }
 }
@@ -409,7 +409,7 @@ impl EventSink for Notes {
 #[test]
 fn what_each_command_tells() {
     let none: &[&str] = &[];
-    for (command, told) in [
+    for (command, logged) in [
         ("sadd s a b", none),
         ("sadd s c", &["s sadd s"]),
         ("sadd n c", &["n new n", "s sadd n"]),
@@ -436,7 +436,7 @@ fn what_each_command_tells() {
         client.engine.set_event_sink(notes.clone());
         assert_eq!(client.run("config set notify-keyspace-events AnK"), "+OK");
         client.run(command);
-        assert_eq!(*notes.0.lock().unwrap(), told, "{command}");
+        assert_eq!(*notes.0.lock().unwrap(), logged, "{command}");
     }
 }
 

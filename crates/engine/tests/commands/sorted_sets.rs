@@ -274,9 +274,9 @@ fn clients_wait_for_members() {
         let mut waiting = client.another();
         assert_eq!(waiting.run(command), "", "{command}");
         assert!(matches!(waiting.outcome, Outcome::Wait(Park::Blocked { .. })), "{command}");
-        let before = client.host.answers.lock().unwrap().len();
+        let before = client.host.replies.lock().unwrap().len();
         client.run("zadd b 1 x 2 y");
-        assert!(client.host.answers.lock().unwrap().len() > before, "{command} was answered");
+        assert!(client.host.replies.lock().unwrap().len() > before, "{command} was answered");
         client.run("del b");
     }
     client.expect(&[

@@ -17,18 +17,18 @@ fn with_group(entries: u64) -> Client {
     client
 }
 
-/// The history since `reader` was made, without MULTI, EXEC and SELECT.
-fn told(reader: &mut tessera_log::Reader) -> Vec<String> {
-    let mut commands = crate::harness::told(reader);
+/// The replication log since `reader` was made, without MULTI, EXEC and SELECT.
+fn logged(reader: &mut tessera_log::Reader) -> Vec<String> {
+    let mut commands = crate::harness::logged(reader);
     commands.retain(|command| !["SELECT 0", "MULTI", "EXEC"].contains(&command.as_str()));
     commands
 }
 
-/// The answers that came for clients which waited.
-fn answers(client: &Client) -> Vec<(u64, String)> {
-    let answers = std::mem::take(&mut *client.host.answers.lock().unwrap());
+/// The replies that came for clients which waited.
+fn replies(client: &Client) -> Vec<(u64, String)> {
+    let replies = std::mem::take(&mut *client.host.replies.lock().unwrap());
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).replace("\r\n", "|");
-    answers.into_iter().map(|(id, bytes)| (id, text(bytes))).collect()
+    replies.into_iter().map(|(id, bytes)| (id, text(bytes))).collect()
 }
 
 /// Has another client wait; gives its id.
@@ -381,11 +381,11 @@ fn every_reader_that_waits_is_served() {
     let third = waits(&client, "xread BLOCK 0 STREAMS s 9");
     client.run("xadd s 2-1 f 2");
     let entry = "*1|*2|$1|s|*1|*2|$3|2-1|*2|$1|f|$1|2|".to_owned();
-    assert_eq!(answers(&client), [(first, entry.clone()), (second, entry)]);
+    assert_eq!(replies(&client), [(first, entry.clone()), (second, entry)]);
     client.expect(&[("del s", ":1"), ("set s x", "+OK"), ("del s", ":1")]);
-    assert_eq!(answers(&client), []);
+    assert_eq!(replies(&client), []);
     client.run("xadd s 10-1 f v");
-    assert_eq!(answers(&client).iter().map(|(id, _)| *id).collect::<Vec<_>>(), [third]);
+    assert_eq!(replies(&client).iter().map(|(id, _)| *id).collect::<Vec<_>>(), [third]);
     assert_eq!(client.engine.blocking_keys(), 0);
 }
 
@@ -396,9 +396,9 @@ fn consumers_that_wait_are_served_one_by_one() {
     let (first, second) = (waits(&client, line), waits(&client, line));
     let mut reader = client.follow();
     client.run("xadd s 1-1 f 1");
-    assert_eq!(answers(&client), [(first, "*1|*2|$1|s|*1|*2|$3|1-1|*2|$1|f|$1|1|".to_owned())]);
+    assert_eq!(replies(&client), [(first, "*1|*2|$1|s|*1|*2|$3|1-1|*2|$1|f|$1|1|".to_owned())]);
     assert_eq!(
-        told(&mut reader),
+        logged(&mut reader),
         [
             "xadd s 1-1 f 1",
             "XCLAIM s g a 0 1-1 TIME 1700000000000 RETRYCOUNT 1 FORCE JUSTID LASTID 1-1",
@@ -407,19 +407,19 @@ fn consumers_that_wait_are_served_one_by_one() {
     );
     client.run("xgroup destroy s g");
     let gone = "-NOGROUP No such key 's' or consumer group 'g' in XREADGROUP with GROUP option|";
-    assert_eq!(answers(&client), [(second, gone.to_owned())]);
+    assert_eq!(replies(&client), [(second, gone.to_owned())]);
 }
 
 #[test]
 fn consumers_do_not_wait_for_what_is_gone() {
     let gone = "-NOGROUP No such key 's' or consumer group 'g' in XREADGROUP with GROUP option|";
     let wrong = format!("{WRONG}|");
-    for (command, answer) in [("del s", gone), ("flushall", gone), ("set s x", &wrong)] {
+    for (command, reply) in [("del s", gone), ("flushall", gone), ("set s x", &wrong)] {
         let mut client = with_group(0);
         let id = waits(&client, "xreadgroup GROUP g a BLOCK 0 STREAMS s >");
         assert_eq!(client.engine.blocking_keys_for_deletion(), 1);
         client.run(command);
-        assert_eq!(answers(&client), [(id, answer.to_owned())], "{command}");
+        assert_eq!(replies(&client), [(id, reply.to_owned())], "{command}");
         assert_eq!(client.engine.blocking_keys_for_deletion(), 0);
     }
 }
@@ -463,7 +463,7 @@ fn replicas_are_told_what_became_of_it() {
         let mut client = with_group(3);
         let mut reader = client.follow();
         client.run(command);
-        assert_eq!(told(&mut reader), expected, "{command}");
+        assert_eq!(logged(&mut reader), expected, "{command}");
     }
 }
 

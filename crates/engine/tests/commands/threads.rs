@@ -6,7 +6,7 @@ const THREADS: usize = 4;
 const ROUNDS: usize = 2_000;
 
 #[test]
-fn no_update_is_lost_while_others_want_many_slots_or_the_world() {
+fn no_update_is_lost_while_others_want_many_slots_or_the_global_lock() {
     let client = Client::new();
     std::thread::scope(|scope| {
         for thread in 0..THREADS {

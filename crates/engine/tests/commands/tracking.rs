@@ -1,12 +1,12 @@
-//! Client-side caching without sockets: who is told to forget which keys.
+//! Client-side caching without sockets: which client gets which invalidation.
 
 use crate::coverage::CALLS;
 use crate::harness::{Client, START};
 use tessera_engine::Mail;
 use tessera_resp::Reply;
 
-/// Delivers what clients are told, as their thread does; gives what each of them gets.
-fn told<const N: usize>(clients: [&mut Client; N]) -> [String; N] {
+/// Delivers the pushed messages, as their thread does; gives what each of them gets.
+fn pushes<const N: usize>(clients: [&mut Client; N]) -> [String; N] {
     let mut mail = Mail::default();
     clients[0].engine.pubsub.queue(0).take(&mut mail);
     clients.map(|client| {
@@ -36,16 +36,16 @@ fn who_has_read_a_key_hears_once_of_its_change() {
     client.run("mget a b");
     client.run("get c");
     other.run("set d 1");
-    assert_eq!(told([&mut client]), [""]);
+    assert_eq!(pushes([&mut client]), [""]);
     other.run("mset a 1 c 2");
-    let [all] = told([&mut client]);
+    let [all] = pushes([&mut client]);
     assert!(all == "!*1|$1|a|!*1|$1|c|" || all == "!*1|$1|c|!*1|$1|a|", "{all}");
     other.run("set a 2");
-    assert_eq!(told([&mut client]), [""], "it has not read the key since");
+    assert_eq!(pushes([&mut client]), [""], "it has not read the key since");
     // Its own change is one too.
     client.run("get a");
     client.run("incr a");
-    assert_eq!(told([&mut client]), ["!*1|$1|a|"]);
+    assert_eq!(pushes([&mut client]), ["!*1|$1|a|"]);
     let info = other.run("info stats");
     assert!(info.contains("|tracking_total_keys:1|") && info.contains("|tracking_total_items:1|"));
 }
@@ -57,19 +57,19 @@ fn a_script_reads_what_its_commands_read() {
         client.run(&format!("{name} return(redis.call('get',KEYS[1])) 2 a b"));
         client.run(&format!("{name} return(1) 1 c"));
         other.run("mset a 1 b 1 c 1");
-        assert_eq!(told([&mut client]), ["!*1|$1|a|"], "{name}");
+        assert_eq!(pushes([&mut client]), ["!*1|$1|a|"], "{name}");
     }
 }
 
 #[test]
-fn what_changes_nothing_is_not_told() {
+fn a_command_that_changes_nothing_is_not_propagated() {
     let (mut client, mut other) = tracking("");
     other.run("sadd s x");
     client.run("smembers s");
     other.run("sadd s x");
-    assert_eq!(told([&mut client]), [""]);
+    assert_eq!(pushes([&mut client]), [""]);
     other.run("sadd s y");
-    assert_eq!(told([&mut client]), ["!*1|$1|s|"]);
+    assert_eq!(pushes([&mut client]), ["!*1|$1|s|"]);
 }
 
 #[test]
@@ -79,33 +79,33 @@ fn expiry_eviction_and_flushing_are_changes() {
     client.run("get k");
     let later = START.plus(10);
     other.engine.expire_cycle(0, later, &mut Default::default(), || true);
-    assert_eq!(told([&mut client]), ["!*1|$1|k|"]);
+    assert_eq!(pushes([&mut client]), ["!*1|$1|k|"]);
     client.run("get k");
     other.run("flushdb");
-    assert_eq!(told([&mut client]), ["!_|"]);
+    assert_eq!(pushes([&mut client]), ["!_|"]);
     assert!(other.run("info stats").contains("|tracking_total_keys:0|"));
     client.run("get a");
     client.run("get b");
     other.run("config set tracking-table-max-keys 1");
     assert!(other.engine.tracks_too_many_keys(1));
     other.engine.limit_tracked_keys(0);
-    let [given_up] = told([&mut client]);
+    let [given_up] = pushes([&mut client]);
     assert!(given_up == "!*1|$1|a|" || given_up == "!*1|$1|b|", "{given_up}");
     assert!(!other.engine.tracks_too_many_keys(1));
 }
 
 #[test]
-fn prefixes_are_told_together() {
+fn prefixes_are_invalidated_together() {
     let (mut client, mut other) = tracking("bcast prefix a: prefix b:");
     other.run("mset a:2 1 c:1 1 a:1 1 b:1 1");
-    let [all] = told([&mut client]);
+    let [all] = pushes([&mut client]);
     assert!(all.contains("!*2|$3|a:") && all.contains("!*1|$3|b:1|") && !all.contains("c:1"));
     other.expect(&[("multi", "+OK"), ("incr a:1", "+QUEUED"), ("incr a:2", "+QUEUED")]);
     other.run("exec");
-    assert_eq!(told([&mut client]), ["!*2|$3|a:1|$3|a:2|"]);
+    assert_eq!(pushes([&mut client]), ["!*2|$3|a:1|$3|a:2|"]);
     assert_eq!(client.run("client tracking off"), "+OK");
     other.run("incr a:1");
-    assert_eq!(told([&mut client]), [""]);
+    assert_eq!(pushes([&mut client]), [""]);
 }
 
 #[test]
@@ -114,9 +114,9 @@ fn a_client_chooses_what_it_hears_of() {
     client.run("get a");
     client.expect(&[("client caching yes", "+OK"), ("get b", "_"), ("get c", "_")]);
     other.run("mset a 1 b 1 c 1");
-    assert_eq!(told([&mut client]), ["!*1|$1|b|"]);
+    assert_eq!(pushes([&mut client]), ["!*1|$1|b|"]);
     client.expect(&[("client caching yes", "+OK"), ("get b", "$1|1"), ("set b 2", "+OK")]);
-    assert_eq!(told([&mut client]), [""], "it knows");
+    assert_eq!(pushes([&mut client]), [""], "it knows");
     client.expect(&[
         ("client trackinginfo", "%3|$5|flags|~3|$2|on|$5|optin|$6|noloop|$8|redirect|:0|$8|prefixes|*0"),
         (
@@ -132,7 +132,7 @@ fn a_client_chooses_what_it_hears_of() {
         ("get c", "$1|1"),
     ]);
     other.run("mset a 1 c 1");
-    assert_eq!(told([&mut client]), ["!*1|$1|c|"]);
+    assert_eq!(pushes([&mut client]), ["!*1|$1|c|"]);
 }
 
 #[test]
@@ -150,12 +150,12 @@ fn messages_can_go_to_another_client() {
     ]);
     client.run("get k");
     other.run("set k 1");
-    assert_eq!(told([&mut client, &mut listener]), ["", ""], "it does not listen");
+    assert_eq!(pushes([&mut client, &mut listener]), ["", ""], "it does not listen");
     listener.run("subscribe __redis__:invalidate");
     client.run("get k");
     other.run("set k 1");
     let message = "*3|$7|message|$20|__redis__:invalidate|*1|$1|k|".to_owned();
-    assert_eq!(told([&mut client, &mut listener]), [String::new(), message]);
+    assert_eq!(pushes([&mut client, &mut listener]), [String::new(), message]);
     let list = other.run("client list");
     assert!(list.contains(" flags=t ") && list.contains(&format!(" redir={id} ")), "{list}");
 
@@ -163,7 +163,7 @@ fn messages_can_go_to_another_client() {
     client.run("get k");
     client.engine.clients.remove(&listener.session.info);
     other.run("set k 1");
-    assert_eq!(told([&mut client]), [format!(">2|$21|tracking-redir-broken|:{id}|")]);
+    assert_eq!(pushes([&mut client]), [format!(">2|$21|tracking-redir-broken|:{id}|")]);
     assert!(client.run("client trackinginfo").contains("|$15|broken_redirect|"));
     client.engine.clone().forget(0, &mut client.session);
     assert!(other.run("info clients").contains("|tracking_clients:0|"));
@@ -213,11 +213,11 @@ fn assert_tracked(client: &mut Client, other: &mut Client, call: &str, keys: &[&
         other.run("flushall");
         other.run("rpush sorted 1 2");
         path.iter().for_each(|line| drop(client.run(line)));
-        told([&mut *client]);
+        pushes([&mut *client]);
         for key in keys {
             other.run(&format!("set {key} 1"));
             let expected = format!("!*1|${}|{key}|", key.len());
-            assert_eq!(told([&mut *client]), [expected], "{path:?}");
+            assert_eq!(pushes([&mut *client]), [expected], "{path:?}");
         }
     }
 }
@@ -257,11 +257,11 @@ fn a_read_that_has_waited_is_tracked() {
     let (mut client, mut other) = tracking("");
     client.run("xread block 0 streams s t $ $");
     other.run("xadd s 1 f v");
-    assert_eq!(other.host.answers.lock().expect("not poisoned").len(), 1);
-    told([&mut client]);
+    assert_eq!(other.host.replies.lock().expect("not poisoned").len(), 1);
+    pushes([&mut client]);
     for key in ["s", "t"] {
         other.run(&format!("xadd {key} 2 f v"));
-        assert_eq!(told([&mut client]), [format!("!*1|$1|{key}|")]);
+        assert_eq!(pushes([&mut client]), [format!("!*1|$1|{key}|")]);
     }
 }
 
@@ -273,9 +273,9 @@ fn an_own_change_before_a_read_does_not_end_its_tracking() {
         other.run("pfadd k a");
         client.run("exists k");
         client.run(read);
-        told([&mut client]);
+        pushes([&mut client]);
         other.run("pfadd k b");
-        assert_eq!(told([&mut client]), ["!*1|$1|k|"], "{read}");
+        assert_eq!(pushes([&mut client]), ["!*1|$1|k|"], "{read}");
     }
 }
 
@@ -296,7 +296,7 @@ fn client_caching_holds_for_one_command_whatever_becomes_of_it() {
         between.iter().for_each(|line| drop(client.run(line)));
         client.run("get k");
         other.run("incr k");
-        assert_eq!(told([&mut client]), ["!*1|$1|k|"], "{between:?}");
+        assert_eq!(pushes([&mut client]), ["!*1|$1|k|"], "{between:?}");
     }
 }
 
@@ -305,7 +305,7 @@ fn swapped_databases_invalidate_everything() {
     let (mut client, mut other) = tracking("");
     client.run("get k");
     other.run("swapdb 0 1");
-    assert_eq!(told([&mut client]), ["!_|"]);
+    assert_eq!(pushes([&mut client]), ["!_|"]);
 }
 
 #[test]

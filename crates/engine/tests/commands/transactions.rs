@@ -1,6 +1,6 @@
 //! MULTI, EXEC, DISCARD, WATCH, UNWATCH.
 
-use crate::harness::{Client, START, told};
+use crate::harness::{Client, START, logged};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_engine::{Mode, Outcome, Park};
 
@@ -83,9 +83,9 @@ fn a_transaction_that_changes_the_cluster_is_answered_when_the_change_is_made() 
     assert_eq!(client.outcome, Outcome::Wait(Park::Elsewhere));
     let calls = ["delslots", "addslots", "bumpepoch", "reset"].map(|name| ["at once", name]);
     assert_eq!(*client.host.calls.lock().unwrap(), calls.concat());
-    let answers = client.host.answers.lock().unwrap().clone();
+    let replies = client.host.replies.lock().unwrap().clone();
     let whole = b"*6\r\n+OK\r\n+CORE\r\n+CORE\r\n+CORE\r\n+CORE\r\n$1\r\n1\r\n".to_vec();
-    assert_eq!(answers, [(client.session.info.id, whole)]);
+    assert_eq!(replies, [(client.session.info.id, whole)]);
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn a_transaction_may_contain_anything_else() {
 }
 
 #[test]
-fn the_history_gets_one_unit() {
+fn the_log_gets_one_atomic_batch() {
     let mut client = Client::new();
     client.run("set old x PX 5");
     client.now = START.plus(5);
@@ -133,7 +133,7 @@ fn the_history_gets_one_unit() {
         ("exec", "*4|+OK|$-1|+OK|+OK"),
     ]);
     assert_eq!(
-        told(&mut reader),
+        logged(&mut reader),
         [
             "MULTI",
             "SELECT 0",
@@ -146,16 +146,16 @@ fn the_history_gets_one_unit() {
     );
     client.expect(&[("multi", "+OK"), ("incr c", "+QUEUED"), ("get c", "+QUEUED")]);
     client.run("exec");
-    assert_eq!(told(&mut reader), ["incr c"], "one write needs no wrapping");
+    assert_eq!(logged(&mut reader), ["incr c"], "one write needs no wrapping");
     client.expect(&[("multi", "+OK"), ("get c", "+QUEUED"), ("exec", "*1|$1|1")]);
-    assert_eq!(told(&mut reader), [""; 0]);
+    assert_eq!(logged(&mut reader), [""; 0]);
     let big = "x".repeat(70_000);
     client.run("multi");
     client.run(&format!("set big {big}"));
     client.run("set small 1");
     client.run("exec");
-    let unit = told(&mut reader);
-    assert_eq!((unit.len(), unit[1].len(), unit[2].as_str()), (4, 70_008, "set small 1"));
+    let batch = logged(&mut reader);
+    assert_eq!((batch.len(), batch[1].len(), batch[2].as_str()), (4, 70_008, "set small 1"));
 }
 
 #[test]

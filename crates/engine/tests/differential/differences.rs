@@ -26,7 +26,7 @@ impl Kind {
     }
 }
 
-/// A command and what both have answered.
+/// A command and what both have replied.
 pub(crate) struct Case<'a> {
     pub(crate) request: &'a Request,
     pub(crate) ours: &'a Value,
@@ -49,11 +49,11 @@ impl Case<'_> {
         name(self.request) == command
     }
 
-    fn answers_with(&self, ours: &[&str]) -> bool {
+    fn replies_with(&self, ours: &[&str]) -> bool {
         ours.iter().any(|text| self.ours.bytes() == text.as_bytes())
     }
 
-    fn answers(&self, ours: &str, theirs: &str) -> bool {
+    fn covers_replies(&self, ours: &str, theirs: &str) -> bool {
         self.ours.bytes() == ours.as_bytes() && self.theirs.bytes() == theirs.as_bytes()
     }
 }
@@ -105,7 +105,7 @@ const ON_PURPOSE: &[Purpose] = &[
         what: "the text about a script that is not known is that of Redis",
         from: &[Kind::Valkey91],
         holds: |case| {
-            case.answers(
+            case.covers_replies(
                 "NOSCRIPT No matching script. Please use EVAL.",
                 "NOSCRIPT No matching script.",
             )
@@ -129,7 +129,7 @@ const ON_PURPOSE: &[Purpose] = &[
                 "ERR Command '{}' not allowed inside a transaction",
                 name(case.request).to_ascii_lowercase()
             );
-            case.answers("ERR Command not allowed inside a transaction", &theirs)
+            case.covers_replies("ERR Command not allowed inside a transaction", &theirs)
         },
     },
     Purpose {
@@ -146,7 +146,7 @@ const ON_PURPOSE: &[Purpose] = &[
         from: &[Kind::Valkey91],
         holds: |case| {
             let theirs = case.theirs.bytes();
-            case.answers_with(&["ERR could not decode requested zset member"])
+            case.replies_with(&["ERR could not decode requested zset member"])
                 && theirs.starts_with(b"ERR member ")
                 && theirs.ends_with(b" does not exist")
         },
@@ -179,7 +179,8 @@ const ON_PURPOSE: &[Purpose] = &[
         holds: |case| {
             case.is("OBJECT")
                 && word(case.request, 1) == "ENCODING"
-                && (case.answers("listpack", "hashtable") || case.answers("listpack", "quicklist"))
+                && (case.covers_replies("listpack", "hashtable")
+                    || case.covers_replies("listpack", "quicklist"))
         },
     },
     Purpose {
@@ -192,7 +193,7 @@ const ON_PURPOSE: &[Purpose] = &[
         from: &[Kind::Redis70, Kind::Redis88],
         holds: |case| {
             (case.is("READONLY") || case.is("READWRITE"))
-                && case.answers("OK", "ERR This instance has cluster support disabled")
+                && case.covers_replies("OK", "ERR This instance has cluster support disabled")
         },
     },
     Purpose {
@@ -212,7 +213,7 @@ const ON_PURPOSE: &[Purpose] = &[
             (case.used.contains("SORT") || case.used.contains("SORT_RO"))
                 && case.is("OBJECT")
                 && word(case.request, 1) == "ENCODING"
-                && case.answers("listpack", "skiplist")
+                && case.covers_replies("listpack", "skiplist")
         },
     },
     Purpose {
@@ -230,7 +231,7 @@ const ON_PURPOSE: &[Purpose] = &[
             case.used.contains("SETBIT")
                 && case.is("OBJECT")
                 && word(case.request, 1) == "ENCODING"
-                && (case.answers("int", "raw") || case.answers("embstr", "raw"))
+                && (case.covers_replies("int", "raw") || case.covers_replies("embstr", "raw"))
         },
     },
     Purpose {
@@ -238,8 +239,8 @@ const ON_PURPOSE: &[Purpose] = &[
         from: &[Kind::Redis70, Kind::Redis88],
         holds: |case| {
             let used = |names: &[&str]| names.iter().any(|name| case.used.contains(*name));
-            let scores = used(&["ZADD", "GEOADD"]) && case.answers("skiplist", "listpack");
-            let fields = used(&["HSET", "HMSET"]) && case.answers("hashtable", "listpack");
+            let scores = used(&["ZADD", "GEOADD"]) && case.covers_replies("skiplist", "listpack");
+            let fields = used(&["HSET", "HMSET"]) && case.covers_replies("hashtable", "listpack");
             case.is("OBJECT") && word(case.request, 1) == "ENCODING" && (scores || fields)
         },
     },
@@ -249,7 +250,7 @@ const ON_PURPOSE: &[Purpose] = &[
         holds: |case| {
             let text =
                 "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id";
-            case.answers_with(&[text])
+            case.replies_with(&[text])
         },
     },
     Purpose {
@@ -264,7 +265,7 @@ const ON_PURPOSE: &[Purpose] = &[
     Purpose {
         what: "a timeout that leads beyond the end of time is out of range, since Redis 7.2",
         from: &[Kind::Redis70],
-        holds: |case| case.answers_with(&["ERR timeout is out of range"]),
+        holds: |case| case.replies_with(&["ERR timeout is out of range"]),
     },
     Purpose {
         what: "the text about unbalanced streams names the command, since Redis 7.2",
@@ -296,7 +297,7 @@ const ON_PURPOSE: &[Purpose] = &[
         holds: |case| {
             case.is("OBJECT")
                 && word(case.request, 1) == "ENCODING"
-                && (case.answers("embstr", "raw") || case.answers("raw", "embstr"))
+                && (case.covers_replies("embstr", "raw") || case.covers_replies("raw", "embstr"))
         },
     },
     Purpose {
@@ -316,23 +317,23 @@ const ON_PURPOSE: &[Purpose] = &[
         holds: |case| {
             const TOO_LOW: &str = "ERR client-id should be greater than 0";
             case.is("CLIENT")
-                && (case.answers("ERR syntax error", "ERR Invalid client ID")
-                    || case.answers("ERR syntax error", TOO_LOW)
-                    || case.answers(NO_ID, "ERR Invalid client ID")
-                    || case.answers(NO_ID, TOO_LOW)
-                    || word(case.request, 1) == "LIST" && case.answers_with(&[TOO_LOW]))
+                && (case.covers_replies("ERR syntax error", "ERR Invalid client ID")
+                    || case.covers_replies("ERR syntax error", TOO_LOW)
+                    || case.covers_replies(NO_ID, "ERR Invalid client ID")
+                    || case.covers_replies(NO_ID, TOO_LOW)
+                    || word(case.request, 1) == "LIST" && case.replies_with(&[TOO_LOW]))
         },
     },
     Purpose {
         what: "the syntax error for an id that is no number goes on with the text of Redis 7.2",
         from: &[Kind::Redis70, Kind::Valkey91],
-        holds: |case| case.is("CLIENT") && case.answers(NO_ID, "ERR syntax error"),
+        holds: |case| case.is("CLIENT") && case.covers_replies(NO_ID, "ERR syntax error"),
     },
     Purpose {
         what: "a number does not end at a zero byte",
         from: &[Kind::Redis70, Kind::Valkey91],
         holds: |case| {
-            case.answers_with(&[
+            case.replies_with(&[
                 "ERR min or max is not a float",
                 "ERR value is not a valid float",
                 "ERR weight value is not a float",
@@ -346,7 +347,7 @@ const ON_PURPOSE: &[Purpose] = &[
         what: "PFDEBUG refuses corrupt registers, which other servers show as far as they go",
         from: &[Kind::Redis70, Kind::Valkey91],
         holds: |case| {
-            case.is("PFDEBUG") && case.answers_with(&["INVALIDOBJ Corrupted HLL object detected"])
+            case.is("PFDEBUG") && case.replies_with(&["INVALIDOBJ Corrupted HLL object detected"])
         },
     },
     Purpose {
@@ -377,7 +378,7 @@ const ON_PURPOSE: &[Purpose] = &[
             case.used.iter().any(|name| name.starts_with("EVAL"))
                 && case.is("OBJECT")
                 && word(case.request, 1) == "ENCODING"
-                && case.answers("int", "embstr")
+                && case.covers_replies("int", "embstr")
         },
     },
     Purpose {
@@ -387,7 +388,7 @@ const ON_PURPOSE: &[Purpose] = &[
             (case.used.contains("LSET") || case.used.contains("LINSERT"))
                 && case.is("OBJECT")
                 && word(case.request, 1) == "ENCODING"
-                && case.answers("listpack", "quicklist")
+                && case.covers_replies("listpack", "quicklist")
         },
     },
     Purpose {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 /// A command with its arguments.
 pub(crate) type Request = Vec<Vec<u8>>;
 
-/// An argument that begins with this stands for what DUMP of the key behind it answers.
+/// An argument that begins with this stands for what DUMP of the key behind it replies.
 pub(crate) const DUMPED: &[u8] = b"\x01dump:";
 
 /// Commands whose arguments are times: they are not given small numbers by chance, since what

@@ -50,7 +50,7 @@ pub(crate) struct Difference {
     pub(crate) theirs: String,
 }
 
-/// The two.
+/// Tessera and the peer that it is compared with.
 pub(crate) struct Pair<'a> {
     client: Client,
     peer: &'a mut Peer,
@@ -108,8 +108,8 @@ impl<'a> Pair<'a> {
         let mut ours = self.client.command(words);
         if let Outcome::Wait(Park::Blocked { deadline: Some(_) }) = self.client.outcome {
             // A wrong password is answered a little later.
-            let answer = self.client.engine.time_out(self.client.thread, &self.client.session.info);
-            ours = answer.expect("it waits").bytes;
+            let reply = self.client.engine.time_out(self.client.thread, &self.client.session.info);
+            ours = reply.expect("it waits").bytes;
         }
         let theirs = self.peer.command(words);
         (ours, theirs)
@@ -215,9 +215,9 @@ impl<'a> Pair<'a> {
         if waits {
             let id = self.client.session.info.id;
             self.client.another().command(&["CLIENT", "UNBLOCK", &id.to_string()]);
-            let mut answers =
-                self.client.host.answers.lock().expect("no test has panicked with it");
-            ours = answers.drain(..).flat_map(|(_, answer)| answer).collect();
+            let mut replies =
+                self.client.host.replies.lock().expect("no test has panicked with it");
+            ours = replies.drain(..).flat_map(|(_, reply)| reply).collect();
         }
         let (theirs, waited) = self.peer.may_block(request);
         if waited.is_some_and(|waited| waited != waits) && !ours.starts_with(b"-") {

@@ -4,7 +4,7 @@ use crate::draw::Request;
 use std::time::{Duration, Instant};
 
 /// How long may be spent on one difference.
-const PATIENCE: Duration = Duration::from_secs(4);
+const TIME_LIMIT: Duration = Duration::from_secs(4);
 
 /// The shortest sequence found for which `differs` still holds; it holds for the one that is given.
 pub(crate) fn shrink(
@@ -17,7 +17,7 @@ pub(crate) fn shrink(
     while chunk > 0 {
         let mut at = 0;
         while at < best.len() {
-            if begun.elapsed() > PATIENCE {
+            if begun.elapsed() > TIME_LIMIT {
                 return best;
             }
             let end = (at + chunk).min(best.len());

@@ -45,23 +45,23 @@ impl ClusterHost for FakeHost {
         String::new()
     }
 
-    fn slot_rivals(&self) -> String {
+    fn stale_claimants(&self) -> String {
         String::new()
     }
 
-    fn spared_field(&self) -> Option<String> {
+    fn retained_field(&self) -> Option<String> {
         None
     }
 
-    fn spared_slots(&self) -> SlotSet {
+    fn retained_slots(&self) -> SlotSet {
         SlotSet::EMPTY
     }
 
-    fn after_cluster(&self, client: &Arc<ClientInfo>, answer: Answer) -> Option<Answer> {
+    fn after_cluster(&self, client: &Arc<ClientInfo>, reply: DelayedReply) -> Option<DelayedReply> {
         if !self.busy.load(Relaxed) {
-            return Some(answer);
+            return Some(reply);
         }
-        self.answer(client, answer);
+        self.send_reply(client, reply);
         None
     }
 
@@ -191,10 +191,10 @@ impl ThreadHost for FakeHost {
 
     fn wake(&self, _: usize) {}
 
-    fn wake_for_chores(&self) {}
+    fn wake_for_cleanup(&self) {}
 
-    fn answer(&self, client: &ClientInfo, answer: Answer) {
-        self.answers.lock().unwrap().push((client.id, answer.bytes));
+    fn send_reply(&self, client: &ClientInfo, reply: DelayedReply) {
+        self.replies.lock().unwrap().push((client.id, reply.bytes));
     }
 
     fn end_wait(&self, client: &ClientInfo) {
@@ -274,9 +274,9 @@ impl ProcessHost for FakeHost {
         Ok(())
     }
 
-    fn facts(&self) -> Facts {
+    fn status(&self) -> HostStatus {
         let rates = Rates { commands: 12.4, bytes_in: 2048.0, ..Rates::default() };
-        Facts { config_file: "/etc/x.conf".to_owned(), rates, ..Facts::default() }
+        HostStatus { config_file: "/etc/x.conf".to_owned(), rates, ..HostStatus::default() }
     }
 
     fn stall(&self, time: std::time::Duration) -> Result<(), Fail> {

@@ -11,13 +11,13 @@ use std::sync::{Arc, Mutex};
 use tessera_cluster::RoutingView;
 use tessera_config::Config;
 use tessera_engine::{
-    Args, Beside, ClientInfo, Command, ConfigChange, Deferred, Engine, EngineOptions, Outcome,
-    Prepared, Replication, Session, Turn,
+    Args, ClientInfo, Command, ConfigChange, Deferred, Engine, EngineOptions, Hooks, Iteration,
+    Outcome, Prepared, Replication, Session,
 };
 use tessera_log::ReplId;
 use tessera_resp::{Protocol, Reply, Span};
 use tessera_slot::{Millis, Offset};
-use tessera_store::Patience;
+use tessera_store::WaitBudget;
 
 /// A host that records the calls to it.
 #[derive(Default)]
@@ -27,7 +27,7 @@ pub struct FakeHost {
     /// How many replicas have acknowledged everything.
     pub replicas: AtomicUsize,
     /// Answers for clients that waited: the client's id, and its reply.
-    pub answers: Mutex<Vec<(u64, Vec<u8>)>>,
+    pub replies: Mutex<Vec<(u64, Vec<u8>)>>,
     /// The offsets whose acknowledgement was asked for.
     pub awaited: Mutex<Vec<Offset>>,
     /// The view by which commands are routed.
@@ -81,7 +81,7 @@ pub struct Client {
     /// The next step after the last command.
     pub outcome: Outcome,
     /// Whether its thread waits for slots that others hold, however long.
-    pub is_patient: bool,
+    pub waits_for_locks: bool,
 }
 
 /// When tests begin: 1.7 × 10^12 ms since 1970.
@@ -130,7 +130,7 @@ impl Client {
             now: START,
             thread: 0,
             outcome: Outcome::Next,
-            is_patient: true,
+            waits_for_locks: true,
         }
     }
 
@@ -157,14 +157,14 @@ impl Client {
         }
         let args = Args::new(&bytes, &spans);
         let mut reply = Reply::new(self.protocol);
-        let (mut world, impatient) = (None, Patience::for_turn());
-        let unlimited = Patience::unlimited();
-        let mut turn = Turn {
+        let (mut global, bounded) = (None, WaitBudget::for_iteration());
+        let unlimited = WaitBudget::unlimited();
+        let mut iteration = Iteration {
             thread: self.thread,
             now: self.now,
             config: &self.engine.config(),
-            patience: if self.is_patient { &unlimited } else { &impatient },
-            beside: &Beside::NOTHING,
+            wait_budget: if self.waits_for_locks { &unlimited } else { &bounded },
+            hooks: &Hooks::NOTHING,
             hashes: &mut Vec::new(),
             slots: &mut Vec::new(),
         };
@@ -175,8 +175,8 @@ impl Client {
             }
         };
         self.outcome = self.engine.execute(
-            &mut world,
-            &mut turn,
+            &mut global,
+            &mut iteration,
             &mut self.session,
             prepared,
             args,
@@ -205,7 +205,7 @@ impl Client {
         }
     }
 
-    /// Has the history kept from now on, and gives a reader of it.
+    /// Has the replication log kept from now on, and gives a reader of it.
     pub fn follow(&self) -> tessera_log::Reader {
         let _alone = self.engine.keyspace.enter_exclusive();
         self.engine.log.activate(ReplId::from_random([8; 20]));
@@ -213,16 +213,16 @@ impl Client {
     }
 }
 
-/// The history since the reader was placed, or was last asked: commands, with spaces between their
-/// arguments.
-pub fn told(reader: &mut tessera_log::Reader) -> Vec<String> {
+/// The replication log since the reader was placed, or was last asked: commands, with spaces
+/// between their arguments.
+pub fn logged(reader: &mut tessera_log::Reader) -> Vec<String> {
     let text = |arg: &Vec<u8>| String::from_utf8(arg.clone()).expect("text");
     let line = |command: &Vec<Vec<u8>>| command.iter().map(text).collect::<Vec<_>>().join(" ");
-    told_commands(reader).iter().map(|command| line(command).trim().to_owned()).collect()
+    logged_commands(reader).iter().map(|command| line(command).trim().to_owned()).collect()
 }
 
-/// As [`told`], with the arguments of each command apart.
-pub fn told_commands(reader: &mut tessera_log::Reader) -> Vec<Vec<Vec<u8>>> {
+/// As [`logged`], with the arguments of each command apart.
+pub fn logged_commands(reader: &mut tessera_log::Reader) -> Vec<Vec<Vec<u8>>> {
     let mut bytes = Vec::new();
     loop {
         let chunk = reader.peek().expect("the history goes on").to_vec();

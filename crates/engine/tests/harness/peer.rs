@@ -51,9 +51,9 @@ impl Peer {
         };
         let (mut stream, helper) = (connect(port), connect(port));
         for stream in [&stream, &helper] {
-            stream.set_read_timeout(Some(PATIENCE)).expect("a time that is not zero");
+            stream.set_read_timeout(Some(REPLY_TIMEOUT)).expect("a time that is not zero");
         }
-        let id = exchange(&mut stream, &["CLIENT", "ID"], patient);
+        let id = exchange(&mut stream, &["CLIENT", "ID"], set_reply_timeout);
         let id = String::from_utf8_lossy(&id[1..]).trim().to_owned();
         Some(Peer { process, stream, helper, id })
     }
@@ -73,22 +73,22 @@ impl Peer {
         let (helper, id) = (&mut self.helper, self.id.as_str());
         let (mut waited, begun) = (false, Instant::now());
         let reply = exchange(&mut self.stream, args, |silent| {
-            patient(silent);
+            set_reply_timeout(silent);
             let unblock = ["CLIENT", "UNBLOCK", id];
-            let unblocked = exchange(helper, &unblock, patient);
+            let unblocked = exchange(helper, &unblock, set_reply_timeout);
             waited |= unblocked == b":1\r\n";
         });
-        (reply, (waited || begun.elapsed() < PATIENCE).then_some(waited))
+        (reply, (waited || begun.elapsed() < REPLY_TIMEOUT).then_some(waited))
     }
 }
 
-/// How long a server may take for an answer before it is asked whether it waits.
-const PATIENCE: Duration = Duration::from_millis(15);
+/// How long a server may take for a reply before it is asked whether it waits.
+const REPLY_TIMEOUT: Duration = Duration::from_millis(15);
 
 /// How long it may take in any case.
 const LONG: Duration = Duration::from_secs(20);
 
-fn patient(silent: Duration) {
+fn set_reply_timeout(silent: Duration) {
     assert!(silent < LONG, "the server does not answer");
 }
 

@@ -21,8 +21,8 @@ pub struct CommandCheck {
     /// The end of what was written up to the time that was asked for: bytes from the beginning. It
     /// stands before the first time annotation that is later, and not within a transaction.
     pub cut: Option<u64>,
-    /// Where the history stands at the end, if marks say so.
-    pub history: Option<(Identity, Offset)>,
+    /// Where the replication log stands at the end, if marks say so.
+    pub position: Option<(Identity, Offset)>,
 }
 
 /// Reads a file of commands to its end, to the first fault, or to the first annotation of a time
@@ -72,7 +72,7 @@ pub fn check_commands(
     }
     let tail = reader.tail();
     let valid_up_to = cut.unwrap_or(tail.len);
-    Ok(CommandCheck { valid_up_to, line, fault, cut, history: tail.history })
+    Ok(CommandCheck { valid_up_to, line, fault, cut, position: tail.position })
 }
 
 /// How many lines of a command are right, if not all of them are.

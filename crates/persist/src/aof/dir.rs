@@ -38,9 +38,9 @@ pub struct AofFile {
     pub name: String,
     /// Bytes that it has.
     pub len: u64,
-    /// The offset of the history at its beginning, as the manifest says.
+    /// The offset of the replication log at its beginning, as the manifest says.
     pub start: Option<Offset>,
-    /// The offset of the history at its end, as the manifest says of a finished increment.
+    /// The offset of the replication log at its end, as the manifest says of a finished increment.
     pub end: Option<Offset>,
     /// Whether it is the last one, which alone may be cut short.
     pub is_last: bool,

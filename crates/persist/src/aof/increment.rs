@@ -2,7 +2,7 @@
 
 use super::dir::write_some;
 use super::fault::{Action, Fault, fault};
-use super::mark::{Annotation, HistoryMark};
+use super::mark::{Annotation, LogMark};
 use crate::disk::{Disk, DiskFile};
 use std::collections::VecDeque;
 use std::io::Error;
@@ -19,7 +19,7 @@ pub(super) struct Increment<F> {
     pub(super) name: String,
     file: F,
     /// Where writing has begun.
-    start: HistoryMark,
+    start: LogMark,
     /// The mark with SELECT that stands there is not on disk for certain.
     is_start_due: bool,
     /// Bytes that it has.
@@ -54,11 +54,11 @@ struct SyncPoint {
 
 impl<F: DiskFile> Increment<F> {
     /// A new file. What it begins with is written with the first bytes, or by the first sync: the
-    /// time, if there is one (Unix seconds), then where the history stands.
+    /// time, if there is one (Unix seconds), then where the replication log stands.
     pub(super) fn create<D>(
         disk: &D,
         name: String,
-        start: HistoryMark,
+        start: LogMark,
         time: Option<u64>,
     ) -> Result<Self, Fault>
     where
@@ -74,14 +74,14 @@ impl<F: DiskFile> Increment<F> {
         Ok(increment)
     }
 
-    /// A file that is there, behind its first `len` bytes. `before`: the names of the history at
-    /// that point, if marks say them. `now`: what follows there; `select`: whether that begins
-    /// with another database than the file ends with.
+    /// A file that is there, behind its first `len` bytes. `before`: the names of the replication
+    /// log at that point, if marks say them. `now`: what follows there; `select`: whether that
+    /// begins with another database than the file ends with.
     pub(super) fn resume<D>(
         disk: &D,
         (name, len): (String, u64),
         before: Option<Identity>,
-        now: HistoryMark,
+        now: LogMark,
         select: bool,
     ) -> Result<Self, Fault>
     where
@@ -103,12 +103,12 @@ impl<F: DiskFile> Increment<F> {
             increment.is_start_due = true;
             increment.queue_start();
         } else if before != Some(now.identity) {
-            increment.rename_history(now.identity, now.offset);
+            increment.rename_log(now.identity, now.offset);
         }
         Ok(increment)
     }
 
-    fn at_end(name: String, file: F, len: u64, start: HistoryMark) -> Self {
+    fn at_end(name: String, file: F, len: u64, start: LogMark) -> Self {
         Increment {
             name,
             file,
@@ -128,12 +128,12 @@ impl<F: DiskFile> Increment<F> {
         }
     }
 
-    /// The offset of the history behind what was written.
+    /// The offset of the replication log behind what was written.
     pub(super) fn written(&self) -> Offset {
         self.written
     }
 
-    /// The offset of the history up to which the file is on disk.
+    /// The offset of the replication log up to which the file is on disk.
     pub(super) fn synced(&self) -> Offset {
         self.synced
     }
@@ -143,7 +143,7 @@ impl<F: DiskFile> Increment<F> {
         self.len
     }
 
-    /// Adds bytes of the history. Those that were written count, whatever follows.
+    /// Adds bytes of the replication log. Those that were written count, whatever follows.
     pub(super) fn write(&mut self, mut bytes: &[u8]) -> Result<(), Fault> {
         self.repair()?;
         loop {
@@ -189,7 +189,7 @@ impl<F: DiskFile> Increment<F> {
 
     /// The extent of a sync begun now, with pending annotations; `None`: everything is on disk.
     fn sync_point(&mut self) -> Result<Option<SyncPoint>, Fault> {
-        // An error is told once for each open file: one of the two would not hear of it.
+        // An error is reported once for each open file: one of the two would not hear of it.
         assert_eq!(self.under_way, None, "one sync at a time");
         self.write(&[])?;
         if self.len == self.synced_len && !self.is_cut {
@@ -215,8 +215,8 @@ impl<F: DiskFile> Increment<F> {
         Ok(())
     }
 
-    /// From `at` on the history has these names.
-    pub(super) fn rename_history(&mut self, identity: Identity, at: Offset) {
+    /// From `at` on the replication log has these names.
+    pub(super) fn rename_log(&mut self, identity: Identity, at: Offset) {
         let last = self.marks.back().map_or(self.written, |(last, _)| self.written.max(*last));
         assert!(at >= last, "a mark at {at:?} stands behind {last:?}");
         self.marks.push_back((at, identity));
@@ -265,8 +265,8 @@ impl<F: DiskFile> Increment<F> {
 
     /// Queues what stands at the beginning of a file, or where the database changes.
     fn queue_start(&mut self) {
-        let HistoryMark { identity, offset, db } = self.start;
-        let mark = Annotation::History { identity, offset, select: Some(db) };
+        let LogMark { identity, offset, db } = self.start;
+        let mark = Annotation::Position { identity, offset, select: Some(db) };
         mark.write(&mut self.pending);
     }
 
@@ -275,7 +275,7 @@ impl<F: DiskFile> Increment<F> {
         while let Some(&(at, identity)) = self.marks.get(self.marks_placed)
             && at == self.written
         {
-            let mark = Annotation::History { identity, offset: at, select: None };
+            let mark = Annotation::Position { identity, offset: at, select: None };
             mark.write(&mut self.pending);
             self.marks_placed += 1;
         }

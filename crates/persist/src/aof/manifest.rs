@@ -25,9 +25,10 @@ pub struct ManifestFile {
     pub name: String,
     /// Its number among the files of its type, from 1.
     pub seq: u64,
-    /// The offset of the history at its beginning, if it is an increment and that is known.
+    /// The offset of the replication log at its beginning, if it is an increment and that is known.
     pub start: Option<Offset>,
-    /// The offset of the history at its end, if it is a finished increment and that is known.
+    /// The offset of the replication log at its end, if it is a finished increment and that is
+    /// known.
     pub end: Option<Offset>,
 }
 

@@ -10,10 +10,10 @@
 //!                                                                  history does not tell
 //! ```
 //!
-//! A history mark says that the next byte of the replication history has this offset. With a
-//! number of a database, a command `SELECT <db>` follows that is *not* part of the history. It is
-//! there because a file has to begin in a known database, whatever was selected before. With `-`
-//! the database is the one that was selected last.
+//! A log mark says that the next byte of the replication log has this offset. With a number of a
+//! database, a command `SELECT <db>` follows that is *not* part of the log. It is there because a
+//! file has to begin in a known database, whatever was selected before. With `-` the database is
+//! the one that was selected last.
 
 use tessera_log::{Identity, ReplId, SecondId, encode_command};
 use tessera_slot::Offset;
@@ -28,12 +28,12 @@ pub const OWN_CHANGES: &[u8] = b"#OWN-CHANGES\r\n";
 const HISTORY: &[u8] = b"#HISTORY:";
 const TIME: &[u8] = b"#TS:";
 
-/// A moment of the replication history.
+/// A moment of the replication log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct HistoryMark {
-    /// The history's names.
+pub struct LogMark {
+    /// The replication log's names.
     pub identity: Identity,
-    /// The bytes of the history before this moment.
+    /// The bytes of the replication log before this moment.
     pub offset: Offset,
     /// The database in which the stream stands.
     pub db: u32,
@@ -42,9 +42,9 @@ pub struct HistoryMark {
 /// The content of an annotation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Annotation {
-    /// A history mark.
-    History {
-        /// The history's names.
+    /// A log mark.
+    Position {
+        /// The replication log's names.
         identity: Identity,
         /// The offset of the next byte.
         offset: Offset,
@@ -53,14 +53,14 @@ pub(crate) enum Annotation {
     },
     /// The following commands were written at this time, Unix seconds, or later.
     Time(u64),
-    /// The file holds changes that the history does not tell.
+    /// The file holds changes that the replication log does not tell.
     OwnChanges,
-    /// Something else.
+    /// An annotation of an unknown kind.
     Unknown,
 }
 
 impl Annotation {
-    /// Reads a line, with its line feed. `None`: it wants to be a history mark and is none.
+    /// Reads a line, with its line feed. `None`: it wants to be a log mark and is none.
     pub(crate) fn parse(line: &[u8]) -> Option<Annotation> {
         if line == OWN_CHANGES {
             return Some(Annotation::OwnChanges);
@@ -68,7 +68,7 @@ impl Annotation {
         let text = line.strip_suffix(b"\n").unwrap_or(line);
         let text = text.strip_suffix(b"\r").unwrap_or(text);
         if let Some(fields) = text.strip_prefix(HISTORY) {
-            return parse_history(fields);
+            return parse_position(fields);
         }
         let seconds = text.strip_prefix(TIME).and_then(number);
         Some(seconds.map_or(Annotation::Unknown, Annotation::Time))
@@ -77,7 +77,7 @@ impl Annotation {
     /// Appends the line, and the SELECT that belongs to it.
     pub(crate) fn write(self, to: &mut Vec<u8>) {
         match self {
-            Annotation::History { identity, offset, select } => {
+            Annotation::Position { identity, offset, select } => {
                 let db = select.map_or_else(|| "-".to_owned(), |db| db.to_string());
                 let second =
                     identity.second.map(|second| format!(":{}:{}", second.id, second.until.0));
@@ -102,7 +102,7 @@ pub(crate) fn select_command(db: u32) -> [Vec<u8>; 2] {
     [b"SELECT".to_vec(), db.to_string().into_bytes()]
 }
 
-fn parse_history(fields: &[u8]) -> Option<Annotation> {
+fn parse_position(fields: &[u8]) -> Option<Annotation> {
     let mut fields = fields.split(|&byte| byte == b':');
     let mut next = || fields.next();
     let id = ReplId::parse(next()?).ok()?;
@@ -118,7 +118,7 @@ fn parse_history(fields: &[u8]) -> Option<Annotation> {
             Some(SecondId { id, until: Offset(number(next()?)?) })
         }
     };
-    Some(Annotation::History { identity: Identity { id, second }, offset, select })
+    Some(Annotation::Position { identity: Identity { id, second }, offset, select })
 }
 
 /// A decimal number of 64 bits, and nothing else.
@@ -136,8 +136,8 @@ mod tests {
         let (a, b) = (ReplId::from_random([1; 20]), ReplId::from_random([0xab; 20]));
         let second = Some(SecondId { id: b, until: Offset(7) });
         for annotation in [
-            Annotation::History { identity: Identity::new(a), offset: Offset(0), select: None },
-            Annotation::History {
+            Annotation::Position { identity: Identity::new(a), offset: Offset(0), select: None },
+            Annotation::Position {
                 identity: Identity { id: a, second },
                 offset: Offset(u64::MAX),
                 select: None,
@@ -156,7 +156,7 @@ mod tests {
     fn a_mark_with_a_database_is_followed_by_select() {
         let identity = Identity::new(ReplId::from_random([0; 20]));
         let mut bytes = Vec::new();
-        Annotation::History { identity, offset: Offset(9), select: Some(12) }.write(&mut bytes);
+        Annotation::Position { identity, offset: Offset(9), select: Some(12) }.write(&mut bytes);
         let zeros = "0".repeat(40);
         let expected = format!("#HISTORY:{zeros}:9:12\r\n*2\r\n$6\r\nSELECT\r\n$2\r\n12\r\n");
         assert_eq!(String::from_utf8(bytes).unwrap(), expected);

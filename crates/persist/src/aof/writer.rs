@@ -4,7 +4,7 @@ use super::dir::{AofDir, BaseKind, Put};
 use super::fault::{Action, Fault, fault};
 use super::increment::Increment;
 use super::manifest::{Manifest, ManifestFile};
-use super::mark::HistoryMark;
+use super::mark::LogMark;
 use super::reader::Tail;
 use crate::disk::Disk;
 use tessera_log::Identity;
@@ -21,28 +21,28 @@ enum Stage {
 
 /// Writes the append-only file: one thread owns it.
 ///
-/// The history's bytes are written as they are, to the last increment. The caller writes from
-/// [`AofWriter::written`] on, always: after a failure that offset may be smaller than before, and
-/// never is below [`AofWriter::synced`]. So the history is to be kept from `synced` on.
+/// The replication log's bytes are written as they are, to the last increment. The caller writes
+/// from [`AofWriter::written`] on, always: after a failure that offset may be smaller than before,
+/// and never is below [`AofWriter::synced`]. So the log is to be kept from `synced` on.
 ///
-/// Times and rotations come at the end of a whole append to the history, never within a command or
-/// a transaction. A sync may come anywhere; a restart finds the whole commands and transactions of
-/// what was durable.
+/// Times and rotations come at the end of a whole append to the replication log, never within a
+/// command or a transaction. A sync may come anywhere; a restart finds the whole commands and
+/// transactions of what was durable.
 ///
 /// A rewrite is [`AofWriter::rotate`] (or [`AofWriter::start_fresh`], if there is nothing to build
 /// on) at the moment of the snapshot, then [`AofWriter::install_base`] with the finished snapshot.
 /// If the snapshot or the installation fails, the next rewrite begins with `rotate` again.
 ///
 /// Each call leaves, whether it fails or not, and wherever the process is cut off, files that load
-/// as the last base with a prefix of the history that contains everything that was durable.
+/// as the last base with a prefix of the replication log that contains everything that was durable.
 pub struct AofWriter<D: Disk> {
     dir: AofDir<D>,
     stage: Stage,
     /// The increment, once it is created.
     increment: Option<Increment<D::File>>,
     /// With what a new increment begins, as long as it is not created.
-    start: HistoryMark,
-    /// Names of the history that the increment gets when it is created.
+    start: LogMark,
+    /// Names of the replication log that the increment gets when it is created.
     renames: Vec<(Offset, Identity)>,
     /// The manifest in force may be the one before after a crash.
     is_manifest_owed: bool,
@@ -61,7 +61,7 @@ pub struct AofWriter<D: Disk> {
 impl<D: Disk> AofWriter<D> {
     /// Goes on behind what was loaded, in the last increment, which is first cut to what was valid
     /// of it; or in a new one, if there is none. `tail`: what the reader of the last file said at
-    /// its end. `now`: the history that follows.
+    /// its end. `now`: the replication log that follows.
     ///
     /// # Errors
     /// [`Fault`]; nothing that was durable is lost. If a sync has failed, what was read may be in
@@ -69,10 +69,10 @@ impl<D: Disk> AofWriter<D> {
     /// [`AofWriter::start_fresh`] with a base of what was loaded.
     ///
     /// # Panics
-    /// If the history that was read is known, and `now` is another point of it; if there was
-    /// nothing to load.
-    pub fn resume(dir: AofDir<D>, tail: &Tail, now: HistoryMark) -> Result<AofWriter<D>, Fault> {
-        let known = tail.history.map(|(_, offset)| offset);
+    /// If the replication log that was read is known, and `now` is another point of it; if there
+    /// was nothing to load.
+    pub fn resume(dir: AofDir<D>, tail: &Tail, now: LogMark) -> Result<AofWriter<D>, Fault> {
+        let known = tail.position.map(|(_, offset)| offset);
         let is_there = known.is_none_or(|offset| offset == now.offset);
         assert!(is_there, "the files end at {known:?}, the history goes on at {:?}", now.offset);
         let last = dir.files().last().map(|file| (file.name.clone(), tail.len));
@@ -93,7 +93,7 @@ impl<D: Disk> AofWriter<D> {
         }
         let last = (name, len);
         writer.open_last_end()?;
-        let (before, select) = (tail.history.map(|(identity, _)| identity), tail.db != now.db);
+        let (before, select) = (tail.position.map(|(identity, _)| identity), tail.db != now.db);
         let increment = Increment::resume(&writer.dir.disk, last, before, now, select)?;
         writer.durable = Some(increment.synced());
         writer.increment = Some(increment);
@@ -110,13 +110,13 @@ impl<D: Disk> AofWriter<D> {
     /// Begins the first append-only file of this data: it is turned on, or the data was replaced.
     /// The old files stay valid until [`AofWriter::install_base`]. The new increment is created
     /// by the first write or sync.
-    pub fn start_fresh(dir: AofDir<D>, start: HistoryMark) -> AofWriter<D> {
+    pub fn start_fresh(dir: AofDir<D>, start: LogMark) -> AofWriter<D> {
         let mut writer = AofWriter::without_increment(dir, start);
         writer.expects_base = true;
         writer
     }
 
-    fn without_increment(dir: AofDir<D>, start: HistoryMark) -> AofWriter<D> {
+    fn without_increment(dir: AofDir<D>, start: LogMark) -> AofWriter<D> {
         let lens = || dir.files.iter().map(|file| file.len);
         let base_len = if dir.manifest.base.is_some() { lens().next().unwrap_or(0) } else { 0 };
         let all: u64 = lens().sum();
@@ -140,7 +140,7 @@ impl<D: Disk> AofWriter<D> {
 
     /// The data was replaced, as by a full synchronisation: as [`AofWriter::start_fresh`], from the
     /// present state.
-    pub fn start_over(&mut self, start: HistoryMark) {
+    pub fn start_over(&mut self, start: LogMark) {
         if self.stage == Stage::Named {
             self.closed_len += self.increment_size();
         }
@@ -152,12 +152,13 @@ impl<D: Disk> AofWriter<D> {
         self.expects_base = true;
     }
 
-    /// Adds bytes of the history, which begin at [`AofWriter::written`]. They may end anywhere.
+    /// Adds bytes of the replication log, which begin at [`AofWriter::written`]. They may end
+    /// anywhere.
     ///
     /// # Errors
     /// [`Fault`]; what was written until then counts ([`AofWriter::written`]).
-    pub fn write(&mut self, history: &[u8]) -> Result<(), Fault> {
-        self.increment()?.write(history)
+    pub fn write(&mut self, bytes: &[u8]) -> Result<(), Fault> {
+        self.increment()?.write(bytes)
     }
 
     /// Returns when everything that was written is on disk, with the annotations that wait.
@@ -176,7 +177,7 @@ impl<D: Disk> AofWriter<D> {
 
     /// Begins a sync that another thread carries out, so that a slow disk does not keep what comes
     /// meanwhile from being written: gives the file that is to be synced, or `None` if everything
-    /// is on disk. Before the outcome is told to [`AofWriter::end_sync`], nothing may be called
+    /// is on disk. Before the outcome is reported to [`AofWriter::end_sync`], nothing may be called
     /// that syncs: neither [`AofWriter::sync`] nor a step of a rewrite.
     ///
     /// # Errors
@@ -213,13 +214,13 @@ impl<D: Disk> AofWriter<D> {
         self.increment.as_ref().map_or(self.start.offset, Increment::written)
     }
 
-    /// The offset up to which the increment is on disk. The history is needed from here on.
+    /// The offset up to which the increment is on disk. The replication log is needed from here on.
     pub fn synced(&self) -> Offset {
         self.increment.as_ref().map_or(self.start.offset, Increment::synced)
     }
 
-    /// The offset up to which a restart finds the history, if it finds it at all: what a promise
-    /// may be based on. `None`: until there is a base, the increment is of no use.
+    /// The offset up to which a restart finds the replication log, if it finds it at all: what a
+    /// promise may be based on. `None`: until there is a base, the increment is of no use.
     pub fn durable(&self) -> Option<Offset> {
         self.durable
     }
@@ -253,14 +254,14 @@ impl<D: Disk> AofWriter<D> {
         }
     }
 
-    /// From `at` on, the end of a whole append, the history is known by these names. They stand at
-    /// the same place in what is written again after a failure.
+    /// From `at` on, the end of a whole append, the replication log is known by these names. They
+    /// stand at the same place in what is written again after a failure.
     ///
     /// # Panics
     /// If `at` is before [`AofWriter::written`], or before the place of an earlier call.
-    pub fn rename_history(&mut self, identity: Identity, at: Offset) {
+    pub fn rename_log(&mut self, identity: Identity, at: Offset) {
         match &mut self.increment {
-            Some(increment) => increment.rename_history(identity, at),
+            Some(increment) => increment.rename_log(identity, at),
             None => self.renames.push((at, identity)),
         }
     }
@@ -275,7 +276,7 @@ impl<D: Disk> AofWriter<D> {
     ///
     /// # Panics
     /// If there is a base, and `start` is not at [`AofWriter::written`].
-    pub fn rotate(&mut self, start: HistoryMark) -> Result<(), Fault> {
+    pub fn rotate(&mut self, start: LogMark) -> Result<(), Fault> {
         if self.stage == Stage::WithoutBase || !self.dir.has_all_files()? {
             let mut renames = self.marks_ahead();
             renames.retain(|(at, _)| *at > start.offset);
@@ -307,7 +308,7 @@ impl<D: Disk> AofWriter<D> {
             }
             Ok(mut increment) => {
                 for (at, identity) in self.marks_ahead() {
-                    increment.rename_history(identity, at);
+                    increment.rename_log(identity, at);
                 }
                 self.closed_len += self.increment_size();
                 self.increment = Some(increment);
@@ -320,7 +321,7 @@ impl<D: Disk> AofWriter<D> {
         }
     }
 
-    /// The names that the history gets behind what was written.
+    /// The names that the replication log gets behind what was written.
     fn marks_ahead(&self) -> Vec<(Offset, Identity)> {
         match &self.increment {
             Some(increment) => increment.marks_ahead().collect(),
@@ -452,7 +453,7 @@ impl<D: Disk> AofWriter<D> {
             let name = self.dir.names.temporary_increment();
             let mut increment = Increment::create(&self.dir.disk, name, self.start, self.time)?;
             for (at, identity) in self.renames.drain(..) {
-                increment.rename_history(identity, at);
+                increment.rename_log(identity, at);
             }
             self.increment = Some(increment);
         }
@@ -460,7 +461,7 @@ impl<D: Disk> AofWriter<D> {
     }
 
     /// A new increment that is on disk with what it begins with.
-    fn start_increment(&self, path: &str, start: HistoryMark) -> Result<Increment<D::File>, Fault> {
+    fn start_increment(&self, path: &str, start: LogMark) -> Result<Increment<D::File>, Fault> {
         let name = path.to_owned();
         let mut increment = Increment::create(&self.dir.disk, name, start, self.time)?;
         increment.sync()?;

@@ -2,7 +2,7 @@
 
 use super::chance::Chance;
 use super::found::{self, Found, base_of};
-use super::history::History;
+use super::log::Log;
 use tessera_persist::simulated::{Faults, SimulatedDisk, SimulatedFile};
 use tessera_persist::{Action, AofDir, AofWriter, BaseKind, DataFile, DiskFile};
 use tessera_slot::Offset;
@@ -21,7 +21,7 @@ const STEPS: usize = 60;
 struct Promise {
     number: u64,
     offset: Offset,
-    /// How many names the history had.
+    /// How many names the replication log had.
     names: usize,
 }
 
@@ -30,10 +30,10 @@ pub(crate) struct Driver {
     disk: SimulatedDisk,
     faults: Faults,
     writer: Option<AofWriter<SimulatedDisk>>,
-    /// The histories that may be found: the present one last.
-    histories: Vec<History>,
+    /// The replication logs that may be found: the present one last.
+    logs: Vec<Log>,
     promise: Option<Promise>,
-    /// The snapshot that is under way: its history and offset.
+    /// The snapshot that is under way: its replication log and offset.
     snapshot: Option<(u64, Offset)>,
     time: u64,
     next_number: u64,
@@ -45,13 +45,13 @@ impl Driver {
     pub(crate) fn new(seed: u64, faults: Faults) -> Driver {
         let mut chance = Chance(seed);
         let disk = SimulatedDisk::new(chance.below(usize::MAX) as u64);
-        let first = History::new(1, &mut chance);
+        let first = Log::new(1, &mut chance);
         Driver {
             chance,
             disk,
             faults,
             writer: None,
-            histories: vec![first],
+            logs: vec![first],
             promise: None,
             snapshot: None,
             time: 1000,
@@ -86,7 +86,7 @@ impl Driver {
         self.start();
     }
 
-    /// Opens what is there, compares it with the histories, and goes on.
+    /// Opens what is there, compares it with the replication logs, and goes on.
     fn start(&mut self) {
         self.disk.set_faults(Faults::default());
         self.snapshot = None;
@@ -98,7 +98,7 @@ impl Driver {
         dir.remove_leftovers().expect("there are no faults");
         self.disk.set_faults(self.faults);
         let Some(found) = found else {
-            let first = self.histories.last_mut().expect("there is one");
+            let first = self.logs.last_mut().expect("there is one");
             first.cut(first.mark().offset);
             self.start_afresh(dir);
             return;
@@ -108,9 +108,9 @@ impl Driver {
 
     fn resume(&mut self, found: &Found) {
         let end = found.end();
-        self.histories.retain(|history| history.number == found.number);
+        self.logs.retain(|log| log.number == found.number);
         let chance = &mut self.chance;
-        let present = self.histories.last_mut().expect("it was compared");
+        let present = self.logs.last_mut().expect("it was compared");
         let uncut = present.clone();
         present.cut(end);
         // Keep the identities up to the one that was found. A primary then takes a new one.
@@ -136,9 +136,9 @@ impl Driver {
                     if self.promise.is_none_or(|promise| promise.number != number) {
                         self.promise = Some(Promise { number, offset, names: 1 });
                     }
-                    let next = History::new(self.next_number, &mut self.chance);
+                    let next = Log::new(self.next_number, &mut self.chance);
                     self.next_number += 1;
-                    self.histories = vec![uncut, next];
+                    self.logs = vec![uncut, next];
                     let dir = AofDir::open(self.disk.clone(), DIR, FILE).expect("as above");
                     self.start_afresh(dir);
                     return;
@@ -155,8 +155,8 @@ impl Driver {
         self.snapshot = Some((self.present().number, start.offset));
     }
 
-    fn present(&self) -> &History {
-        self.histories.last().expect("there is one")
+    fn present(&self) -> &Log {
+        self.logs.last().expect("there is one")
     }
 
     /// Checks that the files hold at least the promised data.
@@ -165,18 +165,18 @@ impl Driver {
             assert!(self.promise.is_none(), "nothing was found of {:?}", self.promise);
             return;
         };
-        let history = self.histories.iter().find(|history| history.number == found.number);
-        let history = history.expect("a history that was written");
-        found::check(found, history);
+        let log = self.logs.iter().find(|log| log.number == found.number);
+        let log = log.expect("a history that was written");
+        found::check(found, log);
         match self.promise {
             Some(promise) if promise.number == found.number => {
                 assert!(found.end() >= promise.offset, "{:?} of {promise:?}", found.end());
-                let names = &history.identities;
+                let names = &log.identities;
                 let known = names.iter().position(|name| *name == found.identity());
                 assert!(known >= Some(promise.names - 1), "an old name was found");
             }
-            // The change to a new history was under way.
-            _ => assert!(history.may_be_found, "the wrong history was found"),
+            // The change to a new replication log was under way.
+            _ => assert!(log.may_be_found, "the wrong history was found"),
         }
     }
 
@@ -185,14 +185,14 @@ impl Driver {
         assert!(writer.synced() <= writer.written());
         if let Some(offset) = writer.durable() {
             assert!(offset <= writer.synced());
-            let history = self.histories.last().expect("there is one");
+            let log = self.logs.last().expect("there is one");
             // A partly written command or transaction is not recovered at all.
-            let offset = history.last_end(offset);
-            let before = self.promise.filter(|promise| promise.number == history.number);
+            let offset = log.last_end(offset);
+            let before = self.promise.filter(|promise| promise.number == log.number);
             let names = before.map_or(1, |promise| promise.names);
             assert!(before.is_none_or(|before| before.offset <= offset), "a promise was broken");
-            self.promise = Some(Promise { number: history.number, offset, names });
-            self.histories.drain(..self.histories.len() - 1);
+            self.promise = Some(Promise { number: log.number, offset, names });
+            self.logs.drain(..self.logs.len() - 1);
         }
     }
 
@@ -205,8 +205,8 @@ impl Driver {
         match step {
             0..6 => {
                 let times = self.chance.below(5);
-                let history = self.histories.last_mut().expect("there is one");
-                (0..times).for_each(|_| history.append(&mut self.chance));
+                let log = self.logs.last_mut().expect("there is one");
+                (0..times).for_each(|_| log.append(&mut self.chance));
             }
             6..10 => drop(self.write(true)),
             10..13 => self.sync(),
@@ -221,7 +221,7 @@ impl Driver {
             15 => self.begin_rewrite(),
             16 | 17 => self.install(),
             20 | 21 => self.begin_sync(),
-            18 if self.chance.once_in(3) => self.replace_history(),
+            18 if self.chance.once_in(3) => self.replace_log(),
             _ => {
                 let most = self.chance.below(3);
                 let _ = self.writer().remove_history(most);
@@ -233,16 +233,16 @@ impl Driver {
         self.writer.as_mut().expect("it was started")
     }
 
-    /// Writes the history up to its end, or a part of it. False: the disk has failed.
+    /// Writes the replication log up to its end, or a part of it. False: the disk has failed.
     fn write(&mut self, in_part: bool) -> bool {
-        let history = self.histories.last().expect("there is one");
+        let log = self.logs.last().expect("there is one");
         let writer = self.writer.as_mut().expect("it was started");
         let from = writer.written();
-        let mut to = history.end();
+        let mut to = log.end();
         if in_part && self.chance.once_in(2) {
             to = from.plus(self.chance.below((to.0 - from.0) as usize + 1) as u64);
         }
-        let is_written = writer.write(history.between(from, to)).is_ok();
+        let is_written = writer.write(log.between(from, to)).is_ok();
         assert!(!is_written || writer.written() == to);
         is_written
     }
@@ -257,7 +257,7 @@ impl Driver {
             let is_durable = self.writer().durable().is_some();
             if let Some(promise) = self.promise.as_mut().filter(|_| is_durable) {
                 promise.names = names;
-                assert_eq!(promise.offset, self.histories.last().expect("there is one").end());
+                assert_eq!(promise.offset, self.logs.last().expect("there is one").end());
             }
         }
     }
@@ -277,20 +277,20 @@ impl Driver {
         }
     }
 
-    /// The history gets another name, which the writer hears at once, however far it is.
+    /// The replication log gets another name, which the writer hears at once, however far it is.
     fn rename(&mut self) {
-        let history = self.histories.last_mut().expect("there is one");
-        history.rename(&mut self.chance);
-        let (identity, at) = (history.identity(), history.end());
-        self.writer().rename_history(identity, at);
+        let log = self.logs.last_mut().expect("there is one");
+        log.rename(&mut self.chance);
+        let (identity, at) = (log.identity(), log.end());
+        self.writer().rename_log(identity, at);
     }
 
     fn begin_rewrite(&mut self) {
-        let history = self.histories.last().expect("there is one");
+        let log = self.logs.last().expect("there is one");
         let writer = self.writer.as_mut().expect("it was started");
-        // The writer need not be at the end of the history.
-        let start = history.some_mark(writer.written(), &mut self.chance);
-        if writer.write(history.between(writer.written(), start.offset)).is_err() {
+        // The writer need not be at the end of the replication log.
+        let start = log.some_mark(writer.written(), &mut self.chance);
+        if writer.write(log.between(writer.written(), start.offset)).is_err() {
             return;
         }
         self.snapshot = None;
@@ -311,18 +311,18 @@ impl Driver {
             return;
         }
         self.snapshot = None;
-        self.histories.last_mut().expect("there is one").may_be_found = true;
+        self.logs.last_mut().expect("there is one").may_be_found = true;
         let kind = if self.chance.once_in(2) { BaseKind::Rdb } else { BaseKind::Aof };
         let _ = self.writer().install_base(temporary, kind);
     }
 
-    fn replace_history(&mut self) {
-        let history = History::new(self.next_number, &mut self.chance);
+    fn replace_log(&mut self) {
+        let log = Log::new(self.next_number, &mut self.chance);
         self.next_number += 1;
-        let start = history.mark();
+        let start = log.mark();
         let promised = self.promise.map(|promise| promise.number);
-        self.histories.retain(|other| Some(other.number) == promised || other.may_be_found);
-        self.histories.push(history);
+        self.logs.retain(|other| Some(other.number) == promised || other.may_be_found);
+        self.logs.push(log);
         self.snapshot = Some((self.present().number, start.offset));
         self.writer().start_over(start);
     }

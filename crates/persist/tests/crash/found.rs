@@ -1,21 +1,21 @@
 //! The data that a restart finds in the files.
 
-use super::history::History;
+use super::log::Log;
 use tessera_log::Identity;
 use tessera_persist::simulated::SimulatedDisk;
 use tessera_persist::{
-    AofDir, AofFile, CommandReader, Disk, Event, FileKind, HistoryMark, ReadError, Start, Tail,
+    AofDir, AofFile, CommandReader, Disk, Event, FileKind, LogMark, ReadError, Start, Tail,
 };
 use tessera_slot::Offset;
 
 /// The contents of the files.
 pub(crate) struct Found {
-    /// The history's number, as the base says.
+    /// The replication log's number, as the base says.
     pub(crate) number: u64,
     /// Where the base stands in it.
     pub(crate) base: Offset,
-    /// The bytes of the history behind that.
-    pub(crate) history: Vec<u8>,
+    /// The bytes of the replication log behind that.
+    pub(crate) log: Vec<u8>,
     /// The final state of the last reader.
     pub(crate) tail: Tail,
 }
@@ -23,16 +23,16 @@ pub(crate) struct Found {
 impl Found {
     /// The offset at which the files end.
     pub(crate) fn end(&self) -> Offset {
-        self.base.plus(self.history.len() as u64)
+        self.base.plus(self.log.len() as u64)
     }
 
     /// The names that the last mark gives.
     pub(crate) fn identity(&self) -> Identity {
-        self.tail.history.expect("each increment begins with a mark").0
+        self.tail.position.expect("each increment begins with a mark").0
     }
 }
 
-/// The content of a base: which history, and where in it.
+/// The content of a base: which replication log, and where in it.
 pub(crate) fn base_of(number: u64, offset: Offset) -> Vec<u8> {
     let mut bytes = Vec::new();
     let args = ["BASE".to_owned(), number.to_string(), offset.0.to_string()];
@@ -45,11 +45,11 @@ pub(crate) fn read(dir: &AofDir<SimulatedDisk>, disk: &SimulatedDisk) -> Option<
     let (first, increments) = dir.files().split_first()?;
     assert_eq!(first.kind, FileKind::Base, "there is a base in front");
     let (number, base) = read_base(first, disk);
-    let mut found = Found { number, base, history: Vec::new(), tail: Tail::of_rdb(0) };
+    let mut found = Found { number, base, log: Vec::new(), tail: Tail::of_rdb(0) };
     for file in increments {
         read_increment(file, disk, &mut found);
     }
-    assert_eq!(found.tail.history.map(|(_, offset)| offset), Some(found.end()));
+    assert_eq!(found.tail.position.map(|(_, offset)| offset), Some(found.end()));
     Some(found)
 }
 
@@ -72,9 +72,9 @@ fn read_base(file: &AofFile, disk: &SimulatedDisk) -> (u64, Offset) {
 
 fn read_increment(file: &AofFile, disk: &SimulatedDisk, found: &mut Found) {
     let mut reader = reader(file, disk);
-    let mut first_mark: Option<HistoryMark> = None;
+    let mut first_mark: Option<LogMark> = None;
     // The bytes of a transaction count when its EXEC is there.
-    let mut unit: Vec<u8> = Vec::new();
+    let mut atomic: Vec<u8> = Vec::new();
     loop {
         let is_after_mark = first_mark.is_some();
         match reader.next(3) {
@@ -93,10 +93,10 @@ fn read_increment(file: &AofFile, disk: &SimulatedDisk, found: &mut Found) {
             Ok(Some(Event::Time(_) | Event::OwnChanges)) => assert!(is_after_mark),
             Ok(Some(Event::Commands(batch))) => {
                 assert!(is_after_mark, "{} begins without a mark", file.name);
-                batch.commands().for_each(|command| unit.extend_from_slice(command.bytes));
-                if let Some((_, offset)) = reader.tail().history {
+                batch.commands().for_each(|command| atomic.extend_from_slice(command.bytes));
+                if let Some((_, offset)) = reader.tail().position {
                     let count = (offset.0 - found.end().0) as usize;
-                    found.history.extend(unit.drain(..count.min(unit.len())));
+                    found.log.extend(atomic.drain(..count.min(atomic.len())));
                 }
             }
             Ok(None) => break,
@@ -112,11 +112,11 @@ fn read_increment(file: &AofFile, disk: &SimulatedDisk, found: &mut Found) {
     assert!(first_mark.is_some(), "{} says where it begins", file.name);
 }
 
-/// Whether what was found is a part of this history, and ends where an append ends.
-pub(crate) fn check(found: &Found, history: &History) {
-    assert_eq!(found.number, history.number);
-    assert!(found.end() <= history.end(), "more was found than was written");
-    assert!(found.history == history.between(found.base, found.end()), "other bytes were found");
-    assert_eq!(Some(found.tail.db), history.db_at(found.end()), "at {:?}", found.end());
-    assert!(history.identities.contains(&found.identity()), "a name that it never had");
+/// Whether what was found is a part of this replication log, and ends where an append ends.
+pub(crate) fn check(found: &Found, log: &Log) {
+    assert_eq!(found.number, log.number);
+    assert!(found.end() <= log.end(), "more was found than was written");
+    assert!(found.log == log.between(found.base, found.end()), "other bytes were found");
+    assert_eq!(Some(found.tail.db), log.db_at(found.end()), "at {:?}", found.end());
+    assert!(log.identities.contains(&found.identity()), "a name that it never had");
 }

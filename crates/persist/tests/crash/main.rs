@@ -1,9 +1,9 @@
 //! The append-only file under crashes and faults of the disk.
 //!
-//! A driver does what the server does, at random: it writes the history, syncs, rewrites, replaces
-//! the history, removes old files. The power fails within any call of the disk. What is then found
-//! must be a base and a prefix of the history that contains everything that was durable: no other
-//! history's bytes, no gap, no error.
+//! A driver does what the server does, at random: it writes the replication log, syncs, rewrites,
+//! replaces the log, removes old files. The power fails within any call of the disk. What is then
+//! found must be a base and a prefix of the replication log that contains everything that was
+//! durable: no other replication log's bytes, no gap, no error.
 //!
 //! `TESSERA_PERSIST_SEEDS=100000 cargo test -p tessera-persist --test crash` runs so many cases,
 //! new ones each time; `TESSERA_PERSIST_SEED=17` runs one again.
@@ -11,7 +11,7 @@
 mod chance;
 mod driver;
 mod found;
-mod history;
+mod log;
 
 use driver::Driver;
 use tessera_persist::simulated::Faults;

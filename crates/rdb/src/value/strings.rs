@@ -41,7 +41,7 @@ impl Strings {
         self.len == 0
     }
 
-    /// Adds one.
+    /// Adds a string.
     pub fn push(&mut self, text: &[u8]) {
         let added: Result<(), std::convert::Infallible> = self.push_with(|bytes| {
             bytes.extend_from_slice(text);

@@ -13,7 +13,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) struct Peer {
     process: Child,
@@ -59,13 +59,13 @@ impl Peer {
         let mut peer = Peer { process, port, dir, client };
         let begun = Instant::now();
         while peer.try_command(&["PING"]).as_deref() != Ok(b"PONG") {
-            assert!(begun.elapsed() < PATIENCE, "the server does not become ready");
+            assert!(begun.elapsed() < TIMEOUT, "the server does not become ready");
             thread::sleep(Duration::from_millis(10));
         }
         peer
     }
 
-    /// A connection more.
+    /// Opens another connection.
     pub(crate) fn another(&self) -> PeerClient {
         PeerClient(BufReader::new(connect(self.port)))
     }
@@ -78,7 +78,7 @@ impl Peer {
         self.dir.path()
     }
 
-    /// Runs a command; panics if the answer is an error.
+    /// Runs a command; panics if the reply is an error.
     pub(crate) fn command<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Vec<u8> {
         match self.try_command(args) {
             Ok(reply) => reply,
@@ -86,8 +86,8 @@ impl Peer {
         }
     }
 
-    /// Runs a command. Gives the text of a simple answer, an integer or a bulk string; nothing
-    /// for null.
+    /// Runs a command. Gives the text of a simple reply, an integer or a bulk string; nothing for
+    /// null.
     pub(crate) fn try_command<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Vec<u8>, String> {
         try_command(&mut self.client, args)
     }
@@ -146,10 +146,10 @@ fn connect(port: u16) -> TcpStream {
     loop {
         match TcpStream::connect((Ipv4Addr::LOCALHOST, port)) {
             Ok(stream) => {
-                stream.set_read_timeout(Some(PATIENCE)).expect("a socket option");
+                stream.set_read_timeout(Some(TIMEOUT)).expect("a socket option");
                 return stream;
             }
-            Err(error) => assert!(begun.elapsed() < PATIENCE, "cannot reach the server: {error}"),
+            Err(error) => assert!(begun.elapsed() < TIMEOUT, "cannot reach the server: {error}"),
         }
         thread::sleep(Duration::from_millis(10));
     }

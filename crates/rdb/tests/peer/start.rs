@@ -9,25 +9,25 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 const ATTEMPTS: u32 = 10;
-/// How long a server may take until it answers.
-const PATIENCE: Duration = Duration::from_secs(20);
-/// How long a single answer may take.
-const ANSWER: Duration = Duration::from_secs(1);
+/// How long a server may take until it replies.
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a single reply may take.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Starts what `command` says for a port; gives the process and its port, where it answers.
+/// Starts what `command` says for a port; gives the process and its port, where it replies.
 ///
 /// # Errors
 /// If the program cannot be started at all.
 ///
 /// # Panics
-/// If no attempt has led to a server that answers.
+/// If no attempt has led to a server that replies.
 pub(crate) fn start_on_free_port(command: impl Fn(u16) -> Command) -> io::Result<(Child, u16)> {
     for _ in 0..ATTEMPTS {
         let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let port = free.local_addr().expect("a bound socket has an address").port();
         drop(free);
         let mut process = command(port).spawn()?;
-        if answers(&mut process, port) {
+        if responds(&mut process, port) {
             return Ok((process, port));
         }
         // It may have ended already.
@@ -37,10 +37,10 @@ pub(crate) fn start_on_free_port(command: impl Fn(u16) -> Command) -> io::Result
     panic!("{ATTEMPTS} servers, of which none answers on its port");
 }
 
-/// Waits for this process to answer on the port. False: it has ended, or another one answers.
-fn answers(process: &mut Child, port: u16) -> bool {
+/// Waits for this process to reply on the port. False: it has ended, or another one replies.
+fn responds(process: &mut Child, port: u16) -> bool {
     let begun = Instant::now();
-    while begun.elapsed() < PATIENCE && matches!(process.try_wait(), Ok(None)) {
+    while begun.elapsed() < TIMEOUT && matches!(process.try_wait(), Ok(None)) {
         match process_id(port) {
             Ok(Some(id)) => return id == process.id(),
             // No process answers yet, or one that is just ending.
@@ -50,10 +50,10 @@ fn answers(process: &mut Child, port: u16) -> bool {
     false
 }
 
-/// The process that answers on a port, if it says which it is.
+/// The process that replies on a port, if it says which it is.
 fn process_id(port: u16) -> io::Result<Option<u32>> {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
-    stream.set_read_timeout(Some(ANSWER))?;
+    stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
     stream.write_all(b"*2\r\n$4\r\nINFO\r\n$6\r\nserver\r\n")?;
     let mut reader = BufReader::new(stream);
     let mut line = String::new();

@@ -1,4 +1,4 @@
-//! The words of the handshake: what is sent, and what the answers mean.
+//! The words of the handshake: what is sent, and what the replies mean.
 
 use tessera_log::{ReplId, encode_command};
 use tessera_slot::Offset;
@@ -6,7 +6,7 @@ use tessera_slot::Offset;
 use super::mark::{MARK_LEN, MarkScanner};
 use super::{Ending, LinkConfig, LinkFault, Position};
 
-/// The answer that comes next. After PING's the announcements are sent all at once.
+/// The reply that comes next. After PING's the announcements are sent all at once.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Awaited {
     Ping,
@@ -18,14 +18,14 @@ pub(crate) enum Awaited {
     NodeId,
     /// Whether the server is the node that this replica follows. This needs no further ACL rights.
     PrimaryId,
-    /// The first line of the answer to CLUSTER MYID. Redis and Valkey can be asked only so.
+    /// The first line of the reply to CLUSTER MYID. Redis and Valkey can be asked only so.
     MyId,
     /// Its second line, the name.
     MyIdText,
 }
 
 impl Awaited {
-    /// The answer after this one, which was `line`; `None` if PSYNC is next.
+    /// The reply after this one, which was `line`; `None` if PSYNC is next.
     pub(crate) fn next(self, line: &[u8], config: &LinkConfig) -> Option<Awaited> {
         match self {
             Awaited::Ping if config.password.is_some() => Some(Awaited::Auth),
@@ -42,7 +42,7 @@ impl Awaited {
         }
     }
 
-    /// Whether one can go on after this answer.
+    /// Whether one can go on after this reply.
     pub(crate) fn check(self, line: &[u8], config: &LinkConfig) -> Result<(), LinkFault> {
         match self {
             // AUTH follows, so a primary that asks for it is not wrong yet.
@@ -92,13 +92,13 @@ pub(crate) fn announce(config: &LinkConfig) -> Vec<u8> {
 }
 
 /// PSYNC names the first byte that is wanted, hence one more than what was applied.
-pub(crate) fn psync(position: Option<Position>, hands_over: bool) -> Vec<u8> {
+pub(crate) fn psync(position: Option<Position>, fails_over: bool) -> Vec<u8> {
     let (id, first_wanted) = match position {
         Some(Position { id, offset }) => (id.to_string(), (offset.0 + 1).to_string()),
         None => ("?".to_owned(), "-1".to_owned()),
     };
     let mut out = Vec::new();
-    let more = hands_over.then_some("FAILOVER");
+    let more = fails_over.then_some("FAILOVER");
     let command: Vec<&str> = ["PSYNC", &id, &first_wanted].into_iter().chain(more).collect();
     encode_command(&mut out, &command);
     out
@@ -118,11 +118,11 @@ pub(crate) fn ack(applied: Offset, fsynced: Option<Offset>) -> Vec<u8> {
     out
 }
 
-/// A good answer to PSYNC.
+/// A good reply to PSYNC.
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) enum PsyncReply {
     FullResync(Position),
-    /// With the history's new name, if the primary gave one.
+    /// With the replication log's new name, if the primary gave one.
     Continue(Option<ReplId>),
 }
 
@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_to_psync() {
+    fn replies_to_psync() {
         let id = ReplId::from_random([7; 20]);
         let full = format!("+FULLRESYNC {id} 1234");
         let granted = PsyncReply::FullResync(Position { id, offset: Offset(1234) });
@@ -202,8 +202,8 @@ mod tests {
             &format!("+FULLRESYNC {id} 9223372036854775808"),
             "+CONTINUE abc",
         ] {
-            let answer = parse_psync_reply(bad.as_bytes());
-            assert!(matches!(answer, Err(LinkFault::Protocol(_))), "{bad}: {answer:?}");
+            let reply = parse_psync_reply(bad.as_bytes());
+            assert!(matches!(reply, Err(LinkFault::Protocol(_))), "{bad}: {reply:?}");
         }
     }
 

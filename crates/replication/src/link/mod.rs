@@ -52,13 +52,13 @@ pub struct LinkConfig {
     /// Silence of the primary that ends the link (`repl-timeout`), in milliseconds.
     pub timeout_ms: u64,
     /// The other side is still this node's replica: PSYNC tells it to become the primary.
-    pub hands_over: bool,
+    pub fails_over: bool,
 }
 
-/// A moment of a history.
+/// A moment of a replication log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Position {
-    /// The history.
+    /// The replication log.
     pub id: ReplId,
     /// The bytes of it that have been applied.
     pub offset: Offset,
@@ -100,11 +100,12 @@ pub enum LinkEffect {
     Connect,
     /// Send these bytes.
     Send(Vec<u8>),
-    /// The primary's whole data follows. The replica's own data and history end with its loading.
+    /// The primary's whole data follows. The replica's own data and replication log end with its
+    /// loading.
     BeginFullSync {
-        /// The history that the data belongs to.
+        /// The replication log that the data belongs to.
         id: ReplId,
-        /// The moment of the history that the data shows.
+        /// The moment of the replication log that the data shows.
         offset: Offset,
         /// Length of the payload in bytes, if the primary knows it.
         length: Option<u64>,
@@ -117,19 +118,19 @@ pub enum LinkEffect {
     /// The payload is complete: load the rest, then report `Loaded` or `LoadFailed`. `Stream` may
     /// come before that is reported; it applies after the payload.
     EndPayload,
-    /// The primary continues the history from where this replica is.
+    /// The primary continues the replication log from where this replica is.
     Resume {
-        /// The history's name from now on. If it is a new one, the history until now is also known
-        /// by the old one (`Log::shift_replication_id`), and replicas of this replica must
+        /// The replication log's name from now on. If it is a new one, the log until now is also
+        /// known by the old one (`Log::shift_replication_id`), and replicas of this replica must
         /// reconnect.
         id: ReplId,
         /// Whether the name is a new one.
         renamed: bool,
     },
-    /// A piece of the stream of commands. Each command that is whole is appended to the history
-    /// as it is, applied, and reported by `Applied`; the beginning of one that is not waits for the
-    /// rest, and is dropped if the connection is lost, for the primary sends it again. So what the
-    /// driver has taken over is reported before `Closed` is.
+    /// A piece of the stream of commands. Each command that is whole is appended to the replication
+    /// log as it is, applied, and reported by `Applied`; the beginning of one that is not waits for
+    /// the rest, and is dropped if the connection is lost, for the primary sends it again. So what
+    /// the driver has taken over is reported before `Closed` is.
     Stream(Range<usize>),
     /// Close the connection. The driver does not report `Closed` for it, nor anything else that
     /// comes from it.
@@ -232,7 +233,7 @@ pub struct ReplicaLink {
 
 impl ReplicaLink {
     /// A link that connects at its first `Tick`. `position` is where this replica stands in a
-    /// history, if its data belongs to one: then a partial resync is tried.
+    /// replication log, if its data belongs to one: then a partial resync is tried.
     pub fn new(config: LinkConfig, position: Option<Position>, now: Millis) -> ReplicaLink {
         ReplicaLink {
             config,
@@ -466,7 +467,7 @@ impl ReplicaLink {
                 self.state = State::AwaitPsync;
                 effects.push(LinkEffect::Send(handshake::psync(
                     self.position,
-                    self.config.hands_over,
+                    self.config.fails_over,
                 )));
             }
         }

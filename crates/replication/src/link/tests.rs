@@ -18,11 +18,11 @@ fn config() -> LinkConfig {
         password: None,
         version: "8.1.0".to_owned(),
         timeout_ms: TIMEOUT,
-        hands_over: false,
+        fails_over: false,
     }
 }
 
-fn history(n: u8) -> ReplId {
+fn repl_id(n: u8) -> ReplId {
     ReplId::from_random([n; 20])
 }
 
@@ -72,10 +72,10 @@ impl Trace {
         trace
     }
 
-    /// A link that follows `history(1)` from offset 100.
+    /// A link that follows `repl_id(1)` from offset 100.
     fn streaming() -> Trace {
         let mut trace = Trace::at_psync(None);
-        trace.receive(format!("+FULLRESYNC {} 100\r\n", history(1)));
+        trace.receive(format!("+FULLRESYNC {} 100\r\n", repl_id(1)));
         trace.receive("$5\r\nREDIS");
         assert_eq!(trace.on(LinkEvent::Loaded), [sent(&["REPLCONF ACK 100"])]);
         trace
@@ -91,7 +91,7 @@ fn sent(commands: &[&str]) -> LinkEffect {
 }
 
 fn begin(offset: u64, length: Option<u64>) -> LinkEffect {
-    LinkEffect::BeginFullSync { id: history(1), offset: Offset(offset), length }
+    LinkEffect::BeginFullSync { id: repl_id(1), offset: Offset(offset), length }
 }
 
 #[test]
@@ -124,17 +124,17 @@ fn handshake_with_everything() {
     assert_eq!(trace.receive("+OK\r\n+OK\r\n+O"), []);
     assert_eq!(trace.status().phase, LinkPhase::Handshake);
     // An old primary does not know the last options; that is no reason not to go on.
-    let answer = "K\r\n+OK\r\n-ERR Unrecognized REPLCONF option: version\r\n";
-    assert_eq!(trace.receive(answer), []);
-    let answer = "-ERR Unrecognized REPLCONF option: set-cluster-node-id\r\n";
-    assert_eq!(trace.receive(answer), [sent(&["PSYNC ? -1"])]);
+    let reply = "K\r\n+OK\r\n-ERR Unrecognized REPLCONF option: version\r\n";
+    assert_eq!(trace.receive(reply), []);
+    let reply = "-ERR Unrecognized REPLCONF option: set-cluster-node-id\r\n";
+    assert_eq!(trace.receive(reply), [sent(&["PSYNC ? -1"])]);
 }
 
 #[test]
 fn only_the_primary_is_asked_for_its_data() {
     let (name, other) = ("ab".repeat(20), "cd".repeat(20));
     let unknown = "-ERR Unrecognized REPLCONF option: primary-node-id\r\n";
-    for (answers, is_followed) in [
+    for (replies, is_followed) in [
         ("+OK\r\n".to_owned(), true),
         (format!("-ERR {}\r\n", crate::WRONG_NODE), false),
         (format!("{unknown}$40\r\n{name}\r\n"), true),
@@ -148,12 +148,12 @@ fn only_the_primary_is_asked_for_its_data() {
         trace.on(LinkEvent::Connected);
         trace.receive("+PONG\r\n+OK\r\n+OK\r\n+OK\r\n");
         let mut wanted =
-            Vec::from_iter(answers.starts_with(unknown).then(|| sent(&["CLUSTER MYID"])));
+            Vec::from_iter(replies.starts_with(unknown).then(|| sent(&["CLUSTER MYID"])));
         wanted.push(match is_followed {
             true => sent(&["PSYNC ? -1"]),
             false => LinkEffect::Close(LinkFault::WrongNode),
         });
-        assert_eq!(trace.receive(&answers), wanted, "{answers}");
+        assert_eq!(trace.receive(&replies), wanted, "{replies}");
     }
 }
 
@@ -168,7 +168,7 @@ fn what_ends_the_handshake() {
         ("-NOAUTH Authentication required.\r\n", 5, "refused PSYNC: NOAUTH"),
         ("+DUALCHANNELSYNC\r\n", 5, "does not follow the replication protocol"),
     ];
-    for (answer, after, text) in cases {
+    for (reply, after, text) in cases {
         let config = LinkConfig { password: Some(b"secret".to_vec()), ..config() };
         let mut trace = Trace::new(config, None);
         trace.tick();
@@ -176,8 +176,8 @@ fn what_ends_the_handshake() {
         for _ in 0..after {
             trace.receive("+OK\r\n");
         }
-        let effects = trace.receive(answer);
-        let [LinkEffect::Close(fault)] = &effects[..] else { panic!("{answer}: {effects:?}") };
+        let effects = trace.receive(reply);
+        let [LinkEffect::Close(fault)] = &effects[..] else { panic!("{reply}: {effects:?}") };
         assert!(fault.to_string().contains(text), "{fault}");
         assert_eq!(trace.status().phase, LinkPhase::Connect);
     }
@@ -185,10 +185,10 @@ fn what_ends_the_handshake() {
 
 #[test]
 fn full_resync_with_a_known_length() {
-    let mut trace = Trace::at_psync(Some(Position { id: history(9), offset: Offset(7) }));
+    let mut trace = Trace::at_psync(Some(Position { id: repl_id(9), offset: Offset(7) }));
     // Newlines keep the connection alive while the primary prepares the snapshot.
     assert_eq!(trace.receive("\n\n"), []);
-    assert_eq!(trace.receive(format!("+FULLRESYNC {} 100\r\n\n\n$1", history(1))), []);
+    assert_eq!(trace.receive(format!("+FULLRESYNC {} 100\r\n\n\n$1", repl_id(1))), []);
     assert_eq!(trace.link.position(), None);
     let effects = trace.receive("0\r\nREDIS");
     assert_eq!(effects, [begin(100, Some(10)), LinkEffect::Payload(3..8)]);
@@ -201,7 +201,7 @@ fn full_resync_with_a_known_length() {
     assert_eq!(trace.status().phase, LinkPhase::Sync);
     assert_eq!(trace.tick(), [LinkEffect::Send(b"\n".to_vec())]);
     assert_eq!(trace.on(LinkEvent::Loaded), [sent(&["REPLCONF ACK 100"])]);
-    let position = Position { id: history(1), offset: Offset(100) };
+    let position = Position { id: repl_id(1), offset: Offset(100) };
     assert_eq!(trace.link.position(), Some(position));
     assert_eq!(trace.status().phase, LinkPhase::Connected);
 }
@@ -211,7 +211,7 @@ fn full_resync_with_an_end_mark_byte_by_byte() {
     let mark = "0123456789".repeat(4);
     let payload = format!("REDIS0010{}{}tail", &mark[..39], &mark[..20]);
     let mut trace = Trace::at_psync(None);
-    let head = format!("+FULLRESYNC {} 0\r\n$EOF:{mark}\r\n", history(1));
+    let head = format!("+FULLRESYNC {} 0\r\n$EOF:{mark}\r\n", repl_id(1));
     assert_eq!(trace.receive(head), [begin(0, None)]);
     let mut received = Vec::new();
     for byte in format!("{payload}{mark}").bytes() {
@@ -271,13 +271,13 @@ fn partial_resync_after_a_lost_connection() {
     assert_eq!(trace.on(LinkEvent::Tick), [LinkEffect::Connect]);
     trace.on(LinkEvent::Connected);
     trace.receive("+PONG\r\n");
-    let psync = format!("PSYNC {} 151", history(1));
+    let psync = format!("PSYNC {} 151", repl_id(1));
     assert_eq!(trace.receive("+OK\r\n+OK\r\n+OK\r\n"), [sent(&[&psync])]);
-    // The primary was replaced meanwhile: the same history under a new name.
-    let effects = trace.receive(format!("+CONTINUE {}\r\n*1\r\n", history(2)));
-    let resume = LinkEffect::Resume { id: history(2), renamed: true };
+    // The primary was replaced meanwhile: the same replication log under a new name.
+    let effects = trace.receive(format!("+CONTINUE {}\r\n*1\r\n", repl_id(2)));
+    let resume = LinkEffect::Resume { id: repl_id(2), renamed: true };
     assert_eq!(effects, [resume, sent(&["REPLCONF ACK 150"]), LinkEffect::Stream(52..56)]);
-    let position = Position { id: history(2), offset: Offset(150) };
+    let position = Position { id: repl_id(2), offset: Offset(150) };
     assert_eq!(trace.link.position(), Some(position));
     let status = trace.status();
     assert_eq!((status.phase, status.down_seconds), (LinkPhase::Connected, None));
@@ -285,8 +285,8 @@ fn partial_resync_after_a_lost_connection() {
 
 #[test]
 fn continue_without_a_name_keeps_it() {
-    let at = Position { id: history(1), offset: Offset(9) };
-    let resume = LinkEffect::Resume { id: history(1), renamed: false };
+    let at = Position { id: repl_id(1), offset: Offset(9) };
+    let resume = LinkEffect::Resume { id: repl_id(1), renamed: false };
     let effects = Trace::at_psync(Some(at)).receive("+CONTINUE\r\n");
     assert_eq!(effects, [resume, sent(&["REPLCONF ACK 9"])]);
     // The replica did not ask to continue.
@@ -316,7 +316,7 @@ fn silence_ends_every_state_but_loading() {
     };
     let up_to_header = |trace: &mut Trace| {
         up_to_psync(trace);
-        trace.receive(format!("+FULLRESYNC {} 100\r\n", history(1)));
+        trace.receive(format!("+FULLRESYNC {} 100\r\n", repl_id(1)));
     };
     let up_to_payload = |trace: &mut Trace| {
         up_to_header(trace);
@@ -355,8 +355,8 @@ fn pauses_between_attempts_grow_to_a_second() {
 
 #[test]
 fn a_failed_load_forgets_the_position() {
-    let mut trace = Trace::at_psync(Some(Position { id: history(9), offset: Offset(7) }));
-    trace.receive(format!("+FULLRESYNC {} 100\r\n$2\r\n!!", history(1)));
+    let mut trace = Trace::at_psync(Some(Position { id: repl_id(9), offset: Offset(7) }));
+    trace.receive(format!("+FULLRESYNC {} 100\r\n$2\r\n!!", repl_id(1)));
     let effects = trace.on(LinkEvent::LoadFailed);
     assert_eq!(effects, [LinkEffect::Close(LinkFault::LoadFailed)]);
     assert_eq!(trace.link.position(), None);
@@ -368,7 +368,7 @@ fn a_failed_load_forgets_the_position() {
 fn a_connection_lost_while_loading_costs_a_partial_resync_only() {
     let load = |end: LinkEvent<'_>| {
         let mut trace = Trace::at_psync(None);
-        trace.receive(format!("+FULLRESYNC {} 100\r\n$2\r\n!!*1", history(1)));
+        trace.receive(format!("+FULLRESYNC {} 100\r\n$2\r\n!!*1", repl_id(1)));
         assert_eq!(trace.on(LinkEvent::Closed), []);
         assert_eq!((trace.link.deadline(), trace.status().phase), (None, LinkPhase::Sync));
         assert_eq!(trace.on(LinkEvent::Tick), []);
@@ -376,7 +376,7 @@ fn a_connection_lost_while_loading_costs_a_partial_resync_only() {
         assert_eq!(trace.tick(), [LinkEffect::Connect]);
         trace.link.position()
     };
-    let position = Position { id: history(1), offset: Offset(100) };
+    let position = Position { id: repl_id(1), offset: Offset(100) };
     assert_eq!(load(LinkEvent::Loaded), Some(position));
     assert_eq!(load(LinkEvent::LoadFailed), None);
 }
@@ -420,7 +420,7 @@ proptest! {
             true => format!("$EOF:{mark}\r\n"),
             false => format!("${}\r\n", payload.len()),
         };
-        let grant = format!("{GREETING}+FULLRESYNC {} 100\r\n\n{header}", history(1));
+        let grant = format!("{GREETING}+FULLRESYNC {} 100\r\n\n{header}", repl_id(1));
         let mut input = [grant.as_bytes(), &payload].concat();
         if marked {
             input.extend_from_slice(mark.as_bytes());
@@ -435,7 +435,7 @@ proptest! {
         noise in prop::collection::vec(any::<u8>(), 0..5000),
         sizes in prop::collection::vec(1usize..600, 1..8),
     ) {
-        let grant = format!("+FULLRESYNC {} 100\r\n", history(1));
+        let grant = format!("+FULLRESYNC {} 100\r\n", repl_id(1));
         let greeting = ["", GREETING, &grant, "$1000\r\n"][..=states].concat();
         let input = [greeting.as_bytes(), &noise].concat();
         let (payload, _, faults) = passed_on(&input, &sizes);
@@ -446,7 +446,7 @@ proptest! {
 #[test]
 fn an_aborted_resync_is_reported() {
     let mut trace = Trace::at_psync(None);
-    trace.receive(format!("+FULLRESYNC {} 100\r\n", history(1)));
+    trace.receive(format!("+FULLRESYNC {} 100\r\n", repl_id(1)));
     let effects = trace.receive("-ERR BGSAVE failed\r\n");
     let fault = LinkFault::Aborted("ERR BGSAVE failed".to_owned());
     assert_eq!(effects, [LinkEffect::Close(fault)]);

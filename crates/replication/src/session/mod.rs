@@ -20,15 +20,15 @@ use tessera_slot::{Millis, NodeId, Offset};
 /// While a replica waits for its snapshot it gets a newline this often (milliseconds).
 const NEWLINE_PERIOD: u64 = 1000;
 
-/// The answer to PSYNC FAILOVER of a history that this node has not followed.
-pub const OTHER_HISTORY: &str = "PSYNC FAILOVER replid must match my replid.";
+/// The reply to PSYNC FAILOVER of a replication log that this node has not followed.
+pub const OTHER_LOG: &str = "PSYNC FAILOVER replid must match my replid.";
 
 /// Whether this node can serve a resync at all.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SyncPermission {
     /// It is a primary, or a replica whose own link is up.
     Granted,
-    /// It is a replica whose own link is down: it does not know its history.
+    /// It is a replica whose own link is down: it does not know its replication log.
     OwnLinkDown,
     /// It is handing over to a replica.
     FailingOver,
@@ -66,15 +66,15 @@ pub enum SessionEvent<'a> {
     Sync(SyncPermission),
     /// An empty line: a replica's sign of life while it loads.
     Newline,
-    /// [`SessionEffect::TryResume`] succeeded; this is the history's current name.
+    /// [`SessionEffect::TryResume`] succeeded; this is the replication log's current name.
     Resumed(ReplId),
-    /// [`SessionEffect::TryResume`] did not.
+    /// [`SessionEffect::TryResume`] failed: the replica needs a full resync.
     NotResumable,
     /// [`SessionEffect::TakeOver`] is carried out, or is refused for this reason.
     TookOver(Result<(), &'static str>),
-    /// The snapshot of this moment of the history has begun, and a reader stands there.
+    /// The snapshot of this moment of the replication log has begun, and a reader stands there.
     SnapshotStarted {
-        /// The history's name.
+        /// The replication log's name.
         id: ReplId,
         /// The moment.
         offset: Offset,
@@ -98,18 +98,18 @@ pub enum SessionEffect {
     Send(Vec<u8>),
     /// The node's own primary wants an acknowledgement: tell the node's link.
     AckRequested,
-    /// Open a reader at `offset` of the history called `id` (`Log::open_reader`) and report
+    /// Open a reader at `offset` of the replication log called `id` (`Log::open_reader`) and report
     /// `Resumed` or `NotResumable`.
     TryResume {
-        /// The history that the replica names.
+        /// The replication log that the replica names.
         id: ReplId,
-        /// The offset up to which it has applied the history.
+        /// The offset up to which it has applied the replication log.
         offset: Offset,
     },
-    /// The primary hands its role over (FAILOVER) and becomes this node's replica: become the
-    /// primary, if this node has followed the history called `id`, and report `TookOver`.
+    /// The primary fails over (FAILOVER) and becomes this node's replica: become the primary, if
+    /// this node has followed the replication log called `id`, and report `TookOver`.
     TakeOver {
-        /// The history that the primary names.
+        /// The replication log that the primary names.
         id: ReplId,
     },
     /// Start a snapshot, or join one that is about to start, and report `SnapshotStarted` when it
@@ -148,7 +148,7 @@ pub enum SessionFault {
 pub enum SessionState {
     /// An ordinary connection that has said something about itself.
     Configuring,
-    /// PSYNC named a history; whether it can be continued is being found out.
+    /// PSYNC named a replication log; whether it can be continued is being found out.
     Deciding,
     /// A snapshot is needed and has not begun.
     WaitSnapshot,
@@ -191,7 +191,7 @@ pub struct SessionStatus {
     pub state: &'static str,
     /// The offset that it has acknowledged.
     pub offset: Offset,
-    /// The offset up to which it has the history on disk, if it has said so.
+    /// The offset up to which it has the replication log on disk, if it has said so.
     pub fsynced: Option<Offset>,
     /// Seconds since it acknowledged; 0 while it is not online.
     pub lag_seconds: u64,
@@ -304,7 +304,7 @@ impl ReplicaSession {
         self.acked
     }
 
-    /// The offset up to which the replica has the history on disk, if it said so.
+    /// The offset up to which the replica has the replication log on disk, if it said so.
     pub fn fsynced(&self) -> Option<Offset> {
         self.fsynced
     }
@@ -329,7 +329,7 @@ impl ReplicaSession {
         self.timeout_ms = timeout_ms;
     }
 
-    /// The replica's name in its cluster, if it has told one.
+    /// The replica's name in its cluster, if it has announced one.
     pub fn node_id(&self) -> Option<NodeId> {
         self.announced.node_id
     }
@@ -420,9 +420,9 @@ impl ReplicaSession {
         let &[id, first_wanted, ref more @ ..] = args else {
             return send(effects, wrong("wrong number of arguments for 'psync' command"));
         };
-        let hands_over = more.first().is_some_and(|word| word.eq_ignore_ascii_case(b"failover"));
+        let fails_over = more.first().is_some_and(|word| word.eq_ignore_ascii_case(b"failover"));
         // Whoever takes over needs no link of its own.
-        if !hands_over && !permit(permission, effects) {
+        if !fails_over && !permit(permission, effects) {
             return;
         }
         let Some(first_wanted) = replconf::parse_integer(first_wanted) else {
@@ -431,12 +431,12 @@ impl ReplicaSession {
         // PSYNC names the first byte that is wanted: one more than what was applied.
         let applied = u64::try_from(first_wanted).ok().and_then(|first| first.checked_sub(1));
         match (ReplId::parse(id), applied) {
-            (Ok(id), Some(applied)) if hands_over => {
+            (Ok(id), Some(applied)) if fails_over => {
                 self.state = SessionState::Deciding;
                 self.handed_over = Some((id, Offset(applied)));
                 effects.push(SessionEffect::TakeOver { id });
             }
-            _ if hands_over => send(effects, wrong(OTHER_HISTORY)),
+            _ if fails_over => send(effects, wrong(OTHER_LOG)),
             (Ok(id), Some(applied)) => {
                 self.state = SessionState::Deciding;
                 effects.push(SessionEffect::TryResume { id, offset: Offset(applied) });

@@ -57,19 +57,19 @@ impl Trace {
     }
 }
 
-fn history() -> ReplId {
+fn repl_id() -> ReplId {
     ReplId::from_random([1; 20])
 }
 
 fn started() -> SessionEvent<'static> {
-    SessionEvent::SnapshotStarted { id: history(), offset: Offset(100) }
+    SessionEvent::SnapshotStarted { id: repl_id(), offset: Offset(100) }
 }
 
 fn line(text: &str) -> SessionEffect {
     SessionEffect::Send(text.as_bytes().to_vec())
 }
 
-/// The one answer, without its line end; nothing if nothing is answered.
+/// The one reply, without its line end; nothing if nothing gets a reply.
 fn reply(effects: Vec<SessionEffect>) -> String {
     match &effects[..] {
         [] => String::new(),
@@ -117,11 +117,11 @@ fn replconf_answers_as_redis_does() {
 fn partial_resync() {
     let mut trace = Trace::new();
     trace.replconf("listening-port 7001 capa eof capa psync2");
-    let resume = SessionEffect::TryResume { id: history(), offset: Offset(100) };
-    assert_eq!(trace.psync(&format!("{} 101", history())), [resume]);
+    let resume = SessionEffect::TryResume { id: repl_id(), offset: Offset(100) };
+    assert_eq!(trace.psync(&format!("{} 101", repl_id())), [resume]);
     assert_eq!(trace.word(), None);
-    let continued = line(&format!("+CONTINUE {}\r\n", history()));
-    let effects = trace.on(SessionEvent::Resumed(history()));
+    let continued = line(&format!("+CONTINUE {}\r\n", repl_id()));
+    let effects = trace.on(SessionEvent::Resumed(repl_id()));
     assert_eq!(effects, [continued, SessionEffect::StartStream]);
     let expected = SessionStatus {
         node_id: None,
@@ -141,8 +141,8 @@ fn partial_resync() {
 #[test]
 fn a_replica_of_the_first_psync_gets_no_name() {
     let mut trace = Trace::new();
-    trace.psync(&format!("{} 101", history()));
-    let effects = trace.on(SessionEvent::Resumed(history()));
+    trace.psync(&format!("{} 101", repl_id()));
+    let effects = trace.on(SessionEvent::Resumed(repl_id()));
     assert_eq!(effects, [line("+CONTINUE\r\n"), SessionEffect::StartStream]);
 }
 
@@ -152,7 +152,7 @@ fn what_cannot_be_resumed_becomes_a_full_resync() {
         assert_eq!(Trace::new().psync(ask), [full_sync(false)], "{ask}");
     }
     let mut trace = Trace::new();
-    trace.psync(&format!("{} 101", history()));
+    trace.psync(&format!("{} 101", repl_id()));
     assert_eq!(trace.on(SessionEvent::NotResumable), [full_sync(false)]);
     assert_eq!(trace.word(), Some("wait_bgsave"));
 }
@@ -175,7 +175,7 @@ fn full_resync_with_a_known_length() {
     trace.replconf("capa eof");
     assert_eq!(trace.psync("? -1"), [full_sync(true)]);
     assert_eq!(trace.tick(), [line("\n")]);
-    let granted = line(&format!("+FULLRESYNC {} 100\r\n", history()));
+    let granted = line(&format!("+FULLRESYNC {} 100\r\n", repl_id()));
     assert_eq!(trace.on(started()), [granted]);
     assert_eq!(trace.tick(), [line("\n")]);
     assert_eq!(trace.now, 2000);
@@ -235,8 +235,8 @@ fn a_snapshot_that_fails() {
     let mut trace = Trace::new();
     trace.psync("? -1");
     let close = SessionEffect::Close(SessionFault::SnapshotFailed);
-    let told = line("-ERR BGSAVE failed, replication can't continue\r\n");
-    assert_eq!(trace.on(SessionEvent::SnapshotFailed), [told, close.clone()]);
+    let message = line("-ERR BGSAVE failed, replication can't continue\r\n");
+    assert_eq!(trace.on(SessionEvent::SnapshotFailed), [message, close.clone()]);
     // In the middle of a payload nothing can be told any more.
     let mut trace = Trace::sending(Framing::Length(5));
     assert_eq!(trace.on(SessionEvent::SnapshotFailed), [close]);
@@ -269,7 +269,7 @@ fn acknowledgements_never_go_back() {
 
 #[test]
 fn a_primary_that_hands_over_is_resumed_once_this_node_has_taken_over() {
-    let id = history();
+    let id = repl_id();
     let mut trace = Trace::new();
     let psync = format!("{id} 8 FAILOVER");
     assert_eq!(trace.psync(&psync), [SessionEffect::TakeOver { id }]);
@@ -281,5 +281,5 @@ fn a_primary_that_hands_over_is_resumed_once_this_node_has_taken_over() {
     assert_eq!(resumed, [SessionEffect::TryResume { id, offset: Offset(7) }]);
 
     let refused = Trace::new().psync("? -1 FAILOVER");
-    assert_eq!(reply(refused), format!("-ERR {OTHER_HISTORY}"));
+    assert_eq!(reply(refused), format!("-ERR {OTHER_LOG}"));
 }

@@ -13,9 +13,9 @@ pub(super) fn reaching<'s>(
 ) -> Option<HashSet<&'s [u8]>> {
     let (mut seen, mut registrations) = (HashSet::new(), HashSet::new());
     while let Some(place) = places.pop() {
-        let mut around = successors(tokens.parent(place), |&at| tokens.parent(at));
+        let mut enclosing = successors(tokens.parent(place), |&at| tokens.parent(at));
         // Code outside of functions runs while the library loads. It cannot call commands.
-        let function = around.find(|&at| tokens.is(at, &["function"]));
+        let function = enclosing.find(|&at| tokens.is(at, &["function"]));
         let Some(function) = function.filter(|&at| seen.insert(at)) else { continue };
         for &caller in bindings.callers.get(&function)? {
             if bindings.is_callback(caller) {

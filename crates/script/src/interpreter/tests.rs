@@ -6,7 +6,7 @@ use super::*;
 use crate::{BadCommand, Control, Refusal};
 use tessera_resp::Span;
 
-/// Answers `echo text`, `null`, `fail`; and remembers what was called.
+/// Replies with `echo text`, `null`, `fail`; and remembers what was called.
 #[derive(Default)]
 struct Mock {
     called: Vec<Vec<Vec<u8>>>,

@@ -125,7 +125,7 @@ impl<'a> Frame<'a> {
     #[inline]
     pub(crate) fn kind(&self, at: i32) -> Kind {
         assert!(at > 0, "places are counted from 1");
-        // SAFETY: beyond the top there is no value, which is an answer too.
+        // SAFETY: beyond the top there is no value, which is a reply too.
         Kind::of(unsafe { ffi::lua_type(self.lua, at) })
     }
 

@@ -13,7 +13,7 @@ const DEEPEST: u32 = 200;
 /// Steps between two looks at whether to go on.
 const LOOK: usize = 100_000;
 
-/// Why a match ended without an answer.
+/// Why a match ended without a reply.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     /// The pattern is wrong.

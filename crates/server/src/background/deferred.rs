@@ -73,7 +73,7 @@ enum Task {
 }
 
 /// Carries out what comes until the queue, one of the server's, is closed. `thread` is the number
-/// of its counters, and its shard of the world lock.
+/// of its counters, and its shard of the global lock.
 pub(crate) fn run(server: &Server, queue: &DeferredQueue, thread: usize) {
     while let Some(task) = queue.next() {
         let Task::Deferred(client, deferred) = task else {
@@ -82,13 +82,13 @@ pub(crate) fn run(server: &Server, queue: &DeferredQueue, thread: usize) {
         };
         // An administrator does not wait for a node that has halted.
         let concerns_cluster = deferred.concerns_cluster() && !client.admin;
-        let answer = server.engine.carry_out(thread, deferred);
-        let answer = match concerns_cluster {
-            true => server.engine.host().after_cluster(&client, answer),
-            false => Some(answer),
+        let reply = server.engine.carry_out(thread, deferred);
+        let reply = match concerns_cluster {
+            true => server.engine.host().after_cluster(&client, reply),
+            false => Some(reply),
         };
-        if let Some(answer) = answer {
-            server.answer(&client, answer);
+        if let Some(reply) = reply {
+            server.send_reply(&client, reply);
         }
     }
 }

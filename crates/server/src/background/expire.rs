@@ -81,7 +81,7 @@ impl Rounds {
     }
 }
 
-/// Runs until the server stops. `thread` is its shard of the world lock.
+/// Runs until the server stops. `thread` is its shard of the global lock.
 pub(crate) fn run(server: &Server, thread: usize) {
     let mut cursor = ExpireCursor::default();
     let mut pause = Pace::of(&server.engine.config()).period;
@@ -111,7 +111,7 @@ pub(crate) fn run(server: &Server, thread: usize) {
         let evicted = make_room(server, thread, || started.elapsed() < pace.walk);
         let has_timed = server.engine.serve_timed(thread, time::unix());
         if expired.removed > 0 || evicted || has_timed {
-            server.feed_replicas(usize::MAX);
+            server.wake_senders(usize::MAX);
         }
         let is_idle = expired.complete && expired.removed == 0 && !is_growing && !has_timed;
         pause = if is_idle { pace.idle } else { pace.period };
@@ -125,9 +125,9 @@ fn make_room(server: &Server, thread: usize, time_left: impl Fn() -> bool) -> bo
     let evicted = || engine.stats.thread(thread).evicted.load(Relaxed);
     let before = evicted();
     loop {
-        // Entered anew each time, since whoever wants the world alone must not wait.
-        let mut world = engine.keyspace.enter(thread);
-        let room = engine.make_room(&mut world, thread, time::unix(), &config);
+        // Entered anew each time, since whoever wants the exclusive global lock must not wait.
+        let mut global = engine.keyspace.enter(thread);
+        let room = engine.make_room(&mut global, thread, time::unix(), &config);
         if room != Room::Running || !time_left() {
             return evicted() != before;
         }

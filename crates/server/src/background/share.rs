@@ -39,7 +39,7 @@ impl Work {
     /// A snapshot that nobody waits for.
     pub(crate) const SAVE: Work =
         Work { least: 0.1, most: 1.0, longest_rest: Duration::from_millis(20) };
-    /// A snapshot that another node waits for: the history is kept for it all the while.
+    /// A snapshot that another node waits for: the replication log is kept for it all the while.
     pub(crate) const FULL_SYNC: Work = Work { least: 0.3, ..Work::SAVE };
     /// Freeing flushed tables. The I/O threads need up to twice as long to take the memory back.
     pub(crate) const FREE: Work =
@@ -96,7 +96,7 @@ fn share(cores: f64, busy: f64, work: Work) -> f64 {
 
 /// Nanoseconds that the I/O threads have been busy.
 fn worked_by_io_threads(engine: &Engine) -> u64 {
-    engine.stats.sum(|thread| &thread.turn_nanos)
+    engine.stats.sum(|thread| &thread.iteration_nanos)
 }
 
 /// This thread's processor time.

@@ -1,11 +1,11 @@
 //! Applies the cluster core's changes to this node's data and role, in order.
 //!
-//! Most of it takes no time, and the control thread does it itself. Some of it needs the world
-//! alone: to follow a primary, to be promoted, to drop keys, to pause writes. That waits for the
-//! commands under way, of which one may be a long script; the bus must not fall silent meanwhile.
-//! So it goes to a thread of its own ([`Applier::run`]), and whatever comes after it goes behind
-//! it, answers to clients included, until that thread has nothing left. While the data is being
-//! loaded, everything waits there.
+//! Most of it takes no time, and the control thread does it itself. Some of it needs the exclusive
+//! global lock: to follow a primary, to be promoted, to drop keys, to pause writes. That waits for
+//! the commands under way, of which one may be a long script; the bus must not fall silent
+//! meanwhile. So it goes to a thread of its own ([`Applier::run`]), and whatever comes after it
+//! goes behind it, answers to clients included, until that thread has nothing left. While the data
+//! is being loaded, everything waits there.
 //!
 //! Keys of slots that are elsewhere are an exception. Their deletion can take seconds, just when
 //! all clients ask for the new map of the slots. So the thread does it between its tasks, and only
@@ -23,7 +23,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Release};
 use tessera_cluster::{Effect, Event};
-use tessera_engine::{Answer, ClientInfo, Mode, Operation, SlotMigration};
+use tessera_engine::{ClientInfo, DelayedReply, Mode, Operation, SlotMigration};
 use tessera_resp::Value;
 use tessera_slot::{Millis, SlotSet, SlotState};
 
@@ -34,10 +34,10 @@ const FEW_KEYS: usize = 10_000;
 pub(super) enum Task {
     /// An effect for which [`is_for_applier`] holds.
     Effect(Effect),
-    /// The answer to a command.
+    /// The reply to a command.
     Reply(Arc<ClientInfo>, Value),
-    /// The answer to a transaction.
-    Answer(Arc<ClientInfo>, Answer),
+    /// The reply to a transaction.
+    DelayedReply(Arc<ClientInfo>, DelayedReply),
     /// The keys of a failed import of slots are to be deleted.
     CleanUp(Arc<SlotMigration>),
     /// All that the core wanted at this time is done.
@@ -48,10 +48,10 @@ pub(super) enum Task {
 /// thread's.
 pub(super) fn is_for_applier(effect: &Effect) -> bool {
     matches!(effect, Effect::SetSlots(_) | Effect::Routing(_) | Effect::ResumeWrites)
-        || needs_world_alone(effect)
+        || needs_exclusive(effect)
 }
 
-fn needs_world_alone(effect: &Effect) -> bool {
+fn needs_exclusive(effect: &Effect) -> bool {
     matches!(
         effect,
         Effect::DropKeys(_)
@@ -90,7 +90,7 @@ impl Applier {
         Applier { server, cluster, tasks, wanted, pause }
     }
 
-    /// Carries a task out on the control thread, whose shard of the world lock is `thread`, or
+    /// Carries a task out on the control thread, whose shard of the global lock is `thread`, or
     /// leaves it to the other one.
     pub(super) fn take(&self, thread: usize, task: Task) {
         let is_loading = self.server.persistence.loading.is_under_way();
@@ -105,7 +105,7 @@ impl Applier {
         self.wanted.notify_one();
     }
 
-    /// Whether a task needs the world alone, or the end of the deletion under way.
+    /// Whether a task needs the exclusive global lock, or the end of the deletion under way.
     fn takes_long(&self, task: &Task) -> bool {
         match task {
             Task::Effect(Effect::SetSlots(changes)) => {
@@ -113,13 +113,13 @@ impl Applier {
                 let taken = changes.iter().filter(|to| !matches!(to.1, SlotState::Remote { .. }));
                 taken.flat_map(|(range, _)| range.slots()).any(|slot| dropping.contains(slot))
             }
-            Task::Effect(effect) => needs_world_alone(effect),
+            Task::Effect(effect) => needs_exclusive(effect),
             Task::CleanUp(_) => true,
-            Task::Reply(..) | Task::Answer(..) | Task::Beat(_) => false,
+            Task::Reply(..) | Task::DelayedReply(..) | Task::Beat(_) => false,
         }
     }
 
-    /// The thread, whose shard of the world lock is `thread`.
+    /// The thread, whose shard of the global lock is `thread`.
     pub(super) fn run(&self, thread: usize, quit: &Flag) {
         // The role and the data are the files' until those are loaded.
         self.server.persistence.loading.wait();
@@ -221,7 +221,7 @@ impl Applier {
         match task {
             Task::Effect(effect) => self.apply(thread, effect),
             Task::Reply(client, value) => self.server.complete(&client, value),
-            Task::Answer(client, answer) => self.server.answer(&client, answer),
+            Task::DelayedReply(client, reply) => self.server.send_reply(&client, reply),
             Task::CleanUp(_) => unreachable!("it is done in steps"),
             Task::Beat(seen) => self.cluster.beat(&self.server.engine, seen),
         }
@@ -242,10 +242,10 @@ impl Applier {
             Effect::Follow { primary, host, port, from_elsewhere } => {
                 let host = host.map_or_else(String::new, |ip| ip.to_string());
                 let primary = Primary { host, port, id: Some(primary) };
-                crate::replication::role::follow(&self.server, Some(primary));
-                self.server.follow.set_other_data(from_elsewhere);
+                crate::replication::role::set_primary(&self.server, Some(primary));
+                self.server.receiver.set_other_data(from_elsewhere);
             }
-            Effect::Promote => crate::replication::role::follow(&self.server, None),
+            Effect::Promote => crate::replication::role::set_primary(&self.server, None),
             Effect::Routing(view) => {
                 self.cluster.set_routing(engine, Arc::clone(&view));
                 engine.settle_claims(&view);
@@ -258,7 +258,7 @@ impl Applier {
                 engine.note_failover_end(time::unix().plus(until.since(time::monotonic())));
                 engine.set_mode(Mode::WRITES_PAUSED, true);
                 self.server.log_closed.store(true, Release);
-                // Whoever was in the middle of a write is through when the world has been alone.
+                // Taking the global lock exclusively waits for every write that is under way.
                 drop(engine.keyspace.enter_exclusive());
                 self.pause.lock().get_or_insert_default().until = until;
                 let offset = engine.log.offset();
@@ -279,13 +279,13 @@ impl Applier {
     /// restart would bring the keys back.
     fn drop_all_keys(&self) {
         let (server, engine) = (&self.server, &self.server.engine);
-        let mut world = engine.keyspace.enter_exclusive();
-        let flushed = world.flush(None);
-        engine.tell_flushed(&mut world);
+        let mut global = engine.keyspace.enter_exclusive();
+        let flushed = global.flush(None);
+        engine.invalidate_all(&mut global);
         engine.log.append_control(&["FLUSHALL"]);
         engine.end_inherited_imports(|_| false, &SlotSet::FULL);
         server.persistence.saves.note_flushed(server, None);
-        drop(world);
+        drop(global);
         engine.keyspace.discards().flushed(flushed);
     }
 
@@ -296,7 +296,7 @@ impl Applier {
             return;
         }
         let Some(view) = self.cluster.routing() else { return };
-        let _world = engine.keyspace.enter(thread);
+        let _global = engine.keyspace.enter(thread);
         engine.end_inherited_imports(|slot| view.is_mine(slot), dropped);
     }
 

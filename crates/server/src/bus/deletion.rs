@@ -1,7 +1,8 @@
 //! Deletes the keys of slots that this node does not serve, here and on its replicas.
 //!
-//! No client can change these keys any more. So the work is done in steps, and the world is never
-//! held for long. A step tells replicas of one slot. The tables of many slots then go together.
+//! No client can change these keys any more. So the work is done in steps, and the global lock is
+//! never held for long. A step notifies replicas of one slot. The tables of many slots then go
+//! together.
 //!
 //! Not here: when a deletion begins, and what must wait for it (`apply.rs`).
 
@@ -13,24 +14,24 @@ use tessera_engine::{Mode, SlotMigration};
 use tessera_slot::{Slot, SlotSet};
 use tessera_store::Flushed;
 
-/// Slots that are emptied together, with the world locked.
+/// Slots that are emptied together, under the global lock.
 const SLOTS_AT_ONCE: usize = 256;
-/// Buckets of a slot whose keys replicas are told to delete by one command.
+/// Buckets of a slot whose keys replicas are asked to delete by one command.
 const BUCKETS_AT_ONCE: usize = 128;
 
 /// A deletion under way.
 pub(super) struct Deletion<'s> {
     server: &'s Server,
-    /// The shard of the world lock of the thread that deletes.
+    /// The shard of the global lock of the thread that deletes.
     thread: usize,
     /// All its slots, also those that are empty by now.
     pub(super) slots: SlotSet,
     /// The failed imports that end with it.
     pub(super) imports: Vec<Arc<SlotMigration>>,
-    /// The slots that replicas have not been told of.
+    /// The slots that replicas have not been notified of.
     untold: VecDeque<Slot>,
-    /// The slots that replicas have been told of, and that still have their keys here.
-    told: Vec<Slot>,
+    /// The slots that replicas have been notified of, and that still have their keys here.
+    propagated: Vec<Slot>,
     /// The count of snapshots before the first of these was told.
     snapshots: u32,
 }
@@ -38,8 +39,16 @@ pub(super) struct Deletion<'s> {
 impl<'s> Deletion<'s> {
     /// A deletion without slots, for the calling thread.
     pub(super) fn new(server: &'s Server, thread: usize) -> Deletion<'s> {
-        let (imports, untold, told) = Default::default();
-        Deletion { server, thread, slots: SlotSet::EMPTY, imports, untold, told, snapshots: 0 }
+        let (imports, untold, propagated) = Default::default();
+        Deletion {
+            server,
+            thread,
+            slots: SlotSet::EMPTY,
+            imports,
+            untold,
+            propagated,
+            snapshots: 0,
+        }
     }
 
     pub(super) fn add(&mut self, slots: &SlotSet) {
@@ -53,7 +62,7 @@ impl<'s> Deletion<'s> {
             }
         }
         // Caches cannot wait for the deletion: the new owner already takes writes.
-        self.server.engine.tell_moved(self.thread, slots, self.untold.len() > before);
+        self.server.engine.invalidate_moved(self.thread, slots, self.untold.len() > before);
         if let Some(first) = self.untold.get(before) {
             let more = self.untold.len() - before - 1;
             tracing::info!("Deleting keys in dirty slot {first} and {more} more: not served here");
@@ -73,14 +82,14 @@ impl<'s> Deletion<'s> {
     pub(super) fn step(&mut self) {
         let Some(slot) = self.untold.pop_front() else { return };
         let engine = &self.server.engine;
-        if self.told.is_empty() {
+        if self.propagated.is_empty() {
             self.snapshots = engine.keyspace.snapshots_begun();
         }
         // Even a closed log gets the deletion, or its readers would keep the keys.
         let databases = engine.keyspace.enter(self.thread).lock(slot).databases();
-        (0..databases).for_each(|db| self.tell_replicas(slot, db));
-        self.told.push(slot);
-        if self.told.len() == SLOTS_AT_ONCE || self.untold.is_empty() {
+        (0..databases).for_each(|db| self.propagate_deletion(slot, db));
+        self.propagated.push(slot);
+        if self.propagated.len() == SLOTS_AT_ONCE || self.untold.is_empty() {
             self.flush();
         }
     }
@@ -92,37 +101,37 @@ impl<'s> Deletion<'s> {
         }
         let engine = &self.server.engine;
         engine.stats.thread(self.thread).dirty.fetch_add(1, Relaxed);
-        let world = engine.keyspace.enter(self.thread);
+        let global = engine.keyspace.enter(self.thread);
         self.imports.drain(..).for_each(|job| engine.end_import(&job));
-        drop(world);
-        self.server.feed_replicas(usize::MAX);
+        drop(global);
+        self.server.wake_senders(usize::MAX);
     }
 
     fn flush(&mut self) {
         let engine = &self.server.engine;
-        let (mut world, mut flushed) = (engine.keyspace.enter_exclusive(), Flushed::default());
+        let (mut global, mut flushed) = (engine.keyspace.enter_exclusive(), Flushed::default());
         if engine.keyspace.snapshots_begun() != self.snapshots {
             // A new snapshot has the keys, and its reader has missed their deletion.
-            self.told.drain(..).for_each(|slot| self.untold.push_front(slot));
+            self.propagated.drain(..).for_each(|slot| self.untold.push_front(slot));
             return;
         }
-        self.told.drain(..).for_each(|slot| world.flush_slot(slot, None, &mut flushed));
-        drop(world);
+        self.propagated.drain(..).for_each(|slot| global.flush_slot(slot, None, &mut flushed));
+        drop(global);
         engine.keyspace.discards().flushed(flushed);
-        self.server.feed_replicas(usize::MAX);
+        self.server.wake_senders(usize::MAX);
     }
 
-    fn tell_replicas(&self, slot: Slot, db: usize) {
+    fn propagate_deletion(&self, slot: Slot, db: usize) {
         let engine = &self.server.engine;
         let verb = tessera_engine::deletion(engine.config().memory.lazyfree_lazy_server_del);
         let mut cursor = 0;
         loop {
-            let mut world = engine.keyspace.enter(self.thread);
+            let mut global = engine.keyspace.enter(self.thread);
             if engine.mode().any(Mode::REPLICA) || !engine.log.is_active() {
                 return;
             }
             let (mut bytes, mut ends) = (Vec::new(), vec![0]);
-            let next = world.lock(slot).keys_from(db, cursor, BUCKETS_AT_ONCE, |key| {
+            let next = global.lock(slot).keys_from(db, cursor, BUCKETS_AT_ONCE, |key| {
                 bytes.extend_from_slice(key);
                 ends.push(bytes.len());
             });

@@ -35,7 +35,7 @@ impl NodesFile {
     ) -> Result<(NodesFile, Option<String>)> {
         // CONFIG SET dir may take the process elsewhere.
         let path = &*std::path::absolute(path)?;
-        let lock_path = beside(path, "lock");
+        let lock_path = sibling_path(path, "lock");
         let lock = OpenOptions::new()
             .create(true)
             .truncate(false)
@@ -64,7 +64,7 @@ impl NodesFile {
                 });
             }
         };
-        let journal_path = beside(path, JOURNAL);
+        let journal_path = sibling_path(path, JOURNAL);
         let (journal, newer) = Journal::open(&journal_path)
             .with_context(|| format!("Can't read {}", journal_path.display()))?
             .unzip();
@@ -106,7 +106,7 @@ impl NodesFile {
     /// If the content may not be the one that counts at the next start. The file is always whole.
     pub(crate) fn save(&mut self, text: &str, durable: bool) -> Result<()> {
         tessera_store::assert_unlocked("nodes.conf");
-        let temporary = beside(&self.path, &format!("tmp-{}", std::process::id()));
+        let temporary = sibling_path(&self.path, &format!("tmp-{}", std::process::id()));
         // The file takes the journal's promises over.
         let durable = durable || self.journal.as_ref().is_some_and(Journal::has_text);
         let write = || -> std::io::Result<()> {
@@ -131,7 +131,7 @@ impl NodesFile {
     fn empty_journal(&mut self) -> std::io::Result<()> {
         let journal = self.journal.as_mut().filter(|journal| journal.has_text());
         if journal.is_some_and(|journal| journal.write("").is_err()) {
-            match std::fs::remove_file(beside(&self.path, JOURNAL)) {
+            match std::fs::remove_file(sibling_path(&self.path, JOURNAL)) {
                 Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
                 _ => self.sync_directory()?,
             }
@@ -172,7 +172,7 @@ fn own_name(text: &str) -> Option<&str> {
 
 /// A file beside this one: its whole name with one more ending, so that no two nodes' files share
 /// it.
-fn beside(path: &Path, ending: &str) -> PathBuf {
+fn sibling_path(path: &Path, ending: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".");
     name.push(ending);
@@ -250,12 +250,12 @@ mod tests {
     fn a_journal_that_cannot_be_written_is_given_up() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("nodes.conf");
-        std::os::unix::fs::symlink("/dev/full", beside(&path, JOURNAL)).unwrap();
+        std::os::unix::fs::symlink("/dev/full", sibling_path(&path, JOURNAL)).unwrap();
         std::fs::write(&path, "").unwrap();
         let (mut file, _) = open(&path).unwrap();
         file.save_in_journal("first").unwrap_err();
         file.save("first", true).unwrap();
-        assert!(!beside(&path, JOURNAL).exists());
+        assert!(!sibling_path(&path, JOURNAL).exists());
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The journal beside nodes.conf: the way to disk for a promise that clients wait for.
 //!
-//! A hand-over of slots needs three promises on disk in a row, and writes to the slots wait
+//! A cutover of slots needs three promises on disk in a row, and writes to the slots wait
 //! meanwhile. Overwriting the journal in place is several times faster than replacing nodes.conf
 //! (docs/decisions.md). nodes.conf follows some milliseconds later, and the journal is then empty
 //! again. So it matters only if the node ends before nodes.conf could be written. The journal also

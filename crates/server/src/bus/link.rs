@@ -61,7 +61,7 @@ impl Inbox {
         Inbox { events, strangers: Arc::new(Semaphore::new(PACKETS_OF_STRANGERS)) }
     }
 
-    pub(super) async fn tell(&self, event: Event) {
+    pub(super) async fn report(&self, event: Event) {
         // The receiver is gone: the server ends.
         let _ = self.events.send(Arrived { event, _place: None }).await;
     }
@@ -168,7 +168,7 @@ pub(super) fn open(
         let (socket, local) = match connected {
             Ok(connected) => connected,
             Err(error) => {
-                return inbox.tell(Event::LinkDown { link: id, reason: reason(&error) }).await;
+                return inbox.report(Event::LinkDown { link: id, reason: reason(&error) }).await;
             }
         };
         let connected = Event::LinkConnected { link: id, local };
@@ -182,7 +182,7 @@ pub(super) fn open(
                 let halves = tokio::io::split(stream);
                 greet(id, route.peer, halves, greeting, connected, outgoing, inbox).await;
             }
-            Err(reason) => inbox.tell(Event::LinkDown { link: id, reason }).await,
+            Err(reason) => inbox.report(Event::LinkDown { link: id, reason }).await,
         }
     })
 }
@@ -203,10 +203,10 @@ async fn greet(
     };
     match seals {
         Ok(seals) => {
-            inbox.tell(connected).await;
+            inbox.report(connected).await;
             serve(id, (reading, writing), seals, outgoing, inbox).await;
         }
-        Err(error) => inbox.tell(no_greeting(id, peer, &error)).await,
+        Err(error) => inbox.report(no_greeting(id, peer, &error)).await,
     }
 }
 
@@ -225,7 +225,7 @@ async fn be_greeted(
     };
     match seals {
         Ok(seals) => serve(id, (reading, writing), seals, outgoing, inbox).await,
-        Err(error) => inbox.tell(no_greeting(id, peer, &error)).await,
+        Err(error) => inbox.report(no_greeting(id, peer, &error)).await,
     }
 }
 
@@ -235,8 +235,8 @@ fn no_greeting(link: LinkId, peer: SocketAddr, error: &std::io::Error) -> Event 
     Event::LinkDown { link, reason: LinkDownReason::Other }
 }
 
-/// Spaces out the handshakes with nodes that connect, in the order in which they come. Who gives up
-/// waiting takes no time of the others.
+/// Spaces out the handshakes with nodes that connect, in the order in which they come. A thread
+/// that gives up waiting takes no time of the others.
 #[derive(Clone, Default)]
 pub(super) struct Turnstile(Arc<Mutex<Option<Instant>>>);
 
@@ -270,7 +270,7 @@ pub(super) fn accepted(
                 let halves = tokio::io::split(stream);
                 be_greeted(id, peer, halves, greeting, outgoing, inbox).await;
             }
-            Err(reason) => inbox.tell(Event::LinkDown { link: id, reason }).await,
+            Err(reason) => inbox.report(Event::LinkDown { link: id, reason }).await,
         }
     })
 }
@@ -355,7 +355,7 @@ async fn serve(
         ended = write => ended.map(|()| LinkDownReason::Other),
     };
     let reason = ended.unwrap_or_else(|error| reason(&error));
-    inbox.tell(Event::LinkDown { link, reason }).await;
+    inbox.report(Event::LinkDown { link, reason }).await;
 }
 
 /// Whether something becomes true within [`INTRODUCTION`].
@@ -387,8 +387,12 @@ mod tests {
         let address = listener.local_addr().expect("it is bound");
         let peer = TcpStream::connect(address).await.expect("it listens");
         let (socket, from) = listener.accept().await.expect("it has connected");
-        let (events, told) = mpsc::channel(EVENTS);
-        (accepted(LinkId::Accepted(1), socket, from, Inbox::new(events), None, None), told, peer)
+        let (events, received) = mpsc::channel(EVENTS);
+        (
+            accepted(LinkId::Accepted(1), socket, from, Inbox::new(events), None, None),
+            received,
+            peer,
+        )
     }
 
     /// The beginning of a packet of a megabyte.
@@ -401,15 +405,15 @@ mod tests {
 
     #[tokio::test]
     async fn a_stranger_that_sends_too_much_is_cut_off() {
-        let (_link, mut told, mut peer) = pair().await;
+        let (_link, mut received, mut peer) = pair().await;
         peer.write_all(&long_packet()[..8]).await.expect("it is read");
-        let event = told.recv().await.expect("the link tells").event;
+        let event = received.recv().await.expect("the link tells").event;
         assert!(matches!(event, Event::LinkDown { .. }), "{event:?}");
     }
 
     #[tokio::test]
     async fn a_link_takes_no_more_than_it_is_allowed_to() {
-        let (link, _told, _peer) = pair().await;
+        let (link, _received, _peer) = pair().await;
         // The task that writes has no turn meanwhile.
         let packet: Arc<[u8]> = vec![0; 1000].into();
         let taken = |limit| (0..10).filter(|_| link.send(Arc::clone(&packet), limit)).count();
@@ -419,7 +423,7 @@ mod tests {
 
     #[tokio::test]
     async fn strangers_do_not_fill_the_way_to_the_control_thread() {
-        let (_link, mut told, mut peer) = pair().await;
+        let (_link, mut received, mut peer) = pair().await;
         let mut packet = [0; 64];
         packet[..4].copy_from_slice(b"RCmb");
         packet[7] = 64;
@@ -427,7 +431,7 @@ mod tests {
         // When nobody takes them, only so many come.
         let mut taken = Vec::new();
         while let Ok(Some(next)) =
-            tokio::time::timeout(Duration::from_millis(100), told.recv()).await
+            tokio::time::timeout(Duration::from_millis(100), received.recv()).await
         {
             taken.push(next);
         }
@@ -435,19 +439,19 @@ mod tests {
         // Each one that is done with makes room for the next.
         taken.clear();
         for _ in PACKETS_OF_STRANGERS..100 {
-            let next = told.recv().await.expect("the link tells");
+            let next = received.recv().await.expect("the link tells");
             assert!(matches!(next.event, Event::Packet { .. }), "{:?}", next.event);
         }
     }
 
     #[tokio::test]
     async fn a_node_that_becomes_known_in_time_may_send_it() {
-        let (link, mut told, mut peer) = pair().await;
+        let (link, mut received, mut peer) = pair().await;
         let packet = long_packet();
         peer.write_all(&packet[..8]).await.expect("it is read");
         link.node_is_known();
         peer.write_all(&packet[8..]).await.expect("it is read");
-        let event = told.recv().await.expect("the link tells").event;
+        let event = received.recv().await.expect("the link tells").event;
         assert!(matches!(event, Event::Packet { bytes, .. } if bytes == packet));
     }
 }

@@ -3,7 +3,7 @@
 //! [`ClusterHandle`] is shared with the other threads: CLUSTER commands run on the core under its
 //! mutex, on the I/O thread that they come in on. The core's effects go, in order, to the control
 //! thread (`control.rs`), which alone writes nodes.conf and owns the links (`link.rs`). A command
-//! whose effects must be carried out before its answer parks its client until then.
+//! whose effects must be carried out before its reply parks its client until then.
 
 mod apply;
 mod control;
@@ -32,7 +32,9 @@ use tessera_cluster::{
     ViewRole,
 };
 use tessera_config::Config;
-use tessera_engine::{Answer, ClientInfo, ClientKind, Engine, Mode, Outcome, Park, SlotMigration};
+use tessera_engine::{
+    ClientInfo, ClientKind, DelayedReply, Engine, Mode, Outcome, Park, SlotMigration,
+};
 use tessera_resp::{Reply, Value};
 use tessera_slot::{Millis, NodeId, Slot, SlotSet};
 use tokio::sync::Notify;
@@ -45,10 +47,10 @@ use pulse::Pulse;
 /// The next work of the control thread.
 enum Work {
     Batch(Box<Batch>),
-    /// The answer to a command, which waits until what comes before it in the queue is done.
+    /// The reply to a command, which waits until what comes before it in the queue is done.
     Reply(Arc<ClientInfo>, Value),
-    /// The answer to a transaction.
-    Answer(Arc<ClientInfo>, Answer),
+    /// The reply to a transaction.
+    DelayedReply(Arc<ClientInfo>, DelayedReply),
     /// The keys of a failed import of slots are to be deleted.
     CleanUp(Arc<SlotMigration>),
 }
@@ -163,7 +165,7 @@ impl ClusterHandle {
         matches!(self.core.lock().role(), tessera_cluster::ViewRole::Replica(Some(_)))
     }
 
-    /// Whether this node is a replica whose primary does not answer on the bus.
+    /// Whether this node is a replica whose primary does not reply on the bus.
     pub(crate) fn suspects_primary(&self) -> bool {
         self.core.lock().suspects_primary()
     }
@@ -220,7 +222,7 @@ impl ClusterHandle {
     pub(crate) fn event_of(&self, event: impl FnOnce() -> Event) {
         let mut core = self.counting_core();
         core.handle(crate::system::time::now(), event());
-        self.hand_over(&mut core);
+        self.queue_batches(&mut core);
     }
 
     /// A full synchronisation is about to drop this node's data: the core stands for no election
@@ -231,7 +233,7 @@ impl ClusterHandle {
         let is_replica = matches!(core.role(), ViewRole::Replica(_));
         if is_replica {
             core.handle(crate::system::time::now(), Event::PrimaryLink(PrimaryLink::Incomplete));
-            self.hand_over(&mut core);
+            self.queue_batches(&mut core);
         }
         is_replica
     }
@@ -240,14 +242,14 @@ impl ClusterHandle {
     pub(crate) fn expect_slots(&self, from: NodeId) {
         let mut core = self.core.lock();
         core.expect_slots(crate::system::time::now(), from);
-        self.hand_over(&mut core);
+        self.queue_batches(&mut core);
     }
 
     /// Claims slots that a node hands over.
     pub(crate) fn take_slots(&self, slots: &SlotSet, from: NodeId) -> Result<(), CannotTake> {
         let mut core = self.core.lock();
         let taken = core.take_slots(crate::system::time::now(), slots, from);
-        self.hand_over(&mut core);
+        self.queue_batches(&mut core);
         taken
     }
 
@@ -255,14 +257,14 @@ impl ClusterHandle {
     pub(crate) fn grant_slots(&self, slots: &SlotSet, to: NodeId) {
         let mut core = self.core.lock();
         core.grant_slots(crate::system::time::now(), slots, to);
-        self.hand_over(&mut core);
+        self.queue_batches(&mut core);
     }
 
     /// Claims this node's slots anew, where another node may have been allowed to take some.
     pub(crate) fn reclaim_slots(&self) -> Result<(), CannotTake> {
         let mut core = self.core.lock();
         let reclaimed = core.reclaim_slots(crate::system::time::now());
-        self.hand_over(&mut core);
+        self.queue_batches(&mut core);
         reclaimed
     }
 
@@ -270,24 +272,24 @@ impl ClusterHandle {
     pub(crate) fn ask(&self, node: NodeId) {
         let mut core = self.core.lock();
         core.ask(crate::system::time::now(), node);
-        self.hand_over(&mut core);
+        self.queue_batches(&mut core);
     }
 
     /// Pings the voters.
     pub(crate) fn ask_voters(&self) {
         let mut core = self.core.lock();
         core.ask_voters(crate::system::time::now());
-        self.hand_over(&mut core);
+        self.queue_batches(&mut core);
     }
 
-    /// Since when a majority of the voters has answered, by the monotonic clock.
-    pub(crate) fn majority_answered_at(&self) -> Option<Millis> {
-        self.core.lock().majority_answered_at(crate::system::time::now())
+    /// Since when a majority of the voters has replied, by the monotonic clock.
+    pub(crate) fn majority_replied_at(&self) -> Option<Millis> {
+        self.core.lock().majority_replied_at(crate::system::time::now())
     }
 
     /// When a node last answered, by the monotonic clock.
-    pub(crate) fn answered_at(&self, node: NodeId) -> Option<Millis> {
-        self.core.lock().answered_at(node)
+    pub(crate) fn replied_at(&self, node: NodeId) -> Option<Millis> {
+        self.core.lock().replied_at(node)
     }
 
     /// Has the keys of a failed import of slots deleted.
@@ -327,11 +329,11 @@ impl ClusterHandle {
         let mut core = self.core.lock();
         let now = crate::system::time::now();
         published.into_iter().for_each(|event| core.handle(now, event));
-        self.hand_over(&mut core);
+        self.queue_batches(&mut core);
     }
 
     /// Moves the core's batches to the control thread, and says what that still has to do.
-    fn hand_over(&self, core: &mut Cluster) -> PendingEffects {
+    fn queue_batches(&self, core: &mut Cluster) -> PendingEffects {
         let mut work = self.work.lock();
         let before = work.waiting.len();
         while let Some(batch) = core.poll_batch() {
@@ -366,19 +368,19 @@ impl ClusterHandle {
         self.core.lock().open_slots()
     }
 
-    /// The rivals for this node's imported slots, for its replicas.
-    pub(crate) fn slot_rivals(&self) -> String {
-        self.core.lock().slot_rivals()
+    /// The stale claimants for this node's imported slots, for its replicas.
+    pub(crate) fn stale_claimants(&self) -> String {
+        self.core.lock().stale_claimants()
     }
 
-    /// As [`Cluster::spared_field`].
-    pub(crate) fn spared_field(&self) -> String {
-        self.core.lock().spared_field()
+    /// As [`Cluster::retained_field`].
+    pub(crate) fn retained_field(&self) -> String {
+        self.core.lock().retained_field()
     }
 
-    /// As [`Cluster::spared_slots`].
-    pub(crate) fn spared_slots(&self) -> SlotSet {
-        self.core.lock().spared_slots().clone()
+    /// As [`Cluster::retained_slots`].
+    pub(crate) fn retained_slots(&self) -> SlotSet {
+        self.core.lock().retained_slots().clone()
     }
 
     /// Stops sparing the slots that have no keys left from a move key by key.
@@ -408,10 +410,10 @@ impl ClusterHandle {
             true => core.command_unsettled(crate::system::time::now(), &context, argv),
             false => core.command(crate::system::time::now(), &context, argv),
         };
-        // An answer speaks of the core's state, which the node has only when all that led to it is
+        // A reply speaks of the core's state, which the node has only when all that led to it is
         // done: a client that is told `cluster_state:ok` may write at once. An administrator only
         // waits for what they have ordered: the node may have halted, for want of room on the disk.
-        let left = self.hand_over(&mut core);
+        let left = self.queue_batches(&mut core);
         if !may_wait
             || left == PendingEffects::Nothing
             || left == PendingEffects::Old && client.admin
@@ -435,21 +437,21 @@ impl ClusterHandle {
     pub(crate) fn end_slot_edits(&self) {
         let mut core = self.core.release();
         core.settle();
-        self.hand_over(&mut core);
+        self.queue_batches(&mut core);
     }
 
-    /// Has the control thread give a client its answer when all is done that is waiting now. Gives
+    /// Has the control thread give a client its reply when all is done that is waiting now. Gives
     /// it back if nothing is.
-    pub(crate) fn answer_when_idle(
+    pub(crate) fn reply_when_idle(
         &self,
         client: &Arc<ClientInfo>,
-        answer: Answer,
-    ) -> Option<Answer> {
+        reply: DelayedReply,
+    ) -> Option<DelayedReply> {
         let mut work = self.work.lock();
         if self.is_idle(&work) {
-            return Some(answer);
+            return Some(reply);
         }
-        work.waiting.push_back(Work::Answer(Arc::clone(client), answer));
+        work.waiting.push_back(Work::DelayedReply(Arc::clone(client), reply));
         drop(work);
         self.wake.notify_one();
         None

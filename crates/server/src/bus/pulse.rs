@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_missed_beat_is_noticed_and_told_once() {
+    fn a_missed_beat_is_noticed_and_reported_once() {
         let pulse = Pulse::default();
         assert!(!pulse.is_late(Millis(5000), 0), "nothing has begun");
         pulse.beat(Millis(5000));

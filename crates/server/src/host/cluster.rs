@@ -3,7 +3,7 @@
 use super::ServerHost;
 use std::sync::Arc;
 use tessera_cluster::{ClusterFigures, RoutingView};
-use tessera_engine::{Answer, Args, ClientInfo, ClusterHost, Fail, Outcome};
+use tessera_engine::{Args, ClientInfo, ClusterHost, DelayedReply, Fail, Outcome};
 use tessera_resp::Reply;
 use tessera_slot::{NodeId, SlotSet};
 
@@ -54,24 +54,24 @@ impl ClusterHost for ServerHost {
         server.cluster.as_ref().map_or_else(String::new, |cluster| cluster.open_slots())
     }
 
-    fn slot_rivals(&self) -> String {
+    fn stale_claimants(&self) -> String {
         let server = self.server();
-        server.cluster.as_ref().map_or_else(String::new, |cluster| cluster.slot_rivals())
+        server.cluster.as_ref().map_or_else(String::new, |cluster| cluster.stale_claimants())
     }
 
-    fn spared_field(&self) -> Option<String> {
-        self.server().cluster.as_ref().map(|cluster| cluster.spared_field())
+    fn retained_field(&self) -> Option<String> {
+        self.server().cluster.as_ref().map(|cluster| cluster.retained_field())
     }
 
-    fn spared_slots(&self) -> SlotSet {
-        self.server().cluster.as_ref().map_or(SlotSet::EMPTY, |cluster| cluster.spared_slots())
+    fn retained_slots(&self) -> SlotSet {
+        self.server().cluster.as_ref().map_or(SlotSet::EMPTY, |cluster| cluster.retained_slots())
     }
 
-    fn after_cluster(&self, client: &Arc<ClientInfo>, answer: Answer) -> Option<Answer> {
+    fn after_cluster(&self, client: &Arc<ClientInfo>, reply: DelayedReply) -> Option<DelayedReply> {
         let server = self.server();
         match &server.cluster {
-            Some(cluster) => cluster.answer_when_idle(client, answer),
-            None => Some(answer),
+            Some(cluster) => cluster.reply_when_idle(client, reply),
+            None => Some(reply),
         }
     }
 

@@ -8,7 +8,7 @@ use tessera_slot::Offset;
 impl PersistenceHost for ServerHost {
     fn save(&self, client: &Arc<ClientInfo>) -> Result<(), Fail> {
         let server = self.server();
-        if server.follow.is_incomplete() {
+        if server.receiver.is_incomplete() {
             return Err(Fail::text(crate::persistence::NOT_WHOLE));
         }
         match server.persistence.saves.begin(&server, Some(Arc::clone(client))) {

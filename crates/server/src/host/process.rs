@@ -5,7 +5,7 @@ use crate::persistence::Saved;
 use crate::process::settings;
 use crate::server::random_id;
 use std::sync::Arc;
-use tessera_engine::{ClientInfo, DebugRequest, Facts, Fail, ProcessHost, ShutdownMode};
+use tessera_engine::{ClientInfo, DebugRequest, Fail, HostStatus, ProcessHost, ShutdownMode};
 
 impl ProcessHost for ServerHost {
     fn shutdown(&self, client: &Arc<ClientInfo>, mode: ShutdownMode) -> Result<(), Fail> {
@@ -44,9 +44,9 @@ impl ProcessHost for ServerHost {
         Ok(())
     }
 
-    fn facts(&self) -> Facts {
+    fn status(&self) -> HostStatus {
         let server = self.server();
-        crate::monitoring::status::facts(&server)
+        crate::monitoring::status::status(&server)
     }
 
     fn stall(&self, time: std::time::Duration) -> Result<(), Fail> {
@@ -103,12 +103,12 @@ impl ProcessHost for ServerHost {
                 }
             }
             DebugRequest::ChangeReplicationId => {
-                let mut world = server.engine.keyspace.enter_exclusive();
+                let mut global = server.engine.keyspace.enter_exclusive();
                 // Once for the new name, once more so that the old one is no former name either.
                 server.engine.log.shift_replication_id(random_id());
                 server.engine.log.shift_replication_id(random_id());
-                server.persistence.aof.note_renamed(&server, &mut world);
-                drop(world);
+                server.persistence.aof.note_renamed(&server, &mut global);
+                drop(global);
                 tracing::info!("Changing replication IDs after receiving change-repl-id");
             }
         }

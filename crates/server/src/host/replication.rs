@@ -1,14 +1,14 @@
 //! This node's role, its primary and its replicas.
 
 use super::ServerHost;
-use crate::replication::failover::Handover;
-use crate::replication::receiver::{FollowStatus, Order, Primary};
-use crate::replication::role::follow;
+use crate::replication::failover::Failover;
+use crate::replication::receiver::{Order, Primary, ReceiverStatus};
+use crate::replication::role::set_primary;
 use crate::server::Server;
 use std::sync::Arc;
 use tessera_config::special::ReplicaOf;
 use tessera_engine::{
-    ClientInfo, Fail, FailoverRequest, Mode, Outcome, Park, PrimaryFacts, Promise, ReplicaFacts,
+    ClientInfo, Fail, FailoverRequest, Mode, Outcome, Park, PrimaryStatus, Promise, ReplicaStatus,
     Replication, ReplicationHost,
 };
 use tessera_resp::Value;
@@ -21,7 +21,7 @@ impl ReplicationHost for ServerHost {
         may_wait: bool,
     ) -> Result<Outcome, Fail> {
         let server = self.server();
-        if server.handover.is_under_way() {
+        if server.failover.is_under_way() {
             return Err(Fail::text("ERR REPLICAOF not allowed while failing over."));
         }
         let primary = primary.map(|(host, port)| Primary { host: host.to_owned(), port, id: None });
@@ -32,17 +32,17 @@ impl ReplicationHost for ServerHost {
             server.engine.set_mode(Mode::REPLICA, true);
             server.engine.set_mode(Mode::READ_ONLY, read_only);
         }
-        // Following waits until the world is empty, in which this command still is: the client is
-        // answered after that.
-        let follower = Arc::clone(&server);
+        // Following waits until the global lock is free, in which this command still is: the client
+        // gets its reply after that.
+        let receiving = Arc::clone(&server);
         let start = || {
             std::thread::Builder::new()
                 .name("replicaof".to_owned())
                 .spawn(move || {
-                    follower.follow.carry_out(|order| {
-                        follow(&follower, order.primary);
+                    receiving.receiver.carry_out(|order| {
+                        set_primary(&receiving, order.primary);
                         if let Some(client) = &order.client {
-                            follower.complete(client, Value::ok());
+                            receiving.complete(client, Value::ok());
                         }
                     });
                 })
@@ -50,7 +50,7 @@ impl ReplicationHost for ServerHost {
         };
         let order = Order { client: may_wait.then(|| Arc::clone(client)), primary };
         server
-            .follow
+            .receiver
             .order(order, start)
             .map_err(|error| Fail::text(format!("ERR no thread for this: {error}")))?;
         // A client that does not wait must not be completed either: it may be waiting for something
@@ -59,7 +59,7 @@ impl ReplicationHost for ServerHost {
     }
 
     fn fail_over(&self, request: FailoverRequest) -> Result<(), Fail> {
-        Handover::request(&self.server(), request)
+        Failover::request(&self.server(), request)
     }
 
     fn replication(&self) -> Replication {
@@ -83,17 +83,17 @@ impl ReplicationHost for ServerHost {
 }
 
 fn replication(server: &Server) -> Replication {
-    let primary = server.follow.shown().map(|(primary, status)| PrimaryFacts {
+    let primary = server.receiver.shown().map(|(primary, status)| PrimaryStatus {
         host: primary.host,
         port: primary.port,
         link: status.as_ref().map(|status| status.link),
-        is_up: status.as_ref().is_some_and(FollowStatus::is_up),
-        error: server.follow.error(),
+        is_up: status.as_ref().is_some_and(ReceiverStatus::is_up),
+        error: server.receiver.error(),
     });
     let replicas = server.replicas.all().into_iter().map(|replica| {
         let (ip, port) = replica.endpoint();
         let (state, offset, lag) = (replica.status.state, replica.status.offset, replica.lag());
-        ReplicaFacts { ip, port, state, is_online: replica.online, offset, lag }
+        ReplicaStatus { ip, port, state, is_online: replica.online, offset, lag }
     });
-    Replication { primary, replicas: replicas.collect(), failover: server.handover.state() }
+    Replication { primary, replicas: replicas.collect(), failover: server.failover.state() }
 }

@@ -2,7 +2,7 @@
 
 use super::ServerHost;
 use std::sync::Arc;
-use tessera_engine::{Answer, ClientInfo, Deferred, ThreadHost};
+use tessera_engine::{ClientInfo, Deferred, DelayedReply, ThreadHost};
 use tessera_store::Flushed;
 
 impl ThreadHost for ServerHost {
@@ -18,16 +18,16 @@ impl ThreadHost for ServerHost {
         }
     }
 
-    fn wake_for_chores(&self) {
+    fn wake_for_cleanup(&self) {
         let server = self.server();
         if let Some(mailbox) = server.mailboxes.first() {
             mailbox.wake();
         }
     }
 
-    fn answer(&self, client: &ClientInfo, answer: Answer) {
+    fn send_reply(&self, client: &ClientInfo, reply: DelayedReply) {
         let server = self.server();
-        server.answer(client, answer);
+        server.send_reply(client, reply);
     }
 
     fn end_wait(&self, client: &ClientInfo) {

@@ -2,10 +2,10 @@
 //!
 //! It is an I/O thread like the others, with a number of its own behind theirs, but it gets no
 //! other connections, and runs only commands that are done at once (`tessera_engine`'s
-//! `admin_port.rs`). So it answers at `maxclients`, in a storm of connections, with a full disk,
+//! `admin_port.rs`). So it replies at `maxclients`, in a storm of connections, with a full disk,
 //! and while all other threads are busy.
 //!
-//! It has few connections. If there is one too many, the one that can be spared best is closed: a
+//! It has few connections. If there is one too many, the one that is needed least is closed: a
 //! stranger who has not said a password, else who has been silent for longest. So nobody who holds
 //! connections keeps an administrator out.
 
@@ -40,18 +40,18 @@ impl IoThread {
     /// Takes the connection of an administrator in, for whom another one may have to go.
     pub(super) fn serve_admin(&mut self, accepted: Accepted) {
         while self.conns.len() >= MOST
-            && let Some(spared) = self.least_needed()
+            && let Some(victim) = self.least_needed()
         {
-            if let Some(conn) = self.conns.get_mut(spared) {
+            if let Some(conn) = self.conns.get_mut(victim) {
                 let addr = &conn.info().addr;
                 limited!(warn, "Too many connections to the admin port: {addr} is disconnected");
             }
-            self.close(spared);
+            self.close(victim);
         }
         self.serve(accepted);
     }
 
-    /// The connection that can be spared best.
+    /// The connection that is needed least.
     fn least_needed(&mut self) -> Option<ConnId> {
         let conns = &mut self.conns;
         let all = conns.ids().filter_map(|id| {

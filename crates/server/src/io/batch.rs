@@ -11,19 +11,19 @@ use crate::server::Server;
 use crate::system::logging::limited;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use tessera_engine::{Args, Beside, Engine, FinishedCall, Outcome, Park, Prepared, Turn};
+use tessera_engine::{Args, Engine, FinishedCall, Hooks, Iteration, Outcome, Park, Prepared};
 use tessera_resp::{ArgRange, Span};
 use tessera_slot::Slot;
-use tessera_store::{KeyHash, MemberHash, World};
+use tessera_store::{KeyHash, MemberHash, SharedGuard};
 
 /// Requests that are prefetched together: enough to hide the latency of memory, few enough for the
 /// first-level cache.
 const BATCH: usize = 32;
 /// Arguments kept from batch to batch; a larger list is given back.
 const KEEP_SPANS: usize = 4096;
-/// The arguments that slot migrations may run in one turn. Their sources always have more, and the
-/// thread's clients wait meanwhile (`tessera-bench moving`).
-const IMPORTED_PER_TURN: usize = 256;
+/// The arguments that slot migrations may run in one iteration. Their sources always have more, and
+/// the thread's clients wait meanwhile (`tessera-bench moving`).
+const IMPORTED_PER_ITERATION: usize = 256;
 
 /// A request that has been parsed and looked up.
 pub(super) struct Request {
@@ -108,7 +108,7 @@ impl Batch {
     /// whole request.
     fn fill(&mut self, index: ConnId, conn: &mut Conn, engine: &Engine, max_bulk: u64) -> bool {
         let most_spans = if conn.session.brings_slots() {
-            self.spans.len() + IMPORTED_PER_TURN
+            self.spans.len() + IMPORTED_PER_ITERATION
         } else {
             usize::MAX
         };
@@ -209,7 +209,7 @@ impl IoThread {
                 // The source of a slot migration may have a higher limit than this node.
                 let max_bulk = if is_import { u32::MAX.into() } else { max_bulk };
                 let has_no_budget = match is_import {
-                    true => self.budget.imported >= IMPORTED_PER_TURN,
+                    true => self.budget.imported >= IMPORTED_PER_ITERATION,
                     false => self.budget.shares == 0 && conn.is_behind(),
                 };
                 if has_no_budget && conn.may_parse() {
@@ -265,9 +265,9 @@ impl IoThread {
     /// Runs the requests of the batch; gives how many have run.
     fn run_requests(&mut self, server: &Arc<Server>) -> u64 {
         let engine = &*server.engine;
-        let mut world = Some(engine.keyspace.enter(self.index));
+        let mut global = Some(engine.keyspace.enter(self.index));
         let stopwatch = self.stopwatch();
-        let beside = Beside { others: None, stopwatch: &stopwatch };
+        let hooks = Hooks { others: None, stopwatch: &stopwatch };
         let (mut run, mut at, mut last) = (0, 0, 0);
         loop {
             let Batch { requests, spans, hashes, slots, row, .. } = &mut self.batch;
@@ -286,7 +286,7 @@ impl IoThread {
             engine.write_pushes(&mut conn.session, &mut conn.output.reply);
             if request.prepared.yields() && conn.session.runs_now(&request.prepared) {
                 run += 1;
-                if self.run_long(server, &mut world, at - 1, &stopwatch) {
+                if self.run_long(server, &mut global, at - 1, &stopwatch) {
                     continue;
                 }
                 // Others have run meanwhile, and this batch is no more.
@@ -294,32 +294,32 @@ impl IoThread {
             }
             last = at - 1;
             let (bytes, session, reply) = conn.parts(request.start, request.len);
-            let mut turn = Turn {
+            let mut iteration = Iteration {
                 thread: self.index,
                 now: self.clock.now,
                 config: &self.settings.config,
-                patience: &self.waiting.patience,
-                beside: &beside,
+                wait_budget: &self.waiting.wait_budget,
+                hooks: &hooks,
                 hashes,
                 slots,
             };
             let (prepared, args) = (request.prepared, Args::new(bytes, request.args.of(spans)));
             let before = reply.buf.len();
-            let outcome = engine.execute(&mut world, &mut turn, session, prepared, args, reply);
+            let outcome =
+                engine.execute(&mut global, &mut iteration, session, prepared, args, reply);
             run += 1;
-            // If less stands there than before, replies are off.
-            let written = reply.buf.len().wrapping_sub(before);
-            charge(engine, &turn, session, (request.len, written), outcome);
+            let written = reply.buf.len().wrapping_sub(before); // wraps if replies are off
+            charge(engine, &iteration, session, (request.len, written), outcome);
             let is_single = row.times(request.len) || written >= stopwatch.limits.reply;
             if is_single || !matches!(outcome, Outcome::Next) {
                 let (index, request, reply) = (prepared.index, request.len, written);
                 let call = FinishedCall { index, args, nanos: 0, request, reply, is_nested: false };
-                conn.unanswered = finish(engine, &turn, row, session, outcome, call);
+                conn.pending_call = finish(engine, &iteration, row, session, outcome, call);
             }
             conn.mark_dirty(request.conn, &mut self.lists.dirty);
             if !matches!(outcome, Outcome::Next) {
                 if matches!(outcome, Outcome::Close | Outcome::Foreign) {
-                    world = None; // nothing is locked while it is logged
+                    global = None; // nothing is locked while it is logged
                 }
                 self.lists.follow_up(request, conn, outcome, spans);
                 continue;
@@ -327,25 +327,26 @@ impl IoThread {
             conn.executed(request.end());
             if conn.output.is_much() {
                 row.stop();
-                self.send_much(self.batch.requests[last].conn, &mut world);
+                self.send_much(self.batch.requests[last].conn, &mut global);
             }
         }
         self.end_row(&stopwatch, last);
         run
     }
 
-    /// Sends what a client has been answered so far, with nothing locked. Who has had its share of
-    /// the turn rests; who is over its limit is closed at the end of the turn.
+    /// Sends what a client has been answered so far, with nothing locked. A client that has had its
+    /// share of the iteration rests; one that is over its limit is closed at the end of the
+    /// iteration.
     #[cold]
-    fn send_much(&mut self, index: ConnId, world: &mut Option<World<'_>>) {
+    fn send_much(&mut self, index: ConnId, global: &mut Option<SharedGuard<'_>>) {
         let Some(conn) = self.conns.get_mut(index) else { return };
         let is_over = conn.is_over_limit(&self.settings.config, self.clock.steady);
         if !is_over {
-            *world = None;
-            // As at the end of the turn: replicas first.
-            self.server.feed_replicas(usize::MAX);
-            // A broken connection is found again at the end of the turn: what it has asked for is
-            // run.
+            *global = None;
+            // As at the end of the iteration: replicas first.
+            self.server.wake_senders(usize::MAX);
+            // A broken connection is found again at the end of the iteration: what it has asked for
+            // is run.
             let _ = conn.send_replies(&mut self.spare);
             self.server.engine.clients.account(conn.info());
         }
@@ -361,7 +362,7 @@ impl IoThread {
         for (index, command) in std::mem::take(&mut self.lists.replication_commands) {
             let Some(conn) = self.conns.get_mut(index) else { continue };
             conn.go_on();
-            let was_fed = conn.is_fed();
+            let was_sending = conn.is_sending();
             crate::replication::sender::command(
                 &self.server,
                 conn,
@@ -369,8 +370,8 @@ impl IoThread {
                 self.clock.steady,
                 &command,
             );
-            if conn.is_fed() && !was_fed {
-                self.lists.feeds.push(index);
+            if conn.is_sending() && !was_sending {
+                self.lists.senders.push(index);
             }
             if conn.may_parse() {
                 self.lists.ready.push(index);

@@ -4,10 +4,10 @@ use super::conns::ConnId;
 use super::input::{Input, Parsed};
 use super::output::{Output, Sending};
 use super::spare::{PIECE, Spare};
-use super::timing::Unanswered;
+use super::timing::PendingCall;
 use crate::net::accept::Place;
 use crate::net::socket::{ClientSocket, Received};
-use crate::replication::sender::Feed;
+use crate::replication::sender::ReplicaSender;
 use crate::server::Server;
 use crate::system::logging::limited;
 use rustix::fd::{AsFd, BorrowedFd};
@@ -21,8 +21,8 @@ use tessera_resp::{Limits, ProtocolError, Reply, Span};
 use tessera_slot::{Millis, Offset};
 use tessera_tls::{Fault, Names};
 
-/// One client may have this many times `MUCH_OUTPUT` answered in a turn, 2 MiB, so that clients
-/// which ask for more take turns.
+/// One client may have this many times `MUCH_OUTPUT` answered in a loop iteration, 2 MiB, so that
+/// clients which ask for more take turns.
 const SHARES: u32 = 8;
 
 /// How far a connection is. It is in one of these states at a time.
@@ -30,7 +30,7 @@ const SHARES: u32 = 8;
 pub(crate) enum State {
     /// Commands are read and run.
     Open,
-    /// The client has had its share of this turn: what follows waits for the next one.
+    /// The client has had its share of this iteration: what follows waits for the next one.
     Resting,
     /// A command of this connection is about to be carried out outside the batch; what follows
     /// waits for it.
@@ -46,7 +46,7 @@ pub(crate) enum State {
 pub(crate) enum Flushed {
     /// Nothing is left that may be sent now.
     All,
-    /// The peer takes no more for now, or the turn sends no more of a replica's stream.
+    /// The peer takes no more for now, or the iteration sends no more of a replica's stream.
     Part,
     /// The connection is to be closed.
     End,
@@ -60,22 +60,22 @@ pub(crate) struct Conn {
     pub(crate) state: State,
     input: Input,
     pub(super) output: Output,
-    /// How often in this turn much output was there to be sent.
+    /// How often in this iteration much output was there to be sent.
     shares: u32,
     /// Epoll is to tell when the socket can be written to.
     pub(crate) wants_write: bool,
-    /// The input has ended while an answer is on its way, so epoll does not watch it.
+    /// The input has ended while a reply is on its way, so epoll does not watch it.
     pub(super) ignores_input: bool,
-    /// Among the connections that the turn flushes.
+    /// Among the connections that the iteration flushes.
     pub(crate) dirty: bool,
     /// When the client last sent or took something, by the monotonic clock.
     pub(crate) active_at: Millis,
     /// The call whose answer the client waits for, if it may have to be logged.
-    pub(super) unanswered: Option<Unanswered>,
-    /// Messages that came while the answer to a blocking command was on its way: they follow it.
+    pub(super) pending_call: Option<PendingCall>,
+    /// Messages that came while the reply to a blocking command was on its way: they follow it.
     pub(super) kept: Vec<Kept>,
     /// The data that a replica is sent after its replies.
-    pub(crate) feed: Option<Box<Feed>>,
+    pub(crate) sender: Option<Box<ReplicaSender>>,
 }
 
 impl Conn {
@@ -92,9 +92,9 @@ impl Conn {
             ignores_input: false,
             dirty: false,
             active_at: now,
-            unanswered: None,
+            pending_call: None,
             kept: Vec::new(),
-            feed: None,
+            sender: None,
         }
     }
 
@@ -133,8 +133,8 @@ impl Conn {
     }
 
     /// Whether its replication goes on by itself, without anything that comes.
-    pub(super) fn is_fed(&self) -> bool {
-        self.is_replica() || self.feed.as_ref().is_some_and(|feed| feed.is_taking_over())
+    pub(super) fn is_sending(&self) -> bool {
+        self.is_replica() || self.sender.as_ref().is_some_and(|sender| sender.is_taking_over())
     }
 
     /// Whether the peer is a replica.
@@ -152,7 +152,8 @@ impl Conn {
         received
     }
 
-    /// Adds the connection, whose number is `id`, to those that are flushed at the end of the turn.
+    /// Adds the connection, whose number is `id`, to those that are flushed at the end of the
+    /// iteration.
     #[inline]
     pub(super) fn mark_dirty(&mut self, id: ConnId, dirty: &mut Vec<ConnId>) {
         if !self.dirty {
@@ -161,8 +162,8 @@ impl Conn {
         }
     }
 
-    /// Whether the client waits in a blocking command whose answer is on its way.
-    pub(super) fn is_being_answered(&self) -> bool {
+    /// Whether the client waits in a blocking command whose reply is on its way.
+    pub(super) fn is_getting_reply(&self) -> bool {
         matches!(self.state, State::Waiting(Park::Blocked { .. })) && !self.info().is_waiting()
     }
 
@@ -180,12 +181,12 @@ impl Conn {
     /// of life.
     pub(crate) fn pass_over(&mut self, start: usize, len: usize) {
         self.input.pass_over(start, len);
-        if let Some(feed) = &mut self.feed {
-            feed.sign_of_life();
+        if let Some(sender) = &mut self.sender {
+            sender.sign_of_life();
         }
     }
 
-    /// Answers what is no request, and closes the connection after that.
+    /// Replies to what is no request, and closes the connection after that.
     pub(crate) fn protocol_error(&mut self, error: ProtocolError) {
         self.input.fail(error);
     }
@@ -201,7 +202,7 @@ impl Conn {
         self.input.parse(limits, spans)
     }
 
-    /// The surroundings of a command: its own bytes and no others, the session, the replies.
+    /// The context of a command: its own bytes and no others, the session, the replies.
     #[inline]
     pub(crate) fn parts(&mut self, start: usize, len: usize) -> (&[u8], &mut Session, &mut Reply) {
         (self.input.command(start, len), &mut self.session, &mut self.output.reply)
@@ -225,8 +226,8 @@ impl Conn {
         self.state = State::Open;
     }
 
-    /// At the end of a turn: drops executed commands from the input, and answers what could not be
-    /// parsed.
+    /// At the end of a loop iteration: drops executed commands from the input, and answers what
+    /// could not be parsed.
     pub(crate) fn finish_input(&mut self, spare: &mut Spare, config: &Config) {
         // Otherwise something waits, and the input was rewound to it.
         if self.may_run() {
@@ -239,7 +240,7 @@ impl Conn {
             self.input.settle();
         }
         self.shares = 0;
-        self.input.end_turn(spare);
+        self.input.end_iteration(spare);
         self.note_input();
     }
 
@@ -279,8 +280,8 @@ impl Conn {
         self.input.pending()
     }
 
-    /// Whether the client has had as much answered in this turn as is fair; to be asked each time
-    /// that there is much output.
+    /// Whether the client has had as much answered in this iteration as is fair; to be asked each
+    /// time that there is much output.
     pub(crate) fn has_had_its_share(&mut self) -> bool {
         self.shares += 1;
         self.shares >= SHARES
@@ -302,20 +303,21 @@ impl Conn {
     /// # Errors
     /// If the connection is broken.
     pub(crate) fn send_replies(&mut self, spare: &mut Spare) -> Result<Sending, Errno> {
-        let stream = self.feed.as_ref().and_then(|feed| feed.stream());
-        // No thread sends a replica its stream in the middle of an answer.
+        let stream = self.sender.as_ref().and_then(|sender| sender.stream());
+        // No thread sends a replica its stream in the middle of a reply.
         let _held = stream.as_ref().map(|stream| stream.hold());
         self.output.send(&mut self.socket, &self.session.info, spare, self.session.depends)
     }
 
     /// The offset that must be on disk before more may leave. What depends on more than the log has
-    /// belongs to a history that was replaced by a shorter one, and waits for all of this one.
+    /// belongs to a replication log that was replaced by a shorter one, and waits for all of this
+    /// one.
     pub(crate) fn waits_for_disk(&mut self, log: &Log) -> Option<Offset> {
         let offset = self.output.waits_for()?;
         let end = log.offset();
         if offset > end {
             self.session.depends = self.session.depends.min(end);
-            self.output.shorten_history(end);
+            self.output.shorten_log(end);
         }
         Some(offset.min(end))
     }
@@ -326,14 +328,14 @@ impl Conn {
         let flushed = self.send_all(spare, now);
         match self.socket.finish() {
             Ok(true) => flushed,
-            // The last answers are waited for.
+            // The last replies are waited for.
             Ok(false) if flushed != Flushed::End || self.state == State::Closing => Flushed::Part,
             Ok(false) | Err(_) => Flushed::End,
         }
     }
 
     fn send_all(&mut self, spare: &mut Spare, now: Millis) -> Flushed {
-        let stream = self.feed.as_ref().and_then(|feed| feed.stream());
+        let stream = self.sender.as_ref().and_then(|sender| sender.stream());
         let mut held = stream.as_ref().map(|stream| stream.hold());
         match self.output.send(&mut self.socket, &self.session.info, spare, self.session.depends) {
             Ok(Sending::Done) => {}
@@ -342,12 +344,12 @@ impl Conn {
             Err(_) => return Flushed::End,
         }
         // A replica that was killed gets nothing that is written after that.
-        if self.state == State::Closing || self.feed.is_some() && self.info().is_killed() {
+        if self.state == State::Closing || self.sender.is_some() && self.info().is_killed() {
             return Flushed::End;
         }
-        match &mut self.feed {
+        match &mut self.sender {
             None => Flushed::All,
-            Some(feed) => match feed.send(&mut self.socket, held.as_deref_mut(), now) {
+            Some(sender) => match sender.send(&mut self.socket, held.as_deref_mut(), now) {
                 Ok(true) => Flushed::All,
                 Ok(false) => Flushed::Part,
                 Err(reason) => {
@@ -365,9 +367,9 @@ impl Conn {
     /// # Errors
     /// If the process has no descriptor for it: the connection is to be closed.
     pub(crate) fn share_stream(&mut self, server: &Server, thread: usize) -> Result<bool, Errno> {
-        let Some(feed) = &mut self.feed else { return Ok(false) };
+        let Some(sender) = &mut self.sender else { return Ok(false) };
         let client = Arc::clone(&self.session.info);
-        feed.share_stream(server, client, thread, &self.socket).inspect_err(|error| {
+        sender.share_stream(server, client, thread, &self.socket).inspect_err(|error| {
             let addr = &self.session.info.addr;
             limited!(warn, "Replica {addr} is disconnected: its stream has no descriptor: {error}");
         })
@@ -375,12 +377,12 @@ impl Conn {
 
     /// Notes what a replica was sent since this was last done, by whichever thread, and what it
     /// still lacks.
-    pub(crate) fn note_feed(&mut self, spare: &mut Spare) {
-        if let Some(feed) = &mut self.feed {
-            let (sent, total) = (feed.take_sent(), &self.session.info.total_out);
+    pub(crate) fn note_sender(&mut self, spare: &mut Spare) {
+        if let Some(sender) = &mut self.sender {
+            let (sent, total) = (sender.take_sent(), &self.session.info.total_out);
             total.store(total.load(Relaxed) + sent.bytes, Relaxed);
             spare.sent.to_replicas = spare.sent.to_replicas.and(sent);
-            self.session.info.stream_bytes.store(feed.pending() as usize, Relaxed);
+            self.session.info.stream_bytes.store(sender.pending() as usize, Relaxed);
         }
     }
 
@@ -390,8 +392,8 @@ impl Conn {
         self.info().last_active.store(now.0, Relaxed);
     }
 
-    /// As [`Conn::note_active`], if it has taken something: who gets an answer after a long wait,
-    /// or reads a long one, is not idle.
+    /// As [`Conn::note_active`], if it has taken something: a client that gets a reply after a long
+    /// wait, or reads a long one, is not idle.
     pub(crate) fn note_taken(&mut self, now: Millis, steady: Millis) {
         if self.output.take_has_taken() {
             self.note_active(now, steady);
@@ -407,7 +409,7 @@ impl Conn {
 
     /// Whether the client has let too much output pile up, by `client-output-buffer-limit`.
     pub(crate) fn is_over_limit(&mut self, config: &Config, now: Millis) -> bool {
-        let stream = self.feed.as_ref().map_or(0, |feed| feed.pending());
+        let stream = self.sender.as_ref().map_or(0, |sender| sender.pending());
         if stream == 0 && self.output.is_within_any_limit() {
             return false;
         }

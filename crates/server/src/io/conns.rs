@@ -26,13 +26,13 @@ impl ConnId {
     }
 }
 
-/// The connections of a thread, by number. A number is reused only in a later turn, so that an
-/// event of this turn never reaches a stranger.
+/// The connections of a thread, by number. A number is reused only in a later iteration, so that an
+/// event of this iteration never reaches a stranger.
 #[derive(Default)]
 pub(super) struct Conns {
     slots: Vec<Option<Box<Conn>>>,
     free: Vec<ConnId>,
-    /// Freed in this turn.
+    /// Freed in this iteration.
     resting: Vec<ConnId>,
     by_client: HashMap<u64, ConnId>,
 }
@@ -65,7 +65,7 @@ impl Conns {
         self.slots.get_mut(id.0)?.take()
     }
 
-    /// Puts it back.
+    /// Puts a connection back that was taken out.
     pub(super) fn put_back(&mut self, id: ConnId, conn: Box<Conn>) {
         self.slots[id.0] = Some(conn);
     }
@@ -87,7 +87,7 @@ impl Conns {
         self.by_client.len()
     }
 
-    pub(super) fn end_turn(&mut self) {
+    pub(super) fn end_iteration(&mut self) {
         self.free.append(&mut self.resting);
     }
 

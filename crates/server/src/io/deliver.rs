@@ -1,8 +1,8 @@
-//! Messages for subscribers: what others have published is written among the answers of this
+//! Messages for subscribers: what others have published is written among the replies of this
 //! thread's clients.
 //!
 //! A thread with a full queue makes publishers wait (`Park::Crowded`), a client that does not read
-//! makes nobody wait: its answers pile up until `client-output-buffer-limit pubsub` ends it.
+//! makes nobody wait: its replies pile up until `client-output-buffer-limit pubsub` ends it.
 //!
 //! Not here: who gets what, and the queue (`tessera_engine::PubSub`).
 
@@ -13,8 +13,8 @@ use std::cell::Cell;
 use tessera_engine::{Delivery, Subscriber};
 
 thread_local! {
-    /// The number of the I/O thread that this is. It looks at its own queue at the end of a turn,
-    /// and needs no waking.
+    /// The number of the I/O thread that this is. It looks at its own queue at the end of a loop
+    /// iteration, and needs no waking.
     static OWN: Cell<usize> = const { Cell::new(usize::MAX) };
 }
 
@@ -33,7 +33,7 @@ pub(super) fn begin(thread: usize) {
 }
 
 impl IoThread {
-    /// Writes the messages that have come among the answers of their receivers, and has these
+    /// Writes the messages that have come among the replies of their receivers, and has these
     /// flushed.
     pub(super) fn deliver(&mut self) {
         if !self.has_more_mail() {
@@ -49,8 +49,8 @@ impl IoThread {
                 written += self.write_message(&delivery, to);
                 if written >= SEND_AFTER {
                     written = 0;
-                    // As at the end of the turn: replicas first.
-                    self.server.feed_replicas(self.index);
+                    // As at the end of the iteration: replicas first.
+                    self.server.wake_senders(self.index);
                     self.flush_dirty();
                 }
             }
@@ -75,7 +75,7 @@ impl IoThread {
         if conn.state == State::Closing {
             return 0;
         }
-        if conn.is_being_answered() {
+        if conn.is_getting_reply() {
             conn.kept.push(delivery.keep());
             return 0;
         }
@@ -88,8 +88,8 @@ impl IoThread {
         written
     }
 
-    /// Keeps the table of client-side caching within its limit. Who is told to forget a key hears
-    /// that before the answers of this turn.
+    /// Keeps the table of client-side caching within its limit. A client gets the invalidation of a
+    /// key before the replies of this iteration.
     pub(super) fn limit_tracked_keys(&mut self) {
         let most = self.settings.config.observe.tracking_table_max_keys;
         let engine = &self.server.engine;
@@ -102,8 +102,8 @@ impl IoThread {
         }
     }
 
-    /// Evicts keys before a batch is run, where there is a limit. Who is told to forget them hears
-    /// that before the answers of the batch.
+    /// Evicts keys before a batch is run, where there is a limit. A client gets their invalidation
+    /// before the replies of the batch.
     pub(super) fn make_room(&mut self) {
         let config = &self.settings.config;
         if config.memory.maxmemory.0 != 0 && !self.is_admin() {
@@ -118,7 +118,8 @@ impl IoThread {
         }
     }
 
-    /// Whether messages have come since this turn delivered some: then the next one must not wait.
+    /// Whether messages have come since this iteration delivered some: then the next one must not
+    /// wait.
     pub(super) fn has_more_mail(&self) -> bool {
         self.server.engine.pubsub.queue(self.index).has_mail()
     }

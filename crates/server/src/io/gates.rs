@@ -1,14 +1,14 @@
-//! Reply gates: an answer leaves only when the log has reached what the answer promises.
+//! Reply gates: a reply leaves only when the log has reached what the reply promises.
 //!
 //! A gate stands in a connection's output ([`super::output::Output`]), behind what may leave
-//! already. The thread's closed gates are here, by what they wait for, so that a turn looks at
-//! those alone that may open.
+//! already. The thread's closed gates are here, by what they wait for, so that a loop iteration
+//! looks at those alone that may open.
 //!
-//! WAIT and WAITAOF are answered by a gate: the answer says where the client's last write is.
-//! Answers that wait for this node's disk have gates too (`Output::send`, `waiting.rs`).
+//! WAIT and WAITAOF are answered by a gate: the reply says where the client's last write is.
+//! Replies that wait for this node's disk have gates too (`Output::send`, `waiting.rs`).
 //!
-//! Not here: how far the replicas are (`server.rs`), time limits (`timers.rs`), what the client is
-//! answered when its gate opens (`waiting.rs`).
+//! Not here: how far the replicas are (`server.rs`), time limits (`timers.rs`), what the client
+//! gets its reply when its gate opens (`waiting.rs`).
 
 use super::conns::ConnId;
 use std::collections::BTreeSet;

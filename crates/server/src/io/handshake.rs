@@ -1,10 +1,10 @@
-//! The beginning of clients' TLS connections: how many a turn takes on, who the client is, and what
-//! becomes of one that is refused.
+//! The beginning of clients' TLS connections: how many an iteration takes on, who the client is,
+//! and what becomes of one that is refused.
 //!
 //! A step of a handshake costs up to a millisecond of the processor, and everybody who reaches the
-//! port can ask for it. So a turn makes few (`max-new-tls-connections-per-cycle`), and the thread's
-//! other clients are served in between. Those that wait come in the order in which epoll tells of
-//! them.
+//! port can ask for it. So a loop iteration makes few (`max-new-tls-connections-per-cycle`), and
+//! the thread's other clients are served in between. Those that wait come in the order in which
+//! epoll tells of them.
 //!
 //! Not here: the handshake itself (`tessera-tls`), and when one has taken too long (`timers.rs`).
 
@@ -18,8 +18,8 @@ use tessera_config::table::tls::TlsAuthClientsUser;
 use tessera_slot::Millis;
 
 impl Budget {
-    /// Whether one more step of a handshake may be made in this turn. The first step starts the
-    /// handshake's time limit; `now` is by the monotonic clock.
+    /// Whether one more step of a handshake may be made in this iteration. The first step starts
+    /// the handshake's time limit; `now` is by the monotonic clock.
     #[cold]
     pub(super) fn admits_handshake(&mut self, conn: &mut Conn, now: Millis) -> bool {
         let admits = self.handshakes > 0;

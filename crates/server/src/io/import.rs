@@ -4,8 +4,8 @@
 //! connection moves to an I/O thread of its own, so that no client waits behind these commands.
 //! The thread ends with the connection. The allocator then gives its pages to the other threads.
 //!
-//! There is one such thread. Further imports stay on their I/O threads meanwhile, with a budget
-//! for each turn (`batch.rs`). Not here: what an import does (`tessera_engine`).
+//! There is one such thread. Further imports stay on their I/O threads meanwhile, with a budget for
+//! each iteration (`batch.rs`). Not here: what an import does (`tessera_engine`).
 
 use super::conn::{Conn, State};
 use super::conns::ConnId;
@@ -21,7 +21,7 @@ impl Conn {
     /// Whether its thread has nothing under way for it.
     fn may_change_thread(&self) -> bool {
         self.state == State::Open
-            && self.feed.is_none()
+            && self.sender.is_none()
             && !(self.dirty || self.wants_write)
             && self.input_bytes() + self.output.pending() == 0
             && self.session.may_change_thread()
@@ -31,7 +31,7 @@ impl Conn {
 impl IoThread {
     /// Gives the connection of a migration's source to the import thread. False: it stays here.
     #[cold]
-    pub(super) fn hand_import_over(&mut self, index: ConnId) -> bool {
+    pub(super) fn detach_import(&mut self, index: ConnId) -> bool {
         if self.server.cluster.is_none()
             || !self.conns.get_mut(index).is_some_and(|conn| conn.may_change_thread())
             || self.server.has_import_thread.swap(true, Acquire)
@@ -66,7 +66,8 @@ impl IoThread {
         let conn = self.conns.get_mut(index).expect("just added");
         conn.info().place.store(index.place(), Relaxed);
         let token = EventData::new_u64(index.token());
-        // The first turn looks for killed clients. Such news may have gone to the former thread.
+        // The first iteration looks for killed clients. Such news may have gone to the former
+        // thread.
         let went = epoll::add(&self.epoll, conn.fd(), token, EventFlags::IN)
             .and_then(|()| self.serve_until_closed(index));
         if let Err(error) = went {

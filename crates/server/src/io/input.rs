@@ -11,21 +11,22 @@ use std::sync::atomic::Ordering::Relaxed;
 use tessera_engine::ClientInfo;
 use tessera_resp::{ArgRange, Limits, ProtocolError, RequestParser, Span, Step};
 
-/// Bytes read from a connection in one turn, so that one client cannot keep the others waiting.
+/// Bytes read from a connection in one iteration, so that one client cannot keep the others
+/// waiting.
 const READ_CHUNK: usize = 16 * 1024;
 
 /// A connection's requests.
 pub(crate) struct Input {
     parser: RequestParser,
     buf: Vec<u8>,
-    /// The inline commands parsed in this turn as they came, each with where it begins in `buf`:
-    /// parsing has overwritten them there.
+    /// The inline commands parsed in this iteration as they came, each with where it begins in
+    /// `buf`: parsing has overwritten them there.
     lines: Vec<(usize, Box<[u8]>)>,
     /// The first byte of `buf` that no executed command has used.
     done: usize,
     /// The first byte that is not parsed; `done` or further.
     parsed: usize,
-    /// Why a request could not be parsed. It is answered after the commands before it.
+    /// Why a request could not be parsed. It gets its reply after the commands before it.
     wrong: Option<ProtocolError>,
     /// A lower bound of the bytes that the unfinished command still needs.
     missing: usize,
@@ -157,15 +158,16 @@ impl Input {
         self.done = self.parsed;
     }
 
-    /// At the end of a turn: drops executed commands, and gives an empty buffer back to `spare`.
-    pub(super) fn end_turn(&mut self, spare: &mut Spare) {
+    /// At the end of a loop iteration: drops executed commands, and gives an empty buffer back to
+    /// `spare`.
+    pub(super) fn end_iteration(&mut self, spare: &mut Spare) {
         // An executed request is never rewound to.
         self.lines = Vec::new();
         if self.done == self.buf.len() {
             spare.give_back(std::mem::take(&mut self.buf));
         } else if self.done >= self.buf.len() - self.done {
-            // Only now: who goes on a few commands a turn would have all that waits behind them
-            // moved each time.
+            // Only now: a client that runs a few commands per iteration would have all that waits
+            // behind them moved each time.
             self.buf.drain(..self.done);
         } else {
             return;
@@ -268,7 +270,7 @@ mod tests {
             assert_eq!(input.command(start, len), COMMAND);
             input.executed(start + len);
             input.rewind();
-            input.end_turn(&mut spare);
+            input.end_iteration(&mut spare);
             input.note(&info);
             assert_eq!(input.pending() - input.parser.memory(), left * COMMAND.len());
             assert_eq!(info.query_bytes.load(Relaxed), left * COMMAND.len());

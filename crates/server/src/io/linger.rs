@@ -12,11 +12,11 @@ use std::collections::HashMap;
 use tessera_slot::Millis;
 
 /// How long a peer may take to see that it is not listened to, milliseconds.
-const PATIENCE: u64 = 5_000;
+const LINGER_TIMEOUT: u64 = 5_000;
 /// Bytes that are read of one peer at most.
 const MOST_BYTES: usize = 16 << 20;
-/// Bytes that are read of one peer in a turn.
-const TURN_BYTES: usize = 256 << 10;
+/// Bytes that are read of one peer in a loop iteration.
+const ITERATION_BYTES: usize = 256 << 10;
 /// Connections that all threads together keep so at a time; further ones are reset. They count as
 /// no clients, and take of the descriptors that are kept from clients for files and for links to
 /// other nodes.
@@ -57,7 +57,7 @@ impl Lingering {
         }
         let token = EventData::new_u64(first_token + self.next);
         if epoll::modify(epoll, &socket, token, EventFlags::IN).is_ok() {
-            let peer = Peer { socket, left: MOST_BYTES, until: now.plus(PATIENCE) };
+            let peer = Peer { socket, left: MOST_BYTES, until: now.plus(LINGER_TIMEOUT) };
             self.peers.insert(self.next, peer);
             self.next += 1;
         }
@@ -85,7 +85,7 @@ impl Peer {
     /// False: there is nothing to wait for any more.
     fn discard(&mut self) -> bool {
         let mut scratch = Vec::with_capacity(CHUNK);
-        for _ in 0..TURN_BYTES / CHUNK {
+        for _ in 0..ITERATION_BYTES / CHUNK {
             scratch.clear();
             match self.socket.receive(&mut scratch) {
                 Received::Bytes(bytes) => self.left = self.left.saturating_sub(bytes),
@@ -151,11 +151,11 @@ mod tests {
     }
 
     #[test]
-    fn patience_ends() {
+    fn lingering_times_out() {
         let (mut far, mut lingering) = a_lingering_peer();
-        lingering.end_late(Millis(1000 + PATIENCE - 1));
+        lingering.end_late(Millis(1000 + LINGER_TIMEOUT - 1));
         assert_eq!(lingering.peers.len(), 1);
-        lingering.end_late(Millis(1000 + PATIENCE));
+        lingering.end_late(Millis(1000 + LINGER_TIMEOUT));
         assert!(lingering.peers.is_empty());
 
         let piece = vec![b'x'; 64 << 10];

@@ -3,9 +3,9 @@
 //!
 //! Such a command runs in its batch, as any other. Its connection is taken out of the thread's list
 //! as long as it runs. When it lets others run for the first time, the rest of the batch is given
-//! back to its connections; nearly every command is through before that. Then the thread makes a
-//! turn as it would without the command, but for two things: it does not wait for events, and only
-//! a few commands of this kind run within each other.
+//! back to its connections; nearly every command is through before that. Then the thread makes an
+//! iteration as it would without the command, but for two things: it does not wait for events, and
+//! only a few commands of this kind run within each other.
 //!
 //! The running command keeps its locks. A client that needs one of them is parked, as if another
 //! thread held it (`Park::Locked`).
@@ -20,9 +20,9 @@ use crate::server::Server;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use tessera_engine::{
-    Args, Beside, Delivery, FinishedCall, Kept, Outcome, Park, Stopwatch, Subscriber, Turn,
+    Args, Delivery, FinishedCall, Hooks, Iteration, Kept, Outcome, Park, Stopwatch, Subscriber,
 };
-use tessera_store::{Busy, Patience, World};
+use tessera_store::{Busy, SharedGuard, WaitBudget};
 
 /// The number of long commands that may nest on a thread's stack. Further ones wait.
 const DEEPEST: u32 = 8;
@@ -71,7 +71,7 @@ impl IoThread {
     pub(super) fn run_long<'k>(
         &mut self,
         server: &'k Arc<Server>,
-        world: &mut Option<World<'k>>,
+        global: &mut Option<SharedGuard<'k>>,
         at: usize,
         stopwatch: &Stopwatch,
     ) -> bool {
@@ -82,7 +82,7 @@ impl IoThread {
             return true;
         };
         if self.long.depth == DEEPEST {
-            let park = Park::Locked(Busy::WORLD);
+            let park = Park::Locked(Busy::GLOBAL);
             batch.requests[at].wait(&mut conn, park);
             self.lists.parks.push((park, index));
             self.conns.put_back(index, conn);
@@ -92,7 +92,7 @@ impl IoThread {
         conn.output.take_buffer(&mut self.spare);
         self.long.away.push(Away { client: conn.info().id, ..Away::default() });
         let (outcome, was_interrupted) =
-            self.run_one_long(server, world, &mut conn, &mut batch, at, stopwatch);
+            self.run_one_long(server, global, &mut conn, &mut batch, at, stopwatch);
         let away = self.long.away.pop().expect("it was pushed above");
         for message in away.kept {
             message.write(&mut conn.session, &mut conn.output.reply);
@@ -106,7 +106,7 @@ impl IoThread {
                 conn.hold_up(State::Open);
                 self.lists.ready.push(index);
             }
-            // A turn that others were given did not find the connection.
+            // A loop iteration that others were given did not find the connection.
             conn.dirty = false;
             self.lists.touched.push(index);
             batch.requests.clear();
@@ -115,10 +115,10 @@ impl IoThread {
         self.conns.put_back(index, conn);
         self.batch = batch;
         if away.is_over_limit {
-            *world = None;
+            *global = None;
             self.close_over_limit(index);
         } else if is_killed {
-            *world = None;
+            *global = None;
             self.disconnect_killed();
         }
         !was_interrupted
@@ -128,7 +128,7 @@ impl IoThread {
     fn run_one_long<'k>(
         &mut self,
         server: &'k Arc<Server>,
-        world: &mut Option<World<'k>>,
+        global: &mut Option<SharedGuard<'k>>,
         conn: &mut Conn,
         batch: &mut Batch,
         at: usize,
@@ -136,7 +136,8 @@ impl IoThread {
     ) -> (Outcome, bool) {
         let engine = &*server.engine;
         let (thread, now, config) = (self.index, self.clock.now, self.settings.lend());
-        let patience = std::mem::replace(&mut self.waiting.patience, Patience::for_turn());
+        let wait_budget =
+            std::mem::replace(&mut self.waiting.wait_budget, WaitBudget::for_iteration());
         let Batch { requests, spans, hashes, slots, row, .. } = batch;
         let (request, rest) = (&requests[at], &requests[at + 1..]);
         let was_interrupted = Cell::new(false);
@@ -150,21 +151,22 @@ impl IoThread {
             }
             this.serve_others();
         };
-        let mut turn = Turn {
+        let mut iteration = Iteration {
             thread,
             now,
             config: &config,
-            patience: &patience,
-            beside: &Beside { others: Some(&others), stopwatch },
+            wait_budget: &wait_budget,
+            hooks: &Hooks { others: Some(&others), stopwatch },
             hashes,
             slots,
         };
         let (bytes, session, reply) = conn.parts(request.start, request.len);
         let args = Args::new(bytes, request.args.of(spans));
         let before = reply.buf.len();
-        let outcome = engine.execute(world, &mut turn, session, request.prepared, args, reply);
+        let outcome =
+            engine.execute(global, &mut iteration, session, request.prepared, args, reply);
         let written = reply.buf.len().wrapping_sub(before);
-        charge(engine, &turn, session, (request.len, written), outcome);
+        charge(engine, &iteration, session, (request.len, written), outcome);
         let call = FinishedCall {
             index: request.prepared.index,
             args,
@@ -173,9 +175,9 @@ impl IoThread {
             reply: written,
             is_nested: false,
         };
-        conn.unanswered = finish(engine, &turn, row, session, outcome, call);
+        conn.pending_call = finish(engine, &iteration, row, session, outcome, call);
         self.long.depth -= 1;
-        self.waiting.patience = patience;
+        self.waiting.wait_budget = wait_budget;
         self.settings.take_back(config);
         (outcome, was_interrupted.get())
     }
@@ -198,7 +200,7 @@ impl IoThread {
         self.settle_batch();
     }
 
-    /// Makes a turn for the other clients, without waiting.
+    /// Makes an iteration for the other clients, without waiting.
     fn serve_others(&mut self) {
         let mut events = Vec::with_capacity(super::thread::EVENTS);
         if let Err(error) = self.step(&mut events) {

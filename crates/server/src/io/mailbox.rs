@@ -5,7 +5,7 @@ use crate::net::accept::{Accepted, Listener, Transport};
 use parking_lot::Mutex;
 use rustix::event::{EventfdFlags, eventfd};
 use rustix::fd::{AsFd, BorrowedFd, OwnedFd};
-use tessera_engine::Answer;
+use tessera_engine::DelayedReply;
 use tessera_resp::Value;
 
 /// The messages to an I/O thread.
@@ -18,15 +18,15 @@ pub(crate) enum Message {
     Complete {
         /// The client's id.
         client: u64,
-        /// Its answer.
-        answer: Value,
+        /// Its reply.
+        reply: Value,
     },
     /// Answer a client that waits in a blocking command.
-    Answer {
+    DelayedReply {
         /// The client's id.
         client: u64,
-        /// Its answer.
-        answer: Answer,
+        /// Its reply.
+        reply: DelayedReply,
     },
     /// Answer a client that waits for replicas: its wait was cut.
     EndWait {
@@ -61,7 +61,7 @@ impl Mailbox {
         self.wake();
     }
 
-    /// Has the thread run a turn.
+    /// Has the thread run an iteration.
     pub(crate) fn wake(&self) {
         if self.woken.raise() {
             // The counter cannot overflow: it is written once between two reads.

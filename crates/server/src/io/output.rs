@@ -1,9 +1,9 @@
-//! A connection's answers, from when they are written until they have left.
+//! A connection's replies, from when they are written until they have left.
 //!
-//! All answers leave by [`Output::send`]. A gate ([`super::gates`]) holds what is written after it;
+//! All replies leave by [`Output::send`]. A gate ([`super::gates`]) holds what is written after it;
 //! what was written before leaves.
 //!
-//! Not here: the stream of a replica (`feed.rs`), which follows the answers.
+//! Not here: the stream of a replica (`sender.rs`), which follows the replies.
 
 use super::spare::{PIECE, Spare};
 use crate::net::output_limit::Excess;
@@ -17,14 +17,14 @@ use tessera_engine::{ClientInfo, ClientKind};
 use tessera_resp::Reply;
 use tessera_slot::{Millis, Offset};
 
-/// How much output is sent before the turn ends, if the peer takes it: a part of the second-level
-/// cache.
+/// How much output is sent before the iteration ends, if the peer takes it: a part of the
+/// second-level cache.
 const MUCH_OUTPUT: usize = 256 << 10;
 /// So much output does not count against a client: elsewhere every client has a buffer of this
 /// size, which its limit is not about.
 const SMALL_OUTPUT: usize = 16 << 10;
 
-/// A connection's answers.
+/// A connection's replies.
 pub(crate) struct Output {
     /// Where commands write.
     pub(crate) reply: Reply,
@@ -42,7 +42,7 @@ pub(crate) struct Output {
     tried: usize,
     /// Whether too much of it is pending.
     excess: Excess,
-    /// How much output is sent before the turn ends.
+    /// How much output is sent before the iteration ends.
     much_output: usize,
     /// The client has taken something since this was last asked.
     has_taken: bool,
@@ -78,7 +78,7 @@ struct Gate {
 enum Until {
     /// Whoever has closed it.
     Opened,
-    /// The history up to here is on disk.
+    /// The replication log up to here is on disk.
     Durable(Offset),
 }
 
@@ -94,8 +94,8 @@ pub(crate) enum Sending {
 }
 
 impl Output {
-    /// Takes a spare buffer for answers, if there is none. Without this each turn would leave one
-    /// more buffer than the one before.
+    /// Takes a spare buffer for replies, if there is none. Without this each iteration would leave
+    /// one more buffer than the one before.
     #[inline]
     pub(super) fn take_buffer(&mut self, spare: &mut Spare) {
         if self.reply.buf.capacity() == 0
@@ -110,7 +110,7 @@ impl Output {
         self.queued + self.reply.buf.len() - self.sent
     }
 
-    /// Whether so much is to be sent that it should not wait for the end of the turn: the same
+    /// Whether so much is to be sent that it should not wait for the end of the iteration: the same
     /// cached memory then serves for what follows.
     #[inline]
     pub(super) fn is_much(&self) -> bool {
@@ -129,8 +129,8 @@ impl Output {
         }
     }
 
-    /// Holds the output written since the last attempt to send, until the history up to `depends`
-    /// is on disk.
+    /// Holds the output written since the last attempt to send, until the replication log up to
+    /// `depends` is on disk.
     #[cold]
     fn hold_new(&mut self, depends: Offset) {
         if self.pending() > self.tried {
@@ -148,9 +148,9 @@ impl Output {
         }
     }
 
-    /// No gate waits for more than a history that ends at `end`.
+    /// No gate waits for more than a replication log that ends at `end`.
     #[cold]
-    pub(super) fn shorten_history(&mut self, end: Offset) {
+    pub(super) fn shorten_log(&mut self, end: Offset) {
         for gate in &mut self.gates {
             if let Until::Durable(offset) = &mut gate.until {
                 *offset = (*offset).min(end);
@@ -158,8 +158,8 @@ impl Output {
         }
     }
 
-    /// Sends what may leave. `depends`: what was written since the last call depends on the history
-    /// up to here.
+    /// Sends what may leave. `depends`: what was written since the last call depends on the
+    /// replication log up to here.
     ///
     /// # Errors
     /// If the connection is broken.
@@ -208,7 +208,7 @@ impl Output {
         Ok(Sending::Done)
     }
 
-    /// Something stays.
+    /// Why some output stays unsent.
     fn stop(&mut self, sending: Sending, info: &ClientInfo) -> Sending {
         self.much_output = self.reply.buf.len() + MUCH_OUTPUT;
         self.tried = self.pending();
@@ -230,7 +230,7 @@ impl Output {
     }
 
     /// The peer takes no more for now. A large buffer becomes a piece of the queue, so that no
-    /// answer ever has to move what waits before it, and the room of a piece that is sent is free.
+    /// reply ever has to move what waits before it, and the room of a piece that is sent is free.
     fn put_by(&mut self) {
         if self.reply.buf.len() >= PIECE {
             let piece = std::mem::take(&mut self.reply.buf);
@@ -276,11 +276,11 @@ impl Output {
             ClientKind::PubSub => limits.pubsub,
             ClientKind::Normal | ClientKind::Primary => limits.normal,
         };
-        let answers = match self.pending() {
+        let replies = match self.pending() {
             0..=SMALL_OUTPUT => 0,
             bytes => bytes as u64,
         };
-        self.excess.is_too_much(answers + stream, &limit, now)
+        self.excess.is_too_much(replies + stream, &limit, now)
     }
 
     /// Whether so little is pending that no limit matters. Too much has not been pending since
@@ -409,13 +409,13 @@ mod tests {
     }
 
     #[test]
-    fn what_depends_on_a_longer_history_waits_for_all_of_this_one() {
+    fn what_depends_on_a_longer_log_waits_for_all_of_this_one() {
         let mut peer = a_peer();
         peer.spare.durable = Offset(5);
         peer.depends = Offset(100);
         peer.write("answer");
         assert_eq!((peer.send(), peer.received().as_str()), (Sending::Held, ""));
-        peer.output.shorten_history(Offset(7));
+        peer.output.shorten_log(Offset(7));
         peer.depends = Offset(7);
         assert_eq!((peer.send(), peer.received().as_str()), (Sending::Held, ""));
         peer.spare.durable = Offset(7);

@@ -10,9 +10,9 @@ pub(super) const PIECE: usize = 1 << 20;
 /// Buffers that have grown beyond this are given back to the allocator when they are empty.
 pub(super) const KEEP_BUFFER: usize = 64 * 1024;
 
-/// The traffic that a thread has sent in this turn and not yet added to its counters.
+/// The traffic that a thread has sent in this iteration and not yet added to its counters.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct TurnSent {
+pub(crate) struct UncountedTraffic {
     /// To clients.
     pub(crate) to_clients: Sent,
     /// To replicas.
@@ -27,8 +27,8 @@ pub(crate) struct TurnSent {
 pub(crate) struct Spare {
     small: Vec<Vec<u8>>,
     large: Vec<Vec<u8>>,
-    pub(crate) sent: TurnSent,
-    /// Answers that depend on the history up to here may leave.
+    pub(crate) sent: UncountedTraffic,
+    /// Replies that depend on the replication log up to here may leave.
     pub(crate) durable: Offset,
 }
 

@@ -6,7 +6,7 @@ use super::conns::{ConnId, Conns};
 use super::linger::Lingering;
 use super::long::LongCommands;
 use super::mailbox::{Mailbox, Message};
-use super::spare::{KEEP_BUFFER, Spare, TurnSent};
+use super::spare::{KEEP_BUFFER, Spare, UncountedTraffic};
 use super::ticks::Rate;
 use super::waiting::Waiting;
 use crate::net::accept::{Accepted, Listener, Transport, accept};
@@ -26,17 +26,17 @@ use tessera_slot::Millis;
 
 /// Events taken from epoll at a time.
 pub(super) const EVENTS: usize = 256;
-/// Connections accepted in one turn from one listener.
+/// Connections accepted in one iteration from one listener.
 const ACCEPTS: usize = 64;
 /// How long nothing is accepted after that has failed, milliseconds.
 const ACCEPT_REST: u64 = 100;
 /// A failure is logged again after this long, in milliseconds.
 const ACCEPT_RELOG: u64 = 10_000;
-/// This many times 256 KiB of output is made in a turn, 16 MiB, for the clients that ask for so
-/// much. Without the limit replies that are not read would cost the thread's other clients any
-/// time, the more such clients there are.
+/// This many times 256 KiB of output is made in a loop iteration, 16 MiB, for the clients that ask
+/// for so much. Without the limit replies that are not read would cost the thread's other clients
+/// any time, the more such clients there are.
 const SHARES: u32 = 64;
-/// Bytes of requests longer than a buffer that are read in a turn.
+/// Bytes of requests longer than a buffer that are read in a loop iteration.
 const READ_BUDGET: usize = 2 << 20;
 /// Tokens of listeners begin here; those of connections are below.
 const LISTENER: u64 = 1 << 32;
@@ -72,11 +72,11 @@ pub(super) struct Inbox {
     mailbox: Arc<Mailbox>,
     /// The messages for subscribers that were delivered last. Their buffers serve the next ones.
     pub(super) published: Mail,
-    /// The thread was told to end.
+    /// The thread was asked to end.
     pub(super) quit: bool,
 }
 
-/// The time, as it is read once in a turn.
+/// The time, as it is read once in a loop iteration.
 pub(super) struct Clock {
     /// Unix ms. Commands go by it.
     pub(super) now: Millis,
@@ -128,7 +128,7 @@ impl Settings {
     }
 }
 
-/// Connections with which something is to be done in this turn.
+/// Connections with which something is to be done in this iteration.
 #[derive(Default)]
 pub(super) struct Lists {
     /// They have input to parse.
@@ -137,7 +137,7 @@ pub(super) struct Lists {
     pub(super) more: Vec<ConnId>,
     /// Their input has changed.
     pub(super) touched: Vec<ConnId>,
-    /// They are to be flushed at the end of the turn.
+    /// They are to be flushed at the end of the iteration.
     pub(super) dirty: Vec<ConnId>,
     /// An empty list, for the next one that is worked through.
     spare: Vec<ConnId>,
@@ -145,30 +145,31 @@ pub(super) struct Lists {
     pub(super) parks: Vec<(Park, ConnId)>,
     /// The commands that the current batch has left to the server, with their connections.
     pub(super) replication_commands: Vec<(ConnId, Vec<Vec<u8>>)>,
-    /// They are replicas'.
-    pub(super) feeds: Vec<ConnId>,
-    /// A client that waited has got its answer in this turn.
-    pub(super) answers_waiters: bool,
+    /// The connections of replicas.
+    pub(super) senders: Vec<ConnId>,
+    /// A client that waited has got its reply in this iteration.
+    pub(super) replies_to_waiters: bool,
 }
 
-/// The budget of one turn, shared by all clients of the thread.
+/// The budget of one iteration, shared by all clients of the thread.
 #[derive(Default)]
 pub(super) struct Budget {
-    /// How often much output (`MUCH_OUTPUT`) may still be made in this turn.
+    /// How often much output (`MUCH_OUTPUT`) may still be made in this iteration.
     pub(super) shares: u32,
-    /// The arguments that slot migrations have run in this turn.
+    /// The arguments that slot migrations have run in this iteration.
     pub(super) imported: usize,
-    /// Connections that rest until the next turn.
+    /// Connections that rest until the next iteration.
     pub(super) resting: Vec<ConnId>,
-    /// Connections that rest until the next turn and got nothing of this one: they come first then.
+    /// Connections that rest until the next iteration and got nothing of this one: they come first
+    /// then.
     pub(super) passed_over: Vec<ConnId>,
-    /// Bytes of large requests that may still be read in this turn.
+    /// Bytes of large requests that may still be read in this iteration.
     read: usize,
-    /// Steps of TLS handshakes that may still be made in this turn.
+    /// Steps of TLS handshakes that may still be made in this iteration.
     pub(super) handshakes: u32,
-    /// Turns in which not all could be read.
-    turns: usize,
-    /// A connection has got so much input in this turn that the memory of clients is looked at
+    /// Loop iterations in which not all could be read.
+    iterations: usize,
+    /// A connection has got so much input in this iteration that the memory of clients is looked at
     /// before it is run.
     much_input: bool,
 }
@@ -176,8 +177,8 @@ pub(super) struct Budget {
 /// The schedule of periodic work.
 #[derive(Default)]
 pub(super) struct Pace {
-    /// The end of the last turn, by the processor's counter.
-    pub(super) turn_ended: Millis,
+    /// The end of the last iteration, by the processor's counter.
+    pub(super) iteration_ended: Millis,
     pub(super) next_scan: Millis,
     /// Clients are not chosen to be evicted again before this time.
     pub(super) next_eviction: Millis,
@@ -293,16 +294,16 @@ impl IoThread {
         self.clock.now = time::unix();
         self.clock.steady = time::monotonic();
         self.note_durable();
-        self.waiting.patience.renew();
+        self.waiting.wait_budget.renew();
         self.load_config();
         if let Some(cluster) = &self.server.cluster {
             let node_timeout = self.settings.config.cluster.node_timeout;
             cluster.check_pulse(&self.server.engine, self.clock.steady, node_timeout);
         }
-        // A client that was not read from in this turn is the first in the next one.
+        // A client that was not read from in this iteration is the first in the next one.
         if self.budget.read == 0 {
-            self.budget.turns = self.budget.turns.wrapping_add(1);
-            let first = self.budget.turns % events.len().max(1);
+            self.budget.iterations = self.budget.iterations.wrapping_add(1);
+            let first = self.budget.iterations % events.len().max(1);
             events.rotate_left(first);
         }
         self.budget.read = READ_BUDGET;
@@ -310,30 +311,30 @@ impl IoThread {
         for event in events.iter() {
             self.on_event(event.data.u64(), event.flags);
         }
-        self.turn();
-        self.pace.turn_ended = self.clock.steady.plus(self.note_turn(began) / 1_000_000);
+        self.iterate();
+        self.pace.iteration_ended = self.clock.steady.plus(self.note_iteration(began) / 1_000_000);
         Ok(())
     }
 
-    /// The part of a turn after the events: run, flush, look at who waits.
-    pub(super) fn turn(&mut self) {
+    /// The part of a loop iteration after the events: run, flush, look at who waits.
+    pub(super) fn iterate(&mut self) {
         if !self.lists.ready.is_empty() {
-            self.server.follow.gauges.level();
+            self.server.receiver.gauges.level();
         }
         if std::mem::take(&mut self.budget.much_input) {
             self.look_at_client_memory();
         }
         let before = self.server.engine.log.offset();
         self.wake_resting();
-        if self.server.engine.has_chores() {
-            self.server.engine.do_chores(self.index, self.clock.now);
+        if self.server.engine.has_cleanup() {
+            self.server.engine.run_cleanup(self.index, self.clock.now);
         }
         if self.accepting.resume_at.is_some_and(|at| self.clock.steady >= at) {
             self.accepting.resume_at = None;
             self.watch_listeners(EventFlags::IN);
         }
         self.limit_tracked_keys();
-        // Whoever asks after a message was published gets the message before the answer.
+        // Whoever asks after a message was published gets the message before the reply.
         self.deliver();
         self.run_ready();
         // Before the look: whoever changes after it what is waited for knows that somebody waits.
@@ -347,14 +348,14 @@ impl IoThread {
             self.mark_dirty(index);
         }
         self.lists.touched = touched;
-        // A waiter's answer was written by another thread, which may not have fed the replicas yet.
-        let has_news = std::mem::take(&mut self.lists.answers_waiters);
+        // A waiter's reply was written by another thread, which may not have fed the replicas yet.
+        let has_news = std::mem::take(&mut self.lists.replies_to_waiters);
         if has_news || self.server.engine.log.offset() != before {
-            self.server.feed_replicas(self.index);
+            self.server.wake_senders(self.index);
         }
-        // Replicas first: whoever has read an answer here and asks a replica next is to find it
+        // Replicas first: whoever has read a reply here and asks a replica next is to find it
         // there.
-        self.pump_feeds();
+        self.pump_senders();
         self.note_durable();
         self.deliver();
         self.flush_dirty();
@@ -373,24 +374,25 @@ impl IoThread {
         if self.has_more_mail() {
             self.wake_itself();
         }
-        self.conns.end_turn();
+        self.conns.end_iteration();
     }
 
-    /// Has the next turn come at once.
+    /// Has the next iteration come at once.
     pub(super) fn wake_itself(&self) {
         self.inbox.mailbox.wake();
     }
 
-    /// Has a connection flushed at the end of the turn.
+    /// Has a connection flushed at the end of the iteration.
     pub(super) fn mark_dirty(&mut self, index: ConnId) {
         if let Some(conn) = self.conns.get_mut(index) {
             conn.mark_dirty(index, &mut self.lists.dirty);
         }
     }
 
-    /// Adds what was sent in this turn to the thread's counters.
+    /// Adds what was sent in this iteration to the thread's counters.
     fn count_sent(&mut self) {
-        let TurnSent { to_clients, to_replicas, largest } = std::mem::take(&mut self.spare.sent);
+        let UncountedTraffic { to_clients, to_replicas, largest } =
+            std::mem::take(&mut self.spare.sent);
         if largest > KEEP_BUFFER {
             self.server.engine.clients.output_peak.note(largest, self.clock.now);
         }
@@ -400,7 +402,7 @@ impl IoThread {
         stats.bump(|stats| &stats.writes, to_clients.writes + to_replicas.writes);
     }
 
-    /// Lets the clients go on that had their share of the last turn.
+    /// Lets the clients go on that had their share of the last iteration.
     fn wake_resting(&mut self) {
         (self.budget.shares, self.budget.imported) = (SHARES, 0);
         let first = std::mem::take(&mut self.budget.passed_over);
@@ -434,7 +436,7 @@ impl IoThread {
             self.mark_dirty(index);
         }
         let is_import = self.conns.get_mut(index).is_some_and(|conn| conn.session.brings_slots());
-        if is_import && self.hand_import_over(index) {
+        if is_import && self.detach_import(index) {
             return;
         }
         if flags.intersects(EventFlags::IN | EventFlags::HUP | EventFlags::ERR) {
@@ -468,7 +470,7 @@ impl IoThread {
             stats.bump(|stats| &stats.reads, 1);
         }
         match outcome {
-            // A step of a handshake may have an answer that is still to be sent.
+            // A step of a handshake may have a reply that is still to be sent.
             Received::Nothing => self.mark_dirty(index),
             Received::Gone => self.on_end_of_input(index),
             Received::Faulty => self.refuse(index),
@@ -507,7 +509,7 @@ impl IoThread {
                 conn.ignores_input = true;
                 self.watch(index);
             }
-            // Its answer has come in this turn. The next turn finds the end again.
+            // Its reply has come in this iteration. The next iteration finds the end again.
             State::Open if self.lists.ready.contains(&index) => {}
             _ => self.close(index),
         }
@@ -528,7 +530,7 @@ impl IoThread {
 
     fn on_accept(&mut self, at: usize) {
         let mut accepted = Vec::new();
-        // A message of this very turn may have left fewer of them.
+        // A message of this very iteration may have left fewer of them.
         let Some(listener) = self.accepting.listeners.get(at) else { return };
         let config = &self.settings.config;
         let places = match self.is_admin() {
@@ -562,15 +564,15 @@ impl IoThread {
             match message {
                 Message::Accept(accepted) => self.serve(accepted),
                 Message::Disconnect => somebody_is_killed = true,
-                Message::Complete { client, answer } => {
+                Message::Complete { client, reply } => {
                     if let Some(index) = self.conns.of_client(client) {
-                        self.complete(index, |conn| conn.output.reply.value(&answer));
+                        self.complete(index, |conn| conn.output.reply.value(&reply));
                     }
                 }
-                Message::Answer { client, answer } => {
+                Message::DelayedReply { client, reply } => {
                     if let Some(index) = self.conns.of_client(client) {
-                        self.lists.answers_waiters = true;
-                        self.answer(index, answer);
+                        self.lists.replies_to_waiters = true;
+                        self.send_reply(index, reply);
                         let conn = self.conns.get_mut(index);
                         somebody_is_killed |= conn.is_some_and(|conn| conn.info().is_killed());
                     }
@@ -641,8 +643,8 @@ impl IoThread {
     pub(super) fn flush(&mut self, index: ConnId) {
         let Some(conn) = self.conns.get_mut(index) else { return };
         conn.dirty = false;
-        // A turn's answers count as they are, even if the socket would take them all.
-        if conn.feed.is_none() && conn.is_over_limit(&self.settings.config, self.clock.steady) {
+        // A loop iteration's replies count as they are, even if the socket would take them all.
+        if conn.sender.is_none() && conn.is_over_limit(&self.settings.config, self.clock.steady) {
             return self.close_over_limit(index);
         }
         let mut flushed = conn.flush(&mut self.spare, self.clock.steady);
@@ -650,7 +652,7 @@ impl IoThread {
             let epoch = self.server.persistence.aof.epoch();
             self.waiting.wait_for_disk(offset, index, epoch);
         }
-        conn.note_feed(&mut self.spare);
+        conn.note_sender(&mut self.spare);
         conn.note_taken(self.clock.now, self.clock.steady);
         match conn.share_stream(&self.server, self.index) {
             Ok(true) => self.inbox.mailbox.wake(),
@@ -710,7 +712,7 @@ impl IoThread {
     fn forget(&mut self, index: ConnId) -> Option<Box<Conn>> {
         let mut conn = self.conns.remove(index)?;
         if conn.state == State::Resting {
-            // The next turn's client with this index is another one.
+            // The next iteration's client with this index is another one.
             self.budget.resting.retain(|&resting| resting != index);
             self.budget.passed_over.retain(|&resting| resting != index);
         }
@@ -720,12 +722,12 @@ impl IoThread {
             State::Open | State::Held | State::Resting | State::Closing => {}
         }
         self.server.engine.forget(self.index, &mut conn.session);
-        if conn.feed.is_some() {
-            self.lists.feeds.retain(|&feed| feed != index);
+        if conn.sender.is_some() {
+            self.lists.senders.retain(|&sender| sender != index);
             self.server.replicas.remove(conn.info().id);
             self.server.streams.remove(conn.info().id);
-            self.server.note_feeder(self.index, !self.lists.feeds.is_empty());
-            conn.note_feed(&mut self.spare);
+            self.server.note_sender_thread(self.index, !self.lists.senders.is_empty());
+            conn.note_sender(&mut self.spare);
         }
         let large = conn.take_large_buffers();
         self.free_elsewhere(large);

@@ -30,7 +30,7 @@ pub(crate) enum Last {
     Through,
     /// It counts as a call. Another thread carries it out, and its time is counted later.
     Elsewhere,
-    /// It has taken its time, and counts as a call when its client is answered.
+    /// It has taken its time, and counts as a call when its client gets its reply.
     Blocked,
 }
 

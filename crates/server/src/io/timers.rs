@@ -27,17 +27,17 @@ impl IoThread {
         if self.is_idle_admin() {
             return ADMIN_WAIT;
         }
-        let now = self.pace.turn_ended;
+        let now = self.pace.iteration_ended;
         if !self.budget.resting.is_empty() || !self.budget.passed_over.is_empty() {
             return 0;
         }
         let mut wait = self.pace.next_scan.since(now).min(SCAN_PERIOD);
         wait = self.accepting.resume_at.map_or(wait, |at| wait.min(at.since(now)));
         wait = self.wait_for_waiting(now).map_or(wait, |longest| wait.min(longest));
-        if !self.lists.feeds.is_empty() {
+        if !self.lists.senders.is_empty() {
             wait = wait.min(PARKED_WAIT);
         }
-        if self.server.engine.has_chores() {
+        if self.server.engine.has_cleanup() {
             wait = wait.min(RETRY);
         }
         wait
@@ -74,10 +74,10 @@ impl IoThread {
     }
 
     /// Disconnects those clients that take most memory, where all together take more than
-    /// `maxmemory-clients`: before long commands run, and when the output of the turn is sent and
-    /// who is over its own limit is gone.
+    /// `maxmemory-clients`: before long commands run, and when the output of the iteration is sent
+    /// and who is over its own limit is gone.
     pub(super) fn look_at_client_memory(&mut self) {
-        // A CONFIG SET of this very turn counts.
+        // A CONFIG SET of this very iteration counts.
         self.load_config();
         self.limit_client_memory();
     }
@@ -115,9 +115,9 @@ impl IoThread {
     pub(super) fn disconnect_killed(&mut self) {
         for index in self.conns.ids() {
             let Some(conn) = self.conns.get_mut(index) else { continue };
-            // A client that has killed itself still gets its answer, if it takes it.
+            // A client that has killed itself still gets its reply, if it takes it.
             let is_leaving = conn.state == State::Closing && !conn.wants_write;
-            // Nor is an answer lost that is on its way to it: an element may be in it.
+            // Nor is a reply lost that is on its way to it: an element may be in it.
             let is_served = matches!(conn.state, State::Waiting(Park::Blocked { .. }))
                 && !conn.info().is_waiting();
             if conn.info().is_killed() && !is_leaving && !is_served {
@@ -128,8 +128,8 @@ impl IoThread {
     }
 
     /// Moves replicas' synchronisations on, and sends them their streams.
-    pub(super) fn pump_feeds(&mut self) {
-        for index in self.lists.feeds.clone() {
+    pub(super) fn pump_senders(&mut self) {
+        for index in self.lists.senders.clone() {
             let Some(conn) = self.conns.get_mut(index) else { continue };
             let (steady, config) = (self.clock.steady, &self.settings.config);
             match crate::replication::sender::pump(&self.server, conn, self.index, steady, config) {

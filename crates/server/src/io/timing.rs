@@ -6,12 +6,12 @@ use super::conns::ConnId;
 use super::thread::IoThread;
 use super::ticks::{Last, Row, now};
 use tessera_engine::{
-    Engine, FinishedCall, Outcome, Park, Prepared, Session, SlotCall, SlotUse, Stopwatch, Turn,
-    WaitingCall,
+    Engine, FinishedCall, Iteration, Outcome, Park, Prepared, Session, SlotCall, SlotUse,
+    Stopwatch, WaitingCall,
 };
 
-/// A call whose client waits, and which is logged when the client is answered.
-pub(super) struct Unanswered {
+/// A call whose client waits, and which is logged when the client gets its reply.
+pub(super) struct PendingCall {
     call: Box<WaitingCall>,
     /// Another thread carries it out: the counter since then.
     since: Option<u64>,
@@ -23,12 +23,12 @@ impl IoThread {
         self.clock.rate.stopwatch(self.settings.limits, &self.settings.config)
     }
 
-    /// A turn has ended that began when the counter was there. Gives its nanoseconds.
-    pub(super) fn note_turn(&self, began: u64) -> u64 {
+    /// A loop iteration has ended that began when the counter was there. Gives its nanoseconds.
+    pub(super) fn note_iteration(&self, began: u64) -> u64 {
         let nanos = (now().wrapping_sub(began) as f64 * self.clock.rate.nanos_per_tick) as u64;
         let stats = self.server.engine.stats.thread(self.index);
-        stats.bump(|stats| &stats.turns, 1);
-        stats.bump(|stats| &stats.turn_nanos, nanos);
+        stats.bump(|stats| &stats.iterations, 1);
+        stats.bump(|stats| &stats.iteration_nanos, nanos);
         nanos
     }
 
@@ -64,8 +64,13 @@ impl IoThread {
 
     /// A client that has waited is answered, in so many bytes.
     #[cold]
-    pub(super) fn log_answered(&mut self, conn: ConnId, unanswered: Unanswered, reply: usize) {
-        let Unanswered { call, since } = unanswered;
+    pub(super) fn log_pending_call(
+        &mut self,
+        conn: ConnId,
+        pending_call: PendingCall,
+        reply: usize,
+    ) {
+        let PendingCall { call, since } = pending_call;
         let (engine, stopwatch) = (&self.server.engine, self.stopwatch());
         let waited = since.map_or(0, |since| stopwatch.nanos(since, now()));
         let call = call.finish(waited, reply);
@@ -83,20 +88,20 @@ impl IoThread {
 #[inline]
 pub(super) fn charge(
     engine: &Engine,
-    turn: &Turn<'_>,
+    iteration: &Iteration<'_>,
     session: &mut Session,
     lens: (usize, usize),
     outcome: Outcome,
 ) {
     let metered = &session.metered;
     if (metered.slot.is_some() || metered.queued > 0 || session.is_in_transaction())
-        && turn.config.cluster.slot_stats_enabled.is_on()
+        && iteration.config.cluster.slot_stats_enabled.is_on()
     {
-        charge_rarely(&engine.stats.thread(turn.thread).slots, session, lens, outcome);
+        charge_rarely(&engine.stats.thread(iteration.thread).slots, session, lens, outcome);
     }
 }
 
-/// An answer that seems to be longer is shorter than nothing: replies are off.
+/// A reply that seems to be longer is shorter than nothing: replies are off.
 const MOST: usize = isize::MAX as usize;
 
 #[cold]
@@ -133,20 +138,20 @@ fn charge_rarely(
 #[inline(never)]
 pub(super) fn finish(
     engine: &Engine,
-    turn: &Turn<'_>,
+    iteration: &Iteration<'_>,
     row: &mut Row,
     session: &mut Session,
     outcome: Outcome,
     call: FinishedCall<'_>,
-) -> Option<Unanswered> {
+) -> Option<PendingCall> {
     let last = match outcome {
         Outcome::Wait(Park::Elsewhere) => Last::Elsewhere,
         Outcome::Wait(Park::Blocked { .. }) => Last::Blocked,
         _ => Last::Through,
     };
     let is_elsewhere = last == Last::Elsewhere;
-    let stopwatch = turn.beside.stopwatch;
-    let nanos = row.end(stopwatch, engine.stats.thread(turn.thread), last)?;
+    let stopwatch = iteration.hooks.stopwatch;
+    let nanos = row.end(stopwatch, engine.stats.thread(iteration.thread), last)?;
     if let Some(call) = &mut session.metered.waiting {
         // Whole microseconds, so that the slot's time is the sum of those that INFO shows.
         call.nanos = nanos / 1000 * 1000;
@@ -157,15 +162,15 @@ pub(super) fn finish(
     let stands_out = stopwatch.limits.stands_out(&call);
     // The size of a blocked command's reply is known only when it is served.
     let may_be_large =
-        last == Last::Blocked && turn.config.observe.commandlog_reply_larger_than >= 0;
+        last == Last::Blocked && iteration.config.observe.commandlog_reply_larger_than >= 0;
     match outcome {
         Outcome::Wait(park) if park.runs_again() => None,
-        Outcome::Wait(_) => (is_elsewhere || stands_out || may_be_large).then(|| Unanswered {
+        Outcome::Wait(_) => (is_elsewhere || stands_out || may_be_large).then(|| PendingCall {
             call: Box::new(WaitingCall::of(&call)),
             since: is_elsewhere.then(now),
         }),
         _ if stands_out => {
-            engine.log_call(&session.info, turn.config, turn.now, &call);
+            engine.log_call(&session.info, iteration.config, iteration.now, &call);
             None
         }
         _ => None,

@@ -2,7 +2,7 @@
 //!
 //! A client that waits for replicas has a closed gate (`gates.rs`). Results from other threads (an
 //! element, the reply to a command run elsewhere) arrive in the mailbox. All other conditions are
-//! checked each turn.
+//! checked each iteration.
 //!
 //! Not here: blocking commands' keys (`tessera-engine`), commands that run for long (`long.rs`).
 
@@ -15,15 +15,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_engine::{
-    AckWait, Answer, Level, Mode, Park, SlotCall, UNBLOCKED, WITHOUT_AOF, reply_to_wait,
+    AckWait, DelayedReply, Level, Mode, Park, SlotCall, UNBLOCKED, WITHOUT_AOF, reply_to_wait,
 };
 use tessera_slot::{Millis, Offset};
-use tessera_store::{Busy, Patience};
+use tessera_store::{Busy, WaitBudget};
 
 /// After how long a command tries again whose slot somebody had locked, milliseconds.
 pub(super) const RETRY: u64 = 1;
-/// The same for one that needs the world alone, for which all threads stop for a moment.
-const RETRY_WORLD: u64 = 20;
+/// The retry interval of a command that needs the exclusive global lock, which stops all threads.
+const RETRY_GLOBAL: u64 = 20;
 /// The error that clients in WAIT get when their node becomes a replica.
 const DEMOTED: &str =
     "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)";
@@ -32,18 +32,18 @@ const DEMOTED: &str =
 pub(super) struct Waiting {
     /// For something that the thread looks at, or for another thread.
     parked: Vec<ConnId>,
-    /// For replicas.
+    /// The clients that wait for replicas.
     gates: Gates,
-    /// For the disk, with some of their answers.
+    /// For the disk, with some of their replies.
     for_disk: BTreeSet<(Offset, ConnId)>,
-    /// The append-only file's history that those answers belong to.
+    /// The append-only file's replication log that those replies belong to.
     disk_epoch: u64,
-    /// Not for ever, by the end of their patience.
+    /// Not for ever, only until their timeout.
     deadlines: BTreeSet<(Millis, ConnId)>,
-    /// When commands that need the world alone try again.
-    retry_world_at: Millis,
-    /// How long this thread still waits, in this turn, for what others have locked.
-    pub(super) patience: Patience,
+    /// When commands that need the exclusive global lock try again.
+    retry_global_at: Millis,
+    /// How long this thread still waits, in this iteration, for what others have locked.
+    pub(super) wait_budget: WaitBudget,
 }
 
 impl Default for Waiting {
@@ -54,14 +54,14 @@ impl Default for Waiting {
             for_disk: BTreeSet::new(),
             disk_epoch: 0,
             deadlines: BTreeSet::new(),
-            retry_world_at: Millis(0),
-            patience: Patience::for_turn(),
+            retry_global_at: Millis(0),
+            wait_budget: WaitBudget::for_iteration(),
         }
     }
 }
 
 impl Waiting {
-    /// A connection has answers that wait for the disk, in this epoch of the history.
+    /// A connection has answers that wait for the disk, in this epoch of the replication log.
     pub(super) fn wait_for_disk(&mut self, offset: Offset, conn: ConnId, epoch: u64) {
         if self.for_disk.is_empty() {
             self.disk_epoch = epoch;
@@ -80,7 +80,7 @@ impl Waiting {
     }
 }
 
-/// When a client is answered at the latest.
+/// When a client gets its reply at the latest.
 fn deadline(park: Park) -> Option<Millis> {
     match park {
         Park::Blocked { deadline } | Park::Acknowledged { deadline, .. } => deadline,
@@ -134,8 +134,8 @@ impl IoThread {
         }
     }
 
-    /// Answers a client that waited, and lets it go on.
-    pub(super) fn complete(&mut self, index: ConnId, answer: impl FnOnce(&mut Conn)) {
+    /// Replies to a client that waited, and lets it go on.
+    pub(super) fn complete(&mut self, index: ConnId, write_reply: impl FnOnce(&mut Conn)) {
         let Some(conn) = self.conns.get_mut(index) else { return };
         let State::Waiting(park) = conn.state else { return };
         conn.go_on();
@@ -145,7 +145,7 @@ impl IoThread {
         conn.info().end_ack_wait();
         conn.output.take_buffer(&mut self.spare);
         let start = conn.output.reply.buf.len();
-        answer(conn);
+        write_reply(conn);
         let written = conn.output.reply.buf.len().saturating_sub(start);
         if !park.runs_again()
             && let Some(call) = conn.session.metered.waiting.take()
@@ -153,8 +153,8 @@ impl IoThread {
             let stats = self.server.engine.stats.thread(self.index);
             stats.slots.add(&SlotCall { reply: written, ..call });
         }
-        if let Some(unanswered) = conn.unanswered.take() {
-            self.log_answered(index, unanswered, written);
+        if let Some(pending_call) = conn.pending_call.take() {
+            self.log_pending_call(index, pending_call, written);
         }
         let Some(conn) = self.conns.get_mut(index) else { return };
         if !park.runs_again() {
@@ -170,16 +170,16 @@ impl IoThread {
         }
     }
 
-    /// Gives a client that waited in a blocking command its answer.
-    pub(super) fn answer(&mut self, index: ConnId, answer: Answer) {
+    /// Gives a client that waited in a blocking command its reply.
+    pub(super) fn send_reply(&mut self, index: ConnId, reply: DelayedReply) {
         let waits_for_disk = !self.is_admin();
         self.complete(index, |conn| {
-            conn.output.reply.buf.extend_from_slice(&answer.bytes);
-            conn.session.last_write = answer.offset;
+            conn.output.reply.buf.extend_from_slice(&reply.bytes);
+            conn.session.last_write = reply.offset;
             if waits_for_disk {
-                conn.session.depends = conn.session.depends.max(answer.offset);
+                conn.session.depends = conn.session.depends.max(reply.offset);
             }
-            if answer.close {
+            if reply.close {
                 conn.state = State::Closing;
             }
         });
@@ -189,13 +189,13 @@ impl IoThread {
         }
     }
 
-    /// Answers a client in WAIT that does not wait any longer.
+    /// Replies to a client in WAIT that does not wait any longer.
     fn end_wait(&mut self, index: ConnId) {
         self.end_wait_if(index, |_, _| true);
     }
 
-    /// Answers a client in WAIT, if its promise is kept or its wait was cut. `is_kept` is told at
-    /// how many replicas its writes are, and whether they are on this node's disk.
+    /// Replies to a client in WAIT, if its promise is kept or its wait was cut. `is_kept` is told
+    /// at how many replicas its writes are, and whether they are on this node's disk.
     fn end_wait_if(&mut self, index: ConnId, is_kept: impl Fn(usize, bool) -> bool) {
         let Some(conn) = self.conns.get_mut(index) else { return };
         let State::Waiting(Park::Acknowledged { promise, runs_again, .. }) = conn.state else {
@@ -209,8 +209,9 @@ impl IoThread {
         }
         let end = conn.info().end_ack_wait();
         if runs_again {
-            let is_told = reached >= promise.replicas;
-            return self.complete(index, |conn| conn.session.is_told = Some(is_told));
+            let is_confirmed = reached >= promise.replicas;
+            return self
+                .complete(index, |conn| conn.session.replicas_confirmed = Some(is_confirmed));
         }
         let is_off = synced.is_none() && promise.level == Level::OnDiskHereToo;
         self.complete(index, |conn| match end {
@@ -220,7 +221,7 @@ impl IoThread {
         });
     }
 
-    /// Answers a client whose wait for replicas was cut. If it was answered since then and waits
+    /// Replies to a client whose wait for replicas was cut. If it was answered since then and waits
     /// anew, it goes on waiting.
     pub(super) fn end_cut_wait(&mut self, index: ConnId) {
         let Some(conn) = self.conns.get_mut(index) else { return };
@@ -229,7 +230,7 @@ impl IoThread {
         }
     }
 
-    /// How long the thread may sleep for the sake of those who wait, in milliseconds.
+    /// How long the thread may sleep for the sake of the clients that wait, in milliseconds.
     pub(super) fn wait_for_waiting(&mut self, now: Millis) -> Option<u64> {
         let deadline = self.waiting.next_deadline().map(|deadline| deadline.since(now));
         let mut waits = [deadline, (self.waiting.count() > 0).then_some(PARKED_WAIT), None, None];
@@ -242,8 +243,8 @@ impl IoThread {
         let retries =
             self.waiting.parked.iter().filter_map(|&index| match conns.get_mut(index)?.state {
                 State::Waiting(Park::Crowded) => Some(if is_crowded() { RETRY } else { 0 }),
-                State::Waiting(Park::Locked(Busy::WORLD)) => {
-                    Some(self.waiting.retry_world_at.since(now).max(RETRY))
+                State::Waiting(Park::Locked(Busy::GLOBAL)) => {
+                    Some(self.waiting.retry_global_at.since(now).max(RETRY))
                 }
                 State::Waiting(Park::Locked(_)) => Some(RETRY),
                 _ => None,
@@ -259,7 +260,7 @@ impl IoThread {
         self.spare.durable = if is_waited_for { aof.durable() } else { Offset(u64::MAX) };
     }
 
-    /// Has answers sent that have waited for the disk.
+    /// Releases the replies that have waited for the disk.
     pub(super) fn look_at_durable(&mut self) {
         if self.waiting.for_disk.is_empty() {
             return;
@@ -267,7 +268,7 @@ impl IoThread {
         self.note_durable();
         let epoch = self.server.persistence.aof.epoch();
         if self.waiting.disk_epoch != epoch {
-            // The history that they belong to is no more: nobody will ever know.
+            // The replication log that they belong to is no more: nobody will ever know.
             self.waiting.disk_epoch = epoch;
             for (_, index) in std::mem::take(&mut self.waiting.for_disk) {
                 self.close_if_held(index);
@@ -282,7 +283,7 @@ impl IoThread {
         }
     }
 
-    /// Whatever is on disk by now is of another history, also if it has gone as far.
+    /// Whatever is on disk by now is of another replication log, also if it has gone as far.
     fn close_if_held(&mut self, index: ConnId) {
         if self.conns.get_mut(index).is_some_and(|conn| conn.output.waits_for().is_some()) {
             self.close(index);
@@ -301,7 +302,7 @@ impl IoThread {
 
     /// Clients whose commands run again.
     fn look_at_parked(&mut self) {
-        let may_retry_world = self.clock.steady >= self.waiting.retry_world_at;
+        let may_retry_global = self.clock.steady >= self.waiting.retry_global_at;
         for index in self.waiting.parked.clone() {
             let Some(conn) = self.conns.get_mut(index) else { continue };
             let State::Waiting(park) = conn.state else { continue };
@@ -317,10 +318,10 @@ impl IoThread {
                 Park::Locked(busy) => match busy.as_slot() {
                     Some(slot) => engine.keyspace.is_free(slot),
                     None => {
-                        if may_retry_world {
-                            self.waiting.retry_world_at = self.clock.steady.plus(RETRY_WORLD);
+                        if may_retry_global {
+                            self.waiting.retry_global_at = self.clock.steady.plus(RETRY_GLOBAL);
                         }
-                        may_retry_world
+                        may_retry_global
                     }
                 },
                 Park::Elsewhere | Park::Blocked { .. } | Park::Acknowledged { .. } => false,
@@ -362,9 +363,9 @@ impl IoThread {
             });
         }
         if self.waiting.gates.len() > 0 {
-            let world = self.server.engine.keyspace.enter(self.index);
+            let global = self.server.engine.keyspace.enter(self.index);
             self.server.ask_acknowledgements(highest);
-            drop(world);
+            drop(global);
         }
     }
 
@@ -380,9 +381,9 @@ impl IoThread {
                 continue;
             }
             let info = Arc::clone(conn.info());
-            // No answer: it is being served just now, and that answer is on its way.
-            if let Some(answer) = self.server.engine.time_out(self.index, &info) {
-                self.answer(index, answer);
+            // No reply: it is being served just now, and that answer is on its way.
+            if let Some(reply) = self.server.engine.time_out(self.index, &info) {
+                self.send_reply(index, reply);
             }
         }
     }

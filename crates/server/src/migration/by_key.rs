@@ -2,7 +2,7 @@
 //!
 //! One thread sends keys (`deferred.rs`), in the order in which clients have asked, and waits for
 //! the other server meanwhile. Keys go in windows: those of one are packed and sent without waiting
-//! for answers, then each is deleted here when the answer says that it is there. The connection is
+//! for replies, then each is deleted here when the reply says that it is there. The connection is
 //! kept for the next MIGRATE.
 //!
 //! Redis and Valkey refuse each other's form of a hash whose fields expire, and nothing tells which
@@ -32,8 +32,8 @@ use tessera_store::Busy;
 const WINDOW: usize = 128;
 /// Bytes that are collected before they are sent.
 const CHUNK: usize = 64 << 10;
-/// The longest answer to a command that is read. An error is one line.
-const LONGEST_ANSWER: u64 = 4096;
+/// The longest reply to a command that is read. An error is one line.
+const LONGEST_REPLY: u64 = 4096;
 /// How long an unused connection is kept, in milliseconds.
 const KEPT_FOR: u64 = 10_000;
 /// The most connections that are kept.
@@ -94,13 +94,13 @@ impl Connections {
 
 impl Connection {
     fn open(server: &Server, migration: &Migration) -> io::Result<Connection> {
-        let patience = Duration::from_millis(migration.timeout_ms);
+        let timeout = Duration::from_millis(migration.timeout_ms);
         let mut found = (migration.host.as_str(), migration.port).to_socket_addrs()?;
         let address = found.next().ok_or(ErrorKind::NotFound)?;
-        let socket = Route::to(address, &server.engine.config()).connect_within(patience)?;
+        let socket = Route::to(address, &server.engine.config()).connect_within(timeout)?;
         socket.set_nodelay(true)?;
         let link = match server.engine.config().tls.cluster {
-            true => Link::encrypted(socket, &server.tls, patience)?,
+            true => Link::encrypted(socket, &server.tls, timeout)?,
             false => Link::plain(socket),
         };
         let socket = BufReader::new(link);
@@ -108,20 +108,20 @@ impl Connection {
         Ok(Connection { socket, db: None, timeout_ms: 0, aging, is_old: false, used })
     }
 
-    fn set_patience(&mut self, migration: &Migration) -> io::Result<()> {
+    fn set_timeouts(&mut self, migration: &Migration) -> io::Result<()> {
         // A connection is not used again after an error.
         if std::mem::replace(&mut self.timeout_ms, migration.timeout_ms) == migration.timeout_ms {
             return Ok(());
         }
-        let patience = Some(Duration::from_millis(migration.timeout_ms));
-        self.socket.get_ref().socket().set_read_timeout(patience)?;
-        self.socket.get_ref().socket().set_write_timeout(patience)
+        let timeout = Some(Duration::from_millis(migration.timeout_ms));
+        self.socket.get_ref().socket().set_read_timeout(timeout)?;
+        self.socket.get_ref().socket().set_write_timeout(timeout)
     }
 
-    /// The next answer: `None`, or the text of an error.
-    fn answer(&mut self) -> io::Result<Option<String>> {
+    /// The next reply: `None`, or the text of an error.
+    fn read_reply(&mut self) -> io::Result<Option<String>> {
         let mut line = Vec::new();
-        (&mut self.socket).take(LONGEST_ANSWER).read_until(b'\n', &mut line)?;
+        (&mut self.socket).take(LONGEST_REPLY).read_until(b'\n', &mut line)?;
         let Some(text) = line.strip_suffix(b"\r\n") else {
             return Err(ErrorKind::UnexpectedEof.into());
         };
@@ -137,20 +137,20 @@ struct Broken {
     /// Nothing was heard, though the other server had time: trying again takes as long.
     timed_out: bool,
     /// It has answered something, so some keys may be there.
-    has_answered: bool,
+    has_replied: bool,
 }
 
 impl Broken {
-    fn of(doing: &'static str, has_answered: bool) -> impl Fn(io::Error) -> Broken {
+    fn of(doing: &'static str, has_replied: bool) -> impl Fn(io::Error) -> Broken {
         move |error| {
             let timed_out = matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut);
-            Broken { doing, timed_out, has_answered }
+            Broken { doing, timed_out, has_replied }
         }
     }
 }
 
 /// Sends keys, and deletes here those that have arrived. `thread` is the calling thread's shard of
-/// the world lock. False: there were none.
+/// the global lock. False: there were none.
 ///
 /// # Errors
 /// Why some, or all, have stayed.
@@ -164,7 +164,7 @@ pub(crate) fn migrate(server: &Server, thread: usize, migration: &Migration) -> 
         in_wrong_form: Some(Vec::new()),
     };
     let sent = way.send_all();
-    server.feed_replicas(usize::MAX);
+    server.wake_senders(usize::MAX);
     match (way.refused, sent) {
         (Some(text), _) => {
             let text = tessera_resp::without_arguments(&text);
@@ -200,7 +200,7 @@ impl<'a> Way<'a> {
             let mut sent = self.send(&mut connection, window)?;
             if let Err(broken) = &sent
                 && connection.is_old
-                && !broken.has_answered
+                && !broken.has_replied
                 && !broken.timed_out
             {
                 connection = self.connect()?;
@@ -246,13 +246,13 @@ impl<'a> Way<'a> {
         };
         let mut greeting_refused = None;
         for at in 0..greetings {
-            match connection.answer() {
+            match connection.read_reply() {
                 Ok(refused) => greeting_refused = greeting_refused.or(refused),
                 Err(error) => return Ok(Err(Broken::of("reading", at > 0)(error))),
             }
         }
         for (at, parcel) in parcels.into_iter().enumerate() {
-            let refused = match connection.answer() {
+            let refused = match connection.read_reply() {
                 Ok(refused) => greeting_refused.clone().or(refused),
                 Err(error) => return Ok(Err(Broken::of("reading", greetings + at > 0)(error))),
             };
@@ -275,14 +275,14 @@ impl<'a> Way<'a> {
         Ok(Ok(()))
     }
 
-    /// Writes AUTH and SELECT, as far as they are needed, and then the keys. Gives how many answers
+    /// Writes AUTH and SELECT, as far as they are needed, and then the keys. Gives how many replies
     /// come before those to the keys, and the keys that are on their way.
     fn write(
         &mut self,
         connection: &mut Connection,
         keys: &[Vec<u8>],
     ) -> io::Result<(usize, Vec<Parcel<'a>>)> {
-        connection.set_patience(self.migration)?;
+        connection.set_timeouts(self.migration)?;
         let (mut out, mut greetings) = (Vec::new(), 0);
         if let Some(login) = &self.migration.login {
             let user = login.user.iter().map(Vec::as_slice);

@@ -1,5 +1,5 @@
-//! Slots that this node was told to get (CLUSTER MIGRATION IMPORT): it asks their owner for CLUSTER
-//! MIGRATESLOTS, and looks after what comes of it.
+//! Slots that this node was asked to get (CLUSTER MIGRATION IMPORT): it asks their owner for
+//! CLUSTER MIGRATESLOTS, and looks after what comes of it.
 //!
 //! Each task has a thread. An attempt that fails is followed by another a second later, as in
 //! Redis, until the slots are here or somebody has ended the task.
@@ -24,8 +24,8 @@ const RETRY: u64 = 1000;
 const COMES_WITHIN: u64 = 10_000;
 /// How often the thread looks how far it is.
 const NAP: Duration = Duration::from_millis(10);
-/// The longest answer that is read. An error is one line.
-const LONGEST_ANSWER: u64 = 4096;
+/// The longest reply that is read. An error is one line.
+const LONGEST_REPLY: u64 = 4096;
 
 /// Gets the slots of a task, on a thread of its own.
 ///
@@ -96,8 +96,8 @@ fn ask(server: &Server, task: &ImportTask, source: NodeId) -> Result<u64, String
     if let Some(password) = replication.masterauth.reveal() {
         let user = Some(replication.masteruser.as_bytes()).filter(|user| !user.is_empty());
         let words: Vec<&[u8]> = [&b"AUTH"[..]].into_iter().chain(user).chain([password]).collect();
-        let answer = say(&mut link, &words).map_err(unreachable)?;
-        answer.map_err(|error| format!("node {source} refuses AUTH: {error}"))?;
+        let reply = say(&mut link, &words).map_err(unreachable)?;
+        reply.map_err(|error| format!("node {source} refuses AUTH: {error}"))?;
     }
     let view = server.cluster.as_ref().and_then(|cluster| cluster.routing());
     let me = view.map(|view| view.myself().id).unwrap_or_default().to_hex();
@@ -107,39 +107,39 @@ fn ask(server: &Server, task: &ImportTask, source: NodeId) -> Result<u64, String
     let mut words: Vec<&[u8]> = vec![b"CLUSTER", b"MIGRATESLOTS", b"SLOTSRANGE"];
     words.extend(ranges.iter().map(String::as_bytes));
     words.extend([&b"NODE"[..], &me, b"NAME", &name]);
-    let mut answer = say(&mut link, &words).map_err(unreachable)?;
-    if answer.as_ref().is_err_and(|error| error == "ERR syntax error") {
+    let mut reply = say(&mut link, &words).map_err(unreachable)?;
+    if reply.as_ref().is_err_and(|error| error == "ERR syntax error") {
         // Valkey names migrations itself.
         words.truncate(words.len() - 2);
-        answer = say(&mut link, &words).map_err(unreachable)?;
+        reply = say(&mut link, &words).map_err(unreachable)?;
     }
-    Ok(answer?.parse().unwrap_or(0))
+    Ok(reply?.parse().unwrap_or(0))
 }
 
 fn connect(server: &Server, source: NodeId) -> io::Result<BufReader<Link>> {
     let config = server.engine.config();
-    let patience = Duration::from_secs(config.replication.repl_timeout.into());
+    let timeout = Duration::from_secs(config.replication.repl_timeout.into());
     let is_encrypted = config.tls.replication;
     let address = address_of(server, source, is_encrypted)
         .ok_or_else(|| io::Error::other("its address is unknown"))?;
-    let socket = Route::to(address, &config).connect_within(patience)?;
+    let socket = Route::to(address, &config).connect_within(timeout)?;
     socket.set_nodelay(true)?;
-    socket.set_read_timeout(Some(patience))?;
-    socket.set_write_timeout(Some(patience))?;
+    socket.set_read_timeout(Some(timeout))?;
+    socket.set_write_timeout(Some(timeout))?;
     let link = match is_encrypted {
-        true => Link::encrypted(socket, &server.tls, patience)?,
+        true => Link::encrypted(socket, &server.tls, timeout)?,
         false => Link::plain(socket),
     };
     Ok(BufReader::new(link))
 }
 
-/// Says something. Gives the line of the answer, or of the error, without its mark.
+/// Says something. Gives the line of the reply, or of the error, without its mark.
 fn say(link: &mut BufReader<Link>, words: &[&[u8]]) -> io::Result<Result<String, String>> {
     let mut command = Vec::new();
     encode_command(&mut command, words);
     link.get_mut().write_all(&command)?;
     let mut line = Vec::new();
-    link.take(LONGEST_ANSWER).read_until(b'\n', &mut line)?;
+    link.take(LONGEST_REPLY).read_until(b'\n', &mut line)?;
     let text = line.strip_suffix(b"\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;
     let text = String::from_utf8_lossy(text).into_owned();
     Ok(match text.strip_prefix('-') {

@@ -7,8 +7,8 @@
 //! most twice a second, however often they are asked for.
 //!
 //! Not here: what a request is (`http`), what the metrics are (`engine`), TLS and passwords: it
-//! shows no keys and no values, and changes nothing. Who may reach the port is for `bind` and the
-//! network to say.
+//! shows no keys and no values, and changes nothing. `bind` and the network decide who may reach
+//! the port.
 
 mod process;
 pub(crate) mod rates;
@@ -25,7 +25,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tessera_engine::Exposition;
-use tessera_http::{Answer, Reading, Status};
+use tessera_http::{Reading, Response, Status};
 use tessera_slot::Millis;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -37,8 +37,8 @@ use tokio::time::timeout;
 const CONNECTIONS_MAX: usize = 32;
 /// How long a request may take to come.
 const REQUEST_TIME: Duration = Duration::from_secs(5);
-/// How long its answer may take to go.
-const ANSWER_TIME: Duration = Duration::from_secs(10);
+/// How long its reply may take to go.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// For so long the metrics are not collected anew, milliseconds.
 const FRESH: u64 = 500;
 
@@ -134,32 +134,32 @@ async fn accept_loop(listener: TcpListener, accepted: mpsc::Sender<TcpStream>) {
     }
 }
 
-/// Answers the one request of a connection.
+/// Replies to the one request of a connection.
 async fn converse(site: Arc<Site>, mut socket: TcpStream) {
     let reading = timeout(REQUEST_TIME, read_request(&mut socket)).await;
     let bytes = match reading {
         Ok(Ok(Reading::Complete(request))) => {
-            site.answer(&request.path).into_bytes(request.is_head)
+            site.respond(&request.path).into_bytes(request.is_head)
         }
         Ok(Ok(Reading::Refused(status))) => refusal(status),
         Ok(Ok(Reading::Partial) | Err(_)) => return,
         Err(_) => refusal(Status::RequestTimeout),
     };
-    let answered = async {
+    let replied = async {
         socket.write_all(&bytes).await?;
         socket.shutdown().await?;
         // Drain the peer's remaining bytes. Otherwise the system resets the connection, and the
-        // peer may lose the answer.
+        // peer may lose the reply.
         let mut rest = [0; 1024];
         while socket.read(&mut rest).await? > 0 {}
         Ok::<(), io::Error>(())
     };
-    // A peer that does not take its answer has none.
-    let _ = timeout(ANSWER_TIME, answered).await;
+    // A peer that does not take its reply has none.
+    let _ = timeout(RESPONSE_TIMEOUT, replied).await;
 }
 
 fn refusal(status: Status) -> Vec<u8> {
-    Answer::text(status, format!("{}\n", status.line())).into_bytes(false)
+    Response::text(status, format!("{}\n", status.line())).into_bytes(false)
 }
 
 /// Reads until the request is whole or refused; `Partial`: the peer has gone before.
@@ -188,20 +188,20 @@ impl Site {
         Site { server, metrics: Mutex::default() }
     }
 
-    fn answer(&self, path: &str) -> Answer {
+    fn respond(&self, path: &str) -> Response {
         match path {
             "/metrics" => {
-                Answer { status: Status::Ok, content_type: EXPOSITION, body: self.metrics() }
+                Response { status: Status::Ok, content_type: EXPOSITION, body: self.metrics() }
             }
-            "/healthz" => Answer::text(Status::Ok, "ok\n"),
+            "/healthz" => Response::text(Status::Ok, "ok\n"),
             "/readyz" => match readiness::obstacles(&self.server).as_slice() {
-                [] => Answer::text(Status::Ok, "ready\n"),
+                [] => Response::text(Status::Ok, "ready\n"),
                 why => {
-                    Answer::text(Status::Unavailable, format!("not ready: {}\n", why.join("; ")))
+                    Response::text(Status::Unavailable, format!("not ready: {}\n", why.join("; ")))
                 }
             },
-            "/" => Answer::text(Status::Ok, INDEX),
-            _ => Answer::text(Status::NotFound, INDEX),
+            "/" => Response::text(Status::Ok, INDEX),
+            _ => Response::text(Status::NotFound, INDEX),
         }
     }
 
@@ -214,7 +214,7 @@ impl Site {
             return text.clone();
         }
         let mut all = Exposition::default();
-        // It shares the shard of the world lock that the I/O threads leave free.
+        // It shares the shard of the global lock that the I/O threads leave free.
         let thread = self.server.mailboxes.len();
         self.server.engine.expose(thread, time::unix(), &mut all);
         process::expose(&self.server, &mut all);

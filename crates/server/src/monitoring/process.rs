@@ -6,12 +6,12 @@ use tessera_engine::{Exposition, MetricKind::*};
 
 /// Adds the metrics of the process. What the system does not tell is left out.
 pub(super) fn expose(server: &Server, out: &mut Exposition) {
-    let facts = crate::monitoring::status::facts(server);
-    let cpu = (facts.cpu.user + facts.cpu.system).as_secs_f64();
+    let host_status = crate::monitoring::status::status(server);
+    let cpu = (host_status.cpu.user + host_status.cpu.system).as_secs_f64();
     out.single("process_cpu_seconds_total", Counter, "Processor time, seconds.", cpu);
     let started = server.engine.started.0 as f64 / 1000.0;
     out.single("process_start_time_seconds", Gauge, "When it started, Unix time.", started);
-    if let Some(resident) = facts.resident {
+    if let Some(resident) = host_status.resident {
         out.single("process_resident_memory_bytes", Gauge, "Resident memory.", resident);
     }
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();

@@ -17,9 +17,9 @@ pub(crate) struct Totals {
     pub(crate) bytes_out: u64,
     pub(crate) repl_in: u64,
     pub(crate) repl_out: u64,
-    /// Turns of I/O threads, and their time in nanoseconds.
-    pub(crate) turns: u64,
-    pub(crate) turn_nanos: u64,
+    /// Loop iterations of I/O threads, and their time in nanoseconds.
+    pub(crate) iterations: u64,
+    pub(crate) iteration_nanos: u64,
     /// Grows whenever CONFIG RESETSTAT sets the others to zero.
     pub(crate) resets: u64,
 }
@@ -54,8 +54,8 @@ impl Sampler {
             bytes_out: rate(old.bytes_out, new.bytes_out),
             repl_in: rate(old.repl_in, new.repl_in),
             repl_out: rate(old.repl_out, new.repl_out),
-            turns: rate(old.turns, new.turns),
-            turn_nanos: rate(old.turn_nanos, new.turn_nanos),
+            iterations: rate(old.iterations, new.iterations),
+            iteration_nanos: rate(old.iteration_nanos, new.iteration_nanos),
         }
     }
 }

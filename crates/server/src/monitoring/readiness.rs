@@ -3,7 +3,7 @@
 //! A node is ready when it answers reads of its data, and this is not old: the data is loaded, the
 //! cluster serves commands, and a replica is up to date with its primary.
 
-use crate::replication::receiver::{FollowStatus, Primary};
+use crate::replication::receiver::{Primary, ReceiverStatus};
 use crate::server::Server;
 use crate::system::time;
 use tessera_cluster::{ClusterState, FailReason};
@@ -22,10 +22,10 @@ pub(super) fn obstacles(server: &Server) -> Vec<String> {
     if mode.any(Mode::LOADING) {
         all.push(loading(server));
     }
-    if let Some(error) = server.follow.error() {
+    if let Some(error) = server.receiver.error() {
         all.push(format!("this replica cannot apply what its primary sends: {error}"));
     }
-    if let Some((primary, status)) = server.follow.shown() {
+    if let Some((primary, status)) = server.receiver.shown() {
         let replication = &server.engine.config().replication;
         all.extend(lateness(&primary, status.as_ref(), replication, time::monotonic()));
     }
@@ -38,7 +38,7 @@ pub(super) fn obstacles(server: &Server) -> Vec<String> {
 }
 
 fn loading(server: &Server) -> String {
-    let load = server.persistence.facts(server).load;
+    let load = server.persistence.status(server).load;
     match load.total {
         0 => "the data is being loaded".to_owned(),
         total => format!("the data is being loaded: {} %", load.done.min(total) * 100 / total),
@@ -48,7 +48,7 @@ fn loading(server: &Server) -> String {
 /// The problem with a replica's link to its primary, if any.
 fn lateness(
     Primary { host, port, .. }: &Primary,
-    status: Option<&FollowStatus>,
+    status: Option<&ReceiverStatus>,
     config: &Replication,
     now: Millis,
 ) -> Option<String> {
@@ -98,21 +98,21 @@ mod tests {
         let primary = Primary { host: "p".to_owned(), port: 1, id: None };
         let config = Replication::default();
         assert_eq!((config.min_replicas_max_lag, config.repl_ping_replica_period), (10, 10));
-        let status = |phase, last_io: u64, level_at: u64| FollowStatus {
+        let status = |phase, last_io: u64, level_at: u64| ReceiverStatus {
             link: LinkStatus { phase, last_io_seconds: None, down_seconds: None, transfer: None },
             loading: false,
             last_io: Some(Millis(last_io * 1000)),
             level_at: Some(Millis(level_at * 1000)),
         };
         let now = Millis(100_000);
-        let said = |status: Option<FollowStatus>| {
+        let said = |status: Option<ReceiverStatus>| {
             lateness(&primary, status.as_ref(), &config, now).unwrap_or_default()
         };
         let up = LinkPhase::Connected;
         assert_eq!(said(None), "the link to the primary p:1 is down");
         assert_eq!(said(Some(status(LinkPhase::Connect, 99, 99))), said(None));
         assert!(said(Some(status(LinkPhase::Sync, 99, 99))).starts_with("a full synchronisation"));
-        let loading = FollowStatus { loading: true, ..status(up, 99, 99) };
+        let loading = ReceiverStatus { loading: true, ..status(up, 99, 99) };
         assert!(said(Some(loading)).starts_with("a full synchronisation"));
         assert_eq!(said(Some(status(up, 99, 99))), "");
         assert_eq!(said(Some(status(up, 80, 99))), "");

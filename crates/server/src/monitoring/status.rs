@@ -4,13 +4,13 @@ use crate::server::Server;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeVal;
 use std::time::Duration;
-use tessera_engine::{CertificateFacts, CpuTime, Facts};
+use tessera_engine::{CertificateStatus, CpuTime, HostStatus};
 use tessera_tls::Certificate;
 
 /// Looks at the process and the machine.
-pub(crate) fn facts(server: &Server) -> Facts {
+pub(crate) fn status(server: &Server) -> HostStatus {
     let memory = rustix::system::sysinfo();
-    Facts {
+    HostStatus {
         os: system(),
         process_id: std::process::id(),
         executable: server.paths.executable.clone(),
@@ -23,20 +23,20 @@ pub(crate) fn facts(server: &Server) -> Facts {
         cpu_children: cpu_time(UsageWho::RUSAGE_CHILDREN),
         cpu_thread: cpu_time(UsageWho::RUSAGE_THREAD),
         rates: server.sampler.rates(),
-        persistence: server.persistence.facts(server),
+        persistence: server.persistence.status(server),
         shutdown_in_ms: server.stop.left(),
         cluster_links: server.cluster.as_ref().map_or((0, 0), |cluster| cluster.links()),
         certificates: certificates(server),
     }
 }
 
-fn certificates(server: &Server) -> [Option<CertificateFacts>; 3] {
+fn certificates(server: &Server) -> [Option<CertificateStatus>; 3] {
     let Some(contexts) = server.tls.contexts() else { return Default::default() };
-    let facts = |certificate: &Certificate| CertificateFacts {
+    let status = |certificate: &Certificate| CertificateStatus {
         serial: certificate.serial(),
         ends: *certificate.validity().end(),
     };
-    contexts.certificates().each_ref().map(|known| known.as_ref().map(facts))
+    contexts.certificates().each_ref().map(|known| known.as_ref().map(status))
 }
 
 /// The system's name, release and machine.

@@ -16,13 +16,13 @@ fn service() -> (Arc<Server>, Service, SocketAddr) {
     (server, service, address)
 }
 
-fn answer(address: SocketAddr, request: &[u8]) -> String {
+fn respond(address: SocketAddr, request: &[u8]) -> String {
     let mut socket = TcpStream::connect(address).expect("it listens");
     socket.set_read_timeout(Some(Duration::from_secs(60))).expect("a socket");
     socket.write_all(request).expect("it reads");
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer).expect("an answer, and the end");
-    answer
+    let mut response = String::new();
+    socket.read_to_string(&mut response).expect("an answer, and the end");
+    response
 }
 
 #[test]
@@ -30,7 +30,7 @@ fn idle_connections_keep_nobody_out() {
     let (_server, _service, address) = service();
     let connect = |_| TcpStream::connect(address).expect("it listens");
     let idle: Vec<TcpStream> = (0..3 * CONNECTIONS_MAX).map(connect).collect();
-    let said = answer(address, b"GET /healthz HTTP/1.1\r\nHost: a\r\n\r\n");
+    let said = respond(address, b"GET /healthz HTTP/1.1\r\nHost: a\r\n\r\n");
     assert!(said.starts_with("HTTP/1.1 200 OK\r\n") && said.ends_with("\r\n\r\nok\n"), "{said}");
     drop(idle);
 }
@@ -39,10 +39,10 @@ fn idle_connections_keep_nobody_out() {
 fn who_sends_no_end_is_refused_and_hears_why() {
     let (_server, _service, address) = service();
     let long = format!("GET /{} HTTP/1.1\r\n", "a".repeat(100_000));
-    assert!(answer(address, long.as_bytes()).starts_with("HTTP/1.1 431 "));
-    assert!(answer(address, b"*1\r\n$4\r\nPING\r\n").starts_with("HTTP/1.1 400 "));
+    assert!(respond(address, long.as_bytes()).starts_with("HTTP/1.1 431 "));
+    assert!(respond(address, b"*1\r\n$4\r\nPING\r\n").starts_with("HTTP/1.1 400 "));
     let post = b"POST /metrics HTTP/1.1\r\nContent-Length: 3\r\n\r\nabc";
-    assert!(answer(address, post).starts_with("HTTP/1.1 405 "));
+    assert!(respond(address, post).starts_with("HTTP/1.1 405 "));
 }
 
 #[test]

@@ -17,9 +17,9 @@ use std::time::{Duration, Instant};
 /// How long CONFIG SET waits for a busy thread to close its sockets.
 const CLOSES_WITHIN: Duration = Duration::from_secs(1);
 
-/// The purpose of a listening socket.
+/// The purpose of a listener.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Door {
+pub(crate) enum ListenerKind {
     /// `port`.
     Tcp,
     /// `tls-port`.
@@ -34,28 +34,28 @@ pub(crate) enum Door {
 
 /// The sockets that are listened on.
 #[derive(Default)]
-pub(crate) struct Doors(Mutex<Vec<(Door, Weak<Socket>)>>);
+pub(crate) struct Listeners(Mutex<Vec<(ListenerKind, Weak<Socket>)>>);
 
-impl Doors {
+impl Listeners {
     /// These sockets are listened on from now on.
-    pub(crate) fn note(&self, door: Door, listeners: &[Listener]) {
+    pub(crate) fn note(&self, kind: ListenerKind, listeners: &[Listener]) {
         let mut all = self.0.lock();
         all.retain(|(_, socket)| socket.strong_count() > 0);
-        all.extend(listeners.iter().map(|listener| (door, listener.watch())));
+        all.extend(listeners.iter().map(|listener| (kind, listener.watch())));
     }
 
-    /// Makes these the only sockets of a door. `hand_over` gives them to the thread that accepts.
+    /// Makes these the only sockets of a listener. `deliver` gives them to the thread that accepts.
     /// Waits until that thread has closed the former ones, for at most [`CLOSES_WITHIN`].
     pub(crate) fn replace(
         &self,
-        door: Door,
+        kind: ListenerKind,
         listeners: Vec<Listener>,
-        hand_over: impl FnOnce(Vec<Listener>),
+        deliver: impl FnOnce(Vec<Listener>),
     ) {
         let mut former = self.0.lock().clone();
-        former.retain(|(of, _)| *of == door);
-        self.note(door, &listeners);
-        hand_over(listeners);
+        former.retain(|(of, _)| *of == kind);
+        self.note(kind, &listeners);
+        deliver(listeners);
         let deadline = Instant::now() + CLOSES_WITHIN;
         while former.iter().any(|(_, old)| old.strong_count() > 0) && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(1));
@@ -65,29 +65,29 @@ impl Doors {
     /// Records the listeners for clients, by transport.
     pub(crate) fn note_clients(&self, listeners: &[Listener]) {
         for listener in listeners {
-            let door = match listener.transport() {
-                Transport::Tcp => Door::Tcp,
-                Transport::Tls => Door::Tls,
+            let kind = match listener.transport() {
+                Transport::Tcp => ListenerKind::Tcp,
+                Transport::Tls => ListenerKind::Tls,
                 Transport::Unix => continue,
             };
-            self.note(door, std::slice::from_ref(listener));
+            self.note(kind, std::slice::from_ref(listener));
         }
     }
 
     /// Records the listeners for administrators, by transport.
     pub(crate) fn note_administrators(&self, listeners: &[Listener]) {
         for listener in listeners {
-            let door = match listener.transport() {
-                Transport::Tcp | Transport::Tls => Door::Administration,
-                Transport::Unix => Door::AdministrationSocket,
+            let kind = match listener.transport() {
+                Transport::Tcp | Transport::Tls => ListenerKind::Administration,
+                Transport::Unix => ListenerKind::AdministrationSocket,
             };
-            self.note(door, std::slice::from_ref(listener));
+            self.note(kind, std::slice::from_ref(listener));
         }
     }
 
-    /// Whether others may be bound beside the sockets of a door; `None`: of all doors.
-    pub(crate) fn share(&self, door: Option<Door>, is_shared: bool) {
-        for (_, socket) in self.0.lock().iter().filter(|(of, _)| door.is_none_or(|d| d == *of)) {
+    /// Whether others may be bound beside the sockets of a listener; `None`: of all listeners.
+    pub(crate) fn share(&self, kind: Option<ListenerKind>, is_shared: bool) {
+        for (_, socket) in self.0.lock().iter().filter(|(of, _)| kind.is_none_or(|d| d == *of)) {
             if let Some(socket) = socket.upgrade() {
                 // Where it fails, binding does, and says so.
                 let _ = socket.set_reuse_port(is_shared);
@@ -112,30 +112,30 @@ mod tests {
     #[test]
     fn former_sockets_are_closed_when_they_have_been_replaced() {
         let old = bind_tcp(&config(&["127.0.0.1"]), 0, Neighbours::None).expect("a port");
-        let (doors, watched) = (Doors::default(), old[0].watch());
-        doors.note(Door::Tcp, &old);
+        let (listeners, watched) = (Listeners::default(), old[0].watch());
+        listeners.note(ListenerKind::Tcp, &old);
         let close_late = move || {
             std::thread::sleep(Duration::from_millis(20));
             drop(old);
         };
-        doors.replace(Door::Tcp, Vec::new(), |_| drop(std::thread::spawn(close_late)));
+        listeners.replace(ListenerKind::Tcp, Vec::new(), |_| drop(std::thread::spawn(close_late)));
         assert_eq!(watched.strong_count(), 0);
     }
 
     #[test]
     fn sockets_share_a_port_for_a_moment() {
-        let (doors, all, one) = (Doors::default(), config(&["*"]), config(&["127.0.0.1"]));
+        let (listeners, all, one) = (Listeners::default(), config(&["*"]), config(&["127.0.0.1"]));
         let old = bind_tcp(&all, 0, Neighbours::None).expect("a port");
         let port = old[0].address().expect("it is bound").port();
-        doors.note(Door::Tcp, &old);
+        listeners.note(ListenerKind::Tcp, &old);
         let bind = |config| bind_tcp(config, port, Neighbours::Own);
         assert!(bind(&one).is_err(), "it is taken");
-        doors.share(Some(Door::Tls), true);
+        listeners.share(Some(ListenerKind::Tls), true);
         assert!(bind(&one).is_err(), "that is another door");
-        doors.share(Some(Door::Tcp), true);
+        listeners.share(Some(ListenerKind::Tcp), true);
         let new = bind(&one).expect("they share it");
-        doors.note(Door::Tcp, &new);
-        doors.share(None, false);
+        listeners.note(ListenerKind::Tcp, &new);
+        listeners.share(None, false);
         drop(old);
         assert!(bind_tcp(&one, port, Neighbours::None).is_err(), "it is taken again");
         assert!(TcpStream::connect(("127.0.0.1", port)).is_ok());

@@ -29,10 +29,10 @@ impl Route {
         Ok(socket)
     }
 
-    /// Connects, and blocks for `patience` at most.
-    pub(crate) fn connect_within(self, patience: Duration) -> io::Result<TcpStream> {
+    /// Connects, and blocks for `timeout` at most.
+    pub(crate) fn connect_within(self, timeout: Duration) -> io::Result<TcpStream> {
         let socket = self.socket()?;
-        socket.connect_timeout(&self.peer.into(), patience)?;
+        socket.connect_timeout(&self.peer.into(), timeout)?;
         Ok(socket.into())
     }
 

@@ -4,7 +4,7 @@
 //! [`ClientSocket::receive`] and [`ClientSocket::send`] sees the plain bytes. With TLS, bytes that
 //! [`ClientSocket::send`] has taken may wait here, encrypted: [`ClientSocket::finish`] sends them.
 //!
-//! Not here: what is read and written (`io/input.rs`, `io/output.rs`, `feed.rs`), listening
+//! Not here: what is read and written (`io/input.rs`, `io/output.rs`, `sender.rs`), listening
 //! (`accept.rs`), links of the cluster bus (`bus/link.rs`) and to a primary (`follow/link.rs`).
 
 use rustix::buffer::Buffer;
@@ -41,7 +41,7 @@ pub(crate) struct PlainSocket(OwnedFd);
 pub(crate) enum Received {
     /// The number of new bytes.
     Bytes(usize),
-    /// Nothing now.
+    /// Nothing has arrived yet.
     Nothing,
     /// The peer has closed the connection, or it is broken.
     Gone,

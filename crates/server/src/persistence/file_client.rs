@@ -6,14 +6,14 @@ use crate::system::time;
 use std::sync::Arc;
 use tessera_config::Config;
 use tessera_engine::{
-    Args, Cause, ClientInfo, ClientKind, Engine, Flags, Keys, NotApplied, Outcome, Prepared,
-    Session, Turn,
+    Args, Cause, ClientInfo, ClientKind, Engine, Flags, Iteration, Keys, NotApplied, Outcome,
+    Prepared, Session,
 };
 use tessera_log::{encode_command, ends_import, import_end_in, is_for_nodes};
 use tessera_persist::Command;
 use tessera_resp::{Limits, Reply, RequestParser};
 use tessera_slot::{Millis, Slot};
-use tessera_store::{KeyHash, Patience, World};
+use tessera_store::{KeyHash, SharedGuard, WaitBudget};
 
 /// The memory that the keys of a trial may take before they are dropped, in bytes.
 const TRIAL_MEMORY: usize = 64 << 20;
@@ -33,7 +33,7 @@ pub(super) struct FileClient {
 }
 
 impl FileClient {
-    /// `thread` is a shard of the world lock.
+    /// `thread` is a shard of the global lock.
     pub(super) fn new(engine: &Engine, thread: usize) -> FileClient {
         let (id, now) = (engine.clients.next_id(), time::unix().0);
         let info = ClientInfo::new(id, String::new(), String::new(), -1, usize::MAX, now);
@@ -48,7 +48,7 @@ impl FileClient {
     pub(super) fn run<'k>(
         &mut self,
         engine: &'k Engine,
-        world: &mut Option<World<'k>>,
+        global: &mut Option<SharedGuard<'k>>,
         now: Millis,
         (command, prepared): (Command<'_>, Prepared),
         failures: &mut Vec<(u64, NotApplied)>,
@@ -64,19 +64,20 @@ impl FileClient {
                 debug_assert!(parsed.is_ok(), "it was just encoded");
                 let prepared = engine.prepare_replicated(Args::new(&bytes, &spans));
                 let command = Command { bytes: &bytes, spans: &spans, at: command.at };
-                return self.run(engine, world, now, (command, prepared), failures);
+                return self.run(engine, global, now, (command, prepared), failures);
             }
             // These are said to replicas. What this node knew of slots is in nodes.conf.
             if !args.is(0, "cluster") || is_for_nodes(&words) && !ends_import(&words) {
                 return;
             }
         }
-        let (patience, queued_before) = (Patience::unlimited(), self.session.queued_bytes());
+        let (wait_budget, queued_before) = (WaitBudget::unlimited(), self.session.queued_bytes());
         let (hashes, slots) = (&mut self.hashes, &mut self.slots);
-        let mut turn = Turn::apart(self.thread, now, &self.config, &patience, hashes, slots);
+        let mut iteration =
+            Iteration::apart(self.thread, now, &self.config, &wait_budget, hashes, slots);
         self.reply.buf.clear();
         let (session, reply) = (&mut self.session, &mut self.reply);
-        let outcome = engine.execute(world, &mut turn, session, prepared, args, reply);
+        let outcome = engine.execute(global, &mut iteration, session, prepared, args, reply);
         debug_assert!(matches!(outcome, Outcome::Next), "nothing waits while it loads");
         failures.extend(NotApplied::of(args, &reply.buf).map(|failure| (command.at, failure)));
         if session.queued_bytes() > queued_before {

@@ -89,7 +89,7 @@ impl<W: Watch> Observer for Reading<'_, W> {
 #[derive(Clone, Copy)]
 pub(crate) struct Into<'k> {
     pub(crate) keyspace: &'k Keyspace,
-    /// The shard of the world lock.
+    /// The shard of the global lock.
     pub(crate) thread: usize,
 }
 

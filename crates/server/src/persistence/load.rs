@@ -1,7 +1,7 @@
 //! Loading the data when the server starts.
 //!
-//! The server listens already: clients are told that it is loading, and other nodes of a cluster
-//! that it is alive. It serves no data, follows nobody and is followed by nobody until all is here.
+//! The server listens already: clients learn that it is loading, and other nodes of a cluster that
+//! it is alive. It serves no data, follows nobody and is followed by nobody until all is here.
 
 use super::aof::directory;
 use super::fill::{Into, Watch, fill};
@@ -20,14 +20,14 @@ use tessera_cluster::Event;
 use tessera_dataset::{Existing, Expired, LoadOptions, Loaded, Progress};
 use tessera_engine::{ExpireCursor, Fail, Mode, StagedLibraries};
 use tessera_log::{Identity, ReplId};
-use tessera_persist::{AofWriter, Disk, HistoryMark};
+use tessera_persist::{AofWriter, Disk, LogMark};
 use tessera_slot::Offset;
-use tessera_store::Patience;
+use tessera_store::WaitBudget;
 
 /// How long the first base of an empty server may take, so that the start waits for it.
 const FIRST_BASE: Duration = Duration::from_secs(10);
 
-/// Loads what there is, and lets the server serve it. `thread` is a shard of the world lock that
+/// Loads what there is, and lets the server serve it. `thread` is a shard of the global lock that
 /// nobody else uses meanwhile.
 ///
 /// # Errors
@@ -60,12 +60,12 @@ pub(crate) fn load(server: &Arc<Server>, thread: usize) -> Result<()> {
             // Before the first rewrite begins.
             directory(&config)?.remove_leftovers()?.iter().for_each(|name| note_removed(name));
         }
-        let mut world = engine.keyspace.enter_exclusive();
+        let mut global = engine.keyspace.enter_exclusive();
         match writer {
-            Some(writer) => aof.resume(server, writer, &mut world),
-            None => aof.begin(server, &mut world),
+            Some(writer) => aof.resume(server, writer, &mut global),
+            None => aof.begin(server, &mut global),
         }
-        drop(world);
+        drop(global);
         if is_new {
             aof.rewrites.ask(server);
             // Where there is no data that takes no time, and then all is as it will be.
@@ -99,11 +99,11 @@ pub(crate) fn load(server: &Arc<Server>, thread: usize) -> Result<()> {
     Ok(())
 }
 
-/// The number of keys. `thread` is a shard of the world lock that nobody else uses.
+/// The number of keys. `thread` is a shard of the global lock that nobody else uses.
 pub(crate) fn count_keys(server: &Server, thread: usize) -> usize {
     let keyspace = &server.engine.keyspace;
     let dbs = 0..keyspace.databases();
-    let counted = keyspace.enter(thread).count(dbs, &Patience::none());
+    let counted = keyspace.enter(thread).count(dbs, &WaitBudget::none());
     counted.iter().map(|db| db.keys).sum()
 }
 
@@ -147,14 +147,14 @@ pub(crate) fn reload_snapshot(
     let options = LoadOptions { existing, ..options(server) };
     let mut reloading = Reloading { server, merge };
     let loaded = fill(file, Into { keyspace: &engine.keyspace, thread }, &options, &mut reloading);
-    let mut world = engine.keyspace.enter_exclusive();
+    let mut global = engine.keyspace.enter_exclusive();
     if engine.log.is_active() {
-        // The history does not tell of this.
+        // The replication log does not tell of this.
         engine.log.adopt(random_id(), engine.log.offset(), 0);
     }
     let aof = &server.persistence.aof;
-    let needs_base = aof.note_replaced(server, &mut world, None);
-    drop(world);
+    let needs_base = aof.note_replaced(server, &mut global, None);
+    drop(global);
     if needs_base {
         aof.rewrites.ask(server);
     }
@@ -180,37 +180,37 @@ impl Watch for Reloading<'_> {
     }
 }
 
-/// The history goes on where the append-only file ends.
+/// The replication log goes on where the append-only file ends.
 fn go_on(server: &Arc<Server>, Replayed { mut dir, tail }: Replayed) -> Result<AofWriter<OsDisk>> {
-    match tail.history {
-        Some((identity, offset)) => resume_history(server, identity, offset, tail.db),
+    match tail.position {
+        Some((identity, offset)) => resume_log(server, identity, offset, tail.db),
         None => {
             // It was written by another server, which does not say.
-            let world = server.engine.keyspace.enter_exclusive();
+            let global = server.engine.keyspace.enter_exclusive();
             server.engine.log.activate(random_id());
-            drop(world);
+            drop(global);
         }
     }
     dir.remove_leftovers()?.iter().for_each(|name| note_removed(name));
     let log = &server.engine.log;
-    let now = HistoryMark { identity: log.identity(), offset: log.offset(), db: log.stream_db() };
+    let now = LogMark { identity: log.identity(), offset: log.offset(), db: log.stream_db() };
     AofWriter::resume(dir, &tail, now).context("the append only file cannot be continued")
 }
 
-/// The history goes on from what was loaded. On a primary it has another name from here on: others
-/// may have seen more of it than was saved. Nobody goes on from a history that does not tell all
+/// The replication log goes on from what was loaded. On a primary it has another name from here on:
+/// others may have seen more of it than was saved. Nobody goes on from a log that does not tell all
 /// that this node has, since it was a replica with changes of its own.
-fn resume_history(server: &Server, identity: Identity, offset: Offset, db: u32) {
+fn resume_log(server: &Server, identity: Identity, offset: Offset, db: u32) {
     let log = &server.engine.log;
     let is_replica = is_replica(server);
-    let world = server.engine.keyspace.enter_exclusive();
+    let global = server.engine.keyspace.enter_exclusive();
     log.resume(identity, offset, db);
     if !is_replica && server.engine.take_own_changes() {
         log.adopt(random_id(), offset, db);
     } else if !is_replica {
         log.shift_replication_id(random_id());
     }
-    drop(world);
+    drop(global);
 }
 
 /// Whether this node is a replica, as far as the configuration or nodes.conf says.
@@ -228,7 +228,7 @@ pub(super) fn options(server: &Server) -> LoadOptions {
     LoadOptions { expired, ..LoadOptions::of(&server.engine.config(), crate::system::time::unix()) }
 }
 
-/// Loading goes on until the server is told to stop.
+/// Loading goes on until the server is asked to stop.
 pub(super) struct AtStart<'a> {
     server: &'a Server,
     /// Keys for which `key-load-delay` has been waited.
@@ -298,7 +298,7 @@ fn load_snapshot(server: &Arc<Server>, disk: &OsDisk, name: &str, thread: usize)
     if let Some((id, offset)) = loaded.origin.repl_id.zip(loaded.origin.repl_offset)
         && let Ok(id) = ReplId::parse(&id)
     {
-        resume_history(server, Identity::new(id), offset, loaded.stream_db as u32);
+        resume_log(server, Identity::new(id), offset, loaded.stream_db as u32);
         if loaded.expired > 0 && !is_replica(server) {
             // Before replicas go on: so they see all of it deleted, or synchronise in full.
             // A node of a cluster deletes nothing yet: a replica may have more data.

@@ -3,11 +3,11 @@
 use crate::system::time;
 use parking_lot::{Condvar, Mutex};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use tessera_engine::LoadFacts;
+use tessera_engine::LoadStatus;
 use tessera_slot::Millis;
 
-/// How often the log is told, in milliseconds.
-const TELL_EVERY: u64 = 5000;
+/// How often progress is logged, in milliseconds.
+const LOG_EVERY: u64 = 5000;
 /// How long commands wait for a load before they get `-LOADING`, in milliseconds. Redis answers
 /// nobody while it loads a little data, so scripts and tests do not expect the error then.
 const BRIEF: u64 = 200;
@@ -30,8 +30,8 @@ pub(crate) struct Loading {
     done: AtomicU64,
     /// Bytes of the files before the present one.
     before: AtomicU64,
-    /// When the log was told last, by the monotonic clock.
-    told: AtomicU64,
+    /// When progress was last logged, by the monotonic clock.
+    logged_at: AtomicU64,
     memory_when_saved: AtomicU64,
     keys: AtomicU64,
     expired: AtomicU64,
@@ -113,15 +113,15 @@ impl Loading {
     pub(crate) fn note(&self, bytes: u64) {
         self.done.store(self.before.load(Relaxed) + bytes, Relaxed);
         let now = time::monotonic();
-        let told = Millis(self.told.load(Relaxed));
-        if now.since(told.max(Millis(self.since.1.load(Relaxed)))) < TELL_EVERY {
+        let logged_at = Millis(self.logged_at.load(Relaxed));
+        if now.since(logged_at.max(Millis(self.since.1.load(Relaxed)))) < LOG_EVERY {
             return;
         }
-        self.told.store(now.0, Relaxed);
-        let facts = self.facts();
-        let (keys, percent) = (facts.keys, facts.percent());
-        let [done, total] = [facts.done, facts.total].map(|bytes| bytes >> 20);
-        match facts.seconds_left() {
+        self.logged_at.store(now.0, Relaxed);
+        let status = self.status();
+        let (keys, percent) = (status.keys, status.percent());
+        let [done, total] = [status.done, status.total].map(|bytes| bytes >> 20);
+        match status.seconds_left() {
             Some(left) => tracing::info!(
                 "Loading: {keys} keys, {done} of {total} MiB, {percent:.0} %, some {left} s to go"
             ),
@@ -135,9 +135,9 @@ impl Loading {
     }
 
     /// The state of loading, for INFO.
-    pub(super) fn facts(&self) -> LoadFacts {
+    pub(super) fn status(&self) -> LoadStatus {
         let get = |number: &AtomicU64| number.load(Relaxed);
-        LoadFacts {
+        LoadStatus {
             started: self.is_shown.load(Relaxed).then(|| get(&self.since.0)),
             total: get(&self.total),
             done: get(&self.done),

@@ -29,7 +29,7 @@ pub(crate) use temporary::temporary_name;
 use crate::server::Server;
 use parking_lot::Mutex;
 use std::sync::Arc;
-use tessera_engine::{Mode, PersistenceFacts};
+use tessera_engine::{Mode, PersistenceStatus};
 
 /// The state of saves, of the append-only file and of loading.
 pub(crate) struct Persistence {
@@ -52,11 +52,11 @@ impl Persistence {
     }
 
     /// The state of persistence, for INFO.
-    pub(crate) fn facts(&self, server: &Server) -> PersistenceFacts {
-        PersistenceFacts {
-            saves: self.saves.facts(server),
-            aof: self.aof.facts(server),
-            load: self.loading.facts(),
+    pub(crate) fn status(&self, server: &Server) -> PersistenceStatus {
+        PersistenceStatus {
+            saves: self.saves.status(server),
+            aof: self.aof.status(server),
+            load: self.loading.status(),
         }
     }
 

@@ -37,7 +37,7 @@ pub(super) struct Replayed {
     pub(super) tail: Tail,
 }
 
-/// Loads the append-only file; `None`: there is none. `thread` is a shard of the world lock.
+/// Loads the append-only file; `None`: there is none. `thread` is a shard of the global lock.
 ///
 /// # Errors
 /// Why not.
@@ -66,10 +66,10 @@ pub(super) fn replay(server: &Arc<Server>, thread: usize) -> Result<Option<Repla
     let (mut tail, mut is_behind_base) = (Tail::of_rdb(0), false);
     for file in &files {
         let began = Instant::now();
-        // A base's position in the history is valid only if no file follows it.
-        let history = tail.history.filter(|_| !is_behind_base);
+        // A base's position in the replication log is valid only if no file follows it.
+        let position = tail.position.filter(|_| !is_behind_base);
         is_behind_base = file.kind == FileKind::Base;
-        tail = replay.file(file, history).with_context(|| format!("the file {}", file.name))?;
+        tail = replay.file(file, position).with_context(|| format!("the file {}", file.name))?;
         let kind = if file.kind == FileKind::Base { "base" } else { "incr" };
         tracing::info!(
             "DB loaded from {kind} file {}: {:.3} seconds",
@@ -112,16 +112,16 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Loads one file. `history`: where the history stands behind the one before.
-    fn file(&mut self, file: &AofFile, history: Option<(Identity, Offset)>) -> Result<Tail> {
-        let mut start = Start { history, ..Start::of(file.len) };
+    /// Loads one file. `position`: where the replication log stands behind the one before.
+    fn file(&mut self, file: &AofFile, position: Option<(Identity, Offset)>) -> Result<Tail> {
+        let mut start = Start { position, ..Start::of(file.len) };
         if file.kind == FileKind::Base {
             let head = beginning(&self.disk, &file.name, 6)?;
             if head.starts_with(b"REDIS") || head.starts_with(b"VALKEY") {
-                let (bytes, history) = self.snapshot(file)?;
-                start = Start { from: bytes, history, ..start };
+                let (bytes, position) = self.snapshot(file)?;
+                start = Start { from: bytes, position, ..start };
                 if bytes == file.len {
-                    return Ok(Tail { history, ..Tail::of_rdb(bytes) });
+                    return Ok(Tail { position, ..Tail::of_rdb(bytes) });
                 }
             }
         }
@@ -169,15 +169,16 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    /// Loads the RDB file with which a base begins; gives its bytes, and the moment of the history.
+    /// Loads the RDB file with which a base begins; gives its bytes, and the moment of the
+    /// replication log.
     fn snapshot(&mut self, file: &AofFile) -> Result<(u64, Option<(Identity, Offset)>)> {
         let source: File = self.disk.read(&file.name, 0)?;
         // A command behind the base may have given the key more time.
         let options = LoadOptions { expired: Expired::Keep, ..options(self.server) };
         let loaded = AtStart::of(self.server).load(source, self.into, &options)?;
         let id = loaded.origin.repl_id.and_then(|id| ReplId::parse(&id).ok());
-        let history = id.map(Identity::new).zip(loaded.origin.repl_offset);
-        Ok((loaded.bytes, history))
+        let position = id.map(Identity::new).zip(loaded.origin.repl_offset);
+        Ok((loaded.bytes, position))
     }
 
     fn commands(&mut self, reader: &mut CommandReader<File>) -> Result<(), Fault> {
@@ -215,13 +216,13 @@ impl<'a> Replay<'a> {
         self.prepared.extend(batch.commands().map(prepare));
         let firsts = self.prepared.iter().filter_map(|prepared| prepared.first);
         engine.keyspace.prefetch_entries(firsts);
-        let mut world = Some(engine.keyspace.enter(self.into.thread));
+        let mut global = Some(engine.keyspace.enter(self.into.thread));
         let now = time::unix();
         let mut failures = Vec::new();
         for (command, &prepared) in batch.commands().zip(&self.prepared) {
-            self.client.run(engine, &mut world, now, (command, prepared), &mut failures);
+            self.client.run(engine, &mut global, now, (command, prepared), &mut failures);
         }
-        drop(world);
+        drop(global);
         self.commands += self.prepared.len() as u64;
         failures.into_iter().try_for_each(|(at, failure)| self.judge(at, failure))
     }

@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 use tessera_config::Config;
 use tessera_config::special::SavePoint;
 use tessera_dataset::Versions;
-use tessera_engine::{BackgroundSave, ClientInfo, Fail, Health, Mode, SaveFacts};
+use tessera_engine::{BackgroundSave, ClientInfo, Fail, Health, Mode, SaveStatus};
 use tessera_persist::DataFile;
 use tessera_resp::Value;
 use tessera_slot::Millis;
@@ -19,14 +19,14 @@ use tessera_slot::Millis;
 /// How long a snapshot that has failed is not tried again by itself, in milliseconds.
 const RETRY: u64 = 5000;
 
-/// The answer to writes while snapshots fail.
+/// The reply to writes while snapshots fail.
 pub(super) const DISK_ERROR: &str = "MISCONF Redis is configured to save RDB snapshots, but it's \
     currently unable to persist to disk. Commands that may modify the data set are disabled, \
     because this instance is configured to report errors during writes if RDB snapshotting fails \
     (stop-writes-on-bgsave-error option). Please check the Redis logs for details about the RDB \
     error.";
 
-/// The answer to a request for a file while the data is not whole.
+/// The reply to a request for a file while the data is not whole.
 pub(crate) const NOT_WHOLE: &str =
     "ERR The data is incomplete until a full synchronization succeeds: the files stay as they are";
 
@@ -42,7 +42,7 @@ pub(crate) enum Saved {
 
 /// Snapshots in files.
 pub(crate) struct Saves {
-    /// A leaf.
+    /// A leaf in the lock order: nothing else is locked while it is held.
     state: Mutex<State>,
     ended: Condvar,
 }
@@ -135,7 +135,7 @@ impl Saves {
         true
     }
 
-    /// BGSAVE; gives the status that is the answer.
+    /// BGSAVE; gives the status that is the reply.
     ///
     /// # Errors
     /// Why nothing is done.
@@ -154,7 +154,7 @@ impl Saves {
                 )),
             };
         }
-        if server.follow.is_incomplete() {
+        if server.receiver.is_incomplete() {
             return Err(Fail::text(NOT_WHOLE));
         }
         if !self.begin(server, None) {
@@ -178,8 +178,8 @@ impl Saves {
     /// All data was deleted. A snapshot under way would bring it back; where snapshots are written
     /// by themselves, one without it is to be there soon. Called with locks held.
     ///
-    /// True: the `waiting` client is answered when that snapshot has ended. It does not wait behind
-    /// a rewrite or a full synchronisation, which can take minutes.
+    /// True: the `waiting` client gets its reply when that snapshot has ended. It does not wait
+    /// behind a rewrite or a full synchronisation, which can take minutes.
     pub(crate) fn note_flushed(
         &self,
         server: &Arc<Server>,
@@ -250,7 +250,7 @@ impl Saves {
 
     /// Once a second or so: begins a snapshot if the configuration wants one by now.
     pub(crate) fn tick(&self, server: &Arc<Server>) {
-        if server.follow.is_incomplete() || server.engine.mode().any(Mode::LOADING) {
+        if server.receiver.is_incomplete() || server.engine.mode().any(Mode::LOADING) {
             return;
         }
         let config = server.engine.config();
@@ -298,14 +298,14 @@ impl Saves {
             && self.state.lock().health == Health::Bad
     }
 
-    pub(super) fn facts(&self, server: &Server) -> SaveFacts {
+    pub(super) fn status(&self, server: &Server) -> SaveStatus {
         let progress = &server.snapshots.progress;
         let (walk, seconds_left) = (progress.keys(), progress.seconds_left());
         let state = self.state.lock();
         // A save that waits for its turn counts: backup scripts copy the file when none runs.
         let since = state.running.as_ref().map(|running| running.since);
         let running = since.map(|since| time::monotonic().since(since) / 1000);
-        SaveFacts {
+        SaveStatus {
             changes: dirty(server).saturating_sub(state.saved_dirty),
             running: running.or(progress.is_for_replicas().then_some(0)),
             keys: walk.unwrap_or_default(),
@@ -365,11 +365,11 @@ impl Saves {
         // Their data is deleted, even if the snapshot has failed or was cancelled.
         flushers.iter().for_each(|client| server.complete(client, Value::ok()));
         if let Some(client) = running.client {
-            let answer = match outcome {
+            let reply = match outcome {
                 Ok(()) => Value::ok(),
                 Err(reason) => Value::Error(format!("ERR the snapshot was not written: {reason}")),
             };
-            server.complete(&client, answer);
+            server.complete(&client, reply);
         }
     }
 }
@@ -378,7 +378,7 @@ impl Saves {
 fn has_partial_data(server: &Server) -> bool {
     let is_starting =
         server.persistence.loading.is_under_way() && server.engine.mode().any(Mode::LOADING);
-    is_starting || server.follow.is_incomplete()
+    is_starting || server.receiver.is_incomplete()
 }
 
 /// Changes of the data since the server started.
@@ -420,7 +420,7 @@ impl FileOwner for RdbFile {
         })
     }
 
-    fn needs_history(&self) -> bool {
+    fn needs_log(&self) -> bool {
         false
     }
 

@@ -11,7 +11,7 @@
 use crate::io::Message;
 use crate::monitoring::Service;
 use crate::net::accept::{Listener, Neighbours, Transport, bind_admin_socket, bind_tcp, bind_tls};
-use crate::net::listeners::Door;
+use crate::net::listeners::ListenerKind;
 use crate::net::tls::Prepared;
 use crate::server::Server;
 use crate::system::descriptors;
@@ -33,11 +33,12 @@ use tessera_store::assert_unlocked;
 /// How long the thread that accepts may take to close a socket on which nobody listens any more.
 const CLOSING: Duration = Duration::from_millis(50);
 
-/// How long a change that needs the world alone waits for scripts, in microseconds.
-const SCRIPTS_PATIENCE: u64 = 1_000_000;
+/// How long a change that needs the exclusive global lock waits for scripts, in microseconds.
+const SCRIPTS_TIMEOUT: u64 = 1_000_000;
 
-/// The doors whose sockets follow `bind`.
-const DOORS: [Door; 4] = [Door::Tcp, Door::Tls, Door::Administration, Door::Monitoring];
+/// The listeners whose sockets follow `bind`.
+const BOUND_LISTENERS: [ListenerKind; 4] =
+    [ListenerKind::Tcp, ListenerKind::Tls, ListenerKind::Administration, ListenerKind::Monitoring];
 
 /// The directive that cannot take effect, and why.
 pub(crate) type Refusal = (&'static str, String);
@@ -65,7 +66,7 @@ impl Drop for Change {
             self.server.oom_score.undo(before);
         }
         if self.neighbours == Neighbours::Own {
-            self.server.doors.share(None, false);
+            self.server.listeners.share(None, false);
         }
     }
 }
@@ -107,19 +108,21 @@ pub(crate) fn prepare(
 impl Change {
     fn prepare(&mut self, effect: Effect, config: &mut Config) -> Result<(), String> {
         match effect {
-            Effect::Listen => self.prepare_listeners(Door::Tcp, config)?,
+            Effect::Listen => self.prepare_listeners(ListenerKind::Tcp, config)?,
             Effect::ListenEncrypted => {
-                self.prepare_listeners(Door::Tls, config)?;
+                self.prepare_listeners(ListenerKind::Tls, config)?;
                 self.prepare_encryption(config)?;
             }
             Effect::Addresses => self.prepare_addresses(config)?,
             Effect::Encryption => self.prepare_encryption(config)?,
-            Effect::Administration => self.prepare_listeners(Door::Administration, config)?,
+            Effect::Administration => {
+                self.prepare_listeners(ListenerKind::Administration, config)?
+            }
             Effect::AdministrationSocket => {
                 let bound = bind_admin_socket(config).map_err(|error| format!("{error:#}"))?;
                 self.listeners[3] = Some(bound.into_iter().collect());
             }
-            Effect::Monitoring => self.prepare_listeners(Door::Monitoring, config)?,
+            Effect::Monitoring => self.prepare_listeners(ListenerKind::Monitoring, config)?,
             Effect::OomScore => self.prepare_oom_score(config)?,
             Effect::Directory => self.directory = Some(open_directory(config)?),
             Effect::Descriptors => self.raised = Some(descriptors_for_clients(config)?),
@@ -156,33 +159,35 @@ impl Change {
         Ok(())
     }
 
-    /// Binds the TCP sockets of a door, once for all directives that ask for it.
-    fn prepare_listeners(&mut self, door: Door, config: &Config) -> Result<(), String> {
-        let (port, is_done) = match door {
-            Door::Tcp => (config.network.port, self.listeners[0].is_some()),
-            Door::Tls => (config.tls.port, self.listeners[1].is_some()),
-            Door::Administration => (config.network.admin_port, self.listeners[2].is_some()),
-            Door::AdministrationSocket => unreachable!("a unix socket has no port"),
-            Door::Monitoring => (config.observe.metrics_port, self.monitoring.is_some()),
+    /// Binds the TCP sockets of a listener, once for all directives that ask for it.
+    fn prepare_listeners(&mut self, kind: ListenerKind, config: &Config) -> Result<(), String> {
+        let (port, is_done) = match kind {
+            ListenerKind::Tcp => (config.network.port, self.listeners[0].is_some()),
+            ListenerKind::Tls => (config.tls.port, self.listeners[1].is_some()),
+            ListenerKind::Administration => {
+                (config.network.admin_port, self.listeners[2].is_some())
+            }
+            ListenerKind::AdministrationSocket => unreachable!("a unix socket has no port"),
+            ListenerKind::Monitoring => (config.observe.metrics_port, self.monitoring.is_some()),
         };
         if is_done {
             return Ok(());
         }
         let neighbours = self.neighbours;
         if neighbours == Neighbours::Own {
-            self.server.doors.share(Some(door), true);
+            self.server.listeners.share(Some(kind), true);
         }
-        let bind = || match door {
-            Door::Tls => bind_tls(config, neighbours),
+        let bind = || match kind {
+            ListenerKind::Tls => bind_tls(config, neighbours),
             _ => bind_tcp(config, port, neighbours),
         };
         let listeners = if port == 0 { Vec::new() } else { bind_patiently(bind)? };
-        match door {
-            Door::Tcp => self.listeners[0] = Some(listeners),
-            Door::Tls => self.listeners[1] = Some(listeners),
-            Door::Administration => self.listeners[2] = Some(listeners),
-            Door::AdministrationSocket => {}
-            Door::Monitoring => {
+        match kind {
+            ListenerKind::Tcp => self.listeners[0] = Some(listeners),
+            ListenerKind::Tls => self.listeners[1] = Some(listeners),
+            ListenerKind::Administration => self.listeners[2] = Some(listeners),
+            ListenerKind::AdministrationSocket => {}
+            ListenerKind::Monitoring => {
                 let service = Service::start(&self.server, listeners);
                 self.monitoring = Some(service.map_err(|error| words(&error))?);
             }
@@ -200,8 +205,8 @@ impl Change {
             let names = "port, tls-port, admin-port and metrics-port";
             return Err(format!("Two of {names} are the same."));
         }
-        for door in DOORS {
-            let bound = self.prepare_listeners(door, config);
+        for kind in BOUND_LISTENERS {
+            let bound = self.prepare_listeners(kind, config);
             bound.map_err(|_| "Failed to bind to specified addresses.")?;
         }
         Ok(())
@@ -218,26 +223,26 @@ impl Change {
         Ok(())
     }
 
-    /// Has those listen on the new sockets of a door who accept there.
-    fn listen(&mut self, door: Door) {
-        let (at, transport, thread) = match door {
-            Door::Tcp => (0, Transport::Tcp, 0),
-            Door::Tls => (1, Transport::Tls, 0),
-            Door::Administration => (2, Transport::Tcp, self.server.io_threads),
-            Door::AdministrationSocket => (3, Transport::Unix, self.server.io_threads),
-            Door::Monitoring => return self.monitor(),
+    /// Gives a listener's new sockets to the threads that accept on them.
+    fn listen(&mut self, kind: ListenerKind) {
+        let (at, transport, thread) = match kind {
+            ListenerKind::Tcp => (0, Transport::Tcp, 0),
+            ListenerKind::Tls => (1, Transport::Tls, 0),
+            ListenerKind::Administration => (2, Transport::Tcp, self.server.io_threads),
+            ListenerKind::AdministrationSocket => (3, Transport::Unix, self.server.io_threads),
+            ListenerKind::Monitoring => return self.monitor(),
         };
         if let Some(listeners) = self.listeners[at].take() {
             let mailbox = &self.server.mailboxes[thread];
-            let hand_over = |listeners| mailbox.send(Message::Listen(transport, listeners));
-            self.server.doors.replace(door, listeners, hand_over);
+            let deliver = |listeners| mailbox.send(Message::Listen(transport, listeners));
+            self.server.listeners.replace(kind, listeners, deliver);
         }
     }
 
     fn monitor(&mut self) {
         let Some(service) = self.monitoring.take() else { return };
         if let Some(service) = &service {
-            self.server.doors.note(Door::Monitoring, &service.listeners);
+            self.server.listeners.note(ListenerKind::Monitoring, &service.listeners);
         }
         self.server.monitoring.replace(service);
     }
@@ -250,12 +255,12 @@ impl Change {
         let engine = &self.server.engine;
         match effect {
             Effect::Read | Effect::Encryption => {}
-            Effect::Listen => self.listen(Door::Tcp),
-            Effect::ListenEncrypted => self.listen(Door::Tls),
-            Effect::Administration => self.listen(Door::Administration),
-            Effect::AdministrationSocket => self.listen(Door::AdministrationSocket),
-            Effect::Monitoring => self.listen(Door::Monitoring),
-            Effect::Addresses => DOORS.into_iter().for_each(|door| self.listen(door)),
+            Effect::Listen => self.listen(ListenerKind::Tcp),
+            Effect::ListenEncrypted => self.listen(ListenerKind::Tls),
+            Effect::Administration => self.listen(ListenerKind::Administration),
+            Effect::AdministrationSocket => self.listen(ListenerKind::AdministrationSocket),
+            Effect::Monitoring => self.listen(ListenerKind::Monitoring),
+            Effect::Addresses => BOUND_LISTENERS.into_iter().for_each(|kind| self.listen(kind)),
             Effect::Directory => {
                 if let Some(directory) = self.directory.take()
                     && let Err(error) = rustix::process::fchdir(directory)
@@ -304,7 +309,7 @@ impl ConfigChange for Change {
                 None => tracing::warn!("{}", directive.warning()),
             }
         }
-        // The core takes all of its directives at once, and the port that clients are told.
+        // The core takes all of its directives at once, and the port that is announced to clients.
         let is_for_core = |directive: &Directive| {
             use Effect::{Cluster, Encryption, Listen, ListenEncrypted};
             let effect = directive.spec.effect;
@@ -346,7 +351,7 @@ fn aof_directory(config: &Config) -> Result<(), String> {
 fn await_scripts(engine: &Engine) -> Result<(), String> {
     let asked = engine.host().clock_us();
     while engine.slow_script_since().is_some_and(|begun| begun <= asked) {
-        if engine.host().clock_us() - asked > SCRIPTS_PATIENCE {
+        if engine.host().clock_us() - asked > SCRIPTS_TIMEOUT {
             return Err("a slow script is running. Try again when it has ended".to_owned());
         }
         std::thread::sleep(Duration::from_millis(1));
@@ -422,7 +427,7 @@ pub(crate) fn rewrite(server: &Server, says_defaults: bool) -> Result<(), String
     let mut include = |path: &str| read_include(&server.paths.started_in, path);
     let read = check(config.defaults(), [Source::new("", old.clone())], &mut include);
     if config.general.aclfile.is_empty() {
-        config.users = crate::process::users::lines_beside(server, &read.included_users);
+        config.users = crate::process::users::lines_for_included(server, &read.included_users);
     }
     let text = match says_defaults {
         true => config.rewrite_all(&old),

@@ -1,16 +1,16 @@
 //! The end of the server: who asks for it, and what is done before.
 //!
-//! A shutdown first stops writes. Then it lets the replicas have what was written, and hands its
-//! role over to one of them if that is wanted. Then it brings the data to disk, as the
-//! configuration or the request wants it. If that fails, the server goes on, unless FORCE says
-//! otherwise. Everything up to the last step can be ended by SHUTDOWN ABORT.
+//! A shutdown first stops writes. Then it lets the replicas have what was written, and fails over
+//! to one of them if that is wanted. Then it brings the data to disk, as the configuration or the
+//! request wants it. If that fails, the server goes on, unless FORCE says otherwise. Everything up
+//! to the last step can be ended by SHUTDOWN ABORT.
 //!
 //! SHUTDOWN NOSAVE does not wait for a slow script, and does not end it either. The script keeps
 //! its locks until the process is gone. So no client, replica or file gets a part of its writes.
 
 use crate::bus::ClusterHandle;
 use crate::persistence::Saved;
-use crate::replication::failover::Handover;
+use crate::replication::failover::Failover;
 use crate::server::Server;
 use crate::system::time;
 use parking_lot::{Condvar, Mutex};
@@ -21,12 +21,12 @@ use tessera_config::special::ShutdownOptions;
 use tessera_engine::{ClientInfo, Level, Mode, Promise, ShutdownMode};
 use tessera_resp::Value;
 use tessera_slot::{Millis, Offset};
-use tessera_store::Patience;
+use tessera_store::WaitBudget;
 
 /// How often it is looked whether the replicas have everything.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 /// How long the disk may take for the rest of the append-only file.
-const DISK_PATIENCE: Duration = Duration::from_secs(60);
+const DISK_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long SHUTDOWN NOSAVE waits for slow scripts, in milliseconds.
 const SCRIPT_TIMEOUT: u64 = 200;
 /// The error that a client gets when its SHUTDOWN fails.
@@ -35,7 +35,7 @@ const REFUSED: &str = "ERR Errors trying to SHUTDOWN. Check logs.";
 /// The request to stop, from a signal or SHUTDOWN.
 #[derive(Default)]
 pub(crate) struct Stop {
-    /// A leaf.
+    /// A leaf in the lock order: nothing else is locked while it is held.
     state: Mutex<State>,
     changed: Condvar,
     /// The server is going to end, whatever comes.
@@ -169,10 +169,10 @@ fn prepare(server: &Arc<Server>) -> Option<Ending> {
     tracing::warn!("User requested shutdown...");
     let engine = &server.engine;
     let is_busy = engine.slow_script_since().is_some();
-    let hands_over =
+    let fails_over =
         |request: ShutdownMode| request.failover && !(is_busy && request.save == Some(false));
-    if server.stop.current().is_some_and(hands_over) && server.cluster.is_none() {
-        Handover::to_any(server);
+    if server.stop.current().is_some_and(fails_over) && server.cluster.is_none() {
+        Failover::to_any(server);
     }
     engine.set_mode(Mode::WRITES_PAUSED, true);
     if let Some(ending) = await_commands(server)
@@ -204,7 +204,7 @@ fn prepare(server: &Arc<Server>) -> Option<Ending> {
 /// Waits for the commands that are under way. `None`: the shutdown was taken back.
 fn await_commands(server: &Server) -> Option<Ending> {
     let (engine, since) = (&server.engine, time::monotonic());
-    while engine.keyspace.enter_exclusive_within(&Patience::for_turn()).is_err() {
+    while engine.keyspace.enter_exclusive_within(&WaitBudget::for_iteration()).is_err() {
         if server.stop.current()?.save == Some(false)
             && time::monotonic().since(since) >= SCRIPT_TIMEOUT
             && engine.slow_script_since().is_some()
@@ -228,27 +228,28 @@ fn await_replicas(server: &Server, ending: Ending) -> bool {
     let offset = engine.log.offset();
     let timeout = u64::from(engine.config().general.shutdown_timeout) * 1000;
     let deadline = time::monotonic().plus(timeout);
-    let mut is_told = false;
+    let mut is_logged = false;
     loop {
         let Some(request) = server.stop.current() else { return false };
-        let world = (ending == Ending::Orderly).then(|| engine.keyspace.enter_exclusive());
+        let global = (ending == Ending::Orderly).then(|| engine.keyspace.enter_exclusive());
         let replicas = online();
         let promise = Promise { level: Level::Received, replicas, offset };
-        // A question would be part of the history, which a replica goes on with after the restart.
-        let acknowledged = match request.now || world.is_none() {
+        // A question would be part of the replication log, which a replica goes on with after the
+        // restart.
+        let acknowledged = match request.now || global.is_none() {
             true => server.replicas.reached(promise),
             false => server.acknowledged(promise),
         };
-        drop(world);
+        drop(global);
         if acknowledged >= replicas || request.now || time::monotonic() >= deadline {
             warn_of_lagging(server, offset);
             tracing::info!("{acknowledged} of {replicas} replicas are in sync when shutting down.");
             return true;
         }
-        if !is_told {
+        if !is_logged {
             tracing::info!("Waiting for replicas before shutting down.");
             server.stop.state.lock().until = Some(deadline);
-            is_told = true;
+            is_logged = true;
         }
         std::thread::sleep(LOOK_EVERY);
     }
@@ -261,7 +262,7 @@ fn leave_cluster(server: &Server, ending: Ending) -> bool {
     let Some(cluster) = server.cluster.as_ref().filter(|cluster| cluster.serves_slots()) else {
         return true;
     };
-    if request.failover && (ending != Ending::Orderly || !hand_slots_over(server, cluster)) {
+    if request.failover && (ending != Ending::Orderly || !fail_over_to_replica(server, cluster)) {
         tracing::warn!("No replica has taken over: the others elect one when this node is gone.");
     }
     if !request.safe || !cluster.serves_slots() {
@@ -276,7 +277,7 @@ fn leave_cluster(server: &Server, ending: Ending) -> bool {
 
 /// Has a replica that has everything take this node's slots over; true when it has. Writes wait,
 /// and are redirected then.
-fn hand_slots_over(server: &Server, cluster: &ClusterHandle) -> bool {
+fn fail_over_to_replica(server: &Server, cluster: &ClusterHandle) -> bool {
     let engine = &server.engine;
     let mut replicas = server.replicas.all();
     replicas.retain(|replica| replica.online);
@@ -292,12 +293,12 @@ fn hand_slots_over(server: &Server, cluster: &ClusterHandle) -> bool {
     let Some(heir) = heir.map(|id| id.to_string()) else { return false };
     tracing::info!("Perform auto failover to replica {heir} on shutdown.");
     // All replicas hear it, and the one with this name obeys.
-    let world = engine.keyspace.enter_exclusive();
+    let global = engine.keyspace.enter_exclusive();
     engine.log.append_control(&["CLUSTER", "FAILOVER", "FORCE", "REPLICAID", &heir]);
-    drop(world);
-    server.feed_replicas(usize::MAX);
-    let patience = u64::from(engine.config().cluster.manual_failover_timeout);
-    let deadline = time::monotonic().plus(patience);
+    drop(global);
+    server.wake_senders(usize::MAX);
+    let timeout = u64::from(engine.config().cluster.manual_failover_timeout);
+    let deadline = time::monotonic().plus(timeout);
     while cluster.serves_slots() {
         if time::monotonic() >= deadline || server.stop.current().is_none() {
             return false;
@@ -327,7 +328,7 @@ fn warn_of_lagging(server: &Server, offset: Offset) {
 /// written, and the server is not to end without it.
 fn bring_to_disk(server: &Arc<Server>, ending: Ending) -> bool {
     let Some(request) = server.stop.current() else { return false };
-    if server.follow.is_incomplete() {
+    if server.receiver.is_incomplete() {
         tracing::warn!(
             "The data of a full synchronisation is not whole: the files stay as they are."
         );
@@ -342,7 +343,7 @@ fn bring_to_disk(server: &Arc<Server>, ending: Ending) -> bool {
         tracing::warn!("Writing initial AOF. Exit anyway.");
     } else if server.persistence.aof.is_on() {
         tracing::info!("Calling fsync() on the AOF file.");
-        if !server.persistence.aof.flush(server, DISK_PATIENCE) && !request.force {
+        if !server.persistence.aof.flush(server, DISK_TIMEOUT) && !request.force {
             tracing::warn!("The append-only file cannot be written, can't exit.");
             return false;
         }
@@ -360,7 +361,7 @@ fn bring_to_disk(server: &Arc<Server>, ending: Ending) -> bool {
     match saves.save_and_wait(server) {
         Saved::Yes => true,
         // A full synchronisation has begun meanwhile.
-        Saved::No if server.follow.is_incomplete() => true,
+        Saved::No if server.receiver.is_incomplete() => true,
         Saved::No if request.force => {
             tracing::warn!("Error trying to save the DB. Exit anyway.");
             true

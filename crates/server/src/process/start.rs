@@ -7,10 +7,10 @@ use crate::host::ServerHost;
 use crate::io::{IoThread, Mailbox, Message};
 use crate::monitoring::Service;
 use crate::net::accept::{Listener, bind_at_start, listen, listen_for_administrators};
-use crate::net::listeners::Door;
+use crate::net::listeners::ListenerKind;
 use crate::net::tls::Prepared;
 use crate::process::usage::{CalledAs, Information, information};
-use crate::replication::receiver::{Follow, Follower, Primary};
+use crate::replication::receiver::{Primary, Receiver, ReceiverHandle};
 use crate::server::{Flag, Paths, Server, random_bytes, random_id};
 use crate::system::descriptors;
 use crate::system::descriptors::TooFew;
@@ -31,7 +31,7 @@ use tessera_slot::{Slot, SlotState};
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Threads beside the I/O threads that run commands, walk the keyspace or count: the one for
-/// administrators, the import thread, the follower, the control thread, the applier's, the snapshot
+/// administrators, the import thread, the receiver, the control thread, the applier's, the snapshot
 /// thread, the expiry thread, the one for deferred commands, and the one that sends keys to others.
 const OTHER_THREADS: usize = 9;
 
@@ -40,7 +40,7 @@ const OTHER_THREADS: usize = 9;
 #[error("{0:#}")]
 pub struct StartError(#[from] anyhow::Error);
 
-/// Runs a server until it is told to stop. `args` are those of redis-server: a configuration file,
+/// Runs a server until it is asked to stop. `args` are those of redis-server: a configuration file,
 /// then `--directive value …`; or one such as `--version`, which is answered instead.
 ///
 /// # Errors
@@ -100,7 +100,7 @@ fn start(name: CalledAs, args: &[Vec<u8>]) -> Result<()> {
 
     let opened = open(&config, &mut warnings);
     let Opened { users, encryption, listeners, administration, monitoring, cluster } =
-        told_to_log(&config, opened)?;
+        log_failure(&config, opened)?;
     let (nodes_file, bus_listeners, core) = cluster;
     let supervisor = Supervisor::of(&config);
     leave_the_terminal(&config, supervisor)?;
@@ -123,10 +123,10 @@ fn start(name: CalledAs, args: &[Vec<u8>]) -> Result<()> {
     watch_signals(&server)?;
     server.replication_tick();
 
-    server.doors.note_clients(&listeners);
+    server.listeners.note_clients(&listeners);
     let quit = Arc::new(Flag::default());
     let mut threads = Threads::default();
-    server.doors.note_administrators(&administration);
+    server.listeners.note_administrators(&administration);
     let mut listeners = Some(listeners);
     let io_thread =
         |index| IoThread::new(index, Arc::clone(&server), listeners.take().unwrap_or_default());
@@ -137,17 +137,17 @@ fn start(name: CalledAs, args: &[Vec<u8>]) -> Result<()> {
     spawn_io(io, &mut threads)?;
     threads.spawn("admin".to_owned(), move || admin.run(|| ()))?;
     spawn_others(&server, &quit, &mut threads, runtime, (nodes_file, bus_listeners))?;
-    server.doors.note(Door::Monitoring, &monitoring);
+    server.listeners.note(ListenerKind::Monitoring, &monitoring);
     server.monitoring.replace(Service::start(&server, monitoring)?);
     tracing::info!("Server initialized");
-    supervisor.tell_status("Loading the data");
+    supervisor.notify_status("Loading the data");
     if !load_data(&server, &config)? {
         return Ok(());
     }
-    supervisor.tell_ready();
+    supervisor.notify_ready();
 
     let ending = crate::process::shutdown::await_end(&server);
-    supervisor.tell_end();
+    supervisor.notify_stopping();
     if ending == crate::process::shutdown::Ending::Orderly {
         stop(&server, &quit, threads);
     }
@@ -210,14 +210,14 @@ fn make_server(config: &Config, core: Option<Cluster>, paths: Paths) -> Result<A
     }
     let cluster = core.map(|core| Arc::new(ClusterHandle::new(core)));
     if cluster.is_some() {
-        let mut world = engine.keyspace.enter_exclusive();
-        world.set_states(Slot::all(), SlotState::Remote { owner: None });
-        drop(world);
+        let mut global = engine.keyspace.enter_exclusive();
+        global.set_states(Slot::all(), SlotState::Remote { owner: None });
+        drop(global);
         engine.set_mode(Mode::CLUSTER_DOWN, true);
         engine.set_mode(Mode::SETTLING, true);
     }
-    let follow = Arc::new(Follow::default());
-    let server = Arc::new(Server::new(engine, mailboxes, follow, cluster, paths));
+    let receiver = Arc::new(ReceiverHandle::default());
+    let server = Arc::new(Server::new(engine, mailboxes, receiver, cluster, paths));
     server.persistence.loading.begin();
     server.persistence.loading.hold_commands();
     server.engine.set_mode(Mode::LOADING, true);
@@ -226,7 +226,7 @@ fn make_server(config: &Config, core: Option<Cluster>, paths: Paths) -> Result<A
     Ok(server)
 }
 
-/// Loads the data, and then follows whom the configuration names. False: the server was told to
+/// Loads the data, and then follows whom the configuration names. False: the server was asked to
 /// stop meanwhile.
 fn load_data(server: &Arc<Server>, config: &Config) -> Result<bool> {
     if let Err(error) = crate::persistence::load(server, server.mailboxes.len()) {
@@ -239,7 +239,7 @@ fn load_data(server: &Arc<Server>, config: &Config) -> Result<bool> {
     }
     if let Some(primary) = &config.replication.replicaof.0 {
         let primary = Primary { host: primary.host.clone(), port: primary.port, id: None };
-        crate::replication::role::follow(server, Some(primary));
+        crate::replication::role::set_primary(server, Some(primary));
     }
     if config.network.port != 0 {
         tracing::info!("Ready to accept connections tcp");
@@ -285,7 +285,7 @@ fn raise_descriptor_limit(config: &mut Config, warnings: &mut Vec<String>) -> Re
 
 /// Has the log file say why the server does not start, for those who watch that alone. Without a
 /// file standard error has it anyway.
-fn told_to_log<T>(config: &Config, result: Result<T>) -> Result<T> {
+fn log_failure<T>(config: &Config, result: Result<T>) -> Result<T> {
     let general = &config.general;
     if let Err(error) = &result
         && !general.logfile.is_empty()
@@ -421,8 +421,8 @@ fn spawn_others(
             }
         });
     })?;
-    let follower = shared();
-    threads.spawn("follow".to_owned(), move || Follower::run(follower, first))?;
+    let receiving = shared();
+    threads.spawn("follow".to_owned(), move || Receiver::run(receiving, first))?;
     let (control, flag) = (shared(), Arc::clone(quit));
     // The control thread starts the applier's, which has the number after its own.
     threads.spawn("control".to_owned(), move || {
@@ -485,7 +485,7 @@ fn stop(server: &Arc<Server>, quit: &Flag, threads: Threads) {
     server.monitoring.replace(None);
     server.mailboxes.iter().for_each(|mailbox| mailbox.send(Message::Quit));
     quit.set();
-    server.follow.quit();
+    server.receiver.quit();
     server.snapshots.quit();
     server.persistence.aof.quit();
     server.deferred.close();

@@ -1,4 +1,4 @@
-//! The answers of the server's program instead of running a server: `--version`, `--help` and the
+//! The replies of the server's program instead of running a server: `--version`, `--help` and the
 //! like.
 
 use crate::VERSION;
@@ -6,7 +6,7 @@ use std::fs;
 use tessera_config::Config;
 use tessera_engine::COMPATIBLE_VERSION;
 
-/// The name under which the program was started: it answers as the one that goes by that name.
+/// The name under which the program was started: it replies as the one that goes by that name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CalledAs {
     /// By its own name.
@@ -28,7 +28,7 @@ impl CalledAs {
     }
 }
 
-/// An answer, and whether the process ends with success.
+/// A reply, and whether the process ends with success.
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) enum Information {
     /// For standard output.
@@ -37,7 +37,7 @@ pub(crate) enum Information {
     Bad(String),
 }
 
-/// The answer that these arguments ask for; `None`: they are those of a server.
+/// The reply that these arguments ask for; `None`: they are those of a server.
 pub(crate) fn information(name: CalledAs, args: &[Vec<u8>]) -> Option<Information> {
     if args.iter().any(|arg| arg == b"--sentinel") {
         return Some(Information::Bad(NO_SENTINEL.to_owned()));
@@ -53,7 +53,7 @@ pub(crate) fn information(name: CalledAs, args: &[Vec<u8>]) -> Option<Informatio
     })
 }
 
-/// The answer to a start as a Sentinel.
+/// The reply to a start as a Sentinel.
 pub const NO_SENTINEL: &str = "Sentinel mode is not available: this program is a server. A cluster \
     replaces failed primaries by itself;\nfor a primary and replicas without a cluster use the \
     redis-sentinel or valkey-sentinel that you have.";

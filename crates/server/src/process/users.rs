@@ -52,7 +52,7 @@ pub(crate) fn load(server: &Server) -> Result<Users, String> {
 
 /// The `user` lines that the configuration file needs beside those of the files that it includes.
 /// A user of theirs that was deleted gets a line that takes all its rights.
-pub(crate) fn lines_beside(server: &Server, included: &[Vec<Vec<u8>>]) -> Vec<Vec<Vec<u8>>> {
+pub(crate) fn lines_for_included(server: &Server, included: &[Vec<Vec<u8>>]) -> Vec<Vec<Vec<u8>>> {
     let config = server.engine.config();
     let mut included: BTreeMap<&[u8], _> = included
         .iter()

@@ -1,13 +1,13 @@
 //! FAILOVER: the primary hands its role to a replica, and becomes its replica. No write is lost.
 //!
-//! Writes wait. Once a replica has the whole history, this node follows it by a PSYNC that says
-//! FAILOVER: that tells the replica to become the primary, and to go on in the same history. If the
-//! replica refuses, or is too slow, this node stays the primary.
+//! Writes wait. Once a replica has the whole replication log, this node follows it by a PSYNC that
+//! says FAILOVER: that tells the replica to become the primary, and to go on in the same
+//! replication log. If the replica refuses, or is too slow, this node stays the primary.
 //!
-//! Not here: failovers of a cluster (`bus/`), and the replica's side (`feed.rs`).
+//! Not here: failovers of a cluster (`bus/`), and the replica's side (`sender.rs`).
 
 use crate::replication::receiver::Primary;
-use crate::replication::role::follow;
+use crate::replication::role::set_primary;
 use crate::server::Server;
 use crate::system::time;
 use parking_lot::{Condvar, Mutex};
@@ -20,7 +20,7 @@ use tessera_slot::{Millis, Offset};
 /// How often it is looked whether a replica has everything.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
-/// How far a handover is.
+/// How far a failover is.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 enum Phase {
     /// None is under way.
@@ -36,30 +36,30 @@ enum Phase {
     Aborted(String),
 }
 
-/// The handover that is under way, if any.
+/// The failover that is under way, if any.
 #[derive(Default)]
-pub(crate) struct Handover {
-    /// A leaf.
+pub(crate) struct Failover {
+    /// A leaf in the lock order: nothing else is locked while it is held.
     phase: Mutex<Phase>,
     changed: Condvar,
 }
 
-impl Handover {
+impl Failover {
     /// FAILOVER of a client.
     ///
     /// # Errors
     /// Why nothing is done.
     pub(crate) fn request(server: &Arc<Server>, request: FailoverRequest) -> Result<(), Fail> {
-        let mut phase = server.handover.phase.lock();
+        let mut phase = server.failover.phase.lock();
         if request.abort {
             if !matches!(*phase, Phase::WaitingForSync | Phase::InProgress) {
                 return Err(Fail::text("ERR No failover in progress."));
             }
             *phase = Phase::Aborted("Failover manually aborted".to_owned());
-            server.handover.changed.notify_all();
+            server.failover.changed.notify_all();
             // The client may ask at once whether it is over.
             while *phase != Phase::None {
-                server.handover.changed.wait(&mut phase);
+                server.failover.changed.wait(&mut phase);
             }
             return Ok(());
         }
@@ -85,17 +85,17 @@ impl Handover {
     pub(crate) fn to_any(server: &Arc<Server>) {
         let timeout = u64::from(server.engine.config().general.shutdown_timeout).max(1) * 1000;
         let request = FailoverRequest { timeout, ..FailoverRequest::default() };
-        if let Err(reason) = Handover::request(server, request) {
+        if let Err(reason) = Failover::request(server, request) {
             tracing::info!("No failover before the shutdown: {reason}");
             return;
         }
-        let mut phase = server.handover.phase.lock();
+        let mut phase = server.failover.phase.lock();
         let deadline = Instant::now() + Duration::from_millis(2 * timeout);
         while *phase != Phase::None {
-            if server.handover.changed.wait_until(&mut phase, deadline).timed_out() {
-                // The replica does not answer, or does so too late.
+            if server.failover.changed.wait_until(&mut phase, deadline).timed_out() {
+                // The replica does not reply, or does so too late.
                 *phase = Phase::Aborted("the server ends".to_owned());
-                server.handover.changed.notify_all();
+                server.failover.changed.notify_all();
                 return;
             }
         }
@@ -120,8 +120,8 @@ impl Handover {
         *self.phase.lock() == Phase::InProgress
     }
 
-    /// The replica has answered: it is the primary now, or refuses.
-    pub(crate) fn note_answer(&self, accepted: bool) {
+    /// The replica has replied: it is the primary now, or refuses.
+    pub(crate) fn note_reply(&self, accepted: bool) {
         let mut phase = self.phase.lock();
         if *phase == Phase::InProgress {
             *phase = match accepted {
@@ -132,7 +132,7 @@ impl Handover {
         }
     }
 
-    /// Goes on to this phase, unless the handover was aborted meanwhile.
+    /// Goes on to this phase, unless the failover was aborted meanwhile.
     fn advance(&self, to: Phase) -> Result<(), String> {
         let mut phase = self.phase.lock();
         if let Phase::Aborted(reason) = &*phase {
@@ -142,8 +142,8 @@ impl Handover {
         Ok(())
     }
 
-    /// Waits for the replica's answer.
-    fn answer(&self) -> Result<(), String> {
+    /// Waits for the replica's reply.
+    fn read_reply(&self) -> Result<(), String> {
         let mut phase = self.phase.lock();
         loop {
             match &*phase {
@@ -162,7 +162,7 @@ impl Handover {
 
 /// Whether there is a replica that may be asked.
 fn check(server: &Server, request: &FailoverRequest) -> Result<(), Fail> {
-    if server.follow.shown().is_some() {
+    if server.receiver.shown().is_some() {
         return Err(Fail::text("ERR FAILOVER is not valid when server is a replica."));
     }
     let replicas = server.replicas.all();
@@ -184,46 +184,46 @@ fn check(server: &Server, request: &FailoverRequest) -> Result<(), Fail> {
     }
 }
 
-/// The thread of one handover.
+/// The thread of one failover.
 fn run(server: &Arc<Server>, request: &FailoverRequest) {
-    let handed_over = pause_writes(server).and_then(|end| hand_over(server, request, end));
+    let handed_over = pause_writes(server).and_then(|end| fail_over(server, request, end));
     if let Err(reason) = &handed_over {
         match &request.to {
             Some((host, port)) => tracing::info!("FAILOVER to {host}:{port} aborted: {reason}"),
             None => tracing::info!("FAILOVER to any replica aborted: {reason}"),
         }
         // It may have begun to follow the replica.
-        follow(server, None);
+        set_primary(server, None);
     }
     server.log_closed.store(false, Release);
     server.engine.set_mode(Mode::WRITES_PAUSED, false);
-    server.handover.end();
+    server.failover.end();
     server.wake_waiting();
 }
 
-/// Stops writes; gives the end of the history, behind which nothing comes any more.
+/// Stops writes; gives the end of the replication log, behind which nothing comes any more.
 fn pause_writes(server: &Server) -> Result<Offset, String> {
     let engine = &server.engine;
     engine.set_mode(Mode::WRITES_PAUSED, true);
-    // Whoever was in the middle of a write is through when the world has been alone.
-    let world = engine.keyspace.enter_exclusive();
-    // The replicas' answers come at once then, and not within a second.
+    // Taking the global lock exclusively waits for every write that is under way.
+    let global = engine.keyspace.enter_exclusive();
+    // The replicas' replies come at once then, and not within a second.
     server.ask_acknowledgements(engine.log.offset());
     server.log_closed.store(true, Release);
     let end = engine.log.offset();
-    drop(world);
-    server.feed_replicas(usize::MAX);
+    drop(global);
+    server.wake_senders(usize::MAX);
     Ok(end)
 }
 
-fn hand_over(server: &Arc<Server>, request: &FailoverRequest, end: Offset) -> Result<(), String> {
+fn fail_over(server: &Arc<Server>, request: &FailoverRequest, end: Offset) -> Result<(), String> {
     let to = find_target(server, request, end)?;
-    server.handover.advance(Phase::InProgress)?;
-    follow(server, Some(Primary { host: to.0, port: to.1, id: None }));
-    server.handover.answer()
+    server.failover.advance(Phase::InProgress)?;
+    set_primary(server, Some(Primary { host: to.0, port: to.1, id: None }));
+    server.failover.read_reply()
 }
 
-/// Waits for a replica that has the whole history.
+/// Waits for a replica that has the whole replication log.
 fn find_target(
     server: &Server,
     request: &FailoverRequest,
@@ -231,7 +231,7 @@ fn find_target(
 ) -> Result<(String, u16), String> {
     let began: Millis = time::monotonic();
     loop {
-        server.handover.advance(Phase::WaitingForSync)?;
+        server.failover.advance(Phase::WaitingForSync)?;
         let replicas = server.replicas.all();
         let mut wanted = replicas.iter().filter(|replica| {
             request.to.as_ref().is_none_or(|to| replica.endpoint() == *to) && replica.online

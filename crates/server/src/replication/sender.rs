@@ -18,17 +18,16 @@ use tessera_config::Config;
 use tessera_engine::{ClientInfo, ClientKind, Engine};
 use tessera_log::{CannotServe, Reader, ReplId};
 use tessera_replication::{
-    Framing, OTHER_HISTORY, ReplicaSession, SessionEffect, SessionEvent, SessionState,
-    SyncPermission,
+    Framing, OTHER_LOG, ReplicaSession, SessionEffect, SessionEvent, SessionState, SyncPermission,
 };
 use tessera_slot::{Millis, NodeId, Offset};
 
-/// Bytes sent to one replica in one turn, so that its stream does not keep clients waiting.
-const TURN_BYTES: usize = 4 << 20;
+/// Bytes sent to one replica in one iteration, so that its stream does not keep clients waiting.
+const ITERATION_BYTES: usize = 4 << 20;
 
 /// The data that is sent to the replica next.
 enum Stage {
-    /// Nothing but answers.
+    /// Nothing but replies.
     Talk,
     /// The snapshot has been asked for.
     Wanted(Arc<Pipe>),
@@ -42,8 +41,8 @@ enum Stage {
     Shared(Arc<Stream>),
 }
 
-/// A replica's feed.
-pub(crate) struct Feed {
+/// The sender of one replica's snapshot and stream.
+pub(crate) struct ReplicaSender {
     session: ReplicaSession,
     stage: Stage,
     /// The session's messages, which go before anything of the stage.
@@ -57,8 +56,8 @@ pub(crate) struct Feed {
     takes_over: Option<Arc<AtomicBool>>,
 }
 
-impl Feed {
-    /// Lets others send the stream of this feed, if it has one by now. Whether they could not
+impl ReplicaSender {
+    /// Lets others send the stream of this sender, if it has one by now. Whether they could not
     /// before, and can.
     ///
     /// # Errors
@@ -83,8 +82,8 @@ impl Feed {
         }
     }
 
-    fn new(now: Millis, timeout_ms: u64, own_id: Option<NodeId>) -> Feed {
-        Feed {
+    fn new(now: Millis, timeout_ms: u64, own_id: Option<NodeId>) -> ReplicaSender {
+        ReplicaSender {
             session: ReplicaSession::new(now, timeout_ms).with_own_id(own_id),
             stage: Stage::Talk,
             outbox: Vec::new(),
@@ -153,12 +152,12 @@ impl Feed {
         }
         let Some(held) = held else { return Ok(true) };
         held.is_open = true;
-        Ok(held.send(|bytes| socket.send(bytes), TURN_BYTES)? == Progress::All)
+        Ok(held.send(|bytes| socket.send(bytes), ITERATION_BYTES)? == Progress::All)
     }
 
-    /// As [`Feed::send`], but for a stream that others may send.
+    /// As [`ReplicaSender::send`], but for a stream that others may send.
     fn send_own(&mut self, socket: &mut ClientSocket, now: Millis) -> Result<bool, String> {
-        let mut budget = TURN_BYTES;
+        let mut budget = ITERATION_BYTES;
         loop {
             let bytes = if self.outbox_sent < self.outbox.len() {
                 &self.outbox[self.outbox_sent..]
@@ -237,7 +236,7 @@ impl Feed {
         }
     }
 
-    /// Carries out effects that need nothing but the feed.
+    /// Carries out effects that need nothing but the sender.
     fn carry_out_simple(&mut self, effects: Vec<SessionEffect>) -> Result<(), String> {
         for effect in effects {
             match effect {
@@ -258,7 +257,7 @@ impl Feed {
     }
 }
 
-impl Drop for Feed {
+impl Drop for ReplicaSender {
     fn drop(&mut self) {
         if let Stage::Wanted(pipe) | Stage::Payload { pipe, .. } = &self.stage {
             pipe.close();
@@ -276,23 +275,24 @@ pub(crate) fn command(
 ) {
     let timeout = timeout_ms(&server.engine.config());
     let own_id = || server.cluster.as_ref().map(|cluster| cluster.id());
-    let feed = conn.feed.get_or_insert_with(|| Box::new(Feed::new(now, timeout, own_id())));
+    let sender =
+        conn.sender.get_or_insert_with(|| Box::new(ReplicaSender::new(now, timeout, own_id())));
     let args: Vec<&[u8]> = command[1..].iter().map(Vec::as_slice).collect();
     let event = match command[0].to_ascii_lowercase().as_slice() {
         b"replconf" => SessionEvent::Replconf(&args),
-        b"psync" => SessionEvent::Psync(&args, permission(server, feed.session.node_id())),
-        _ => SessionEvent::Sync(permission(server, feed.session.node_id())),
+        b"psync" => SessionEvent::Psync(&args, permission(server, sender.session.node_id())),
+        _ => SessionEvent::Sync(permission(server, sender.session.node_id())),
     };
     let mut effects = Vec::new();
-    feed.session.handle(now, event, &mut effects);
+    sender.session.handle(now, event, &mut effects);
     if carry_out(server, conn, thread, now, effects) == Next::Close {
         conn.state = crate::io::State::Closing;
     }
 }
 
-/// `replica`: the replica's name in its cluster, if it has told one.
+/// `replica`: the replica's name in its cluster, if it has announced one.
 fn permission(server: &Server, replica: Option<NodeId>) -> SyncPermission {
-    if server.handover.is_in_progress() {
+    if server.failover.is_in_progress() {
         return SyncPermission::FailingOver;
     }
     let named = server.cluster.as_ref().zip(replica);
@@ -300,7 +300,7 @@ fn permission(server: &Server, replica: Option<NodeId>) -> SyncPermission {
         return SyncPermission::Mistaken;
     }
     let withholds = server.cluster.as_ref().is_some_and(|cluster| cluster.withholds_data());
-    if server.follow.is_link_usable() && !withholds {
+    if server.receiver.is_link_usable() && !withholds {
         SyncPermission::Granted
     } else {
         SyncPermission::OwnLinkDown
@@ -316,13 +316,13 @@ fn timeout_ms(config: &Config) -> u64 {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
 pub(crate) enum Next {
-    /// It stays.
+    /// The connection stays open.
     Stay,
     /// It is to be closed.
     Close,
 }
 
-/// Moves a synchronisation on: called every turn. The connection may be in any state, since a
+/// Moves a synchronisation on: called every iteration. The connection may be in any state, since a
 /// replica sends commands too; whoever closes it has to know in which.
 pub(crate) fn pump(
     server: &Arc<Server>,
@@ -331,38 +331,38 @@ pub(crate) fn pump(
     now: Millis,
     config: &Config,
 ) -> Next {
-    let Some(feed) = &mut conn.feed else { return Next::Stay };
-    feed.session.set_timeout(timeout_ms(config));
+    let Some(sender) = &mut conn.sender else { return Next::Stay };
+    sender.session.set_timeout(timeout_ms(config));
     let mut effects = Vec::new();
-    if std::mem::take(&mut feed.signs) {
-        feed.session.handle(now, SessionEvent::Newline, &mut effects);
+    if std::mem::take(&mut sender.signs) {
+        sender.session.handle(now, SessionEvent::Newline, &mut effects);
     }
-    if feed.takes_over.as_ref().is_some_and(|done| done.load(Acquire)) {
-        feed.takes_over = None;
-        feed.session.handle(now, SessionEvent::TookOver(Ok(())), &mut effects);
+    if sender.takes_over.as_ref().is_some_and(|done| done.load(Acquire)) {
+        sender.takes_over = None;
+        sender.session.handle(now, SessionEvent::TookOver(Ok(())), &mut effects);
     }
-    if let Stage::Wanted(pipe) = &feed.stage {
+    if let Stage::Wanted(pipe) = &sender.stage {
         let pipe = Arc::clone(pipe);
         match pipe.take_start() {
             None => {}
             Some(Err(())) => {
-                feed.session.handle(now, SessionEvent::SnapshotFailed, &mut effects);
+                sender.session.handle(now, SessionEvent::SnapshotFailed, &mut effects);
             }
             Some(Ok(start)) => {
                 let offset = start.reader.offset();
                 let event = SessionEvent::SnapshotStarted { id: start.id, offset };
-                feed.session.handle(now, event, &mut effects);
+                sender.session.handle(now, event, &mut effects);
                 let framing = match start.length {
                     Some(length) => Framing::Length(length),
                     None => Framing::Mark(crate::server::random_mark()),
                 };
-                feed.session.handle(now, SessionEvent::PayloadReady(framing), &mut effects);
+                sender.session.handle(now, SessionEvent::PayloadReady(framing), &mut effects);
                 let chunk = Arc::new(Vec::new());
-                feed.stage = Stage::Payload { pipe, chunk, sent: 0, reader: start.reader };
+                sender.stage = Stage::Payload { pipe, chunk, sent: 0, reader: start.reader };
             }
         }
     }
-    feed.session.handle(now, SessionEvent::Tick, &mut effects);
+    sender.session.handle(now, SessionEvent::Tick, &mut effects);
     let next = carry_out(server, conn, thread, now, effects);
     note_status(server, conn, now);
     next
@@ -379,21 +379,21 @@ fn carry_out(
     let mut effects = std::collections::VecDeque::from(effects);
     while let Some(effect) = effects.pop_front() {
         let addr = conn.info().addr.clone();
-        let Some(feed) = &mut conn.feed else { return next };
+        let Some(sender) = &mut conn.sender else { return next };
         let mut more = Vec::new();
         match effect {
-            SessionEffect::Send(bytes) => feed.outbox.extend_from_slice(&bytes),
-            SessionEffect::AckRequested => server.follow.request_ack(),
+            SessionEffect::Send(bytes) => sender.outbox.extend_from_slice(&bytes),
+            SessionEffect::AckRequested => server.receiver.request_ack(),
             SessionEffect::TryResume { id, offset } => {
-                let event = resume(&server.engine, feed, thread, (id, offset), &addr);
+                let event = resume(&server.engine, sender, thread, (id, offset), &addr);
                 become_replica(server, conn, thread);
-                let feed = conn.feed.as_mut().expect("the connection has a feed");
-                feed.session.handle(now, event, &mut more);
+                let sender = conn.sender.as_mut().expect("the connection has a feed");
+                sender.session.handle(now, event, &mut more);
             }
             SessionEffect::TakeOver { id } => match take_over(server, thread, id, &addr) {
-                Ok(done) => feed.takes_over = Some(done),
+                Ok(done) => sender.takes_over = Some(done),
                 Err(reason) => {
-                    feed.session.handle(now, SessionEvent::TookOver(Err(reason)), &mut more);
+                    sender.session.handle(now, SessionEvent::TookOver(Err(reason)), &mut more);
                 }
             },
             SessionEffect::StartFullSync { eof_capable, contents } => {
@@ -403,13 +403,13 @@ fn carry_out(
                 // Without a mark at its end the payload goes through a file.
                 let config = server.engine.config();
                 let is_direct = eof_capable && config.replication.repl_diskless_sync;
-                let versions = versions_for(feed.session.software(), &server.engine, &config);
+                let versions = versions_for(sender.session.software(), &server.engine, &config);
                 let pipe = server.snapshots.request(is_direct, contents, versions, mailbox);
-                feed.stage = Stage::Wanted(pipe);
+                sender.stage = Stage::Wanted(pipe);
                 become_replica(server, conn, thread);
             }
             SessionEffect::StartStream => {
-                feed.start_stream();
+                sender.start_stream();
                 limited!(info, "Synchronization with replica {addr} succeeded");
             }
             SessionEffect::Close(fault) => {
@@ -426,7 +426,7 @@ fn carry_out(
 /// Goes on with a replica where it is, if the log still has what follows.
 fn resume(
     engine: &Engine,
-    feed: &mut Feed,
+    sender: &mut ReplicaSender,
     thread: usize,
     (id, offset): (ReplId, Offset),
     addr: &str,
@@ -442,7 +442,7 @@ fn resume(
                 reader.lag(),
                 offset.0 + 1
             );
-            feed.stage = Stage::Loaded(reader);
+            sender.stage = Stage::Loaded(reader);
             SessionEvent::Resumed(engine.log.identity().id)
         }
         Err(reason) => {
@@ -484,20 +484,20 @@ fn take_over(
         return Err("PSYNC FAILOVER not allowed in cluster mode.");
     }
     let identity = server.engine.log.identity();
-    if server.follow.shown().is_none() {
-        // It has taken over already, and the answer was lost with the connection.
+    if server.receiver.shown().is_none() {
+        // It has taken over already, and the reply was lost with the connection.
         let has_taken = identity.second.is_some_and(|second| second.id == id);
         let done = Arc::new(AtomicBool::new(true));
         return has_taken.then_some(done).ok_or("PSYNC FAILOVER can't be sent to a master.");
     }
     if identity.id != id {
-        return Err(OTHER_HISTORY);
+        return Err(OTHER_LOG);
     }
     let done = Arc::new(AtomicBool::new(false));
     let (taking, has_taken, from) = (Arc::clone(server), Arc::clone(&done), from.to_owned());
     // It waits until no command is under way, of which this is one.
     let started = std::thread::Builder::new().name("takeover".to_owned()).spawn(move || {
-        crate::replication::role::follow(&taking, None);
+        crate::replication::role::set_primary(&taking, None);
         tracing::info!("PRIMARY MODE enabled (failover request from '{from}')");
         has_taken.store(true, Release);
         taking.mailboxes[thread].wake();
@@ -509,16 +509,16 @@ fn take_over(
 fn become_replica(server: &Server, conn: &mut Conn, thread: usize) {
     if conn.info().kind() != ClientKind::Replica {
         conn.info().set_kind(ClientKind::Replica);
-        server.note_feeder(thread, true);
+        server.note_sender_thread(thread, true);
         server.engine.log.set_replicated(true);
     }
 }
 
 /// Tells WAIT, INFO and min-replicas-to-write how far the replica is.
 fn note_status(server: &Server, conn: &Conn, now: Millis) {
-    let Some(feed) = &conn.feed else { return };
-    if let Some(status) = feed.session.status(now) {
-        let online = feed.session.state() == SessionState::Online;
+    let Some(sender) = &conn.sender else { return };
+    if let Some(status) = sender.session.status(now) {
+        let online = sender.session.state() == SessionState::Online;
         if server.replicas.update(conn.info(), status, online) {
             if server.engine.mode().any(tessera_engine::Mode::FEW_REPLICAS) {
                 server.count_good_replicas(&server.engine.config());

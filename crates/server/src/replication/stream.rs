@@ -1,8 +1,8 @@
 //! Replicas' streams: the part of the log that a replica has not been sent yet.
 //!
 //! A thread that has appended to the log sends it to the replicas before it answers its clients: a
-//! client that has read its answer and asks a replica next is to find its write there. So any
-//! thread may send a stream, not only the one that owns the replica's connection. A stream has a
+//! client that has read its reply and asks a replica next is to find its write there. So any thread
+//! may send a stream, not only the one that owns the replica's connection. A stream has a
 //! descriptor of its own for the same socket, so that the connection may be closed meanwhile.
 //!
 //! The owner keeps the stream locked while it sends the data before the stream (answers, the end of
@@ -12,7 +12,7 @@
 //! A replica that has connected by TLS is sent its stream by the owner alone, which others wake:
 //! encrypted records have one writer.
 //!
-//! Not here: how a replica comes to be fed (`feed.rs`), and the offset that it has acknowledged.
+//! Not here: how a replica comes to be fed (`sender.rs`), and the offset that it has acknowledged.
 
 use crate::net::socket::{ClientSocket, PlainSocket};
 use arc_swap::ArcSwap;
@@ -63,7 +63,7 @@ impl Sent {
         self.writes += 1;
     }
 
-    /// Both together.
+    /// The combined result of two sends.
     pub(crate) fn and(self, other: Sent) -> Sent {
         Sent { bytes: self.bytes + other.bytes, writes: self.writes + other.writes }
     }
@@ -102,7 +102,7 @@ impl StreamState {
                 break Progress::All;
             }
             if self.reader.is_renamed() {
-                // The replica would count this to the old history, and could not resume.
+                // The replica would count this to the old replication log, and could not resume.
                 return Err("the history has got another name".to_owned());
             }
             let bytes = &self.reader.peek().map_err(|error| error.to_string())?[..found];

@@ -32,8 +32,8 @@ static FILE: OnceLock<Mutex<LogFile>> = OnceLock::new();
 static DESCRIPTOR: AtomicI32 = AtomicI32::new(nix::libc::STDOUT_FILENO);
 static SYSLOG: OnceLock<Syslog> = OnceLock::new();
 
-/// How long the last words of a crash wait for somebody who is writing.
-const LAST_PATIENCE: Duration = Duration::from_secs(1);
+/// How long a crash report waits for another thread that is writing to the log.
+const CRASH_LOG_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The log file. It follows its path, so logrotate may move it away and needs to send no signal.
 struct LogFile {
@@ -104,7 +104,7 @@ pub(crate) fn descriptor() -> RawFd {
 /// Writes a text as it is, whatever is locked: the process ends after it.
 pub(crate) fn last_words(text: &str) {
     let text = format!("{text}\n");
-    let file = FILE.get().map(|file| file.try_lock_for(LAST_PATIENCE));
+    let file = FILE.get().map(|file| file.try_lock_for(CRASH_LOG_TIMEOUT));
     let _ = match file {
         Some(Some(mut file)) => file.append(&text),
         // Somebody writes who does not come to an end, or there is no file.

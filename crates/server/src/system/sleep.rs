@@ -1,5 +1,5 @@
 //! DEBUG SLEEP: the whole server stands still for a while, as one with a single thread does. So
-//! clients and other nodes can be tested against a server that does not answer.
+//! clients and other nodes can be tested against a server that does not reply.
 //!
 //! The threads of clients, of the primary's stream and of the cluster bus take part, each before it
 //! takes up what has come. Not here: administrators and monitoring, who are served all the same.

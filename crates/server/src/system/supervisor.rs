@@ -36,16 +36,16 @@ impl Supervisor {
     }
 
     /// The server takes its time: this is what it does.
-    pub(crate) fn tell_status(self, status: &str) {
+    pub(crate) fn notify_status(self, status: &str) {
         if self == Supervisor::Systemd {
-            tell(&format!("STATUS={status}"));
+            notify(&format!("STATUS={status}"));
         }
     }
 
     /// The server serves clients.
-    pub(crate) fn tell_ready(self) {
+    pub(crate) fn notify_ready(self) {
         match self {
-            Supervisor::Systemd => tell("READY=1\nSTATUS=Ready to accept connections"),
+            Supervisor::Systemd => notify("READY=1\nSTATUS=Ready to accept connections"),
             Supervisor::Upstart => {
                 // It lets the process go on.
                 let own = rustix::process::getpid();
@@ -56,19 +56,19 @@ impl Supervisor {
     }
 
     /// The server ends.
-    pub(crate) fn tell_end(self) {
+    pub(crate) fn notify_stopping(self) {
         if self == Supervisor::Systemd {
-            tell("STOPPING=1\nSTATUS=Shutting down");
+            notify("STOPPING=1\nSTATUS=Shutting down");
         }
     }
 }
 
-fn tell(state: &str) {
-    let told = match std::env::var_os("NOTIFY_SOCKET") {
+fn notify(state: &str) {
+    let sent = match std::env::var_os("NOTIFY_SOCKET") {
         Some(path) => send(&path, state),
         None => Err(io::Error::other("there is no NOTIFY_SOCKET")),
     };
-    if let Err(error) = told {
+    if let Err(error) = sent {
         tracing::warn!("systemd is not told '{}': {error}", state.replace('\n', " "));
     }
 }

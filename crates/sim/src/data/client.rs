@@ -10,14 +10,14 @@ use super::{DataOptions, encoded};
 use crate::Setup;
 use crate::net::{CLIENTS, DATA_LINKS, End, HostId, addr_of, host_at};
 use crate::rng::Rng;
-use crate::world::{Happening, World};
+use crate::simulation::{Happening, Simulation};
 use tessera_cluster::{Event, LinkId};
 use tessera_slot::Slot;
 
 /// Keys of each shard: registers, counters, lists of tokens.
 const KEYS: [(char, usize); 3] = [('r', 3), ('c', 1), ('a', 2)];
-/// How long a client waits for an answer, in milliseconds: at least, and up to so much more.
-const PATIENCE: (u64, u64) = (300, 1200);
+/// How long a client waits for a reply, in milliseconds: at least, and up to so much more.
+const REPLY_TIMEOUT: (u64, u64) = (300, 1200);
 /// How long a client does nothing between two requests, in milliseconds.
 const PAUSE: u64 = 60;
 /// WAIT's own time-out, in milliseconds.
@@ -156,11 +156,11 @@ fn keys(setup: Setup) -> (Vec<Key>, Vec<HostId>) {
     (all, owners)
 }
 
-/// An answer: a value, or an error's text.
-type Answer = Result<Option<Vec<u8>>, String>;
+/// A reply: a value, or an error's text.
+type ClientReply = Result<Option<Vec<u8>>, String>;
 
-/// The first answer in these bytes, and its length.
-fn parse(bytes: &[u8]) -> Option<(Answer, usize)> {
+/// The first reply in these bytes, and its length.
+fn parse(bytes: &[u8]) -> Option<(ClientReply, usize)> {
     let end = bytes.windows(2).position(|pair| pair == b"\r\n")?;
     let (line, next) = (&bytes[1..end], end + 2);
     match bytes[0] {
@@ -204,7 +204,7 @@ impl Client {
     }
 }
 
-impl World {
+impl Simulation {
     fn client(&mut self, number: usize) -> Option<&mut Client> {
         self.data.as_mut()?.clients.clients.get_mut(number)
     }
@@ -246,7 +246,7 @@ impl World {
     fn settle(&mut self, operation: usize, outcome: Outcome) {
         let now = self.now;
         if let Some(data) = &mut self.data {
-            data.oracle.answered(operation, outcome, now);
+            data.oracle.replied(operation, outcome, now);
         }
     }
 
@@ -293,9 +293,9 @@ impl World {
         };
         let is_there = client.is_connected && !plan.readonly;
         let is_there = is_there && client.link.is_some_and(|(_, host)| host == target);
-        let patience = PATIENCE.0 + rng.below(PATIENCE.1);
+        let timeout = REPLY_TIMEOUT.0 + rng.below(REPLY_TIMEOUT.1);
         self.rng = rng;
-        self.set_alarm(number, patience);
+        self.set_alarm(number, timeout);
         if is_there {
             return self.ask(number, plan);
         }
@@ -362,7 +362,7 @@ impl World {
             }
             Event::Packet { bytes, .. } => {
                 client.received.extend_from_slice(&bytes);
-                self.read_answers(number);
+                self.read_replies(number);
             }
             Event::LinkDown { .. } => {
                 client.link = None;
@@ -382,10 +382,10 @@ impl World {
         }
     }
 
-    fn read_answers(&mut self, number: usize) {
+    fn read_replies(&mut self, number: usize) {
         while let Some(client) = self.client(number)
             && !client.received.is_empty()
-            && let Some((answer, len)) = parse(&client.received)
+            && let Some((reply, len)) = parse(&client.received)
         {
             client.received.drain(..len);
             if client.skip > 0 {
@@ -394,11 +394,11 @@ impl World {
             }
             match std::mem::take(&mut client.doing) {
                 Doing::Operation { number: operation, plan } => {
-                    self.operation_answered(number, operation, plan, answer);
+                    self.operation_completed(number, operation, plan, reply);
                 }
                 Doing::Wait { number: operation } => {
-                    if let Ok(Some(count)) = answer {
-                        self.wait_answered(number, operation, &count);
+                    if let Ok(Some(count)) = reply {
+                        self.wait_completed(number, operation, &count);
                     }
                     self.rest(number);
                 }
@@ -407,9 +407,15 @@ impl World {
         }
     }
 
-    fn operation_answered(&mut self, number: usize, operation: usize, plan: Plan, answer: Answer) {
+    fn operation_completed(
+        &mut self,
+        number: usize,
+        operation: usize,
+        plan: Plan,
+        reply: ClientReply,
+    ) {
         let key = plan.key.number;
-        let error = match answer {
+        let error = match reply {
             Ok(value) => {
                 self.settle(operation, Outcome::Acknowledged(value));
                 None
@@ -458,13 +464,13 @@ impl World {
         client.doing = Doing::Wait { number: operation };
         let end = client.end(link);
         self.send(end, encoded(&[b"WAIT", replicas.as_bytes(), WAIT]));
-        let patience = PATIENCE.0 + self.rng.below(PATIENCE.1);
-        self.set_alarm(number, patience);
+        let timeout = REPLY_TIMEOUT.0 + self.rng.below(REPLY_TIMEOUT.1);
+        self.set_alarm(number, timeout);
     }
 
-    /// WAIT was answered: if the answer means every process that follows the primary, that is a
+    /// WAIT was answered: if the reply means every process that follows the primary, that is a
     /// promise.
-    fn wait_answered(&mut self, number: usize, operation: usize, count: &[u8]) {
+    fn wait_completed(&mut self, number: usize, operation: usize, count: &[u8]) {
         let Some(client) = self.client(number) else { return };
         let Some((link, _)) = client.link else { return };
         let near = client.end(link);

@@ -1,10 +1,10 @@
 //! A connection to a node's clients' port, at the node: requests are run as they arrive.
 //!
-//! The peer is a client or a replica; what makes it a replica is its [`Feed`]. Replicas are sent
-//! the stream before the client is answered, as in the server.
+//! The peer is a client or a replica; what makes it a replica is its [`ReplicaSender`]. Replicas
+//! are sent the stream before the client gets its reply, as in the server.
 
-use super::feed::Feed;
 use super::node::Node;
+use super::sender::ReplicaSender;
 use super::{Bug, Ctx, Output};
 use std::sync::Arc;
 use tessera_cluster::LinkId;
@@ -22,8 +22,8 @@ pub(crate) struct Conn {
     input: Vec<u8>,
     parser: RequestParser,
     parked: Option<Park>,
-    pub(crate) feed: Option<Feed>,
-    /// Where in which history this client's last write stands.
+    pub(crate) sender: Option<ReplicaSender>,
+    /// Where in which replication log this client's last write stands.
     last_write: Option<(ReplId, Offset)>,
 }
 
@@ -35,13 +35,13 @@ impl Conn {
             input: Vec::new(),
             parser: RequestParser::new(),
             parked: None,
-            feed: None,
+            sender: None,
             last_write: None,
         }
     }
 
     pub(crate) fn is_replica(&self) -> bool {
-        self.feed.as_ref().is_some_and(Feed::is_replica)
+        self.sender.as_ref().is_some_and(ReplicaSender::is_replica)
     }
 }
 
@@ -60,12 +60,12 @@ impl Node {
         links.into_iter().for_each(|link| self.close(link, ctx));
     }
 
-    /// Somebody has connected.
+    /// Takes a new connection.
     pub(crate) fn accepted(&mut self, link: LinkId, ctx: &Ctx<'_>) {
         self.conns.insert(link, Conn::new(number_of(link), ctx.now.unix.0));
     }
 
-    /// Runs a command of an operator, who does not wait. Gives the answer.
+    /// Runs a command of an operator, who does not wait. Gives the reply.
     pub(crate) fn order(&mut self, words: &[&[u8]], ctx: &mut Ctx<'_>) -> Vec<u8> {
         let link = self.fresh_link();
         self.accepted(link, ctx);
@@ -75,12 +75,12 @@ impl Node {
         self.check_pulse(ctx);
         let mut reply = Reply::default();
         self.run(link, &mut reply, ctx);
-        self.feed_all(ctx);
+        self.send_to_all(ctx);
         self.forget(link);
         reply.buf
     }
 
-    /// Begins a command of an operator who waits for the answer. An earlier one is given up.
+    /// Begins a command of an operator who waits for the reply. An earlier one is given up.
     pub(crate) fn begin_request(&mut self, words: &[&[u8]], ctx: &mut Ctx<'_>) {
         let link = self.fresh_link();
         if let Some((earlier, _)) = self.request.replace((link, Vec::new())) {
@@ -97,15 +97,15 @@ impl Node {
         self.check_pulse(ctx);
         let mut reply = Reply::default();
         self.run(link, &mut reply, ctx);
-        self.feed_all(ctx);
-        self.answer(link, reply, ctx);
+        self.send_to_all(ctx);
+        self.send_reply(link, reply, ctx);
         self.look_at_parked(ctx);
-        self.feed_all(ctx);
+        self.send_to_all(ctx);
     }
 
-    fn answer(&mut self, link: LinkId, reply: Reply, ctx: &mut Ctx<'_>) {
-        if let Some((_, answer)) = self.request.as_mut().filter(|(of, _)| *of == link) {
-            answer.extend(reply.buf);
+    fn send_reply(&mut self, link: LinkId, reply: Reply, ctx: &mut Ctx<'_>) {
+        if let Some((_, response)) = self.request.as_mut().filter(|(of, _)| *of == link) {
+            response.extend(reply.buf);
         } else if !reply.buf.is_empty() && self.conns.contains_key(&link) {
             ctx.out.push(Output::Send { link, bytes: reply.buf });
         }
@@ -173,9 +173,9 @@ impl Node {
             self.conns.insert(link, conn);
             return Outcome::Next;
         }
-        let outcome = self.turn(ctx.now.unix, |turn| {
-            let mut world = Some(engine.keyspace.enter(0));
-            engine.execute(&mut world, turn, &mut conn.session, prepared, args, reply)
+        let outcome = self.with_iteration(ctx.now.unix, |iteration| {
+            let mut global = Some(engine.keyspace.enter(0));
+            engine.execute(&mut global, iteration, &mut conn.session, prepared, args, reply)
         });
         if is_write {
             self.digest.look_after(&engine.keyspace, args);
@@ -188,7 +188,7 @@ impl Node {
             conn.last_write = Some((engine.log.identity().id, engine.log.offset()));
         }
         if args.is(0, "wait") && outcome == Outcome::Next {
-            ctx.oracle.wait_answered((ctx.me, link), conn.last_write);
+            ctx.oracle.wait_completed((ctx.me, link), conn.last_write);
         }
         if ctx.bug == Some(Bug::RefusesWhatItDoes) && is_write && ctx.rng.one_in(50) {
             reply.buf.truncate(start);
@@ -210,7 +210,7 @@ impl Node {
                 Park::Acknowledged { .. } if self.engine.mode().any(Mode::REPLICA) => {
                     let mut reply = Reply::default();
                     reply.error("UNBLOCKED force unblock from blocking operation");
-                    self.answer(link, reply, ctx);
+                    self.send_reply(link, reply, ctx);
                     self.close(link, ctx);
                 }
                 Park::Acknowledged { promise, deadline, runs_again } => {
@@ -221,7 +221,7 @@ impl Node {
                     {
                         let mut reply = Reply::default();
                         if runs_again && let Some(conn) = self.conns.get_mut(&link) {
-                            conn.session.is_told = Some(reached >= promise.replicas);
+                            conn.session.replicas_confirmed = Some(reached >= promise.replicas);
                             self.unpark(link, reply, ctx);
                             continue;
                         }
@@ -240,7 +240,7 @@ impl Node {
 
     fn wait_ends(&mut self, link: LinkId, reply: Reply, ctx: &mut Ctx<'_>) {
         let Some(conn) = self.conns.get(&link) else { return };
-        ctx.oracle.wait_answered((ctx.me, link), conn.last_write);
+        ctx.oracle.wait_completed((ctx.me, link), conn.last_write);
         self.unpark(link, reply, ctx);
     }
 
@@ -248,8 +248,8 @@ impl Node {
         if let Some(conn) = self.conns.get_mut(&link) {
             conn.parked = None;
             self.run(link, &mut reply, ctx);
-            self.feed_all(ctx);
-            self.answer(link, reply, ctx);
+            self.send_to_all(ctx);
+            self.send_reply(link, reply, ctx);
         }
     }
 }

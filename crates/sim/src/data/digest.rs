@@ -12,8 +12,8 @@ use tessera_store::{Keyspace, StringRef};
 /// The value of a key, if it has one and that is a string.
 pub(crate) fn value_of(keyspace: &Keyspace, key: &[u8]) -> Option<Vec<u8>> {
     let place = keyspace.locate(key);
-    let mut world = keyspace.enter(0);
-    let guard = world.lock(place.slot());
+    let mut global = keyspace.enter(0);
+    let guard = global.lock(place.slot());
     let entry = guard.entry(0, key, place)?;
     Some(match entry.string()? {
         StringRef::Integer(number) => number.to_string().into_bytes(),

@@ -1,4 +1,4 @@
-//! The world outside of an engine, as its commands see it: routing and acknowledgements.
+//! The environment of an engine, as its commands see it: routing and acknowledgements.
 //!
 //! Deliberately not here: whatever the simulated clients do not ask for (SHUTDOWN, REPLICAOF,
 //! CONFIG).
@@ -13,10 +13,10 @@ use tessera_cluster::{CannotTake, Cluster, CommandContext, LinkId, Now, RoutingV
 use tessera_config::special::ReplicaOf;
 use tessera_config::{Config, Directive};
 use tessera_engine::{
-    Answer, Args, BackgroundSave, ClientInfo, ClientKind, ClusterHost, ConfigChange, DebugRequest,
-    Deferred, Facts, Fail, FailoverRequest, Host, ImportTask, Migration, MigrationHost, Outcome,
-    PersistenceHost, ProcessHost, Promise, ReplicaFacts, Replication, ReplicationHost,
-    SettingsHost, ShutdownMode, SlotMigration, ThreadHost, Users,
+    Args, BackgroundSave, ClientInfo, ClientKind, ClusterHost, ConfigChange, DebugRequest,
+    Deferred, DelayedReply, Fail, FailoverRequest, Host, HostStatus, ImportTask, Migration,
+    MigrationHost, Outcome, PersistenceHost, ProcessHost, Promise, ReplicaStatus, Replication,
+    ReplicationHost, SettingsHost, ShutdownMode, SlotMigration, ThreadHost, Users,
 };
 use tessera_log::Log;
 use tessera_resp::Reply;
@@ -148,20 +148,20 @@ impl ClusterHost for SimHost {
         self.noted().core.as_ref().map_or_else(String::new, |core| core.open_slots())
     }
 
-    fn slot_rivals(&self) -> String {
-        self.noted().core.as_ref().map_or_else(String::new, |core| core.slot_rivals())
+    fn stale_claimants(&self) -> String {
+        self.noted().core.as_ref().map_or_else(String::new, |core| core.stale_claimants())
     }
 
-    fn spared_field(&self) -> Option<String> {
-        self.noted().core.as_ref().map(|core| core.spared_field())
+    fn retained_field(&self) -> Option<String> {
+        self.noted().core.as_ref().map(|core| core.retained_field())
     }
 
-    fn spared_slots(&self) -> SlotSet {
-        self.noted().core.as_ref().map_or(SlotSet::EMPTY, |core| core.spared_slots().clone())
+    fn retained_slots(&self) -> SlotSet {
+        self.noted().core.as_ref().map_or(SlotSet::EMPTY, |core| core.retained_slots().clone())
     }
 
-    fn after_cluster(&self, _: &Arc<ClientInfo>, answer: Answer) -> Option<Answer> {
-        Some(answer)
+    fn after_cluster(&self, _: &Arc<ClientInfo>, reply: DelayedReply) -> Option<DelayedReply> {
+        Some(reply)
     }
 
     fn reset_stats(&self) {}
@@ -238,7 +238,7 @@ impl ReplicationHost for SimHost {
 
     fn replication(&self) -> Replication {
         let noted = self.noted();
-        let replicas = noted.acknowledged.values().map(|offset| ReplicaFacts {
+        let replicas = noted.acknowledged.values().map(|offset| ReplicaStatus {
             ip: String::new(),
             port: 0,
             state: "online",
@@ -314,9 +314,9 @@ impl ThreadHost for SimHost {
 
     fn wake(&self, _: usize) {}
 
-    fn wake_for_chores(&self) {}
+    fn wake_for_cleanup(&self) {}
 
-    fn answer(&self, _: &ClientInfo, _: Answer) {}
+    fn send_reply(&self, _: &ClientInfo, _: DelayedReply) {}
 
     fn end_wait(&self, _: &ClientInfo) {}
 
@@ -386,8 +386,8 @@ impl ProcessHost for SimHost {
         Ok(())
     }
 
-    fn facts(&self) -> Facts {
-        Facts::default()
+    fn status(&self) -> HostStatus {
+        HostStatus::default()
     }
 
     fn stall(&self, _: Duration) -> Result<(), Fail> {

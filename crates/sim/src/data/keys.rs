@@ -1,20 +1,21 @@
-//! Keys that move one by one. The commands that MIGRATE stands for run in one step of the world.
+//! Keys that move one by one. The commands that MIGRATE stands for run in one step of the
+//! simulation.
 //!
 //! A client's key that moves is the only one of clients in its slot, so the oracle takes its move
-//! for a hand-over of the slot.
+//! for a cutover of the slot.
 
 use crate::net::HostId;
-use crate::world::World;
+use crate::simulation::Simulation;
 use tessera_slot::{Slot, SlotSet};
 
-impl World {
-    /// The keys of clients that [`World::move_key`] can move.
+impl Simulation {
+    /// The keys of clients that [`Simulation::move_key`] can move.
     pub fn movable_keys(&self) -> Vec<Vec<u8>> {
         self.data.as_ref().map_or(Vec::new(), |data| data.clients.lasting_keys())
     }
 
     /// Sends CLUSTER SETSLOT to a node, which passes it to its replicas first.
-    /// [`World::set_slot_outcome`] tells how it ends.
+    /// [`Simulation::set_slot_outcome`] tells how it ends.
     pub fn begin_set_slot(&mut self, host: HostId, slot: Slot, order: &str) {
         self.invariants.moved(slot);
         if let Some(data) = &mut self.data {
@@ -25,15 +26,15 @@ impl World {
         self.with_node(host, |node, ctx| node.begin_request(&words, ctx));
     }
 
-    /// Whether the node's last SETSLOT has succeeded; `None`: it has not answered yet.
+    /// Whether the node's last SETSLOT has succeeded; `None`: it has not replied yet.
     pub fn set_slot_outcome(&mut self, host: HostId) -> Option<bool> {
-        // The answer leaves once the core's effects are carried out.
+        // The reply leaves once the core's effects are carried out.
         self.run_for(0);
         let process = self.hosts[host].process.as_ref();
         match process.and_then(|process| process.data.as_ref()?.request.as_ref()) {
             None => Some(false),
-            Some((_, answer)) if answer.is_empty() || self.is_busy(host) => None,
-            Some((_, answer)) => Some(answer.starts_with(b"+OK")),
+            Some((_, reply)) if reply.is_empty() || self.is_busy(host) => None,
+            Some((_, reply)) => Some(reply.starts_with(b"+OK")),
         }
     }
 
@@ -49,12 +50,12 @@ impl World {
         if !self.takes_writes(from) || !self.is_running(to) || !self.net.is_open(from, to) {
             return false;
         }
-        let dumped = self.answer_to(from, &[b"DUMP", key]);
+        let dumped = self.reply_to(from, &[b"DUMP", key]);
         let (Some(payload), Some(name)) = (bulk(&dumped), self.id(from)) else { return false };
-        if self.answer_to(to, &[b"RESTORE-ASKING", key, b"0", payload, b"REPLACE"]) != b"+OK\r\n" {
+        if self.reply_to(to, &[b"RESTORE-ASKING", key, b"0", payload, b"REPLACE"]) != b"+OK\r\n" {
             return false;
         }
-        self.answer_to(from, &[b"DEL", key]);
+        self.reply_to(from, &[b"DEL", key]);
         if !self.movable_keys().iter().any(|of_client| of_client == key) {
             return true;
         }
@@ -65,16 +66,16 @@ impl World {
         true
     }
 
-    /// The answer's bytes; none if the node does not run.
-    fn answer_to(&mut self, host: HostId, words: &[&[u8]]) -> Vec<u8> {
-        let mut answer = Vec::new();
-        self.with_node(host, |node, ctx| answer = node.order(words, ctx));
-        answer
+    /// The reply's bytes; none if the node does not run.
+    fn reply_to(&mut self, host: HostId, words: &[&[u8]]) -> Vec<u8> {
+        let mut reply = Vec::new();
+        self.with_node(host, |node, ctx| reply = node.order(words, ctx));
+        reply
     }
 }
 
-/// The content of an answer that is a bulk string.
-fn bulk(answer: &[u8]) -> Option<&[u8]> {
-    let mut lines = answer.strip_prefix(b"$")?.splitn(2, |&byte| byte == b'\n');
+/// The content of a reply that is a bulk string.
+fn bulk(reply: &[u8]) -> Option<&[u8]> {
+    let mut lines = reply.strip_prefix(b"$")?.splitn(2, |&byte| byte == b'\n');
     lines.nth(1)?.strip_suffix(b"\r\n")
 }

@@ -21,7 +21,7 @@ use tessera_resp::{Reply, RequestParser, Step};
 use tessera_slot::{Millis, Offset};
 
 /// The replica's side of replication.
-pub(crate) struct Follower {
+pub(crate) struct Receiver {
     pub(crate) primary: HostId,
     link: ReplicaLink,
     /// The primary as a client of this node.
@@ -38,8 +38,8 @@ pub(crate) struct Follower {
     loading: Option<Position>,
 }
 
-impl Follower {
-    pub(crate) fn new(node: &Node, primary: HostId, now: Millis) -> Follower {
+impl Receiver {
+    pub(crate) fn new(node: &Node, primary: HostId, now: Millis) -> Receiver {
         let info = ClientInfo::new(1, String::new(), String::new(), -1, 0, 0);
         info.set_kind(ClientKind::Primary);
         let mut session = Session::new(Arc::new(info), true);
@@ -57,9 +57,9 @@ impl Follower {
             password: None,
             version: "7.2.0".to_owned(),
             timeout_ms: node.options.repl_timeout,
-            hands_over: false,
+            fails_over: false,
         };
-        Follower {
+        Receiver {
             primary,
             link: ReplicaLink::new(config, position, now),
             session,
@@ -90,10 +90,10 @@ impl Follower {
 
 impl Node {
     pub(crate) fn is_to_primary(&self, link: LinkId) -> bool {
-        self.follower.as_ref().is_some_and(|follower| follower.socket == Some(link))
+        self.receiver.as_ref().is_some_and(|receiver| receiver.socket == Some(link))
     }
 
-    pub(crate) fn tick_follower(&mut self, ctx: &mut Ctx<'_>) {
+    pub(crate) fn tick_receiver(&mut self, ctx: &mut Ctx<'_>) {
         self.link_event(LinkEvent::Tick, &[], ctx);
     }
 
@@ -108,18 +108,18 @@ impl Node {
     /// Bytes of the primary have come.
     pub(crate) fn primary_says(&mut self, bytes: &[u8], ctx: &mut Ctx<'_>) {
         self.link_event(LinkEvent::Received(bytes), bytes, ctx);
-        let has_payload = |follower: &Follower| follower.is_loading() && follower.payload_ended;
-        if self.follower.as_ref().is_some_and(has_payload) {
+        let has_payload = |receiver: &Receiver| receiver.is_loading() && receiver.payload_ended;
+        if self.receiver.as_ref().is_some_and(has_payload) {
             self.load(ctx);
         }
         self.apply(ctx);
-        self.feed_all(ctx);
+        self.send_to_all(ctx);
     }
 
     /// The connection to the primary has ended.
     pub(crate) fn lost_primary(&mut self, ctx: &mut Ctx<'_>) {
-        if let Some(follower) = &mut self.follower {
-            follower.drop_connection();
+        if let Some(receiver) = &mut self.receiver {
+            receiver.drop_connection();
         }
         self.link_event(LinkEvent::Closed, &[], ctx);
         self.give_up_loading(ctx);
@@ -128,18 +128,18 @@ impl Node {
     /// Nobody is followed any more, or somebody else will be.
     pub(crate) fn stop_following(&mut self, ctx: &mut Ctx<'_>) {
         self.give_up_loading(ctx);
-        if let Some(link) = self.follower.take().and_then(|follower| follower.socket) {
+        if let Some(link) = self.receiver.take().and_then(|receiver| receiver.socket) {
             ctx.out.push(Output::Close { link });
         }
     }
 
     /// Hands an event to the state machine and carries out what it wants.
     fn link_event(&mut self, event: LinkEvent<'_>, received: &[u8], ctx: &mut Ctx<'_>) {
-        let Some(follower) = &mut self.follower else { return };
+        let Some(receiver) = &mut self.receiver else { return };
         let mut effects = Vec::new();
-        follower.link.handle(ctx.now.mono, event, &mut effects);
-        if follower.is_up(ctx.now.mono) {
-            self.last_io = Some(follower.link.last_io());
+        receiver.link.handle(ctx.now.mono, event, &mut effects);
+        if receiver.is_up(ctx.now.mono) {
+            self.last_io = Some(receiver.link.last_io());
             self.has_other_data = false;
         }
         for effect in effects {
@@ -149,38 +149,38 @@ impl Node {
 
     fn link_effect(&mut self, effect: LinkEffect, received: &[u8], ctx: &mut Ctx<'_>) {
         let link = self.fresh_link();
-        let Some(follower) = &mut self.follower else { return };
+        let Some(receiver) = &mut self.receiver else { return };
         match effect {
             LinkEffect::Connect => {
-                follower.socket = Some(link);
-                ctx.out.push(Output::Connect { link, host: follower.primary });
+                receiver.socket = Some(link);
+                ctx.out.push(Output::Connect { link, host: receiver.primary });
             }
             LinkEffect::Send(bytes) => {
-                if let Some(link) = follower.socket {
+                if let Some(link) = receiver.socket {
                     ctx.out.push(Output::Send { link, bytes });
                 }
             }
             LinkEffect::BeginFullSync { id, offset, .. } => {
                 self.begin_loading(Position { id, offset }, ctx);
             }
-            LinkEffect::Payload(range) => follower.payload.extend_from_slice(&received[range]),
-            LinkEffect::PayloadHeld(bytes) => follower.payload.extend(bytes),
-            LinkEffect::EndPayload => follower.payload_ended = true,
+            LinkEffect::Payload(range) => receiver.payload.extend_from_slice(&received[range]),
+            LinkEffect::PayloadHeld(bytes) => receiver.payload.extend(bytes),
+            LinkEffect::EndPayload => receiver.payload_ended = true,
             LinkEffect::Resume { id, renamed } => {
                 if renamed {
                     let (before, at) = (self.engine.log.identity().id, self.engine.log.offset());
                     self.engine.log.shift_replication_id(id);
-                    ctx.oracle.histories.renamed(id, before, at, ctx.at);
+                    ctx.oracle.logs.renamed(id, before, at, ctx.at);
                     self.disconnect_replicas(ctx);
                 }
                 self.note_moment(ctx);
             }
-            LinkEffect::Stream(range) => follower.unparsed.extend_from_slice(&received[range]),
+            LinkEffect::Stream(range) => receiver.unparsed.extend_from_slice(&received[range]),
             LinkEffect::Close(_) => {
-                if let Some(link) = follower.socket {
+                if let Some(link) = receiver.socket {
                     ctx.out.push(Output::Close { link });
                 }
-                follower.drop_connection();
+                receiver.drop_connection();
                 self.give_up_loading(ctx);
             }
         }
@@ -188,22 +188,22 @@ impl Node {
 
     /// Begins to load a snapshot. The old data is dropped at the start.
     fn begin_loading(&mut self, grant: Position, ctx: &mut Ctx<'_>) {
-        let Some(follower) = &mut self.follower else { return };
+        let Some(receiver) = &mut self.receiver else { return };
         if !ctx.may_lose_data && ctx.bug != Some(Bug::DropsDataWhenElected) {
-            if let Some(link) = follower.socket {
+            if let Some(link) = receiver.socket {
                 ctx.out.push(Output::Close { link });
             }
             return self.lost_primary(ctx);
         }
-        follower.payload.clear();
-        follower.payload_ended = false;
-        follower.loading = Some(grant);
+        receiver.payload.clear();
+        receiver.payload_ended = false;
+        receiver.loading = Some(grant);
         self.engine.set_mode(Mode::LOADING, true);
         self.incomplete = true;
         self.forget_all(ctx);
     }
 
-    /// Drops the data, and the history with it: no replica may continue from it.
+    /// Drops the data, and the replication log with it: no replica may continue from it.
     fn forget_all(&mut self, ctx: &mut Ctx<'_>) {
         self.flush();
         ctx.oracle.data_replaced(ctx.me);
@@ -213,8 +213,8 @@ impl Node {
 
     /// The payload will never be whole.
     fn give_up_loading(&mut self, ctx: &mut Ctx<'_>) {
-        let is_loading = |follower: &mut Follower| follower.loading.take().is_some();
-        if self.follower.as_mut().is_some_and(is_loading) {
+        let is_loading = |receiver: &mut Receiver| receiver.loading.take().is_some();
+        if self.receiver.as_mut().is_some_and(is_loading) {
             self.engine.set_mode(Mode::LOADING, false);
             self.forget_all(ctx);
             self.link_event(LinkEvent::LoadFailed, &[], ctx);
@@ -222,8 +222,8 @@ impl Node {
     }
 
     fn load(&mut self, ctx: &mut Ctx<'_>) {
-        let Some(follower) = &mut self.follower else { return };
-        let payload = std::mem::take(&mut follower.payload);
+        let Some(receiver) = &mut self.receiver else { return };
+        let payload = std::mem::take(&mut receiver.payload);
         let engine = Arc::clone(&self.engine);
         let options = LoadOptions::of(&engine.config(), ctx.now.unix);
         let mut target = Target::Shared { keyspace: &engine.keyspace, thread: 0 };
@@ -231,13 +231,13 @@ impl Node {
         let Ok(loaded) = loaded else {
             return self.give_up_loading(ctx);
         };
-        let Some(grant) = follower.loading.take() else { return };
+        let Some(grant) = receiver.loading.take() else { return };
         engine.log.adopt(grant.id, grant.offset, loaded.stream_db as u32);
-        follower.session.db = loaded.stream_db;
+        receiver.session.db = loaded.stream_db;
         let open_slots = loaded.origin.open_slots.clone().unwrap_or_default();
-        let rivals = loaded.origin.slot_rivals.clone().unwrap_or_default();
-        let spared = loaded.origin.spared_slots.clone();
-        let event = Event::Synchronised { open_slots, rivals, spared };
+        let claimants = loaded.origin.stale_claimants.clone().unwrap_or_default();
+        let retained = loaded.origin.retained_slots.clone();
+        let event = Event::Synchronised { open_slots, claimants, retained };
         self.host.with_core(|core, now| core.handle(now, event));
         engine.adopt_imports(loaded.origin.slot_imports.as_deref().unwrap_or_default());
         self.digest.compute(&engine.keyspace);
@@ -249,18 +249,18 @@ impl Node {
     }
 
     /// Runs the whole commands that have come, appends them to the log as they are, and reports how
-    /// far the history is applied.
+    /// far the replication log is applied.
     fn apply(&mut self, ctx: &mut Ctx<'_>) {
-        let Some(follower) = &mut self.follower else { return };
+        let Some(receiver) = &mut self.receiver else { return };
         let is_deaf = ctx.bug == Some(Bug::TakesNoStream);
-        if follower.is_loading() || follower.unparsed.is_empty() || is_deaf {
+        if receiver.is_loading() || receiver.unparsed.is_empty() || is_deaf {
             return;
         }
-        let mut input = std::mem::take(&mut follower.unparsed);
+        let mut input = std::mem::take(&mut receiver.unparsed);
         let (mut done, mut ack_requested) = (0, false);
-        while let Some(follower) = &mut self.follower {
+        while let Some(receiver) = &mut self.receiver {
             let mut spans = Vec::new();
-            let step = follower.parser.next(&mut input[done..], LIMITS, &mut spans);
+            let step = receiver.parser.next(&mut input[done..], LIMITS, &mut spans);
             let len = match step {
                 Ok(Step::Command { len, .. }) => len,
                 Ok(Step::Incomplete { .. }) => break,
@@ -273,15 +273,15 @@ impl Node {
             let args = Args::new(raw, &spans);
             ack_requested |= args.is(0, "replconf") && args.is(1, "getack");
             self.apply_one(args, ctx);
-            if let Some(follower) = &self.follower {
-                self.engine.log.append_raw(follower.session.db as u32, raw);
+            if let Some(receiver) = &self.receiver {
+                self.engine.log.append_raw(receiver.session.db as u32, raw);
             }
             self.note_moment(ctx);
             done += len;
         }
         input.drain(..done);
-        if let Some(follower) = &mut self.follower {
-            follower.unparsed = input;
+        if let Some(receiver) = &mut self.receiver {
+            receiver.unparsed = input;
         }
         let offset = self.engine.log.offset();
         self.link_event(LinkEvent::Applied { offset, fsynced: None }, &[], ctx);
@@ -295,28 +295,28 @@ impl Node {
             return;
         }
         let engine = Arc::clone(&self.engine);
-        let Some(mut follower) = self.follower.take() else { return };
+        let Some(mut receiver) = self.receiver.take() else { return };
         let prepared = engine.prepare_replicated(args);
         let is_write = prepared.command.is_some_and(|command| command.flags.has(Flags::WRITE));
         if !(is_write && ctx.bug == Some(Bug::SkipsCommands) && ctx.rng.one_in(50)) {
             let mut reply = Reply::default();
-            self.turn(ctx.now.unix, |turn| {
-                let mut world = Some(engine.keyspace.enter(0));
-                let session = &mut follower.session;
-                engine.execute(&mut world, turn, session, prepared, args, &mut reply);
+            self.with_iteration(ctx.now.unix, |iteration| {
+                let mut global = Some(engine.keyspace.enter(0));
+                let session = &mut receiver.session;
+                engine.execute(&mut global, iteration, session, prepared, args, &mut reply);
             });
             if reply.buf.first() == Some(&b'-') {
                 let text = String::from_utf8_lossy(&reply.buf).into_owned();
                 ctx.oracle.failed_here(ctx.me, &text, ctx.at);
             }
         }
-        self.follower = Some(follower);
+        self.receiver = Some(receiver);
         if is_write {
             self.digest.look_after(&engine.keyspace, args);
         }
     }
 
-    /// The name of the node's history, and its end.
+    /// The name of the node's replication log, and its end.
     pub(crate) fn position(&self) -> Option<(ReplId, Offset)> {
         let log = &self.engine.log;
         log.is_active().then(|| (log.identity().id, log.offset()))

@@ -9,7 +9,7 @@
 //! | --- | --- |
 //! | `node.rs` | the data of a process, and what the cluster core wants of it |
 //! | `conn.rs`, `host.rs` | clients' connections: commands are run by the real engine |
-//! | `feed.rs`, `sync.rs` | the primary's side of replication; snapshots |
+//! | `sender.rs`, `sync.rs` | the primary's side of replication; snapshots |
 //! | `link.rs` | the replica's side |
 //! | `slots.rs` | the source's side of slots that move as a whole |
 //! | `keys.rs` | keys that move one by one |
@@ -25,22 +25,22 @@
 mod client;
 mod conn;
 mod digest;
-mod feed;
 mod host;
 mod keys;
 mod link;
 mod node;
 pub(crate) mod oracle;
+mod sender;
 mod slots;
 mod sync;
 
 use crate::net::{self, End, HostId, Network, addr_of};
 use crate::rng::Rng;
-use crate::world::{Happening, World};
+use crate::simulation::{Happening, Simulation};
 use client::Clients;
 pub(crate) use node::Node;
 use oracle::promises::Candidate;
-use oracle::{Counts, HandOver, Oracle, Rule, Violation};
+use oracle::{Counts, Cutover, Oracle, Rule, Violation};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use tessera_cluster::{Effect, Event, LinkId, Now, PrimaryLink, ViewRole};
@@ -62,16 +62,16 @@ pub enum Bug {
     /// A primary goes on serving when the core says that the cluster is down, or that it was
     /// replaced.
     ServesWhenDown,
-    /// A client is told of an error, but its write was done.
+    /// A client is notified of an error, but its write was done.
     RefusesWhatItDoes,
     /// A primary acknowledges some writes that it does not do.
     ForgetsWrites,
-    /// A primary continues the history of whoever asks, if the name is not its own.
-    ResumesAnyHistory,
+    /// A primary continues the replication log of whoever asks, if the name is not its own.
+    ResumesAnyLog,
     /// A full synchronisation drops the data of a replica that has been elected already, while its
     /// nodes.conf is on the way to the disk.
     DropsDataWhenElected,
-    /// A process that was stopped, and goes on, answers before its core has had a turn.
+    /// A process that was stopped, and goes on, replies before its core has run.
     IgnoresThatItWasStopped,
     /// A replica that has resynchronised does not apply the stream.
     TakesNoStream,
@@ -82,7 +82,7 @@ pub enum Bug {
 pub struct DataOptions {
     /// The number of clients.
     pub clients: usize,
-    /// Bytes of history that are kept for replicas that come back (`repl-backlog-size`).
+    /// Bytes of replication log that are kept for replicas that come back (`repl-backlog-size`).
     pub backlog: u64,
     /// Bytes of the values that SET writes.
     pub value_bytes: usize,
@@ -98,7 +98,7 @@ impl Default for DataOptions {
     }
 }
 
-/// The part of a world that has data.
+/// The part of a simulation that has data.
 pub(crate) struct Data {
     pub(crate) options: DataOptions,
     pub(crate) oracle: Oracle,
@@ -113,7 +113,7 @@ pub(crate) enum Output {
     Close { link: LinkId },
 }
 
-/// The surroundings of a node's step.
+/// The context of a node's step.
 pub(crate) struct Ctx<'a> {
     pub(crate) me: oracle::ProcessId,
     pub(crate) now: Now,
@@ -126,7 +126,7 @@ pub(crate) struct Ctx<'a> {
     pub(crate) withholds: bool,
     /// The core takes this node for a replica: it has won no election that is not carried out yet.
     pub(crate) may_lose_data: bool,
-    /// In milliseconds.
+    /// The node timeout, in milliseconds.
     pub(crate) node_timeout: u64,
     pub(crate) bug: Option<Bug>,
     net: &'a Network,
@@ -151,7 +151,7 @@ fn random_id(rng: &mut Rng) -> ReplId {
     ReplId::from_random(bytes)
 }
 
-impl World {
+impl Simulation {
     /// The data of a process that starts now.
     pub(crate) fn new_node(&mut self, host: HostId) -> Option<Box<Node>> {
         let options = self.data.as_ref()?.options;
@@ -230,7 +230,7 @@ impl World {
             Event::LinkDown { link, .. } => drop(node.forget(link)),
             _ => {}
         });
-        self.tell_core(host, false);
+        self.report_to_core(host, false);
     }
 
     /// A node looks at its timers.
@@ -241,7 +241,7 @@ impl World {
         self.schedule(self.now + TICK, host, generation, Happening::DataTick);
         if !self.hosts[host].paused {
             self.with_node(host, Node::tick);
-            self.tell_core(host, false);
+            self.report_to_core(host, false);
         }
     }
 
@@ -252,9 +252,9 @@ impl World {
         }
     }
 
-    /// Tells the core of the node's offset and link: with its ticks, and at once if the link has
+    /// Notifies the core of the node's offset and link: with its ticks, and at once if the link has
     /// gone up or down.
-    pub(crate) fn tell_core(&mut self, host: HostId, is_due: bool) {
+    pub(crate) fn report_to_core(&mut self, host: HostId, is_due: bool) {
         let now = self.clock(host).mono;
         let Some(process) = &mut self.hosts[host].process else { return };
         let Some(node) = &process.data else { return };
@@ -267,7 +267,7 @@ impl World {
         let offset = node.offset();
         process.primary_link = link;
         if link == PrimaryLink::Incomplete {
-            return self.tell_at_once(host, Event::PrimaryLink(link));
+            return self.report_at_once(host, Event::PrimaryLink(link));
         }
         self.deliver(host, Event::ReplicationOffset(offset));
         self.deliver(host, Event::PrimaryLink(link));
@@ -336,15 +336,15 @@ impl World {
         }
     }
 
-    /// An operator runs a command at a node. Gives the answer's bytes; `None`: nobody answers.
+    /// An operator runs a command at a node. Gives the reply's bytes; `None`: nobody replies.
     pub fn order(&mut self, host: HostId, line: &str) -> Option<String> {
         if self.is_busy(host) {
             return None;
         }
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        let mut answer = None;
-        self.with_node(host, |node, ctx| answer = Some(node.order(&words, ctx)));
-        answer.map(|answer| String::from_utf8_lossy(&answer).into_owned())
+        let mut reply = None;
+        self.with_node(host, |node, ctx| reply = Some(node.order(&words, ctx)));
+        reply.map(|reply| String::from_utf8_lossy(&reply).into_owned())
     }
 
     /// An operator has slots move to another node, as a whole. True if that begins.
@@ -354,12 +354,12 @@ impl World {
             slots.ranges().map(|range| format!("{} {}", range.start, range.end)).collect();
         let ranges = ranges.join(" ");
         let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {ranges} NODE {to}");
-        self.order(from, &line).is_some_and(|answer| answer.starts_with('+'))
+        self.order(from, &line).is_some_and(|reply| reply.starts_with('+'))
     }
 
     /// The migrations of whole slots that have ended well, as their sources know it.
-    pub fn hand_overs(&self) -> Vec<HandOver> {
-        self.data.as_ref().map_or(Vec::new(), |data| data.oracle.hand_overs().to_vec())
+    pub fn cutovers(&self) -> Vec<Cutover> {
+        self.data.as_ref().map_or(Vec::new(), |data| data.oracle.cutovers().to_vec())
     }
 
     /// The slots of the keys that clients use.
@@ -398,7 +398,7 @@ impl World {
     /// milliseconds.
     pub fn expect_convergence(&mut self, limit: u64) {
         let is_same =
-            self.run_while_looking_every(10, limit, |world| world.data_difference().is_some());
+            self.run_while_looking_every(10, limit, |sim| sim.data_difference().is_some());
         let (difference, now) = (self.data_difference().unwrap_or_default(), self.now);
         let hosts = &mut self.hosts;
         let Some(data) = &mut self.data else { return };
@@ -442,7 +442,7 @@ impl World {
     /// The counts of events that concerned the data.
     pub fn counts(&self) -> Counts {
         self.data.as_ref().map_or(Counts::default(), |data| Counts {
-            compared: data.oracle.histories.compared,
+            compared: data.oracle.logs.compared,
             ..data.oracle.counts
         })
     }

@@ -1,8 +1,8 @@
 //! The data of a process: the real engine with its log, in the role that the cluster core gives it.
 //!
 //! A [`Node`] takes what comes over connections, what the core wants of it, and ticks. It gives
-//! [`Output`]s, which the world carries out, and tells the oracle what it cannot see from outside:
-//! the state of its history.
+//! [`Output`]s, which the simulation carries out, and tells the oracle what it cannot see from
+//! outside: the state of its replication log.
 //!
 //! The server's threads have become calls: a connection's bytes are handled when they arrive
 //! (`conn.rs`), the primary's stream is applied when it arrives (`link.rs`), and a snapshot goes on
@@ -13,7 +13,7 @@
 use super::conn::Conn;
 use super::digest::Digest;
 use super::host::SimHost;
-use super::link::Follower;
+use super::link::Receiver;
 use super::slots::Export;
 use super::sync::Job;
 use super::{Bug, Ctx, DataOptions, Output};
@@ -23,11 +23,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tessera_cluster::{ClusterState, Effect, FailReason, LinkId, PrimaryLink, RoutingView};
 use tessera_config::Config;
-use tessera_engine::{Beside, Engine, EngineOptions, Mode, Turn};
+use tessera_engine::{Engine, EngineOptions, Hooks, Iteration, Mode};
 use tessera_log::ReplId;
 use tessera_replication::PingSchedule;
 use tessera_slot::{Millis, Offset, Slot, SlotSet, SlotState};
-use tessera_store::{Flushed, Patience};
+use tessera_store::{Flushed, WaitBudget};
 
 /// How often a primary's stream has a PING, in milliseconds (`repl-ping-replica-period`).
 const PING_PERIOD: u64 = 1000;
@@ -38,9 +38,9 @@ pub(crate) struct Node {
     pub(crate) host: Arc<SimHost>,
     pub(crate) options: DataOptions,
     pub(crate) conns: BTreeMap<LinkId, Conn>,
-    /// The connection of the operator's last request, and the answer so far.
+    /// The connection of the operator's last request, and the reply so far.
     pub(crate) request: Option<(LinkId, Vec<u8>)>,
-    pub(crate) follower: Option<Follower>,
+    pub(crate) receiver: Option<Receiver>,
     /// The snapshot under way, and the replicas that wait for the next one.
     pub(crate) job: Option<Job>,
     pub(crate) waiting: Vec<LinkId>,
@@ -95,9 +95,9 @@ impl Node {
         engine.set_host(host.clone());
         host.noted().names = Some(Rng::new(seed));
         // Until the core has spoken, this node serves nothing.
-        let mut world = engine.keyspace.enter_exclusive();
-        world.set_states(Slot::all(), SlotState::Remote { owner: None });
-        drop(world);
+        let mut global = engine.keyspace.enter_exclusive();
+        global.set_states(Slot::all(), SlotState::Remote { owner: None });
+        drop(global);
         engine.set_mode(Mode::CLUSTER_DOWN, true);
         engine.set_mode(Mode::SETTLING, true);
         Node {
@@ -106,7 +106,7 @@ impl Node {
             options,
             conns: BTreeMap::new(),
             request: None,
-            follower: None,
+            receiver: None,
             job: None,
             waiting: Vec::new(),
             exports: Vec::new(),
@@ -128,14 +128,14 @@ impl Node {
 
     /// The offset that the core is told.
     pub(crate) fn offset(&self) -> Offset {
-        let is_loading = self.follower.as_ref().is_some_and(Follower::is_loading);
+        let is_loading = self.receiver.as_ref().is_some_and(Receiver::is_loading);
         if is_loading || self.has_other_data { Offset(0) } else { self.engine.log.offset() }
     }
 
-    /// The link to the primary, as the core is told of it.
+    /// The link to the primary, as the core is notified of it.
     pub(crate) fn primary_link(&self, now: Millis) -> Option<PrimaryLink> {
-        let follower = self.follower.as_ref()?;
-        Some(match (self.incomplete, follower.is_up(now)) {
+        let receiver = self.receiver.as_ref()?;
+        Some(match (self.incomplete, receiver.is_up(now)) {
             (true, _) => PrimaryLink::Incomplete,
             (false, true) => PrimaryLink::Up { heard: self.last_io.unwrap_or(now) },
             (false, false) => {
@@ -149,14 +149,18 @@ impl Node {
         LinkId::Outgoing(self.next_link)
     }
 
-    /// Runs `act` with what a command of this turn needs.
-    pub(crate) fn turn<T>(&self, now: Millis, act: impl FnOnce(&mut Turn<'_>) -> T) -> T {
-        act(&mut Turn {
+    /// Runs `act` with what a command of this iteration needs.
+    pub(crate) fn with_iteration<T>(
+        &self,
+        now: Millis,
+        act: impl FnOnce(&mut Iteration<'_>) -> T,
+    ) -> T {
+        act(&mut Iteration {
             thread: 0,
             now,
             config: &self.engine.config(),
-            patience: &Patience::unlimited(),
-            beside: &Beside::NOTHING,
+            wait_budget: &WaitBudget::unlimited(),
+            hooks: &Hooks::NOTHING,
             hashes: &mut Vec::new(),
             slots: &mut Vec::new(),
         })
@@ -166,7 +170,7 @@ impl Node {
     pub(crate) fn note_moment(&self, ctx: &mut Ctx<'_>) {
         if self.engine.log.is_active() {
             let (identity, offset) = (self.engine.log.identity(), self.engine.log.offset());
-            ctx.oracle.histories.reached(identity, offset, self.digest.sum(), ctx.me, ctx.at);
+            ctx.oracle.logs.reached(identity, offset, self.digest.sum(), ctx.me, ctx.at);
         }
     }
 
@@ -174,7 +178,7 @@ impl Node {
     pub(crate) fn note_append(&self, before: Offset, ctx: &mut Ctx<'_>) {
         let log = &self.engine.log;
         if log.is_active() && log.offset() > before {
-            ctx.oracle.histories.extended(log.identity().id, ctx.me, ctx.at);
+            ctx.oracle.logs.extended(log.identity().id, ctx.me, ctx.at);
             self.note_moment(ctx);
         }
     }
@@ -184,9 +188,9 @@ impl Node {
         if self.resume_at.is_some_and(|at| ctx.now.mono >= at) {
             self.resume_writes(ctx);
         }
-        let is_stale = self.follower.as_ref().is_some_and(|follower| !follower.is_up(ctx.now.mono));
+        let is_stale = self.receiver.as_ref().is_some_and(|receiver| !receiver.is_up(ctx.now.mono));
         self.engine.set_mode(Mode::STALE, is_stale);
-        self.tick_follower(ctx);
+        self.tick_receiver(ctx);
         self.ping(ctx);
         self.engine.end_silent_imports(ctx.now.unix, self.options.repl_timeout);
         let is_empty = self.engine.lacks_older_keys();
@@ -195,12 +199,12 @@ impl Node {
         self.clean_up(ctx);
         self.walk(ctx);
         self.tick_exports(ctx);
-        self.pump_feeds(ctx);
+        self.pump_senders(ctx);
         self.look_at_parked(ctx);
-        self.feed_all(ctx);
+        self.send_to_all(ctx);
     }
 
-    /// Shows replicas that their link is alive, and at once that there is a history.
+    /// Shows replicas that their link is alive, and at once that there is a replication log.
     fn ping(&mut self, ctx: &mut Ctx<'_>) {
         let log = &self.engine.log;
         let is_unproven = log.is_active() && log.offset() == Offset(0) && !self.is_replica();
@@ -290,7 +294,7 @@ impl Node {
         self.host.noted().log_closed = false;
         self.engine.set_mode(Mode::WRITES_PAUSED, false);
         self.look_at_parked(ctx);
-        self.feed_all(ctx);
+        self.send_to_all(ctx);
     }
 
     fn follow(&mut self, primary: Option<HostId>, ctx: &mut Ctx<'_>) {
@@ -298,24 +302,24 @@ impl Node {
         self.engine.set_mode(Mode::REPLICA, true);
         self.engine.set_mode(Mode::READ_ONLY, true);
         self.host.noted().is_replica = true;
-        self.engine.hand_imports_over();
+        self.engine.leave_imports_to_primary();
         ctx.oracle.reign_ends(ctx.me);
         self.look_at_parked(ctx);
-        if self.follower.as_ref().is_some_and(|follower| follower.primary == primary) {
+        if self.receiver.as_ref().is_some_and(|receiver| receiver.primary == primary) {
             return;
         }
         self.stop_following(ctx);
-        self.follower = Some(Follower::new(self, primary, ctx.now.mono));
+        self.receiver = Some(Receiver::new(self, primary, ctx.now.mono));
     }
 
-    /// Becomes a primary, whose history goes on under a new name.
+    /// Becomes a primary, whose replication log goes on under a new name.
     fn promote(&mut self, ctx: &mut Ctx<'_>) {
         self.stop_following(ctx);
         (self.last_io, self.incomplete, self.has_other_data) = (None, false, false);
         if self.engine.log.is_active() && ctx.bug != Some(Bug::KeepsReplicationId) {
             let (before, at) = (self.engine.log.identity().id, self.engine.log.offset());
             self.engine.log.shift_replication_id(ctx.random_id());
-            ctx.oracle.histories.continued(self.engine.log.identity().id, before, at);
+            ctx.oracle.logs.continued(self.engine.log.identity().id, before, at);
             self.note_moment(ctx);
         }
         for mode in [Mode::REPLICA, Mode::READ_ONLY, Mode::STALE] {
@@ -329,17 +333,17 @@ impl Node {
     fn drop_keys(&mut self, slots: &SlotSet, ctx: &mut Ctx<'_>) {
         assert!(!self.is_replica(), "a replica changes its data only as its primary says");
         let (engine, before) = (Arc::clone(&self.engine), self.engine.log.offset());
-        let mut world = engine.keyspace.enter_exclusive();
+        let mut global = engine.keyspace.enter_exclusive();
         let mut flushed = Flushed::default();
         for slot in slots.iter() {
             if engine.log.is_active() {
-                world.lock(slot).keys(0, usize::MAX, |key| {
+                global.lock(slot).keys(0, usize::MAX, |key| {
                     engine.log.append_command(0, &[b"DEL", key]);
                 });
             }
-            world.flush_slot(slot, None, &mut flushed);
+            global.flush_slot(slot, None, &mut flushed);
         }
-        drop(world);
+        drop(global);
         drop(flushed);
         self.digest.compute(&engine.keyspace);
         ctx.oracle.dropped(ctx.me, slots);
@@ -377,7 +381,7 @@ impl Node {
         self.digest = Digest::default();
     }
 
-    /// Closes the connections of all replicas: what they follow is no longer their history.
+    /// Closes the connections of all replicas: what they follow is no longer their replication log.
     pub(crate) fn disconnect_replicas(&mut self, ctx: &mut Ctx<'_>) {
         let replicas: Vec<LinkId> = self
             .conns

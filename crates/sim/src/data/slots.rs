@@ -47,7 +47,7 @@ pub(crate) struct Export {
     /// Bytes for the target.
     queue: Vec<u8>,
     data: Data,
-    history: Option<(Reader, SlotFilter)>,
+    log: Option<(Reader, SlotFilter)>,
     writes: Vec<u8>,
     hold: Option<SlotHold>,
     drains_to: Option<Offset>,
@@ -74,8 +74,8 @@ impl Export {
         matches!(self.data, Data::Sent)
     }
 
-    fn read_history(&mut self) -> Result<(), String> {
-        let Some((reader, filter)) = &mut self.history else { return Ok(()) };
+    fn read_log(&mut self) -> Result<(), String> {
+        let Some((reader, filter)) = &mut self.log else { return Ok(()) };
         loop {
             let bytes = reader.peek().map_err(|_| "The history was replaced")?;
             if bytes.is_empty() {
@@ -94,7 +94,7 @@ impl Export {
             return false;
         }
         self.queue.append(&mut self.writes);
-        let is_read = |end| self.history.as_ref().is_none_or(|(from, _)| from.offset() >= end);
+        let is_read = |end| self.log.as_ref().is_none_or(|(from, _)| from.offset() >= end);
         self.drains_to.take_if(|end| is_read(*end)).is_some()
     }
 }
@@ -116,7 +116,7 @@ impl Node {
                 input: Vec::new(),
                 queue: Vec::new(),
                 data: Data::Unasked,
-                history: None,
+                log: None,
                 writes: Vec::new(),
                 hold: None,
                 drains_to: None,
@@ -153,7 +153,7 @@ impl Node {
             while let Ok(Some(word)) = TargetWord::take(&mut export.input) {
                 export.job.acknowledge(ctx.now.unix);
                 match (&export.source, word) {
-                    (Some(_), word) => node.tell(export, SourceEvent::Heard(word), ctx),
+                    (Some(_), word) => node.handle(export, SourceEvent::Heard(word), ctx),
                     (None, TargetWord::Ok) => {
                         let mut orders = Vec::new();
                         export.source = Some(SlotSource::new(ctx.now.mono, &mut orders));
@@ -174,7 +174,7 @@ impl Node {
             export.socket = None;
             let why = "Connection lost to target".to_owned();
             match export.source {
-                Some(_) => node.tell(export, SourceEvent::Failed(why), ctx),
+                Some(_) => node.handle(export, SourceEvent::Failed(why), ctx),
                 None => drop(node.obey(export, SourceOrder::End(SourceEnd::Failed(why)), ctx)),
             }
         });
@@ -188,9 +188,9 @@ impl Node {
                 self.obey(&mut export, SourceOrder::End(SourceEnd::Cancelled), ctx);
             } else if export.source.is_some() {
                 if export.send_piece() && export.job.phase() == Phase::Snapshotting {
-                    self.tell(&mut export, SourceEvent::SnapshotSent, ctx);
+                    self.handle(&mut export, SourceEvent::SnapshotSent, ctx);
                 }
-                self.tell(&mut export, SourceEvent::Tick, ctx);
+                self.handle(&mut export, SourceEvent::Tick, ctx);
             }
             self.go_on_with(export, ctx);
         }
@@ -199,12 +199,12 @@ impl Node {
     /// Sends what there is to be sent, and keeps the migration if it is not over.
     fn go_on_with(&mut self, mut export: Export, ctx: &mut Ctx<'_>) {
         if export.source.as_ref().is_some_and(SlotSource::is_sending) {
-            if let Err(why) = export.read_history() {
-                self.tell(&mut export, SourceEvent::Failed(why), ctx);
+            if let Err(why) = export.read_log() {
+                self.handle(&mut export, SourceEvent::Failed(why), ctx);
             } else if export.source.as_ref().is_some_and(SlotSource::is_drained) {
                 export.writes.clear();
             } else if export.pass_on() {
-                self.tell(&mut export, SourceEvent::Drained, ctx);
+                self.handle(&mut export, SourceEvent::Drained, ctx);
             }
         }
         let has_room = export.socket.is_some_and(|link| ctx.stalled(link) < SOCKET);
@@ -221,7 +221,7 @@ impl Node {
         self.look_at_parked(ctx);
     }
 
-    fn tell(&mut self, export: &mut Export, event: SourceEvent, ctx: &mut Ctx<'_>) {
+    fn handle(&mut self, export: &mut Export, event: SourceEvent, ctx: &mut Ctx<'_>) {
         let mut events = VecDeque::from([event]);
         while let Some(event) = events.pop_front() {
             let (mut orders, view) = (Vec::new(), self.source_view(export, ctx));
@@ -235,18 +235,18 @@ impl Node {
 
     fn source_view(&self, export: &Export, ctx: &Ctx<'_>) -> SourceView {
         let view = self.host.noted().routing.clone();
-        let unread = export.history.as_ref().map_or(0, |(reader, _)| reader.lag());
+        let unread = export.log.as_ref().map_or(0, |(reader, _)| reader.lag());
         let target = export.job.target;
         let is_asking = export.source.as_ref().is_some_and(SlotSource::is_asking_voters);
-        let majority = self.host.with_core(|core, now| core.majority_answered_at(now));
+        let majority = self.host.with_core(|core, now| core.majority_replied_at(now));
         SourceView {
             now: ctx.now.mono,
             holder: view.map_or(Holder::Here, |view| export.job.holder(&view)),
             is_cancelled: export.job.is_cancelled(),
             lag: unread + (export.writes.len() + export.queue.len()) as u64,
             may_pause: true,
-            answered: self.host.with_core(|core, _| core.answered_at(target)).flatten(),
-            majority_answered: majority.flatten().filter(|_| is_asking),
+            replied: self.host.with_core(|core, _| core.replied_at(target)).flatten(),
+            majority_replied: majority.flatten().filter(|_| is_asking),
             silence: self.options.repl_timeout,
             may_lack: may_lack(0),
             longest_hold: LONGEST_HOLD,
@@ -291,7 +291,7 @@ impl Node {
             SourceOrder::End(end) => {
                 let (phase, why) = end.phase();
                 export.job.enter_with(phase, why, ctx.now.unix);
-                (export.hold, export.history, export.is_over) = (None, None, true);
+                (export.hold, export.log, export.is_over) = (None, None, true);
                 if end == SourceEnd::Moved {
                     ctx.oracle.moved(&export.job, ctx.at);
                 }
@@ -306,11 +306,11 @@ impl Node {
         self.exports.iter().find(waits).map(|export| (export.job.name, export.job.slots.clone()))
     }
 
-    /// The snapshot of a migration's slots begins, with a reader of the history.
+    /// The snapshot of a migration's slots begins, with a reader of the replication log.
     pub(crate) fn walk_begins(&mut self, name: NodeId, reader: Reader, ctx: &Ctx<'_>) {
         let export = self.exports.iter_mut().find(|export| export.job.name == name);
         let export = export.expect("it has asked for it just now");
-        export.history = Some((reader, SlotFilter::new(export.job.slots.clone())));
+        export.log = Some((reader, SlotFilter::new(export.job.slots.clone())));
         export.data = Data::Walked;
         export.job.enter(Phase::Snapshotting, ctx.now.unix);
     }

@@ -41,13 +41,13 @@ impl Node {
             return;
         };
         let mut batch = EncodedBatch::default();
-        let mut world = self.engine.keyspace.enter(0);
+        let mut global = self.engine.keyspace.enter(0);
         let mut more = true;
         for _ in 0..job.pace {
             more =
-                more && job.snapshot.step(&mut world, |shown| job.encoder.take(&mut batch, shown));
+                more && job.snapshot.step(&mut global, |shown| job.encoder.take(&mut batch, shown));
         }
-        drop(world);
+        drop(global);
         batch.entries.append(&mut job.preserved.take());
         for (_, entries) in batch.entries {
             if !std::mem::replace(&mut job.has_selected, true) {
@@ -82,10 +82,10 @@ impl Node {
         let (version, now) = (Version::V11, ctx.now.unix);
         let format = EntryFormat::of(&engine.config(), &engine.keyspace, version, now);
         let preserved = Arc::new(PreservedEntries::new(format));
-        let world = engine.keyspace.enter_exclusive();
+        let global = engine.keyspace.enter_exclusive();
         engine.log.activate(ctx.random_id());
         let sink: Arc<dyn SnapshotSink> = preserved.clone();
-        let snapshot = Snapshot::start_of(&engine.keyspace, &world, slots, sink);
+        let snapshot = Snapshot::start_of(&engine.keyspace, &global, slots, sink);
         let snapshot = snapshot.expect("there is one job at a time");
         let mut replicas = Vec::new();
         match export {
@@ -95,17 +95,17 @@ impl Node {
         let readers = replicas.iter().map(|link| (*link, engine.log.start_full_sync()));
         let readers: Vec<_> = readers.collect();
         let stream_db = engine.log.stream_db();
-        drop(world);
+        drop(global);
         let mut writer = Writer::new(Vec::new(), version, Checksum::On).expect("memory takes all");
         writer.aux(b"repl-stream-db", stream_db.to_string().as_bytes()).expect("memory takes all");
         let imports = engine.imports_field();
         writer.aux(b"cluster-slot-imports", imports.as_bytes()).expect("memory takes all");
         let open = engine.host().open_slots();
         writer.aux(b"cluster-slot-states", open.as_bytes()).expect("memory takes all");
-        let rivals = engine.host().slot_rivals();
-        writer.aux(b"cluster-slot-rivals", rivals.as_bytes()).expect("memory takes all");
-        let spared = engine.host().spared_field().unwrap_or_default();
-        writer.aux(b"cluster-slots-spared", spared.as_bytes()).expect("memory takes all");
+        let claimants = engine.host().stale_claimants();
+        writer.aux(b"cluster-slot-rivals", claimants.as_bytes()).expect("memory takes all");
+        let retained = engine.host().retained_field().unwrap_or_default();
+        writer.aux(b"cluster-slots-spared", retained.as_bytes()).expect("memory takes all");
         for (link, (id, reader)) in readers {
             self.snapshot_started(link, reader, id, ctx);
         }

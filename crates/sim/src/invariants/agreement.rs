@@ -1,19 +1,19 @@
 //! Once faults have ended, all nodes come to agree on who owns what, and serve.
 
-use crate::world::World;
+use crate::simulation::Simulation;
 use tessera_cluster::{ClusterState, Snapshot, ViewRole};
 
 /// A disagreement between the nodes; `None` if they agree on everything and every node serves. It
-/// is meant for a world in which every node runs and every host reaches every other.
-pub fn disagreement(world: &World) -> Option<String> {
+/// is meant for a simulation in which every node runs and every host reaches every other.
+pub fn disagreement(sim: &Simulation) -> Option<String> {
     // One after the other: in a large cluster those of all nodes together would take gigabytes.
-    let mut snapshots = (0..world.host_count()).filter_map(|host| world.snapshot(host)).peekable();
+    let mut snapshots = (0..sim.host_count()).filter_map(|host| sim.snapshot(host)).peekable();
     let first: Snapshot = snapshots.peek()?.clone();
     for snapshot in snapshots {
         if snapshot.state != ClusterState::Ok {
             return Some(format!("{} is in state {:?}", snapshot.id, snapshot.state));
         }
-        if snapshot.members.len() != world.host_count() {
+        if snapshot.members.len() != sim.host_count() {
             return Some(format!("{} knows {} nodes", snapshot.id, snapshot.members.len()));
         }
         for (mine, theirs) in snapshot.members.iter().zip(&first.members) {

@@ -5,7 +5,7 @@
 use crate::night::{number, seeds};
 use tessera_cluster::ClusterConfig;
 use tessera_sim::faults::Faults;
-use tessera_sim::{Bug, Counts, DataOptions, Rule, Setup, Violation, World};
+use tessera_sim::{Bug, Counts, DataOptions, Rule, Setup, Simulation, Violation};
 
 const DEFAULT_SEEDS: u64 = 60;
 /// All nodes of a shard must have the same data within this time after the last fault, in
@@ -27,22 +27,22 @@ fn setup(seed: u64) -> Setup {
 }
 
 /// Runs with faults, then without, and gives what was broken.
-fn run(seed: u64, options: DataOptions) -> (World, Vec<Violation>) {
+fn run(seed: u64, options: DataOptions) -> (Simulation, Vec<Violation>) {
     let config = ClusterConfig {
         node_timeout: 2000,
         fast_failover: seed % 4 != 3,
         ..ClusterConfig::default()
     };
-    let mut world = setup(seed).resumed_with_data(seed, config, options);
-    world.run_for(5000);
+    let mut sim = setup(seed).resumed_with_data(seed, config, options);
+    sim.run_for(5000);
     let every = if seed.is_multiple_of(2) { 350 } else { 700 };
-    world.suffer(Faults { duration: 12_000, every });
-    world.run_for(5000);
-    world.stop_clients();
-    world.run_for(2000);
-    world.expect_convergence(SAME_WITHIN);
-    let verdict = world.verdict();
-    (world, verdict)
+    sim.suffer(Faults { duration: 12_000, every });
+    sim.run_for(5000);
+    sim.stop_clients();
+    sim.run_for(2000);
+    sim.expect_convergence(SAME_WITHIN);
+    let verdict = sim.verdict();
+    (sim, verdict)
 }
 
 fn add(sum: &mut Counts, counts: Counts) {
@@ -63,14 +63,14 @@ fn add(sum: &mut Counts, counts: Counts) {
 fn no_promise_is_broken_under_faults() {
     let mut sum = Counts::default();
     for seed in seeds(DEFAULT_SEEDS) {
-        let (world, verdict) = run(seed, options(seed));
+        let (sim, verdict) = run(seed, options(seed));
         if let Some(first) = verdict.first() {
-            for (at, host, text) in &world.log {
+            for (at, host, text) in &sim.log {
                 eprintln!("{at:>8} host {host}: {text}");
             }
             panic!("seed {seed}: {first:#?} and {} more", verdict.len() - 1);
         }
-        add(&mut sum, world.counts());
+        add(&mut sum, sim.counts());
     }
     println!("{sum:?}");
     let Counts { promised, survived, partial_syncs, loads, .. } = sum;
@@ -84,27 +84,27 @@ fn what_wait_has_promised_survives_primaries_that_die_one_by_one() {
     for seed in seeds(8) {
         let config = ClusterConfig { node_timeout: 2000, ..ClusterConfig::default() };
         let setup = Setup { shards: 3, replicas: 2 };
-        let mut world = setup.resumed_with_data(seed, config, options(seed));
-        for host in 0..world.host_count() {
-            world.set_random_disk_and_lag(host);
+        let mut sim = setup.resumed_with_data(seed, config, options(seed));
+        for host in 0..sim.host_count() {
+            sim.set_random_disk_and_lag(host);
         }
-        world.run_for(8000);
+        sim.run_for(8000);
         for _ in 0..3 {
             let primaries: Vec<_> =
-                (0..world.host_count()).filter(|host| world.takes_writes(*host)).collect();
-            let primary = primaries[world.rng.below(primaries.len() as u64) as usize];
-            world.kill(primary);
-            let pause = world.rng.below(3000);
-            world.run_for(pause);
-            world.start(primary);
-            world.run_for(9000);
+                (0..sim.host_count()).filter(|host| sim.takes_writes(*host)).collect();
+            let primary = primaries[sim.rng.below(primaries.len() as u64) as usize];
+            sim.kill(primary);
+            let pause = sim.rng.below(3000);
+            sim.run_for(pause);
+            sim.start(primary);
+            sim.run_for(9000);
         }
-        world.stop_clients();
-        world.run_for(2000);
-        world.expect_convergence(SAME_WITHIN);
-        assert_eq!(world.verdict(), [], "seed {seed}");
-        let counts = world.counts();
-        assert_eq!(counts.void, 0, "seed {seed}: {counts:?} {:?}", world.log);
+        sim.stop_clients();
+        sim.run_for(2000);
+        sim.expect_convergence(SAME_WITHIN);
+        assert_eq!(sim.verdict(), [], "seed {seed}");
+        let counts = sim.counts();
+        assert_eq!(counts.void, 0, "seed {seed}: {counts:?} {:?}", sim.log);
         survived += counts.survived;
     }
     assert!(survived > 0);
@@ -116,21 +116,21 @@ fn a_manual_failover_loses_nothing_that_was_acknowledged() {
     for seed in seeds(25) {
         let config = ClusterConfig { node_timeout: 2000, ..ClusterConfig::default() };
         let setup = Setup { shards: 3, replicas: 1 };
-        let mut world = setup.resumed_with_data(seed, config, options(seed));
-        world.run_for(5000);
+        let mut sim = setup.resumed_with_data(seed, config, options(seed));
+        sim.run_for(5000);
         for _ in 0..5 {
             let replicas: Vec<_> =
-                (0..world.host_count()).filter(|host| !world.takes_writes(*host)).collect();
-            let replica = replicas[world.rng.below(replicas.len() as u64) as usize];
-            world.command(replica, "FAILOVER");
-            let pause = 500 + world.rng.below(3000);
-            world.run_for(pause);
+                (0..sim.host_count()).filter(|host| !sim.takes_writes(*host)).collect();
+            let replica = replicas[sim.rng.below(replicas.len() as u64) as usize];
+            sim.command(replica, "FAILOVER");
+            let pause = 500 + sim.rng.below(3000);
+            sim.run_for(pause);
         }
-        world.stop_clients();
-        world.run_for(3000);
-        world.expect_convergence(SAME_WITHIN);
-        assert_eq!((world.verdict(), world.lost_writes()), (vec![], vec![]), "seed {seed}");
-        let counts = world.counts();
+        sim.stop_clients();
+        sim.run_for(3000);
+        sim.expect_convergence(SAME_WITHIN);
+        assert_eq!((sim.verdict(), sim.lost_writes()), (vec![], vec![]), "seed {seed}");
+        let counts = sim.counts();
         // Each replica needs one at first. In one run of a hundred there is one more: why is open.
         let is_resumed = (3..=4).contains(&counts.full_syncs);
         assert!(counts.promotions >= 2 && is_resumed, "seed {seed}: {counts:?}");
@@ -141,8 +141,8 @@ fn a_manual_failover_loses_nothing_that_was_acknowledged() {
 fn a_run_with_data_is_a_function_of_its_seed() {
     for seed in [3, 6] {
         let story = || {
-            let (world, _) = run(seed, options(seed));
-            (world.log.clone(), world.counts(), world.data_fingerprint())
+            let (sim, _) = run(seed, options(seed));
+            (sim.log.clone(), sim.counts(), sim.data_fingerprint())
         };
         assert_eq!(story(), story(), "seed {seed}");
     }
@@ -155,22 +155,22 @@ fn elected_in_the_middle(seed: u64, bug: Option<Bug>) -> Vec<Violation> {
     let options =
         DataOptions { backlog: 0, value_bytes: 3000, clients: 8, bug, ..DataOptions::default() };
     let setup = Setup { shards: 3, replicas: 1 };
-    let mut world = setup.resumed_with_data(seed, config, options);
-    world.run_for(6000);
-    world.set_disk_delay(3, 400);
-    world.cut(0, 3);
+    let mut sim = setup.resumed_with_data(seed, config, options);
+    sim.run_for(6000);
+    sim.set_disk_delay(3, 400);
+    sim.cut(0, 3);
     // The link's next two attempts are 5 and 10 s after it has ended by its time-out.
-    let early = 6900 + world.rng.below(500);
-    world.run_for(early);
-    [1, 2, 4, 5].into_iter().for_each(|other| world.cut(0, other));
-    world.run_for(9900 - early);
-    world.mend(0, 3);
-    world.run_for(3000);
-    world.mend_network();
-    world.stop_clients();
-    world.run_for(3000);
-    world.expect_convergence(SAME_WITHIN);
-    world.verdict()
+    let early = 6900 + sim.rng.below(500);
+    sim.run_for(early);
+    [1, 2, 4, 5].into_iter().for_each(|other| sim.cut(0, other));
+    sim.run_for(9900 - early);
+    sim.mend(0, 3);
+    sim.run_for(3000);
+    sim.mend_network();
+    sim.stop_clients();
+    sim.run_for(3000);
+    sim.expect_convergence(SAME_WITHIN);
+    sim.verdict()
 }
 
 #[test]
@@ -186,20 +186,20 @@ fn stopped_and_replaced(seed: u64, bug: Option<Bug>) -> Vec<Violation> {
     let config = ClusterConfig { node_timeout: 2000, ..ClusterConfig::default() };
     let options = DataOptions { clients: 12, bug, ..DataOptions::default() };
     let setup = Setup { shards: 3, replicas: 1 };
-    let mut world = setup.resumed_with_data(seed, config, options);
-    world.run_for(5000);
-    (1..6).for_each(|other| world.cut(0, other));
-    world.pause(0);
-    let pause = 5000 + world.rng.below(3000);
-    world.run_for(pause);
-    world.resume(0);
-    world.run_for(500);
-    world.mend_network();
-    world.run_for(1500);
-    world.stop_clients();
-    world.run_for(2000);
-    world.expect_convergence(SAME_WITHIN);
-    world.verdict()
+    let mut sim = setup.resumed_with_data(seed, config, options);
+    sim.run_for(5000);
+    (1..6).for_each(|other| sim.cut(0, other));
+    sim.pause(0);
+    let pause = 5000 + sim.rng.below(3000);
+    sim.run_for(pause);
+    sim.resume(0);
+    sim.run_for(500);
+    sim.mend_network();
+    sim.run_for(1500);
+    sim.stop_clients();
+    sim.run_for(2000);
+    sim.expect_convergence(SAME_WITHIN);
+    sim.verdict()
 }
 
 #[test]
@@ -221,7 +221,7 @@ fn the_oracle_finds_what_is_wrong() {
         (Bug::ServesWhenDown, Rule::Stale),
         (Bug::RefusesWhatItDoes, Rule::Invented),
         (Bug::ForgetsWrites, Rule::Reign),
-        (Bug::ResumesAnyHistory, Rule::Fork),
+        (Bug::ResumesAnyLog, Rule::Fork),
         (Bug::TakesNoStream, Rule::Converges),
     ] {
         let finds = |seed: &u64| {

@@ -2,13 +2,13 @@
 
 use tessera_cluster::ClusterConfig;
 use tessera_sim::invariants::agreement::disagreement;
-use tessera_sim::{Setup, World};
+use tessera_sim::{Setup, Simulation};
 
 fn forms_within(setup: Setup, seed: u64, limit: u64) {
-    let mut world = setup.formed(seed, ClusterConfig::default());
-    let agreed = world.run_while_looking_every(250, limit, |world| disagreement(world).is_some());
-    assert!(agreed.is_some(), "seed {seed}: {}", disagreement(&world).unwrap_or_default());
-    println!("{} nodes agree after {} ms, seed {seed}", setup.nodes(), world.now);
+    let mut sim = setup.formed(seed, ClusterConfig::default());
+    let agreed = sim.run_while_looking_every(250, limit, |sim| disagreement(sim).is_some());
+    assert!(agreed.is_some(), "seed {seed}: {}", disagreement(&sim).unwrap_or_default());
+    println!("{} nodes agree after {} ms, seed {seed}", setup.nodes(), sim.now);
 }
 
 #[test]
@@ -25,26 +25,26 @@ fn a_hundred_nodes_form_a_cluster() {
 
 #[test]
 fn nodes_that_are_killed_just_after_they_have_met_find_each_other_again() {
-    let known = |world: &World, host| world.snapshot(host).map_or(0, |seen| seen.members.len());
+    let known = |sim: &Simulation, host| sim.snapshot(host).map_or(0, |seen| seen.members.len());
     for seed in 0..20 {
         let announce_hostname = "node.example".to_owned();
         let config = ClusterConfig { announce_hostname, ..ClusterConfig::default() };
-        let mut world = World::new(seed, 3, config);
+        let mut sim = Simulation::new(seed, 3, config);
         for host in 0..3 {
-            world.start(host);
-            world.command(host, &format!("SET-CONFIG-EPOCH {}", host + 1));
+            sim.start(host);
+            sim.command(host, &format!("SET-CONFIG-EPOCH {}", host + 1));
         }
-        world.meet(0, 1);
-        world.run_for(3000);
-        world.meet(0, 2);
-        let are_meeting = |world: &World| known(world, 0) < 3 || known(world, 2) < 2;
-        world.run_while_looking_every(1, 1000, are_meeting).expect("they meet");
+        sim.meet(0, 1);
+        sim.run_for(3000);
+        sim.meet(0, 2);
+        let are_meeting = |sim: &Simulation| known(sim, 0) < 3 || known(sim, 2) < 2;
+        sim.run_while_looking_every(1, 1000, are_meeting).expect("they meet");
 
-        (0..3).for_each(|host| world.kill(host));
-        let file = world.copy_of_disk(0).expect("it has run");
-        (0..3).for_each(|host| world.start(host));
+        (0..3).for_each(|host| sim.kill(host));
+        let file = sim.copy_of_disk(0).expect("it has run");
+        (0..3).for_each(|host| sim.start(host));
 
-        let found = world.run_while(30_000, |world| (0..3).any(|host| known(world, host) < 3));
+        let found = sim.run_while(30_000, |sim| (0..3).any(|host| known(sim, host) < 3));
         assert!(found.is_some(), "seed {seed}");
         // With new addresses they would need the host names.
         assert_eq!(file.matches("node.example").count(), 3, "seed {seed}");

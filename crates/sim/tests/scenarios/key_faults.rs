@@ -10,7 +10,7 @@ use crate::night::{number, seeds};
 use std::collections::BTreeMap;
 use tessera_cluster::ClusterConfig;
 use tessera_sim::faults::Faults;
-use tessera_sim::{DataOptions, HostId, Setup, World};
+use tessera_sim::{DataOptions, HostId, Setup, Simulation};
 use tessera_slot::Slot;
 
 const DEFAULT_SEEDS: u64 = 18;
@@ -21,30 +21,29 @@ const TAGS: [&str; 3] = ["b", "c", "a"];
 enum Step {
     Import,
     Migrate,
-    /// Moves one of [`keys_beside`].
+    /// Moves one of [`key_with_neighbours`].
     Key(usize),
-    TellTarget,
-    TellSource,
+    SetSlotOnTarget,
+    SetSlotOnSource,
 }
 
 const STEPS: [Step; 7] = {
-    use Step::{Import, Key, Migrate, TellSource, TellTarget};
-    [Import, Migrate, Key(0), Key(1), Key(2), TellTarget, TellSource]
+    use Step::{Import, Key, Migrate, SetSlotOnSource, SetSlotOnTarget};
+    [Import, Migrate, Key(0), Key(1), Key(2), SetSlotOnTarget, SetSlotOnSource]
 };
 
 /// A client's key, between two keys of its slot that no client touches.
-fn keys_beside(key: &str) -> [String; 3] {
+fn key_with_neighbours(key: &str) -> [String; 3] {
     [format!("{{{key}}}first"), key.to_owned(), format!("{{{key}}}last")]
 }
 
-fn owns(world: &World, host: HostId, key: &str) -> bool {
+fn owns(sim: &Simulation, host: HostId, key: &str) -> bool {
     let slot = Slot::of_key(key.as_bytes());
-    world.cluster(host).is_some_and(|node| node.claims().slots.contains(slot))
+    sim.cluster(host).is_some_and(|node| node.claims().slots.contains(slot))
 }
 
-fn is_served(world: &World, key: &str) -> bool {
-    (0..world.host_count())
-        .any(|host| owns(world, host, key) && world.has_key(host, key.as_bytes()))
+fn is_served(sim: &Simulation, key: &str) -> bool {
+    (0..sim.host_count()).any(|host| owns(sim, host, key) && sim.has_key(host, key.as_bytes()))
 }
 
 /// One attempt to move a slot.
@@ -53,7 +52,7 @@ struct Attempt {
     from: HostId,
     to: HostId,
     step: usize,
-    /// The node whose answer to SETSLOT is awaited.
+    /// The node whose reply to SETSLOT is awaited.
     asked: Option<HostId>,
 }
 
@@ -65,112 +64,113 @@ struct Operator {
     attempt: Option<Attempt>,
     /// By key, the witness of its last arrival.
     arrivals: BTreeMap<String, String>,
-    /// By a client's key, the witness of the target's answer to SETSLOT NODE.
-    hand_overs: BTreeMap<String, String>,
+    /// By a client's key, the witness of the target's reply to SETSLOT NODE.
+    cutovers: BTreeMap<String, String>,
 }
 
-fn write_witness(world: &mut World, host: HostId) -> String {
-    let witness = format!("{{{}}}{}", TAGS[host % TAGS.len()], world.rng.below(1 << 60));
-    world.order(host, &format!("SET {witness} 1"));
+fn write_witness(sim: &mut Simulation, host: HostId) -> String {
+    let witness = format!("{{{}}}{}", TAGS[host % TAGS.len()], sim.rng.below(1 << 60));
+    sim.order(host, &format!("SET {witness} 1"));
     witness
 }
 
 impl Operator {
-    fn new(world: &mut World, setup: Setup) -> Operator {
-        let keys = world.movable_keys();
+    fn new(sim: &mut Simulation, setup: Setup) -> Operator {
+        let keys = sim.movable_keys();
         let left: Vec<String> = keys.iter().map(|key| key.escape_ascii().to_string()).collect();
         let mut arrivals = BTreeMap::new();
         for key in &left {
-            let ([first, _, last], [owner, _]) = (keys_beside(key), shards_for(key.as_bytes()));
+            let ([first, _, last], [owner, _]) =
+                (key_with_neighbours(key), shards_for(key.as_bytes()));
             for key in [first, last] {
-                assert_eq!(world.order(owner, &format!("SET {key} 1")).as_deref(), Some("+OK\r\n"));
-                arrivals.insert(key, write_witness(world, owner));
+                assert_eq!(sim.order(owner, &format!("SET {key} 1")).as_deref(), Some("+OK\r\n"));
+                arrivals.insert(key, write_witness(sim, owner));
             }
         }
-        Operator { setup, left, attempt: None, arrivals, hand_overs: BTreeMap::new() }
+        Operator { setup, left, attempt: None, arrivals, cutovers: BTreeMap::new() }
     }
 
     /// Works for so many milliseconds.
-    fn work(&mut self, world: &mut World, millis: u64) {
+    fn work(&mut self, sim: &mut Simulation, millis: u64) {
         for _ in 0..millis {
-            world.run_for(1);
+            sim.run_for(1);
             let Some(key) = self.left.last().cloned() else { return };
-            let attempt = self.attempt.or_else(|| self.begin(world, &key));
-            self.attempt = attempt.and_then(|attempt| self.proceed(world, &key, attempt));
+            let attempt = self.attempt.or_else(|| self.begin(sim, &key));
+            self.attempt = attempt.and_then(|attempt| self.proceed(sim, &key, attempt));
             if self.attempt.take_if(|attempt| attempt.step == STEPS.len()).is_some() {
                 self.left.pop();
             }
         }
     }
 
-    fn begin(&self, world: &World, key: &str) -> Option<Attempt> {
+    fn begin(&self, sim: &Simulation, key: &str) -> Option<Attempt> {
         let [from, to] = shards_for(key.as_bytes()).map(|shard| {
             let mut hosts = (shard..self.setup.nodes()).step_by(self.setup.shards);
-            hosts.find(|&host| world.takes_writes(host))
+            hosts.find(|&host| sim.takes_writes(host))
         });
-        let step = if owns(world, to?, key) { STEPS.len() - 1 } else { 0 };
+        let step = if owns(sim, to?, key) { STEPS.len() - 1 } else { 0 };
         Some(Attempt { from: from?, to: to?, step, asked: None })
     }
 
     /// Takes the attempt further; `None`: it has failed.
-    fn proceed(&mut self, world: &mut World, key: &str, attempt: Attempt) -> Option<Attempt> {
+    fn proceed(&mut self, sim: &mut Simulation, key: &str, attempt: Attempt) -> Option<Attempt> {
         let Attempt { from, to, step, asked } = attempt;
         let next = Attempt { step: step + 1, asked: None, ..attempt };
-        if !world.takes_writes(from) || !world.takes_writes(to) {
+        if !sim.takes_writes(from) || !sim.takes_writes(to) {
             return None;
         }
         if let Some(host) = asked {
-            let Some(is_done) = world.set_slot_outcome(host) else { return Some(attempt) };
-            if is_done && STEPS[step] == Step::TellTarget {
-                self.hand_overs.insert(key.to_owned(), write_witness(world, to));
+            let Some(is_done) = sim.set_slot_outcome(host) else { return Some(attempt) };
+            if is_done && STEPS[step] == Step::SetSlotOnTarget {
+                self.cutovers.insert(key.to_owned(), write_witness(sim, to));
             }
             return is_done.then_some(next);
         }
-        let (source, target) = (world.id(from)?, world.id(to)?);
+        let (source, target) = (sim.id(from)?, sim.id(to)?);
         let (host, order) = match STEPS[step] {
             Step::Import => (to, format!("IMPORTING {source}")),
             Step::Migrate => (from, format!("MIGRATING {target}")),
-            Step::TellTarget => (to, format!("NODE {target}")),
-            Step::TellSource => (from, format!("NODE {target}")),
+            Step::SetSlotOnTarget => (to, format!("NODE {target}")),
+            Step::SetSlotOnSource => (from, format!("NODE {target}")),
             Step::Key(index) => {
-                let key = &keys_beside(key)[index];
-                if world.has_key(from, key.as_bytes()) {
-                    world.move_key(key.as_bytes(), from, to).then_some(())?;
-                    self.arrivals.insert(key.clone(), write_witness(world, to));
+                let key = &key_with_neighbours(key)[index];
+                if sim.has_key(from, key.as_bytes()) {
+                    sim.move_key(key.as_bytes(), from, to).then_some(())?;
+                    self.arrivals.insert(key.clone(), write_witness(sim, to));
                 }
                 return Some(next);
             }
         };
-        world.begin_set_slot(host, Slot::of_key(key.as_bytes()), &order);
+        sim.begin_set_slot(host, Slot::of_key(key.as_bytes()), &order);
         Some(Attempt { asked: Some(host), ..attempt })
     }
 }
 
-/// Runs one seed. Gives the number of hand-overs under faults that had to last.
-fn run(world: &mut World, setup: Setup) -> usize {
-    let seed = world.seed;
-    let mut operator = Operator::new(world, setup);
+/// Runs one seed. Gives the number of cutovers under faults that had to last.
+fn run(sim: &mut Simulation, setup: Setup) -> usize {
+    let seed = sim.seed;
+    let mut operator = Operator::new(sim, setup);
     let all = operator.left.clone();
     let every = [100, 300, 900][seed as usize % 3];
-    world.suffer_while(Faults { duration: 8000, every }, |world| {
-        let millis = world.rng.below(40);
-        operator.work(world, millis);
+    sim.suffer_while(Faults { duration: 8000, every }, |sim| {
+        let millis = sim.rng.below(40);
+        operator.work(sim, millis);
     });
-    must_end_well(world);
+    must_end_well(sim);
 
-    operator.hand_overs.retain(|_, witness| is_served(world, witness));
-    for (key, witness) in &operator.hand_overs {
-        let has_both = |host| owns(world, host, key) && owns(world, host, witness);
+    operator.cutovers.retain(|_, witness| is_served(sim, witness));
+    for (key, witness) in &operator.cutovers {
+        let has_both = |host| owns(sim, host, key) && owns(sim, host, witness);
         assert!((0..setup.nodes()).any(has_both), "seed {seed}: the move of {key} is undone");
     }
-    let lasting = operator.hand_overs.len();
+    let lasting = operator.cutovers.len();
 
     // The operator ends the moves that faults have left open.
     (operator.left, operator.attempt) = (all, None);
-    operator.work(world, 5000);
+    operator.work(sim, 5000);
     assert_eq!(operator.left.last(), None, "seed {seed}: a move cannot be ended");
     for (key, witness) in &operator.arrivals {
-        assert!(is_served(world, key) || !is_served(world, witness), "seed {seed}: {key} is lost");
+        assert!(is_served(sim, key) || !is_served(sim, witness), "seed {seed}: {key} is lost");
     }
     lasting
 }
@@ -188,9 +188,9 @@ fn keys_move_under_faults_and_only_replication_loses_any() {
             ..ClusterConfig::default()
         };
         let options = DataOptions { repl_timeout: 3000, ..DataOptions::default() };
-        let mut world = setup.resumed_with_data(seed, config, options);
-        world.run_for(5000);
-        lasting += run(&mut world, setup);
+        let mut sim = setup.resumed_with_data(seed, config, options);
+        sim.run_for(5000);
+        lasting += run(&mut sim, setup);
     }
     println!("{lasting} hand-overs under faults were checked");
     assert!(lasting > 0 || number("TESSERA_SIM_SEED").is_some(), "no slot was moved");

@@ -2,48 +2,47 @@
 //! emptied.
 
 use tessera_cluster::{ClusterConfig, ClusterState, ViewRole};
-use tessera_sim::{Setup, World};
+use tessera_sim::{Setup, Simulation};
 
 const SEEDS: std::ops::Range<u64> = 0..100;
 
-fn is_ok(world: &World, host: usize) -> bool {
-    world.cluster(host).is_some_and(|cluster| cluster.state() == ClusterState::Ok)
+fn is_ok(sim: &Simulation, host: usize) -> bool {
+    sim.cluster(host).is_some_and(|cluster| cluster.state() == ClusterState::Ok)
 }
 
-fn all_ok(world: &World) -> bool {
-    (0..world.host_count()).all(|host| is_ok(world, host))
+fn all_ok(sim: &Simulation) -> bool {
+    (0..sim.host_count()).all(|host| is_ok(sim, host))
 }
 
 /// Kills a primary and starts it again before any node is certain of its end; its shard's data must
 /// be all there.
 fn restart_at_once(setup: Setup, seed: u64, config: ClusterConfig) -> u64 {
     // Given
-    let mut world = setup.resumed(seed, config);
-    let extra = world.rng.below(5000);
-    world.run_for(6000 + extra);
-    assert!(all_ok(&world), "seed {seed}");
+    let mut sim = setup.resumed(seed, config);
+    let extra = sim.rng.below(5000);
+    sim.run_for(6000 + extra);
+    assert!(all_ok(&sim), "seed {seed}");
     let replica = setup.shards;
-    let had = world.offset(replica);
+    let had = sim.offset(replica);
     assert!(had > 0, "seed {seed}");
 
     // When
-    world.kill(0);
-    let down = world.rng.below(200);
-    world.run_for(down);
-    world.start(0);
+    sim.kill(0);
+    let down = sim.rng.below(200);
+    sim.run_for(down);
+    sim.start(0);
 
     // Then
-    let is_replaced = |world: &World| {
-        world.cluster(replica).is_some_and(|c| c.role() == ViewRole::Primary)
-            && is_ok(world, replica)
+    let is_replaced = |sim: &Simulation| {
+        sim.cluster(replica).is_some_and(|c| c.role() == ViewRole::Primary) && is_ok(sim, replica)
     };
-    let time = world.run_while(5000, |world| !is_replaced(world));
-    let time = time.unwrap_or_else(|| panic!("no takeover, seed {seed}: {:?}", world.log));
-    assert!(world.offset(replica) >= had, "seed {seed}: {:?}", world.log);
-    world.run_for(5000);
-    let role = world.cluster(0).map(|cluster| cluster.role());
-    assert_eq!(role, Some(ViewRole::Replica(world.id(replica))), "seed {seed}");
-    assert!(all_ok(&world), "seed {seed}");
+    let time = sim.run_while(5000, |sim| !is_replaced(sim));
+    let time = time.unwrap_or_else(|| panic!("no takeover, seed {seed}: {:?}", sim.log));
+    assert!(sim.offset(replica) >= had, "seed {seed}: {:?}", sim.log);
+    sim.run_for(5000);
+    let role = sim.cluster(0).map(|cluster| cluster.role());
+    assert_eq!(role, Some(ViewRole::Replica(sim.id(replica))), "seed {seed}");
+    assert!(all_ok(&sim), "seed {seed}");
     down + time
 }
 
@@ -70,15 +69,15 @@ fn nor_in_a_cluster_of_two_or_of_one() {
 fn of_two_replicas_the_one_with_more_data_takes_over() {
     for seed in SEEDS {
         let setup = Setup { shards: 3, replicas: 2 };
-        let mut world = setup.resumed(seed, ClusterConfig::default());
-        world.run_for(6000);
-        world.cut(0, 3);
-        world.run_for(3000);
-        world.mend_network();
-        world.kill(0);
-        world.start(0);
-        world.run_for(5000);
-        let role = world.cluster(6).map(|cluster| cluster.role());
+        let mut sim = setup.resumed(seed, ClusterConfig::default());
+        sim.run_for(6000);
+        sim.cut(0, 3);
+        sim.run_for(3000);
+        sim.mend_network();
+        sim.kill(0);
+        sim.start(0);
+        sim.run_for(5000);
+        let role = sim.cluster(6).map(|cluster| cluster.role());
         assert_eq!(role, Some(ViewRole::Primary), "seed {seed}");
     }
 }
@@ -86,16 +85,16 @@ fn of_two_replicas_the_one_with_more_data_takes_over() {
 #[test]
 fn a_cluster_that_has_lost_all_its_data_serves() {
     for seed in SEEDS {
-        let mut world = Setup { shards: 3, replicas: 1 }.resumed(seed, ClusterConfig::default());
-        world.run_for(6000);
-        (0..6).for_each(|host| world.kill(host));
-        let pause = world.rng.below(3000);
-        world.run_for(pause);
-        (0..6).for_each(|host| world.start(host));
-        let time = world.run_while(6000, |world| !all_ok(world));
+        let mut sim = Setup { shards: 3, replicas: 1 }.resumed(seed, ClusterConfig::default());
+        sim.run_for(6000);
+        (0..6).for_each(|host| sim.kill(host));
+        let pause = sim.rng.below(3000);
+        sim.run_for(pause);
+        (0..6).for_each(|host| sim.start(host));
+        let time = sim.run_while(6000, |sim| !all_ok(sim));
         assert!(time.is_some(), "seed {seed}");
         let roles =
-            (0..3).all(|host| world.cluster(host).is_some_and(|c| c.role() == ViewRole::Primary));
+            (0..3).all(|host| sim.cluster(host).is_some_and(|c| c.role() == ViewRole::Primary));
         assert!(roles, "seed {seed}");
     }
 }
@@ -103,12 +102,12 @@ fn a_cluster_that_has_lost_all_its_data_serves() {
 #[test]
 fn a_primary_without_replicas_serves_without_its_data() {
     for seed in SEEDS {
-        let mut world = Setup { shards: 3, replicas: 0 }.resumed(seed, ClusterConfig::default());
-        world.run_for(6000);
-        world.kill(0);
-        world.run_for(100);
-        world.start(0);
-        let time = world.run_while(4000, |world| !all_ok(world));
+        let mut sim = Setup { shards: 3, replicas: 0 }.resumed(seed, ClusterConfig::default());
+        sim.run_for(6000);
+        sim.kill(0);
+        sim.run_for(100);
+        sim.start(0);
+        let time = sim.run_while(4000, |sim| !all_ok(sim));
         assert!(time.is_some(), "seed {seed}");
     }
 }
@@ -117,23 +116,23 @@ fn a_primary_without_replicas_serves_without_its_data() {
 fn a_replica_that_may_not_take_over_keeps_its_data_until_the_operator_decides() {
     for seed in 0..20 {
         let config = ClusterConfig { replica_no_failover: true, ..ClusterConfig::default() };
-        let mut world = Setup { shards: 3, replicas: 1 }.resumed(seed, config);
-        world.run_for(6000);
-        let had = world.offset(3);
-        world.kill(0);
-        world.run_for(100);
-        world.start(0);
-        world.run_for(40_000);
-        assert!(!world.takes_writes(0) && world.offset(3) >= had, "seed {seed}");
+        let mut sim = Setup { shards: 3, replicas: 1 }.resumed(seed, config);
+        sim.run_for(6000);
+        let had = sim.offset(3);
+        sim.kill(0);
+        sim.run_for(100);
+        sim.start(0);
+        sim.run_for(40_000);
+        assert!(!sim.takes_writes(0) && sim.offset(3) >= had, "seed {seed}");
 
         let serving = if seed % 2 == 0 {
-            world.command(3, "FAILOVER FORCE");
+            sim.command(3, "FAILOVER FORCE");
             3
         } else {
-            world.kill(3);
+            sim.kill(3);
             0
         };
-        let time = world.run_while(30_000, |world| !world.takes_writes(serving));
-        assert!(time.is_some(), "seed {seed}: {:?}", world.log);
+        let time = sim.run_while(30_000, |sim| !sim.takes_writes(serving));
+        assert!(time.is_some(), "seed {seed}: {:?}", sim.log);
     }
 }

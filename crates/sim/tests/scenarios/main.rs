@@ -4,10 +4,10 @@ mod night;
 
 mod better_replica;
 mod closed_log;
+mod cutover;
 mod data;
 mod failover;
 mod formation;
-mod hand_over;
 mod key_by_key;
 mod key_faults;
 mod last_step;

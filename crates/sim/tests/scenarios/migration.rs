@@ -1,22 +1,22 @@
 //! A primary that has lost all of its replicas gets one that another shard can spare.
 
 use tessera_cluster::ClusterConfig;
-use tessera_sim::{Setup, World};
+use tessera_sim::{Setup, Simulation};
 
 const THREE_WITH_TWO: Setup = Setup { shards: 3, replicas: 2 };
 
 /// How many replicas have gone to the primary of the first shard, which has lost its own.
 fn migrations(seed: u64, config: ClusterConfig) -> usize {
     let config = ClusterConfig { node_timeout: 2000, ..config };
-    let mut world: World = THREE_WITH_TWO.resumed(seed, config);
-    world.run_for(10_000);
+    let mut sim: Simulation = THREE_WITH_TWO.resumed(seed, config);
+    sim.run_for(10_000);
     let of_first = |host: &usize| *host != 0 && THREE_WITH_TWO.shard_of(*host) == 0;
     let lost: Vec<usize> = (0..THREE_WITH_TWO.nodes()).filter(of_first).collect();
     assert_eq!(lost.len(), 2);
-    lost.into_iter().for_each(|host| world.kill(host));
-    world.run_for(30_000);
+    lost.into_iter().for_each(|host| sim.kill(host));
+    sim.run_for(30_000);
     let line = "Migrating to orphaned primary";
-    world.log.iter().filter(|(_, _, text)| text.starts_with(line)).count()
+    sim.log.iter().filter(|(_, _, text)| text.starts_with(line)).count()
 }
 
 #[test]

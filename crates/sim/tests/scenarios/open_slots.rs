@@ -5,7 +5,7 @@ use crate::night::seeds;
 use tessera_cluster::{ClusterConfig, Snapshot, ViewRole};
 use tessera_sim::faults::Faults;
 use tessera_sim::invariants::agreement::disagreement;
-use tessera_sim::{HostId, Setup, World};
+use tessera_sim::{HostId, Setup, Simulation};
 use tessera_slot::{NodeId, SLOT_COUNT, Slot};
 
 const DEFAULT_SEEDS: u64 = 150;
@@ -29,20 +29,20 @@ struct Operator {
     moved: usize,
 }
 
-fn host_of(world: &World, id: NodeId) -> Option<HostId> {
-    (0..world.host_count()).find(|&host| world.id(host) == Some(id))
+fn host_of(sim: &Simulation, id: NodeId) -> Option<HostId> {
+    (0..sim.host_count()).find(|&host| sim.id(host) == Some(id))
 }
 
 impl Operator {
-    fn act(&mut self, world: &mut World) {
-        let Some(under_way) = self.under_way.take().or_else(|| choose(world)) else { return };
+    fn act(&mut self, sim: &mut Simulation) {
+        let Some(under_way) = self.under_way.take().or_else(|| choose(sim)) else { return };
         let Move { slot, from, to, done } = under_way;
-        let (Some(source), Some(target)) = (world.id(from), world.id(to)) else { return };
+        let (Some(source), Some(target)) = (sim.id(from), sim.id(to)) else { return };
         let is_done = match done {
-            0 => world.set_slot(to, slot, &format!("IMPORTING {source}")),
-            1 => world.set_slot(from, slot, &format!("MIGRATING {target}")),
-            2 => world.set_slot(to, slot, &format!("NODE {target}")),
-            _ => world.set_slot(from, slot, &format!("NODE {target}")),
+            0 => sim.set_slot(to, slot, &format!("IMPORTING {source}")),
+            1 => sim.set_slot(from, slot, &format!("MIGRATING {target}")),
+            2 => sim.set_slot(to, slot, &format!("NODE {target}")),
+            _ => sim.set_slot(from, slot, &format!("NODE {target}")),
         };
         match is_done {
             true if done < 3 => self.under_way = Some(Move { done: done + 1, ..under_way }),
@@ -53,28 +53,28 @@ impl Operator {
 }
 
 /// A slot, its owner, and another primary, as a node of the cluster sees them.
-fn choose(world: &mut World) -> Option<Move> {
-    let asked = world.rng.below(world.host_count() as u64) as HostId;
-    let seen: Snapshot = world.snapshot(asked)?;
-    let slot = Slot::from_low_bits(world.rng.below(SLOT_COUNT as u64) as u16);
+fn choose(sim: &mut Simulation) -> Option<Move> {
+    let asked = sim.rng.below(sim.host_count() as u64) as HostId;
+    let seen: Snapshot = sim.snapshot(asked)?;
+    let slot = Slot::from_low_bits(sim.rng.below(SLOT_COUNT as u64) as u16);
     let primaries = seen.members.iter().filter(|member| member.role == ViewRole::Primary);
     let (owners, others): (Vec<_>, Vec<_>) =
         primaries.partition(|member| member.slots.contains(slot));
-    let to = others.get(world.rng.below(others.len().max(1) as u64) as usize)?;
-    let (from, to) = (host_of(world, owners.first()?.id)?, host_of(world, to.id)?);
+    let to = others.get(sim.rng.below(others.len().max(1) as u64) as usize)?;
+    let (from, to) = (host_of(sim, owners.first()?.id)?, host_of(sim, to.id)?);
     Some(Move { slot, from, to, done: 0 })
 }
 
 /// Whether all nodes name one owner for each slot.
-fn is_agreed(world: &World) -> bool {
-    let seen = world.snapshot(0);
+fn is_agreed(sim: &Simulation) -> bool {
+    let seen = sim.snapshot(0);
     let owned: usize =
         seen.map_or(0, |seen| seen.members.iter().map(|member| member.slots.len()).sum());
-    disagreement(world).is_none() && owned == SLOT_COUNT
+    disagreement(sim).is_none() && owned == SLOT_COUNT
 }
 
-fn await_agreement(world: &mut World) -> bool {
-    world.run_while_looking_every(250, AGREE_WITHIN, |world| !is_agreed(world)).is_some()
+fn await_agreement(sim: &mut Simulation) -> bool {
+    sim.run_while_looking_every(250, AGREE_WITHIN, |sim| !is_agreed(sim)).is_some()
 }
 
 #[test]
@@ -82,17 +82,17 @@ fn each_slot_has_one_owner_after_moves_under_faults() {
     let (seeds, mut moved) = (seeds(DEFAULT_SEEDS), 0);
     for &seed in &seeds {
         let config = ClusterConfig { node_timeout: 2000, ..ClusterConfig::default() };
-        let mut world = Setup { shards: 3, replicas: 1 + seed as usize % 2 }.resumed(seed, config);
-        world.run_for(3000);
+        let mut sim = Setup { shards: 3, replicas: 1 + seed as usize % 2 }.resumed(seed, config);
+        sim.run_for(3000);
         let mut operator = Operator::default();
         let every = if seed % 3 == 0 { 100 } else { 350 };
-        world.suffer_while(Faults { duration: 10_000, every }, |world| operator.act(world));
+        sim.suffer_while(Faults { duration: 10_000, every }, |sim| operator.act(sim));
         moved += operator.moved;
-        if !await_agreement(&mut world) {
-            for (at, host, text) in &world.log {
+        if !await_agreement(&mut sim) {
+            for (at, host, text) in &sim.log {
                 eprintln!("{at:>8} host {host}: {text}");
             }
-            panic!("no agreement, seed {seed}: {}", disagreement(&world).unwrap_or_default());
+            panic!("no agreement, seed {seed}: {}", disagreement(&sim).unwrap_or_default());
         }
     }
     assert!(moved > 0, "no slot was moved");

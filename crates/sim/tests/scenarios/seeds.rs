@@ -5,7 +5,7 @@ use crate::night::seeds;
 use tessera_cluster::ClusterConfig;
 use tessera_sim::faults::Faults;
 use tessera_sim::invariants::agreement::disagreement;
-use tessera_sim::{Setup, World};
+use tessera_sim::{Setup, Simulation};
 
 const DEFAULT_SEEDS: u64 = 500;
 
@@ -18,15 +18,14 @@ fn config() -> ClusterConfig {
     ClusterConfig { node_timeout: 2000, ..ClusterConfig::default() }
 }
 
-fn must_agree(world: &mut World) {
-    let agreed =
-        world.run_while_looking_every(250, AGREE_WITHIN, |world| disagreement(world).is_some());
+fn must_agree(sim: &mut Simulation) {
+    let agreed = sim.run_while_looking_every(250, AGREE_WITHIN, |sim| disagreement(sim).is_some());
     if agreed.is_none() {
-        for (at, host, text) in &world.log {
+        for (at, host, text) in &sim.log {
             eprintln!("{at:>8} host {host}: {text}");
         }
-        let seed = world.seed;
-        panic!("no agreement, seed {seed}: {}", disagreement(world).unwrap_or_default());
+        let seed = sim.seed;
+        panic!("no agreement, seed {seed}: {}", disagreement(sim).unwrap_or_default());
     }
 }
 
@@ -41,13 +40,13 @@ fn safety_under_faults_and_agreement_after_them() {
             3 | 4 => Setup { shards: 3, replicas: 2 },
             _ => Setup { shards: 5, replicas: 1 },
         };
-        let mut world = setup.resumed(seed, config);
-        world.run_for(3000);
-        world.suffer(Faults { duration: 10_000, every: 350 });
-        let healed = world.now;
-        must_agree(&mut world);
-        slowest = slowest.max((world.now - healed, seed));
-        full_syncs += world.full_syncs_begun;
+        let mut sim = setup.resumed(seed, config);
+        sim.run_for(3000);
+        sim.suffer(Faults { duration: 10_000, every: 350 });
+        let healed = sim.now;
+        must_agree(&mut sim);
+        slowest = slowest.max((sim.now - healed, seed));
+        full_syncs += sim.full_syncs_begun;
     }
     assert!(full_syncs > 0, "no replica has had half its data");
     println!("slowest agreement: {} ms after the last fault, seed {}", slowest.0, slowest.1);
@@ -56,24 +55,24 @@ fn safety_under_faults_and_agreement_after_them() {
 #[test]
 fn a_node_with_an_old_disk_comes_to_agree() {
     for seed in seeds(DEFAULT_SEEDS / 10) {
-        let mut world = Setup { shards: 3, replicas: 1 }.resumed(seed, config());
-        let copies: Vec<_> = (0..6).map(|host| world.copy_of_disk(host)).collect();
-        world.run_for(3000);
-        world.suffer(Faults { duration: 6000, every: 300 });
-        let host = world.rng.below(6) as usize;
+        let mut sim = Setup { shards: 3, replicas: 1 }.resumed(seed, config());
+        let copies: Vec<_> = (0..6).map(|host| sim.copy_of_disk(host)).collect();
+        sim.run_for(3000);
+        sim.suffer(Faults { duration: 6000, every: 300 });
+        let host = sim.rng.below(6) as usize;
         let copy = copies[host].clone().expect("a start saves the file");
-        world.restore_old_disk(host, copy);
-        must_agree(&mut world);
+        sim.restore_old_disk(host, copy);
+        must_agree(&mut sim);
     }
 }
 
 #[test]
 fn a_run_is_a_function_of_its_seed() {
     let run = || {
-        let mut world = Setup { shards: 3, replicas: 1 }.resumed(7, config());
-        world.suffer(Faults { duration: 10_000, every: 300 });
-        world.run_for(5000);
-        world.log
+        let mut sim = Setup { shards: 3, replicas: 1 }.resumed(7, config());
+        sim.suffer(Faults { duration: 10_000, every: 300 });
+        sim.run_for(5000);
+        sim.log
     };
     let first = run();
     assert!(!first.is_empty());

@@ -5,7 +5,7 @@ use crate::night::{number, seeds};
 use tessera_cluster::{ClusterConfig, Snapshot, ViewRole};
 use tessera_sim::faults::Faults;
 use tessera_sim::invariants::agreement::disagreement;
-use tessera_sim::{Counts, DataOptions, HostId, Setup, Violation, World};
+use tessera_sim::{Counts, DataOptions, HostId, Setup, Simulation, Violation};
 use tessera_slot::{NodeId, SLOT_COUNT, Slot, SlotSet};
 
 const DEFAULT_SEEDS: u64 = 60;
@@ -20,59 +20,59 @@ fn config() -> ClusterConfig {
     ClusterConfig { node_timeout: 2000, allow_replica_migration, ..ClusterConfig::default() }
 }
 
-fn host_of(world: &World, id: NodeId) -> Option<HostId> {
-    (0..world.host_count()).find(|&host| world.id(host) == Some(id))
+fn host_of(sim: &Simulation, id: NodeId) -> Option<HostId> {
+    (0..sim.host_count()).find(|&host| sim.id(host) == Some(id))
 }
 
 /// Moves a slot that clients use, and perhaps its neighbours, to another primary, as a node of the
 /// cluster sees them. True if that begins.
-fn move_some(world: &mut World) -> bool {
-    let asked = world.rng.below(world.host_count() as u64) as HostId;
-    let Some(seen): Option<Snapshot> = world.snapshot(asked) else { return false };
-    let used = world.slots_in_use();
-    let first = used[world.rng.below(used.len() as u64) as usize].number();
-    let last = first + world.rng.below(100) as u16;
+fn move_some(sim: &mut Simulation) -> bool {
+    let asked = sim.rng.below(sim.host_count() as u64) as HostId;
+    let Some(seen): Option<Snapshot> = sim.snapshot(asked) else { return false };
+    let used = sim.slots_in_use();
+    let first = used[sim.rng.below(used.len() as u64) as usize].number();
+    let last = first + sim.rng.below(100) as u16;
     let primaries = seen.members.iter().filter(|member| member.role == ViewRole::Primary);
     let (owners, others): (Vec<_>, Vec<_>) =
         primaries.partition(|member| Slot::new(first).is_some_and(|s| member.slots.contains(s)));
-    let to = others.get(world.rng.below(others.len().max(1) as u64) as usize);
+    let to = others.get(sim.rng.below(others.len().max(1) as u64) as usize);
     let (Some(owner), Some(to)) = (owners.first(), to) else { return false };
     let theirs = |slot: &Slot| owner.slots.contains(*slot);
     let slots: SlotSet = (first..=last).filter_map(Slot::new).take_while(theirs).collect();
-    let Some(from) = host_of(world, owner.id) else { return false };
-    world.move_slots(from, &slots, to.id)
+    let Some(from) = host_of(sim, owner.id) else { return false };
+    sim.move_slots(from, &slots, to.id)
 }
 
 /// Whoever moves slots, and changes his mind.
-fn act(world: &mut World) {
-    let host = world.rng.below(world.host_count() as u64) as HostId;
-    match world.rng.below(20) {
-        0 => drop(world.order(host, "CLUSTER CANCELSLOTMIGRATIONS")),
-        1 => drop(world.order(host, "FLUSHALL")),
-        _ => drop(move_some(world)),
+fn act(sim: &mut Simulation) {
+    let host = sim.rng.below(sim.host_count() as u64) as HostId;
+    match sim.rng.below(20) {
+        0 => drop(sim.order(host, "CLUSTER CANCELSLOTMIGRATIONS")),
+        1 => drop(sim.order(host, "FLUSHALL")),
+        _ => drop(move_some(sim)),
     }
 }
 
 /// Whether all nodes name one owner for each slot.
-fn is_agreed(world: &World) -> bool {
+fn is_agreed(sim: &Simulation) -> bool {
     let owned = |seen: Snapshot| seen.members.iter().map(|member| member.slots.len()).sum();
-    disagreement(world).is_none() && world.snapshot(0).map_or(0, owned) == SLOT_COUNT
+    disagreement(sim).is_none() && sim.snapshot(0).map_or(0, owned) == SLOT_COUNT
 }
 
 /// The slots that are not in the shard that they were handed over to last, as their former owner
 /// knew it.
-fn undone(world: &World, setup: Setup) -> Vec<String> {
-    let Some(seen) = world.snapshot(0) else { return Vec::new() };
-    let hand_overs = world.hand_overs();
-    let shard_of = |id| host_of(world, id).map(|host| setup.shard_of(host));
+fn undone(sim: &Simulation, setup: Setup) -> Vec<String> {
+    let Some(seen) = sim.snapshot(0) else { return Vec::new() };
+    let cutovers = sim.cutovers();
+    let shard_of = |id| host_of(sim, id).map(|host| setup.shard_of(host));
     let mut undone = Vec::new();
-    for slot in world.slots_in_use() {
-        let Some(last) = hand_overs.iter().rev().find(|last| last.slots.contains(slot)) else {
+    for slot in sim.slots_in_use() {
+        let Some(last) = cutovers.iter().rev().find(|last| last.slots.contains(slot)) else {
             continue;
         };
         let owner = seen.members.iter().find(|member| member.slots.contains(slot));
         if owner.and_then(|owner| shard_of(owner.id)) != shard_of(last.to) {
-            let owner = owner.and_then(|owner| host_of(world, owner.id));
+            let owner = owner.and_then(|owner| host_of(sim, owner.id));
             undone.push(format!(
                 "slot {slot}, moved at {} to {}, is host {owner:?}'s",
                 last.at, last.to
@@ -83,16 +83,16 @@ fn undone(world: &World, setup: Setup) -> Vec<String> {
 }
 
 /// Ends a run, and gives what was broken.
-fn end(world: &mut World, setup: Setup) -> Result<(), String> {
-    world.run_for(5000);
-    world.stop_clients();
-    world.run_for(2000);
-    if world.run_while_looking_every(250, SAME_WITHIN, |world| !is_agreed(world)).is_none() {
-        return Err(disagreement(world).unwrap_or("some slots have no owner".to_owned()));
+fn end(sim: &mut Simulation, setup: Setup) -> Result<(), String> {
+    sim.run_for(5000);
+    sim.stop_clients();
+    sim.run_for(2000);
+    if sim.run_while_looking_every(250, SAME_WITHIN, |sim| !is_agreed(sim)).is_none() {
+        return Err(disagreement(sim).unwrap_or("some slots have no owner".to_owned()));
     }
-    world.expect_convergence(SAME_WITHIN);
-    let verdict: Vec<Violation> = world.verdict();
-    let undone = undone(world, setup);
+    sim.expect_convergence(SAME_WITHIN);
+    let verdict: Vec<Violation> = sim.verdict();
+    let undone = undone(sim, setup);
     match (verdict.first(), undone.first()) {
         (Some(first), _) => Err(format!("{first:#?} and {} more", verdict.len() - 1)),
         (None, Some(first)) => Err(first.clone()),
@@ -100,12 +100,12 @@ fn end(world: &mut World, setup: Setup) -> Result<(), String> {
     }
 }
 
-fn must_end_well(world: &mut World, setup: Setup) {
-    if let Err(why) = end(world, setup) {
-        for (at, host, text) in &world.log {
+fn must_end_well(sim: &mut Simulation, setup: Setup) {
+    if let Err(why) = end(sim, setup) {
+        for (at, host, text) in &sim.log {
             eprintln!("{at:>8} host {host}: {text}");
         }
-        panic!("seed {}: {why}", world.seed);
+        panic!("seed {}: {why}", sim.seed);
     }
 }
 
@@ -123,12 +123,12 @@ fn whole_slots_move_under_faults() {
     for seed in seeds(DEFAULT_SEEDS) {
         let setup = Setup { shards: 3, replicas: 1 + seed as usize % 2 };
         let options = DataOptions { repl_timeout: 3000, ..DataOptions::default() };
-        let mut world = setup.resumed_with_data(seed, config(), options);
-        world.run_for(4000);
+        let mut sim = setup.resumed_with_data(seed, config(), options);
+        sim.run_for(4000);
         let every = [300, 600, 1200][seed as usize % 3];
-        world.suffer_while(Faults { duration: 12_000, every }, act);
-        must_end_well(&mut world, setup);
-        add(&mut sum, world.counts());
+        sim.suffer_while(Faults { duration: 12_000, every }, act);
+        must_end_well(&mut sim, setup);
+        add(&mut sum, sim.counts());
     }
     println!("{sum:?}");
     assert!(sum.moved > 0 || number("TESSERA_SIM_SEED").is_some(), "no slot was moved");
@@ -140,20 +140,20 @@ fn without_faults_moving_slots_loses_nothing() {
     for seed in seeds(DEFAULT_SEEDS / 5) {
         let setup = Setup { shards: 3, replicas: 1 };
         let options = DataOptions { clients: 10, ..DataOptions::default() };
-        let mut world = setup.resumed_with_data(seed, config(), options);
-        world.run_for(4000);
+        let mut sim = setup.resumed_with_data(seed, config(), options);
+        sim.run_for(4000);
         for _ in 0..30 {
-            move_some(&mut world);
-            if world.rng.below(5) == 0 {
-                let host = world.rng.below(3) as HostId;
-                world.order(host, "CLUSTER CANCELSLOTMIGRATIONS");
+            move_some(&mut sim);
+            if sim.rng.below(5) == 0 {
+                let host = sim.rng.below(3) as HostId;
+                sim.order(host, "CLUSTER CANCELSLOTMIGRATIONS");
             }
-            let pause = world.rng.below(600);
-            world.run_for(pause);
+            let pause = sim.rng.below(600);
+            sim.run_for(pause);
         }
-        must_end_well(&mut world, setup);
-        assert_eq!(world.lost_writes(), Vec::<String>::new(), "seed {seed}");
-        add(&mut sum, world.counts());
+        must_end_well(&mut sim, setup);
+        assert_eq!(sim.lost_writes(), Vec::<String>::new(), "seed {seed}");
+        add(&mut sum, sim.counts());
     }
     println!("{sum:?}");
     assert!(sum.moved > 100 || number("TESSERA_SIM_SEED").is_some(), "{sum:?}");

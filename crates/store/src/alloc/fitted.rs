@@ -183,7 +183,7 @@ struct Pool {
     /// Free spans with memory: the first of a list, and how many.
     kept: SpanId,
     kept_len: usize,
-    /// Free spans without.
+    /// The first of the list of free spans without memory.
     bare: SpanId,
 }
 

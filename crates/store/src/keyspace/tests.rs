@@ -12,27 +12,27 @@ fn keyspace(placement: Placement, threads: usize) -> Arc<Keyspace> {
     Arc::new(Keyspace::new(KeyspaceOptions { databases: 4, placement, seed: 42, threads }))
 }
 
-fn set(world: &mut World<'_>, db: usize, key: &[u8], value: &[u8]) {
-    let hash = world.keyspace().locate(key);
-    let mut guard = world.lock(hash.slot());
+fn set(global: &mut SharedGuard<'_>, db: usize, key: &[u8], value: &[u8]) {
+    let hash = global.keyspace().locate(key);
+    let mut guard = global.lock(hash.slot());
     match guard.lookup(db, key, hash) {
         Lookup::Found(mut found) => found.replace(NewValue::String(value), None, 0),
         Lookup::Vacant(vacant) => vacant.insert(NewValue::String(value), None, 0),
     }
 }
 
-fn get(world: &mut World<'_>, db: usize, key: &[u8]) -> Option<Vec<u8>> {
-    let hash = world.keyspace().locate(key);
-    let mut guard = world.lock(hash.slot());
+fn get(global: &mut SharedGuard<'_>, db: usize, key: &[u8]) -> Option<Vec<u8>> {
+    let hash = global.keyspace().locate(key);
+    let mut guard = global.lock(hash.slot());
     match guard.lookup(db, key, hash) {
         Lookup::Found(found) => Some(text(found.entry().string())),
         Lookup::Vacant(_) => None,
     }
 }
 
-fn delete(world: &mut World<'_>, db: usize, key: &[u8]) {
-    let hash = world.keyspace().locate(key);
-    let mut guard = world.lock(hash.slot());
+fn delete(global: &mut SharedGuard<'_>, db: usize, key: &[u8]) {
+    let hash = global.keyspace().locate(key);
+    let mut guard = global.lock(hash.slot());
     if let Lookup::Found(found) = guard.lookup(db, key, hash) {
         found.delete();
     }
@@ -48,18 +48,18 @@ fn text(value: Option<StringRef<'_>>) -> Vec<u8> {
 #[test]
 fn a_slot_without_keys_takes_no_memory() {
     let keyspace = keyspace(Placement::Local, 1);
-    let mut world = keyspace.enter(0);
-    set(&mut world, 0, b"k", b"v");
+    let mut global = keyspace.enter(0);
+    set(&mut global, 0, b"k", b"v");
     let slot = keyspace.locate(b"k").slot();
-    assert!(world.lock(slot).table_memory() > 0 && !keyspace.seems_empty(slot));
-    delete(&mut world, 0, b"k");
-    assert!(world.lock(slot).table_memory() == 0 && keyspace.seems_empty(slot));
-    set(&mut world, 3, b"k", b"v");
-    assert!(world.lock(slot).data.table_count() > 1);
-    delete(&mut world, 3, b"k");
-    assert_eq!(world.lock(slot).data.table_count(), 1, "nor do databases without keys");
-    set(&mut world, 0, b"k", b"w");
-    assert_eq!(get(&mut world, 0, b"k"), Some(b"w".to_vec()));
+    assert!(global.lock(slot).table_memory() > 0 && !keyspace.seems_empty(slot));
+    delete(&mut global, 0, b"k");
+    assert!(global.lock(slot).table_memory() == 0 && keyspace.seems_empty(slot));
+    set(&mut global, 3, b"k", b"v");
+    assert!(global.lock(slot).data.table_count() > 1);
+    delete(&mut global, 3, b"k");
+    assert_eq!(global.lock(slot).data.table_count(), 1, "nor do databases without keys");
+    set(&mut global, 0, b"k", b"w");
+    assert_eq!(get(&mut global, 0, b"k"), Some(b"w".to_vec()));
 }
 
 #[test]
@@ -72,10 +72,10 @@ fn threads_count_together() {
             let keyspace = &keyspace;
             scope.spawn(move || {
                 for round in 0..ROUNDS {
-                    let mut world = keyspace.enter(thread);
+                    let mut global = keyspace.enter(thread);
                     let key = format!("k{}", (round * 7 + thread) % KEYS);
                     let hash = keyspace.locate(key.as_bytes());
-                    let mut guard = world.lock(hash.slot());
+                    let mut guard = global.lock(hash.slot());
                     match guard.lookup(0, key.as_bytes(), hash) {
                         Lookup::Found(mut found) => {
                             let Some(StringRef::Integer(n)) = found.entry().string() else {
@@ -89,9 +89,9 @@ fn threads_count_together() {
             });
         }
     });
-    let mut world = keyspace.enter(0);
+    let mut global = keyspace.enter(0);
     let sum: i64 = (0..KEYS)
-        .filter_map(|k| get(&mut world, 0, format!("k{k}").as_bytes()))
+        .filter_map(|k| get(&mut global, 0, format!("k{k}").as_bytes()))
         .map(|value| String::from_utf8(value).unwrap().parse::<i64>().unwrap())
         .sum();
     assert_eq!(sum as usize, 4 * ROUNDS);
@@ -101,15 +101,15 @@ fn threads_count_together() {
 fn scan_shows_every_key_of_one_database() {
     for placement in [Placement::Cluster, Placement::Local] {
         let keyspace = keyspace(placement, 1);
-        let mut world = keyspace.enter(0);
+        let mut global = keyspace.enter(0);
         for n in 0..5000 {
-            set(&mut world, n % 2, format!("{{tag{}}}:{n}", n % 10).as_bytes(), b"v");
+            set(&mut global, n % 2, format!("{{tag{}}}:{n}", n % 10).as_bytes(), b"v");
         }
         for db in 0..3 {
             let (mut cursor, mut keys, mut calls) = (ScanCursor(0), HashSet::new(), 0);
             loop {
-                let patience = Patience::unlimited();
-                let scanned = world.scan(db, cursor, 10, Slot::MAX, &patience, |entry| {
+                let wait_budget = WaitBudget::unlimited();
+                let scanned = global.scan(db, cursor, 10, Slot::MAX, &wait_budget, |entry| {
                     keys.insert(entry.key().to_vec());
                 });
                 cursor = scanned.expect("it waits");
@@ -129,8 +129,8 @@ fn a_walk_lets_others_in_and_shows_each_key_once() {
     const STAY: usize = 20_000;
     let keyspace = keyspace(Placement::Cluster, 2);
     let key = |name: &str, n: usize| format!("{{t}}{name}:{n}").into_bytes();
-    let mut world = keyspace.enter(0);
-    (0..STAY).for_each(|n| set(&mut world, 0, &key("stays", n), b"v"));
+    let mut global = keyspace.enter(0);
+    (0..STAY).for_each(|n| set(&mut global, 0, &key("stays", n), b"v"));
     let slot = keyspace.locate(b"{t}").slot();
     // The number of the walk that is on its way; 0: none is.
     let (done, walk, let_in) =
@@ -139,34 +139,35 @@ fn a_walk_lets_others_in_and_shows_each_key_once() {
         // Somebody makes the table grow and shrink, and notes whether the slot was free while a
         // walk was on its way.
         scope.spawn(|| {
-            let mut world = keyspace.enter(1);
+            let mut global = keyspace.enter(1);
             for n in (0..30_000).chain(0..30_000).cycle() {
                 if done.load(Relaxed) {
                     return;
                 }
                 let before = walk.load(Relaxed);
-                drop(world.lock(slot));
+                drop(global.lock(slot));
                 if before != 0 && walk.load(Relaxed) == before {
                     let_in.store(true, Relaxed);
                 }
                 let key = key("goes", n);
-                if get(&mut world, 0, &key).is_some() {
-                    delete(&mut world, 0, &key);
+                if get(&mut global, 0, &key).is_some() {
+                    delete(&mut global, 0, &key);
                 } else {
-                    set(&mut world, 0, &key, b"v");
+                    set(&mut global, 0, &key, b"v");
                 }
             }
         });
         for number in 1..=40 {
             let mut seen = vec![0; STAY];
             walk.store(number, Relaxed);
-            let patience = Patience::unlimited();
-            let scanned = world.scan(0, ScanCursor(0), usize::MAX, Slot::MAX, &patience, |entry| {
-                let name = entry.key().strip_prefix(b"{t}stays:");
-                if let Some(number) = name.and_then(|number| std::str::from_utf8(number).ok()) {
-                    seen[number.parse::<usize>().expect("a number")] += 1;
-                }
-            });
+            let wait_budget = WaitBudget::unlimited();
+            let scanned =
+                global.scan(0, ScanCursor(0), usize::MAX, Slot::MAX, &wait_budget, |entry| {
+                    let name = entry.key().strip_prefix(b"{t}stays:");
+                    if let Some(number) = name.and_then(|number| std::str::from_utf8(number).ok()) {
+                        seen[number.parse::<usize>().expect("a number")] += 1;
+                    }
+                });
             walk.store(0, Relaxed);
             assert_eq!(scanned, Ok(ScanCursor(0)));
             assert!(seen.iter().all(|&times| times == 1), "each key that stays, once");
@@ -183,14 +184,14 @@ fn flush_and_swap() {
         set(&mut keyspace.enter(0), n % 2, format!("{n}").as_bytes(), b"v");
     }
     keyspace.enter_exclusive().swap(0, 3, Millis(0));
-    assert_eq!(keyspace.enter(0).count(3..4, &Patience::unlimited())[0].keys, 50);
+    assert_eq!(keyspace.enter(0).count(3..4, &WaitBudget::unlimited())[0].keys, 50);
     assert_eq!(keyspace.enter_exclusive().flush(Some(3)).keys(), 50);
-    assert_eq!(keyspace.enter(0).count(3..4, &Patience::unlimited())[0].keys, 0);
+    assert_eq!(keyspace.enter(0).count(3..4, &WaitBudget::unlimited())[0].keys, 0);
     assert_eq!(keyspace.enter_exclusive().flush(None).keys(), 50);
 }
 
 #[test]
-fn who_had_the_world_alone_stays_ahead_of_who_wants_it_next() {
+fn the_last_exclusive_holder_stays_ahead_of_the_next() {
     let keyspace = keyspace(Placement::Local, 3);
     let alone = keyspace.enter_exclusive();
     let is_shared = AtomicBool::new(true);
@@ -200,11 +201,11 @@ fn who_had_the_world_alone_stays_ahead_of_who_wants_it_next() {
             assert!(!is_shared.load(Relaxed), "somebody else came in between");
             drop(next);
         });
-        let mut world = alone.share(1);
-        (0..10_000).for_each(|n| set(&mut world, 0, format!("{n}").as_bytes(), b"v"));
+        let mut global = alone.share(1);
+        (0..10_000).for_each(|n| set(&mut global, 0, format!("{n}").as_bytes(), b"v"));
         is_shared.store(false, Relaxed);
     });
-    assert_eq!(keyspace.enter(0).count(0..1, &Patience::unlimited())[0].keys, 10_000);
+    assert_eq!(keyspace.enter(0).count(0..1, &WaitBudget::unlimited())[0].keys, 10_000);
 }
 
 /// Collects what writers hand over.
@@ -362,8 +363,8 @@ fn a_slot_that_was_walked_256_snapshots_ago_is_walked_again() {
     set(&mut keyspace.enter(0), 0, b"key", b"old");
     let start = || {
         let sink = Arc::new(Sink::default());
-        let world = keyspace.enter_exclusive();
-        (Snapshot::start(&keyspace, &world, sink.clone()).unwrap(), sink)
+        let global = keyspace.enter_exclusive();
+        (Snapshot::start(&keyspace, &global, sink.clone()).unwrap(), sink)
     };
     let (mut first, _) = start();
     while first.step(&mut keyspace.enter(0), |_| {}) {}
@@ -382,8 +383,8 @@ fn a_slot_that_was_walked_256_snapshots_ago_is_walked_again() {
 fn marks_note_what_happens_to_their_keys() {
     let keyspace = keyspace(Placement::Local, 1);
     let (key, hash) = (b"k".as_slice(), keyspace.locate(b"k"));
-    let mut world = keyspace.enter(0);
-    let mut guard = world.lock(hash.slot());
+    let mut global = keyspace.enter(0);
+    let mut guard = global.lock(hash.slot());
     assert!(!guard.is_marked());
     let seen = guard.watch(0, key);
     assert!(guard.wait(0, key, 4) && !guard.wait(0, key, 9) && guard.is_marked());
@@ -446,9 +447,9 @@ fn prefetching_follows_a_value_step_by_step() {
     for (value, steps) in values {
         let shown = format!("{value:?}");
         delete(&mut keyspace.enter(0), 0, b"k");
-        let mut world = keyspace.enter(0);
-        let hash = world.keyspace().locate(b"k");
-        let mut guard = world.lock(hash.slot());
+        let mut global = keyspace.enter(0);
+        let hash = global.keyspace().locate(b"k");
+        let mut guard = global.lock(hash.slot());
         let Lookup::Vacant(vacant) = guard.lookup(0, b"k", hash) else { panic!("it was deleted") };
         vacant.insert(value, None, 0);
         assert_eq!(steps_to(&keyspace, b"member 7"), 1, "the slot is not free: {shown}");
@@ -459,23 +460,23 @@ fn prefetching_follows_a_value_step_by_step() {
 }
 
 #[test]
-fn what_may_block_is_refused_inside_the_world() {
+fn what_may_block_is_refused_under_the_global_lock() {
     let keyspace = keyspace(Placement::Local, 2);
     let is_refused = || std::panic::catch_unwind(|| crate::assert_unlocked("a test")).is_err();
     let checked = cfg!(debug_assertions);
     assert!(!is_refused());
-    let world = keyspace.enter(0);
+    let global = keyspace.enter(0);
     assert_eq!(is_refused(), checked);
-    drop(world);
+    drop(global);
     assert!(!is_refused());
     let alone = keyspace.enter_exclusive();
     assert_eq!(is_refused(), checked);
-    let world = alone.share(1);
+    let global = alone.share(1);
     assert_eq!(is_refused(), checked);
     // Other threads are not in it.
     std::thread::scope(|scope| {
         assert!(!scope.spawn(is_refused).join().expect("no panic"));
     });
-    drop(world);
+    drop(global);
     assert!(!is_refused());
 }

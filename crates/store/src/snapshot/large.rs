@@ -341,8 +341,8 @@ impl LargeValues {
         }
     }
 
-    /// Gives the list up. No other thread is in the world. The values that are left may take long
-    /// to free.
+    /// Gives the list up. No other thread is under the global lock. The values that are left may
+    /// take long to free.
     pub(super) fn drain(&self) -> LeftValues {
         self.count.store(0, Relaxed);
         self.kept_bytes.store(0, Relaxed);

@@ -1,6 +1,6 @@
 //! Snapshots without fork.
 //!
-//! A snapshot starts with the world locked for a moment: the epoch is raised. From then on every
+//! A snapshot starts under the global lock for a moment: the epoch is raised. From then on every
 //! entry whose own epoch is another is still to be written. The walk goes slot by slot and marks
 //! the entries that it writes. A writer that is about to change an entry which is not marked hands
 //! it to the sink first, and marks it. A new entry is born marked. While a slot is still to be
@@ -15,14 +15,14 @@
 //!
 //! Epochs are eight bits. A walk through all slots that ends has marked every entry, so only walks
 //! which were given up, or passed over slots, leave old marks behind. Before these could be taken
-//! for new ones everything must be marked. The start of a snapshot does that with the world locked;
+//! for new ones everything must be marked. The start of a snapshot does that under the global lock;
 //! a silent walk before that ([`Keyspace::has_old_marks`]) saves it.
 
 mod large;
 
 use crate::entry::{Entry, StringRef};
 use crate::hash::KeyHash;
-use crate::keyspace::{Keyspace, World, WorldExclusive};
+use crate::keyspace::{ExclusiveGuard, Keyspace, SharedGuard};
 use large::{Address, LargeValues, LeftValues};
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
@@ -77,14 +77,14 @@ pub struct SnapshotBusy;
 /// The keyspace's part of snapshots.
 #[derive(Default)]
 pub(crate) struct Snapshots {
-    /// Epoch, and [`ACTIVE`] or [`ABANDONED`]; changed only with the world locked.
+    /// Epoch, and [`ACTIVE`] or [`ABANDONED`]; changed only under the global lock.
     state: AtomicU32,
-    /// Snapshots that were ever begun; guarded by the world lock.
+    /// Snapshots that were ever begun; guarded by the global lock.
     begun: AtomicU32,
-    /// Walks that have left old marks behind since the last one that has not; guarded by the world
+    /// Walks that have left old marks behind since the last one that has not; guarded by the global
     /// lock.
     given_up: AtomicU32,
-    /// Set while a snapshot is under way; changed only with the world locked.
+    /// Set while a snapshot is under way; changed only under the global lock.
     present: RwLock<Option<Present>>,
     /// Tables that were flushed while the snapshot still needed them, by their database's number at
     /// its start.
@@ -164,7 +164,7 @@ impl Snapshots {
         self.present.read().as_ref().map_or(db, |present| present.home_of(db))
     }
 
-    /// Two databases have been exchanged, with the world locked.
+    /// Two databases have been exchanged, under the global lock.
     pub(crate) fn on_swap(&self, a: usize, b: usize, databases: usize) {
         if let Some(present) = &mut *self.present.write() {
             if present.homes.is_empty() {
@@ -181,7 +181,7 @@ impl Snapshots {
     }
 
     /// All data is about to be replaced by that of a keyspace which was filled beside this one. The
-    /// caller has the world alone.
+    /// caller has the exclusive global lock.
     pub(crate) fn abandon(&self, other: &Snapshots) {
         let state = self.state.load(Ordering::Relaxed);
         if state & ACTIVE != 0 {
@@ -250,10 +250,10 @@ impl Snapshot {
     /// [`SnapshotBusy`] while another one is under way.
     pub fn start(
         keyspace: &Arc<Keyspace>,
-        world: &WorldExclusive<'_>,
+        global: &ExclusiveGuard<'_>,
         sink: Arc<dyn SnapshotSink>,
     ) -> Result<Snapshot, SnapshotBusy> {
-        Snapshot::start_of(keyspace, world, &SlotSet::FULL, sink)
+        Snapshot::start_of(keyspace, global, &SlotSet::FULL, sink)
     }
 
     /// As [`Snapshot::start`], of these slots alone. No key may be moved between them and others
@@ -263,7 +263,7 @@ impl Snapshot {
     /// As there.
     pub fn start_of(
         keyspace: &Arc<Keyspace>,
-        world: &WorldExclusive<'_>,
+        global: &ExclusiveGuard<'_>,
         slots: &SlotSet,
         sink: Arc<dyn SnapshotSink>,
     ) -> Result<Snapshot, SnapshotBusy> {
@@ -273,7 +273,7 @@ impl Snapshot {
             return Err(SnapshotBusy);
         }
         if snapshots.given_up.load(Ordering::Relaxed) >= MAX_GIVEN_UP {
-            world.mark_all(state as u8);
+            global.mark_all(state as u8);
             snapshots.given_up.store(0, Ordering::Relaxed);
         }
         let epoch = (state as u8).wrapping_add(1);
@@ -309,16 +309,16 @@ impl Snapshot {
     /// Shows the next parts of a large value, or the entries of some more buckets; false at the end
     /// of the walk, or if it cannot be completed ([`Snapshot::is_complete`]). Never holds a slot's
     /// lock for more than a few buckets, or [`BYTES_PER_STEP`] of a large value.
-    pub fn step(&mut self, world: &mut World<'_>, mut see: impl FnMut(Shown<'_>)) -> bool {
+    pub fn step(&mut self, global: &mut SharedGuard<'_>, mut see: impl FnMut(Shown<'_>)) -> bool {
         if self.is_abandoned() {
             return false;
         }
-        if let Some(more) = self.step_large(world, &mut see) {
+        if let Some(more) = self.step_large(global, &mut see) {
             return more;
         }
         let Some(slot) = self.slot else { return self.step_flushed(&mut see) };
         let databases = self.keyspace.databases();
-        let Some(mut guard) = world.lock_or_yield(slot) else { return true };
+        let Some(mut guard) = global.lock_or_yield(slot) else { return true };
         if guard.data.walked == self.epoch {
             // It is none of those that are wanted.
             self.slot = Slot::new(slot.number() + 1);
@@ -355,7 +355,7 @@ impl Snapshot {
     /// none; false: it is lost.
     fn step_large(
         &mut self,
-        world: &mut World<'_>,
+        global: &mut SharedGuard<'_>,
         see: &mut impl FnMut(Shown<'_>),
     ) -> Option<bool> {
         let keyspace = Arc::clone(&self.keyspace);
@@ -378,7 +378,7 @@ impl Snapshot {
                 showing.kept = large.take_kept(value);
                 return Some(showing.kept.is_some());
             };
-            let Some(mut guard) = world.lock_or_yield(address.hash.slot()) else {
+            let Some(mut guard) = global.lock_or_yield(address.hash.slot()) else {
                 return Some(true);
             };
             // It may have been moved before the slot was locked.
@@ -430,7 +430,7 @@ impl Snapshot {
     }
 
     /// The present number of the database that was this one at the start. It stays so while the
-    /// world is entered.
+    /// global lock is held.
     fn now_of(&self, home: usize) -> usize {
         let present = self.keyspace.snapshots().present.read();
         present.as_ref().map_or(home, |present| present.now_of(home))
@@ -512,7 +512,7 @@ fn show_parts(
 }
 
 impl Snapshot {
-    /// Ends the captures that are left when the snapshot is given up, with the world locked. The
+    /// Ends the captures that are left when the snapshot is given up, under the global lock. The
     /// result may take long to free.
     fn give_up_large(&self, present: &Present) -> (LeftValues, Vec<Remains>) {
         let end = |(value, address): (usize, &Address)| {
@@ -530,7 +530,8 @@ impl Snapshot {
 }
 
 impl Keyspace {
-    /// How many snapshots were ever begun. The number changes only with the world alone, and wraps.
+    /// How many snapshots were ever begun. The number changes only with the exclusive global lock,
+    /// and wraps.
     pub fn snapshots_begun(&self) -> u32 {
         self.snapshots().begun.load(Ordering::Relaxed)
     }
@@ -544,7 +545,7 @@ impl Keyspace {
 
 impl Drop for Snapshot {
     fn drop(&mut self) {
-        let world = self.keyspace.enter_exclusive();
+        let global = self.keyspace.enter_exclusive();
         let snapshots = self.keyspace.snapshots();
         snapshots.state.fetch_and(!(ACTIVE | ABANDONED), Ordering::Relaxed);
         let present = snapshots.present.write().take();
@@ -555,7 +556,7 @@ impl Drop for Snapshot {
         snapshots.given_up.store(given_up, Ordering::Relaxed);
         let flushed = std::mem::take(&mut *snapshots.flushed.lock());
         let large = present.map(|present| self.give_up_large(&present));
-        drop(world);
+        drop(global);
         drop((flushed, large));
     }
 }

@@ -3,17 +3,17 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
-use super::PATIENCE;
+use super::TEST_TIMEOUT;
 
-/// The status and the body of the answer to a GET; an error if nobody answers.
+/// The status and the body of the reply to a GET; an error if nobody replies.
 pub(crate) fn get(port: u16, path: &str) -> std::io::Result<(u16, String)> {
     let mut socket = TcpStream::connect(("127.0.0.1", port))?;
-    socket.set_read_timeout(Some(PATIENCE))?;
+    socket.set_read_timeout(Some(TEST_TIMEOUT))?;
     write!(socket, "GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\n\r\n")?;
-    let mut answer = String::new();
-    socket.read_to_string(&mut answer)?;
+    let mut reply = String::new();
+    socket.read_to_string(&mut reply)?;
     let invalid = std::io::ErrorKind::InvalidData;
-    let (head, body) = answer.split_once("\r\n\r\n").ok_or(invalid)?;
+    let (head, body) = reply.split_once("\r\n\r\n").ok_or(invalid)?;
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
     Ok((status.ok_or(invalid)?, body.to_owned()))
 }

@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use super::wire::{Answer, Wire};
-use super::{PATIENCE, eventually};
+use super::wire::{Reply, Wire};
+use super::{TEST_TIMEOUT, eventually};
 
-/// How long a writer waits for an answer before it turns to another node.
-const ANSWER_LIMIT: Duration = Duration::from_millis(400);
+/// How long a writer waits for a reply before it turns to another node.
+const REPLY_TIMEOUT: Duration = Duration::from_millis(400);
 /// WAIT's time limit, milliseconds.
 const WAIT_LIMIT: &str = "100";
 
@@ -20,7 +20,7 @@ pub(crate) struct Write {
     pub(crate) key: String,
     /// The value.
     pub(crate) value: String,
-    /// When the answer came.
+    /// When the reply came.
     pub(crate) at: Instant,
     /// The node that answered.
     pub(crate) port: u16,
@@ -70,7 +70,7 @@ impl Writer {
         });
     }
 
-    /// Waits for the first write that another node than this one has answered; gives when.
+    /// Waits for the first write that another node than this one has acknowledged; gives when.
     #[track_caller]
     pub(crate) fn await_write_elsewhere(&self, than: u16, after: Instant) -> Instant {
         eventually("another node takes writes", || {
@@ -107,7 +107,7 @@ struct Run {
     /// The node that is asked, by its place in `ports`.
     at: usize,
     wire: Option<Wire>,
-    /// The last answer was an ASK redirection.
+    /// The last reply was an ASK redirection.
     is_asking: bool,
     stop: Arc<AtomicBool>,
     writes: Arc<Mutex<Vec<Write>>>,
@@ -139,15 +139,15 @@ impl Run {
     fn write(&mut self, key: &str, value: &str) -> Result<Option<Write>, ()> {
         let port = self.ports[self.at];
         if self.wire.is_none() {
-            self.wire = Some(Wire::connect_within(port, ANSWER_LIMIT).map_err(drop)?);
+            self.wire = Some(Wire::connect_within(port, REPLY_TIMEOUT).map_err(drop)?);
         }
         let wire = self.wire.as_mut().expect("just made");
         if std::mem::take(&mut self.is_asking) {
             wire.try_ask(&["ASKING"]).map_err(drop)?;
         }
         match wire.try_ask(&["SET", key, value]).map_err(drop)? {
-            Answer::Status(_) => {}
-            Answer::Error(text) if text.starts_with("MOVED") || text.starts_with("ASK") => {
+            Reply::Status(_) => {}
+            Reply::Error(text) if text.starts_with("MOVED") || text.starts_with("ASK") => {
                 self.is_asking = text.starts_with("ASK");
                 let target = text.rsplit(':').next().and_then(|port| port.parse().ok());
                 self.at = self.ports.iter().position(|&port| Some(port) == target).ok_or(())?;
@@ -159,7 +159,7 @@ impl Run {
         let at = Instant::now();
         // If the node goes away now, the write was answered all the same, and nobody promised more.
         let replicas = match wire.try_ask(&["WAIT", "1", WAIT_LIMIT]) {
-            Ok(Answer::Integer(replicas)) => replicas,
+            Ok(Reply::Integer(replicas)) => replicas,
             _ => {
                 self.wire = None;
                 0
@@ -173,12 +173,12 @@ impl Run {
 /// Every one of these writes can be read from the node, be it the primary or a replica.
 #[track_caller]
 pub(crate) fn assert_holds<'a>(port: u16, writes: impl IntoIterator<Item = &'a Write>) {
-    let mut wire = Wire::connect_within(port, PATIENCE).expect("the node is there");
+    let mut wire = Wire::connect_within(port, TEST_TIMEOUT).expect("the node is there");
     wire.say("READONLY");
     let mut lost = Vec::new();
     for write in writes {
         let found = wire.ask(&["GET", &write.key]);
-        if found != Answer::Bulk(write.value.clone().into_bytes()) {
+        if found != Reply::Bulk(write.value.clone().into_bytes()) {
             lost.push(format!("{write:?} is {found:?}"));
         }
     }

@@ -24,15 +24,15 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 pub(crate) const TESSERA: &str = env!("CARGO_BIN_EXE_tessera");
 
 /// How long anything may take that has no limit of its own: the machine may be slow and busy.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How often a condition is looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
-/// Waits until `look` gives something. Fails with what it said last once [`PATIENCE`] is over.
+/// Waits until `look` gives something. Fails with what it said last once [`TEST_TIMEOUT`] is over.
 #[track_caller]
 pub(crate) fn eventually<T>(what: &str, mut look: impl FnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         match look() {
             Ok(found) => return found,

@@ -10,7 +10,7 @@ use super::cluster::seen_by;
 use super::eventually;
 use super::server::Server;
 use super::values::read;
-use super::wire::{Answer, field_of};
+use super::wire::{Reply, field_of};
 
 const SLOTS: u16 = 16_384;
 
@@ -77,7 +77,7 @@ pub(crate) fn slots_of(server: &Server) -> usize {
 #[track_caller]
 pub(crate) fn contents(server: &Server) -> Vec<(String, Vec<String>)> {
     let mut wire = server.wire();
-    let mut keys: Vec<String> = wire.say("KEYS *").array().iter().map(Answer::text).collect();
+    let mut keys: Vec<String> = wire.say("KEYS *").array().iter().map(Reply::text).collect();
     keys.sort();
     let about = |key: String| {
         let mut value = read(&mut wire, &key, true);
@@ -88,7 +88,7 @@ pub(crate) fn contents(server: &Server) -> Vec<(String, Vec<String>)> {
     keys.into_iter().map(about).collect()
 }
 
-/// Clients that count, each its own key, until they are told to stop.
+/// Clients that count, each its own key, until they are asked to stop.
 pub(crate) struct Counters {
     stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<(String, u64)>>,

@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use super::wire::{Answer, Wire};
+use super::wire::{Reply, Wire};
 use super::{TESSERA, eventually, free_ports, print_tail};
 
 /// Starts Tessera with more directives, in a directory of its own that goes with the first of both.
@@ -86,7 +86,7 @@ impl Server {
     fn run(program: &Path, args: Vec<String>, port: u16, dir: PathBuf) -> Server {
         let child = spawn(program, &args, &dir);
         let mut server = Server { port, dir, program: program.to_owned(), args, child };
-        server.await_answer();
+        server.await_reply();
         server
     }
 
@@ -94,7 +94,7 @@ impl Server {
     #[track_caller]
     pub(crate) fn restart(&mut self) {
         self.child = spawn(&self.program, &self.args, &self.dir);
-        self.await_answer();
+        self.await_reply();
     }
 
     /// Starts it again with these directives beside the old ones, of which they replace some.
@@ -111,15 +111,15 @@ impl Server {
     }
 
     #[track_caller]
-    fn await_answer(&mut self) {
+    fn await_reply(&mut self) {
         let port = self.port;
         eventually("the server answers", || {
             if let Ok(Some(status)) = self.child.try_wait() {
                 panic!("the server on {port} ended at once: {status}");
             }
-            let answer = Wire::connect(port).and_then(|mut wire| wire.try_ask(&["PING"]));
-            match answer {
-                Ok(Answer::Error(text)) if text.starts_with("LOADING") => Err(text),
+            let reply = Wire::connect(port).and_then(|mut wire| wire.try_ask(&["PING"]));
+            match reply {
+                Ok(Reply::Error(text)) if text.starts_with("LOADING") => Err(text),
                 Ok(_) => Ok(()),
                 Err(error) => Err(error.to_string()),
             }
@@ -137,7 +137,7 @@ impl Server {
 
     /// Asks on a connection of its own; the words of one line.
     #[track_caller]
-    pub(crate) fn say(&self, line: &str) -> Answer {
+    pub(crate) fn say(&self, line: &str) -> Reply {
         self.wire().say(line)
     }
 
@@ -164,8 +164,8 @@ impl Server {
     pub(crate) fn run_all(&self, lines: &[&str]) {
         let mut wire = self.wire();
         for line in lines {
-            let answer = wire.say(line);
-            assert!(!answer.is_error(""), "{line}: {answer:?}");
+            let reply = wire.say(line);
+            assert!(!reply.is_error(""), "{line}: {reply:?}");
         }
     }
 

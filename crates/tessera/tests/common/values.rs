@@ -1,7 +1,7 @@
 //! Values of every type in every encoding, and everything that reading commands tell of them.
 
 use super::server::Server;
-use super::wire::{Answer, Wire};
+use super::wire::{Reply, Wire};
 
 fn numbers(count: usize, step: i64) -> Vec<String> {
     (0..count as i64).map(|n| (n * step - 1000).to_string()).collect()
@@ -66,12 +66,12 @@ pub(crate) fn fill(primary: &Server, prefix: &str) {
         let key = format!("{prefix}:{name}");
         let words: Vec<&str> =
             [command, &key].into_iter().chain(args.iter().map(String::as_str)).collect();
-        let answer = wire.ask(&words);
-        assert!(!matches!(answer, Answer::Error(_)), "{command} {key}: {answer:?}");
+        let reply = wire.ask(&words);
+        assert!(!matches!(reply, Reply::Error(_)), "{command} {key}: {reply:?}");
     }
     for line in stream(prefix) {
-        let answer = wire.say(&line);
-        assert!(!matches!(answer, Answer::Error(_)), "{line}: {answer:?}");
+        let reply = wire.say(&line);
+        assert!(!matches!(reply, Reply::Error(_)), "{line}: {reply:?}");
     }
     for name in ["list:words", "set:table", "hash:small", "zset:tree"] {
         assert_eq!(wire.say(&format!("PEXPIREAT {prefix}:{name} 4102444800000")).integer(), 1);
@@ -128,12 +128,12 @@ pub(crate) fn read(wire: &mut Wire, key: &str, counts: bool) -> Vec<String> {
             seen.push(read_stream(wire, key, counts));
             continue;
         }
-        let answer = wire.say(format!("{command} {key} {rest}").trim_end());
-        let mut parts: Vec<String> = match &answer {
-            Answer::Array(items) if command == "HGETALL" => {
+        let reply = wire.say(format!("{command} {key} {rest}").trim_end());
+        let mut parts: Vec<String> = match &reply {
+            Reply::Array(items) if command == "HGETALL" => {
                 items.chunks(2).map(|pair| pair.iter().map(shown).collect()).collect()
             }
-            Answer::Array(items) => items.iter().map(shown).collect(),
+            Reply::Array(items) => items.iter().map(shown).collect(),
             other => vec![shown(other)],
         };
         if matches!(kind.as_str(), "set" | "hash") {
@@ -144,14 +144,14 @@ pub(crate) fn read(wire: &mut Wire, key: &str, counts: bool) -> Vec<String> {
     seen
 }
 
-/// An answer for people: its texts, with what holds them together.
-fn shown(answer: &Answer) -> String {
-    match answer {
-        Answer::Array(items) => {
+/// A reply for people: its texts, with what holds them together.
+fn shown(reply: &Reply) -> String {
+    match reply {
+        Reply::Array(items) => {
             let items: Vec<String> = items.iter().map(shown).collect();
             format!("[{}]", items.join(" "))
         }
-        Answer::Null => "null".to_owned(),
+        Reply::Null => "null".to_owned(),
         other => format!("{:?}", other.text()),
     }
 }

@@ -11,11 +11,11 @@ use std::time::Duration;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 
-use super::PATIENCE;
+use super::TEST_TIMEOUT;
 
-/// An answer of a server.
+/// A reply of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum Reply {
     /// A simple string.
     Status(String),
     /// An error, with its code.
@@ -26,39 +26,39 @@ pub(crate) enum Answer {
     Bulk(Vec<u8>),
     /// No value.
     Null,
-    /// Answers in order; a map's keys and values alternate.
-    Array(Vec<Answer>),
+    /// Replies in order; a map's keys and values alternate.
+    Array(Vec<Reply>),
 }
 
-impl Answer {
+impl Reply {
     /// The text of a status, an error or a string; of an integer, its digits.
     #[track_caller]
     pub(crate) fn text(&self) -> String {
         match self {
-            Answer::Status(text) | Answer::Error(text) => text.clone(),
-            Answer::Bulk(bytes) => String::from_utf8_lossy(bytes).into_owned(),
-            Answer::Integer(number) => number.to_string(),
-            Answer::Null | Answer::Array(_) => panic!("not a text: {self:?}"),
+            Reply::Status(text) | Reply::Error(text) => text.clone(),
+            Reply::Bulk(bytes) => String::from_utf8_lossy(bytes).into_owned(),
+            Reply::Integer(number) => number.to_string(),
+            Reply::Null | Reply::Array(_) => panic!("not a text: {self:?}"),
         }
     }
 
     /// The elements of an array.
     #[track_caller]
-    pub(crate) fn array(&self) -> &[Answer] {
-        let Answer::Array(items) = self else { panic!("not an array: {self:?}") };
+    pub(crate) fn array(&self) -> &[Reply] {
+        let Reply::Array(items) = self else { panic!("not an array: {self:?}") };
         items
     }
 
     /// The number of an integer.
     #[track_caller]
     pub(crate) fn integer(&self) -> i64 {
-        let Answer::Integer(number) = self else { panic!("not an integer: {self:?}") };
+        let Reply::Integer(number) = self else { panic!("not an integer: {self:?}") };
         *number
     }
 
     /// Whether it is an error that begins so.
     pub(crate) fn is_error(&self, beginning: &str) -> bool {
-        matches!(self, Answer::Error(text) if text.starts_with(beginning))
+        matches!(self, Reply::Error(text) if text.starts_with(beginning))
     }
 }
 
@@ -101,7 +101,7 @@ pub(crate) struct Wire(BufReader<Socket>);
 impl Wire {
     /// Connects to a port of this machine.
     pub(crate) fn connect(port: u16) -> std::io::Result<Wire> {
-        Wire::connect_within(port, PATIENCE)
+        Wire::connect_within(port, TEST_TIMEOUT)
     }
 
     /// Connects; no read or write may take longer than `limit`.
@@ -119,12 +119,12 @@ impl Wire {
     }
 
     /// Connects to a TLS port of this machine. A server that does not want this client may say so
-    /// with its first answer only.
+    /// with its first reply only.
     pub(crate) fn connect_encrypted(port: u16, config: Arc<ClientConfig>) -> std::io::Result<Wire> {
         let socket = TcpStream::connect(("127.0.0.1", port))?;
         socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(PATIENCE))?;
-        socket.set_write_timeout(Some(PATIENCE))?;
+        socket.set_read_timeout(Some(TEST_TIMEOUT))?;
+        socket.set_write_timeout(Some(TEST_TIMEOUT))?;
         let name = ServerName::from(IpAddr::from([127, 0, 0, 1]));
         let session = ClientConnection::new(config, name).map_err(std::io::Error::other)?;
         let mut socket = StreamOwned::new(session, socket);
@@ -135,7 +135,7 @@ impl Wire {
     /// Connects to a Unix socket.
     pub(crate) fn connect_unix(path: &Path) -> std::io::Result<Wire> {
         let socket = UnixStream::connect(path)?;
-        socket.set_read_timeout(Some(PATIENCE))?;
+        socket.set_read_timeout(Some(TEST_TIMEOUT))?;
         Ok(Wire(BufReader::new(Socket::Unix(socket))))
     }
 
@@ -145,41 +145,41 @@ impl Wire {
         self.0.get_mut().flush()
     }
 
-    /// Sends a command and waits for its answer.
-    pub(crate) fn try_ask<A: AsRef<[u8]>>(&mut self, args: &[A]) -> std::io::Result<Answer> {
+    /// Sends a command and waits for its reply.
+    pub(crate) fn try_ask<A: AsRef<[u8]>>(&mut self, args: &[A]) -> std::io::Result<Reply> {
         self.send(&command(args))?;
-        self.answer()
+        self.read_reply()
     }
 
-    /// Sends a command and gives its answer, which must come.
+    /// Sends a command and gives its reply, which must come.
     #[track_caller]
-    pub(crate) fn ask<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Answer {
+    pub(crate) fn ask<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Reply {
         let name = args.first().map(|arg| String::from_utf8_lossy(arg.as_ref()).into_owned());
         match self.try_ask(args) {
-            Ok(answer) => answer,
+            Ok(reply) => reply,
             Err(error) => panic!("no answer to {name:?}: {error}"),
         }
     }
 
     /// As [`Wire::ask`], with the words of one line.
     #[track_caller]
-    pub(crate) fn say(&mut self, line: &str) -> Answer {
+    pub(crate) fn say(&mut self, line: &str) -> Reply {
         self.ask(&line.split(' ').collect::<Vec<_>>())
     }
 
-    /// Reads one answer.
-    pub(crate) fn answer(&mut self) -> std::io::Result<Answer> {
+    /// Reads one reply.
+    pub(crate) fn read_reply(&mut self) -> std::io::Result<Reply> {
         let line = self.line()?;
         let (kind, rest) = line.split_at_checked(1).ok_or(ErrorKind::InvalidData)?;
         let count = || rest.parse::<i64>().map_err(|_| ErrorKind::InvalidData);
         Ok(match kind {
-            "+" | "," | "#" | "(" => Answer::Status(rest.to_owned()),
-            "-" => Answer::Error(rest.to_owned()),
-            ":" => Answer::Integer(count()?),
-            "_" => Answer::Null,
+            "+" | "," | "#" | "(" => Reply::Status(rest.to_owned()),
+            "-" => Reply::Error(rest.to_owned()),
+            ":" => Reply::Integer(count()?),
+            "_" => Reply::Null,
             "$" | "=" => match usize::try_from(count()?) {
-                Ok(length) => Answer::Bulk(self.bulk(length)?),
-                Err(_) => Answer::Null,
+                Ok(length) => Reply::Bulk(self.bulk(length)?),
+                Err(_) => Reply::Null,
             },
             "*" | "~" | ">" => self.array(count()?)?,
             "%" => self.array(count()? * 2)?,
@@ -187,9 +187,9 @@ impl Wire {
         })
     }
 
-    /// Reads the payload of a full synchronisation, which an answer of this kind has no end for.
+    /// Reads the payload of a full synchronisation, which a reply of this kind has no end for.
     /// Empty lines before it are signs of life.
-    pub(crate) fn payload(&mut self) -> std::io::Result<Answer> {
+    pub(crate) fn payload(&mut self) -> std::io::Result<Reply> {
         loop {
             let mut line = Vec::new();
             self.0.read_until(b'\n', &mut line)?;
@@ -200,15 +200,15 @@ impl Wire {
             let length = line.strip_prefix('$').and_then(|length| length.parse().ok());
             let mut bytes = vec![0; length.ok_or(ErrorKind::InvalidData)?];
             self.0.read_exact(&mut bytes)?;
-            return Ok(Answer::Bulk(bytes));
+            return Ok(Reply::Bulk(bytes));
         }
     }
 
-    fn array(&mut self, count: i64) -> std::io::Result<Answer> {
+    fn array(&mut self, count: i64) -> std::io::Result<Reply> {
         if count < 0 {
-            return Ok(Answer::Null);
+            return Ok(Reply::Null);
         }
-        (0..count).map(|_| self.answer()).collect::<Result<_, _>>().map(Answer::Array)
+        (0..count).map(|_| self.read_reply()).collect::<Result<_, _>>().map(Reply::Array)
     }
 
     fn bulk(&mut self, length: usize) -> std::io::Result<Vec<u8>> {
@@ -227,10 +227,10 @@ impl Wire {
         }
     }
 
-    /// Whether the server closes the connection, without another answer.
+    /// Whether the server closes the connection, without another reply.
     pub(crate) fn is_closed_by_peer(&mut self) -> bool {
         let gone = [ErrorKind::ConnectionReset, ErrorKind::BrokenPipe, ErrorKind::UnexpectedEof];
-        match self.answer() {
+        match self.read_reply() {
             Ok(_) => false,
             Err(error) => gone.contains(&error.kind()),
         }

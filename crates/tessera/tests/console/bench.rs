@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use crate::common::certificates::Certificates;
 use crate::common::cluster::Cluster;
 use crate::common::server::{Server, start};
-use crate::common::wire::{Answer, Wire};
+use crate::common::wire::{Reply, Wire};
 use crate::common::{TESSERA, eventually, free_ports, installed, own_client};
 use crate::running::Running;
 
@@ -178,7 +178,7 @@ fn each_node_of_a_cluster_gets_its_keys() {
 fn sum(ports: &[u16]) -> i64 {
     let of_node = |port: &u16| {
         let mut wire = Wire::connect(*port).expect("it runs");
-        let keys: Vec<String> = wire.say("KEYS *").array().iter().map(Answer::text).collect();
+        let keys: Vec<String> = wire.say("KEYS *").array().iter().map(Reply::text).collect();
         let values = keys.iter().map(|key| wire.ask(&["GET", key]).text().parse::<i64>());
         values.map(|value| value.expect("a counter")).sum::<i64>()
     };
@@ -215,8 +215,8 @@ fn a_load_follows_its_cluster() {
     let figures = count_while(primaries[0], 1.5, || {
         let id = Wire::connect(primaries[1]).expect("it runs").say("CLUSTER MYID").text();
         let mut wire = Wire::connect(primaries[0]).expect("it runs");
-        let answer = wire.say(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 2700 NODE {id}"));
-        assert!(!answer.is_error(""), "{answer:?}");
+        let reply = wire.say(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 2700 NODE {id}"));
+        assert!(!reply.is_error(""), "{reply:?}");
     });
     assert_eq!(cluster.shards()[0].primary, primaries[1], "the slots have moved");
     assert_eq!(figures["requests"].as_i64(), Some(sum(&primaries)), "{figures}");

@@ -30,7 +30,7 @@ fn servers_are_reached_by_tls_and_by_sockets() {
     let own = certificates.cli_options("node");
     let own: Vec<&str> = own.iter().map(String::as_str).collect();
     assert_eq!(run(&[&["-p", &port], own.as_slice(), &["set", "a", "1"]].concat()), "OK");
-    // The answer is longer than what is decrypted at once.
+    // The reply is longer than what is decrypted at once.
     server.wire().ask(&["SET", "long", &"x".repeat(300_000)]);
     let long = run(&[&["-p", &port], own.as_slice(), &["get", "long"]].concat());
     assert_eq!(long.len(), 300_000);

@@ -32,9 +32,9 @@ fn every_subcommand_reports_to_programs() {
     single.say("SET b 1");
     let imported = run(&format!("import {a} --cluster-from 127.0.0.1:{}", single.port));
     assert_eq!(imported["nodes"][0]["keys"], 1);
-    let answers = &run(&format!("call {a} mget b {{b}}none"))["answers"];
-    assert_eq!(answers[&a], json!(["1", null]));
-    assert_eq!(answers[&b], json!({ "error": format!("MOVED 3300 {a}") }));
+    let replies = &run(&format!("call {a} mget b {{b}}none"))["answers"];
+    assert_eq!(replies[&a], json!(["1", null]));
+    assert_eq!(replies[&b], json!({ "error": format!("MOVED 3300 {a}") }));
 
     nodes[0].say(&format!("CLUSTER SETSLOT 7 MIGRATING {second}"));
     let checked = run(&format!("check {a}"));

@@ -30,8 +30,8 @@ use tempfile::TempDir;
 fn fill(server: &Server) {
     let mut wire = server.wire();
     for line in ["FLUSHALL", "SELECT 3", "SET s three", "SELECT 0"].iter().chain(table::DATA) {
-        let answer = wire.say(line);
-        assert!(!answer.is_error(""), "{line}: {answer:?}");
+        let reply = wire.say(line);
+        assert!(!reply.is_error(""), "{line}: {reply:?}");
     }
     let binary = b"a\x00b\xff\n\"q\" \\ \xc3\xa9\t\x07\x08\x0c\x1b";
     wire.ask(&[b"SET".as_slice(), b"bin", binary]);

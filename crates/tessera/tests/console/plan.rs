@@ -8,7 +8,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::common::cluster::{seen_by, tag_in};
 use crate::common::primaries::{await_well, id, join, slots_of};
 use crate::common::server::Server;
-use crate::common::wire::{Answer, Wire};
+use crate::common::wire::{Reply, Wire};
 use crate::common::{TESSERA, eventually, installed};
 use crate::running::Running;
 
@@ -50,8 +50,8 @@ fn keys() -> Vec<String> {
 fn fill(nodes: &[&Server]) {
     let mut wires: Vec<Wire> = nodes.iter().map(|node| node.wire()).collect();
     for key in keys() {
-        let mut answers = wires.iter_mut().map(|wire| wire.say(&format!("SET {key} {key}")));
-        assert!(answers.any(|answer| answer == Answer::Status("OK".into())), "{key}");
+        let mut replies = wires.iter_mut().map(|wire| wire.say(&format!("SET {key} {key}")));
+        assert!(replies.any(|reply| reply == Reply::Status("OK".into())), "{key}");
     }
 }
 
@@ -61,7 +61,7 @@ fn assert_all_there(nodes: &[&Server]) {
     let mut found = Vec::new();
     for node in nodes {
         if node.wire().info("replication", "role") == "master" {
-            found.extend(node.say("KEYS *").array().iter().map(Answer::text));
+            found.extend(node.say("KEYS *").array().iter().map(Reply::text));
         }
     }
     found.sort();
@@ -157,8 +157,8 @@ fn begin(words: &[&str], sources: &[&Server]) -> Child {
     let child = apply.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it runs");
     eventually("slots are on their way", || {
         let states = sources.iter().flat_map(|node| {
-            let answer = node.say("CLUSTER GETSLOTMIGRATIONS");
-            let texts = answer.array().iter().flat_map(|one| one.array()).map(Answer::text);
+            let reply = node.say("CLUSTER GETSLOTMIGRATIONS");
+            let texts = reply.array().iter().flat_map(|one| one.array()).map(Reply::text);
             texts.collect::<Vec<_>>()
         });
         let states: Vec<String> = states.collect();

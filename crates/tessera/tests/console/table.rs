@@ -16,7 +16,7 @@ pub(crate) const DATA: &[&str] = &[
 
 /// Shell lines. `$CLI` is a client with the server's port, `$BARE` one without.
 pub(crate) const LINES: &[&str] = &[
-    // Types of answers.
+    // Types of replies.
     "$CLI ping",
     "$CLI ping 'a \"b\"'",
     "$CLI set k v",

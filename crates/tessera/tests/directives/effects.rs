@@ -164,7 +164,10 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("lazyfree-lazy-eviction", By(IN_EVICTION, "replicas_and_listeners_are_told")),
     (
         "lazyfree-lazy-user-flush",
-        By("crates/engine/tests/commands/keys.rs", "a_flushed_slot_is_told_as_the_directive_says"),
+        By(
+            "crates/engine/tests/commands/keys.rs",
+            "a_flushed_slot_is_propagated_as_the_directive_says",
+        ),
     ),
     (
         "lazyfree-lazy-expire",
@@ -236,7 +239,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("replica-announce-ip", Started(replicaof)),
     ("replica-announce-port", Started(replicaof)),
     ("repl-backlog-size", Running(repl_backlog_size)),
-    ("repl-backlog-ttl", By(IN_REPLICATION, "a_history_that_nobody_reads_is_freed")),
+    ("repl-backlog-ttl", By(IN_REPLICATION, "a_log_that_nobody_reads_is_freed")),
     (
         "repl-diskless-sync",
         By(IN_FULL_SYNC, "replicas_that_come_within_the_delay_share_a_snapshot"),
@@ -286,7 +289,7 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("cluster-announce-tls-port", Started(cluster)),
     ("cluster-announce-bus-port", Started(cluster)),
     ("cluster-announce-hostname", Started(cluster)),
-    ("cluster-announce-human-nodename", By(IN_CORE, "the_name_for_people_is_told_to_other_nodes")),
+    ("cluster-announce-human-nodename", By(IN_CORE, "the_name_for_people_is_sent_to_other_nodes")),
     ("cluster-preferred-endpoint-type", Started(cluster)),
     ("cluster-require-full-coverage", Started(cluster)),
     ("cluster-allow-reads-when-down", Started(cluster)),

@@ -15,7 +15,7 @@ use std::path::Path;
 
 use Seen::{By, Running, Started, Unseen};
 use common::server::{Server, start};
-use common::wire::{Answer, Wire};
+use common::wire::{Reply, Wire};
 use common::{eventually, free_ports};
 use effects::{EFFECTS, Seen};
 use rustix::process::Signal;
@@ -88,7 +88,7 @@ fn knows_hidden_directives(peer: &Path) {
     let mut request: Vec<&[u8]> = vec![b"CONFIG", b"GET"];
     request.extend(program.split(|&byte| byte == 0).filter(is_name));
     let [ours, theirs] = [ours, theirs].map(|server| -> HashSet<String> {
-        server.wire().ask(&request).array().iter().step_by(2).map(Answer::text).collect()
+        server.wire().ask(&request).array().iter().step_by(2).map(Reply::text).collect()
     });
     assert!(theirs.contains("rdb-key-save-delay"));
     assert_eq!(&theirs - &ours, HashSet::new());
@@ -228,10 +228,10 @@ fn config_set_is_all_or_nothing_whatever_fails() {
         // An address of nobody (RFC 5737).
         (format!("dir {other} timeout 9 bind 192.0.2.1"), "bind"),
     ] {
-        let answer = wire.say(&format!("CONFIG SET {line}"));
+        let reply = wire.say(&format!("CONFIG SET {line}"));
         let expected =
             format!("ERR CONFIG SET failed (possibly related to argument '{culprit}') - ");
-        assert!(answer.is_error(&expected), "{line}: {answer:?}");
+        assert!(reply.is_error(&expected), "{line}: {reply:?}");
         let after = (wire.say(&format!("CONFIG GET {names}")), soft_limit(), cwd());
         assert_eq!(after, before, "{line}");
     }
@@ -274,17 +274,17 @@ fn a_transaction_may_change_and_rewrite_the_configuration() {
         .as_bytes(),
     )
     .expect("sent");
-    assert_eq!(wire.answer().expect("MULTI").text(), "OK");
-    (0..7).for_each(|_| assert_eq!(wire.answer().expect("queued").text(), "QUEUED"));
-    let answer = wire.answer().expect("EXEC");
-    let [slaveof, set, get, refused, rewrite, kill, name] = answer.array() else {
-        panic!("{answer:?}")
+    assert_eq!(wire.read_reply().expect("MULTI").text(), "OK");
+    (0..7).for_each(|_| assert_eq!(wire.read_reply().expect("queued").text(), "QUEUED"));
+    let reply = wire.read_reply().expect("EXEC");
+    let [slaveof, set, get, refused, rewrite, kill, name] = reply.array() else {
+        panic!("{reply:?}")
     };
-    assert_eq!([slaveof, set, rewrite].map(Answer::text), ["OK", "OK", "OK"]);
+    assert_eq!([slaveof, set, rewrite].map(Reply::text), ["OK", "OK", "OK"]);
     assert_eq!(get.array()[1].text(), "7");
     assert!(refused.is_error("ERR CONFIG SET failed"), "{refused:?}");
-    assert_eq!((kill.integer(), name), (1, &Answer::Null));
-    assert_eq!(wire.answer().expect("after it").array()[1].text(), "99");
+    assert_eq!((kill.integer(), name), (1, &Reply::Null));
+    assert_eq!(wire.read_reply().expect("after it").array()[1].text(), "99");
     assert!(bystander.is_closed_by_peer());
     let text = std::fs::read_to_string(&file).expect("it is there");
     for line in ["timeout 7\n", "maxclients 99\n", &format!("replicaof 127.0.0.1 {port}\n")] {

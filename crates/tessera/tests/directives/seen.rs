@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use super::common::server::{Server, start};
-use super::common::wire::{Answer, Wire};
-use super::common::{PATIENCE, await_halted, eventually, free_ports};
+use super::common::wire::{Reply, Wire};
+use super::common::{TEST_TIMEOUT, await_halted, eventually, free_ports};
 use rustix::process::Signal;
 
 pub(crate) fn ok(wire: &mut Wire, line: &str) {
@@ -129,7 +129,7 @@ pub(crate) fn supervised() {
     let temp = tempfile::tempdir().expect("a directory");
     let path = temp.path().join("notify");
     let socket = UnixDatagram::bind(&path).expect("a socket");
-    socket.set_read_timeout(Some(PATIENCE)).expect("a socket");
+    socket.set_read_timeout(Some(TEST_TIMEOUT)).expect("a socket");
     let await_state = |state: &str| loop {
         let mut bytes = [0; 200];
         let count = socket.recv(&mut bytes).expect(state);
@@ -317,7 +317,7 @@ pub(crate) fn protected_mode() {
     let from_outside = || {
         let address = (ip, server.port).into();
         let mut wire = Wire::connect_to(address, Duration::from_secs(5)).expect("it listens");
-        wire.try_ask(&["PING"]).map_or_else(|error| error.to_string(), |answer| answer.text())
+        wire.try_ask(&["PING"]).map_or_else(|error| error.to_string(), |reply| reply.text())
     };
     assert_ne!(from_outside(), "PONG");
     ok(&mut server.wire(), "CONFIG SET protected-mode no");
@@ -372,7 +372,9 @@ pub(crate) fn io_threads() {
 pub(crate) fn proto_max_bulk_len(wire: &mut Wire) {
     ok(wire, "CONFIG SET proto-max-bulk-len 1mb");
     wire.send(b"*2\r\n$4\r\nECHO\r\n$1048577\r\n").expect("sent");
-    assert!(wire.answer().expect("an answer").is_error("ERR Protocol error: invalid bulk length"));
+    assert!(
+        wire.read_reply().expect("an answer").is_error("ERR Protocol error: invalid bulk length")
+    );
 }
 
 pub(crate) fn lfu_log_factor(wire: &mut Wire) {
@@ -391,7 +393,7 @@ pub(crate) fn rdbcompression(wire: &mut Wire) {
     ok(wire, &format!("SET k {}", "x".repeat(1000)));
     let mut length = |value: &str| {
         ok(wire, &format!("CONFIG SET rdbcompression {value}"));
-        let Answer::Bulk(dump) = wire.say("DUMP k") else { panic!("no payload") };
+        let Reply::Bulk(dump) = wire.say("DUMP k") else { panic!("no payload") };
         dump.len()
     };
     assert!(length("no") > 1000);
@@ -405,7 +407,7 @@ pub(crate) fn rdbchecksum() {
         let mut wire = server.wire();
         wire.send(b"SYNC\r\n").expect("sent");
         // Empty lines come first, while the snapshot is made.
-        let Answer::Bulk(payload) = wire.payload().expect("a snapshot") else {
+        let Reply::Bulk(payload) = wire.payload().expect("a snapshot") else {
             panic!("no payload")
         };
         payload[payload.len() - 8..].to_vec()
@@ -461,13 +463,13 @@ pub(crate) fn as_a_replica() {
     ok(&mut wire, "SET k v");
     ok(&mut wire, "CONFIG SET replica-serve-stale-data no");
     eventually("the replica knows that it is not stale", || match wire.say("GET k") {
-        Answer::Bulk(_) => Ok(()),
-        answer => Err(format!("{answer:?}")),
+        Reply::Bulk(_) => Ok(()),
+        reply => Err(format!("{reply:?}")),
     });
     primary.kill();
     eventually("the replica knows that it is stale", || match wire.say("GET k") {
-        answer if answer.is_error("MASTERDOWN") => Ok(()),
-        answer => Err(format!("{answer:?}")),
+        reply if reply.is_error("MASTERDOWN") => Ok(()),
+        reply => Err(format!("{reply:?}")),
     });
     ok(&mut wire, "CONFIG SET replica-serve-stale-data yes");
     assert_eq!(wire.say("GET k").text(), "v");
@@ -537,8 +539,8 @@ pub(crate) fn min_replicas_max_lag() {
     let mut wire = primary.wire();
     let write = |wire: &mut Wire, is_taken: bool| {
         eventually("writes are taken, or not", || match wire.say("SET k v") {
-            answer if answer.is_error("NOREPLICAS") != is_taken => Ok(()),
-            answer => Err(format!("{answer:?}")),
+            reply if reply.is_error("NOREPLICAS") != is_taken => Ok(()),
+            reply => Err(format!("{reply:?}")),
         });
     };
     write(&mut wire, true);
@@ -577,14 +579,14 @@ pub(crate) fn cluster() {
     ok(&mut wire, "CONFIG SET cluster-allow-reads-when-down yes");
     // The core's view of it is published by another thread.
     eventually("reads are allowed", || match wire.say("GET k{06S}") {
-        Answer::Null => Ok(()),
-        answer => Err(format!("{answer:?}")),
+        Reply::Null => Ok(()),
+        reply => Err(format!("{reply:?}")),
     });
     assert!(wire.say("SET k{06S} v").is_error("CLUSTERDOWN"));
     ok(&mut wire, "CONFIG SET cluster-require-full-coverage no");
     eventually("a part of the slots is enough", || match wire.say("SET k{06S} v") {
-        Answer::Status(_) => Ok(()),
-        answer => Err(format!("{answer:?}")),
+        Reply::Status(_) => Ok(()),
+        reply => Err(format!("{reply:?}")),
     });
 
     for line in ["ip 10.1.2.3", "port 7777", "tls-port 7778", "bus-port 7779", "hostname a.example"]
@@ -675,7 +677,7 @@ pub(crate) fn stream_nodes(wire: &mut Wire) {
         let at = info
             .array()
             .iter()
-            .position(|item| matches!(item, Answer::Bulk(name) if name == b"radix-tree-nodes"));
+            .position(|item| matches!(item, Reply::Bulk(name) if name == b"radix-tree-nodes"));
         info.array()[at.expect("the field") + 1].integer()
     };
     assert!(nodes("stream-node-max-entries", "100") < nodes("stream-node-max-entries", "1"));
@@ -695,7 +697,7 @@ pub(crate) fn availability_zone(wire: &mut Wire) {
     let usual = wire.say("HELLO 2").array().len();
     ok(wire, "CONFIG SET availability-zone north");
     assert_eq!(wire.info("server", "availability_zone"), "north");
-    let more: Vec<String> = wire.say("HELLO 2").array()[usual..].iter().map(Answer::text).collect();
+    let more: Vec<String> = wire.say("HELLO 2").array()[usual..].iter().map(Reply::text).collect();
     assert_eq!(more, ["availability_zone", "north"]);
 }
 

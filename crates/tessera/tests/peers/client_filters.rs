@@ -23,7 +23,7 @@ const FILTERS: &str = "ID #1, ID #1 #3, ID #1 #2 NAME bob, ID #1 ID #2, ID #1 x,
     CAPA r, CAPA x, CAPA _, IDLE 999, IDLE 0, IDLE x, MAXAGE 999, MAXAGE 0, \
     SKIPME yes, SKIPME x, NOT-DB 2, DB 0 NAME";
 
-/// The clients that a filter lists and those that it leaves alive, with the answer of KILL.
+/// The clients that a filter lists and those that it leaves alive, with the reply of KILL.
 fn outcome(server: &Server, filter: &str) -> String {
     let mut ids = Vec::new();
     let mut wires: [Wire; 5] = CLIENTS.map(|lines| {
@@ -38,12 +38,12 @@ fn outcome(server: &Server, filter: &str) -> String {
     }
     let lines =
         [format!("CLIENT LIST {filter}"), format!("CLIENT KILL {filter}"), "CLIENT LIST".into()];
-    let answers = lines.map(|line| {
+    let replies = lines.map(|line| {
         let text = wires[0].ask(&line.split(' ').collect::<Vec<_>>()).text();
         let listed = (0..ids.len()).filter(|&at| text.contains(&format!("id={} ", ids[at])));
         if text.starts_with("id=") { format!("{:?}", listed.collect::<Vec<_>>()) } else { text }
     });
-    answers.join("; ")
+    replies.join("; ")
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Rules of users beside the peers: those about databases, and the names that rules may have.
 
 use crate::common::server::{Server, start};
-use crate::common::wire::Answer;
+use crate::common::wire::Reply;
 use crate::common::{redis8_server, valkey_server};
 
 /// A line is the administrator's, or the user's if it begins with `>`.
@@ -54,7 +54,7 @@ fn rules_may_name_every_command_and_category_of_the_peers() {
     for peer in [redis8_server(), valkey_server()].iter().flatten() {
         let theirs = Server::peer(peer, temp.path(), &[]);
         let names =
-            |line: &str| theirs.say(line).array().iter().map(Answer::text).collect::<Vec<_>>();
+            |line: &str| theirs.say(line).array().iter().map(Reply::text).collect::<Vec<_>>();
         let categories = names("ACL CAT").into_iter().map(|name| format!("@{name}"));
         let is_refused =
             |name: &String| wire.say(&format!("ACL SETUSER u -{name}")).is_error("ERR");

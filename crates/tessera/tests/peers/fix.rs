@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use crate::common::cluster::{seen_by, tag_in};
 use crate::common::primaries::{await_well, id};
 use crate::common::server::Server;
-use crate::common::wire::{Answer, field_of};
+use crate::common::wire::{Reply, field_of};
 use crate::common::{eventually, installed, own_client, valkey_server};
 use tempfile::TempDir;
 
@@ -62,9 +62,9 @@ fn fix(cli: &Path, port: u16, expected: &str) {
         .spawn()
         .expect("the client runs");
     // It asks all the same before it covers a slot.
-    let mut answers = client.stdin.take().expect("it is piped");
-    answers.write_all(b"yes\nyes\n").expect("it reads");
-    drop(answers);
+    let mut replies = client.stdin.take().expect("it is piped");
+    replies.write_all(b"yes\nyes\n").expect("it reads");
+    drop(replies);
     let output = client.wait_with_output().expect("it ends");
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{}: {text}", output.status);
@@ -158,7 +158,7 @@ fn redis_cli_ends_an_interrupted_move_with_all_keys() {
         let keys = move_one_key(slot, &servers[2], &servers[0]);
         fix(&cli, servers[2].port, ">>> Fixing open slot");
         let found =
-            |node: &Server, key| node.say(&format!("GET {key}")) == Answer::Bulk(b"v".into());
+            |node: &Server, key| node.say(&format!("GET {key}")) == Reply::Bulk(b"v".into());
         assert!(keys.iter().all(|key| servers.iter().any(|node| found(node, key))));
     }
 }
@@ -170,7 +170,7 @@ fn a_move_is_ended_though_a_key_is_on_both_nodes() {
     let [target, _, source] = &servers;
     let clients = installed("redis-cli").into_iter().chain([own_client("redis-cli")]);
     for (slot, cli) in (16_000..).zip(clients) {
-        // Given: the answer to a MIGRATE was lost, so the source has kept the key.
+        // Given: the reply to a MIGRATE was lost, so the source has kept the key.
         let keys = move_one_key(slot, source, target);
         let copy = format!("MIGRATE 127.0.0.1 {} {} 0 5000 COPY", target.port, keys[1]);
         assert_eq!(source.say(&copy).text(), "OK");
@@ -220,7 +220,7 @@ fn nobody_hears_of_a_slot_that_one_transaction_deletes_and_adds() {
             wire.say("CLUSTER DELSLOTS 16000");
             wire.say("CLUSTER ADDSLOTS 16000");
         }
-        assert!(wire.say("EXEC").array().iter().all(|answer| answer.text() == "OK"));
+        assert!(wire.say("EXEC").array().iter().all(|reply| reply.text() == "OK"));
     }
 
     // Then it still has the slot and its keys, after the target has heard it.
@@ -239,17 +239,17 @@ fn a_transaction_with_cluster_commands_is_answered_when_its_change_is_on_disk() 
     let server = Server::tessera(temp.path(), &["--cluster-enabled", "yes"]);
     assert_eq!(server.say("CLUSTER ADDSLOTSRANGE 0 16383").text(), "OK");
     eventually("it serves", || match server.say("SET a 1") {
-        Answer::Status(_) => Ok(()),
-        answer => Err(format!("{answer:?}")),
+        Reply::Status(_) => Ok(()),
+        reply => Err(format!("{reply:?}")),
     });
     let mut wire = server.wire();
     for line in ["MULTI", "INCR a", "CLUSTER DELSLOTS 7", "CLUSTER DELSLOTS 7", "INCR a"] {
         wire.say(line);
     }
     assert_eq!(wire.say("CLUSTER BUMPEPOCH").text(), "QUEUED");
-    // When it runs, then each command has its answer in its place...
-    let answer = wire.say("EXEC");
-    let [one, deleted, again, two, epoch] = answer.array() else { panic!("{answer:?}") };
+    // When it runs, then each command has its reply in its place...
+    let reply = wire.say("EXEC");
+    let [one, deleted, again, two, epoch] = reply.array() else { panic!("{reply:?}") };
     assert_eq!((one.integer(), two.integer()), (2, 3));
     assert_eq!(deleted.text(), "OK");
     assert!(again.is_error("ERR Slot 7 is already unassigned"), "{again:?}");

@@ -2,7 +2,7 @@
 //! Valkey 9.1 sends it for. Commands that Valkey lacks are compared with Redis 8.8.
 
 use crate::common::server::Server;
-use crate::common::wire::{Answer, Wire};
+use crate::common::wire::{Reply, Wire};
 use crate::common::{redis8_server, valkey_server};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -24,17 +24,17 @@ const GROUPS: &[(&str, &str)] = &[
 /// Commands that would wait, or connect to another server.
 const NOT_RUN: &[&str] = &["wait", "waitaof", "migrate", "pfselftest"];
 
-fn field<'a>(map: &'a Answer, name: &str) -> Option<&'a Answer> {
+fn field<'a>(map: &'a Reply, name: &str) -> Option<&'a Reply> {
     map.array().chunks(2).find(|pair| pair[0].text() == name).map(|pair| &pair[1])
 }
 
-fn parts<'a>(map: &'a Answer, name: &str) -> &'a [Answer] {
-    field(map, name).map_or(&[], Answer::array)
+fn parts<'a>(map: &'a Reply, name: &str) -> &'a [Reply] {
+    field(map, name).map_or(&[], Reply::array)
 }
 
 /// The ways to write a list of arguments: the shortest one first, then each that differs from it in
 /// one argument. `%` stands for a key.
-fn ways(arguments: &[Answer]) -> Vec<String> {
+fn ways(arguments: &[Reply]) -> Vec<String> {
     let each: Vec<Vec<String>> = arguments.iter().map(ways_of_one).collect();
     let shortest: Vec<&str> = each.iter().map(|ways| ways[0].as_str()).collect();
     let mut all = vec![shortest.join(" ")];
@@ -45,8 +45,8 @@ fn ways(arguments: &[Answer]) -> Vec<String> {
     all
 }
 
-fn ways_of_one(argument: &Answer) -> Vec<String> {
-    let text = |name| field(argument, name).map(Answer::text).unwrap_or_default();
+fn ways_of_one(argument: &Reply) -> Vec<String> {
+    let text = |name| field(argument, name).map(Reply::text).unwrap_or_default();
     let values = match text("type").as_str() {
         "oneof" => parts(argument, "arguments").iter().flat_map(ways_of_one).collect(),
         "block" => ways(parts(argument, "arguments")),
@@ -61,11 +61,11 @@ fn ways_of_one(argument: &Answer) -> Vec<String> {
 }
 
 /// The calls of the commands in a reply of COMMAND DOCS: the name, the key's maker, the line.
-fn calls(docs: &[Answer], all: &mut Vec<(String, &'static str, String)>) {
+fn calls(docs: &[Reply], all: &mut Vec<(String, &'static str, String)>) {
     for pair in docs.chunks(2) {
         let (name, doc) = (pair[0].text(), &pair[1]);
         calls(parts(doc, "subcommands"), all);
-        let group = field(doc, "group").map(Answer::text).unwrap_or_default();
+        let group = field(doc, "group").map(Reply::text).unwrap_or_default();
         let Some(&(_, maker)) = GROUPS.iter().find(|(known, _)| *known == group) else { continue };
         for way in ways(parts(doc, "arguments")).iter().filter(|way| way.contains('%')) {
             let mut line = format!("{} {way}", name.replace('|', " "));
@@ -96,11 +96,11 @@ impl Listened {
     fn misses(&mut self, make: &str, line: &str) -> Option<BTreeSet<String>> {
         self.wire.say("DEL k0 k1 k2");
         self.wire.say(make);
-        let answer = self.wire.say(line);
+        let reply = self.wire.say(line);
         self.wire.say("PUBLISH __keyevent@0__:keymiss end");
-        let keys = std::iter::repeat_with(|| self.listener.answer().expect("a message"));
+        let keys = std::iter::repeat_with(|| self.listener.read_reply().expect("a message"));
         let keys = keys.map(|message| message.array()[2].text()).take_while(|key| key != "end");
-        Some(keys.collect()).filter(|_| !answer.is_error(""))
+        Some(keys.collect()).filter(|_| !reply.is_error(""))
     }
 }
 

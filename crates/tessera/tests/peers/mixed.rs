@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use crate::await_same_offset;
 use crate::common::cluster::{assert_one_owner_each, seen_by, tag_in};
 use crate::common::server::Server;
-use crate::common::wire::{Answer, Wire, field_of};
+use crate::common::wire::{Reply, Wire, field_of};
 use crate::common::{eventually, installed, valkey_server};
 use tessera_cli::up::view::{SeenNode, Shard, shards};
 
@@ -116,8 +116,8 @@ fn replicate(replica: &Server, primary: &Server) {
     let id = primary.say("CLUSTER MYID").text();
     eventually("CLUSTER REPLICATE is taken", || {
         match replica.say(&format!("CLUSTER REPLICATE {id}")) {
-            Answer::Status(_) => Ok(()),
-            answer => Err(format!("{answer:?}")),
+            Reply::Status(_) => Ok(()),
+            reply => Err(format!("{reply:?}")),
         }
     });
     await_link(replica, primary);
@@ -151,7 +151,7 @@ fn assert_keys(server: &Server, tag: &str, count: usize) {
     wire.say("READONLY");
     for number in 0..count {
         let found = wire.say(&format!("GET {{{tag}}}:{number}"));
-        assert_eq!(found, Answer::Bulk(format!("value-{number}").into_bytes()), "{number}");
+        assert_eq!(found, Reply::Bulk(format!("value-{number}").into_bytes()), "{number}");
     }
     let ttl = wire.say(&format!("TTL {{{tag}}}:expires")).integer();
     assert!((900..=1000).contains(&ttl), "{ttl}");
@@ -165,8 +165,8 @@ fn kill_and_await_takeover(primary: &mut Server, replica: &Server, tag: &str) ->
     let mut wire = replica.wire();
     eventually("the replica takes over", || {
         match wire.say(&format!("SET {{{tag}}}:after takeover")) {
-            Answer::Status(_) => Ok(()),
-            answer => Err(format!("{answer:?}")),
+            Reply::Status(_) => Ok(()),
+            reply => Err(format!("{reply:?}")),
         }
     });
     killed_at.elapsed()
@@ -205,13 +205,13 @@ fn redis_and_valkey_join_a_tessera_cluster_and_vote_in_it() {
         all.iter().flat_map(|s| primaries.iter().zip(THIRDS).map(move |p| (s, p)))
     {
         let tag = tag_in(&[range]);
-        let answer = server.say(&format!("GET {tag}"));
+        let reply = server.say(&format!("GET {tag}"));
         let address = format!("127.0.0.1:{}", owner.port);
-        let is_right = match answer {
-            Answer::Null => server.port == owner.port,
-            _ => answer.is_error("MOVED") && answer.text().ends_with(&address),
+        let is_right = match reply {
+            Reply::Null => server.port == owner.port,
+            _ => reply.is_error("MOVED") && reply.text().ends_with(&address),
         };
-        assert!(is_right, "{answer:?}");
+        assert!(is_right, "{reply:?}");
     }
 
     // When the Tessera primary is killed, the others' votes make its replica the primary.
@@ -239,13 +239,13 @@ fn config_epochs(port: u16) -> Vec<(String, String)> {
 }
 
 /// First slot, last slot, port and id of each entry of CLUSTER SLOTS.
-fn slots_of(answer: &Answer) -> Vec<(i64, i64, i64, String)> {
-    let entry = |entry: &Answer| {
+fn slots_of(reply: &Reply) -> Vec<(i64, i64, i64, String)> {
+    let entry = |entry: &Reply| {
         let entry = entry.array();
         let primary = entry[2].array();
         (entry[0].integer(), entry[1].integer(), primary[1].integer(), primary[2].text())
     };
-    let mut slots: Vec<_> = answer.array().iter().map(entry).collect();
+    let mut slots: Vec<_> = reply.array().iter().map(entry).collect();
     slots.sort();
     slots
 }
@@ -322,7 +322,7 @@ fn replication(primary: &Server, replica: &Server) {
     commands_are_followed(primary, replica);
     cut_links_are_resumed(primary, replica);
 
-    // When it is told to follow no primary, then it takes writes.
+    // When it is asked to follow no primary, then it takes writes.
     assert_eq!(replica.say("REPLICAOF NO ONE").text(), "OK");
     assert_eq!(replica.say("SET mine x").text(), "OK");
 }
@@ -341,7 +341,7 @@ fn everything_is_copied(primary: &Server, replica: &Server) {
         assert_eq!(wire.ask(&[&b"SET"[..], b"large", &large]).text(), "OK");
     }
 
-    // When the other is told to follow, then it has all of that.
+    // When the other is asked to follow, then it has all of that.
     assert_eq!(replica.say(&format!("REPLICAOF 127.0.0.1 {}", primary.port)).text(), "OK");
     await_link(replica, primary);
     await_same_offset(primary, replica);
@@ -351,7 +351,7 @@ fn everything_is_copied(primary: &Server, replica: &Server) {
         assert_eq!(copy.say("DBSIZE").integer(), 203, "database {db}");
         assert_eq!(copy.say("GET key:7").text(), format!("{db}-7"));
         assert_eq!(copy.say("GET number").text(), "12345");
-        assert_eq!(copy.say("GET large"), Answer::Bulk(large.clone()));
+        assert_eq!(copy.say("GET large"), Reply::Bulk(large.clone()));
         assert!((4_000_000..=5_000_000).contains(&copy.say("PTTL late").integer()));
     }
     assert!(copy.say("SET mine x").is_error("READONLY"), "a replica takes no writes");
@@ -381,8 +381,8 @@ fn commands_are_followed(primary: &Server, replica: &Server) {
         "SET once x NX",
         "PEXPIREAT key:10 99999999999999",
     ] {
-        let answer = wire.say(line);
-        assert!(!matches!(answer, Answer::Error(_)), "{line}: {answer:?}");
+        let reply = wire.say(line);
+        assert!(!matches!(reply, Reply::Error(_)), "{line}: {reply:?}");
     }
     for number in 0..2000 {
         wire.say(&format!("SET stream:{number} {number}"));
@@ -417,7 +417,7 @@ fn cut_links_are_resumed(primary: &Server, replica: &Server) {
         eventually("the write after the cut arrives", || {
             copy.say("SELECT 3");
             let found = copy.say(&format!("GET {key}"));
-            if found == Answer::Bulk(b"x".to_vec()) { Ok(()) } else { Err(format!("{found:?}")) }
+            if found == Reply::Bulk(b"x".to_vec()) { Ok(()) } else { Err(format!("{found:?}")) }
         });
     }
     await_same_offset(primary, replica);
@@ -439,7 +439,7 @@ fn assert_same(primary: &Server, replica: &Server, db: usize) {
         wire.say(&format!("SELECT {db}"));
     }
     let keys = |wire: &mut Wire| {
-        let mut keys: Vec<String> = wire.say("KEYS *").array().iter().map(Answer::text).collect();
+        let mut keys: Vec<String> = wire.say("KEYS *").array().iter().map(Reply::text).collect();
         keys.retain(|key| key != "vanishes");
         keys.sort();
         keys
@@ -516,9 +516,9 @@ fn messages_reach_the_subscribers_of_all_nodes() {
     for (at, from) in all.iter().enumerate() {
         // A message longer than what strangers may send, and one with bytes of any kind.
         let message = format!("{at}\0\r\n{}", "x".repeat(at * 1_000_000));
-        assert_eq!(from.wire().ask(&["PUBLISH", "news", &message]), Answer::Integer(1));
+        assert_eq!(from.wire().ask(&["PUBLISH", "news", &message]), Reply::Integer(1));
         for listener in &mut listeners {
-            let got = listener.answer().expect("it comes");
+            let got = listener.read_reply().expect("it comes");
             assert!(got.array()[2].text() == message, "{at}");
         }
     }
@@ -529,8 +529,8 @@ fn messages_reach_the_subscribers_of_all_nodes() {
         let channel = format!("{{{tag}}}{at}");
         let mut wire = other.wire();
         assert_eq!(wire.ask(&["SSUBSCRIBE", &channel]).array()[0].text(), "ssubscribe");
-        assert_eq!(server.wire().ask(&["SPUBLISH", &channel, "m"]), Answer::Integer(0));
-        let got = wire.answer().expect("it comes");
+        assert_eq!(server.wire().ask(&["SPUBLISH", &channel, "m"]), Reply::Integer(0));
+        let got = wire.read_reply().expect("it comes");
         assert_eq!(got.array()[0].text(), "smessage");
     }
     assert!(ours.wire().ask(&["SSUBSCRIBE", &tag]).is_error("MOVED"));

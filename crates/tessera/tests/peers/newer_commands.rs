@@ -3,7 +3,7 @@
 
 use crate::await_same_offset;
 use crate::common::server::Server;
-use crate::common::wire::Answer;
+use crate::common::wire::Reply;
 use crate::common::{eventually, installed, redis8_server, valkey_server};
 use crate::types::follow;
 
@@ -37,13 +37,13 @@ const FIELD_WRITES: [&str; 2] = [
 fn write(server: &Server, lines: &str, prefix: &str) {
     let mut wire = server.wire();
     for line in lines.split([';', '\n']).map(str::trim).filter(|line| !line.is_empty()) {
-        let answer = wire.say(&line.replace('%', prefix));
-        assert!(!answer.is_error(""), "{line}: {answer:?}");
+        let reply = wire.say(&line.replace('%', prefix));
+        assert!(!reply.is_error(""), "{line}: {reply:?}");
     }
 }
 
 /// The result of [`WRITES`], as far as every server can show it.
-fn state(server: &Server, prefix: &str) -> Vec<Answer> {
+fn state(server: &Server, prefix: &str) -> Vec<Reply> {
     let mut wire = server.wire();
     let mut ask = |line: &str| wire.say(&line.replace('%', prefix));
     let mut state = Vec::from(
@@ -61,13 +61,13 @@ fn state(server: &Server, prefix: &str) -> Vec<Answer> {
     );
     for group in ["g", "h"] {
         let pending = ask(&format!("XPENDING %s {group} - + 100"));
-        let id_and_count = |row: &Answer| [row.array()[0].clone(), row.array()[3].clone()];
+        let id_and_count = |row: &Reply| [row.array()[0].clone(), row.array()[3].clone()];
         state.extend(pending.array().iter().flat_map(id_and_count));
     }
     state
 }
 
-fn fields(server: &Server) -> [Answer; 2] {
+fn fields(server: &Server) -> [Reply; 2] {
     ["HMGET h a a0 b c d e f", "HPEXPIRETIME h FIELDS 7 a a0 b c d e f"]
         .map(|line| server.say(line))
 }
@@ -80,7 +80,7 @@ fn assert_remembers(server: &Server, prefix: &str) {
     assert_eq!(say("XADD %p IDMPAUTO p * b 4 a 3").text(), "4102444800000-3");
     assert_eq!(say("XADD %p IDMP p 1 * a 1").text(), "4102444800000-4", "it has made room");
     let info = say("XINFO STREAM %p");
-    let counters: Vec<String> = info.array()[14..26].iter().map(Answer::text).collect();
+    let counters: Vec<String> = info.array()[14..26].iter().map(Reply::text).collect();
     let expected = "idmp-duration 100 idmp-maxsize 2 pids-tracked 1 iids-tracked 2 iids-added 4 \
                     iids-duplicates 3";
     assert_eq!(counters.join(" "), expected);
@@ -175,7 +175,7 @@ fn producers_and_released_entries_survive_every_way_that_a_stream_takes() {
     write(&primary, &WRITES.replace("MAXLEN 3 ", ""), "large:");
     replicated(&primary, &replica);
     for key in ["s", "p"] {
-        let Answer::Bulk(payload) = primary.say(&format!("DUMP late:{key}")) else { panic!() };
+        let Reply::Bulk(payload) = primary.say(&format!("DUMP late:{key}")) else { panic!() };
         let copy = format!("restored:{key}");
         assert_eq!(primary.wire().ask(&[b"RESTORE", copy.as_bytes(), b"0", &payload]).text(), "OK");
     }
@@ -217,7 +217,7 @@ fn fields_and_missing_keys_are_published_as_by_redis_8() {
             HSETEX h EX 99 FIELDS 1 f 1; HGETEX h PERSIST FIELDS 1 f; HGETDEL h FIELDS 2 d e
             GETSET a 1; SET b 1 GET; DIGEST c; DELEX c IFEQ 1; XACKDEL c g IDS 1 1; PUBLISH end 1";
         write(&server, lines, "");
-        let messages = std::iter::repeat_with(|| listener.answer().expect("a message"));
+        let messages = std::iter::repeat_with(|| listener.read_reply().expect("a message"));
         messages.take_while(|message| message.array()[2].text() != "end").collect::<Vec<_>>()
     });
     assert!(ours.len() > 50);

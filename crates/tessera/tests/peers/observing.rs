@@ -3,7 +3,7 @@
 //! Skipped where these are not installed.
 
 use crate::common::server::Server;
-use crate::common::wire::{Answer, Wire, command};
+use crate::common::wire::{Reply, Wire, command};
 use crate::common::{installed, valkey_server};
 use std::path::PathBuf;
 
@@ -58,7 +58,7 @@ fn monitored(server: &Server) -> Vec<String> {
     wire.say("ECHO end");
     let mut lines = Vec::new();
     loop {
-        let line = monitor.answer().expect("a line").text();
+        let line = monitor.read_reply().expect("a line").text();
         let (time, rest) = line.split_once(" [").expect("a time, then a client");
         let (seconds, micros) = time.split_once('.').expect("seconds with a fraction");
         assert!(seconds.len() == 10 && micros.len() == 6, "{line}");
@@ -123,26 +123,26 @@ const LOGGED: &[&str] = &[
     "SLOWLOG LEN",
 ];
 
-/// The answers, and then the entries' arguments and client names.
+/// The replies, and then the entries' arguments and client names.
 fn logged(server: &Server) -> Vec<String> {
     let mut wire: Wire = server.wire();
     assert_eq!(wire.say("CLIENT SETNAME me").text(), "OK");
-    let answers = LOGGED.iter().map(|line| {
+    let replies = LOGGED.iter().map(|line| {
         let words: Vec<&str> = line.split(' ').map(|word| word.trim_matches('\'')).collect();
-        let answer = wire.ask(&words);
+        let reply = wire.ask(&words);
         // Users have passwords in another form, and are no matter here.
-        if line.starts_with("ACL") { String::new() } else { format!("{line}: {answer:?}") }
+        if line.starts_with("ACL") { String::new() } else { format!("{line}: {reply:?}") }
     });
-    let mut all: Vec<String> = answers.collect();
+    let mut all: Vec<String> = replies.collect();
     let long = "x".repeat(200);
     wire.send(&command(&["ECHO", &long])).expect("it is connected");
-    wire.answer().expect("an answer");
+    wire.read_reply().expect("an answer");
     let entries = wire.say("COMMANDLOG GET -1 slow");
     // The test has asked until the server answered: one may have been asked more often.
     let newest = entries.array()[0].array()[0].integer();
     for entry in entries.array() {
         let [id, _, _, args, _, name] = entry.array() else { panic!("{entry:?}") };
-        let args: Vec<String> = args.array().iter().map(Answer::text).collect();
+        let args: Vec<String> = args.array().iter().map(Reply::text).collect();
         all.push(format!("{} {args:?} {name:?}", newest - id.integer()));
     }
     all

@@ -1,12 +1,12 @@
 //! Several clients that listen, publish, and cache keys, on ours and on Valkey: after each command
-//! every client must have been told the same. (Redis 7.0 still puts messages into the answer of a
+//! every client must have been told the same. (Redis 7.0 still puts messages into the reply of a
 //! transaction.)
 //!
 //! Skipped where Valkey is not installed. `TESSERA_DIFFERENTIAL_SECONDS` goes on for so long, with
 //! seeds that nobody has tried.
 
 use crate::common::server::Server;
-use crate::common::wire::{Answer, Wire};
+use crate::common::wire::{Reply, Wire};
 use crate::common::{eventually, valkey_server};
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -104,45 +104,45 @@ impl Chance {
 fn step(clients: &mut [Wire], from: usize, command: &str, number: usize) -> Vec<Vec<String>> {
     let line = format!("{command}\r\n");
     clients[from].send(line.as_bytes()).expect("it is connected");
-    // The sender first: what it has done is done when it is answered.
+    // The sender first: what it has done is done when it gets its reply.
     let order = std::iter::once(from).chain((0..clients.len()).filter(|&at| at != from));
-    let mut told = vec![Vec::new(); clients.len()];
+    let mut received = vec![Vec::new(); clients.len()];
     for at in order {
-        // Twice: messages for a client may come behind what it was answered in the same turn.
+        // Twice: messages for a client may come behind what it was answered in the same iteration.
         for round in ["first", "second"] {
             let mark = format!("{round}{number}");
-            // CLIENT REPLY SKIP swallows the first answer.
+            // CLIENT REPLY SKIP swallows the first reply.
             clients[at].send(format!("ECHO x\r\nPING {mark}\r\n").as_bytes()).expect("connected");
             loop {
-                let answer = clients[at].answer().expect("it is answered");
-                let is_last = is_mark(&answer, &mark);
-                told[at].push(shown(&answer));
+                let reply = clients[at].read_reply().expect("it is answered");
+                let is_last = is_mark(&reply, &mark);
+                received[at].push(shown(&reply));
                 if is_last {
                     break;
                 }
             }
         }
-        told[at].sort();
+        received[at].sort();
     }
-    told
+    received
 }
 
-/// Whether this is the answer to the PING that ends a step; that of a client which listens has
+/// Whether this is the reply to the PING that ends a step; that of a client which listens has
 /// another form.
-fn is_mark(answer: &Answer, mark: &str) -> bool {
-    match answer {
-        Answer::Bulk(text) => text == mark.as_bytes(),
-        Answer::Array(parts) => parts.len() == 2 && parts[1] == Answer::Bulk(mark.into()),
+fn is_mark(reply: &Reply, mark: &str) -> bool {
+    match reply {
+        Reply::Bulk(text) => text == mark.as_bytes(),
+        Reply::Array(parts) => parts.len() == 2 && parts[1] == Reply::Bulk(mark.into()),
         _ => false,
     }
 }
 
-/// An answer as text. Names in an array have no order.
-fn shown(answer: &Answer) -> String {
-    match answer {
+/// A reply as text. Names in an array have no order.
+fn shown(reply: &Reply) -> String {
+    match reply {
         // HELLO tells the name of the server.
-        Answer::Array(parts) if parts.contains(&Answer::Bulk(b"proto".into())) => "hello".into(),
-        Answer::Array(parts) => {
+        Reply::Array(parts) if parts.contains(&Reply::Bulk(b"proto".into())) => "hello".into(),
+        Reply::Array(parts) => {
             let mut parts: Vec<String> = parts.iter().map(shown).collect();
             if parts.first().is_some_and(|word| word.ends_with("unsubscribe")) {
                 // Whoever leaves all channels does so in any order.
@@ -151,12 +151,12 @@ fn shown(answer: &Answer) -> String {
             parts.sort();
             format!("({})", parts.join(" "))
         }
-        Answer::Null => "null".to_owned(),
+        Reply::Null => "null".to_owned(),
         // Elsewhere EXEC is always said to end a transaction.
-        Answer::Error(text) => {
+        Reply::Error(text) => {
             without_script(text).replace("EXECABORT Transaction discarded because of:", "ERR")
         }
-        answer => answer.text(),
+        reply => reply.text(),
     }
 }
 
@@ -205,9 +205,9 @@ fn compare(peer: &Path) {
         for number in 0..STEPS {
             let (from, command) = (chance.below(CLIENTS), chance.lines());
             story.push(format!("{from}: {command}"));
-            let told = step(&mut here, from, &command, number);
+            let received = step(&mut here, from, &command, number);
             let expected = step(&mut there, from, &command, number);
-            assert_eq!(told, expected, "seed {seed}:\n{}", story.join("\n"));
+            assert_eq!(received, expected, "seed {seed}:\n{}", story.join("\n"));
         }
     }
 }

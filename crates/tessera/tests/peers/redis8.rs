@@ -5,7 +5,7 @@
 use crate::await_same_offset;
 use crate::common::primaries::{id, join, shard};
 use crate::common::server::Server;
-use crate::common::wire::Answer;
+use crate::common::wire::Reply;
 use crate::common::{eventually, free_ports, http, installed, redis8_server, valkey_server};
 use rustix::process::Signal;
 
@@ -25,9 +25,9 @@ fn put_aging(server: &Server) {
 #[track_caller]
 fn assert_aging(server: &Server) {
     for key in ["small", "large"] {
-        let times = [-1, 4_102_444_800_000].map(Answer::Integer).to_vec();
+        let times = [-1, 4_102_444_800_000].map(Reply::Integer).to_vec();
         let found = server.say(&format!("HPEXPIRETIME {key} FIELDS 2 f0 f1"));
-        assert_eq!(found, Answer::Array(times), "{key} on {}", server.port);
+        assert_eq!(found, Reply::Array(times), "{key} on {}", server.port);
     }
     assert_eq!((server.say("HLEN large").integer(), server.say("DBSIZE").integer()), (3000, 3));
 }
@@ -78,7 +78,7 @@ fn a_replica_halts_before_a_write_that_it_cannot_apply() {
     replica.await_info("slave_priority", "0");
     assert_eq!(replica.say("GET a").text(), "1");
 
-    // When it is told to skip such commands, then it goes on, and its file still loads.
+    // When it is asked to skip such commands, then it goes on, and its file still loads.
     replica.run_all(&["CONFIG SET propagation-error-behavior ignore"]);
     await_same_offset(&primary, &replica);
     stop(&mut replica);
@@ -136,15 +136,15 @@ fn each_replica_gets_fields_that_expire_in_its_own_form_or_keeps_its_data() {
 
         // RESTORE is passed on in a form that both read.
         let mut wire = primary.wire();
-        let Answer::Bulk(payload) = wire.say("DUMP small") else { panic!("it is there") };
+        let Reply::Bulk(payload) = wire.say("DUMP small") else { panic!("it is there") };
         assert_eq!(wire.ask(&[&b"RESTORE"[..], b"small", b"0", &payload, b"REPLACE"]).text(), "OK");
         wire.say("DEL large");
-        let Answer::Bulk(payload) = redis.say("DUMP small") else { panic!("it is there") };
+        let Reply::Bulk(payload) = redis.say("DUMP small") else { panic!("it is there") };
         assert_eq!(wire.ask(&[&b"RESTORE"[..], b"large", b"0", &payload]).text(), "OK");
         for replica in [&redis, &valkey] {
             await_same_offset(&primary, replica);
             let found = replica.say("HPEXPIRETIME large FIELDS 1 f1");
-            assert_eq!(found, Answer::Array(vec![Answer::Integer(4_102_444_800_000)]));
+            assert_eq!(found, Reply::Array(vec![Reply::Integer(4_102_444_800_000)]));
             assert_eq!(replica.wire().info("stats", "unexpected_error_replies"), "0");
         }
     }
@@ -188,7 +188,7 @@ fn snapshots_and_dump_have_the_form_of_the_family_that_the_data_has_come_from() 
         put_aging(&server);
         server.run_all(&["SAVE"]);
         assert_aging(&start_on_copy(program, &server, &[]));
-        let Answer::Bulk(payload) = server.say("DUMP small") else { panic!("it is there") };
+        let Reply::Bulk(payload) = server.say("DUMP small") else { panic!("it is there") };
         assert_eq!(primary.wire().ask(&[&b"RESTORE"[..], b"small", b"0", &payload]).text(), "OK");
     }
 }
@@ -203,7 +203,7 @@ fn the_files_of_nodes_whose_slot_has_moved_away_and_back_mean_the_same_to_others
     home.run_all(&[&format!("CLUSTER MEET 127.0.0.1 {}", replica.port), "SET b 1"]);
     eventually("the replica follows", || {
         match replica.say(&format!("CLUSTER REPLICATE {}", id(&home))) {
-            Answer::Error(why) => Err(why),
+            Reply::Error(why) => Err(why),
             _ => Ok(()),
         }
     });

@@ -9,8 +9,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use crate::common::server::{Server, start};
-use crate::common::wire::{Answer, Wire};
-use crate::common::{PATIENCE, TESSERA, eventually, free_ports, installed, own_client, print_tail};
+use crate::common::wire::{Reply, Wire};
+use crate::common::{
+    TESSERA, TEST_TIMEOUT, eventually, free_ports, installed, own_client, print_tail,
+};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
 const PASSWORD: &str = "a secret";
@@ -46,10 +48,10 @@ impl Daemons {
         }
         for port in daemons.ports() {
             eventually("the daemon answers", || {
-                let answer = Wire::connect(port).and_then(|mut wire| wire.try_ask(&["PING"]));
-                match answer {
-                    Ok(Answer::Error(text)) if text.starts_with("NOAUTH") => Ok(()),
-                    answer => Err(format!("{answer:?}")),
+                let reply = Wire::connect(port).and_then(|mut wire| wire.try_ask(&["PING"]));
+                match reply {
+                    Ok(Reply::Error(text)) if text.starts_with("NOAUTH") => Ok(()),
+                    reply => Err(format!("{reply:?}")),
                 }
             });
         }
@@ -247,7 +249,7 @@ fn a_synchronisation_without_data_has_no_keys() {
     assert_eq!(server.say("SET secret value").text(), "OK");
     for (filter, has_key) in [("\"\"", false), ("functions", false), ("", true)] {
         let socket = TcpStream::connect(("127.0.0.1", server.port)).expect("it runs");
-        socket.set_read_timeout(Some(PATIENCE)).expect("a positive time");
+        socket.set_read_timeout(Some(TEST_TIMEOUT)).expect("a positive time");
         let filter = match filter {
             "" => String::new(),
             words => format!("REPLCONF rdb-filter-only {words}\r\n"),

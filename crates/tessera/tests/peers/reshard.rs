@@ -11,7 +11,7 @@ use crate::common::cluster::tag_in;
 use crate::common::primaries::{Counters, await_well, contents, id, join, slots_of};
 use crate::common::server::Server;
 use crate::common::values::fill;
-use crate::common::wire::{Answer, field_of};
+use crate::common::wire::{Reply, field_of};
 use crate::common::{eventually, installed, own_client, valkey_server};
 use redis::cluster::ClusterClient;
 
@@ -210,7 +210,7 @@ fn grows_and_shrinks(cli: &Cli, peer: Option<&Path>) {
     await_well(&[&first, &second]);
     for tag in &tags {
         let found = [&first, &second].map(|node| node.say(&format!("GET {{{tag}}}")));
-        assert!(found.contains(&Answer::Bulk(tag.clone().into_bytes())), "{tag}: {found:?}");
+        assert!(found.contains(&Reply::Bulk(tag.clone().into_bytes())), "{tag}: {found:?}");
     }
 }
 
@@ -269,8 +269,8 @@ fn replicate(replica: &Server, primary: &Server) {
     let id = id(primary);
     eventually("CLUSTER REPLICATE is taken", || {
         match replica.say(&format!("CLUSTER REPLICATE {id}")) {
-            Answer::Status(_) => Ok(()),
-            answer => Err(format!("{answer:?}")),
+            Reply::Status(_) => Ok(()),
+            reply => Err(format!("{reply:?}")),
         }
     });
     eventually("the replica is linked", || {
@@ -292,10 +292,10 @@ fn mend(cli: &Cli, address: &str) {
             .stdout(Stdio::piped())
             .spawn()
             .expect("the client runs");
-        let mut answers = fix.stdin.take().expect("it is piped");
+        let mut replies = fix.stdin.take().expect("it is piped");
         // It may have ended without a question.
-        let _ = std::io::Write::write_all(&mut answers, b"yes\nyes\n");
-        drop(answers);
+        let _ = std::io::Write::write_all(&mut replies, b"yes\nyes\n");
+        drop(replies);
         let output = fix.wait_with_output().expect("it ends");
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         let check = Command::new(&cli.0).args(["--cluster", "check", address]).output();
@@ -448,7 +448,7 @@ fn keeps_moved_keys_over_a_failover(redis: Option<&Path>) {
         assert_eq!(target.say("CLUSTER SETSLOT 2 STABLE").text(), "OK");
     }
 
-    // When the replica has taken over, and has had the time to delete stray keys.
+    // When the replica has taken over, and has had the time to delete orphaned keys.
     assert_eq!(replica.say("CLUSTER FAILOVER").text(), "OK");
     eventually("the replica takes over", || {
         let role = replica.wire().info("replication", "role");
@@ -603,7 +603,7 @@ fn a_replica_leaves_its_shard_and_valkey_sees_its_zone() {
             let shards = node.say("CLUSTER SHARDS");
             let zones = shards.array().iter().map(|shard| {
                 let member = shard.array()[3].array()[0].array();
-                member.last().map(Answer::text).unwrap_or_default()
+                member.last().map(Reply::text).unwrap_or_default()
             });
             let mut zones: Vec<_> = zones.collect();
             zones.sort();

@@ -4,7 +4,7 @@
 //! Skipped where those programs are not installed; under CI that is a failure.
 
 use crate::common::server::Server;
-use crate::common::wire::{Answer, Wire, field_of};
+use crate::common::wire::{Reply, Wire, field_of};
 use crate::common::{await_halted, eventually, installed, valkey_server};
 use rustix::process::Signal;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -75,7 +75,7 @@ fn server(root: &Path) -> Server {
     Server::tessera_with_file(root, file, &["--bind", "127.0.0.1", "127.0.0.2"])
 }
 
-/// A Sentinel reconnects once a second. With less patience it may take a new primary for dead.
+/// A Sentinel reconnects once a second. With a shorter timeout it may take a new primary for dead.
 fn sentinel(redis: &Path, root: &Path, primary: u16) -> Server {
     let lines = format!(
         "sentinel monitor shard {ANNOUNCED} {primary} 2\n\
@@ -116,17 +116,17 @@ fn await_watch(sentinels: &[Server]) {
 #[track_caller]
 fn await_other_primary(sentinels: &[Server], servers: &[Server], old: usize) -> usize {
     eventually("there is another primary", || {
-        let told: Vec<Answer> =
+        let received: Vec<Reply> =
             sentinels.iter().map(|one| one.say("SENTINEL GET-MASTER-ADDR-BY-NAME shard")).collect();
         let place = servers.iter().position(|server| {
             let address = [ANNOUNCED.to_string(), server.port.to_string()];
             let is_meant =
-                |answer: &Answer| answer.array().iter().map(Answer::text).eq(address.clone());
-            told.iter().all(is_meant)
+                |reply: &Reply| reply.array().iter().map(Reply::text).eq(address.clone());
+            received.iter().all(is_meant)
         });
         match place.filter(|&place| place != old) {
             Some(place) if role(&servers[place]) == "master" => Ok(place),
-            _ => Err(format!("{told:?}")),
+            _ => Err(format!("{received:?}")),
         }
     })
 }
@@ -158,8 +158,8 @@ fn role(server: &Server) -> String {
     field_of(&replication(server), "role")
 }
 
-/// A value in an answer whose names and values alternate.
-fn value(fields: &Answer, name: &str) -> String {
+/// A value in a reply whose names and values alternate.
+fn value(fields: &Reply, name: &str) -> String {
     let mut pairs = fields.array().chunks_exact(2);
     pairs.find(|pair| pair[0].text() == name).map_or_else(String::new, |pair| pair[1].text())
 }

@@ -27,8 +27,8 @@ fn replace(old: Vec<Server>, new: Vec<Server>) -> Vec<Server> {
     for (primary, replica) in old.iter().zip(&new) {
         let name = id(primary);
         eventually("the node can follow", || {
-            let answer = replica.say(&format!("CLUSTER REPLICATE {name}"));
-            if answer.text() == "OK" { Ok(()) } else { Err(format!("{answer:?}")) }
+            let reply = replica.say(&format!("CLUSTER REPLICATE {name}"));
+            if reply.text() == "OK" { Ok(()) } else { Err(format!("{reply:?}")) }
         });
         await_info(replica, "master_link_status", "up");
     }

@@ -6,7 +6,7 @@
 use crate::await_same_offset;
 use crate::common::server::Server;
 use crate::common::values::{fill, read};
-use crate::common::wire::Answer;
+use crate::common::wire::Reply;
 use crate::common::{eventually, installed, valkey_server};
 
 #[track_caller]
@@ -22,7 +22,7 @@ pub(crate) fn follow(replica: &Server, primary: &Server) {
 #[track_caller]
 fn assert_same(primary: &Server, replica: &Server, counts: bool) {
     let (mut first, mut second) = (primary.wire(), replica.wire());
-    let mut keys: Vec<String> = first.say("KEYS *").array().iter().map(Answer::text).collect();
+    let mut keys: Vec<String> = first.say("KEYS *").array().iter().map(Reply::text).collect();
     keys.sort();
     assert_eq!(second.say("DBSIZE").integer(), keys.len() as i64);
     for key in keys {
@@ -35,7 +35,7 @@ fn assert_same(primary: &Server, replica: &Server, counts: bool) {
 #[track_caller]
 fn assert_knows_who_was_never_active(replica: &Server) {
     let consumers = replica.say("XINFO CONSUMERS early:stream readers");
-    let fields = |consumer: &Answer| consumer.array().iter().map(Answer::text).collect::<Vec<_>>();
+    let fields = |consumer: &Reply| consumer.array().iter().map(Reply::text).collect::<Vec<_>>();
     let idle = consumers.array().iter().map(fields).find(|fields| fields[1] == "idle");
     assert_eq!(idle.expect("it is there")[6..], ["inactive", "-1"]);
 }
@@ -55,7 +55,7 @@ fn replicated(primary: &Server, replica: &Server, counts: bool) {
     // And: what the replica took over it can change, once it is on its own.
     assert_eq!(replica.say("REPLICAOF NO ONE").text(), "OK");
     let mut wire = replica.wire();
-    for (line, answer) in [
+    for (line, reply) in [
         ("RPUSH early:list:nodes more", 3001),
         ("LREM early:list:nodes 0 more", 1),
         ("SADD early:set:int64 more", 1),
@@ -65,7 +65,7 @@ fn replicated(primary: &Server, replica: &Server, counts: bool) {
         ("ZADD early:zset:tree 5 more", 1),
         ("ZREM early:zset:tree more", 1),
     ] {
-        assert_eq!(wire.say(line).integer(), answer, "{line}");
+        assert_eq!(wire.say(line).integer(), reply, "{line}");
     }
 }
 
@@ -111,8 +111,8 @@ fn tessera_follows_tessera_with_fields_that_expire() {
     let mut wire = primary.wire();
     for key in ["early", "late"] {
         wire.say(&format!("HSET {key} stays 1 goes 2"));
-        let answer = wire.say(&format!("HPEXPIREAT {key} 4102444800000 FIELDS 1 goes"));
-        assert_eq!(answer, Answer::Array(vec![Answer::Integer(1)]));
+        let reply = wire.say(&format!("HPEXPIREAT {key} 4102444800000 FIELDS 1 goes"));
+        assert_eq!(reply, Reply::Array(vec![Reply::Integer(1)]));
         if key == "early" {
             follow(&replica, &primary);
         }
@@ -120,8 +120,8 @@ fn tessera_follows_tessera_with_fields_that_expire() {
     await_same_offset(&primary, &replica);
     for key in ["early", "late"] {
         let line = format!("HPEXPIRETIME {key} FIELDS 3 stays goes none");
-        let times = [-1, 4_102_444_800_000, -2].map(Answer::Integer).to_vec();
-        assert_eq!(replica.say(&line), Answer::Array(times), "{key}");
+        let times = [-1, 4_102_444_800_000, -2].map(Reply::Integer).to_vec();
+        assert_eq!(replica.say(&line), Reply::Array(times), "{key}");
         assert_eq!(replica.say(&format!("HGET {key} goes")).text(), "2");
     }
     replicated(&primary, &replica, true);

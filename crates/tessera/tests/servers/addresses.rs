@@ -225,8 +225,8 @@ fn a_primary_with_old_data_finds_its_replica_through_one_seed_and_gives_way() {
     nodes.iter_mut().zip(ports).for_each(|(node, port)| restart_at(node, port, &seed));
 
     let value = eventually("the replica has taken over", || match nodes[2].say("GET a") {
-        answer if answer.is_error("") => Err(nodes[1].log_text()),
-        answer => Ok(answer.text()),
+        reply if reply.is_error("") => Err(nodes[1].log_text()),
+        reply => Ok(reply.text()),
     });
     assert_eq!(value, "last");
 }
@@ -256,19 +256,19 @@ fn a_transaction_sees_the_host_name_that_it_has_set() {
     let mut exec = |lines: &[&str]| {
         wire.say("MULTI");
         lines.iter().for_each(|line| assert_eq!(wire.say(line).text(), "QUEUED"));
-        wire.say("EXEC").array().iter().map(|answer| answer.text()).collect::<Vec<_>>()
+        wire.say("EXEC").array().iter().map(|reply| reply.text()).collect::<Vec<_>>()
     };
     let set = "CONFIG SET cluster-announce-hostname new.example";
-    let answers = exec(&["CLUSTER NODES", set, "CLUSTER NODES", "PING"]);
+    let replies = exec(&["CLUSTER NODES", set, "CLUSTER NODES", "PING"]);
     assert!(
-        answers[0].contains("old.example") && answers[2].contains("new.example"),
-        "{answers:?}"
+        replies[0].contains("old.example") && replies[2].contains("new.example"),
+        "{replies:?}"
     );
-    assert_eq!(answers[3], "PONG");
+    assert_eq!(replies[3], "PONG");
 
     // No description shows what a later command changes.
-    let answers = exec(&[set, "CLUSTER NODES", "CLUSTER ADDSLOTS 7", "CLUSTER NODES"]);
-    assert!(answers[1].ends_with("connected\n") && answers[3].ends_with(" 7\n"), "{answers:?}");
+    let replies = exec(&[set, "CLUSTER NODES", "CLUSTER ADDSLOTS 7", "CLUSTER NODES"]);
+    assert!(replies[1].ends_with("connected\n") && replies[3].ends_with(" 7\n"), "{replies:?}");
 }
 
 #[test]

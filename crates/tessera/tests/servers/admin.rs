@@ -9,7 +9,7 @@ use crate::common::server::{Server, start};
 use crate::common::wire::{Wire, field_of};
 use crate::common::{eventually, free_ports};
 
-/// How long an answer may take: it waits for nobody, but the machine may be busy.
+/// How long a reply may take: it waits for nobody, but the machine may be busy.
 const PROMPT: Duration = Duration::from_secs(3);
 
 /// A server with an admin port, and that port.
@@ -20,7 +20,7 @@ fn administered(more: &[&str]) -> (tempfile::TempDir, Server, u16) {
     (temp, server, port)
 }
 
-/// A connection to an admin port, on which every answer must be prompt.
+/// A connection to an admin port, on which every reply must be prompt.
 #[track_caller]
 fn connect(port: u16) -> Wire {
     Wire::connect_within(port, PROMPT).expect("it listens")
@@ -28,7 +28,7 @@ fn connect(port: u16) -> Wire {
 
 /// Asks for all that an administrator wants to know first.
 #[track_caller]
-fn look_around(admin: &mut Wire) {
+fn inspect(admin: &mut Wire) {
     let info = admin.say("INFO everything").text();
     assert!(!field_of(&info, "used_memory").is_empty(), "{info}");
     assert!(admin.say("CLIENT LIST").text().contains(" cmd=client|list "));
@@ -55,10 +55,10 @@ fn an_administrator_is_answered_while_all_threads_are_busy() {
         if clients.contains(" cmd=debug ") { Ok(()) } else { Err(clients) }
     });
     // Then administrators are answered, also those who come now.
-    look_around(&mut admin);
-    look_around(&mut connect(port));
+    inspect(&mut admin);
+    inspect(&mut connect(port));
     assert!(began.elapsed() < Duration::from_secs(4), "{:?}", began.elapsed());
-    busy.iter_mut().for_each(|wire| assert_eq!(wire.answer().expect("it wakes").text(), "OK"));
+    busy.iter_mut().for_each(|wire| assert_eq!(wire.read_reply().expect("it wakes").text(), "OK"));
 
     // Given: each thread runs a script that does not end, one of them with all keys locked.
     for (wire, script) in busy.iter_mut().zip(["1 k", "0"]) {
@@ -68,18 +68,18 @@ fn an_administrator_is_answered_while_all_threads_are_busy() {
         let clients = admin.say("CLIENT LIST").text();
         if clients.matches(" cmd=eval ").count() == 2 { Ok(()) } else { Err(clients) }
     });
-    look_around(&mut admin);
+    inspect(&mut admin);
     let refused = Wire::connect(port).expect("it listens").say("CONFIG SET appendonly yes").text();
     assert!(refused.contains("a slow script is running"), "{refused}");
-    look_around(&mut admin);
+    inspect(&mut admin);
     // Then they can end them.
     eventually("all scripts are killed", || {
         let killed = admin.say("SCRIPT KILL");
         if killed.is_error("NOTBUSY") { Ok(()) } else { Err(killed.text()) }
     });
     for wire in &mut busy {
-        let answer = wire.answer().expect("an answer").text();
-        assert!(answer.contains("Script killed by user"), "{answer}");
+        let reply = wire.read_reply().expect("an answer").text();
+        assert!(reply.contains("Script killed by user"), "{reply}");
     }
 }
 
@@ -88,25 +88,25 @@ fn an_administrator_is_served_beyond_maxclients_and_in_a_pause() {
     let (_temp, server, port) = administered(&["--maxclients", "2"]);
     let _held = eventually("two are served", || {
         let mut wires = [server.wire(), server.wire()];
-        let answers = wires.each_mut().map(|wire| wire.try_ask(&["PING"]));
-        match answers {
+        let replies = wires.each_mut().map(|wire| wire.try_ask(&["PING"]));
+        match replies {
             [Ok(one), Ok(other)] if one.text() == "PONG" && other.text() == "PONG" => Ok(wires),
-            answers => Err(format!("{answers:?}")),
+            replies => Err(format!("{replies:?}")),
         }
     });
-    let refused = server.wire().answer().expect("it is told why");
+    let refused = server.wire().read_reply().expect("it is told why");
     assert!(refused.is_error("ERR max number of clients reached"), "{refused:?}");
     let mut admin = connect(port);
-    look_around(&mut admin);
+    inspect(&mut admin);
     assert_eq!(admin.say("CONFIG SET maxclients 3").text(), "OK");
     let mut third = server.wire();
     assert_eq!(third.say("PING").text(), "PONG");
 
     assert_eq!(admin.say("CLIENT PAUSE 1000000 ALL").text(), "OK");
     third.send(b"GET k\r\n").expect("sent");
-    look_around(&mut admin);
+    inspect(&mut admin);
     assert_eq!(admin.say("CLIENT UNPAUSE").text(), "OK");
-    assert_eq!(third.answer().expect("it goes on"), crate::common::wire::Answer::Null);
+    assert_eq!(third.read_reply().expect("it goes on"), crate::common::wire::Reply::Null);
 }
 
 /// Ends the storm when the test has seen enough, or fails.
@@ -142,10 +142,10 @@ fn an_administrator_is_answered_in_a_storm_of_connections() {
         for _ in 0..20 {
             // A client that is already connected gets a fair share, too.
             assert_eq!(client.say("SET k v").text(), "OK");
-            look_around(&mut admin);
+            inspect(&mut admin);
             let mut another = connect(port);
             assert_eq!(another.say("AUTH secret").text(), "OK");
-            look_around(&mut another);
+            inspect(&mut another);
         }
     });
     assert!(connected.load(Relaxed) > 400, "{connected:?}");
@@ -154,8 +154,8 @@ fn an_administrator_is_answered_in_a_storm_of_connections() {
     let strangers: Vec<Wire> = (0..100).map(|_| connect(port)).collect();
     let mut another = connect(port);
     assert_eq!(another.say("AUTH secret").text(), "OK");
-    look_around(&mut another);
-    look_around(&mut admin);
+    inspect(&mut another);
+    inspect(&mut admin);
     let clients = admin.say("CLIENT LIST").text();
     let theirs = format!("127.0.0.1:{port} ");
     assert_eq!(clients.matches(&theirs).count(), 16, "{clients}");
@@ -170,8 +170,8 @@ fn an_established_client_keeps_its_share_while_thousands_reconnect() {
     let mut client = Wire::connect_within(server.port, PROMPT).expect("it listens");
     assert_eq!(client.say("AUTH secret").text(), "OK");
     eventually("it has loaded", || {
-        let answer = client.say("PING").text();
-        if answer == "PONG" { Ok(()) } else { Err(answer) }
+        let reply = client.say("PING").text();
+        if reply == "PONG" { Ok(()) } else { Err(reply) }
     });
     let reconnect = |_| {
         let mut wire = server.wire();
@@ -183,8 +183,8 @@ fn an_established_client_keeps_its_share_while_thousands_reconnect() {
         let storm = scope.spawn(|| {
             for _ in 0..WAVES {
                 for mut wire in (0..WAVE).map(reconnect).collect::<Vec<_>>() {
-                    assert_eq!(wire.answer().expect("it is let in").text(), "OK");
-                    wire.answer().expect("it is served").integer();
+                    assert_eq!(wire.read_reply().expect("it is let in").text(), "OK");
+                    wire.read_reply().expect("it is served").integer();
                 }
             }
         });
@@ -212,8 +212,8 @@ fn an_administrator_is_answered_while_the_disk_is_full() {
     let server = Server::tessera(temp.path(), &[&more[..], &cluster].concat());
     assert_eq!(server.say("CLUSTER ADDSLOTSRANGE 0 16383").text(), "OK");
     eventually("it serves", || {
-        let answer = server.say("SET k v");
-        if answer.is_error("") { Err(answer.text()) } else { Ok(()) }
+        let reply = server.say("SET k v");
+        if reply.is_error("") { Err(reply.text()) } else { Ok(()) }
     });
 
     // Given: no write is taken any more, and the node cannot keep what the cluster has agreed upon.
@@ -230,8 +230,8 @@ fn an_administrator_is_answered_while_the_disk_is_full() {
         if log.contains("Can't update cluster config file") { Ok(()) } else { Err(log) }
     });
     // Then administrators are told all the same, and may change what needs no disk.
-    look_around(&mut admin);
-    look_around(&mut connect(port));
+    inspect(&mut admin);
+    inspect(&mut connect(port));
     assert_eq!(field_of(&admin.say("CLUSTER INFO").text(), "cluster_slots_assigned"), "16384");
     assert!(admin.say("CLUSTER NODES").text().contains("myself"));
     assert!(admin.say("CONFIG REWRITE").is_error("ERR"));
@@ -248,10 +248,10 @@ fn the_admin_port_takes_commands_of_administration_only() {
     for mut admin in [connect(port), local] {
         for command in ["GET k", "EVAL x 0", "FLUSHALL", "MONITOR", "SUBSCRIBE c", "MULTI", "SYNC"]
         {
-            let answer = admin.say(command);
+            let reply = admin.say(command);
             let name = command.split(' ').next().unwrap_or_default();
-            let told = format!("ERR {name} does not run on the admin port");
-            assert!(answer.is_error(&told), "{answer:?}");
+            let message = format!("ERR {name} does not run on the admin port");
+            assert!(reply.is_error(&message), "{reply:?}");
         }
         assert!(admin.say("MEMORY USAGE k").is_error("ERR MEMORY USAGE does not run"));
         assert!(admin.say("NONSENSE").is_error("ERR unknown command"));
@@ -266,7 +266,7 @@ fn the_admin_port_takes_commands_of_administration_only() {
     // It may go to another port, and away; the socket stays.
     let other = free_ports(1);
     assert_eq!(server.say(&format!("CONFIG SET admin-port {other}")).text(), "OK");
-    look_around(&mut connect(other));
+    inspect(&mut connect(other));
     let is_closed = |port: u16| {
         eventually("nobody listens", || match TcpStream::connect(("127.0.0.1", port)) {
             Ok(_) => Err("somebody does".to_owned()),
@@ -276,9 +276,9 @@ fn the_admin_port_takes_commands_of_administration_only() {
     is_closed(port);
     assert_eq!(local.say("CONFIG SET admin-port 0").text(), "OK");
     is_closed(other);
-    look_around(&mut local);
+    inspect(&mut local);
     assert_eq!(local.say("CONFIG SET admin-port 0 bind 127.0.0.1").text(), "OK");
-    look_around(&mut Wire::connect_unix(&socket).expect("it listens"));
+    inspect(&mut Wire::connect_unix(&socket).expect("it listens"));
     // An administrator can end the server.
     let mut server = server;
     local.send(b"SHUTDOWN NOSAVE\r\n").expect("sent");
@@ -297,16 +297,16 @@ fn the_admin_socket_can_move_while_the_server_runs() {
 
     // A path that cannot be used changes nothing.
     assert!(set("gone/socket").is_error("ERR CONFIG SET failed"));
-    look_around(&mut Wire::connect_unix(&first).expect("it listens"));
+    inspect(&mut Wire::connect_unix(&first).expect("it listens"));
 
     assert_eq!(set(&second.display().to_string()).text(), "OK");
-    look_around(&mut Wire::connect_unix(&second).expect("it listens"));
+    inspect(&mut Wire::connect_unix(&second).expect("it listens"));
     assert_eq!(set("").text(), "OK");
     eventually("the files are gone", || match first.exists() || second.exists() {
         true => Err("one is there".to_owned()),
         false => Ok(()),
     });
-    look_around(&mut admin);
+    inspect(&mut admin);
 
     // It makes a file, so it is protected as `dir` is.
     let (_temp, server) = start(&[]);

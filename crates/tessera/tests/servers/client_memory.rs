@@ -1,4 +1,4 @@
-//! `maxmemory-clients`: who takes most memory goes, and nobody else.
+//! `maxmemory-clients`: only the client that takes most memory is disconnected.
 
 use crate::common::eventually;
 use crate::common::server::{Server, start};
@@ -32,7 +32,7 @@ fn who_takes_too_much_is_disconnected_in_good_order() {
     let (_temp, server) = start(&["--maxmemory-clients", "2mb"]);
     let mut control = server.wire();
     let mut large = a_client_with(&server, "large", 3 << 20);
-    assert_eq!(large.answer().expect_err("the end").kind(), ErrorKind::UnexpectedEof);
+    assert_eq!(large.read_reply().expect_err("the end").kind(), ErrorKind::UnexpectedEof);
     eventually("one is evicted", || match control.info("stats", "evicted_clients").as_str() {
         "1" => Ok(()),
         other => Err(other.to_owned()),
@@ -61,20 +61,20 @@ fn who_takes_too_much_is_disconnected_in_good_order() {
         .count();
     assert!((500..5_000).contains(&watched), "{watched}");
 
-    // A spared client stays, whatever it takes; but not for ever.
-    let mut spared = server.wire();
-    assert_eq!(spared.say("CLIENT NO-EVICT ON").text(), "OK");
+    // An exempt client stays, whatever it takes; but not for ever.
+    let mut exempt = server.wire();
+    assert_eq!(exempt.say("CLIENT NO-EVICT ON").text(), "OK");
     assert_eq!(control.say("CLIENT NO-EVICT ON").text(), "OK");
     let value = "x".repeat(250_000);
-    for answer in ["OK", "QUEUED"] {
-        let words = if answer == "OK" { vec!["MULTI"] } else { vec!["SET", "k", &value] };
-        assert_eq!(spared.ask(&words).text(), answer);
+    for reply in ["OK", "QUEUED"] {
+        let words = if reply == "OK" { vec!["MULTI"] } else { vec!["SET", "k", &value] };
+        assert_eq!(exempt.ask(&words).text(), reply);
     }
-    assert_eq!(spared.say("CLIENT NO-EVICT OFF").text(), "QUEUED");
+    assert_eq!(exempt.say("CLIENT NO-EVICT OFF").text(), "QUEUED");
     assert!(
         control.info("memory", "mem_clients_normal").parse::<usize>().expect("bytes") > 250_000
     );
-    assert_eq!(spared.say("EXEC").array().len(), 2);
+    assert_eq!(exempt.say("EXEC").array().len(), 2);
     assert_eq!(control.info("stats", "evicted_clients"), "4");
 }
 

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use crate::common::cluster::{Cluster, assert_one_owner_each, seen_by, tag_in};
 use crate::common::load::{Writer, acknowledged, assert_holds};
-use crate::common::wire::{Answer, Wire, command};
-use crate::common::{PATIENCE, await_halted, eventually};
+use crate::common::wire::{Reply, Wire, command};
+use crate::common::{TEST_TIMEOUT, await_halted, eventually};
 use redis::cluster::{ClusterClient, ClusterConnection};
 use tessera_cli::up::view::Shard;
 
@@ -13,8 +13,8 @@ use tessera_cli::up::view::Shard;
 const KILLED_LIMIT: Duration = Duration::from_millis(1500);
 /// The same after SIGSTOP, with `cluster-node-timeout 2000`.
 const PAUSED_LIMIT: Duration = Duration::from_millis(3500);
-/// The longest time of a handover on command.
-const HANDOVER_LIMIT: Duration = Duration::from_secs(2);
+/// The longest time of a failover on command.
+const FAILOVER_LIMIT: Duration = Duration::from_secs(2);
 
 /// The `redis` crate's cluster client.
 fn cluster_client(ports: &[u16]) -> ClusterConnection {
@@ -22,7 +22,7 @@ fn cluster_client(ports: &[u16]) -> ClusterConnection {
     let client = ClusterClient::builder(urls)
         .retries(64)
         .connection_timeout(Duration::from_secs(1))
-        .response_timeout(PATIENCE)
+        .response_timeout(TEST_TIMEOUT)
         .build()
         .expect("the addresses are well-formed");
     client.get_connection().expect("the cluster is up")
@@ -45,8 +45,8 @@ fn first_write(port: u16, tag: &str) -> Instant {
     eventually("the node takes writes", || {
         count += 1;
         match wire.ask(&["SET", &format!("{{{tag}}}:probe"), &count.to_string()]) {
-            Answer::Status(_) => Ok(Instant::now()),
-            answer => Err(format!("{answer:?}")),
+            Reply::Status(_) => Ok(Instant::now()),
+            reply => Err(format!("{reply:?}")),
         }
     })
 }
@@ -142,8 +142,8 @@ fn a_halted_primary_is_replaced_and_steps_back_when_it_wakes() {
     // And when it wakes, it takes no write before it knows that it was replaced; then it is a
     // replica, and everybody agrees.
     cluster.nodes.unpause(old).expect("it runs");
-    let answer = asleep.answer().expect("a reply");
-    assert!(answer.is_error("CLUSTERDOWN") || answer.is_error("MOVED"), "{answer:?}");
+    let reply = asleep.read_reply().expect("a reply");
+    assert!(reply.is_error("CLUSTERDOWN") || reply.is_error("MOVED"), "{reply:?}");
     cluster.await_replica_of(old, new);
     cluster.await_agreement(&ports);
     cluster.await_same_data(new, old);
@@ -175,8 +175,8 @@ fn a_halted_primary_that_nobody_replaces_serves_again() {
     cluster.nodes.unpause(primary).expect("it runs");
 
     // Then it takes no write at once, and serves all that it had once the cluster is well.
-    let answer = wire.ask(&["SET", &format!("{{{tag}}}:at once"), "x"]);
-    assert!(answer.is_error("CLUSTERDOWN"), "{answer:?}");
+    let reply = wire.ask(&["SET", &format!("{{{tag}}}:at once"), "x"]);
+    assert!(reply.is_error("CLUSTERDOWN"), "{reply:?}");
     first_write(primary, &tag);
     assert_eq!(wire.ask(&["GET", &format!("{{{tag}}}:before")]).text(), "x");
     cluster.await_ok();
@@ -193,15 +193,15 @@ fn a_failover_on_command_loses_nothing() {
     let writer = Writer::start(&tag, &ports);
     writer.await_acknowledged(50);
 
-    // When the replica is told to take over.
+    // When the replica is asked to take over.
     let asked_at = Instant::now();
-    let answer = Wire::connect(new).expect("it runs").say("CLUSTER FAILOVER");
-    assert_eq!(answer, Answer::Status("OK".into()));
+    let reply = Wire::connect(new).expect("it runs").say("CLUSTER FAILOVER");
+    assert_eq!(reply, Reply::Status("OK".into()));
     let gap = writer.await_write_elsewhere(old, asked_at) - asked_at;
     println!("first write {} ms after CLUSTER FAILOVER", gap.as_millis());
 
     // Then it does so at once, the old primary follows it, and every answered write is there.
-    assert!(gap <= HANDOVER_LIMIT, "{gap:?}");
+    assert!(gap <= FAILOVER_LIMIT, "{gap:?}");
     cluster.await_replica_of(old, new);
     writer.await_acknowledged(50);
     let writes = writer.stop();
@@ -245,8 +245,8 @@ fn a_node_leaves_by_reset_is_forgotten_and_comes_back() {
     let primary_id = id(primary);
     eventually("it knows its primary again", || {
         match wire.say(&format!("CLUSTER REPLICATE {primary_id}")) {
-            Answer::Status(_) => Ok(()),
-            answer => Err(format!("{answer:?}")),
+            Reply::Status(_) => Ok(()),
+            reply => Err(format!("{reply:?}")),
         }
     });
 
@@ -299,11 +299,11 @@ fn a_cluster_client_reads_and_writes_through_everything() {
         if is_so { Ok(()) } else { Err(format!("{links:?}")) }
     });
 
-    // When every primary is handed over in turn, then the client goes on without an error.
+    // When every primary fails over in turn, then the client goes on without an error.
     for shard in cluster.shards() {
         let (old, new) = (shard.primary, replica_of(&shard));
         assert_eq!(Wire::connect(new).expect("it runs").say("CLUSTER FAILOVER").text(), "OK");
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         let key = format!("{{{}}}:counter", tag_in(&shard.ranges));
         let mut counted = 0;
         loop {
@@ -343,10 +343,10 @@ fn a_readonly_client_goes_on_waiting_for_a_stream_when_its_primary_becomes_a_rep
     cluster.await_replica_of(old, new);
 
     // Then the writer is redirected, and the reader gets what the new primary is given.
-    let answer = popping.answer().expect("it is answered");
-    assert!(answer.is_error("MOVED"), "{answer:?}");
+    let reply = popping.read_reply().expect("it is answered");
+    assert!(reply.is_error("MOVED"), "{reply:?}");
     assert_eq!(heir.say(&format!("XADD {key} 1-1 field value")).text(), "1-1");
-    assert_eq!(reading.answer().expect("it is answered").array()[0].array()[0].text(), key);
+    assert_eq!(reading.read_reply().expect("it is answered").array()[0].array()[0].text(), key);
 }
 
 #[test]

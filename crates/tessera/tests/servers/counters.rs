@@ -57,13 +57,13 @@ impl Scene {
     }
 
     fn say(&mut self, line: &str) {
-        let answer = self.wire.say(line);
-        assert!(!answer.is_error(""), "{line}: {answer:?}");
+        let reply = self.wire.say(line);
+        assert!(!reply.is_error(""), "{line}: {reply:?}");
     }
 
     fn limit_output(&mut self, value: &str) {
-        let answer = self.wire.ask(&["CONFIG", "SET", "client-output-buffer-limit", value]);
-        assert_eq!(answer.text(), "OK");
+        let reply = self.wire.ask(&["CONFIG", "SET", "client-output-buffer-limit", value]);
+        assert_eq!(reply.text(), "OK");
     }
 
     /// Waits until a counter has moved since `before`.
@@ -168,7 +168,7 @@ const MOVES: &[Move] = &[
             pipeline.extend(command(&["SET", &format!("e{number}"), "v", "PX", "1"]));
         }
         scene.wire.send(&pipeline).expect("sent");
-        (0..50_000).for_each(|_| drop(scene.wire.answer().expect("an answer")));
+        (0..50_000).for_each(|_| drop(scene.wire.read_reply().expect("an answer")));
         scene.await_more("expired_time_cap_reached_count", &before);
         scene.say("CONFIG SET hz 10");
     }),
@@ -240,7 +240,7 @@ const MOVES: &[Move] = &[
     }),
     (
         &["sync_full", "sync_partial_err", "total_net_repl_output_bytes"],
-        // It asks for a history that it has as a primary of its own.
+        // It asks for a replication log that it has as a primary of its own.
         |scene| {
             let (_temp, mut other) = start(&[]);
             let mut wire = other.wire();
@@ -345,7 +345,7 @@ fn bytes_are_those_that_were_sent() {
     ok(&mut other, &format!("SET k {value}"));
     assert_eq!(other.say("GET k").text(), value);
     let mut after = bytes(&mut wire);
-    // The thread of the other client counts when its turn is over.
+    // The thread of the other client counts when its iteration is over.
     eventually("all of it is counted", || {
         after = bytes(&mut wire);
         if after.1 - before.1 >= 100_000.0 { Ok(()) } else { Err(format!("{after:?}")) }

@@ -42,8 +42,8 @@ fn write(port: u16, writer: u64, account: &Account, started: Instant) {
             return;
         }
         for _ in 0..6 {
-            match wire.answer() {
-                Ok(answer) => assert!(!answer.is_error(""), "{answer:?}"),
+            match wire.read_reply() {
+                Ok(reply) => assert!(!reply.is_error(""), "{reply:?}"),
                 Err(_) => return,
             }
         }
@@ -59,8 +59,8 @@ fn write(port: u16, writer: u64, account: &Account, started: Instant) {
 
 fn number_of(wire: &mut Wire, key: &str) -> u64 {
     match wire.ask(&["GET", key]) {
-        crate::common::wire::Answer::Null => 0,
-        answer => answer.text().parse().expect("a number"),
+        crate::common::wire::Reply::Null => 0,
+        reply => reply.text().parse().expect("a number"),
     }
 }
 
@@ -181,9 +181,9 @@ fn a_client_that_closes_its_side_behind_commands_that_wait_gets_all_answers() {
         let mut socket = std::net::TcpStream::connect(("127.0.0.1", server.port)).expect("it runs");
         socket.write_all(b"FLUSHALL\r\nCONFIG SET hz 11\r\nINCR a\r\n").expect("sent");
         socket.shutdown(std::net::Shutdown::Write).expect("it is open");
-        let mut answers = String::new();
-        socket.read_to_string(&mut answers).expect("it ends in order");
-        assert_eq!(answers, "+OK\r\n+OK\r\n:1\r\n");
+        let mut replies = String::new();
+        socket.read_to_string(&mut replies).expect("it ends in order");
+        assert_eq!(replies, "+OK\r\n+OK\r\n:1\r\n");
     }
 }
 
@@ -199,8 +199,8 @@ fn flushall_with_save_points_is_answered_when_the_snapshot_is_empty() {
             wire.say("BGSAVE");
         }
         wire.send(b"FLUSHALL\r\nINFO persistence\r\n").expect("sent");
-        assert_eq!(wire.answer().expect("an answer").text(), "OK");
-        let info = wire.answer().expect("an answer").text();
+        assert_eq!(wire.read_reply().expect("an answer").text(), "OK");
+        let info = wire.read_reply().expect("an answer").text();
         assert!(info.contains("rdb_changes_since_last_save:0\r"), "round {round}: {info}");
     }
     server.kill();

@@ -2,7 +2,7 @@
 //! vanish, a script that never ends, and other servers in the same directory.
 
 use crate::common::server::{Server, run_to_end, start};
-use crate::common::wire::{Answer, command, field_of};
+use crate::common::wire::{Reply, command, field_of};
 use crate::common::{TESSERA, eventually};
 use rustix::process::Signal;
 
@@ -46,7 +46,7 @@ fn a_file_that_cannot_be_applied_stops_the_start_unless_errors_are_ignored() {
             ["--dir", path, "--appendonly", "yes", "--propagation-error-behavior", "ignore"];
         let server = Server::tessera(dir.path(), &ignoring);
         assert_eq!(
-            server.say("MGET a b").array().iter().map(Answer::text).collect::<Vec<_>>(),
+            server.say("MGET a b").array().iter().map(Reply::text).collect::<Vec<_>>(),
             ["old", "1"]
         );
     }
@@ -76,7 +76,7 @@ fn files_of_the_first_releases_and_of_other_modes_still_load_whole() {
         let path = home.to_str().expect("it is text");
         let more = ["--dir", path, "--appendonly", "yes", "--cluster-enabled", mode];
         let server = Server::tessera(dir.path(), &more);
-        let mut keys: Vec<_> = server.say("KEYS *").array().iter().map(Answer::text).collect();
+        let mut keys: Vec<_> = server.say("KEYS *").array().iter().map(Reply::text).collect();
         keys.sort();
         assert_eq!(keys, ["c", "e", "s"], "cluster-enabled {mode}");
     }
@@ -123,12 +123,12 @@ fn shutdown_nosave_keeps_nothing_of_a_script_or_its_transaction() {
 
         assert!(primary.wire().try_ask(&["SHUTDOWN", "NOSAVE"]).is_err());
         assert!(primary.await_end().success());
-        assert!(waiting.answer().is_err(), "a blocked client has got a part");
+        assert!(waiting.read_reply().is_err(), "a blocked client has got a part");
         replica.await_info("master_link_status", "down");
         replica.run_all(&["REPLICAOF NO ONE"]);
         primary.restart();
         for node in [&primary, &replica] {
-            assert_eq!(node.say("KEYS *"), Answer::Array(vec![Answer::Bulk(b"whole".to_vec())]));
+            assert_eq!(node.say("KEYS *"), Reply::Array(vec![Reply::Bulk(b"whole".to_vec())]));
         }
     }
 }
@@ -176,7 +176,7 @@ fn a_replica_refuses_stale_reads_exactly_while_info_says_so() {
     let mut read_once = |status: &str| {
         eventually("the link changes", || {
             wire.send(&commands(&["INFO replication", "GET k"])).expect("it listens");
-            let [info, read] = [(); 2].map(|()| wire.answer().expect("it answers"));
+            let [info, read] = [(); 2].map(|()| wire.read_reply().expect("it answers"));
             if field_of(&info.text(), "master_link_status") == status {
                 Ok(read)
             } else {

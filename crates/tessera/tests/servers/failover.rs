@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crate::common::cluster::{Cluster, seen_by, tag_in};
-use crate::common::wire::{Answer, Wire};
+use crate::common::wire::{Reply, Wire};
 use crate::common::{TESSERA, eventually, installed};
 use tessera_cli::up::view::{SeenNode, Shard};
 
@@ -38,7 +38,7 @@ fn await_writable(ports: &[u16], tag: &str) -> (u16, Instant) {
         for &port in ports {
             let Ok(mut wire) = Wire::connect(port) else { continue };
             let key = format!("{{{tag}}}:probe");
-            if let Ok(Answer::Status(_)) = wire.try_ask(&["SET", &key, "x"]) {
+            if let Ok(Reply::Status(_)) = wire.try_ask(&["SET", &key, "x"]) {
                 return Ok((port, Instant::now()));
             }
         }
@@ -52,7 +52,7 @@ fn missing(port: u16, tag: &str, prefix: &str) -> usize {
     wire.say("READONLY");
     let is_missing = |number: &usize| {
         let found = wire.ask(&["GET", &format!("{{{tag}}}:{prefix}:{number}")]);
-        found != Answer::Bulk(number.to_string().into_bytes())
+        found != Reply::Bulk(number.to_string().into_bytes())
     };
     (0..KEYS).filter(is_missing).count()
 }
@@ -145,8 +145,8 @@ fn longest_gap(port: u16, tag: &str, happens: impl FnOnce() + Send) -> Duration 
             let (mut wire, mut longest, mut last) = (wire(port), Duration::ZERO, Instant::now());
             let key = format!("{{{tag}}}:written all the time");
             while !is_over.load(std::sync::atomic::Ordering::Relaxed) {
-                let answer = wire.ask(&["SET", &key, "x"]);
-                if matches!(answer, Answer::Status(_)) {
+                let reply = wire.ask(&["SET", &key, "x"]);
+                if matches!(reply, Reply::Status(_)) {
                     longest = longest.max(last.elapsed());
                     last = Instant::now();
                 }
@@ -279,7 +279,7 @@ fn a_slow_disk_does_not_lose_what_wait_has_acknowledged() {
 }
 
 #[test]
-fn a_replica_whose_link_breaks_at_the_beginning_of_a_history_resumes_partially() {
+fn a_replica_whose_link_breaks_at_the_beginning_of_a_log_resumes_partially() {
     let (_temp, primary) = crate::common::server::start(&[]);
     let (_other, replica) = crate::common::server::start(&[]);
     let await_up = || {
@@ -293,7 +293,7 @@ fn a_replica_whose_link_breaks_at_the_beginning_of_a_history_resumes_partially()
     assert_eq!(replica.say(&follow).text(), "OK");
     await_up();
 
-    // When the link breaks, and when the replica is told of the same primary by another name.
+    // When the link breaks, and when the replica is notified of the same primary by another name.
     primary.say("CLIENT KILL TYPE replica");
     std::thread::sleep(Duration::from_millis(50));
     await_up();
@@ -310,14 +310,14 @@ fn a_replica_whose_link_breaks_at_the_beginning_of_a_history_resumes_partially()
     assert_eq!(replica.say("GET early").text(), "value");
     assert_eq!(primary.say("SET late value").text(), "OK");
     eventually("it goes on", || match replica.say("GET late") {
-        Answer::Bulk(value) if value == b"value" => Ok(()),
-        answer => Err(format!("{answer:?}")),
+        Reply::Bulk(value) if value == b"value" => Ok(()),
+        reply => Err(format!("{reply:?}")),
     });
 }
 
 #[test]
 fn a_replica_from_another_shard_has_nothing_to_offer() {
-    // Given: a replica of a shard with much data is told to follow another primary, which does not
+    // Given: a replica of a shard with much data is asked to follow another primary, which does not
     // come to send it anything.
     let mut cluster = Cluster::start(&["cluster-replica-validity-factor 0"]);
     let shards = cluster.shards();

@@ -44,11 +44,11 @@ fn without_descriptors_clients_wait_until_there_are_some() {
 
     // Then that is told, not again and again, and when there are descriptors again the client is
     // served.
-    let told = server.log_text().matches(complaint).count();
-    assert_eq!(told, 1, "{}", server.log_text());
+    let message = server.log_text().matches(complaint).count();
+    assert_eq!(message, 1, "{}", server.log_text());
     let pid = i32::try_from(server.pid()).ok().and_then(Pid::from_raw);
     prlimit(pid, Resource::Nofile, before).expect("the process is ours");
-    assert_eq!(second.answer().expect("a reply").text(), "PONG");
+    assert_eq!(second.read_reply().expect("a reply").text(), "PONG");
 }
 
 #[test]
@@ -58,12 +58,12 @@ fn clients_are_promised_no_more_than_the_system_has_descriptors_for() {
     let limit = Rlimit { current: Some(200), maximum: Some(200) };
     prlimit(pid, Resource::Nofile, limit).expect("the process is ours");
 
-    // When more clients are wanted than there can be, then the answer says how many there can.
+    // When more clients are wanted than there can be, then the reply says how many there can.
     let mut control = server.wire();
-    let answer = control.say("CONFIG SET maxclients 100000").text();
+    let reply = control.say("CONFIG SET maxclients 100000").text();
     let expected = "ERR CONFIG SET failed (possibly related to argument 'maxclients') - The operating system is not \
                     able to handle the specified number of clients, try with ";
-    let possible = answer.strip_prefix(expected).unwrap_or_else(|| panic!("{answer}"));
+    let possible = reply.strip_prefix(expected).unwrap_or_else(|| panic!("{reply}"));
     assert_eq!(control.say("CONFIG GET maxclients").array()[1].text(), "50");
     let possible: u64 = possible.parse().expect("a number");
     assert!((50..200).contains(&possible), "{possible}");
@@ -86,8 +86,8 @@ fn a_server_with_few_descriptors_says_how_many_clients_it_takes() {
     let (_temp, server) = start(&["--maxclients", "4294967295"]);
     let taken = server.say("CONFIG GET maxclients").array()[1].text();
     let log = server.log_text();
-    let told = format!("maxclients has been reduced from 4294967295 to {taken} ");
-    assert!(log.contains(&told), "{log}");
+    let message = format!("maxclients has been reduced from 4294967295 to {taken} ");
+    assert!(log.contains(&message), "{log}");
 }
 
 /// A small file system of its own, as long as the test runs.
@@ -115,13 +115,13 @@ impl Drop for SmallDisk {
     }
 }
 
-/// Writes until the server says that the disk is full, or does not answer any more. Gives how many
+/// Writes until the server says that the disk is full, or does not reply any more. Gives how many
 /// writes were answered, and whether one more is still to be.
 pub(super) fn write_until_full(wire: &mut Wire, value: &str) -> (usize, bool) {
     for number in 0.. {
         match wire.try_ask(&["SET", &format!("k{number}"), value]) {
-            Ok(answer) if answer.is_error("MISCONF") => return (number, false),
-            Ok(answer) => assert_eq!(answer.text(), "OK"),
+            Ok(reply) if reply.is_error("MISCONF") => return (number, false),
+            Ok(reply) => assert_eq!(reply.text(), "OK"),
             Err(_) => return (number, true),
         }
     }
@@ -144,8 +144,8 @@ fn a_full_disk_stops_writes_and_loses_nothing() {
         // When the disk is full, then writes are refused, and reads are not.
         let mut waiting =
             Wire::connect_within(server.port, Duration::from_secs(2)).expect("it listens");
-        let (answered, is_one_open) = write_until_full(&mut waiting, &value);
-        assert!(answered > 50, "{answered}");
+        let (replied, is_one_open) = write_until_full(&mut waiting, &value);
+        assert!(replied > 50, "{replied}");
         let mut wire = server.wire();
         eventually("the server says so", || {
             let status = wire.info("persistence", "aof_last_write_status");
@@ -168,15 +168,15 @@ fn a_full_disk_stops_writes_and_loses_nothing() {
         // When there is room, then it goes on by itself, with what was held back.
         std::fs::remove_file(&ballast).expect("it is there");
         eventually("writes are taken", || match wire.say("SET other 1") {
-            answer if answer.is_error("MISCONF") => Err(answer.text()),
+            reply if reply.is_error("MISCONF") => Err(reply.text()),
             _ => Ok(()),
         });
         if is_one_open {
-            assert_eq!(waiting.answer().expect("it was only late").text(), "OK");
+            assert_eq!(waiting.read_reply().expect("it was only late").text(), "OK");
         }
         assert_eq!(wire.say("WAITAOF 1 0 0").array()[0].integer(), 1);
         let keys = wire.say("DBSIZE").integer();
-        assert!(keys as usize > answered, "{keys} keys, {answered} answers");
+        assert!(keys as usize > replied, "{keys} keys, {replied} answers");
         server.kill();
         server.restart();
         assert_eq!(server.say("DBSIZE").integer(), keys, "{policy}");

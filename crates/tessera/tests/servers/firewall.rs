@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::common::wire::{Answer, Wire, field_of};
-use crate::common::{PATIENCE, TESSERA, eventually, print_tail};
+use crate::common::wire::{Reply, Wire, field_of};
+use crate::common::{TESSERA, TEST_TIMEOUT, eventually, print_tail};
 use tempfile::TempDir;
 
 const NODES: u8 = 6;
@@ -19,8 +19,8 @@ const PORT: u16 = 7000;
 const TIMEOUT: Duration = Duration::from_millis(2000);
 /// How long both may take writes: the machine may be busy.
 const MOMENT: Duration = Duration::from_millis(400);
-/// How long a client waits for an answer.
-const ANSWER_LIMIT: Duration = Duration::from_millis(300);
+/// How long a client waits for a reply.
+const REPLY_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Runs a program; its words are of one line.
 fn run(line: &str) -> bool {
@@ -100,10 +100,10 @@ impl Network {
     }
 
     fn wire(&self, node: u8) -> std::io::Result<Wire> {
-        Wire::connect_to(self.address(node), PATIENCE)
+        Wire::connect_to(self.address(node), TEST_TIMEOUT)
     }
 
-    fn say(&self, node: u8, line: &str) -> Answer {
+    fn say(&self, node: u8, line: &str) -> Reply {
         let mut wire = eventually("the node answers", || {
             self.wire(node).map_err(|error| format!("{node}: {error}"))
         });
@@ -126,8 +126,8 @@ impl Network {
             let primary = self.say(node - 3, "CLUSTER MYID").text();
             eventually("the node knows its primary", || {
                 match self.say(node, &format!("CLUSTER REPLICATE {primary}")) {
-                    Answer::Status(_) => Ok(()),
-                    answer => Err(format!("{answer:?}")),
+                    Reply::Status(_) => Ok(()),
+                    reply => Err(format!("{reply:?}")),
                 }
             });
         }
@@ -192,11 +192,11 @@ impl Client {
             while !is_over.load(Ordering::Relaxed) {
                 std::thread::sleep(Duration::from_millis(2));
                 if wire.is_none() {
-                    wire = Wire::connect_to(address, ANSWER_LIMIT).ok();
+                    wire = Wire::connect_to(address, REPLY_TIMEOUT).ok();
                 }
                 let Some(connected) = &mut wire else { continue };
                 match connected.try_ask(&["SET", key, "value"]) {
-                    Ok(Answer::Status(_)) => taken.push(Instant::now()),
+                    Ok(Reply::Status(_)) => taken.push(Instant::now()),
                     Ok(_) => {}
                     Err(_) => wire = None,
                 }

@@ -1,10 +1,10 @@
 //! Full synchronisations: when they begin, what a replica serves meanwhile, and what is on its disk
-//! and known of its history afterwards.
+//! and known of its replication log afterwards.
 
 use crate::common::eventually;
 use crate::common::primaries::{await_well, id, join};
 use crate::common::server::{Server, start};
-use crate::common::wire::{Answer, Wire};
+use crate::common::wire::{Reply, Wire};
 use rustix::process::Signal;
 use std::io::Write;
 use std::net::TcpListener;
@@ -117,7 +117,7 @@ fn a_replica_loads_beside_its_old_data_if_it_is_to() {
     await_info(&replica, "persistence", "async_loading", "0");
     assert_eq!(copy.say("GET new:7").text(), value);
 
-    // With data of another history it answers nobody, and has it back if the primary fails.
+    // With data of another replication log it answers nobody, and has it back if the primary fails.
     let other = Server::tessera(temp.path(), &more);
     let mut copy = other.wire();
     ok(&mut copy, "SET own 1");
@@ -127,8 +127,8 @@ fn a_replica_loads_beside_its_old_data_if_it_is_to() {
     assert!(copy.say("GET own").is_error("LOADING"));
     primary.kill();
     eventually("the old data is there", || match copy.say("GET own") {
-        Answer::Bulk(value) if value == b"1" => Ok(()),
-        answer => Err(format!("{answer:?}")),
+        Reply::Bulk(value) if value == b"1" => Ok(()),
+        reply => Err(format!("{reply:?}")),
     });
     assert_eq!(copy.say("DBSIZE").integer(), 1);
 }
@@ -213,8 +213,8 @@ fn a_node_whose_synchronisation_has_failed_keeps_what_it_takes_as_a_primary() {
         await_info(&node, "persistence", "loading", "1");
         primary.kill();
         eventually("it is a primary again", || match node.say("REPLICAOF NO ONE") {
-            Answer::Status(_) => Ok(()),
-            answer => Err(answer.text()),
+            Reply::Status(_) => Ok(()),
+            reply => Err(reply.text()),
         });
         // When it takes writes, then they are answered, and on its disk.
         let mut wire = node.wire();
@@ -232,8 +232,8 @@ fn a_node_whose_synchronisation_has_failed_keeps_what_it_takes_as_a_primary() {
 fn await_same_keys(servers: [&Server; 2], expected: &str) {
     eventually("both have the same", || {
         let keys = |server: &Server| match server.say("KEYS *") {
-            Answer::Array(keys) => {
-                let mut keys = keys.iter().map(Answer::text).collect::<Vec<_>>();
+            Reply::Array(keys) => {
+                let mut keys = keys.iter().map(Reply::text).collect::<Vec<_>>();
                 keys.sort();
                 keys.join(" ")
             }
@@ -264,7 +264,7 @@ fn what_clients_have_written_to_a_replica_is_known_to_all_when_it_is_a_primary()
     // A replica's replica has what the primary has.
     ok(&mut primary.wire(), "SET more 1");
     eventually("it comes through", || match last.say("GET more") {
-        Answer::Null => Err("nothing".to_owned()),
+        Reply::Null => Err("nothing".to_owned()),
         _ => Ok(()),
     });
     assert_eq!([last.say("GET k").text(), last.say("DBSIZE").text()], ["v", "2"]);
@@ -428,8 +428,8 @@ fn a_library_that_cannot_be_loaded_fails_the_synchronisation() {
         ok(&mut node.wire(), &format!("REPLICAOF 127.0.0.1 {port}"));
         let (mut link, _) = primary.accept().expect("the replica connects");
         let (id, len) = ("a".repeat(40), BAD_LIBRARY.len());
-        let answers = format!("+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+FULLRESYNC {id} 0\r\n${len}\r\n");
-        link.write_all(&[answers.as_bytes(), BAD_LIBRARY].concat()).expect("the replica reads");
+        let replies = format!("+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+FULLRESYNC {id} 0\r\n${len}\r\n");
+        link.write_all(&[replies.as_bytes(), BAD_LIBRARY].concat()).expect("the replica reads");
         await_log(&node, REFUSAL);
         await_info(&node, "persistence", "loading", "0");
         assert_eq!(node.wire().info("replication", "master_link_status"), "down");

@@ -1,5 +1,5 @@
 //! Strangers who reach the ports of a live cluster: floods of introductions, and requests and bus
-//! packets that are nearly right. A client that behaves has each of its answers within a second,
+//! packets that are nearly right. A client that behaves has each of its replies within a second,
 //! every one of them right, and nobody is replaced.
 //!
 //! `TESSERA_HOSTILE_SECONDS` says how long each attack lasts; five seconds without it.
@@ -18,7 +18,7 @@ use tessera_cluster::bus::{
 use tessera_fuzz::Vary;
 use tessera_slot::{Epoch, NodeId, Offset, Slot, SlotSet};
 
-/// The longest wait of a well-behaved client for an answer.
+/// The longest wait of a well-behaved client for a reply.
 const LIMIT: Duration = Duration::from_secs(1);
 /// Introductions a second in a flood.
 const FLOOD: u32 = 5000;
@@ -268,7 +268,7 @@ fn pester(port: u16, is_bus: bool, seed: u64, is_over: &AtomicBool, sent: &Atomi
     }
 }
 
-/// A client that behaves, on each primary: it checks every answer, and how long it has waited for
+/// A client that behaves, on each primary: it checks every reply, and how long it has waited for
 /// it.
 fn behave(shards: &[Shard], is_over: &AtomicBool) -> (u64, Duration) {
     let connect = |shard: &Shard| Wire::connect(shard.primary).expect("the node serves");
@@ -286,11 +286,11 @@ fn behave(shards: &[Shard], is_over: &AtomicBool) -> (u64, Duration) {
                 (slots.to_vec(), None),
             ] {
                 let asked = Instant::now();
-                let answer = wire.ask(&args).text();
+                let reply = wire.ask(&args).text();
                 longest = longest.max(asked.elapsed());
                 match expected {
-                    Some(expected) => assert_eq!(answer, expected, "{args:?}"),
-                    None => assert!(answer.starts_with("cluster_state:ok"), "{answer}"),
+                    Some(expected) => assert_eq!(reply, expected, "{args:?}"),
+                    None => assert!(reply.starts_with("cluster_state:ok"), "{reply}"),
                 }
             }
             count += 1;
@@ -323,7 +323,7 @@ fn under(attack: impl Fn(u16, u64, &AtomicBool, &AtomicU64) + Sync) {
     let open: Vec<_> = ports.iter().map(|port| taken(&mut cluster, *port)).collect();
     let (is_over, sent) = (AtomicBool::new(false), AtomicU64::new(0));
     let mut most = 0;
-    let (answers, longest) = std::thread::scope(|scope| {
+    let (replies, longest) = std::thread::scope(|scope| {
         let client = scope.spawn(|| behave(&before.1, &is_over));
         for (number, port) in ports.iter().enumerate() {
             let (is_over, sent, attack) = (&is_over, &sent, &attack);
@@ -340,7 +340,7 @@ fn under(attack: impl Fn(u16, u64, &AtomicBool, &AtomicU64) + Sync) {
         client.join().expect("each answer is right")
     });
     println!(
-        "{} sent, {answers} rounds of a client that behaves, longest wait {longest:?}, \
+        "{} sent, {replies} rounds of a client that behaves, longest wait {longest:?}, \
          {most} descriptors taken at most",
         sent.load(Relaxed)
     );
@@ -359,7 +359,7 @@ fn under(attack: impl Fn(u16, u64, &AtomicBool, &AtomicU64) + Sync) {
 
 #[test]
 fn a_flood_of_introductions_replaces_nobody_and_delays_nobody() {
-    // The invented node is at a port that accepts and never answers.
+    // The invented node is at a port that accepts and never replies.
     let any = SocketAddr::from(([0, 0, 0, 0], 0));
     let silent = TcpListener::bind(any).expect("a port");
     let silent_port = silent.local_addr().expect("it is bound").port();

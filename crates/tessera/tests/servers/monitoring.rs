@@ -30,8 +30,8 @@ fn metrics_are_served_where_the_directive_says() {
     let mut wire = server.wire();
     assert_eq!(wire.say("CLUSTER ADDSLOTSRANGE 0 16383").text(), "OK");
     eventually("the key is set", || {
-        let answer = wire.say("SET k v");
-        if answer.is_error("") { Err(answer.text()) } else { Ok(()) }
+        let reply = wire.say("SET k v");
+        if reply.is_error("") { Err(reply.text()) } else { Ok(()) }
     });
     // Collected metrics are cached for half a second.
     let text = eventually("the key is counted", || {
@@ -110,7 +110,7 @@ fn a_node_is_not_ready_while_it_loads_or_its_cluster_is_down() {
     let mut wire = server.wire();
     let keys: String = (0..20_000).map(|number| format!("SET {number} v\r\n")).collect();
     wire.send(keys.as_bytes()).expect("sent");
-    (0..20_000).for_each(|_| assert_eq!(wire.answer().expect("an answer").text(), "OK"));
+    (0..20_000).for_each(|_| assert_eq!(wire.read_reply().expect("an answer").text(), "OK"));
     assert_eq!(wire.say("SAVE").text(), "OK");
     server.kill();
     let seen = std::thread::scope(|scope| {
@@ -139,5 +139,5 @@ fn it_answers_while_no_client_is_served() {
     let (status, text) = get(http, "/metrics").expect("it listens");
     assert_eq!((status, metric(&text, "redis_up")), (200, Some(1.0)));
     assert!(start.elapsed().as_millis() < 900, "{:?}", start.elapsed());
-    assert_eq!(busy.answer().expect("it wakes").text(), "OK");
+    assert_eq!(busy.read_reply().expect("it wakes").text(), "OK");
 }

@@ -2,7 +2,7 @@
 
 use crate::common::eventually;
 use crate::common::server::{Server, start};
-use crate::common::wire::{Answer, Wire, command};
+use crate::common::wire::{Reply, Wire, command};
 use std::time::Duration;
 
 fn ok(wire: &mut Wire, line: &str) {
@@ -18,15 +18,15 @@ fn monitor(server: &Server) -> Wire {
 
 /// The command of the next line, behind its time and client.
 fn seen(monitor: &mut Wire) -> String {
-    let line = monitor.answer().expect("a line").text();
+    let line = monitor.read_reply().expect("a line").text();
     let (_, command) = line.split_once("] ").expect("a client in brackets");
     command.to_owned()
 }
 
 /// The arguments of the entries of a log, the newest first.
 fn logged(wire: &mut Wire, ask: &str) -> Vec<String> {
-    let words = |entry: &Answer| {
-        let args = entry.array()[3].array().iter().map(Answer::text);
+    let words = |entry: &Reply| {
+        let args = entry.array()[3].array().iter().map(Reply::text);
         args.collect::<Vec<_>>().join(" ")
     };
     wire.say(ask).array().iter().map(words).collect()
@@ -51,7 +51,9 @@ fn monitors_see_the_clients_of_all_threads_in_one_order() {
     });
     let lines: Vec<Vec<String>> = monitors
         .iter_mut()
-        .map(|monitor| (0..WRITERS * WRITES).map(|_| monitor.answer().unwrap().text()).collect())
+        .map(|monitor| {
+            (0..WRITERS * WRITES).map(|_| monitor.read_reply().unwrap().text()).collect()
+        })
         .collect();
     // The order, and the times, are the same for all.
     assert!(lines.windows(2).all(|pair| pair[0] == pair[1]));
@@ -74,7 +76,7 @@ fn reset_ends_monitoring_and_who_does_not_read_is_disconnected() {
     ok(&mut wire, "AUTH secret");
     // Nothing is shown while the server loads, which may not be over where a password is asked for.
     eventually("it has loaded", || match wire.say("PING") {
-        Answer::Status(_) => Ok(()),
+        Reply::Status(_) => Ok(()),
         loading => Err(loading.text()),
     });
     let mut first = server.wire();
@@ -94,7 +96,7 @@ fn reset_ends_monitoring_and_who_does_not_read_is_disconnected() {
     let large = command(&["ECHO", &"x".repeat(100_000)]);
     eventually("the monitor is disconnected", || {
         wire.send(&large).map_err(|error| error.to_string())?;
-        wire.answer().map_err(|error| error.to_string())?;
+        wire.read_reply().map_err(|error| error.to_string())?;
         let clients = wire.say("CLIENT LIST").text();
         if clients.contains("flags=O ") { Err(clients) } else { Ok(()) }
     });
@@ -123,11 +125,11 @@ fn single_slow_commands_are_logged_among_quick_ones() {
     // In one batch, before and behind others.
     let lines = ["SET a 1", "SET a 2", "DEBUG SLEEP 0.05", "SET a 3", "GET a"];
     wire.send(format!("{}\r\n", lines.join("\r\n")).as_bytes()).expect("it is connected");
-    lines.iter().for_each(|_| drop(wire.answer().expect("an answer")));
+    lines.iter().for_each(|_| drop(wire.read_reply().expect("an answer")));
     let entries = wire.say("SLOWLOG GET");
     let [entry] = entries.array() else { panic!("{entries:?}") };
     let [id, time, took, args, addr, name] = entry.array() else { panic!("{entry:?}") };
-    let args: Vec<String> = args.array().iter().map(Answer::text).collect();
+    let args: Vec<String> = args.array().iter().map(Reply::text).collect();
     assert_eq!((id.integer(), args.join(" ").as_str()), (0, "DEBUG SLEEP 0.05"));
     assert!((50_000..5_000_000).contains(&took.integer()), "{took:?}");
     assert!(time.integer() > 1_700_000_000);
@@ -137,7 +139,7 @@ fn single_slow_commands_are_logged_among_quick_ones() {
     // A threshold of 0 logs every command, even within a pipeline.
     ok(&mut wire, "CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 4");
     wire.send(b"SET a 1\r\nSET a 2\r\nSET a 3\r\n").expect("it is connected");
-    (0..3).for_each(|_| drop(wire.answer().expect("an answer")));
+    (0..3).for_each(|_| drop(wire.read_reply().expect("an answer")));
     let kept = logged(&mut wire, "SLOWLOG GET -1");
     assert_eq!(kept[..3], ["SET a 3", "SET a 2", "SET a 1"]);
     assert_eq!(kept.len(), 4);
@@ -175,7 +177,7 @@ fn a_blocked_command_is_logged_when_it_is_answered() {
     assert!(!has_it(&mut wire));
     std::thread::sleep(Duration::from_millis(50));
     wire.say("LPUSH l x");
-    waiting.answer().expect("an element");
+    waiting.read_reply().expect("an element");
     assert!(has_it(&mut wire));
     let entries = wire.say("SLOWLOG GET -1");
     let took = entries.array().iter().map(|entry| entry.array()[2].integer()).max();
@@ -207,14 +209,14 @@ fn times_are_counted_by_their_length() {
     let mut wires = [server.wire(), server.wire()];
     for wire in &mut wires {
         wire.send(&b"SET a 1\r\n".repeat(100)).expect("it is connected");
-        (0..100).for_each(|_| drop(wire.answer().expect("an answer")));
+        (0..100).for_each(|_| drop(wire.read_reply().expect("an answer")));
     }
     let [wire, _] = &mut wires;
     let all = wire.say("LATENCY HISTOGRAM set");
     let [name, times] = all.array() else { panic!("{all:?}") };
     let [_, calls, _, powers] = times.array() else { panic!("{times:?}") };
     assert_eq!((name.text().as_str(), calls.integer()), ("set", 200));
-    assert_eq!(powers.array().last().map(Answer::integer), Some(200));
+    assert_eq!(powers.array().last().map(Reply::integer), Some(200));
     let percentiles = ["CONFIG", "SET", "latency-tracking-info-percentiles", "50 100"];
     assert_eq!(wire.ask(&percentiles).text(), "OK");
     let shown = wire.info("latencystats", "latency_percentiles_usec_set");
@@ -232,8 +234,8 @@ fn hot_keys_are_those_that_take_most() {
     let mut wires = [server.wire(), server.wire()];
     let mut admin = server.wire();
     let mut field = |name: &str| {
-        let answer = admin.say("HOTKEYS GET");
-        let fields = answer.array()[0].array().to_vec();
+        let reply = admin.say("HOTKEYS GET");
+        let fields = reply.array()[0].array().to_vec();
         let at = fields.iter().step_by(2).position(|field| field.text() == name);
         at.map(|at| fields[2 * at + 1].clone())
     };
@@ -272,23 +274,23 @@ fn hot_keys_are_those_that_take_most() {
 
     // When the search is over, nothing is added to it.
     assert_eq!(control.say("HOTKEYS STOP").text(), "OK");
-    assert_eq!(control.say("HOTKEYS STOP"), Answer::Null);
+    assert_eq!(control.say("HOTKEYS STOP"), Reply::Null);
     wires[0].say("GET hot");
     assert_eq!(field("net-bytes-all-commands-all-slots").expect("it is there").integer(), total);
     assert_eq!(control.say("HOTKEYS RESET").text(), "OK");
-    assert_eq!(control.say("HOTKEYS GET"), Answer::Null);
+    assert_eq!(control.say("HOTKEYS GET"), Reply::Null);
 
     // The usage of all calls is estimated from a tenth of them.
     assert_eq!(control.say("HOTKEYS START METRICS 1 NET SAMPLE 10 DURATION 1").text(), "OK");
     wires[0].say("PING");
     let many = command(&["GET", "hot"]).repeat(5000);
     wires[0].send(&many).expect("it is read");
-    (0..5000).for_each(|_| assert!(!wires[0].answer().expect("an answer").is_error("")));
+    (0..5000).for_each(|_| assert!(!wires[0].read_reply().expect("an answer").is_error("")));
     let total = field("net-bytes-all-commands-all-slots").expect("it is there").integer();
     let seen = field("by-net-bytes").expect("it was asked for").array()[1].integer();
     assert!((total * 7 / 10..total * 13 / 10).contains(&seen), "{seen} of {total}");
     eventually("it ends by itself", || match field("tracking-active") {
-        Some(Answer::Integer(0)) => Ok(()),
+        Some(Reply::Integer(0)) => Ok(()),
         active => Err(format!("{active:?}")),
     });
 }
@@ -346,7 +348,7 @@ fn others_are_served_while_sizes_are_counted() {
     }
     assert_eq!(other.say("CONFIG SET timeout 0").text(), "OK");
     assert_eq!(other.say("SCRIPT KILL").text(), "OK");
-    assert!(counting.answer().expect("an answer").text().ends_with("_sizes:1=1\r\n"));
+    assert!(counting.read_reply().expect("an answer").text().ends_with("_sizes:1=1\r\n"));
 }
 
 /// Has `replica` follow `primary`, and waits until it does.
@@ -364,7 +366,7 @@ fn a_replica_times_the_commands_of_its_primary() {
     let (mut writer, mut wire) = (primary.wire(), replica.wire());
     follow(&mut wire, &primary);
     writer.send("INCR n\r\n".repeat(100).as_bytes()).expect("it is connected");
-    (0..100).for_each(|_| drop(writer.answer().expect("an answer")));
+    (0..100).for_each(|_| drop(writer.read_reply().expect("an answer")));
     assert_eq!(writer.say("WAIT 1 0").integer(), 1);
     let stats = wire.info("commandstats", "cmdstat_incr");
     assert!(stats.starts_with("calls=100,") && !stats.contains(",usec=0,"), "{stats}");
@@ -389,7 +391,7 @@ fn the_large_reply_of_a_blocked_command_is_logged() {
         if blocked == "1" { Ok(()) } else { Err(blocked) }
     });
     wire.ask(&["RPUSH", "l", &"x".repeat(2 << 20)]);
-    waiting.answer().expect("the element");
+    waiting.read_reply().expect("the element");
     assert_eq!(logged(&mut wire, "COMMANDLOG GET -1 large-reply"), ["BLPOP l 0"]);
 }
 
@@ -417,7 +419,7 @@ fn the_verbose_log_has_connections_and_protocol_errors_without_their_data() {
     let offend = || {
         let mut wire = server.wire();
         wire.send(b"*1\r\nsecret\r\n").expect("it is connected");
-        assert!(wire.answer().expect("an answer").is_error("ERR Protocol error"));
+        assert!(wire.read_reply().expect("an answer").is_error("ERR Protocol error"));
     };
     let lines = ["Accepted 127.0.0.1:", "Protocol error (expected '$', got '?') from client"];
     let counts = || lines.map(|line| server.log_text().matches(line).count());
@@ -436,7 +438,7 @@ fn a_malformed_request_is_logged_only_if_user_data_is_not_hidden() {
         let mut wire = server.wire();
         ok(&mut wire, &format!("CONFIG SET hide-user-data-from-log {hides}"));
         wire.send(b"*2\r\n$3\r\nGET\r\n$oops\r\n").expect("it is connected");
-        assert!(wire.answer().expect("an answer").is_error("ERR Protocol error"));
+        assert!(wire.read_reply().expect("an answer").is_error("ERR Protocol error"));
         assert!(server.log_text().contains(&format!("Query buffer: {shown}\n")), "{hides}");
     }
 }
@@ -452,7 +454,7 @@ fn a_paused_client_is_listed_as_blocked_in_its_command() {
         if list.contains(" cmd=set ") { Ok(()) } else { Err(list) }
     });
     ok(&mut wire, "CLIENT UNPAUSE");
-    assert_eq!(writer.answer().expect("an answer").text(), "OK");
+    assert_eq!(writer.read_reply().expect("an answer").text(), "OK");
     assert_eq!(wire.say("CLIENT LIST FLAGS b").text(), "");
 }
 

@@ -4,7 +4,7 @@
 use crate::common::cluster::{Cluster, tag_in};
 use crate::common::eventually;
 use crate::common::server::{Server, start};
-use crate::common::wire::{Answer, Wire, command};
+use crate::common::wire::{Reply, Wire, command};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -34,7 +34,7 @@ fn stale_reads(threads: &str) -> usize {
         let (writer, reader) = &mut pairs[number % 4];
         writer.say(&format!("SET key:{} {number}", number % 64));
         let found = reader.say(&format!("GET key:{}", number % 64));
-        stale += usize::from(found != Answer::Bulk(number.to_string().into_bytes()));
+        stale += usize::from(found != Reply::Bulk(number.to_string().into_bytes()));
     }
     stale
 }
@@ -60,12 +60,12 @@ fn two_hundred_clients_at_once_do_not_exceed_maxclients() {
         eventually("nobody is connected", || {
             let mut wire = server.wire();
             match wire.try_ask(&["CLIENT", "LIST"]) {
-                Ok(Answer::Bulk(list))
+                Ok(Reply::Bulk(list))
                     if list.iter().filter(|&&byte| byte == b'\n').count() == 1 =>
                 {
                     Ok(())
                 }
-                answer => Err(format!("{answer:?}")),
+                reply => Err(format!("{reply:?}")),
             }
         });
         // When all of them are in the queue before one is accepted.
@@ -80,9 +80,9 @@ fn two_hundred_clients_at_once_do_not_exceed_maxclients() {
         let mut sockets: Vec<TcpStream> = (0..200).map(connect).collect();
         server.signal(rustix::process::Signal::CONT);
         let is_served = |socket: &mut TcpStream| {
-            let mut answer = [0; 1];
+            let mut reply = [0; 1];
             let _ = socket.write_all(b"PING\r\n");
-            matches!(socket.read(&mut answer), Ok(1)) && answer == *b"+"
+            matches!(socket.read(&mut reply), Ok(1)) && reply == *b"+"
         };
         let served = sockets.iter_mut().map(is_served).filter(|&served| served).count();
         assert!((1..=LIMIT).contains(&served), "{served} of 200 were served");
@@ -96,7 +96,7 @@ fn malformed_requests_do_not_reach_other_clients() {
         let long = [b"*4\r\n$1\r\na\r\n$3000\r\n", "x".repeat(3000).as_bytes(), b"\r\nX"].concat();
         for refused in [&long[..], b"*3\r\n$4\r\nPING\r\nX"] {
             for _ in 0..20 {
-                // When many requests of both kinds come in one turn.
+                // When many requests of both kinds come in one iteration.
                 server.signal(rustix::process::Signal::STOP);
                 crate::common::await_halted(server.pid());
                 let mut wires: Vec<Wire> = (0..64).map(|_| server.wire()).collect();
@@ -106,15 +106,15 @@ fn malformed_requests_do_not_reach_other_clients() {
                 }
                 server.signal(rustix::process::Signal::CONT);
                 for (at, wire) in wires.iter_mut().enumerate() {
-                    let answer = wire.answer().expect("a reply");
+                    let reply = wire.read_reply().expect("a reply");
                     let is_right = match at % 2 {
                         0 => {
-                            answer.is_error("ERR Protocol error: expected '$', got 'X'")
-                                || answer.is_error("ERR Protocol error: unauthenticated")
+                            reply.is_error("ERR Protocol error: expected '$', got 'X'")
+                                || reply.is_error("ERR Protocol error: unauthenticated")
                         }
-                        _ => matches!(answer, Answer::Array(_)) || answer.is_error("NOAUTH"),
+                        _ => matches!(reply, Reply::Array(_)) || reply.is_error("NOAUTH"),
                     };
-                    assert!(is_right, "{at}: {answer:?}");
+                    assert!(is_right, "{at}: {reply:?}");
                 }
             }
         }
@@ -207,8 +207,8 @@ fn a_slot_that_is_held_for_seconds_stops_neither_other_clients_nor_the_bus() {
     while started.elapsed() < HELD - Duration::from_millis(500) {
         for wire in &mut wires {
             let asked = Instant::now();
-            let answer = wire.say(&format!("INCR {free}"));
-            assert!(answer.integer() > 0);
+            let reply = wire.say(&format!("INCR {free}"));
+            assert!(reply.integer() > 0);
             slowest = slowest.max(asked.elapsed());
         }
         rounds += 1;
@@ -231,9 +231,9 @@ fn a_slot_that_is_held_for_seconds_stops_neither_other_clients_nor_the_bus() {
     assert!(found >= written - CLIENTS as i64, "{found} of {written}");
 
     // When the slot is free, then what waited for it runs, and what waited for everything.
-    assert_eq!(holding.answer().expect("an answer").text(), "OK");
-    assert_eq!(waiting.answer().expect("an answer").integer(), 1);
-    assert_eq!(flushing.answer().expect("an answer").text(), "OK");
+    assert_eq!(holding.read_reply().expect("an answer").text(), "OK");
+    assert_eq!(waiting.read_reply().expect("an answer").integer(), 1);
+    assert_eq!(flushing.read_reply().expect("an answer").text(), "OK");
     cluster.await_same_data(primary, replica);
     let after = cluster.shards();
     assert!(before.iter().zip(&after).all(|(was, is)| was.primary == is.primary), "{after:?}");

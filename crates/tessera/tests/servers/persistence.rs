@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::common::server::{Server, run_to_end, start};
-use crate::common::wire::{Answer, Wire};
+use crate::common::wire::{Reply, Wire};
 use crate::common::{eventually, print_tail};
 use rustix::process::Signal;
 
@@ -52,8 +52,8 @@ fn fill(wire: &mut Wire) {
         "PFADD loglog a b c",
         "GEOADD places 13.36 38.11 Palermo",
     ] {
-        let answer = wire.say(line);
-        assert!(!answer.is_error(""), "{line}: {answer:?}");
+        let reply = wire.say(line);
+        assert!(!reply.is_error(""), "{line}: {reply:?}");
     }
     ok(wire, "SELECT 5");
     ok(wire, "SET elsewhere 5");
@@ -386,7 +386,7 @@ fn a_sync_is_waited_for_as_appendfsync_says() {
     let mut reader = server.wire();
     assert_eq!(reader.say("GET {k}a").text(), "v");
     assert!(started.elapsed() >= Duration::from_millis(1500), "{:?}", started.elapsed());
-    assert_eq!(writer.answer().expect("an answer").text(), "OK");
+    assert_eq!(writer.read_reply().expect("an answer").text(), "OK");
 
     // Nobody waits where nobody has to.
     ok(&mut wire, "CONFIG SET appendfsync everysec");
@@ -514,10 +514,7 @@ fn a_snapshots_file_is_loaded_again_as_debug_reload_wants_it() {
     ok(&mut wire, "SET new 1");
     assert!(wire.say("DEBUG RELOAD NOSAVE NOFLUSH").is_error("ERR Error trying to load"));
     ok(&mut wire, "DEBUG RELOAD NOSAVE NOFLUSH MERGE");
-    assert_eq!(
-        [wire.say("GET k"), wire.say("GET new")].map(|answer| answer.text()),
-        ["first", "1"]
-    );
+    assert_eq!([wire.say("GET k"), wire.say("GET new")].map(|reply| reply.text()), ["first", "1"]);
     ok(&mut wire, "DEBUG RELOAD NOSAVE");
     assert_eq!(wire.say("DBSIZE").integer(), 1);
 }
@@ -615,11 +612,11 @@ fn wait_aof_counts_the_disks_of_replicas() {
         if are_online { Ok(()) } else { Err(format!("{lines:?}")) }
     });
     ok(&mut wire, "SET k v");
-    let answer = wire.say("WAITAOF 1 1 0");
-    assert_eq!(answer.array().iter().map(|part| part.integer()).collect::<Vec<_>>(), [1, 1]);
+    let reply = wire.say("WAITAOF 1 1 0");
+    assert_eq!(reply.array().iter().map(|part| part.integer()).collect::<Vec<_>>(), [1, 1]);
     assert_eq!(wire.say("WAIT 2 0").integer(), 2);
-    let answer = wire.say("WAITAOF 0 2 50");
-    assert_eq!(answer.array()[1].integer(), 1, "one of them has no file");
+    let reply = wire.say("WAITAOF 0 2 50");
+    assert_eq!(reply.array()[1].integer(), 1, "one of them has no file");
     for (line, error) in [
         ("WAITAOF 2 0 0", "ERR value is out of range"),
         ("WAITAOF -1 0 0", "ERR value is out of range"),
@@ -642,7 +639,7 @@ fn a_chain_resumes_when_its_primary_comes_back_with_news() {
     let await_news = |value: &str| {
         eventually("the news have arrived", || {
             let found = last.say("GET news");
-            if found == Answer::Bulk(value.into()) { Ok(()) } else { Err(format!("{found:?}")) }
+            if found == Reply::Bulk(value.into()) { Ok(()) } else { Err(format!("{found:?}")) }
         });
     };
     primary.say("SET news first");
@@ -658,7 +655,8 @@ fn a_chain_resumes_when_its_primary_comes_back_with_news() {
         let counts = ["sync_full", "sync_partial_ok"].map(|field| wire.info("stats", field));
         assert_eq!(counts, ["1".to_owned(), round.to_string()]);
     }
-    // SHUTDOWN NOW does not ask the replicas for their offsets, which would extend the history.
+    // SHUTDOWN NOW does not ask the replicas for their offsets, which would extend the replication
+    // log.
     let offset = |primary: &Server| primary.wire().info("replication", "master_repl_offset");
     let before = offset(&primary);
     primary.wire().send(b"SHUTDOWN NOW\r\n").expect("sent");
@@ -691,8 +689,8 @@ fn a_shutdown_can_be_taken_back() {
     writing.send(b"SET k w\r\n").expect("sent");
     ok(&mut wire, "SHUTDOWN ABORT");
     assert!(primary.log_text().contains("Shutdown manually aborted"));
-    assert!(asking.answer().expect("an answer").is_error("ERR Errors trying to SHUTDOWN"));
-    assert_eq!(writing.answer().expect("writes go on").text(), "OK");
+    assert!(asking.read_reply().expect("an answer").is_error("ERR Errors trying to SHUTDOWN"));
+    assert_eq!(writing.read_reply().expect("writes go on").text(), "OK");
     replica.signal(Signal::CONT);
 }
 
@@ -763,13 +761,13 @@ fn the_manifest_can_name_offsets() {
 fn a_transaction_schedules_its_rewrite() {
     let (_dir, server) = start(&[]);
     let mut wire = server.wire();
-    for (line, answer, rewrites) in [
+    for (line, reply, rewrites) in [
         ("BGREWRITEAOF", "Background append only file rewriting scheduled", "1"),
         ("CONFIG SET appendonly yes", "OK", "2"),
     ] {
         ok(&mut wire, "MULTI");
         wire.say(line);
-        assert_eq!(wire.say("EXEC").array()[0].text(), answer);
+        assert_eq!(wire.say("EXEC").array()[0].text(), reply);
         await_info(&server, "aof_rewrites", rewrites);
         await_info(&server, "aof_rewrite_in_progress", "0");
     }

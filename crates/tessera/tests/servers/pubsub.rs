@@ -3,13 +3,13 @@
 use crate::common::eventually;
 use crate::common::primaries::{id, join};
 use crate::common::server::{Server, start};
-use crate::common::wire::{Answer, Wire, field_of};
+use crate::common::wire::{Reply, Wire, field_of};
 
 /// A message as its texts, joined by spaces.
 #[track_caller]
 fn next(wire: &mut Wire) -> String {
-    let answer = wire.answer().expect("a message comes");
-    answer.array().iter().map(Answer::text).collect::<Vec<_>>().join(" ")
+    let reply = wire.read_reply().expect("a message comes");
+    reply.array().iter().map(Reply::text).collect::<Vec<_>>().join(" ")
 }
 
 #[track_caller]
@@ -33,15 +33,15 @@ fn every_subscriber_sees_the_messages_of_a_channel_in_one_order() {
             scope.spawn(move || {
                 for number in 0..EACH {
                     let message = format!("{publisher}:{number}");
-                    assert_eq!(wire.ask(&["PUBLISH", "c", &message]), Answer::Integer(6));
+                    assert_eq!(wire.ask(&["PUBLISH", "c", &message]), Reply::Integer(6));
                 }
             });
         }
         let mut seen: Vec<Vec<String>> = Vec::new();
         for listener in &mut listeners {
             let message = |wire: &mut Wire| {
-                let answer = wire.answer().expect("a message comes");
-                answer.array().last().expect("it has parts").text()
+                let reply = wire.read_reply().expect("a message comes");
+                reply.array().last().expect("it has parts").text()
             };
             seen.push((0..3 * EACH).map(|_| message(listener)).collect());
         }
@@ -108,12 +108,12 @@ fn a_replica_publishes_too_and_hears_its_primary() {
         let state = replica.wire().info("replication", "master_link_status");
         if state == "up" { Ok(()) } else { Err(state) }
     });
-    assert_eq!(replica.say("PUBLISH __sentinel__:hello own"), Answer::Integer(1));
+    assert_eq!(replica.say("PUBLISH __sentinel__:hello own"), Reply::Integer(1));
     assert_eq!(next(&mut listener), "message __sentinel__:hello own");
-    assert_eq!(primary.say("PUBLISH __sentinel__:hello above"), Answer::Integer(0));
+    assert_eq!(primary.say("PUBLISH __sentinel__:hello above"), Reply::Integer(0));
     assert_eq!(next(&mut listener), "message __sentinel__:hello above");
-    assert_eq!(replica.say("CLIENT KILL TYPE pubsub"), Answer::Integer(1));
-    assert!(listener.answer().is_err(), "it is disconnected");
+    assert_eq!(replica.say("CLIENT KILL TYPE pubsub"), Reply::Integer(1));
+    assert!(listener.read_reply().is_err(), "it is disconnected");
 }
 
 #[test]
@@ -127,9 +127,9 @@ fn caches_hear_of_changes_by_others() {
     }
     server.say("SET k v");
     for client in &mut clients {
-        let told = client.answer().expect("it is told");
-        assert_eq!(told.array()[0].text(), "invalidate");
-        assert_eq!(told.array()[1].array()[0].text(), "k");
+        let message = client.read_reply().expect("it is told");
+        assert_eq!(message.array()[0].text(), "invalidate");
+        assert_eq!(message.array()[1].array()[0].text(), "k");
     }
 }
 
@@ -154,10 +154,10 @@ fn a_link_that_a_test_ends_takes_its_messages_with_it() {
         // When the link is ended before a message is sent, in one transaction.
         let mut wire = near.wire();
         let kill = format!("DEBUG CLUSTERLINK KILL TO {}", id(&far));
-        for (line, answer) in
+        for (line, reply) in
             [("MULTI", "OK"), (kill.as_str(), "QUEUED"), ("PUBLISH c lost", "QUEUED")]
         {
-            assert_eq!(wire.say(line).text(), answer);
+            assert_eq!(wire.say(line).text(), reply);
         }
         assert_eq!(wire.say("EXEC").array()[0].text(), "OK");
 
@@ -200,7 +200,7 @@ fn other_nodes_get_the_messages_of_a_transaction_when_it_has_ended() {
     assert_eq!(next(&mut listener), "message c 2");
 
     // A script that takes long holds no message back.
-    wire.answer().expect("EXEC is answered");
+    wire.read_reply().expect("EXEC is answered");
     wire.say("MULTI");
     wire.say("PUBLISH c 3");
     wire.ask(&["EVAL", "while true do end", "0"]);
@@ -221,11 +221,15 @@ fn clients_of_a_replica_hear_of_replicated_writes_and_of_a_full_synchronisation(
     assert_eq!(reader.say("GET key").text(), "old");
 
     writer.say("SET key new");
-    assert_eq!(reader.answer().expect("a message").array()[1].array()[0].text(), "key");
+    assert_eq!(reader.read_reply().expect("a message").array()[1].array()[0].text(), "key");
     assert_eq!(reader.say("GET key").text(), "new");
 
     replica.say(&format!("REPLICAOF 127.0.0.1 {}", another.port));
-    assert_eq!(reader.answer().expect("a message").array()[1], Answer::Null, "all keys are void");
+    assert_eq!(
+        reader.read_reply().expect("a message").array()[1],
+        Reply::Null,
+        "all keys are void"
+    );
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Two servers and more outside a cluster: roles, the stream, what replicas show.
 
 use crate::common::server::{Server, start};
-use crate::common::wire::{Answer, Wire, command, field_of};
+use crate::common::wire::{Reply, Wire, command, field_of};
 use crate::common::{await_halted, eventually};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
@@ -34,7 +34,7 @@ fn expired_keys_go_by_themselves_and_replicas_hide_them() {
         pipeline.extend(command(&["SET", &format!("stays:{number}"), "x"]));
     }
     wire.send(&pipeline).expect("sent");
-    (0..KEYS + 100).for_each(|_| assert_eq!(wire.answer().expect("a reply").text(), "OK"));
+    (0..KEYS + 100).for_each(|_| assert_eq!(wire.read_reply().expect("a reply").text(), "OK"));
     assert_eq!(wire.say("WAIT 1 20000").integer(), 1);
     let mut copy = replica.wire();
     copy.say("SET x y");
@@ -51,7 +51,7 @@ fn expired_keys_go_by_themselves_and_replicas_hide_them() {
     halt_with_a_key_that_expires(&primary, &mut wire, &mut copy);
     eventually("the replica hides the key", || {
         let found = copy.say("GET hidden");
-        if found == Answer::Null { Ok(()) } else { Err(format!("{found:?}")) }
+        if found == Reply::Null { Ok(()) } else { Err(format!("{found:?}")) }
     });
     assert_eq!(copy.say("EXISTS hidden").integer(), 0);
     assert_eq!(copy.say("TTL hidden").integer(), -2);
@@ -71,7 +71,7 @@ fn halt_with_a_key_that_expires(primary: &Server, wire: &mut Wire, copy: &mut Wi
         assert_eq!(wire.say("WAIT 1 20000").integer(), 1);
         primary.signal(Signal::STOP);
         await_halted(primary.pid());
-        if copy.say("GET hidden") != Answer::Null {
+        if copy.say("GET hidden") != Reply::Null {
             return;
         }
         primary.signal(Signal::CONT);
@@ -81,7 +81,7 @@ fn halt_with_a_key_that_expires(primary: &Server, wire: &mut Wire, copy: &mut Wi
 
 #[test]
 fn a_paused_replica_holds_its_primarys_stream_back() {
-    /// Milliseconds.
+    /// The length of the pause, in milliseconds.
     const PAUSE: u64 = 1000;
     let [(_a, primary), (_b, replica)] = [(); 2].map(|()| start(&[]));
     assert_eq!(replica.say(&format!("REPLICAOF 127.0.0.1 {}", primary.port)).text(), "OK");
@@ -115,8 +115,8 @@ fn replicaof_answers_when_the_role_has_changed() {
         assert_eq!(role(&mut wire), "slave");
         assert_eq!(wire.info("replication", "role"), "slave");
         eventually("nothing is loaded any more", || match wire.say("REPLICAOF NO ONE") {
-            Answer::Status(_) => Ok(()),
-            answer => Err(answer.text()),
+            Reply::Status(_) => Ok(()),
+            reply => Err(reply.text()),
         });
         assert_eq!(role(&mut wire), "master");
         // From here on nothing is dropped for the sake of a primary that is no longer followed.
@@ -126,8 +126,8 @@ fn replicaof_answers_when_the_role_has_changed() {
     // In a pipeline, too: what follows waits for it.
     let line = format!("REPLICAOF 127.0.0.1 {}\r\nROLE\r\n", primary.port);
     wire.send(line.as_bytes()).expect("sent");
-    assert_eq!(wire.answer().expect("a reply").text(), "OK");
-    assert_eq!(wire.answer().expect("a reply").array()[0].text(), "slave");
+    assert_eq!(wire.read_reply().expect("a reply").text(), "OK");
+    assert_eq!(wire.read_reply().expect("a reply").array()[0].text(), "slave");
 }
 
 #[test]
@@ -146,7 +146,7 @@ fn replicaof_in_a_transaction_completes_nothing_that_comes_after_it() {
 }
 
 #[test]
-fn a_history_that_nobody_reads_is_freed() {
+fn a_log_that_nobody_reads_is_freed() {
     let (_a, primary) = start(&["--repl-backlog-ttl", "1"]);
     let (_b, mut other) = start(&[]);
     let mut wire = primary.wire();
@@ -173,9 +173,9 @@ fn a_transaction_that_changes_the_role_sees_the_new_one() {
     for command in [follow.as_str(), "ROLE", "INFO replication"] {
         assert_eq!(wire.say(command).text(), "QUEUED");
     }
-    let Answer::Array(answers) = wire.say("EXEC") else { panic!("EXEC answers an array") };
-    assert_eq!(answers[1].array()[0].text(), "slave");
-    let info = answers[2].text();
+    let Reply::Array(replies) = wire.say("EXEC") else { panic!("EXEC answers an array") };
+    assert_eq!(replies[1].array()[0].text(), "slave");
+    let info = replies[2].text();
     assert_eq!(field_of(&info, "role"), "slave");
     assert_eq!(field_of(&info, "master_port"), primary.port.to_string());
     assert_eq!(field_of(&info, "master_link_status"), "down");
@@ -261,7 +261,7 @@ fn make_large(wire: &mut Wire, elements: usize) {
         }
         wire.send(&pipeline).expect("sent");
         for _ in 0..5 + AT_ONCE {
-            assert!(!matches!(wire.answer().expect("a reply"), Answer::Error(_)));
+            assert!(!matches!(wire.read_reply().expect("a reply"), Reply::Error(_)));
         }
     }
     assert_eq!(wire.say("XGROUP CREATE stream group 0").text(), "OK");
@@ -329,9 +329,9 @@ fn a_replica_gets_large_values_as_they_stood_while_they_are_changed() {
             if offsets[0] == offsets[1] { Ok(()) } else { Err(format!("{offsets:?}")) }
         });
         for line in ["DEBUG DIGEST", "XINFO STREAM stream", "XPENDING stream group"] {
-            let answer = wire.say(line);
-            assert!(!matches!(answer, Answer::Error(_)), "{line}: {answer:?}");
-            assert_eq!(shown(&answer), shown(&copy.say(line)), "{line}");
+            let reply = wire.say(line);
+            assert!(!matches!(reply, Reply::Error(_)), "{line}: {reply:?}");
+            assert_eq!(shown(&reply), shown(&copy.say(line)), "{line}");
         }
         let all = format!("XPENDING stream group - + {ELEMENTS}");
         let (first, second) = (wire.say(&all), copy.say(&all));
@@ -342,9 +342,9 @@ fn a_replica_gets_large_values_as_they_stood_while_they_are_changed() {
     }
 }
 
-fn shown(answer: &Answer) -> String {
-    match answer {
-        Answer::Array(parts) => parts.iter().map(shown).collect::<Vec<_>>().join(" "),
+fn shown(reply: &Reply) -> String {
+    match reply {
+        Reply::Array(parts) => parts.iter().map(shown).collect::<Vec<_>>().join(" "),
         other => other.text(),
     }
 }
@@ -370,13 +370,13 @@ fn a_replica_keeps_its_data_until_the_new_is_whole() {
 
         // Then it serves its data, or is loading; and what it has when the primary dies is so.
         let found = replica.say("GET old");
-        assert_eq!(found == Answer::Bulk(b"data".to_vec()), keeps, "{way}: {found:?}");
+        assert_eq!(found == Reply::Bulk(b"data".to_vec()), keeps, "{way}: {found:?}");
         assert_eq!(found.is_error("LOADING"), !keeps, "{way}: {found:?}");
         primary.kill();
         replica.say("REPLICAOF NO ONE");
         let keys =
             eventually("it has given up what it was loading", || match replica.say("DBSIZE") {
-                Answer::Integer(keys) => Ok(keys),
+                Reply::Integer(keys) => Ok(keys),
                 other => Err(format!("{other:?}")),
             });
         assert_eq!(keys, i64::from(keeps), "{way}");
@@ -389,7 +389,7 @@ fn a_replica_keeps_its_data_until_the_new_is_whole() {
     replica.say(&format!("REPLICAOF 127.0.0.1 {}", primary.port));
     eventually("the replica has the new data alone", || {
         let found = ["GET new", "GET old"].map(|line| replica.say(line));
-        let wanted = [Answer::Bulk(b"data".to_vec()), Answer::Null];
+        let wanted = [Reply::Bulk(b"data".to_vec()), Reply::Null];
         if found == wanted { Ok(()) } else { Err(format!("{found:?}")) }
     });
 }
@@ -404,10 +404,10 @@ fn a_replica_says_which_command_of_its_primary_has_failed() {
     assert_eq!(primary.say("DEBUG REPLICATE nonsense 1").text(), "OK");
     assert_eq!(primary.say("DEBUG REPLICATE SET elsewhere 1").text(), "OK");
     eventually("the next command is applied", || match replica.say("GET elsewhere") {
-        Answer::Null => Err("nothing".to_owned()),
+        Reply::Null => Err("nothing".to_owned()),
         _ => Ok(()),
     });
-    assert_eq!(primary.say("GET elsewhere"), Answer::Null);
+    assert_eq!(primary.say("GET elsewhere"), Reply::Null);
     let log = replica.log_text();
     let lines = log.lines().filter(|line| line.contains("== CRITICAL =="));
     assert_eq!(lines.filter(|line| line.ends_with("the command 'nonsense'")).count(), 1, "{log}");

@@ -1,16 +1,16 @@
-//! Scripts whose source hides their keys, beside a slow script that has the turn.
+//! Scripts whose source hides their keys, beside a slow script that has the write token.
 
 use crate::common::eventually;
 use crate::common::server::{Server, start};
-use crate::common::wire::{Answer, Wire, command};
+use crate::common::wire::{Reply, Wire, command};
 use crate::scripts::{ENDLESS, OPAQUE, hold};
 
 /// Runs a story on the slow script's own thread, and on other threads. The script holds `held`.
-fn beside_the_turn(story: impl Fn(&Server, &mut Wire)) {
+fn while_token_is_held(story: impl Fn(&Server, &mut Wire)) {
     // Connections go to the threads in turn.
     for threads in ["1", "8"] {
         let (_dir, server) = start(&["--io-threads", threads, "--busy-reply-threshold", "100"]);
-        // It takes the turn for its message. It has not written, so it can be killed.
+        // It takes the write token for its message. It has not written, so it can be killed.
         let slow = format!("redis.call(ARGV[1], 'begun', '') {ENDLESS}");
         let _holding = hold(server.port, &["EVAL", &slow, "1", "held", "publish"], "held");
         story(&server, &mut server.wire());
@@ -40,7 +40,7 @@ fn listen(server: &Server) -> Wire {
 /// The messages that a subscriber has got, with spaces between them.
 fn heard(subscriber: &mut Wire, publisher: &mut Wire) -> String {
     publisher.say("PUBLISH c end");
-    let next = || subscriber.answer().expect("a message").array()[3].text();
+    let next = || subscriber.read_reply().expect("a message").array()[3].text();
     Vec::from_iter(std::iter::repeat_with(next).take_while(|text| text != "end")).join(" ")
 }
 
@@ -56,7 +56,7 @@ fn send_until_echo(wire: &mut Wire, other: &mut Wire, words: &[&str]) {
 
 #[test]
 fn messages_and_events_pass_in_their_order() {
-    beside_the_turn(|server, wire| {
+    while_token_is_held(|server, wire| {
         let mut subscriber = listen(server);
         assert_eq!(wire.ask(&opaque("set a 1,publish c one,del a,publish c two")).integer(), 1);
         assert_eq!(heard(&mut subscriber, wire), "set one del two");
@@ -65,7 +65,7 @@ fn messages_and_events_pass_in_their_order() {
 
 #[test]
 fn copy_and_move_pass() {
-    beside_the_turn(|_, wire| {
+    while_token_is_held(|_, wire| {
         let lines = "set a 1,copy a b db 1,move a 1,select 1,exists a b";
         assert_eq!(wire.ask(&opaque(lines)).integer(), 2);
         assert!(wire.ask(&opaque("move a 99")).is_error("ERR DB index"));
@@ -74,7 +74,7 @@ fn copy_and_move_pass() {
 
 #[test]
 fn a_transaction_passes_unless_a_command_could_not_be_undone() {
-    beside_the_turn(|server, wire| {
+    while_token_is_held(|server, wire| {
         let mut subscriber = listen(server);
         wire.say("WATCH a");
         for _ in 0..2 {
@@ -84,13 +84,13 @@ fn a_transaction_passes_unless_a_command_could_not_be_undone() {
         }
         queue(wire, "CLIENT SETNAME changed", "get held");
         assert!(wire.say("EXEC").is_error("EXECABORT"));
-        assert_eq!(wire.say("CLIENT GETNAME"), Answer::Null);
+        assert_eq!(wire.say("CLIENT GETNAME"), Reply::Null);
     });
 }
 
 #[test]
 fn a_large_value_passes() {
-    beside_the_turn(|_, wire| {
+    while_token_is_held(|_, wire| {
         wire.say("SETRANGE a 2999999 x");
         assert_eq!(wire.ask(&opaque("append a x")).integer(), 3_000_001);
         // These use up the budget, and wait for more.
@@ -104,7 +104,7 @@ fn a_large_value_passes() {
 
 #[test]
 fn a_script_that_has_waited_with_declared_keys_passes_later() {
-    beside_the_turn(|_, wire| {
+    while_token_is_held(|_, wire| {
         wire.say("SETRANGE a 69999999 x");
         assert!(wire.ask(&opaque("incr b,append a x")).is_error("BUSY"));
         assert_eq!(wire.ask(&opaque("incr b")).integer(), 1);
@@ -113,19 +113,19 @@ fn a_script_that_has_waited_with_declared_keys_passes_later() {
 
 #[test]
 fn a_script_that_is_rolled_back_is_heard_once() {
-    beside_the_turn(|server, wire| {
+    while_token_is_held(|server, wire| {
         let (mut subscriber, mut other) = (listen(server), server.wire());
         send_until_echo(wire, &mut other, &opaque("incr a,publish c one,echo x,incr held"));
         assert_eq!(heard(&mut subscriber, &mut other), "");
         other.say("SCRIPT KILL");
-        assert_eq!(wire.answer().expect("an answer").integer(), 1);
+        assert_eq!(wire.read_reply().expect("an answer").integer(), 1);
         assert_eq!(heard(&mut subscriber, wire), "incrby one incrby");
     });
 }
 
 #[test]
 fn a_transaction_that_is_rolled_back_runs_once() {
-    beside_the_turn(|server, wire| {
+    while_token_is_held(|server, wire| {
         let [mut subscriber, mut other, mut monitor] =
             [listen(server), server.wire(), server.wire()];
         monitor.say("MONITOR");
@@ -138,14 +138,11 @@ fn a_transaction_that_is_rolled_back_runs_once() {
         assert_eq!(heard(&mut subscriber, &mut other), "");
 
         other.say("SCRIPT KILL");
-        let answer = wire.answer().expect("an answer");
-        assert_eq!(
-            Vec::from_iter(answer.array().iter().map(Answer::text)).join(" "),
-            "1 1 OK 1 1 1"
-        );
+        let reply = wire.read_reply().expect("an answer");
+        assert_eq!(Vec::from_iter(reply.array().iter().map(Reply::text)).join(" "), "1 1 OK 1 1 1");
         assert_eq!(other.say("GET a").text(), "1");
         assert_eq!(heard(&mut subscriber, wire), "incrby one incrby incrby incrby");
-        let lines = std::iter::repeat_with(|| monitor.answer().expect("a line").text());
+        let lines = std::iter::repeat_with(|| monitor.read_reply().expect("a line").text());
         let lines = Vec::from_iter(lines.take_while(|line| !line.contains("EXEC"))).concat();
         let counts = ["INCR", OPAQUE.lines().next().expect("a line"), "KEYS[1]"]
             .map(|text| lines.matches(text).count());
@@ -155,20 +152,20 @@ fn a_transaction_that_is_rolled_back_runs_once() {
 
 #[test]
 fn a_transaction_that_is_rolled_back_still_watches() {
-    beside_the_turn(|server, wire| {
+    while_token_is_held(|server, wire| {
         let mut other = server.wire();
         wire.say("WATCH a");
         queue(wire, "INCR a", "echo x,incr held");
         send_until_echo(wire, &mut other, &["EXEC"]);
         assert_eq!(other.say("INCR a").integer(), 1);
         other.say("SCRIPT KILL");
-        assert_eq!(wire.answer().expect("an answer"), Answer::Null);
+        assert_eq!(wire.read_reply().expect("an answer"), Reply::Null);
     });
 }
 
 #[test]
 fn a_slow_script_does_not_hold_back_the_events_of_others() {
-    beside_the_turn(|server, wire| {
+    while_token_is_held(|server, wire| {
         let mut subscriber = listen(server);
         let slow = format!("redis.call(ARGV[1], 'c', 'held back') {ENDLESS}");
         let _slow = hold(server.port, &["EVAL", &slow, "1", "own", "publish"], "own");
@@ -180,13 +177,13 @@ fn a_slow_script_does_not_hold_back_the_events_of_others() {
 
 #[test]
 fn a_client_with_noloop_hears_that_an_undone_key_is_not_tracked() {
-    beside_the_turn(|server, wire| {
+    while_token_is_held(|server, wire| {
         let mut cache = server.wire();
         let id = cache.say("CLIENT ID").integer();
         cache.say("SUBSCRIBE __redis__:invalidate");
         wire.say(&format!("CLIENT TRACKING ON NOLOOP REDIRECT {id}"));
         wire.say("GET a");
         assert!(wire.ask(&opaque("set a 1,get held")).is_error("BUSY"));
-        assert_eq!(cache.answer().expect("an invalidation").array()[2].array()[0].text(), "a");
+        assert_eq!(cache.read_reply().expect("an invalidation").array()[2].array()[0].text(), "a");
     });
 }

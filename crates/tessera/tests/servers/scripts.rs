@@ -10,7 +10,7 @@ pub(crate) const ENDLESS: &str = "while true do end";
 const LIBRARY: &str = "#!lua name=counters
 redis.register_function('add', function(keys, args) return redis.call('incrby', keys[1], args[1]) end)";
 
-/// Milliseconds of the slowest of 100 answers that is not among the slowest hundredth.
+/// Milliseconds of the slowest of 100 replies that is not among the slowest hundredth.
 fn p99(times: &mut [Duration]) -> Duration {
     times.sort_unstable();
     times[times.len() * 99 / 100 - 1]
@@ -26,8 +26,8 @@ pub(crate) fn hold(port: u16, words: &[&str], key: &str) -> Wire {
 
 fn await_busy(wire: &mut Wire, key: &str) {
     eventually("a script is an obstacle", || {
-        let answer = wire.ask(&["GET", key]);
-        if answer.is_error("BUSY") { Ok(()) } else { Err(format!("{answer:?}")) }
+        let reply = wire.ask(&["GET", key]);
+        if reply.is_error("BUSY") { Ok(()) } else { Err(format!("{reply:?}")) }
     });
 }
 
@@ -59,7 +59,7 @@ fn a_slow_script_holds_its_own_keys_and_nobody_else() {
 
     // It can be ended from any connection.
     assert_eq!(others[1].say("SCRIPT KILL").text(), "OK");
-    let end = slow.answer().expect("an answer");
+    let end = slow.read_reply().expect("an answer");
     assert!(end.is_error("ERR Script killed by user with SCRIPT KILL."), "{end:?}");
     assert_eq!(others[2].say("SET held 1").text(), "OK");
     assert!(others[2].say("SCRIPT KILL").is_error("NOTBUSY"));
@@ -77,7 +77,7 @@ fn a_long_pipeline_in_the_batch_of_a_slow_script_runs_whole() {
     let pipeline = (0..100).flat_map(|number| command(&["ECHO", &number.to_string()]));
     piping.send(&Vec::from_iter(pipeline)).expect("sent");
     for number in 0..100 {
-        assert_eq!(piping.answer().expect("an answer").text(), number.to_string());
+        assert_eq!(piping.read_reply().expect("an answer").text(), number.to_string());
     }
 }
 
@@ -96,7 +96,7 @@ fn endless_scripts_within_each_other_are_all_ended() {
         assert_eq!(other.say("SCRIPT KILL").text(), "OK");
     }
     for wire in &mut slow {
-        assert!(wire.answer().expect("an answer").is_error("ERR Script killed by user"));
+        assert!(wire.read_reply().expect("an answer").is_error("ERR Script killed by user"));
     }
     assert_eq!(other.say("REPLICAOF NO ONE").text(), "OK");
 }
@@ -169,7 +169,7 @@ fn scripts_with_undeclared_keys_run_whole_and_once_beside_each_other() {
     });
     assert_eq!(server.say("INCRBY a 0").integer(), ALL);
     server.say("PUBLISH runs end");
-    let messages = std::iter::repeat_with(|| subscriber.answer().expect("a message"));
+    let messages = std::iter::repeat_with(|| subscriber.read_reply().expect("a message"));
     assert_eq!(messages.take_while(|push| push.array()[2].text() != "end").count() as i64, ALL);
 }
 
@@ -183,7 +183,7 @@ fn a_script_that_has_published_waits_for_an_undeclared_key() {
     waiting.send(&command(&["EVAL", script, "1", "own"])).expect("sent");
     await_busy(&mut other, "own");
     assert_eq!(other.say("SCRIPT KILL").text(), "OK");
-    assert_eq!(waiting.answer().expect("an answer").integer(), 1);
+    assert_eq!(waiting.read_reply().expect("an answer").integer(), 1);
     assert!(other.info("commandstats", "cmdstat_publish").starts_with("calls=1,"));
 }
 
@@ -224,7 +224,7 @@ fn function_kill_ends_a_function_and_only_shutdown_ends_a_script_that_has_writte
     let mut slow = hold(server.port, &["FCALL", "f", "1", "held"], "held");
     assert!(other.say("SCRIPT KILL").is_error("BUSY"));
     assert_eq!(other.say("FUNCTION KILL").text(), "OK");
-    assert!(slow.answer().expect("an answer").is_error("ERR Script killed by user"));
+    assert!(slow.read_reply().expect("an answer").is_error("ERR Script killed by user"));
 
     let writer = format!("redis.call('set', KEYS[1], 1) {ENDLESS}");
     let _slow = hold(server.port, &["EVAL", &writer, "1", "held"], "held");
@@ -377,7 +377,7 @@ fn a_script_that_cannot_go_on_is_undone_here_and_on_replicas() {
     }
     assert!(wire.info("commandstats", "cmdstat_rename").starts_with("calls=5,"));
     wire.say("SCRIPT KILL");
-    holding.answer().expect("an answer");
+    holding.read_reply().expect("an answer");
     assert_eq!(wire.say("XPENDING stream g").array()[0].integer(), 0);
     assert_eq!(wire.say("WAIT 1 20000").integer(), 1);
     for node in [&server, &replica] {
@@ -398,7 +398,7 @@ fn a_write_that_is_undone_does_not_swallow_an_invalidation() {
     let _holding = hold(server.port, &["EVAL", ENDLESS, "1", "held"], "held");
     assert!(server.wire().ask(&["EVAL", OPAQUE, "0", "incr k", "get held"]).is_error("BUSY"));
     server.say("INCR k");
-    assert_eq!(caching.answer().expect("a push").array()[0].text(), "invalidate");
+    assert_eq!(caching.read_reply().expect("a push").array()[0].text(), "invalidate");
 }
 
 #[test]
@@ -454,6 +454,6 @@ fn a_script_that_holds_up_a_full_synchronisation_can_be_killed() {
     primary.say("CLIENT KILL TYPE replica");
     await_info("persistence", "loading", "1");
     assert_eq!(replica.say("SCRIPT KILL").text(), "OK");
-    assert!(slow.answer().expect("an answer").is_error("ERR Script killed by user"));
+    assert!(slow.read_reply().expect("an answer").is_error("ERR Script killed by user"));
     await_info("replication", "master_link_status", "up");
 }

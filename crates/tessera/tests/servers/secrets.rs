@@ -4,7 +4,7 @@ use std::fs;
 
 use crate::common::certificates::Certificates;
 use crate::common::server::{Server, run_to_end, start};
-use crate::common::wire::Answer;
+use crate::common::wire::Reply;
 use crate::common::{eventually, free_ports};
 use tessera_config::value::Kind;
 use tessera_config::{Directive, directives};
@@ -94,7 +94,7 @@ fn a_running_server_shows_no_secret() {
     }
     assert!(seen.contains("(redacted)") && seen.contains("Target instance replied"), "{seen}");
     while !seen.ends_with("\"end\"") {
-        seen += &monitor.answer().expect("a line").text();
+        seen += &monitor.read_reply().expect("a line").text();
     }
     eventually("the replica has tried", || {
         let log = server.log_text();
@@ -107,10 +107,10 @@ fn a_running_server_shows_no_secret() {
     assert_eq!(seen.lines().find(|line| line.contains(SECRET)), None);
 }
 
-fn text_of(answer: &Answer) -> String {
-    match answer {
-        Answer::Array(all) => all.iter().map(text_of).collect(),
-        Answer::Null | Answer::Integer(_) => String::new(),
+fn text_of(reply: &Reply) -> String {
+    match reply {
+        Reply::Array(all) => all.iter().map(text_of).collect(),
+        Reply::Null | Reply::Integer(_) => String::new(),
         other => other.text() + "\n",
     }
 }

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use crate::common::server::{Server, run_to_end, start};
-use crate::common::wire::{Answer, Wire, command};
+use crate::common::wire::{Reply, Wire, command};
 use crate::common::{eventually, free_ports};
 use rustix::process::Signal;
 
@@ -14,7 +14,7 @@ use rustix::process::Signal;
 fn a_protocol_error_closes_its_own_connection_only() {
     let (_temp, server) = start(&[]);
     let mut bystander = server.wire();
-    for (sent, answer) in [
+    for (sent, reply) in [
         ("*x\r\n", "ERR Protocol error: invalid multibulk length"),
         ("*1\r\n:1\r\n", "ERR Protocol error: expected '$', got ':'"),
         ("*1\r\n$x\r\n", "ERR Protocol error: invalid bulk length"),
@@ -27,8 +27,8 @@ fn a_protocol_error_closes_its_own_connection_only() {
         let mut wire = server.wire();
         wire.send(format!("*1\r\n$4\r\nPING\r\n{sent}*1\r\n$4\r\nPING\r\n").as_bytes())
             .expect("sent");
-        assert_eq!(wire.answer().expect("a reply").text(), "PONG", "{sent:?}");
-        assert_eq!(wire.answer().expect("a reply"), Answer::Error(answer.into()), "{sent:?}");
+        assert_eq!(wire.read_reply().expect("a reply").text(), "PONG", "{sent:?}");
+        assert_eq!(wire.read_reply().expect("a reply"), Reply::Error(reply.into()), "{sent:?}");
         assert!(wire.is_closed_by_peer(), "{sent:?}");
         assert_eq!(bystander.say("PING").text(), "PONG");
     }
@@ -40,23 +40,23 @@ fn inline_commands_that_had_to_wait_keep_their_arguments() {
     let mut wire = server.wire();
     wire.send(b"WAIT 1 50\r\nSET k \"a b\"\r\nSET  'l'  \"c  \\\"d\"\r\nWAIT 1 50\r\nMGET k l\r\n")
         .expect("sent");
-    let waited = |wire: &mut Wire| wire.answer().expect("a reply").integer();
+    let waited = |wire: &mut Wire| wire.read_reply().expect("a reply").integer();
     assert_eq!(waited(&mut wire), 0);
-    assert_eq!(wire.answer().expect("a reply").text(), "OK");
-    assert_eq!(wire.answer().expect("a reply").text(), "OK");
+    assert_eq!(wire.read_reply().expect("a reply").text(), "OK");
+    assert_eq!(wire.read_reply().expect("a reply").text(), "OK");
     assert_eq!(waited(&mut wire), 0);
-    let values = ["a b", "c  \"d"].map(|value| Answer::Bulk(value.into()));
-    assert_eq!(wire.answer().expect("a reply"), Answer::Array(values.into()));
+    let values = ["a b", "c  \"d"].map(|value| Reply::Bulk(value.into()));
+    assert_eq!(wire.read_reply().expect("a reply"), Reply::Array(values.into()));
 
     // A pause makes the command itself wait, not only those behind it.
     let mut other = server.wire();
     assert_eq!(other.say("CLIENT PAUSE 100 WRITE").text(), "OK");
     wire.send(b"PING\r\nSET k \"e f\"\r\nGET k\r\nSET k \"g\" \"h\r\n").expect("sent");
     for expected in ["PONG", "OK", "e f"] {
-        assert_eq!(wire.answer().expect("a reply").text(), expected);
+        assert_eq!(wire.read_reply().expect("a reply").text(), expected);
     }
     let unbalanced = "ERR Protocol error: unbalanced quotes in request";
-    assert_eq!(wire.answer().expect("a reply"), Answer::Error(unbalanced.into()));
+    assert_eq!(wire.read_reply().expect("a reply"), Reply::Error(unbalanced.into()));
 }
 
 #[test]
@@ -74,12 +74,12 @@ fn a_pipeline_has_no_limit() {
     let socket = TcpStream::connect(("127.0.0.1", server.port)).expect("it runs");
     let mut writing = socket.try_clone().expect("a second handle");
     let writer = std::thread::spawn(move || std::io::Write::write_all(&mut writing, &pipeline));
-    let mut answers = Vec::new();
+    let mut replies = Vec::new();
     let digits = |number: usize| number.to_string().len();
     let expected: usize = (1..=COMMANDS).map(|number| 5 + 3 + digits(number)).sum();
-    socket.take(expected as u64).read_to_end(&mut answers).expect("all answers come");
+    socket.take(expected as u64).read_to_end(&mut replies).expect("all answers come");
     assert!(writer.join().expect("no panic").is_ok());
-    assert!(answers.ends_with(format!("+OK\r\n:{COMMANDS}\r\n").as_bytes()));
+    assert!(replies.ends_with(format!("+OK\r\n:{COMMANDS}\r\n").as_bytes()));
     assert_eq!(wire.say("GET counter").text(), COMMANDS.to_string());
     assert_eq!(wire.say("DBSIZE").integer(), 1001);
     assert_eq!(wire.say("GET key:999").text(), "99999");
@@ -93,7 +93,7 @@ fn a_large_value_comes_and_goes_whole() {
         (0..100u32 << 20).map(|at| (at.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
     assert_eq!(wire.ask(&[&b"SET"[..], b"large", &value]).text(), "OK");
     assert_eq!(wire.say("STRLEN large").integer(), i64::from(100u32 << 20));
-    let Answer::Bulk(found) = wire.say("GET large") else { panic!("no value") };
+    let Reply::Bulk(found) = wire.say("GET large") else { panic!("no value") };
     assert!(found == value, "the value is another");
     // A bystander is answered meanwhile; afterwards the memory is given back.
     assert_eq!(wire.say("DEL large").integer(), 1);
@@ -111,7 +111,7 @@ fn a_command_may_come_byte_by_byte() {
     for byte in &bytes {
         wire.send(std::slice::from_ref(byte)).expect("sent");
     }
-    assert_eq!(wire.answer().expect("a reply").text(), "OK");
+    assert_eq!(wire.read_reply().expect("a reply").text(), "OK");
 
     // And a large argument in thousands of pieces.
     let value = vec![b'v'; 8 << 20];
@@ -119,7 +119,7 @@ fn a_command_may_come_byte_by_byte() {
     for piece in bytes.chunks(1024) {
         wire.send(piece).expect("sent");
     }
-    assert_eq!(wire.answer().expect("a reply").text(), "OK");
+    assert_eq!(wire.read_reply().expect("a reply").text(), "OK");
     assert_eq!(wire.say("STRLEN pieces").integer(), 8 << 20);
 }
 
@@ -130,22 +130,22 @@ fn more_clients_than_allowed_are_refused() {
     eventually("the connection of the start is gone", || {
         let mut wire = server.wire();
         match wire.try_ask(&["PING"]) {
-            Ok(Answer::Status(_)) => wires.push(wire),
-            answer => return if wires.len() == 5 { Ok(()) } else { Err(format!("{answer:?}")) },
+            Ok(Reply::Status(_)) => wires.push(wire),
+            reply => return if wires.len() == 5 { Ok(()) } else { Err(format!("{reply:?}")) },
         }
         Err(format!("{} connections", wires.len()))
     });
     let mut refused = server.wire();
-    let answer = refused.answer().expect("a reply");
-    assert_eq!(answer, Answer::Error("ERR max number of clients reached".into()));
+    let reply = refused.read_reply().expect("a reply");
+    assert_eq!(reply, Reply::Error("ERR max number of clients reached".into()));
     assert!(refused.is_closed_by_peer());
     assert!(wires[0].info("stats", "rejected_connections").parse::<u64>().expect("a number") >= 1);
 
     // A client that leaves makes room.
     drop(wires.pop());
     eventually("there is room", || {
-        let answer = server.wire().try_ask(&["PING"]);
-        if matches!(answer, Ok(Answer::Status(_))) { Ok(()) } else { Err(format!("{answer:?}")) }
+        let reply = server.wire().try_ask(&["PING"]);
+        if matches!(reply, Ok(Reply::Status(_))) { Ok(()) } else { Err(format!("{reply:?}")) }
     });
 }
 
@@ -172,7 +172,7 @@ fn an_idle_client_is_disconnected() {
 fn a_password_is_asked_for() {
     let (_temp, server) = start(&["--requirepass", "open sesame"]);
     let mut wire = server.wire();
-    assert_eq!(wire.say("GET key"), Answer::Error("NOAUTH Authentication required.".into()));
+    assert_eq!(wire.say("GET key"), Reply::Error("NOAUTH Authentication required.".into()));
     let wrong = wire.ask(&["AUTH", "wrong"]);
     assert!(wrong.is_error("WRONGPASS invalid username-password pair"), "{wrong:?}");
     assert!(wire.say("PING").is_error("NOAUTH"));
@@ -181,13 +181,13 @@ fn a_password_is_asked_for() {
     assert_eq!(server.wire().ask(&["AUTH", "default", "open sesame"]).text(), "OK");
     let hello =
         server.wire().ask(&["HELLO", "3", "AUTH", "default", "open sesame", "SETNAME", "me"]);
-    assert!(hello.array().contains(&Answer::Bulk(b"proto".to_vec())), "{hello:?}");
+    assert!(hello.array().contains(&Reply::Bulk(b"proto".to_vec())), "{hello:?}");
 
     // A client that has not named the password cannot make the server keep much.
     let mut stranger = server.wire();
     stranger.send(b"*1\r\n$1000000\r\n").expect("sent");
-    let answer = stranger.answer().expect("a reply");
-    assert!(answer.is_error("ERR Protocol error: unauthenticated bulk length"), "{answer:?}");
+    let reply = stranger.read_reply().expect("a reply");
+    assert!(reply.is_error("ERR Protocol error: unauthenticated bulk length"), "{reply:?}");
     assert!(stranger.is_closed_by_peer());
 }
 
@@ -207,13 +207,13 @@ fn refusals_do_not_pile_up_for_a_client_without_the_password() {
     // A client that reads gets all refusals of a pipeline.
     let mut reader = server.wire();
     reader.send(&b"PING\r\n".repeat(3000)).expect("sent");
-    assert!((0..3000).all(|_| reader.answer().expect("an answer").is_error("NOAUTH")));
+    assert!((0..3000).all(|_| reader.read_reply().expect("an answer").is_error("NOAUTH")));
 
-    // The answers before a RESET are not lost by it.
+    // The replies before a RESET are not lost by it.
     known.say("SETRANGE large 30000000 x");
     known.send(b"GET large\r\nRESET\r\n").expect("sent");
-    assert_eq!(known.answer().expect("the value").text().len(), 30_000_001);
-    assert_eq!(known.answer().expect("an answer").text(), "RESET");
+    assert_eq!(known.read_reply().expect("the value").text().len(), 30_000_001);
+    assert_eq!(known.read_reply().expect("an answer").text(), "RESET");
 }
 
 #[test]
@@ -234,9 +234,9 @@ fn a_unix_socket_serves_like_a_port() {
     let port = free_ports(1);
     assert_eq!(wire.say(&format!("CONFIG SET port {port}")).text(), "OK");
     eventually("the new port serves, the old one does not", || {
-        let answer = |port| Wire::connect(port).and_then(|mut wire| wire.try_ask(&["GET", "key"]));
-        let (new, old) = (answer(port), answer(server.port));
-        let moved = matches!(new, Ok(Answer::Bulk(_))) && old.is_err();
+        let reply = |port| Wire::connect(port).and_then(|mut wire| wire.try_ask(&["GET", "key"]));
+        let (new, old) = (reply(port), reply(server.port));
+        let moved = matches!(new, Ok(Reply::Bulk(_))) && old.is_err();
         if moved { Ok(()) } else { Err(format!("{new:?}, {old:?}")) }
     });
     let mut late = Wire::connect_unix(&path).expect("the socket is still there");
@@ -273,7 +273,7 @@ fn clients_see_and_kill_each_other() {
         let list = wires[0].say("CLIENT LIST").text();
         if list.contains("name=client-1") { Err(list) } else { Ok(()) }
     });
-    // Itself: with an answer first.
+    // Itself: with a reply first.
     let own = wires[0].say(&format!("CLIENT KILL ID {} SKIPME no", ids[0]));
     assert_eq!(own.integer(), 1);
     assert!(wires[0].is_closed_by_peer());
@@ -354,17 +354,17 @@ fn answers_that_came_late_obey_client_reply() {
     let mut wire = server.wire();
     // No replica acknowledges anything: WAIT is answered when its time is up.
     wire.send(b"CLIENT REPLY SKIP\r\nWAIT 1 50\r\nPING\r\n").expect("sent");
-    assert_eq!(wire.answer().expect("a reply").text(), "PONG");
+    assert_eq!(wire.read_reply().expect("a reply").text(), "PONG");
     wire.send(b"CLIENT REPLY OFF\r\nWAIT 1 50\r\nPING\r\nCLIENT REPLY ON\r\nECHO on\r\n")
         .expect("sent");
-    assert_eq!(wire.answer().expect("a reply"), Answer::Status("OK".into()));
-    assert_eq!(wire.answer().expect("a reply").text(), "on");
+    assert_eq!(wire.read_reply().expect("a reply"), Reply::Status("OK".into()));
+    assert_eq!(wire.read_reply().expect("a reply").text(), "on");
 
-    // A command that has not run yet while it waited skips one answer, its own.
+    // A command that has not run yet while it waited skips one reply, its own.
     let mut other = server.wire();
     assert_eq!(other.say("CLIENT PAUSE 100 WRITE").text(), "OK");
     wire.send(b"CLIENT REPLY SKIP\r\nSET k v\r\nGET k\r\n").expect("sent");
-    assert_eq!(wire.answer().expect("a reply").text(), "v");
+    assert_eq!(wire.read_reply().expect("a reply").text(), "v");
 }
 
 #[test]
@@ -382,8 +382,8 @@ fn a_client_that_sends_no_end_is_disconnected() {
     // all of it is taken.
     let mut long = server.wire();
     let value = vec![b'x'; 3 << 20];
-    let answer = long.try_ask(&[&b"SET"[..], b"key", &value]);
-    assert_eq!(answer.expect_err("the end").kind(), std::io::ErrorKind::UnexpectedEof);
+    let reply = long.try_ask(&[&b"SET"[..], b"key", &value]);
+    assert_eq!(reply.expect_err("the end").kind(), std::io::ErrorKind::UnexpectedEof);
     assert_eq!(wire.say("EXISTS key").integer(), 0);
     assert!(server.log_text().contains("reached max query buffer length"));
     let stats = wire.info("stats", "client_query_buffer_limit_disconnections");
@@ -400,9 +400,9 @@ fn the_reason_why_a_connection_ends_arrives_before_the_end() {
     let mut wrong = b"*1\r\n+4\r\n".to_vec();
     wrong.resize(1 << 20, b'x');
     wire.send(&wrong).expect("it is taken");
-    let reason = wire.answer().expect("a reason");
+    let reason = wire.read_reply().expect("a reason");
     assert!(reason.is_error("ERR Protocol error: expected '$', got '+'"), "{reason:?}");
-    assert_eq!(wire.answer().expect_err("the end").kind(), std::io::ErrorKind::UnexpectedEof);
+    assert_eq!(wire.read_reply().expect_err("the end").kind(), std::io::ErrorKind::UnexpectedEof);
 }
 
 #[test]
@@ -419,7 +419,7 @@ fn sigterm_ends_it_in_good_order() {
         assert!(wire.is_closed_by_peer());
         assert!(server.log_text().contains("bye bye"));
     }
-    // SHUTDOWN does the same; its answer is the end of the connection.
+    // SHUTDOWN does the same; its reply is the end of the connection.
     let (_temp, mut server) = start(&[]);
     assert!(server.wire().try_ask(&["SHUTDOWN", "NOSAVE"]).is_err());
     assert_eq!(server.await_end().code(), Some(0));
@@ -496,8 +496,8 @@ fn config_rewrite_survives_a_restart() {
 
     // Without a file there is nothing to rewrite.
     let (_temp, bare) = start(&[]);
-    let answer = bare.say("CONFIG REWRITE");
-    assert!(answer.is_error("ERR The server is running without a config file"), "{answer:?}");
+    let reply = bare.say("CONFIG REWRITE");
+    assert!(reply.is_error("ERR The server is running without a config file"), "{reply:?}");
 }
 
 #[test]
@@ -514,14 +514,14 @@ fn scan_finds_everything_while_the_tables_grow() {
     let mut cursor = "0".to_owned();
     let mut added = 0;
     loop {
-        let answer = wire.say(&format!("SCAN {cursor} COUNT 50"));
-        let [next, keys] = answer.array() else { panic!("{answer:?}") };
-        found.extend(keys.array().iter().map(Answer::text));
+        let reply = wire.say(&format!("SCAN {cursor} COUNT 50"));
+        let [next, keys] = reply.array() else { panic!("{reply:?}") };
+        found.extend(keys.array().iter().map(Reply::text));
         for _ in 0..300 {
             other.send(&command(&["SET", &format!("new:{added}"), "x"])).expect("sent");
             added += 1;
         }
-        (0..300).for_each(|_| assert_eq!(other.answer().expect("a reply").text(), "OK"));
+        (0..300).for_each(|_| assert_eq!(other.read_reply().expect("a reply").text(), "OK"));
         cursor = next.text();
         if cursor == "0" {
             break;
@@ -554,12 +554,12 @@ fn a_command_that_waits_is_counted_for_its_client_when_it_is_through() {
         other => Err(format!("{other:?}")),
     });
     assert_eq!(server.say("RPUSH list a").integer(), 1);
-    waiting.answer().expect("a reply");
+    waiting.read_reply().expect("a reply");
     assert_eq!(counted().1, "2");
 }
 
 #[test]
-fn large_replies_of_one_turn_come_whole_and_in_order() {
+fn large_replies_of_one_iteration_come_whole_and_in_order() {
     const VALUES: usize = 120;
     let (_temp, server) = start(&[]);
     let mut wire = server.wire();
@@ -574,7 +574,9 @@ fn large_replies_of_one_turn_come_whole_and_in_order() {
     wire.send(&gets).expect("sent");
     std::thread::sleep(Duration::from_millis(200));
     for number in 0..VALUES {
-        let Answer::Bulk(bytes) = wire.answer().expect("a reply") else { panic!("not a string") };
+        let Reply::Bulk(bytes) = wire.read_reply().expect("a reply") else {
+            panic!("not a string")
+        };
         assert!(bytes == value(number).as_bytes(), "{number}");
     }
     assert_eq!(wire.say("PING").text(), "PONG");

@@ -1,9 +1,9 @@
-//! Clients while slots move as a whole: their state across the hand-over, and a flood of writes.
+//! Clients while slots move as a whole: their state across the cutover, and a flood of writes.
 
 use crate::common::cluster::tag_in;
 use crate::common::primaries::{id, join};
 use crate::common::server::Server;
-use crate::common::wire::{Answer, Wire, command};
+use crate::common::wire::{Reply, Wire, command};
 use crate::common::{await_halted, eventually};
 use crate::slot_migrations::{CLUSTER, await_keys, await_state, begun, field, keys_in};
 use rustix::process::Signal;
@@ -19,7 +19,7 @@ fn ok(server: &Server, line: &str) {
 }
 
 #[track_caller]
-fn hand_over(source: &Server) {
+fn cut_over(source: &Server) {
     ok(source, "DEBUG SLOTMIGRATION PREVENT-PAUSE 0");
     await_state(source.port, "success");
 }
@@ -34,7 +34,7 @@ fn limit_output(source: &Server) {
 }
 
 #[test]
-fn clients_that_watch_wait_subscribe_or_cache_hear_of_the_hand_over() {
+fn clients_that_watch_wait_subscribe_or_cache_hear_of_the_cutover() {
     let (_temp, [source, target]) = begun();
     let [mut watching, mut blocked, mut subscribed, mut caching] = [(); 4].map(|()| source.wire());
     for line in [format!("WATCH {}", key("0")), "MULTI".into(), format!("SET {} y", key("0"))] {
@@ -50,10 +50,10 @@ fn clients_that_watch_wait_subscribe_or_cache_hear_of_the_hand_over() {
         assert!(!caching.say(line).is_error(""));
     }
 
-    hand_over(&source);
+    cut_over(&source);
 
-    let moved = Answer::Error(format!("MOVED 3 127.0.0.1:{}", target.port));
-    let next = |wire: &mut Wire| wire.answer().expect("it is told");
+    let moved = Reply::Error(format!("MOVED 3 127.0.0.1:{}", target.port));
+    let next = |wire: &mut Wire| wire.read_reply().expect("it is told");
     assert_eq!(next(&mut blocked), moved);
     assert_eq!(next(&mut subscribed).array()[0].text(), "sunsubscribe");
     assert_eq!(next(&mut caching).array()[0].text(), "invalidate");
@@ -74,10 +74,10 @@ fn caches_forget_the_keys_of_the_slots_that_have_moved_and_no_others() {
         assert!(!broadcast.say(line).is_error(""));
     }
 
-    hand_over(&source);
+    cut_over(&source);
 
-    let forgotten = |wire: &mut Wire| wire.answer().expect("it is told").array()[1].clone();
-    assert_eq!(forgotten(&mut broadcast), Answer::Null);
+    let forgotten = |wire: &mut Wire| wire.read_reply().expect("it is told").array()[1].clone();
+    assert_eq!(forgotten(&mut broadcast), Reply::Null);
     assert_eq!(forgotten(&mut caching).array()[0].text(), missing);
     await_keys(source.port, 3, 0);
     ok(&source, &format!("SET {staying} x"));
@@ -100,7 +100,7 @@ fn expiry_and_eviction_at_the_source_reach_the_target() {
     source.say(&format!("PEXPIRE {} 20", key("2")));
     source.say(&format!("PEXPIREAT {} 4102444800000", key("3")));
 
-    hand_over(&source);
+    cut_over(&source);
 
     // The new owner deletes the key that the old one has left to it.
     await_keys(target.port, 3, 97);
@@ -114,11 +114,11 @@ fn the_target_evicts_no_key_that_is_not_its_own_yet() {
     ok(&target, &write);
     ok(&target, "CONFIG SET maxmemory-policy allkeys-random maxmemory 1");
     eventually("nothing is left to evict", || match target.say(&write) {
-        answer if answer.is_error("OOM") => Ok(()),
-        answer => Err(answer.text()),
+        reply if reply.is_error("OOM") => Ok(()),
+        reply => Err(reply.text()),
     });
     ok(&target, "CONFIG SET maxmemory 0");
-    hand_over(&source);
+    cut_over(&source);
     assert_eq!(keys_in(target.port, 3), 100);
 }
 
@@ -132,7 +132,7 @@ fn the_writes_of_a_function_move_and_its_library_stays() {
     assert_eq!(load(&source), "counting");
     assert_eq!(source.say(&call).integer(), 1);
 
-    hand_over(&source);
+    cut_over(&source);
 
     assert!(source.say(&call).is_error("MOVED 3 "));
     assert_eq!(load(&target), "counting", "it was not there yet");
@@ -146,7 +146,7 @@ fn info_shows_how_far_a_migration_is() {
     let figures = |node| names.map(|name| figure(node, &format!("slot_migration_{name}")));
     assert_eq!((figures(&source), figures(&target)), ([0, 1, 100, 0], [1, 0, 0, 0]));
     assert!((1500..10_000).contains(&figure(&source, "slot_migration_sent_bytes")));
-    hand_over(&source);
+    cut_over(&source);
     assert_eq!((figures(&source), figures(&target)), ([0; 4], [0; 4]));
 }
 
@@ -187,7 +187,7 @@ fn a_flood_during_the_snapshot_is_slowed_down_and_the_migration_ends() {
     let value = "x".repeat(20_000);
     let mut length = wire.ask(&["RPUSH", &list, &value]).integer();
     ok(source, "CONFIG SET rdb-key-save-delay 10000");
-    while let Answer::Integer(now) = wire.ask(&["RPUSH", &list, &value]) {
+    while let Reply::Integer(now) = wire.ask(&["RPUSH", &list, &value]) {
         length = now;
         let pending: u64 = field(source.port, "remaining_repl_size").parse().expect("a number");
         assert!(pending < 10 << 20, "{pending} bytes wait");
@@ -215,7 +215,7 @@ fn a_target_that_takes_nothing_does_not_hold_writers_for_long() {
 }
 
 #[test]
-fn a_script_that_runs_when_the_hand_over_begins_is_not_cut_off() {
+fn a_script_that_runs_when_the_cutover_begins_is_not_cut_off() {
     let (_temp, [source, target]) = begun();
     ok(&source, "CONFIG SET busy-reply-threshold 20");
     let script = "local function now() local t = redis.call('TIME') return t[1] + t[2] / 1e6 end
@@ -228,7 +228,7 @@ fn a_script_that_runs_when_the_hand_over_begins_is_not_cut_off() {
         let running = scope.spawn(|| source.wire().ask(&["EVAL", script, "1", &count]));
         while !running.is_finished() && !source.say(&format!("GET {count}")).is_error("BUSY") {}
         ok(&source, "DEBUG SLOTMIGRATION PREVENT-PAUSE 0");
-        assert_eq!(running.join().expect("no panic"), Answer::Integer(2));
+        assert_eq!(running.join().expect("no panic"), Reply::Integer(2));
     });
     await_state(source.port, "success");
     assert_eq!(target.say(&format!("GET {count}")).text(), "2");

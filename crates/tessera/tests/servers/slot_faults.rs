@@ -7,7 +7,7 @@ use crate::common::chance::{Chance, rounds};
 use crate::common::cluster::{Cluster, tag_in};
 use crate::common::eventually;
 use crate::common::load::{Write, Writer, acknowledged, assert_holds};
-use crate::common::wire::{Answer, Wire};
+use crate::common::wire::{Reply, Wire};
 use crate::slot_migrations::{await_keys, field};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tessera_cli::up::view::Shard;
@@ -26,10 +26,10 @@ fn wire(port: u16) -> Result<Wire, String> {
 }
 
 /// Asks a node that may fail.
-fn ask(wire: &mut Wire, line: &str) -> Result<Answer, String> {
+fn ask(wire: &mut Wire, line: &str) -> Result<Reply, String> {
     match wire.try_ask(&line.split(' ').collect::<Vec<_>>()) {
-        Ok(Answer::Error(text)) => Err(text),
-        answer => answer.map_err(|error| error.to_string()),
+        Ok(Reply::Error(text)) => Err(text),
+        reply => reply.map_err(|error| error.to_string()),
     }
 }
 
@@ -70,7 +70,7 @@ impl Move {
         ask(source, &format!("CLUSTER SETSLOT {slot} MIGRATING {new}"))?;
         loop {
             let keys = ask(source, &format!("CLUSTER GETKEYSINSLOT {slot} 100"))?;
-            let keys: Vec<String> = keys.array().iter().map(Answer::text).collect();
+            let keys: Vec<String> = keys.array().iter().map(Reply::text).collect();
             if keys.is_empty() {
                 break;
             }

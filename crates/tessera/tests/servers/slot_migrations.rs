@@ -5,7 +5,7 @@ use crate::common::cluster::tag_in;
 use crate::common::primaries::{Counters, await_well, contents, id, join};
 use crate::common::server::Server;
 use crate::common::values::fill;
-use crate::common::wire::{Answer, Wire, field_of};
+use crate::common::wire::{Reply, Wire, field_of};
 use crate::common::{eventually, installed, valkey_server};
 use rustix::process::Signal;
 
@@ -22,8 +22,8 @@ pub(crate) const CLUSTER: [&str; 8] = [
 
 /// The newest migration of a node, as pairs of names and values; `None`: it has none.
 fn newest(wire: &mut Wire) -> Option<Vec<(String, String)>> {
-    let answer = wire.say("CLUSTER GETSLOTMIGRATIONS");
-    let texts: Vec<String> = answer.array().first()?.array().iter().map(Answer::text).collect();
+    let reply = wire.say("CLUSTER GETSLOTMIGRATIONS");
+    let texts: Vec<String> = reply.array().first()?.array().iter().map(Reply::text).collect();
     Some(texts.chunks(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect())
 }
 
@@ -108,17 +108,18 @@ fn the_only_copy_of_a_moved_key_stays_until_an_operator_moves_it_back() {
         assert_eq!(node.say(&line).text(), "OK", "{line}");
     }
 
-    // When the target restarts, and a new replica replaces it. Each has time to delete stray keys.
-    let await_strays = || std::thread::sleep(std::time::Duration::from_secs(4));
+    // When the target restarts, and a new replica replaces it. Each has time to delete orphaned
+    // keys.
+    let await_orphans = || std::thread::sleep(std::time::Duration::from_secs(4));
     target.kill();
     target.restart();
     source.say(&format!("CLUSTER MEET 127.0.0.1 {}", replica.port));
     await_well(&[&source, &target, &replica]);
-    await_strays();
+    await_orphans();
     assert_eq!(keys_in(target.port, 7), 1);
     replicate(&replica, &target);
     assert_eq!(replica.say("CLUSTER FAILOVER").text(), "OK");
-    await_strays();
+    await_orphans();
     assert_eq!(replica.wire().info("replication", "role"), "master");
 
     // Then the key is there, and the slot does not come as a whole before the key is back.
@@ -177,7 +178,7 @@ fn every_value_moves_and_nobody_sees_it_before() {
         await_keys(node.port, slot, count);
         assert_eq!(node.say("DBSIZE").integer(), 0);
         assert_eq!(node.say("KEYS *").array().len(), 0);
-        assert_eq!(node.say("RANDOMKEY"), Answer::Null);
+        assert_eq!(node.say("RANDOMKEY"), Reply::Null);
         assert!(node.say(&format!("GET {{{tag}}}:x")).is_error("MOVED 7 "));
     }
     // New writes, including transactions, arrive after the snapshot's keys.
@@ -194,7 +195,7 @@ fn every_value_moves_and_nobody_sees_it_before() {
     source.say("DEBUG SLOTMIGRATION PREVENT-PAUSE 0");
     await_state(source.port, "success");
     assert_eq!(target.say(&format!("GETDEL {{{tag}}}:late")).text(), "2");
-    let first = events.answer().expect("an event comes");
+    let first = events.read_reply().expect("an event comes");
     assert_eq!(first.array()[2].text(), format!("__keyspace@0__:{{{tag}}}:late"));
     assert_eq!(first.array()[3].text(), "del", "nobody has heard of the keys before");
     assert_same(&contents(target), &before);
@@ -321,7 +322,7 @@ fn a_saved_import_ends_though_some_of_its_slots_have_moved_on() {
     let temp = tempfile::tempdir().expect("a directory");
     let [source, mut target] = [(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
     join(&[&source, &target]);
-    // A file tells of imports only if the node has a history. An export begins one.
+    // A file tells of imports only if the node has a replication log. An export begins one.
     migrate(target.port, source.port, (16_000, 16_000));
     (3..=4).for_each(|slot| drop(source.say(&format!("SET {{{}}} v", tag_in(&[(slot, slot)])))));
     source.say("DEBUG SLOTMIGRATION PREVENT-PAUSE 1");
@@ -527,7 +528,7 @@ fn memory_is_given_back_after_a_cancelled_and_after_a_finished_migration() {
     let before = [used(&source), used(&target)];
     let await_freed = |node: &Server, before: i64| {
         eventually("the memory is free", || {
-            // The backlog of the history keeps some.
+            // The backlog of the replication log keeps some.
             let more = used(node) - before;
             if more < MEGABYTES / 2 { Ok(()) } else { Err(format!("{more} MiB more")) }
         });
@@ -575,9 +576,9 @@ fn a_target_that_does_not_claim_the_slots_leaves_them_where_they_are() {
 /// A field of a task or migration as CLUSTER MIGRATION shows it; empty if there is none.
 fn task_field(port: u16, id: &str, name: &str) -> String {
     let Ok(mut wire) = Wire::connect(port) else { return String::new() };
-    let answer = wire.say(&format!("CLUSTER MIGRATION STATUS ID {id}"));
-    let Some(task) = answer.array().first() else { return String::new() };
-    let texts: Vec<String> = task.array().iter().map(Answer::text).collect();
+    let reply = wire.say(&format!("CLUSTER MIGRATION STATUS ID {id}"));
+    let Some(task) = reply.array().first() else { return String::new() };
+    let texts: Vec<String> = task.array().iter().map(Reply::text).collect();
     let found = texts.chunks(2).find(|pair| pair[0] == name);
     found.map(|pair| pair[1].clone()).unwrap_or_default()
 }
@@ -613,7 +614,7 @@ fn a_node_gets_the_slots_that_it_is_told_to_get() {
         ("CANCEL SOME", "ERR unknown argument"),
         ("NONSENSE 1", "ERR unknown argument"),
     ] {
-        assert_eq!(target.say(&format!("CLUSTER MIGRATION {line}")), Answer::Error(error.into()));
+        assert_eq!(target.say(&format!("CLUSTER MIGRATION {line}")), Reply::Error(error.into()));
     }
 
     // When the source is not there, then the target goes on asking.
@@ -735,8 +736,8 @@ fn valkey_gives_the_slots_that_a_node_is_told_to_get() {
     await_task(ours.port, &task, "completed");
     // It serves the slots as soon as its claim is on disk.
     eventually("the slots are served", || match ours.say(&format!("GET {{{tag}}}")) {
-        Answer::Bulk(value) if value == b"x" => Ok(()),
-        answer => Err(format!("{answer:?}")),
+        Reply::Bulk(value) if value == b"x" => Ok(()),
+        reply => Err(format!("{reply:?}")),
     });
     assert_eq!(ours.say("CLUSTER MIGRATION STATUS ALL").array().len(), 1);
 }
@@ -760,7 +761,7 @@ fn a_source_has_only_the_rights_of_its_user() {
     wire.send(b"ACL SETUSER intruder on nopass +@all\r\n").expect("sent");
     await_state(target.port, "failed");
     assert!(field(target.port, "message").contains("NOPERM"));
-    assert_eq!(target.say("ACL GETUSER intruder"), Answer::Null);
+    assert_eq!(target.say("ACL GETUSER intruder"), Reply::Null);
 }
 
 #[test]

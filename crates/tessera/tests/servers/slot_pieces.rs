@@ -59,13 +59,13 @@ fn the_source_holds_no_second_copy_of_a_large_string_or_stream() {
         "XADD {06S}small IDMP producer 1 * sent once",
         "PEXPIRETIME {06S}log",
     ];
-    let (answers, before) = (questions.map(|line| wire.say(line)), peak(&source));
+    let (replies, before) = (questions.map(|line| wire.say(line)), peak(&source));
 
     migrate(source.port, target.port, (0, 0));
 
     let growth = peak(&source).saturating_sub(before);
     assert!(growth < SIZE * 2 / 3, "the source has taken {growth} bytes more");
-    for (line, answer) in questions.iter().zip(answers) {
-        assert!(target.say(line) == answer, "{line}");
+    for (line, reply) in questions.iter().zip(replies) {
+        assert!(target.say(line) == reply, "{line}");
     }
 }

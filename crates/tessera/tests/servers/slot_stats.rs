@@ -3,7 +3,7 @@
 use crate::common::http::{get, metric};
 use crate::common::primaries::{await_well, id};
 use crate::common::server::{Server, start};
-use crate::common::wire::{Answer, Wire};
+use crate::common::wire::{Reply, Wire};
 use crate::common::{eventually, free_ports};
 
 const ON: [&str; 4] = ["--cluster-enabled", "yes", "--cluster-slot-stats-enabled", "yes"];
@@ -13,9 +13,9 @@ const SLOT: i64 = 12_539;
 /// The slots with other figures than 0: processor time, bytes in, bytes out.
 fn used(wire: &mut Wire) -> Vec<(i64, [i64; 3])> {
     let all = wire.say("CLUSTER SLOT-STATS SLOTSRANGE 0 16383");
-    let figures = |entry: &Answer| {
+    let figures = |entry: &Reply| {
         let [slot, fields] = entry.array() else { panic!("{entry:?}") };
-        let names: Vec<String> = fields.array().iter().step_by(2).map(Answer::text).collect();
+        let names: Vec<String> = fields.array().iter().step_by(2).map(Reply::text).collect();
         assert_eq!(names, ["key-count", "cpu-usec", "network-bytes-in", "network-bytes-out"]);
         let figure = |at: usize| fields.array()[2 * at + 1].integer();
         (slot.integer(), [figure(1), figure(2), figure(3)])
@@ -53,14 +53,14 @@ fn slots_are_charged_for_what_clients_do() {
     let (mut wire, mut other) = (server.wire(), server.wire());
     assert_eq!(wire.say("CLUSTER ADDSLOTSRANGE 0 16383").text(), "OK");
     eventually("it serves", || {
-        let answer = wire.say("SET key value");
-        if answer.is_error("CLUSTERDOWN") { Err(format!("{answer:?}")) } else { Ok(()) }
+        let reply = wire.say("SET key value");
+        if reply.is_error("CLUSTERDOWN") { Err(format!("{reply:?}")) } else { Ok(()) }
     });
     let reset = |wire: &mut Wire| assert_eq!(wire.say("CONFIG RESETSTAT").text(), "OK");
     reset(&mut wire);
     assert_eq!(used(&mut wire), []);
 
-    // A command, as long as it is on the wire, and its answer.
+    // A command, as long as it is on the wire, and its reply.
     wire.say("SET key value");
     assert_eq!(bytes(&mut wire), (33, 5));
     assert!(used(&mut wire)[0].1[0] > 0, "it has taken time");
@@ -72,7 +72,7 @@ fn slots_are_charged_for_what_clients_do() {
     // Many in a row, whose time is measured together.
     let many = crate::common::wire::command(&["GET", "key"]).repeat(100);
     wire.send(&many).expect("it is read");
-    (0..100).for_each(|_| assert_eq!(wire.answer().expect("an answer").text(), "value"));
+    (0..100).for_each(|_| assert_eq!(wire.read_reply().expect("an answer").text(), "value"));
     assert_eq!(bytes(&mut wire), (2200, 1100));
     reset(&mut wire);
 
@@ -83,7 +83,7 @@ fn slots_are_charged_for_what_clients_do() {
     assert_eq!(bytes(&mut wire).0, 15 + 33 + 14);
     reset(&mut wire);
 
-    // A client that waits, once it is answered.
+    // A client that waits, once it gets its reply.
     other.send(&crate::common::wire::command(&["BLPOP", "{key}l", "0"])).expect("it is read");
     eventually("it waits", || match wire.info("clients", "blocked_clients").as_str() {
         "1" => Ok(()),
@@ -91,7 +91,7 @@ fn slots_are_charged_for_what_clients_do() {
     });
     assert_eq!(used(&mut wire), []);
     wire.say("RPUSH {key}l v");
-    assert_eq!(other.answer().expect("an answer").array().len(), 2);
+    assert_eq!(other.read_reply().expect("an answer").array().len(), 2);
     assert_eq!(bytes(&mut wire), (34 + 34, 4 + 23));
 
     assert_exported(http, used(&mut wire)[0].1);

@@ -3,7 +3,7 @@
 use crate::common::primaries::join;
 use crate::common::server::Server;
 use crate::common::valkey_server;
-use crate::common::wire::{Answer, Wire, command};
+use crate::common::wire::{Reply, Wire, command};
 use crate::slot_migrations::{CLUSTER, await_state, migrate};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -16,7 +16,7 @@ fn run_many(wire: &mut Wire, lines: impl Iterator<Item = String>) {
     let lines: Vec<_> = lines.map(|line| command(&line.split(' ').collect::<Vec<_>>())).collect();
     for some in lines.chunks(1000) {
         wire.send(&some.concat()).expect("it listens");
-        some.iter().for_each(|_| assert!(!wire.answer().expect("it answers").is_error("")));
+        some.iter().for_each(|_| assert!(!wire.read_reply().expect("it answers").is_error("")));
     }
 }
 
@@ -34,7 +34,7 @@ fn put_stream(wire: &mut Wire, key: &str, len: usize) {
 }
 
 /// The groups of a stream with the times of their consumers, and its counters.
-fn about_stream(wire: &mut Wire, key: &str) -> Vec<Answer> {
+fn about_stream(wire: &mut Wire, key: &str) -> Vec<Reply> {
     let info = wire.say(&format!("XINFO STREAM {key} FULL COUNT 5"));
     let wanted = ["length", "last-generated-id", "entries-added", "entries", "groups"];
     let pairs = info.array().chunks(2).filter(|pair| wanted.contains(&pair[0].text().as_str()));
@@ -69,7 +69,7 @@ fn streams_and_counters_of_use_move_unchanged() {
         let mut wire = server.wire();
         wire.say("CLIENT NO-TOUCH ON");
         let counters = keys.iter().map(|key| wire.say(&format!("OBJECT FREQ {key}"))).collect();
-        let mut all: Vec<Vec<Answer>> = vec![counters];
+        let mut all: Vec<Vec<Reply>> = vec![counters];
         all.extend(streams.map(|key| about_stream(&mut wire, key)));
         let lines = [
             "DEBUG DIGEST-VALUE {b}set {b}long-string",

@@ -1,4 +1,4 @@
-//! The program's answers instead of starting, under each of its names.
+//! The program's replies instead of starting, under each of its names.
 
 use std::os::unix::fs::{MetadataExt as _, symlink};
 use std::path::Path;

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use crate::common::certificates::Certificates;
 use crate::common::server::{Server, run_to_end};
-use crate::common::wire::{Answer, Wire, command};
-use crate::common::{PATIENCE, eventually, free_ports, installed};
+use crate::common::wire::{Reply, Wire, command};
+use crate::common::{TEST_TIMEOUT, eventually, free_ports, installed};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
@@ -33,7 +33,7 @@ fn scene(more: &[&str]) -> Scene {
 }
 
 impl Scene {
-    fn try_ping(&self, name: Option<&str>) -> std::io::Result<Answer> {
+    fn try_ping(&self, name: Option<&str>) -> std::io::Result<Reply> {
         self.certificates.connect(self.port, name)?.try_ask(&["PING"])
     }
 
@@ -44,8 +44,8 @@ impl Scene {
 
     #[track_caller]
     fn set(&self, directive: &str, value: &str) {
-        let answer = self.server.wire().ask(&["CONFIG", "SET", directive, value]);
-        assert_eq!(answer.text(), "OK", "{directive} {value}");
+        let reply = self.server.wire().ask(&["CONFIG", "SET", directive, value]);
+        assert_eq!(reply.text(), "OK", "{directive} {value}");
     }
 }
 
@@ -68,8 +68,8 @@ fn clients_show_certificates_as_they_are_asked_to() {
         scene.set("tls-auth-clients", setting);
         for (name, is_let_in) in [(Some("node"), true), (None, without), (Some("foreign"), foreign)]
         {
-            let answer = scene.try_ping(name);
-            assert_eq!(answer.is_ok(), is_let_in, "{setting}, {name:?}: {answer:?}");
+            let reply = scene.try_ping(name);
+            assert_eq!(reply.is_ok(), is_let_in, "{setting}, {name:?}: {reply:?}");
         }
     }
     let log = scene.server.log_text();
@@ -87,22 +87,22 @@ fn all_that_goes_both_ways_is_whole() {
     let mut wire = scene.wire();
     let value: Vec<u8> = (0..LARGE).map(|at| (at * 7 % 251) as u8).collect();
     assert_eq!(wire.ask(&[&b"SET"[..], b"large", &value]).text(), "OK");
-    assert!(wire.say("GET large") == Answer::Bulk(value), "another value came back");
+    assert!(wire.say("GET large") == Reply::Bulk(value), "another value came back");
 
-    // A long pipeline, whose answers fill the socket before anybody reads.
+    // A long pipeline, whose replies fill the socket before anybody reads.
     let filler = "x".repeat(200);
     let words = |at: usize| format!("{at}-{filler}");
     let pipeline: Vec<u8> = (0..COMMANDS).flat_map(|at| command(&["ECHO", &words(at)])).collect();
     wire.send(&pipeline).expect("it is read");
     for at in 0..COMMANDS {
-        assert_eq!(wire.answer().expect("an answer").text(), words(at));
+        assert_eq!(wire.read_reply().expect("an answer").text(), words(at));
     }
 
     // Messages come without being asked for.
     let mut listener = scene.wire();
     assert_eq!(listener.say("SUBSCRIBE news").array().len(), 3);
     assert_eq!(scene.server.say("PUBLISH news today").integer(), 1);
-    assert_eq!(listener.answer().expect("a message").array()[2].text(), "today");
+    assert_eq!(listener.read_reply().expect("a message").array()[2].text(), "today");
 }
 
 #[test]
@@ -124,8 +124,8 @@ fn certificates_are_exchanged_and_nobody_loses_a_connection() {
         (vec!["tls-ciphers", "RC4"], "Failed to configure ciphers: RC4"),
     ] {
         let words: Vec<&str> = ["CONFIG", "SET"].into_iter().chain(line.iter().copied()).collect();
-        let answer = old.ask(&words).text();
-        assert!(answer.contains("Unable to update TLS") && answer.contains(reason), "{answer}");
+        let reply = old.ask(&words).text();
+        assert!(reply.contains("Unable to update TLS") && reply.contains(reason), "{reply}");
         assert_eq!(old.say("CONFIG GET timeout").array()[1].text(), "0");
         assert_eq!(serial(&mut scene.wire()), before, "{line:?}");
     }
@@ -162,11 +162,11 @@ fn certificates_are_exchanged_and_nobody_loses_a_connection() {
         assert_eq!(old.say(&format!("CONFIG SET {free} 0")).text(), "OK");
         assert_eq!(old.say(&format!("CONFIG SET {take} {port}")).text(), "OK");
         eventually("it is served in the other way", || {
-            let answer = match take {
+            let reply = match take {
                 "port" => Wire::connect(port).and_then(|mut wire| wire.try_ask(&["PING"])),
                 _ => scene.try_ping(Some("node")),
             };
-            answer.map(drop).map_err(|error| error.to_string())
+            reply.map(drop).map_err(|error| error.to_string())
         });
     }
 }
@@ -197,7 +197,7 @@ fn a_client_is_the_user_that_its_certificate_names() {
     assert_eq!((user(Some("gone")), denied()), ("default".to_owned(), "1".to_owned()));
     assert_eq!((user(Some("node")), denied()), ("default".to_owned(), "2".to_owned()));
     let log = scene.server.say("ACL LOG 1");
-    let words: Vec<String> = log.array()[0].array().iter().map(Answer::text).collect();
+    let words: Vec<String> = log.array()[0].array().iter().map(Reply::text).collect();
     assert!(words.contains(&"tls-cert".to_owned()) && words.contains(&"a node".to_owned()));
 
     scene.set("tls-auth-clients-user", "URI");
@@ -264,16 +264,16 @@ fn who_speaks_otherwise_sees_the_end_and_disturbs_nobody() {
     for sent in [&b"PING\r\n"[..], b"*1\r\n$4\r\nPING\r\n", b"GET / HTTP/1.1\r\n\r\n", &[22; 4000]]
     {
         let mut stranger = TcpStream::connect(("127.0.0.1", scene.port)).expect("it listens");
-        stranger.set_read_timeout(Some(PATIENCE)).expect("a socket can");
+        stranger.set_read_timeout(Some(TEST_TIMEOUT)).expect("a socket can");
         stranger.write_all(sent).expect("it is read");
-        let mut answer = Vec::new();
-        stranger.read_to_end(&mut answer).expect("an end, and no reset");
-        // An alert at most, which is an answer to records alone.
-        assert!(answer.is_empty() || sent[0] == 22 && answer[0] == 21, "{answer:?}");
+        let mut reply = Vec::new();
+        stranger.read_to_end(&mut reply).expect("an end, and no reset");
+        // An alert at most, which is a reply to records alone.
+        assert!(reply.is_empty() || sent[0] == 22 && reply[0] == 21, "{reply:?}");
         assert_eq!(client.say("PING").text(), "PONG");
     }
-    let answer = scene.certificates.connect(scene.server.port, None).map(drop);
-    assert!(answer.is_err(), "that port has no TLS");
+    let reply = scene.certificates.connect(scene.server.port, None).map(drop);
+    assert!(reply.is_err(), "that port has no TLS");
 
     let mut lazy = TcpStream::connect(("127.0.0.1", scene.port)).expect("it listens");
     // Many who do not go on cost nobody else any time, and are disconnected in the end.
@@ -291,7 +291,7 @@ fn who_speaks_otherwise_sees_the_end_and_disturbs_nobody() {
     }
     assert!(start.elapsed() < Duration::from_secs(10), "{:?}", start.elapsed());
     for stranger in &mut flood {
-        stranger.set_read_timeout(Some(PATIENCE)).expect("a socket can");
+        stranger.set_read_timeout(Some(TEST_TIMEOUT)).expect("a socket can");
         let mut said = Vec::new();
         let ended = stranger.read_to_end(&mut said);
         assert!(ended.is_ok() && said.len() <= ALERT, "{ended:?}: {said:?}");

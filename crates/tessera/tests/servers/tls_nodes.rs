@@ -6,7 +6,7 @@ use std::process::Command;
 use crate::common::certificates::Certificates;
 use crate::common::cluster::tag_in;
 use crate::common::server::Server;
-use crate::common::wire::{Answer, Wire, field_of};
+use crate::common::wire::{Reply, Wire, field_of};
 use crate::common::{eventually, free_ports, installed, valkey_server};
 use tempfile::TempDir;
 
@@ -54,7 +54,7 @@ impl Node {
     fn await_value(&self, key: &str, value: &str) {
         eventually("the key has arrived", || {
             let found = self.server.say(&format!("GET {key}"));
-            if found == Answer::Bulk(value.into()) { Ok(()) } else { Err(format!("{found:?}")) }
+            if found == Reply::Bulk(value.into()) { Ok(()) } else { Err(format!("{found:?}")) }
         });
     }
 }
@@ -102,7 +102,7 @@ fn a_replica_over_tls_has_all_data_in_every_way_of_getting_it() {
     assert_eq!(replica.server.say("DBSIZE").integer(), keys);
     assert_same(&primary.server, &replica.server);
 
-    // The stream goes on, also what is larger than any buffer; each answer comes after it.
+    // The stream goes on, also what is larger than any buffer; each reply comes after it.
     let mut wire = primary.server.wire();
     fill(&primary.server);
     assert_eq!(wire.say("SET last one").text(), "OK");
@@ -240,11 +240,11 @@ impl Cluster {
     }
 }
 
-/// All that an answer says, as one text.
-fn words_of(answer: &Answer) -> String {
-    match answer {
-        Answer::Array(items) => items.iter().map(words_of).collect::<Vec<_>>().join(" "),
-        Answer::Null => String::new(),
+/// All that a reply says, as one text.
+fn words_of(reply: &Reply) -> String {
+    match reply {
+        Reply::Array(items) => items.iter().map(words_of).collect::<Vec<_>>().join(" "),
+        Reply::Null => String::new(),
         other => other.text(),
     }
 }
@@ -254,12 +254,12 @@ fn a_cluster_over_tls_survives_the_loss_of_a_primary() {
     let Some(redis_cli) = installed("redis-cli") else { return };
     let mut cluster = Cluster::start(redis_cli, None);
 
-    // Clients are told the port that they can speak with.
+    // Clients get the port that they can speak with.
     let tag = tag_in(&[(16_000, 16_383)]);
     let key = format!("{{{tag}}}:k");
     let moved = |wire: &mut Wire| {
-        let answer = wire.ask(&["GET", &key]).text();
-        answer.rsplit(':').next().and_then(|port| port.parse::<u16>().ok()).expect("a port")
+        let reply = wire.ask(&["GET", &key]).text();
+        reply.rsplit(':').next().and_then(|port| port.parse::<u16>().ok()).expect("a port")
     };
     let owner = &cluster.nodes[2];
     assert_eq!(moved(&mut cluster.wire(0)), owner.tls_port);

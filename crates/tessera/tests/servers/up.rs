@@ -82,7 +82,7 @@ impl Drop for Up {
 fn key_is_set(first: u16) -> bool {
     (first..first + 3).any(|port| {
         let set = Wire::connect(port).and_then(|mut wire| wire.try_ask(&["SET", "k", "v"]));
-        set.is_ok_and(|answer| !answer.is_error(""))
+        set.is_ok_and(|reply| !reply.is_error(""))
     })
 }
 
@@ -133,8 +133,8 @@ fn nodes_are_killed_and_halted_from_another_terminal() {
     let more = ["--replicas", "1", "--password", "a \"secret\""];
     let up = Up::start_with(&[], temp.path(), Some(first), "out", &more);
     up.await_line("--askpass");
-    let answer = Wire::connect(first).expect("it runs").say("DBSIZE");
-    assert!(answer.is_error("NOAUTH"), "{answer:?}");
+    let reply = Wire::connect(first).expect("it runs").say("DBSIZE");
+    assert!(reply.is_error("NOAUTH"), "{reply:?}");
 
     let port = first.to_string();
     assert_eq!(act(temp.path(), &["kill", &port]), format!("Node {port} is killed.\n"));
@@ -254,8 +254,8 @@ fn a_cluster_is_scaled_while_clients_write() {
     let assert_all_there = || {
         for writes in &writes {
             let serves = |port: &&u16| {
-                let answer = Wire::connect(**port).expect("it runs").ask(&["GET", &writes[0].key]);
-                !answer.is_error("MOVED")
+                let reply = Wire::connect(**port).expect("it runs").ask(&["GET", &writes[0].key]);
+                !reply.is_error("MOVED")
             };
             assert_holds(*ports[..6].iter().find(serves).expect("a primary"), writes);
         }
@@ -332,8 +332,8 @@ fn with_tls_there_is_nothing_to_prepare() {
 }
 
 fn key_count(port: u16) -> i64 {
-    let answer = Wire::connect(port).and_then(|mut wire| wire.try_ask(&["DBSIZE"]));
-    answer.expect("it runs").integer()
+    let reply = Wire::connect(port).and_then(|mut wire| wire.try_ask(&["DBSIZE"]));
+    reply.expect("it runs").integer()
 }
 
 #[test]
@@ -384,15 +384,15 @@ fn after_a_kill_of_all_processes_the_cluster_forms_again_with_its_data() {
 
 /// Sets a key at the node that serves it.
 fn set_somewhere(ports: &[u16], key: &str) {
-    let mut answers = Vec::new();
+    let mut replies = Vec::new();
     for &port in ports {
         let set = Wire::connect(port).and_then(|mut wire| wire.try_ask(&["SET", key, "v"]));
-        if set.as_ref().is_ok_and(|answer| !answer.is_error("")) {
+        if set.as_ref().is_ok_and(|reply| !reply.is_error("")) {
             return;
         }
-        answers.push(set);
+        replies.push(set);
     }
-    panic!("nobody takes {key}: {answers:?}");
+    panic!("nobody takes {key}: {replies:?}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use crate::common::eventually;
 use crate::common::server::{Server, run_to_end, start};
-use crate::common::wire::{Answer, Wire, command};
+use crate::common::wire::{Reply, Wire, command};
 use std::path::Path;
 
 fn ok(wire: &mut Wire, line: &str) {
@@ -10,7 +10,7 @@ fn ok(wire: &mut Wire, line: &str) {
 }
 
 fn names(server: &mut Wire) -> Vec<String> {
-    server.say("ACL USERS").array().iter().map(Answer::text).collect()
+    server.say("ACL USERS").array().iter().map(Reply::text).collect()
 }
 
 fn write(path: &Path, text: &str) {
@@ -45,9 +45,9 @@ fn users_are_kept_in_a_file() {
     write(&path, &format!("{default}user late on bogus\n"));
     let fault = admin.say("ACL LOAD");
     assert!(fault.is_error("ERR ") && fault.text().contains(":2: "), "{fault:?}");
-    assert_eq!(user.say("GET k"), Answer::Null);
+    assert_eq!(user.say("GET k"), Reply::Null);
 
-    // Whose user is gone is disconnected; others go on with their new rules.
+    // A client whose user is gone is disconnected; others go on with their new rules.
     let mut gone = server.wire();
     ok(&mut gone, "AUTH app p");
     write(&path, &format!("{default}user late on >secret ~* +set\n"));
@@ -144,7 +144,7 @@ fn whoever_may_no_longer_listen_is_disconnected() {
     ok(&mut admin, "ACL SETUSER app resetchannels &more");
     assert!(user.is_closed_by_peer());
     assert_eq!(admin.say("PUBLISH more x").integer(), 1);
-    assert_eq!(other.answer().expect("a message").array()[2].text(), "x");
+    assert_eq!(other.read_reply().expect("a message").array()[2].text(), "x");
 }
 
 #[test]
@@ -160,14 +160,14 @@ fn a_replica_logs_in_as_a_user() {
     let mut reader = replica.wire();
     ok(&mut reader, &format!("REPLICAOF 127.0.0.1 {}", primary.port));
     eventually("the replica has the data", || match reader.say("GET k") {
-        Answer::Bulk(value) if value == b"v" => Ok(()),
-        answer => Err(format!("{answer:?}")),
+        Reply::Bulk(value) if value == b"v" => Ok(()),
+        reply => Err(format!("{reply:?}")),
     });
     // A replica's ACL does not apply to the commands from its primary.
     ok(&mut reader, "ACL SETUSER default -set");
     ok(&mut admin, "SET k w");
     eventually("the replica follows", || match reader.say("GET k") {
-        Answer::Bulk(value) if value == b"w" => Ok(()),
-        answer => Err(format!("{answer:?}")),
+        Reply::Bulk(value) if value == b"w" => Ok(()),
+        reply => Err(format!("{reply:?}")),
     });
 }

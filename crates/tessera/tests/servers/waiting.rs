@@ -3,7 +3,7 @@
 
 use crate::common::eventually;
 use crate::common::server::start;
-use crate::common::wire::{Answer, Wire, field_of};
+use crate::common::wire::{Reply, Wire, field_of};
 use std::time::{Duration, Instant};
 
 fn id_of(wire: &mut Wire) -> i64 {
@@ -33,13 +33,13 @@ fn client_unblock_reaches_clients_of_other_threads() {
         for (number, (wire, id)) in waiting.iter_mut().zip(ids).enumerate() {
             let reason = ["TIMEOUT", "ERROR"][number % 2];
             assert_eq!(other.say(&format!("CLIENT UNBLOCK {id} {reason}")).integer(), 1);
-            let answer = wire.answer().expect("a reply");
+            let reply = wire.read_reply().expect("a reply");
             match (reason, command) {
                 ("ERROR", _) => {
-                    assert!(answer.is_error("UNBLOCKED client unblocked"), "{answer:?}")
+                    assert!(reply.is_error("UNBLOCKED client unblocked"), "{reply:?}")
                 }
-                (_, "WAIT 1 0") => assert_eq!(answer.integer(), 0),
-                _ => assert_eq!(answer, Answer::Null),
+                (_, "WAIT 1 0") => assert_eq!(reply.integer(), 0),
+                _ => assert_eq!(reply, Reply::Null),
             }
             assert_eq!(other.say(&format!("CLIENT UNBLOCK {id}")).integer(), 0);
             assert_eq!(wire.say("PING").text(), "PONG");
@@ -65,14 +65,14 @@ fn replicas_see_transactions_whole_and_what_they_feed() {
     let writer = std::thread::spawn(move || {
         for round in 0..rounds {
             for line in ["MULTI", "INCR {t}a", "LPUSH {t}l x", "INCR {t}b", "EXEC"] {
-                let answer = wire.say(line);
-                assert!(!matches!(answer, Answer::Error(_)), "{round}: {answer:?}");
+                let reply = wire.say(line);
+                assert!(!matches!(reply, Reply::Error(_)), "{round}: {reply:?}");
             }
         }
         assert_eq!(wire.say("WAIT 1 10000").integer(), 1);
     });
-    let mut last = Answer::Null;
-    while last != Answer::Bulk(rounds.to_string().into_bytes()) {
+    let mut last = Reply::Null;
+    while last != Reply::Bulk(rounds.to_string().into_bytes()) {
         let both = reader.say("MGET {t}a {t}b");
         let [a, b] = both.array() else { panic!("{both:?}") };
         assert_eq!(a, b, "half a transaction");
@@ -88,10 +88,10 @@ fn replicas_see_transactions_whole_and_what_they_feed() {
     for line in ["MULTI", "RPUSH {t}new 1 2 3", "INCR {t}a", "EXEC"] {
         wire.say(line);
     }
-    assert_eq!(waiting.answer().expect("a reply").array()[1].text(), "1");
+    assert_eq!(waiting.read_reply().expect("a reply").array()[1].text(), "1");
     assert_eq!(wire.say("WAIT 1 10000").integer(), 1);
     let left = reader.say("LRANGE {t}new 0 -1");
-    assert_eq!(left.array().iter().map(Answer::text).collect::<Vec<_>>(), ["2", "3"]);
+    assert_eq!(left.array().iter().map(Reply::text).collect::<Vec<_>>(), ["2", "3"]);
 }
 
 #[test]

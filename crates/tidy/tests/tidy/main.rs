@@ -448,8 +448,9 @@ fn crates_say_what_they_are_for() {
 fn crates_share_the_lints() {
     let mut complaints = Vec::new();
     for name in dependencies().keys() {
-        let is_beside = ["bench", "fuzz"].contains(&name.as_str());
-        let folder = if is_beside { root().join(name) } else { root().join("crates").join(name) };
+        let is_top_level = ["bench", "fuzz"].contains(&name.as_str());
+        let folder =
+            if is_top_level { root().join(name) } else { root().join("crates").join(name) };
         let manifest =
             std::fs::read_to_string(folder.join("Cargo.toml")).expect("each crate has one");
         if !manifest.contains("[lints]\nworkspace = true") {

@@ -1,4 +1,4 @@
-//! The context that the subcommands share: the client and its data, arguments, answers.
+//! The context that the subcommands share: the client and its data, arguments, replies.
 
 use crate::core::Cluster;
 use crate::{ClientWay, LinkId};
@@ -27,7 +27,7 @@ pub trait Keyspace {
 pub struct CommandContext<'a> {
     /// This node's data.
     pub keyspace: &'a dyn Keyspace,
-    /// How the client is connected: it is told addresses of the same kind.
+    /// How the client is connected: it gets addresses of the same kind.
     pub way: ClientWay,
     /// The command comes from the primary that this replica follows.
     pub by_primary: bool,
@@ -35,8 +35,8 @@ pub struct CommandContext<'a> {
     pub client: &'a str,
 }
 
-/// An answer, or the text of an error with its code word.
-pub(super) type Answer = Result<Value, String>;
+/// A reply, or the text of an error with its code word.
+pub(super) type CommandResult = Result<Value, String>;
 
 /// The node that an argument names.
 pub(super) fn node_named(cluster: &Cluster, name: &[u8]) -> Option<NodeId> {
@@ -66,7 +66,7 @@ pub(super) fn slot(argument: &[u8]) -> Result<Slot, String> {
     number.and_then(Slot::new).ok_or_else(|| "ERR Invalid or out of range slot".to_owned())
 }
 
-pub(super) fn ok() -> Answer {
+pub(super) fn ok() -> CommandResult {
     Ok(Value::ok())
 }
 

@@ -1,6 +1,6 @@
 //! CLUSTER HELP.
 
-use super::context::{Answer, CommandContext};
+use super::context::{CommandContext, CommandResult};
 use crate::core::Cluster;
 use tessera_resp::Value;
 
@@ -57,7 +57,7 @@ static TEXT: &[(&str, &str)] = &[
     ("HELP", "This text."),
 ];
 
-pub(super) fn help(_: &mut Cluster, _: &CommandContext<'_>, _: &[&[u8]]) -> Answer {
+pub(super) fn help(_: &mut Cluster, _: &CommandContext<'_>, _: &[&[u8]]) -> CommandResult {
     let intro = "CLUSTER <subcommand> [<arg> [value] [opt] ...]. Subcommands are:";
     let lines = TEXT.iter().flat_map(|(usage, what)| [(*usage).to_owned(), format!("    {what}")]);
     let lines = std::iter::once(intro.to_owned()).chain(lines);

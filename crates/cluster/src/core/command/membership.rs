@@ -1,17 +1,19 @@
 //! MEET, FORGET, RESET, and the epochs.
 
-use super::context::{Answer, CommandContext, integer, node_named, ok, printable, unknown_node};
+use super::context::{
+    CommandContext, CommandResult, integer, node_named, ok, printable, unknown_node,
+};
+use crate::context::Step;
 use crate::core::Cluster;
 use crate::epochs::JUMP;
 use crate::node::{Address, ShardId};
-use crate::surroundings::Step;
 use crate::vote::Voting;
 use crate::{ClusterConfig, LogLevel};
 use std::net::IpAddr;
 use tessera_resp::Value;
 use tessera_slot::{Epoch, NodeId};
 
-pub(super) fn meet(cluster: &mut Cluster, _: &CommandContext<'_>, argv: &[&[u8]]) -> Answer {
+pub(super) fn meet(cluster: &mut Cluster, _: &CommandContext<'_>, argv: &[&[u8]]) -> CommandResult {
     let port = integer(argv[1])
         .ok_or_else(|| format!("ERR Invalid base port specified: {}", printable(argv[1])))?;
     let bus_port = match argv.get(2) {
@@ -25,13 +27,17 @@ pub(super) fn meet(cluster: &mut Cluster, _: &CommandContext<'_>, argv: &[&[u8]]
         let (ip, port) = (printable(argv[0]), printable(argv[1]));
         return Err(format!("ERR Invalid node address specified: {ip}:{port}"));
     };
-    let base_is_tls = cluster.around.config().base_port_is_tls();
+    let base_is_tls = cluster.context.config().base_port_is_tls();
     let address = Address::from_wire(Some(ip), (port, 0), bus_port, base_is_tls);
     cluster.membership().meet(address);
     ok()
 }
 
-pub(super) fn forget(cluster: &mut Cluster, _: &CommandContext<'_>, argv: &[&[u8]]) -> Answer {
+pub(super) fn forget(
+    cluster: &mut Cluster,
+    _: &CommandContext<'_>,
+    argv: &[&[u8]],
+) -> CommandResult {
     let Some(id) = node_named(cluster, argv[0]) else {
         let banned = NodeId::from_hex(argv[0]).is_ok_and(|id| cluster.forgotten.contains(id));
         return if banned { ok() } else { Err(unknown_node(argv[0])) };
@@ -42,7 +48,7 @@ pub(super) fn forget(cluster: &mut Cluster, _: &CommandContext<'_>, argv: &[&[u8
     if cluster.nodes.me().is_replica_of(id) {
         return Err("ERR Can't forget my master!".to_owned());
     }
-    let until = cluster.around.now().plus(cluster.around.config().blacklist_ttl);
+    let until = cluster.context.now().plus(cluster.context.config().blacklist_ttl);
     cluster.forgotten.ban(id, until);
     cluster.remove_node(id);
     ok()
@@ -52,19 +58,23 @@ pub(super) fn count_failure_reports(
     cluster: &mut Cluster,
     _: &CommandContext<'_>,
     argv: &[&[u8]],
-) -> Answer {
+) -> CommandResult {
     let id = node_named(cluster, argv[0]).ok_or_else(|| unknown_node(argv[0]))?;
     Ok(Value::Integer(cluster.detection().reports_about(id) as i64))
 }
 
-pub(super) fn bump_epoch(cluster: &mut Cluster, _: &CommandContext<'_>, _: &[&[u8]]) -> Answer {
+pub(super) fn bump_epoch(
+    cluster: &mut Cluster,
+    _: &CommandContext<'_>,
+    _: &[&[u8]],
+) -> CommandResult {
     if cluster.open.provisional.is_open() {
         // The claim could beat an election that this node has not heard of.
         return Err("ERR A majority has yet to confirm slots of this node. Try again later".into());
     }
     let bumped = cluster.ownership().bump_epoch();
     if bumped {
-        cluster.around.want(Step::Announce);
+        cluster.context.want(Step::Announce);
     }
     let word = if bumped { "BUMPED" } else { "STILL" };
     Ok(Value::Simple(format!("{word} {}", cluster.nodes.me().config_epoch)))
@@ -74,7 +84,7 @@ pub(super) fn set_config_epoch(
     cluster: &mut Cluster,
     _: &CommandContext<'_>,
     argv: &[&[u8]],
-) -> Answer {
+) -> CommandResult {
     let Some(number) = integer(argv[0]) else {
         return Err("ERR value is not an integer or out of range".to_owned());
     };
@@ -94,13 +104,21 @@ pub(super) fn set_config_epoch(
     ok()
 }
 
-pub(super) fn save_config(cluster: &mut Cluster, _: &CommandContext<'_>, _: &[&[u8]]) -> Answer {
-    cluster.around.save_durably();
-    cluster.around.want(Step::WriteFile);
+pub(super) fn save_config(
+    cluster: &mut Cluster,
+    _: &CommandContext<'_>,
+    _: &[&[u8]],
+) -> CommandResult {
+    cluster.context.save_durably();
+    cluster.context.want(Step::WriteFile);
     ok()
 }
 
-pub(super) fn reset(cluster: &mut Cluster, context: &CommandContext<'_>, argv: &[&[u8]]) -> Answer {
+pub(super) fn reset(
+    cluster: &mut Cluster,
+    context: &CommandContext<'_>,
+    argv: &[&[u8]],
+) -> CommandResult {
     let hard = match argv.first().map(|word| word.to_ascii_lowercase()).as_deref() {
         Some(b"hard") => true,
         Some(b"soft") | None => false,
@@ -110,7 +128,7 @@ pub(super) fn reset(cluster: &mut Cluster, context: &CommandContext<'_>, argv: &
         let text = "ERR CLUSTER RESET can't be called with master nodes containing keys";
         return Err(text.to_owned());
     }
-    cluster.manual.reset(&mut cluster.around);
+    cluster.manual.reset(&mut cluster.context);
     cluster.voting = Voting::default();
     let was_replica = cluster.nodes.me().is_replica();
     cluster.ownership().reset();
@@ -122,21 +140,21 @@ pub(super) fn reset(cluster: &mut Cluster, context: &CommandContext<'_>, argv: &
         reset_identity(cluster);
     } else if was_replica {
         // With its old shard id, this node would be a second primary of that shard.
-        let shard = ShardId(cluster.around.rng().node_id());
+        let shard = ShardId(cluster.context.rng().node_id());
         cluster.nodes.set_shard(cluster.id(), shard);
     }
-    cluster.around.changed_durably();
+    cluster.context.changed_durably();
     ok()
 }
 
 /// A new name, and epochs from the beginning.
 fn reset_identity(cluster: &mut Cluster) {
-    let rng = cluster.around.rng();
+    let rng = cluster.context.rng();
     let (id, shard) = (rng.node_id(), ShardId(rng.node_id()));
     cluster.ownership().reset_epochs();
     let old = cluster.id();
     cluster.nodes.set_shard(old, shard);
     cluster.membership().rename(old, id);
-    cluster.around.log(LogLevel::Notice, "configEpoch set to 0 via CLUSTER RESET HARD");
-    cluster.around.log(LogLevel::Notice, format!("Node hard reset, now I'm {id}"));
+    cluster.context.log(LogLevel::Notice, "configEpoch set to 0 via CLUSTER RESET HARD");
+    cluster.context.log(LogLevel::Notice, format!("Node hard reset, now I'm {id}"));
 }

@@ -10,13 +10,13 @@ mod shards;
 mod slots;
 
 use crate::Now;
+use crate::context::Step;
 use crate::core::Cluster;
-use crate::surroundings::Step;
-use context::{Answer, arity, printable};
 pub use context::{CommandContext, Keyspace};
+use context::{CommandResult, arity, printable};
 use tessera_resp::Value;
 
-type Handler = fn(&mut Cluster, &CommandContext<'_>, &[&[u8]]) -> Answer;
+type Handler = fn(&mut Cluster, &CommandContext<'_>, &[&[u8]]) -> CommandResult;
 
 /// A subcommand: its name, how many arguments it takes after that, and what runs it.
 struct Subcommand {
@@ -64,10 +64,10 @@ impl Cluster {
     /// Runs a CLUSTER subcommand; `argv[0]` is its name. Drain [`Cluster::poll_batch`], and carry
     /// the batches out, before the reply is sent.
     pub fn command(&mut self, now: Now, context: &CommandContext<'_>, argv: &[&[u8]]) -> Value {
-        self.around.set_now(now);
-        let answer = self.dispatch(context, argv);
+        self.context.set_now(now);
+        let reply = self.dispatch(context, argv);
         self.settle();
-        answer.unwrap_or_else(Value::Error)
+        reply.unwrap_or_else(Value::Error)
     }
 
     /// As [`Cluster::command`], but its effects wait for [`Cluster::settle`]. So several
@@ -82,17 +82,17 @@ impl Cluster {
         context: &CommandContext<'_>,
         argv: &[&[u8]],
     ) -> Value {
-        self.around.set_now(now);
-        let was_due = self.around.take_wanted(Step::Announce);
-        let answer = self.dispatch(context, argv);
-        self.around.take_wanted(Step::Announce);
+        self.context.set_now(now);
+        let was_due = self.context.take_wanted(Step::Announce);
+        let reply = self.dispatch(context, argv);
+        self.context.take_wanted(Step::Announce);
         if was_due {
-            self.around.want(Step::Announce);
+            self.context.want(Step::Announce);
         }
-        answer.unwrap_or_else(Value::Error)
+        reply.unwrap_or_else(Value::Error)
     }
 
-    fn dispatch(&mut self, context: &CommandContext<'_>, argv: &[&[u8]]) -> Answer {
+    fn dispatch(&mut self, context: &CommandContext<'_>, argv: &[&[u8]]) -> CommandResult {
         let Some((name, arguments)) = argv.split_first() else {
             return Err("ERR wrong number of arguments for 'cluster' command".to_owned());
         };

@@ -1,6 +1,6 @@
 //! REPLICATE, REPLICAS, FAILOVER.
 
-use super::context::{Answer, CommandContext, arity, node_named, ok, unknown_node};
+use super::context::{CommandContext, CommandResult, arity, node_named, ok, unknown_node};
 use crate::LogLevel;
 use crate::bus::Body;
 use crate::core::Cluster;
@@ -13,7 +13,7 @@ pub(super) fn replicate(
     cluster: &mut Cluster,
     context: &CommandContext<'_>,
     argv: &[&[u8]],
-) -> Answer {
+) -> CommandResult {
     if let [no, one] = argv {
         let is_no_one = no.eq_ignore_ascii_case(b"no") && one.eq_ignore_ascii_case(b"one");
         return if is_no_one { leave_shard(cluster) } else { Err(arity("replicate")) };
@@ -38,9 +38,9 @@ pub(super) fn replicate(
 }
 
 /// A replica drops its keys, and becomes a primary without slots.
-fn leave_shard(cluster: &mut Cluster) -> Answer {
+fn leave_shard(cluster: &mut Cluster) -> CommandResult {
     if cluster.nodes.me().is_replica() {
-        let shard = ShardId(cluster.around.rng().node_id());
+        let shard = ShardId(cluster.context.rng().node_id());
         cluster.ownership().leave_for(shard);
         cluster.end_former_role();
         cluster.broadcast_pong(|_| true);
@@ -52,7 +52,7 @@ pub(super) fn replicas(
     cluster: &mut Cluster,
     context: &CommandContext<'_>,
     argv: &[&[u8]],
-) -> Answer {
+) -> CommandResult {
     let id = node_named(cluster, argv[0]).ok_or_else(|| unknown_node(argv[0]))?;
     if cluster.nodes.get(id).is_some_and(|node| node.is_replica()) {
         return Err("ERR The specified node is not a master".to_owned());
@@ -77,7 +77,7 @@ pub(super) fn failover(
     cluster: &mut Cluster,
     context: &CommandContext<'_>,
     argv: &[&[u8]],
-) -> Answer {
+) -> CommandResult {
     let mode = match argv.first().map(|word| word.to_ascii_lowercase()).as_deref() {
         None => FailoverMode::Plain,
         Some(b"force") => FailoverMode::Force,
@@ -93,10 +93,10 @@ pub(super) fn failover(
             if NodeId::from_hex(id) != Ok(cluster.id()) {
                 return ok();
             }
-            if cluster.around.config().replica_no_failover {
+            if cluster.context.config().replica_no_failover {
                 let text = "Ignoring shutdown failover request because \
                             cluster-replica-no-failover is set to yes";
-                cluster.around.log(LogLevel::Notice, text.to_owned());
+                cluster.context.log(LogLevel::Notice, text.to_owned());
                 return ok();
             }
             "primary"
@@ -120,20 +120,20 @@ pub(super) fn failover(
         FailoverMode::Plain => {
             let text =
                 format!("Manual failover user request accepted (user request from '{client}').");
-            cluster.around.log(LogLevel::Notice, text);
-            cluster.manual.begin(&mut cluster.around);
+            cluster.context.log(LogLevel::Notice, text);
+            cluster.manual.begin(&mut cluster.context);
             cluster.send_to(id, Body::MfStart);
         }
         FailoverMode::Force => {
             let text =
                 format!("Forced failover {by} request accepted ({by} request from '{client}').");
-            cluster.around.log(LogLevel::Notice, text);
-            let next = cluster.manual.begin_forced(&mut cluster.around);
+            cluster.context.log(LogLevel::Notice, text);
+            let next = cluster.manual.begin_forced(&mut cluster.context);
             cluster.act_on_manual_failover(next);
         }
         FailoverMode::Takeover => {
             let text = format!("Taking over the primary (user request from '{client}').");
-            cluster.around.log(LogLevel::Notice, text);
+            cluster.context.log(LogLevel::Notice, text);
             cluster.ownership().bump_epoch();
             cluster.replace_primary(None);
         }

@@ -1,6 +1,6 @@
 //! INFO, NODES, LINKS, MYID, MYSHARDID.
 
-use super::context::{Answer, CommandContext};
+use super::context::{CommandContext, CommandResult};
 use crate::bus::MessageType;
 use crate::core::Cluster;
 use crate::describe::Reader;
@@ -10,21 +10,33 @@ use std::fmt::Write;
 use tessera_resp::Value;
 use tessera_slot::NodeId;
 
-pub(super) fn my_id(cluster: &mut Cluster, _: &CommandContext<'_>, _: &[&[u8]]) -> Answer {
+pub(super) fn my_id(cluster: &mut Cluster, _: &CommandContext<'_>, _: &[&[u8]]) -> CommandResult {
     Ok(Value::bulk(cluster.id().to_hex()))
 }
 
-pub(super) fn my_shard_id(cluster: &mut Cluster, _: &CommandContext<'_>, _: &[&[u8]]) -> Answer {
+pub(super) fn my_shard_id(
+    cluster: &mut Cluster,
+    _: &CommandContext<'_>,
+    _: &[&[u8]],
+) -> CommandResult {
     Ok(Value::bulk(cluster.nodes.me().shard.0.to_hex()))
 }
 
-pub(super) fn nodes(cluster: &mut Cluster, context: &CommandContext<'_>, _: &[&[u8]]) -> Answer {
+pub(super) fn nodes(
+    cluster: &mut Cluster,
+    context: &CommandContext<'_>,
+    _: &[&[u8]],
+) -> CommandResult {
     let reader = Reader::Client(context.way);
     let lines = cluster.nodes.iter().map(|node| cluster.register().line(node, reader) + "\n");
     Ok(Value::Verbatim("txt", lines.collect()))
 }
 
-pub(super) fn info(cluster: &mut Cluster, context: &CommandContext<'_>, _: &[&[u8]]) -> Answer {
+pub(super) fn info(
+    cluster: &mut Cluster,
+    context: &CommandContext<'_>,
+    _: &[&[u8]],
+) -> CommandResult {
     let figures = cluster.figures();
     let state = if figures.state == ClusterState::Ok { "ok" } else { "fail" };
     let assigned = figures.slots_ok + figures.slots_suspected + figures.slots_failed;
@@ -72,7 +84,11 @@ pub(super) fn info(cluster: &mut Cluster, context: &CommandContext<'_>, _: &[&[u
     Ok(Value::Verbatim("txt", text))
 }
 
-pub(super) fn links(cluster: &mut Cluster, context: &CommandContext<'_>, _: &[&[u8]]) -> Answer {
+pub(super) fn links(
+    cluster: &mut Cluster,
+    context: &CommandContext<'_>,
+    _: &[&[u8]],
+) -> CommandResult {
     let describe = |(node, is_incoming, id, link): (NodeId, bool, LinkId, &Link)| {
         let unsent = context.keyspace.unsent(id) as i64;
         let created = link.since.0 as i64;

@@ -1,6 +1,6 @@
 //! SLOTS and SHARDS: the topology for clients.
 
-use super::context::{Answer, CommandContext};
+use super::context::{CommandContext, CommandResult};
 use crate::core::Cluster;
 use crate::node::{Address, Node, ShardId};
 use crate::{ClientWay, PreferredEndpoint};
@@ -25,16 +25,20 @@ impl Cluster {
 
     /// The endpoint that clients should connect to.
     fn endpoint_value(&self, node: &Node, way: ClientWay) -> Value {
-        match self.around.config().preferred_endpoint {
+        match self.context.config().preferred_endpoint {
             PreferredEndpoint::Unknown => Value::Null,
             PreferredEndpoint::Ip | PreferredEndpoint::Hostname => {
-                Value::bulk(node.endpoint(self.around.config(), way))
+                Value::bulk(node.endpoint(self.context.config(), way))
             }
         }
     }
 }
 
-pub(super) fn slots(cluster: &mut Cluster, context: &CommandContext<'_>, _: &[&[u8]]) -> Answer {
+pub(super) fn slots(
+    cluster: &mut Cluster,
+    context: &CommandContext<'_>,
+    _: &[&[u8]],
+) -> CommandResult {
     let mut owned: Vec<(SlotRange, &Node)> = cluster
         .nodes
         .iter()
@@ -55,7 +59,7 @@ pub(super) fn slots(cluster: &mut Cluster, context: &CommandContext<'_>, _: &[&[
 
 /// Endpoint, port, name, and the addresses that are not the endpoint.
 fn slots_node(cluster: &Cluster, node: &Node, context: &CommandContext<'_>) -> Value {
-    let preferred = cluster.around.config().preferred_endpoint;
+    let preferred = cluster.context.config().preferred_endpoint;
     let mut others = Vec::new();
     if preferred != PreferredEndpoint::Ip {
         others.push((Value::bulk("ip"), Value::bulk(node.client_ip_text(context.way))));
@@ -74,7 +78,11 @@ fn slots_node(cluster: &Cluster, node: &Node, context: &CommandContext<'_>) -> V
     ])
 }
 
-pub(super) fn shards(cluster: &mut Cluster, context: &CommandContext<'_>, _: &[&[u8]]) -> Answer {
+pub(super) fn shards(
+    cluster: &mut Cluster,
+    context: &CommandContext<'_>,
+    _: &[&[u8]],
+) -> CommandResult {
     let mut shards: BTreeMap<ShardId, Vec<&Node>> = BTreeMap::new();
     for node in cluster.nodes.iter().filter(|node| !node.in_handshake()) {
         // A replica tells its shard when it pings next, its role at once: it is in its primary's.
@@ -104,7 +112,7 @@ fn shards_node(cluster: &Cluster, node: &Node, way: ClientWay) -> Value {
         }
     }
     field("ip", Value::bulk(node.client_ip_text(way)));
-    field("endpoint", Value::bulk(node.endpoint(cluster.around.config(), way)));
+    field("endpoint", Value::bulk(node.endpoint(cluster.context.config(), way)));
     if !node.hostname.is_empty() {
         field("hostname", Value::bulk(node.hostname.as_str()));
     }

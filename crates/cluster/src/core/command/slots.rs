@@ -1,11 +1,11 @@
 //! ADDSLOTS, DELSLOTS and their ranges, FLUSHSLOTS, SETSLOT.
 
 use super::context::{
-    Answer, CommandContext, arity, integer, node_named, ok, printable, slot, unknown_node,
+    CommandContext, CommandResult, arity, integer, node_named, ok, printable, slot, unknown_node,
 };
 use crate::LogLevel;
+use crate::context::Step;
 use crate::core::Cluster;
-use crate::surroundings::Step;
 use tessera_slot::{NodeId, Slot, SlotSet};
 
 const NOT_CAUGHT_UP: &str = "ERR This node has not caught up with the majority of the primaries. \
@@ -19,15 +19,23 @@ enum Edit {
     Delete,
 }
 
-pub(super) fn add(cluster: &mut Cluster, _: &CommandContext<'_>, argv: &[&[u8]]) -> Answer {
+pub(super) fn add(cluster: &mut Cluster, _: &CommandContext<'_>, argv: &[&[u8]]) -> CommandResult {
     edit(cluster, Edit::Add, single(argv)?)
 }
 
-pub(super) fn delete(cluster: &mut Cluster, _: &CommandContext<'_>, argv: &[&[u8]]) -> Answer {
+pub(super) fn delete(
+    cluster: &mut Cluster,
+    _: &CommandContext<'_>,
+    argv: &[&[u8]],
+) -> CommandResult {
     edit(cluster, Edit::Delete, single(argv)?)
 }
 
-pub(super) fn add_ranges(cluster: &mut Cluster, _: &CommandContext<'_>, argv: &[&[u8]]) -> Answer {
+pub(super) fn add_ranges(
+    cluster: &mut Cluster,
+    _: &CommandContext<'_>,
+    argv: &[&[u8]],
+) -> CommandResult {
     edit(cluster, Edit::Add, ranges(argv, "addslotsrange")?)
 }
 
@@ -35,7 +43,7 @@ pub(super) fn delete_ranges(
     cluster: &mut Cluster,
     _: &CommandContext<'_>,
     argv: &[&[u8]],
-) -> Answer {
+) -> CommandResult {
     edit(cluster, Edit::Delete, ranges(argv, "delslotsrange")?)
 }
 
@@ -59,7 +67,7 @@ fn ranges(argv: &[&[u8]], name: &str) -> Result<Vec<(Slot, Slot)>, String> {
     argv.chunks_exact(2).map(range).collect()
 }
 
-fn edit(cluster: &mut Cluster, edit: Edit, ranges: Vec<(Slot, Slot)>) -> Answer {
+fn edit(cluster: &mut Cluster, edit: Edit, ranges: Vec<(Slot, Slot)>) -> CommandResult {
     let assigned = cluster.nodes.assigned();
     let mut listed = SlotSet::EMPTY;
     for (start, end) in ranges {
@@ -85,21 +93,25 @@ fn edit(cluster: &mut Cluster, edit: Edit, ranges: Vec<(Slot, Slot)>) -> Answer 
         Edit::Delete => cluster.ownership().delete_slots(&listed),
     }
     // Nodes that follow this one, or redirect to it, must not wait for the next ping.
-    cluster.around.want(Step::Announce);
+    cluster.context.want(Step::Announce);
     ok()
 }
 
-pub(super) fn flush(cluster: &mut Cluster, context: &CommandContext<'_>, _: &[&[u8]]) -> Answer {
+pub(super) fn flush(
+    cluster: &mut Cluster,
+    context: &CommandContext<'_>,
+    _: &[&[u8]],
+) -> CommandResult {
     if !context.keyspace.is_empty() {
         return Err("ERR DB must be empty to perform CLUSTER FLUSHSLOTS.".to_owned());
     }
     cluster.ownership().flush_slots();
-    cluster.around.want(Step::Announce);
+    cluster.context.want(Step::Announce);
     ok()
 }
 
 /// How long replicas may take to hear of a SETSLOT, in milliseconds, where no TIMEOUT is given.
-const TELL_TIMEOUT: u64 = 2000;
+const REPLICAS_TIMEOUT: u64 = 2000;
 
 /// The change that SETSLOT requests for a slot.
 enum Order {
@@ -118,10 +130,10 @@ struct SetSlot {
 
 impl Cluster {
     /// Whether a SETSLOT (`argv[0]` is its name) can be carried out, to be asked before replicas
-    /// are told of it. Gives how long these may take, in milliseconds; 0: any time.
+    /// are notified of it. Gives how long these may take, in milliseconds; 0: any time.
     ///
     /// # Errors
-    /// The answer to the command, if it cannot.
+    /// The reply to the command, if it cannot.
     pub fn check_set_slot(
         &self,
         context: &CommandContext<'_>,
@@ -131,34 +143,38 @@ impl Cluster {
     }
 }
 
-pub(super) fn set(cluster: &mut Cluster, context: &CommandContext<'_>, argv: &[&[u8]]) -> Answer {
+pub(super) fn set(
+    cluster: &mut Cluster,
+    context: &CommandContext<'_>,
+    argv: &[&[u8]],
+) -> CommandResult {
     let SetSlot { slot, order, .. } = parse(cluster, context, argv)?;
     if ends_defence(cluster, slot, &order) {
-        cluster.open.rivals.give_up(&SlotSet::from_iter([slot]));
+        cluster.open.claimants.give_up(&SlotSet::from_iter([slot]));
     }
     match order {
         Order::Migrate(to) => {
             let text = format!("Migrating slot {slot} to node {}", cluster.nodes.name_of(to));
-            cluster.around.log(LogLevel::Notice, text);
+            cluster.context.log(LogLevel::Notice, text);
             cluster.open.migrate(slot, to);
         }
         Order::Import(from) => {
             let text = format!("Importing slot {slot} from node {}", cluster.nodes.name_of(from));
-            cluster.around.log(LogLevel::Notice, text);
+            cluster.context.log(LogLevel::Notice, text);
             cluster.open.import(slot, from);
         }
         Order::Close => {
-            cluster.around.log(LogLevel::Notice, format!("Marking slot {slot} stable"));
+            cluster.context.log(LogLevel::Notice, format!("Marking slot {slot} stable"));
             if context.by_primary && context.keyspace.keys_in_slot(slot) > 0 {
                 // A replica that has restarted may have got the keys without the IMPORTING.
-                cluster.strays.spare(slot);
+                cluster.orphans.spare(slot);
             }
             cluster.open.end_import(slot);
             cluster.open.end_migration(slot);
         }
         Order::Give(to) => give(cluster, context, slot, to),
     }
-    cluster.around.changed_durably();
+    cluster.context.changed_durably();
     ok()
 }
 
@@ -166,7 +182,7 @@ pub(super) fn set(cluster: &mut Cluster, context: &CommandContext<'_>, argv: &[&
 fn ends_defence(cluster: &Cluster, slot: Slot, order: &Order) -> bool {
     let mine = cluster.nodes.me().primary().unwrap_or(cluster.id());
     match *order {
-        Order::Migrate(to) => cluster.open.rivals.slots_of(to).is_some(),
+        Order::Migrate(to) => cluster.open.claimants.slots_of(to).is_some(),
         Order::Import(_) => true,
         Order::Close => !cluster.nodes.get(mine).is_some_and(|node| node.slots.contains(slot)),
         Order::Give(to) => to != mine,
@@ -200,7 +216,7 @@ fn parse(
 
 fn timeout(options: &[&[u8]]) -> Result<u64, String> {
     let timeout = options.iter().position(|option| option.eq_ignore_ascii_case(b"timeout"));
-    let Some(position) = timeout else { return Ok(TELL_TIMEOUT) };
+    let Some(position) = timeout else { return Ok(REPLICAS_TIMEOUT) };
     match options.get(position + 1).map(|value| integer(value)) {
         None => Err("ERR Missing timeout value".to_owned()),
         Some(None) => Err("ERR timeout is not an integer or out of range".to_owned()),
@@ -296,7 +312,7 @@ fn give(cluster: &mut Cluster, context: &CommandContext<'_>, slot: Slot, to: Nod
     }
     let former = if to == mine { cluster.open.end_import(slot) } else { None };
     if let Some(former) = former {
-        cluster.open.rivals.add(&cluster.nodes, former, &SlotSet::from_iter([slot]));
+        cluster.open.claimants.add(&cluster.nodes, former, &SlotSet::from_iter([slot]));
     }
     if !is_primary {
         return;
@@ -305,26 +321,26 @@ fn give(cluster: &mut Cluster, context: &CommandContext<'_>, slot: Slot, to: Nod
         // The new owner must win over the old one's claim.
         if cluster.ownership().bump_epoch() {
             let text = format!("ConfigEpoch updated after importing slot {slot}");
-            cluster.around.log(LogLevel::Notice, text);
+            cluster.context.log(LogLevel::Notice, text);
         }
         cluster.broadcast_pong(|_| true);
         cluster.ask_former_owners();
     } else if was_mine != (to == mine) {
-        cluster.around.want(Step::Announce);
+        cluster.context.want(Step::Announce);
     }
 }
 
 /// This shard has given its last slot away.
 fn leave_empty(cluster: &mut Cluster, to: NodeId) {
     let name = cluster.nodes.name_of(to);
-    if cluster.around.config().allow_replica_migration {
+    if cluster.context.config().allow_replica_migration {
         let text = format!(
             "Lost my last slot during slot migration. Reconfiguring myself as a replica of {name}"
         );
-        cluster.around.log(LogLevel::Notice, text);
+        cluster.context.log(LogLevel::Notice, text);
         cluster.become_replica_of(to);
     } else {
         let text = format!("My last slot was migrated to node {name}. I am now an empty primary.");
-        cluster.around.log(LogLevel::Notice, text);
+        cluster.context.log(LogLevel::Notice, text);
     }
 }

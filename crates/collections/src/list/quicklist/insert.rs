@@ -69,7 +69,7 @@ impl Quicklist {
             let middle = self.spine.insert_after(at, Node::plain(text));
             let right = self.spine.insert_after(middle, right);
             let middle = self.spine.prev(right).expect("the new node");
-            self.pack_around(middle, limits);
+            self.pack_neighbours(middle, limits);
             return;
         }
         let right = self.spine.insert_after(at, right);
@@ -85,8 +85,8 @@ impl Quicklist {
                 right
             }
         };
-        let centre = self.merge_around(centre, limits);
-        self.pack_around(centre, limits);
+        let centre = self.merge_neighbours(centre, limits);
+        self.pack_neighbours(centre, limits);
         self.spine.join(centre);
     }
 
@@ -134,14 +134,14 @@ impl Quicklist {
             new = behind.expect("the new node");
         } else {
             self.spine.edit(old, |node| super::remove_from(node, offset, 1));
-            new = self.merge_around(new, limits);
+            new = self.merge_neighbours(new, limits);
         }
-        self.pack_around(new, limits);
+        self.pack_neighbours(new, limits);
         self.spine.join(new);
     }
 
     /// Compresses a node that was changed and its neighbours, if their places ask for it.
-    fn pack_around(&mut self, at: Place, limits: ListLimits) {
+    fn pack_neighbours(&mut self, at: Place, limits: ListLimits) {
         for at in [self.spine.prev(at), Some(at), self.spine.next(at)].into_iter().flatten() {
             self.pack_again(at, limits);
         }
@@ -149,7 +149,7 @@ impl Quicklist {
 
     /// Merges small nodes around a node: the two before it, the two behind it, then itself with the
     /// one before and with the one behind. Gives the place of the node that has its elements.
-    fn merge_around(&mut self, mut centre: Place, limits: ListLimits) -> Place {
+    fn merge_neighbours(&mut self, mut centre: Place, limits: ListLimits) -> Place {
         if let Some(prev) = self.spine.prev(centre)
             && let Some(first) = self.spine.prev(prev)
             && self.may_merge(first, prev, limits)

@@ -148,7 +148,7 @@ impl Engine {
         self.acl.log.add(entry, now, self.config().general.acllog_max_len);
     }
 
-    /// The answer to a call that comes from a client and is denied, which is counted and logged.
+    /// The reply to a call that comes from a client and is denied, which is counted and logged.
     #[cold]
     pub(crate) fn deny(
         &self,

@@ -33,9 +33,9 @@ impl Reason {
 pub(crate) enum Context {
     /// To the client itself.
     Toplevel,
-    /// In its transaction.
+    /// Denied within the client's transaction.
     Multi,
-    /// In its script.
+    /// Denied within the client's script.
     Lua,
 }
 
@@ -61,7 +61,7 @@ pub(crate) struct Entry {
     pub(crate) client: String,
 }
 
-/// The same denied several times, one soon after the other.
+/// One kind of denial, which may have been repeated within a short time.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Logged {
     pub(crate) entry: Entry,
@@ -147,12 +147,12 @@ mod tests {
             log.add(entry(object), Millis(at), 10);
         }
         let all = log.newest(10);
-        let facts = |logged: &Logged| {
+        let identity = |logged: &Logged| {
             let object = String::from_utf8_lossy(&logged.entry.object).into_owned();
             (object, logged.count, logged.id, logged.created.0, logged.updated.0)
         };
         assert_eq!(
-            all.iter().map(facts).collect::<Vec<_>>(),
+            all.iter().map(identity).collect::<Vec<_>>(),
             [
                 ("a".to_owned(), 1, 2, 120_003, 120_003),
                 ("a".to_owned(), 3, 0, 0, 60_002),

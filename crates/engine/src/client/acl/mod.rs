@@ -111,7 +111,7 @@ pub(crate) struct Acl {
     last_refusal: AtomicU64,
 }
 
-/// The time between the answers to wrong passwords, of all clients, in milliseconds.
+/// The time between the replies to wrong passwords, of all clients, in milliseconds.
 const BETWEEN_REFUSALS: u64 = 10;
 /// The longest time after which a wrong password is answered, in milliseconds.
 pub(crate) const LATEST_REFUSAL: u64 = 1000;
@@ -146,7 +146,7 @@ impl Acl {
         session.account.as_deref().unwrap_or(&self.default)
     }
 
-    /// How long the answer to a wrong password waits, in milliseconds. The first comes at once, and
+    /// How long the reply to a wrong password waits, in milliseconds. The first comes at once, and
     /// each of many a little after the one before.
     pub(crate) fn delay_of_refusal(&self, now: Millis) -> u64 {
         let next = |last: u64| {
@@ -165,7 +165,7 @@ impl Acl {
     }
 }
 
-/// The answer to a login that is refused.
+/// The reply to a login that is refused.
 pub(crate) fn wrong_password() -> Fail {
     Fail::text("WRONGPASS invalid username-password pair or user is disabled.")
 }
@@ -185,7 +185,7 @@ impl Engine {
     /// Begins to act for the user of this name, if the password is right.
     ///
     /// # Errors
-    /// The answer to a wrong name or password. It does not tell which is wrong.
+    /// The reply to a wrong name or password. It does not tell which is wrong.
     pub(crate) fn authenticate(
         &self,
         session: &mut Session,

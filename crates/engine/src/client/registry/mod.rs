@@ -28,7 +28,7 @@ pub enum ClientKind {
     PubSub,
 }
 
-/// The answer to a client that another one has unblocked.
+/// The reply to a client that another one has unblocked.
 pub const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 
 /// A client's waiting for replicas (WAIT). Its own thread begins and ends it; CLIENT UNBLOCK, on
@@ -37,7 +37,7 @@ pub const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 pub enum AckWait {
     /// It does not wait.
     None,
-    /// It waits.
+    /// The client waits.
     Waiting,
     /// It is to be answered as if its time were up.
     TimeOut,
@@ -82,7 +82,7 @@ pub struct ClientInfo {
     pub local: bool,
     /// Whether it is a unix socket.
     pub unix: bool,
-    /// Whether it is connected over TLS: it is then told TLS ports.
+    /// Whether it is connected over TLS: it then gets TLS ports.
     pub tls: bool,
     /// Whether it is connected to the admin port.
     pub admin: bool,
@@ -98,7 +98,7 @@ pub struct ClientInfo {
     pub last_command: AtomicUsize,
     /// The selected database.
     pub db: AtomicUsize,
-    /// 2 or 3.
+    /// The protocol version: 2 or 3.
     pub resp: AtomicUsize,
     /// Bytes waiting to be parsed.
     pub query_bytes: AtomicUsize,
@@ -172,7 +172,7 @@ const TRACKING_LETTERS: [char; 3] = ['t', 'R', 'B'];
 const BROKEN: u8 = 2;
 
 impl ClientInfo {
-    /// How it is connected: it is told addresses of the same kind.
+    /// How it is connected: it gets addresses of the same kind.
     pub fn way(&self) -> ClientWay {
         let ipv6 = self.addr.starts_with('[') && !self.addr.starts_with("[::ffff:");
         ClientWay { tls: self.tls, ipv6 }

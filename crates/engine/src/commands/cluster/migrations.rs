@@ -12,10 +12,10 @@ use tessera_store::{Busy, canonical_integer};
 
 /// How long this node's replicas may take to have the data of slots that it is about to claim, in
 /// milliseconds. Their clients' writes wait meanwhile.
-const REPLICAS_PATIENCE: u64 = 50;
+const REPLICAS_TIMEOUT: u64 = 50;
 /// How long the source's connection waits for the replicas to have the snapshot, in milliseconds.
 /// After that its writes go on, and the replicas are looked at with each ACK.
-const SNAPSHOT_PATIENCE: u64 = 500;
+const SNAPSHOT_TIMEOUT: u64 = 500;
 
 /// Reads the ranges behind SLOTSRANGE, from the argument `at` on. Gives where they end.
 fn ranges(args: Args<'_>, mut at: usize) -> Result<(SlotSet, usize), Fail> {
@@ -59,7 +59,7 @@ fn check_open_slots(cx: &Cx<'_>) -> Done {
     }
 }
 
-/// The answer to SETSLOT while slots move as a whole.
+/// The reply to SETSLOT while slots move as a whole.
 pub(super) fn check_no_migration(cx: &Cx<'_>) -> Done {
     let is_active = |operation| !cx.engine.slot_migrations.active(operation).is_empty();
     if is_active(Operation::Import) {
@@ -71,7 +71,7 @@ pub(super) fn check_no_migration(cx: &Cx<'_>) -> Done {
     Ok(())
 }
 
-/// `SLOTSRANGE start end [start end ...] NODE id [SLOTSRANGE ... NODE ...]`. A node that was told
+/// `SLOTSRANGE start end [start end ...] NODE id [SLOTSRANGE ... NODE ...]`. A node that was asked
 /// to get the slots sends `NAME name` behind it, and is answered how many keys they have.
 pub(super) fn migrateslots(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     check_enabled(cx)?;
@@ -237,8 +237,8 @@ pub(super) fn syncslots(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> 
         return establish(cx, args);
     }
     let words = ["ack", "snapshot-eof", "paused", "failover-granted"];
-    let answers = ["request-pause", "request-failover"];
-    let Some(word) = words.iter().chain(&answers).find(|word| args.is(2, word)) else {
+    let replies = ["request-pause", "request-failover"];
+    let Some(word) = words.iter().chain(&replies).find(|word| args.is(2, word)) else {
         return Err(Fail::Syntax);
     };
     let Some(job) = cx.session.import.clone() else {
@@ -270,12 +270,12 @@ pub(super) fn syncslots(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> 
             let longest_sync = u64::from(cx.config.replication.repl_timeout) * 1000;
             let wait = CatchUp::new(cx.engine.log.offset(), job.replicas, longest_sync, cx.now);
             job.catch_up.lock().get_or_insert(wait);
-            if !awaits_replicas(cx, SNAPSHOT_PATIENCE) {
+            if !awaits_replicas(cx, SNAPSHOT_TIMEOUT) {
                 request_pause_if_due(cx, &job);
             }
         }
         ("paused", Phase::WaitingForPaused) => {
-            if !awaits_replicas(cx, REPLICAS_PATIENCE) {
+            if !awaits_replicas(cx, REPLICAS_TIMEOUT) {
                 job.enter(Phase::Requested, cx.now);
                 say(cx, "REQUEST-FAILOVER");
             }
@@ -304,15 +304,15 @@ fn say(cx: &mut Cx<'_>, word: &str) {
     cx.session.keep_reply(cx.reply);
 }
 
-/// Lets the command wait until the replicas have all that came, for at most `patience`
-/// milliseconds. This node may fail as soon as it serves the slots. True: the command runs again.
-fn awaits_replicas(cx: &mut Cx<'_>, patience: u64) -> bool {
+/// Lets the command wait until the replicas have all that came, for at most `timeout` milliseconds.
+/// This node may fail as soon as it serves the slots. True: the command runs again.
+fn awaits_replicas(cx: &mut Cx<'_>, timeout: u64) -> bool {
     let host = cx.engine.host();
     let replicas = host.replication().online();
-    if cx.session.is_told.take().is_none() && replicas > 0 {
+    if cx.session.replicas_confirmed.take().is_none() && replicas > 0 {
         let promise = Promise { level: Level::Received, replicas, offset: cx.engine.log.offset() };
         if host.acknowledged(promise) < replicas {
-            let deadline = Some(cx.now.plus(patience));
+            let deadline = Some(cx.now.plus(timeout));
             cx.outcome = Outcome::Wait(Park::Acknowledged { promise, deadline, runs_again: true });
             return true;
         }
@@ -392,13 +392,13 @@ fn establish(cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let dropping = cx.engine.slot_migrations.dropping();
     if cx.engine.host().is_dropping_keys() || slots.iter().any(|slot| dropping.contains(slot)) {
         // They may be old ones of these slots.
-        return Err(Busy::WORLD.into());
+        return Err(Busy::GLOBAL.into());
     }
     let nodes = (source, view.myself().id);
     let job = SlotMigration::new(name, Operation::Import, slots, nodes, cx.now);
-    let spared = cx.engine.host().spared_slots();
+    let retained = cx.engine.host().retained_slots();
     let has_keys = |slot: &Slot| cx.engine.keyspace.peek_len(*slot) > 0;
-    if let Some(slot) = job.slots.iter().filter(|slot| spared.contains(*slot)).find(has_keys) {
+    if let Some(slot) = job.slots.iter().filter(|slot| retained.contains(*slot)).find(has_keys) {
         return Err(Fail::text(format!(
             "ERR The target has keys in slot {slot} from an unfinished move, and they may be the \
              only copy. To keep them, send the target CLUSTER SETSLOT {slot} IMPORTING {source}, \
@@ -407,16 +407,16 @@ fn establish(cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         )));
     }
     if job.slots.iter().any(|slot| has_keys(&slot)) {
-        // Stray keys go first. The source may have deleted them, and they would come back.
+        // Orphaned keys go first. The source may have deleted them, and they would come back.
         cx.engine.host().clean_up(&Arc::new(job));
-        return Err(Busy::WORLD.into());
+        return Err(Busy::GLOBAL.into());
     }
     // The voters save the reserved epoch while the data comes, and not while writes wait.
     cx.engine.host().expect_slots(&job);
     cx.reply.ok();
     cx.engine.begin_import(cx.session, job)?;
     cx.session.keep_reply(cx.reply);
-    cx.tell_replicas();
+    cx.force_propagation();
     Ok(())
 }
 

@@ -334,7 +334,7 @@ fn setslot(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     }
     check_enabled(cx)?;
     migrations::check_no_migration(cx)?;
-    if let Some(is_known) = cx.session.is_told.take() {
+    if let Some(is_known) = cx.session.replicas_confirmed.take() {
         if !is_known {
             return Err(Fail::text("NOREPLICAS Not enough good replicas to write."));
         }
@@ -346,7 +346,7 @@ fn setslot(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     };
     if !cx.may_block {
         // In a transaction nobody waits for replicas.
-        cx.tell_replicas();
+        cx.force_propagation();
         return to_the_core(db, cx, args);
     }
     let offset = cx.engine.log.append_command(cx.session.db as u32, &args.to_vec());

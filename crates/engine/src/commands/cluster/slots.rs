@@ -2,15 +2,15 @@
 
 use super::{check_enabled, integer};
 use crate::exec::context::Propagate;
-use crate::keys::atomic_batch::Unit;
+use crate::keys::atomic_batch::AtomicBatch;
 use crate::keys::db::deletion;
 use crate::push::events::EventClass;
 use crate::{Args, Cx, Db, Done, Fail, Mode};
 use std::cmp::Reverse;
 use tessera_slot::{SLOT_COUNT, Slot, SlotRange, SlotSet};
-use tessera_store::{Busy, Flushed, Lookup, WorldExclusive};
+use tessera_store::{Busy, ExclusiveGuard, Flushed, Lookup};
 
-/// Keys that replicas are told to delete with one command.
+/// Keys that replicas are asked to delete with one command.
 const KEYS_AT_ONCE: usize = 1000;
 
 pub(crate) fn slot(arg: &[u8]) -> Result<Slot, Fail> {
@@ -68,15 +68,15 @@ fn flush_slots(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, slots: &SlotSet) -> Done {
         return Err(Busy::slot(slot).into());
     }
     let verb = deletion(cx.config.memory.lazyfree_lazy_user_flush);
-    let (mut flushed, mut unit, mut count) = (Flushed::default(), Unit::default(), 0);
+    let (mut flushed, mut batch, mut count) = (Flushed::default(), AtomicBatch::default(), 0);
     let is_cluster = cx.engine.mode().any(Mode::CLUSTER);
-    let world = db.exclusive();
+    let global = db.exclusive();
     // Outside a cluster the keys of a hash slot may be anywhere.
     for place in if is_cluster { slots.iter() } else { SlotSet::FULL.iter() } {
-        let databases = world.lock(place).databases();
+        let databases = global.lock(place).databases();
         for db in 0..databases {
             let mut keys = Vec::new();
-            world.lock(place).keys(db, usize::MAX, |key| {
+            global.lock(place).keys(db, usize::MAX, |key| {
                 keys.extend(
                     (is_cluster || slots.contains(Slot::of_key(key))).then(|| key.to_vec()),
                 );
@@ -84,31 +84,31 @@ fn flush_slots(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, slots: &SlotSet) -> Done {
             keys.iter().for_each(|key| cx.notify_in(db, EventClass::Generic, "del", key));
             count += keys.len() as u64;
             for keys in keys.chunks(KEYS_AT_ONCE) {
-                unit.push(db, [&[verb.to_vec()], keys].concat());
+                batch.push(db, [&[verb.to_vec()], keys].concat());
             }
             if !is_cluster {
-                keys.iter().for_each(|key| delete(world, cx, db, key));
+                keys.iter().for_each(|key| delete(global, cx, db, key));
             }
         }
         if is_cluster {
-            world.flush_slot(place, None, &mut flushed);
+            global.flush_slot(place, None, &mut flushed);
         }
     }
-    cx.engine.tell_flushed(world);
+    cx.engine.invalidate_all(global);
     // A source may flush its own slots, and go on with the migration.
     if cx.session.import.is_none() {
         cx.engine.fail_flushed_imports(slots);
     }
     cx.engine.host().free_later(flushed);
     cx.changed(count);
-    cx.propagate = Propagate::InDatabases(unit);
+    cx.propagate = Propagate::InDatabases(batch);
     cx.reply.ok();
     Ok(())
 }
 
-fn delete(world: &mut WorldExclusive<'_>, cx: &Cx<'_>, db: usize, key: &[u8]) {
+fn delete(global: &mut ExclusiveGuard<'_>, cx: &Cx<'_>, db: usize, key: &[u8]) {
     let hash = cx.engine.keyspace.locate(key);
-    if let Lookup::Found(found) = world.lock(hash.slot()).lookup(db, key, hash) {
+    if let Lookup::Found(found) = global.lock(hash.slot()).lookup(db, key, hash) {
         found.delete();
     }
 }

@@ -70,7 +70,7 @@ impl Blocked for Refusal {
     }
 }
 
-/// Answers a wrong name or password: the sooner after others, the later.
+/// Replies to a wrong name or password: the sooner after others, the later.
 fn refuse(cx: &mut Cx<'_>, fail: Fail) -> Done {
     let delay = cx.engine.acl.delay_of_refusal(cx.now);
     // A transaction cannot wait. So its client may not try again while it would have waited.
@@ -165,7 +165,7 @@ fn hello(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     Ok(())
 }
 
-/// Answers what clients want to know of the server. The name is the one they know.
+/// Replies with what clients want to know of the server. The name is the one they know.
 fn introduce(cx: &mut Cx<'_>) {
     let proto = if cx.reply.protocol == Protocol::Resp3 { 3 } else { 2 };
     let replica = cx.engine.mode().any(Mode::REPLICA);
@@ -194,7 +194,7 @@ fn introduce(cx: &mut Cx<'_>) {
 
 fn reset(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
     cx.session.set_transaction(None);
-    cx.engine.unwatch_all(db.world(), cx.session);
+    cx.engine.unwatch_all(db.global(), cx.session);
     // Messages published earlier must not be mistaken for replies to later commands.
     cx.engine.unsubscribe_all(cx.session);
     cx.engine.untrack(cx.session);

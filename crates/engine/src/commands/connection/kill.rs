@@ -10,7 +10,7 @@ fn disconnect(cx: &mut Cx<'_>, clients: &[Arc<ClientInfo>]) -> usize {
     let mut ended = 0;
     for client in clients {
         if client.id == cx.session.info.id {
-            // This one still gets its answer.
+            // This one still gets its reply.
             cx.outcome = Outcome::Close;
             ended += 1;
         } else if cx.engine.clients.kill(client) {

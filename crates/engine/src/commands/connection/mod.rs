@@ -59,7 +59,7 @@ fn ping(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let is_listening = cx.session.subscriptions.is_some() && is_resp2 && !db.is_in_script();
     match args.len() {
         1 | 2 if is_listening => {
-            // A client that waits for messages gets an answer of their form.
+            // A client that waits for messages gets a reply of their form.
             cx.reply.array(2);
             cx.reply.bulk(b"pong");
             cx.reply.bulk(args.get(1).unwrap_or_default());

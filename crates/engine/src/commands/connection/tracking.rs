@@ -173,7 +173,7 @@ pub(super) fn caching(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Do
     Ok(())
 }
 
-/// The client to which messages go, as clients are told it.
+/// The client to which messages go, as clients see it.
 fn redirection(cx: &Cx<'_>) -> i64 {
     cx.session.tracking.as_ref().map_or(-1, |mode| mode.redirect as i64)
 }

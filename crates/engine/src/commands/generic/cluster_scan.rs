@@ -88,16 +88,18 @@ fn cluster_scan(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     }
     let only = options.slot.or(matched);
     let place = match (place, matched) {
-        (_, Some(matched)) if only != Some(matched) => return answer(cx, "0", Found::default()),
+        (_, Some(matched)) if only != Some(matched) => {
+            return send_reply(cx, "0", Found::default());
+        }
         (None, _) => {
             let first = beginning_of(only.unwrap_or(Slot::MIN));
-            return answer(cx, &first, Found::default());
+            return send_reply(cx, &first, Found::default());
         }
         (Some(place), Some(matched)) if place.slot < matched => {
-            return answer(cx, &beginning_of(matched), Found::default());
+            return send_reply(cx, &beginning_of(matched), Found::default());
         }
         (Some(place), Some(matched)) if place.slot > matched => {
-            return answer(cx, "0", Found::default());
+            return send_reply(cx, "0", Found::default());
         }
         (Some(place), _) => place,
     };
@@ -116,15 +118,15 @@ fn cluster_scan(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
                 None if only.is_some() || last == Slot::MAX => "0".to_owned(),
                 None => beginning_of(Slot::from_low_bits(last.number() + 1)),
             };
-            return answer(cx, &next, found);
+            return send_reply(cx, &next, found);
         }
     }
 }
 
-fn answer(cx: &mut Cx<'_>, cursor: &str, found: Found) -> Done {
+fn send_reply(cx: &mut Cx<'_>, cursor: &str, found: Found) -> Done {
     cx.reply.array(2);
     cx.reply.bulk(cursor.as_bytes());
-    found.answer(cx.reply);
+    found.send_reply(cx.reply);
     Ok(())
 }
 

@@ -41,7 +41,7 @@ fn keys(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let mut found = Found::default();
     // Expired keys are left to other commands: all slots together may hold any number of them.
     walk(db, ScanCursor::default(), Slot::MAX, usize::MAX, &filter, &mut found, |_| {})?;
-    found.become_answer(cx.reply);
+    found.become_reply(cx.reply);
     Ok(())
 }
 
@@ -84,17 +84,17 @@ impl Found {
         &self.keys.buf[start..start + self.first]
     }
 
-    /// As [`Found::answer`], where there may be millions: the keys are not copied.
-    fn become_answer(mut self, reply: &mut Reply) {
+    /// As [`Found::send_reply`], where there may be millions: the keys are not copied.
+    fn become_reply(mut self, reply: &mut Reply) {
         if !reply.buf.is_empty() {
-            return self.answer(reply);
+            return self.send_reply(reply);
         }
         reply.array(self.count);
         self.keys.buf.splice(0..0, reply.buf.drain(..));
         reply.buf = self.keys.buf;
     }
 
-    pub(super) fn answer(self, reply: &mut Reply) {
+    pub(super) fn send_reply(self, reply: &mut Reply) {
         reply.array(self.count);
         reply.buf.extend_from_slice(&self.keys.buf);
     }
@@ -115,8 +115,8 @@ pub(super) fn walk(
     mut due: impl FnMut(&[u8]),
 ) -> Result<ScanCursor, Busy> {
     let (index, now, shows_expired) = (db.index, db.now, db.is_live(Some(db.now)));
-    let patience = db.patience;
-    db.world().scan(index, cursor, count, last, patience, |entry| {
+    let wait_budget = db.wait_budget;
+    db.global().scan(index, cursor, count, last, wait_budget, |entry| {
         if !filter.lets_through(entry) {
             return;
         }
@@ -139,17 +139,17 @@ fn scan(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     due.iter().for_each(|key| db.remove_due(key));
     cx.reply.array(2);
     cx.reply.bulk(itoa::Buffer::new().format(next.0).as_bytes());
-    found.answer(cx.reply);
+    found.send_reply(cx.reply);
     Ok(())
 }
 
 /// How many slots RANDOMKEY tries before it counts them all.
 const LUCK: usize = 32;
 /// How often RANDOMKEY tries again when it has picked a key whose time has come.
-const PATIENCE: usize = 100;
+const RETRY_LIMIT: usize = 100;
 
 fn random_key(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
-    for _ in 0..PATIENCE {
+    for _ in 0..RETRY_LIMIT {
         let Some(slot) = random_slot(db, cx)? else {
             cx.reply.null();
             return Ok(());
@@ -177,7 +177,7 @@ fn random_key(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
     first_key(db, cx)
 }
 
-/// Answers the first key whose time has not come: nearly all others wait to be removed.
+/// Replies with the first key whose time has not come: nearly all others wait to be removed.
 fn first_key(db: &mut Db<'_, '_>, cx: &mut Cx<'_>) -> Done {
     let mut cursor = ScanCursor::default();
     loop {

@@ -36,9 +36,9 @@ pub(super) const PERSIST: Command = Command::new("persist", 2, persist)
     .uses(&[KeyUse::RW_UPDATE])
     .doc(GENERIC, "2.2.0", "O(1)", "Removes a key's expiry.", "key");
 
-/// Answers what `show` makes of the expiry (Unix ms) and the time: -2 without key, -1 without
+/// Replies with what `show` makes of the expiry (Unix ms) and the time: -2 without key, -1 without
 /// expiry.
-fn answer(
+fn send_reply(
     db: &mut Db<'_, '_>,
     cx: &mut Cx<'_>,
     args: Args<'_>,
@@ -59,19 +59,19 @@ fn seconds(ms: i64) -> i64 {
 }
 
 fn ttl(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    answer(db, cx, args, |at, now| seconds((at - now).max(0)))
+    send_reply(db, cx, args, |at, now| seconds((at - now).max(0)))
 }
 
 fn pttl(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    answer(db, cx, args, |at, now| (at - now).max(0))
+    send_reply(db, cx, args, |at, now| (at - now).max(0))
 }
 
 fn expiretime(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    answer(db, cx, args, |at, _| seconds(at))
+    send_reply(db, cx, args, |at, _| seconds(at))
 }
 
 fn pexpiretime(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    answer(db, cx, args, |at, _| at)
+    send_reply(db, cx, args, |at, _| at)
 }
 
 fn persist(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {

@@ -30,7 +30,7 @@ pub(super) const WAITAOF: Command = Command::new("waitaof", 4, wait_aof)
         "numlocal numreplicas timeout",
     );
 
-/// The answer to WAITAOF for this node's own disk while it keeps no append-only file.
+/// The reply to WAITAOF for this node's own disk while it keeps no append-only file.
 pub const WITHOUT_AOF: &str =
     "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
 
@@ -79,7 +79,7 @@ fn timeout(cx: &Cx<'_>, arg: &[u8]) -> Result<u64, Fail> {
 }
 
 fn wait_for(cx: &mut Cx<'_>, level: Level, replicas: usize, timeout: u64) -> Done {
-    // An offset of a history that has been left means nothing in this one.
+    // An offset of a replication log that has been left means nothing in this one.
     let offset = cx.session.last_write.min(cx.engine.log.offset());
     let promise = Promise { level, replicas, offset };
     let host = cx.engine.host();
@@ -95,8 +95,8 @@ fn wait_for(cx: &mut Cx<'_>, level: Level, replicas: usize, timeout: u64) -> Don
     Ok(())
 }
 
-/// Answers a client that has waited: at how many replicas its writes are, and whether they are on
-/// this node's disk.
+/// Replies to a client that has waited: at how many replicas its writes are, and whether they are
+/// on this node's disk.
 pub fn reply_to_wait(reply: &mut Reply, promise: Promise, replicas: usize, is_here: bool) {
     if promise.level == Level::Received {
         return reply.integer(replicas as i64);

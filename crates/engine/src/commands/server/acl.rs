@@ -242,13 +242,13 @@ impl UserQuery {
     fn ask(self, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         let selected = cx.engine.selected(cx.session);
         if cx.may_block || cx.session.is_primary {
-            return self.answer(cx.engine, args, selected, cx.reply);
+            return self.send_reply(cx.engine, args, selected, cx.reply);
         }
         // An ACL SETUSER before it in the same transaction is carried out first.
         cx.defer(Task::QueryUsers(self, OwnedArgs::new(args), selected))
     }
 
-    pub(crate) fn answer(
+    pub(crate) fn send_reply(
         self,
         engine: &Engine,
         args: Args<'_>,

@@ -177,7 +177,7 @@ fn range_specs(reply: &mut Reply, command: &Command, first: usize, last: i32, st
     let specs = command.key_uses.len().max(1);
     reply.set(specs);
     for ordinal in 0..specs {
-        // The last key is told relative to the first, or, if negative, to the end.
+        // The last key is reported relative to the first, or, if negative, to the end.
         let last_key = match last {
             _ if several && ordinal + 1 < specs => 0,
             last if last < 0 => i64::from(last),

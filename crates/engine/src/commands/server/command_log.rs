@@ -1,4 +1,4 @@
-//! SLOWLOG and COMMANDLOG: calls that took long, or had much to ask or to answer.
+//! SLOWLOG and COMMANDLOG: calls that took long, or had much to ask or to reply.
 
 use super::{ALWAYS, SERVER};
 use crate::observe::command_log::{About, Entry};

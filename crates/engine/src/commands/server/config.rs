@@ -90,7 +90,7 @@ fn get(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     cx.defer(Task::GetConfig { patterns: args.from(2).map(<[u8]>::to_vec).collect() })
 }
 
-/// Answers the directives that match. They are not the turn's own: a CONFIG SET just before counts.
+/// Replies with the directives that match. They are read afresh: a CONFIG SET just before counts.
 pub(crate) fn show<P: AsRef<[u8]>>(engine: &Engine, patterns: &[P], reply: &mut Reply) {
     let mut config = (*engine.config()).clone();
     // REPLICAOF and failovers change it, too.
@@ -110,7 +110,7 @@ fn set(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let pair = |at: usize| (args.at(at).to_vec(), args.at(at + 1).to_vec());
     cx.defer(Task::SetConfig {
         pairs: (2..args.len()).step_by(2).map(pair).collect(),
-        loading: cx.engine.mode().any(Mode::LOADING.or(Mode::LOADING_BESIDE)),
+        loading: cx.engine.mode().any(Mode::LOADING.or(Mode::ASYNC_LOADING)),
         local_client: cx.session.info.local,
     })
 }

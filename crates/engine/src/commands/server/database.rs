@@ -42,14 +42,14 @@ pub(super) const SWAPDB: Command = Command::new("swapdb", 3, swapdb)
     .doc(SERVER, "4.0.0", "O(1)", "Exchanges two databases.", "index1 index2");
 
 fn dbsize(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
-    let (index, patience) = (db.index, db.patience);
-    let counted = db.world().count(index..index + 1, patience);
+    let (index, wait_budget) = (db.index, db.wait_budget);
+    let counted = db.global().count(index..index + 1, wait_budget);
     cx.reply.integer(counted[0].keys as i64);
     Ok(())
 }
 
-/// Empties one database or all. The old data is freed in the background, with SYNC too: the world
-/// is not held for it.
+/// Empties one database or all. The old data is freed in the background, with SYNC too: the global
+/// lock is not held for it.
 fn flush(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, index: Option<usize>) -> Done {
     match args.len() {
         1 => {}
@@ -57,7 +57,7 @@ fn flush(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, index: Option<usi
         _ => return Err(Fail::Syntax),
     }
     let flushed = db.exclusive().flush(index);
-    cx.engine.tell_flushed(db.exclusive());
+    cx.engine.invalidate_all(db.exclusive());
     cx.engine.fail_flushed_imports(&tessera_slot::SlotSet::FULL);
     // Replicas get it even if there was nothing here.
     cx.changed((flushed.keys() as u64).max(1));
@@ -89,7 +89,7 @@ fn swapdb(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     }
     if cx.engine.mode().any(Mode::HOLDS_KEYS) {
         // A key that is on its way to another server is deleted in its database.
-        return Err(Busy::WORLD.into());
+        return Err(Busy::GLOBAL.into());
     }
     let index = |at: usize, text: &'static str| {
         integer(args.at(at))
@@ -107,7 +107,7 @@ fn swapdb(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let now = db.now;
     db.exclusive().swap(a, b, now);
     if a != b {
-        cx.engine.tell_flushed(db.exclusive());
+        cx.engine.invalidate_all(db.exclusive());
     }
     cx.changed(1);
     cx.reply.ok();

@@ -24,7 +24,7 @@ fn text(text: &str) -> Value {
 
 /// A command's name, and what there is to say of it.
 fn document(command: &Command, parent: Option<&Command>) -> (Value, Value) {
-    let mut facts = vec![
+    let mut fields = vec![
         (text("summary"), text(command.summary)),
         (text("since"), text(command.since)),
         (text("group"), text(command.group.name())),
@@ -32,13 +32,13 @@ fn document(command: &Command, parent: Option<&Command>) -> (Value, Value) {
     ];
     let arguments = syntax::parse(command.syntax).unwrap_or_default();
     if !arguments.is_empty() {
-        facts.push((text("arguments"), list(&arguments, &mut 0)));
+        fields.push((text("arguments"), list(&arguments, &mut 0)));
     }
     if !command.subcommands.is_empty() {
         let subs = command.subcommands.iter().map(|sub| document(sub, Some(command))).collect();
-        facts.push((text("subcommands"), Value::Map(subs)));
+        fields.push((text("subcommands"), Value::Map(subs)));
     }
-    (Value::bulk(joined_name(command, parent)), Value::Map(facts))
+    (Value::bulk(joined_name(command, parent)), Value::Map(fields))
 }
 
 /// Arguments with their parts; `keys` counts the keys that were met.
@@ -47,15 +47,16 @@ fn list(arguments: &[Argument], keys: &mut i64) -> Value {
 }
 
 fn one(argument: &Argument, keys: &mut i64) -> Value {
-    let mut facts = vec![(text("name"), text(&argument.name)), (text("type"), text(argument.kind))];
+    let mut fields =
+        vec![(text("name"), text(&argument.name)), (text("type"), text(argument.kind))];
     if argument.kind == "key" {
-        facts.push((text("key_spec_index"), Value::Integer(*keys)));
+        fields.push((text("key_spec_index"), Value::Integer(*keys)));
         *keys += 1;
     } else if argument.parts.is_empty() && argument.kind != "pure-token" {
-        facts.push((text("display_text"), text(&argument.name)));
+        fields.push((text("display_text"), text(&argument.name)));
     }
     if let Some(token) = &argument.token {
-        facts.push((text("token"), text(token)));
+        fields.push((text("token"), text(token)));
     }
     let flags: Vec<Value> = [("optional", argument.optional), ("multiple", argument.multiple)]
         .into_iter()
@@ -63,10 +64,10 @@ fn one(argument: &Argument, keys: &mut i64) -> Value {
         .map(|(word, _)| Value::Simple(word.to_owned()))
         .collect();
     if !flags.is_empty() {
-        facts.push((text("flags"), Value::Set(flags)));
+        fields.push((text("flags"), Value::Set(flags)));
     }
     if !argument.parts.is_empty() {
-        facts.push((text("arguments"), list(&argument.parts, keys)));
+        fields.push((text("arguments"), list(&argument.parts, keys)));
     }
-    Value::Map(facts)
+    Value::Map(fields)
 }

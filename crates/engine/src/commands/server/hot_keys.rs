@@ -170,7 +170,7 @@ fn start(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         return Err(Fail::text("ERR hotkey tracking session already in progress"));
     }
     let wanted = read(cx, args)?;
-    let search = Search::new(wanted, engine.host().facts().cpu, engine.stats.threads(), cx.now);
+    let search = Search::new(wanted, engine.host().status().cpu, engine.stats.threads(), cx.now);
     engine.observed.hot_keys.set(Some(search));
     engine.renew_limits();
     cx.reply.ok();
@@ -212,7 +212,7 @@ fn get(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
         return Ok(());
     };
     let fields = fields(cx, &search);
-    // An array of maps, so that the answers of several nodes can be put together.
+    // An array of maps, so that the replies of several nodes can be put together.
     cx.reply.array(1);
     cx.reply.map(fields.len());
     for (name, field) in fields {
@@ -249,7 +249,7 @@ fn fields(cx: &Cx<'_>, search: &Search) -> Vec<(&'static str, Field)> {
     let is_here = |slot: &Slot| routing.as_ref().is_none_or(|view| view.is_of_my_shard(*slot));
     let own = || Slot::all().filter(is_here).collect::<SlotSet>().ranges().collect();
     let slots = wanted.slots.as_ref().map_or_else(own, |slots| slots.ranges().collect());
-    let cpu = cx.engine.host().facts().cpu;
+    let cpu = cx.engine.host().status().cpu;
     let user = cpu.user.saturating_sub(search.cpu_before.user);
     let system = cpu.system.saturating_sub(search.cpu_before.system);
     let all = [

@@ -15,7 +15,7 @@ pub(super) const MONITOR: Command =
 
 fn monitor(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
     if !cx.may_block {
-        // Lines could not be told from the answers of the transaction.
+        // Lines could not be told from the replies of the transaction.
         return Err(Fail::text("ERR MONITOR isn't allowed for DENY BLOCKING client"));
     }
     cx.engine.begin_monitoring(cx.session);

@@ -7,7 +7,8 @@ use crate::wait::deferred::Task;
 use crate::{Args, Cx, Db, Done, Fail, FailoverRequest, Outcome};
 use tessera_replication::LinkPhase;
 
-const FOLLOW: Flags = Flags::NO_ASYNC_LOADING.or(Flags::ADMIN).or(Flags::NOSCRIPT).or(Flags::STALE);
+const REPLICAOF_FLAGS: Flags =
+    Flags::NO_ASYNC_LOADING.or(Flags::ADMIN).or(Flags::NOSCRIPT).or(Flags::STALE);
 const STREAM: Flags =
     Flags::NO_ASYNC_LOADING.or(Flags::ADMIN).or(Flags::NO_MULTI).or(Flags::NOSCRIPT);
 
@@ -15,20 +16,17 @@ pub(super) const ROLE: Command = Command::new("role", 1, role)
     .flags(ALWAYS_FAST.or(Flags::NOSCRIPT))
     .categories(Categories::ADMIN.or(Categories::DANGEROUS))
     .doc(SERVER, "2.8.12", "O(1)", "Answers whether this is a primary or a replica.", "");
-pub(super) const REPLICAOF: Command = Command::new("replicaof", 3, replicaof).flags(FOLLOW).doc(
-    SERVER,
-    "5.0.0",
-    "O(1)",
-    "Makes this a replica of another server, or a primary.",
-    "<<host port>|<NO ONE>>",
-);
-pub(super) const SLAVEOF: Command = Command::new("slaveof", 3, replicaof).flags(FOLLOW).doc(
-    SERVER,
-    "1.0.0",
-    "O(1)",
-    "The old name of REPLICAOF.",
-    "<<host port>|<NO ONE>>",
-);
+pub(super) const REPLICAOF: Command =
+    Command::new("replicaof", 3, replicaof).flags(REPLICAOF_FLAGS).doc(
+        SERVER,
+        "5.0.0",
+        "O(1)",
+        "Makes this a replica of another server, or a primary.",
+        "<<host port>|<NO ONE>>",
+    );
+pub(super) const SLAVEOF: Command = Command::new("slaveof", 3, replicaof)
+    .flags(REPLICAOF_FLAGS)
+    .doc(SERVER, "1.0.0", "O(1)", "The old name of REPLICAOF.", "<<host port>|<NO ONE>>");
 pub(super) const FAILOVER: Command = Command::new("failover", -1, failover)
     .flags(Flags::ADMIN.or(Flags::NOSCRIPT).or(Flags::STALE))
     .doc(

@@ -50,7 +50,7 @@ fn shutdown(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         return cx.defer(Task::Warn("Shutdown manually aborted."));
     }
     cx.engine.host().shutdown(&cx.session.info, mode)?;
-    // The answer is that the connection closes, or why the server goes on.
+    // The reply is that the connection closes, or why the server goes on.
     cx.outcome = Outcome::Wait(Park::Elsewhere);
     Ok(())
 }

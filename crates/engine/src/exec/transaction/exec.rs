@@ -12,11 +12,13 @@ use crate::table::args::OwnedArgs;
 use crate::table::command::{Command, Flags, Group, Keys};
 use crate::wait::blocking::After;
 use crate::wait::deferred::{Deferred, Gap, Task};
-use crate::{Answer, Engine, Fail, FinishedCall, Mode, Outcome, Park, ReplyMode, Session, Turn};
+use crate::{
+    DelayedReply, Engine, Fail, FinishedCall, Iteration, Mode, Outcome, Park, ReplyMode, Session,
+};
 use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_resp::Reply;
-use tessera_store::{AllSlots, Busy, KeyHash, World};
+use tessera_store::{AllSlots, Busy, KeyHash, SharedGuard};
 
 /// How often a transaction tries to be alone again. Each try takes up to a few milliseconds.
 const TRIES_TO_BE_ALONE: u32 = 100;
@@ -45,15 +47,15 @@ impl Engine {
     /// Runs the client's transaction.
     pub(crate) fn exec<'k>(
         &'k self,
-        world: &mut Option<World<'k>>,
-        turn: &mut Turn<'_>,
+        global: &mut Option<SharedGuard<'k>>,
+        iteration: &mut Iteration<'_>,
         session: &mut Session,
         index: u32,
         reply: &mut Reply,
     ) -> Outcome {
         let Some(transaction) = session.transaction.take() else { return Outcome::Next };
         if session.subscriptions.is_some() {
-            // No message can stand among the answers of the transaction.
+            // No message can stand among the replies of the transaction.
             self.catch_up(session, reply);
         }
         let start = reply.buf.len();
@@ -61,27 +63,27 @@ impl Engine {
         session.info.last_command.store(index as usize + 1, Relaxed);
         let ran = match transaction.is_broken {
             true => {
-                self.fail_broken(turn, index, reply);
+                self.fail_broken(iteration, index, reply);
                 Ok(Ran::default())
             }
-            false => self.try_exec(world, turn, session, &transaction, reply),
+            false => self.try_exec(global, iteration, session, &transaction, reply),
         };
         let is_over = !matches!(ran, Err(Refusal::Wait(_)));
         if is_over && !session.watched.is_empty() {
-            let world = world.get_or_insert_with(|| self.keyspace.enter(turn.thread));
-            self.unwatch_all(world, session);
+            let global = global.get_or_insert_with(|| self.keyspace.enter(iteration.thread));
+            self.unwatch_all(global, session);
         }
         // The queued commands have left their own names there.
         session.info.last_command.store(index as usize + 1, Relaxed);
-        let counters = &self.stats.thread(turn.thread).by_command[index as usize];
+        let counters = &self.stats.thread(iteration.thread).by_command[index as usize];
         match ran {
             Ok(ran) => {
                 session.undo_needs = 0;
                 crate::observe::stats::bump(&counters.calls, 1);
                 let concerns_cluster = transaction.concerns_cluster() && !session.is_primary;
-                self.answer_exec(turn, session, reply, start, ran, concerns_cluster)
+                self.reply_to_exec(iteration, session, reply, start, ran, concerns_cluster)
             }
-            Err(Refusal::Fail(fail)) => self.refuse(session, reply, turn, Some(index), fail),
+            Err(Refusal::Fail(fail)) => self.refuse(session, reply, iteration, Some(index), fail),
             Err(Refusal::Wait(park)) => {
                 session.set_transaction(Some(transaction));
                 Outcome::Wait(park)
@@ -92,9 +94,9 @@ impl Engine {
     /// Answers EXEC, if all that its commands want is done by now. A change of slots or epochs is
     /// told to its client when it is on disk, as outside of transactions; and what its commands
     /// have left for when nothing is locked is still to be carried out.
-    fn answer_exec(
+    fn reply_to_exec(
         &self,
-        turn: &Turn<'_>,
+        iteration: &Iteration<'_>,
         session: &mut Session,
         reply: &mut Reply,
         start: usize,
@@ -104,34 +106,34 @@ impl Engine {
         if gaps.is_empty() && !concerns_cluster {
             return outcome;
         }
-        let answer = Answer {
+        let response = DelayedReply {
             bytes: reply.buf.split_off(start),
             offset: session.last_write,
             close: outcome == Outcome::Close,
         };
-        let answer = if gaps.is_empty() {
-            self.host().after_cluster(&session.info, answer)
+        let response = if gaps.is_empty() {
+            self.host().after_cluster(&session.info, response)
         } else {
             let gaps = gaps.into_iter().map(|gap| Gap { at: gap.at - start, ..gap }).collect();
-            let mut deferred = Deferred::new(answer, reply.protocol, gaps);
+            let mut deferred = Deferred::new(response, reply.protocol, gaps);
             deferred.concerns_cluster = concerns_cluster;
             let given_back = self.host().defer(&session.info, deferred);
-            given_back.map(|deferred| self.carry_out(turn.thread, deferred))
+            given_back.map(|deferred| self.carry_out(iteration.thread, deferred))
         };
-        let Some(answer) = answer else {
-            session.keep_whole_answer();
+        let Some(response) = response else {
+            session.keep_whole_reply();
             return Outcome::Wait(Park::Elsewhere);
         };
-        reply.buf.extend_from_slice(&answer.bytes);
+        reply.buf.extend_from_slice(&response.bytes);
         outcome
     }
 
     /// EXEC of a transaction with a command that was refused: it has run, and failed.
-    fn fail_broken(&self, turn: &Turn<'_>, index: u32, reply: &mut Reply) {
+    fn fail_broken(&self, iteration: &Iteration<'_>, index: u32, reply: &mut Reply) {
         let text = "EXECABORT Transaction discarded because of previous errors.";
-        self.stats.count_error(turn.thread, text.as_bytes());
+        self.stats.count_error(iteration.thread, text.as_bytes());
         crate::observe::stats::bump(
-            &self.stats.thread(turn.thread).by_command[index as usize].failed,
+            &self.stats.thread(iteration.thread).by_command[index as usize].failed,
             1,
         );
         reply.error(text);
@@ -139,48 +141,48 @@ impl Engine {
 
     fn try_exec<'k>(
         &'k self,
-        world: &mut Option<World<'k>>,
-        turn: &mut Turn<'_>,
+        global: &mut Option<SharedGuard<'k>>,
+        iteration: &mut Iteration<'_>,
         session: &mut Session,
         transaction: &Transaction,
         reply: &mut Reply,
     ) -> Result<Ran, Refusal> {
-        let (plan, reach) = self.plan(turn.hashes, &transaction.queue);
+        let (plan, reach) = self.plan(iteration.hashes, &transaction.queue);
         let is_cluster = self.mode().any(Mode::CLUSTER) && !session.is_primary;
-        if is_cluster && turn.hashes.windows(2).any(|pair| pair[0].slot() != pair[1].slot()) {
+        if is_cluster && iteration.hashes.windows(2).any(|pair| pair[0].slot() != pair[1].slot()) {
             return Err(crate::exec::redirect::cross_slot().into());
         }
-        self.keyspace.prefetch_keys(turn.hashes);
+        self.keyspace.prefetch_keys(iteration.hashes);
         let locks = if reach == Reach::Everything {
             let needs = (Keys::None, transaction.flags(), true);
-            let alone = self.be_alone(world, turn, session, needs).map_err(aborted)?;
+            let alone = self.be_alone(global, iteration, session, needs).map_err(aborted)?;
             Locks::All(AllSlots::new(alone))
         } else {
-            let world = world.get_or_insert_with(|| self.keyspace.enter(turn.thread));
-            lock_slots(world, turn, session)?
+            let global = global.get_or_insert_with(|| self.keyspace.enter(iteration.thread));
+            lock_slots(global, iteration, session)?
         };
         let mode = self.mode();
-        let mut db = self.db(turn, session, mode, locks, transaction.flags());
+        let mut db = self.db(iteration, session, mode, locks, transaction.flags());
         if mode.any(GUARDED)
             && !session.is_primary
-            && let Some(fail) = self.redirect_plan(&mut db, turn, session, transaction, &plan)
+            && let Some(fail) = self.redirect_plan(&mut db, iteration, session, transaction, &plan)
         {
             return Err(fail.into());
         }
         if db.has_watched_change(session) {
             db.unwatch_all(session);
             reply.null_array();
-            *world = give_back(db, turn).or(world.take());
+            *global = give_back(db, iteration).or(global.take());
             return Ok(Ran::default());
         }
-        let _turn = self.admit_scripts(&mut db, session, transaction).map_err(Fail::from)?;
+        let _iteration = self.admit_scripts(&mut db, session, transaction).map_err(Fail::from)?;
         let (outcome, has_changed, mut after) =
-            self.run_whole(&mut db, turn, session, plan, reply, mode);
+            self.run_whole(&mut db, iteration, session, plan, reply, mode);
         db.index = session.db;
         let gaps = std::mem::take(&mut after.gaps);
         let left = self.serve_after(
             &mut db,
-            turn,
+            iteration,
             session,
             reply.protocol,
             has_changed,
@@ -190,16 +192,16 @@ impl Engine {
             session.last_write = self.log.offset();
         }
         self.note_dependence(&mut db.locks, session, transaction.flags(), has_changed);
-        if turn.config.cluster.slot_stats_enabled.is_on() {
+        if iteration.config.cluster.slot_stats_enabled.is_on() {
             // In a cluster all keys are in one slot.
-            session.metered.slot = turn.hashes.first().map(|hash| hash.slot());
+            session.metered.slot = iteration.hashes.first().map(|hash| hash.slot());
         }
         if let Some(alone) = db.unlock() {
-            *world = Some(alone.share(turn.thread));
+            *global = Some(alone.share(iteration.thread));
         }
         if let Some(left) = left {
-            let world = world.get_or_insert_with(|| self.keyspace.enter(turn.thread));
-            self.serve_left(world, turn, left);
+            let global = global.get_or_insert_with(|| self.keyspace.enter(iteration.thread));
+            self.serve_left(global, iteration, left);
         }
         Ok(Ran { outcome: outcome.map_err(Fail::from)?, gaps })
     }
@@ -208,7 +210,7 @@ impl Engine {
     fn run_whole<'w>(
         &self,
         db: &mut Db<'w, '_>,
-        turn: &'w Turn<'_>,
+        iteration: &'w Iteration<'_>,
         session: &mut Session,
         plan: Vec<Planned<'_>>,
         reply: &mut Reply,
@@ -218,7 +220,8 @@ impl Engine {
         if session.undo.is_none() {
             db.unwatch_all(session);
         }
-        let (outcome, has_changed, mut after) = self.run_plan(db, turn, session, plan, reply, mode);
+        let (outcome, has_changed, mut after) =
+            self.run_plan(db, iteration, session, plan, reply, mode);
         if outcome.is_err() {
             reply.buf.truncate(start);
             self.roll_back(db, session, savepoint, &mut after);
@@ -226,8 +229,8 @@ impl Engine {
             undo.commit(self);
             db.unwatch_all(session);
         }
-        if let Some(mut unit) = db.unit.take() {
-            unit.append_to(&self.log);
+        if let Some(mut batch) = db.batch.take() {
+            batch.append_to(&self.log);
         }
         (outcome, has_changed, after)
     }
@@ -236,7 +239,7 @@ impl Engine {
     fn redirect_plan(
         &self,
         db: &mut Db<'_, '_>,
-        turn: &Turn<'_>,
+        iteration: &Iteration<'_>,
         session: &Session,
         transaction: &Transaction,
         plan: &[Planned<'_>],
@@ -246,7 +249,7 @@ impl Engine {
             .map(|(queued, keys)| Call {
                 command: queued.command,
                 args: queued.args(),
-                hashes: keys.clone().map_or(&[], |keys| &turn.hashes[keys]),
+                hashes: keys.clone().map_or(&[], |keys| &iteration.hashes[keys]),
                 holds: Holds::Await,
             })
             .collect();
@@ -280,7 +283,7 @@ impl Engine {
                 };
                 let keys = found.map(|()| start..hashes.len());
                 let is_keyless = keys.as_ref().is_ok_and(Range::is_empty);
-                if self.needs_world(queued, is_keyless) {
+                if self.needs_global(queued, is_keyless) {
                     reach = Reach::Everything;
                 }
                 (queued, keys)
@@ -290,7 +293,7 @@ impl Engine {
     }
 
     /// Whether a command may lock any slot.
-    fn needs_world(&self, queued: &Queued, is_keyless: bool) -> bool {
+    fn needs_global(&self, queued: &Queued, is_keyless: bool) -> bool {
         self.runs_alone(queued.command, queued.args())
             || is_keyless && !matches!(queued.command.group, Group::Connection | Group::PubSub)
     }
@@ -299,22 +302,22 @@ impl Engine {
     ///
     /// # Errors
     /// If a slow script before this command has let other threads in, and one of them stays.
-    fn open_world(
+    fn open_global(
         &self,
         db: &mut Db<'_, '_>,
         queued: &Queued,
         keys: Range<usize>,
     ) -> Result<Range<usize>, Fail> {
         let Locks::All(slots) = &mut db.locks else { return Ok(keys) };
-        let needs_world =
-            || self.needs_world(queued, keys.is_empty()) || queued.command.flags.has(Flags::WALKS);
-        if !queued.command.role.is_script() && needs_world() {
+        let needs_global =
+            || self.needs_global(queued, keys.is_empty()) || queued.command.flags.has(Flags::WALKS);
+        if !queued.command.role.is_script() && needs_global() {
             if !(0..TRIES_TO_BE_ALONE).any(|_| slots.be_alone_again(db.thread).is_ok()) {
                 return Err(Fail::text(
                     "BUSY Another script has begun during this transaction's slow script",
                 ));
             }
-            slots.world();
+            slots.global();
         }
         Ok(keys)
     }
@@ -324,7 +327,7 @@ impl Engine {
     fn check_queued(
         &self,
         session: &Session,
-        turn: &Turn<'_>,
+        iteration: &Iteration<'_>,
         queued: &Queued,
         own_name: usize,
     ) -> Result<(), Fail> {
@@ -334,36 +337,36 @@ impl Engine {
         let (command, args) = (queued.command, queued.args());
         self.check_access(session, (command, queued.index), args).map_err(|denied| {
             session.info.last_command.store(own_name, Relaxed);
-            let call = DeniedCall { command, args, context: Context::Multi, now: turn.now };
-            self.note_denied(session, self.stats.thread(turn.thread), denied, call);
+            let call = DeniedCall { command, args, context: Context::Multi, now: iteration.now };
+            self.note_denied(session, self.stats.thread(iteration.thread), denied, call);
             denied.since_queued()
         })
     }
 
     /// Notes how long a command has taken, since the counter was at `before`; gives where it is
-    /// now. `reply`: bytes of the answer.
+    /// now. `reply`: bytes of the reply.
     fn time_queued(
         &self,
-        turn: &Turn<'_>,
+        iteration: &Iteration<'_>,
         session: &Session,
         queued: &Queued,
         before: u64,
         reply: usize,
     ) -> u64 {
-        let now = (turn.beside.stopwatch.ticks)();
-        if !turn.beside.stopwatch.is_running() {
+        let now = (iteration.hooks.stopwatch.ticks)();
+        if !iteration.hooks.stopwatch.is_running() {
             return now;
         }
         let (index, args) = (queued.index, queued.args());
         let call = FinishedCall {
             index,
             args,
-            nanos: turn.beside.stopwatch.nanos(before, now),
+            nanos: iteration.hooks.stopwatch.nanos(before, now),
             request: args.bytes(),
             reply,
             is_nested: false,
         };
-        self.note_call(&session.info, turn.around(self), &call);
+        self.note_call(&session.info, iteration.context(self), &call);
         now
     }
 
@@ -372,27 +375,27 @@ impl Engine {
     fn run_plan<'w>(
         &self,
         db: &mut Db<'w, '_>,
-        turn: &'w Turn<'_>,
+        iteration: &'w Iteration<'_>,
         session: &mut Session,
         plan: Vec<Planned<'_>>,
         reply: &mut Reply,
         mode: Mode,
     ) -> (Result<Outcome, Busy>, bool, After) {
         let (mut outcome, mut has_changed, mut all) = (Outcome::Next, false, After::default());
-        db.unit = Some(Box::default());
+        db.batch = Some(Box::default());
         let is_heard = session.reply_mode == ReplyMode::On;
         let own_name = session.info.last_command.load(Relaxed);
         reply.array(plan.len());
-        let mut before = (turn.beside.stopwatch.ticks)();
+        let mut before = (iteration.hooks.stopwatch.ticks)();
         let (count, mut plan) = (plan.len(), plan.into_iter());
         let (mut edits, mut broadcasts) = (None, None);
         while let Some((queued, keys)) = plan.next() {
             let (start, position) = (reply.buf.len(), count - plan.len() - 1);
-            let allowed = self.check_queued(session, turn, queued, own_name);
-            let keys = match allowed.and(keys).and_then(|keys| self.open_world(db, queued, keys)) {
+            let allowed = self.check_queued(session, iteration, queued, own_name);
+            let keys = match allowed.and(keys).and_then(|keys| self.open_global(db, queued, keys)) {
                 Ok(keys) => keys,
                 Err(fail) => {
-                    self.stats.count_error(turn.thread, fail.to_string().as_bytes());
+                    self.stats.count_error(iteration.thread, fail.to_string().as_bytes());
                     reply.error(fail.to_string());
                     session.note_exec_reply(position, queued.args(), &reply.buf[start..]);
                     continue;
@@ -401,16 +404,16 @@ impl Engine {
             SlotEdits::before(&mut edits, self.host(), queued.command);
             Broadcasts::before(&mut broadcasts, self, queued.command);
             let entry = (queued.command, queued.index);
-            let hashes = &turn.hashes[keys];
+            let hashes = &iteration.hashes[keys];
             db.hashes = Hashes::Found(hashes);
             (db.index, db.touch) = (session.db, !session.no_touch);
             let may_wait = match self.cover_queued(db, session, queued) {
                 Ok(may_wait) => may_wait,
                 Err(busy) => return (Err(busy), false, all),
             };
-            let around = turn.around(self);
-            let called = self.call(db, around, session, entry, queued.args(), reply, may_wait);
-            before = self.time_queued(turn, session, queued, before, reply.buf.len() - start);
+            let context = iteration.context(self);
+            let called = self.call(db, context, session, entry, queued.args(), reply, may_wait);
+            before = self.time_queued(iteration, session, queued, before, reply.buf.len() - start);
             match called.outcome {
                 Outcome::Close => outcome = Outcome::Close,
                 Outcome::Wait(Park::Locked(busy)) if may_wait => return (Err(busy), false, all),
@@ -477,25 +480,25 @@ fn describe_later(
 
 /// Locks the slots of all keys, and of those that the client watches.
 fn lock_slots<'w, 'k>(
-    world: &'w mut World<'k>,
-    turn: &mut Turn<'_>,
+    global: &'w mut SharedGuard<'k>,
+    iteration: &mut Iteration<'_>,
     session: &Session,
 ) -> Result<Locks<'w, 'k>, Fail> {
-    turn.slots.clear();
-    turn.slots.extend(turn.hashes.iter().map(|hash| hash.slot()));
-    turn.slots.extend(session.watched.keys().map(|key| key.hash.slot()));
-    turn.slots.sort_unstable();
-    turn.slots.dedup();
-    Ok(match turn.slots[..] {
-        [] => Locks::World(world),
-        [slot] => Locks::One(world.lock_within(slot, turn.patience)?),
-        _ => Locks::Many(world.lock_many_within(turn.slots, turn.patience)?),
+    iteration.slots.clear();
+    iteration.slots.extend(iteration.hashes.iter().map(|hash| hash.slot()));
+    iteration.slots.extend(session.watched.keys().map(|key| key.hash.slot()));
+    iteration.slots.sort_unstable();
+    iteration.slots.dedup();
+    Ok(match iteration.slots[..] {
+        [] => Locks::SharedGuard(global),
+        [slot] => Locks::One(global.lock_within(slot, iteration.wait_budget)?),
+        _ => Locks::Many(global.lock_many_within(iteration.slots, iteration.wait_budget)?),
     })
 }
 
-/// Lets go of the slots. Gives the world back if it was held alone.
-fn give_back<'k>(db: Db<'_, 'k>, turn: &Turn<'_>) -> Option<World<'k>> {
-    db.unlock().map(|alone| alone.share(turn.thread))
+/// Lets go of the slots. Gives the global lock back if it was held alone.
+fn give_back<'k>(db: Db<'_, 'k>, iteration: &Iteration<'_>) -> Option<SharedGuard<'k>> {
+    db.unlock().map(|alone| alone.share(iteration.thread))
 }
 
 /// The refusal of EXEC by what holds for one of its commands.

@@ -3,10 +3,10 @@
 //!
 //! Between MULTI and EXEC a session has a [`Transaction`]: [`queue`] checks what can be checked and
 //! keeps the command. EXEC ([`exec`]) locks the slots of all keys of all its commands, and of the
-//! watched keys, at once (the world alone, where one command needs more than its keys), runs them
-//! one after another under these locks, and appends what they have written as one unit to the log.
-//! Clients that wait for keys are served after the whole transaction. Scripts among the commands
-//! may need further slots ([`scripts`]).
+//! watched keys, at once (the exclusive global lock, where one command needs more than its keys),
+//! runs them one after another under these locks, and appends what they have written as one atomic
+//! batch to the log. Clients that wait for keys are served after the whole transaction. Scripts
+//! among the commands may need further slots ([`scripts`]).
 //!
 //! Watched keys are marked in the store, which counts their changes; a session remembers the count
 //! that it has seen ([`watch`]). No list of watching clients is kept, and nobody else's session is
@@ -119,8 +119,8 @@ impl Transaction {
         self.queue.iter().any(|queued| queued.command.group == Group::Cluster)
     }
 
-    /// The properties of EXEC: it writes, or may be told to replicas, if one of its commands does,
-    /// and is allowed during a load if all of them are.
+    /// The properties of EXEC: it writes, or may be propagated to replicas, if one of its commands
+    /// does, and is allowed during a load if all of them are.
     pub(crate) fn flags(&self) -> Flags {
         self.some.and(Flags::WRITE.or(Flags::DENYOOM).or(Flags::MAY_REPLICATE)).or(self.all)
     }

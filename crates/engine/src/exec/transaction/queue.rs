@@ -5,11 +5,11 @@ use crate::exec::execute::{Prepared, Refusal};
 use crate::exec::redirect::Holds;
 use crate::observe::monitor::Origin;
 use crate::table::command::{Command, Flags, Role};
-use crate::{Args, Engine, Fail, Mode, Outcome, Session, Turn};
+use crate::{Args, Engine, Fail, Iteration, Mode, Outcome, Session};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_resp::Reply;
 use tessera_slot::SlotState;
-use tessera_store::World;
+use tessera_store::SharedGuard;
 
 /// Whether a command is barred from transactions: by its flag, or because the server carries it out
 /// after its reply.
@@ -45,12 +45,12 @@ impl Session {
 impl Engine {
     /// A command between MULTI and EXEC, EXEC and DISCARD included.
     #[cold]
-    // the pieces of one turn, all borrowed from different owners
+    // the pieces of one iteration, all borrowed from different owners
     #[allow(clippy::too_many_arguments)]
     pub(crate) fn in_transaction<'k>(
         &'k self,
-        world: &mut Option<World<'k>>,
-        turn: &mut Turn<'_>,
+        global: &mut Option<SharedGuard<'k>>,
+        iteration: &mut Iteration<'_>,
         session: &mut Session,
         prepared: Prepared,
         command: &'static Command,
@@ -60,36 +60,36 @@ impl Engine {
         let index = Some(prepared.index);
         match command.role {
             Role::Exec => {
-                let outcome = self.exec(world, turn, session, prepared.index, reply);
+                let outcome = self.exec(global, iteration, session, prepared.index, reply);
                 if self.mode().any(Mode::MONITORED) && session.transaction.is_none() {
-                    self.tell_monitors(session, command, args, (Origin::Client, turn.now));
+                    self.show_to_monitors(session, command, args, (Origin::Client, iteration.now));
                 }
                 return outcome;
             }
             Role::Discard => {
                 session.set_transaction(None);
                 self.unwatch_all(
-                    world.get_or_insert_with(|| self.keyspace.enter(turn.thread)),
+                    global.get_or_insert_with(|| self.keyspace.enter(iteration.thread)),
                     session,
                 );
                 reply.ok();
                 if self.mode().any(Mode::MONITORED) {
-                    self.tell_monitors(session, command, args, (Origin::Client, turn.now));
+                    self.show_to_monitors(session, command, args, (Origin::Client, iteration.now));
                 }
                 return Outcome::Next;
             }
             _ if is_barred(command) => {
                 let fail = Fail::text("ERR Command not allowed inside a transaction");
-                return self.refuse(session, reply, turn, index, fail);
+                return self.refuse(session, reply, iteration, index, fail);
             }
             _ => {}
         }
         if self.mode().any(Mode::CLUSTER)
-            && let Err(fail) = self.check_slots(world, turn, session, prepared, command, args)
+            && let Err(fail) = self.check_slots(global, iteration, session, prepared, command, args)
         {
             return match fail.into() {
                 Refusal::Wait(park) => Outcome::Wait(park),
-                Refusal::Fail(fail) => self.refuse(session, reply, turn, index, fail),
+                Refusal::Fail(fail) => self.refuse(session, reply, iteration, index, fail),
             };
         }
         let flags = self.flags_of(command, args);
@@ -107,8 +107,8 @@ impl Engine {
     /// In cluster mode: fails if the command's keys are not served here just now. EXEC looks again.
     pub(crate) fn check_slots<'k>(
         &'k self,
-        world: &mut Option<World<'k>>,
-        turn: &mut Turn<'_>,
+        global: &mut Option<SharedGuard<'k>>,
+        iteration: &mut Iteration<'_>,
         session: &Session,
         prepared: Prepared,
         command: &'static Command,
@@ -118,8 +118,8 @@ impl Engine {
             // The error itself belongs to the command's own reply.
             return Ok(());
         }
-        let locks = self.lock(world, turn, session, prepared.first, command, args)?;
-        let mut db = self.db(turn, session, self.mode(), locks, command.flags);
+        let locks = self.lock(global, iteration, session, prepared.first, command, args)?;
+        let mut db = self.db(iteration, session, self.mode(), locks, command.flags);
         // Behind a SELECT only EXEC can tell whether the keys of a slot on the move are here.
         if session.transaction.as_ref().is_some_and(|transaction| transaction.selected.is_some())
             && let Some(slot) = db.hashes.first().map(|hash| hash.slot())

@@ -1,8 +1,8 @@
 //! Transactions with scripts that may use keys which they do not declare (`script/reach.rs`).
 //!
-//! Such a transaction takes the turn before its first command. If the turn is taken, one undo log
-//! spans all its commands instead. The session has the log, and lends it to each script. If a
-//! command cannot go on, all are rolled back and EXEC runs again later.
+//! Such a transaction takes the write token before its first command. If the write token is taken,
+//! one undo log spans all its commands instead. The session has the log, and lends it to each
+//! script. If a command cannot go on, all are rolled back and EXEC runs again later.
 
 use super::{Queued, Transaction};
 use crate::keys::db::Locks;
@@ -42,7 +42,8 @@ impl Queued {
 }
 
 impl Engine {
-    /// Takes the turn, or gives the session an undo log, if a script of the transaction needs that.
+    /// Takes the write token, or gives the session an undo log, if a script of the transaction
+    /// needs that.
     ///
     /// # Errors
     /// The obstacle. EXEC runs again later.
@@ -88,7 +89,7 @@ impl Engine {
         if is_script || undo.cover(self, db, queued.command, queued.args()) {
             return Ok(is_script);
         }
-        Err(self.busy_turn(db.hashes.first().map(|hash| hash.slot())))
+        Err(self.busy_token(db.hashes.first().map(|hash| hash.slot())))
     }
 
     /// Undoes the commands that have run. The client still watches its keys.
@@ -103,7 +104,7 @@ impl Engine {
         let undo = session.undo.take().expect("only commands under an undo log are stopped");
         undo.roll_back(db, session);
         (session.db, session.lacks_memory) = (savepoint.db, savepoint.lacks_memory);
-        session.is_told_to_monitors = false;
+        session.is_shown_to_monitors = false;
         for (key, watched) in &mut session.watched {
             self.settle_slot(db, key.hash.slot(), false, &mut after.ready);
             *watched = watched.renewed(db.locks.guard(key.hash.slot()), key, db.now);

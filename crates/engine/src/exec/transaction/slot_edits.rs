@@ -17,7 +17,8 @@ const EDITS: [&str; 7] = [
     "setslot",
 ];
 
-/// The core's reservation for a transaction that has the world alone. It ends when it is dropped.
+/// The core's reservation for a transaction that has the exclusive global lock. It ends when it is
+/// dropped.
 pub(super) struct SlotEdits<'h>(&'h dyn Host);
 
 impl<'h> SlotEdits<'h> {

@@ -2,10 +2,10 @@
 
 use crate::keys::db::{Db, Key};
 use crate::wait::blocking::ReadyKey;
-use crate::wait::cleanup::Chore;
+use crate::wait::cleanup::Cleanup;
 use crate::{Engine, Session};
 use tessera_slot::Millis;
-use tessera_store::{Lookup, SlotGuard, Version, World};
+use tessera_store::{Lookup, SharedGuard, SlotGuard, Version};
 
 /// The state of a key that a client watches.
 #[derive(Debug)]
@@ -103,18 +103,18 @@ impl Db<'_, '_> {
 
 impl Engine {
     /// The client watches nothing any more.
-    pub(crate) fn unwatch_all(&self, world: &mut World<'_>, session: &mut Session) {
+    pub(crate) fn unwatch_all(&self, global: &mut SharedGuard<'_>, session: &mut Session) {
         for key in std::mem::take(&mut session.watched).into_keys() {
-            self.unwatch(world, key);
+            self.unwatch(global, key);
         }
         session.info.note_unwatched();
     }
 
     /// Somebody does not watch a key any more.
-    pub(crate) fn unwatch(&self, world: &mut World<'_>, key: ReadyKey) {
-        match world.try_lock(key.hash.slot()) {
+    pub(crate) fn unwatch(&self, global: &mut SharedGuard<'_>, key: ReadyKey) {
+        match global.try_lock(key.hash.slot()) {
             Some(mut guard) => guard.unwatch(key.db, &key.bytes),
-            None => self.leave_chore(Chore::Unwatch(key)),
+            None => self.defer_cleanup(Cleanup::Unwatch(key)),
         }
     }
 }

@@ -22,7 +22,7 @@ use crate::client::memory::client_memory_limit;
 use crate::keys::db::deletion;
 use crate::push::events::{EventClass, Notifier};
 use crate::table::command::{Command, Role};
-use crate::{Engine, Flags, Mode, Session, Turn};
+use crate::{Engine, Flags, Iteration, Mode, Session};
 use crossbeam_utils::CachePadded;
 use parking_lot::Mutex;
 use pool::{Choice, Pool, Victim};
@@ -30,7 +30,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use tessera_config::Config;
 use tessera_config::table::memory::MaxmemoryPolicy;
 use tessera_slot::Millis;
-use tessera_store::{Lfu, Lookup, World, taken_by_thread, used_memory};
+use tessera_store::{Lfu, Lookup, SharedGuard, taken_by_thread, used_memory};
 
 /// Evictions after which time and memory are looked at again, as in Redis.
 const BETWEEN_LOOKS: u64 = 16;
@@ -142,21 +142,21 @@ impl Engine {
     #[inline]
     pub fn make_room(
         &self,
-        world: &mut World<'_>,
+        global: &mut SharedGuard<'_>,
         thread: usize,
         now: Millis,
         config: &Config,
     ) -> Room {
         match config.memory.maxmemory.0 {
             0 => Room::Enough,
-            limit => self.make_room_below(limit, world, thread, now, config),
+            limit => self.make_room_below(limit, global, thread, now, config),
         }
     }
 
     fn make_room_below(
         &self,
         limit: u64,
-        world: &mut World<'_>,
+        global: &mut SharedGuard<'_>,
         thread: usize,
         now: Millis,
         config: &Config,
@@ -169,7 +169,7 @@ impl Engine {
             Usage::Over(_) if self.mode().any(Mode::IMPORTS) => (Room::None, 0),
             Usage::Over(excess) => {
                 let started = self.host().clock_us();
-                let room = self.evict(world, thread, now, config, excess);
+                let room = self.evict(global, thread, now, config, excess);
                 let took = self.host().clock_us().saturating_sub(started);
                 self.note_delay("eviction-cycle", took, config, now);
                 (room, 0)
@@ -186,8 +186,8 @@ impl Engine {
     /// decide.
     pub(crate) fn may_take_memory<'k>(
         &'k self,
-        world: &mut Option<World<'k>>,
-        turn: &Turn<'_>,
+        global: &mut Option<SharedGuard<'k>>,
+        iteration: &Iteration<'_>,
         session: &Session,
         command: &Command,
     ) -> bool {
@@ -199,12 +199,12 @@ impl Engine {
         if !may_need_some || session.is_primary {
             return true;
         }
-        let own = self.eviction.thread(turn.thread);
+        let own = self.eviction.thread(iteration.thread);
         if !own.is_full.load(Relaxed) && taken_by_thread() <= own.ceiling.load(Relaxed) {
             return true;
         }
-        let world = world.get_or_insert_with(|| self.keyspace.enter(turn.thread));
-        self.make_room(world, turn.thread, turn.now, turn.config) != Room::None
+        let global = global.get_or_insert_with(|| self.keyspace.enter(iteration.thread));
+        self.make_room(global, iteration.thread, iteration.now, iteration.config) != Room::None
     }
 
     fn usage(&self, limit: u64) -> Usage {
@@ -248,7 +248,7 @@ impl Engine {
     /// Evicts keys until so many bytes are free.
     fn evict(
         &self,
-        world: &mut World<'_>,
+        global: &mut SharedGuard<'_>,
         thread: usize,
         now: Millis,
         config: &Config,
@@ -262,12 +262,12 @@ impl Engine {
         pool.begin(policy, now, self.keyspace.lfu());
         let (mut freed, mut evicted) = (0, 0u64);
         while freed < excess {
-            match pool.choose(world, || self.random()) {
+            match pool.choose(global, || self.random()) {
                 Choice::Nothing => return self.await_frees(config, is_over),
                 Choice::Later => return Room::Running,
                 Choice::Key(victim) => {
                     let Some(bytes) =
-                        self.evict_key(world, thread, now, config, &mut pool, &victim)
+                        self.evict_key(global, thread, now, config, &mut pool, &victim)
                     else {
                         continue;
                     };
@@ -291,7 +291,7 @@ impl Engine {
     /// that.
     fn evict_key(
         &self,
-        world: &mut World<'_>,
+        global: &mut SharedGuard<'_>,
         thread: usize,
         now: Millis,
         config: &Config,
@@ -299,25 +299,25 @@ impl Engine {
         victim: &Victim,
     ) -> Option<u64> {
         let hash = self.keyspace.locate(&victim.key);
-        let mut guard = world.try_lock(hash.slot())?;
+        let mut guard = global.try_lock(hash.slot())?;
         let Lookup::Found(found) = guard.lookup(victim.db, &victim.key, hash) else { return None };
         if !pool.still_wants(victim, &found.entry()) {
             return None;
         }
         let bytes = found.evict() as u64;
-        self.tell_of_eviction(thread, config, victim);
+        self.notify_evicted(thread, config, victim);
         let mut news = Vec::new();
         self.settle_apart(&mut guard, &mut news);
         drop(guard);
-        self.serve_news(world, thread, now, news);
+        self.serve_news(global, thread, now, news);
         Some(bytes)
     }
 
     /// Counts an evicted key, and tells replicas and those who listen of it; its slot is still
     /// locked.
-    fn tell_of_eviction(&self, thread: usize, config: &Config, victim: &Victim) {
+    fn notify_evicted(&self, thread: usize, config: &Config, victim: &Victim) {
         self.stats.thread(thread).bump(|stats| &stats.evicted, 1);
-        // A replica's history is its primary's.
+        // A replica's replication log is its primary's.
         if self.mode().any(Mode::REPLICA) {
             self.replica_keys.note_change();
         } else if self.log.is_active() {

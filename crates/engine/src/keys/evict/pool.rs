@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use tessera_config::table::memory::{MaxmemoryPolicy, Memory};
 use tessera_slot::Millis;
-use tessera_store::{Among, Entry, Lfu, Survey, World};
+use tessera_store::{Among, Entry, Lfu, SharedGuard, Survey};
 
 /// Candidates that are remembered, as in Redis.
 const CANDIDATES: usize = 16;
@@ -59,7 +59,7 @@ pub(super) struct Victim {
     score: u64,
 }
 
-/// The choice.
+/// The result of a search for a key to evict.
 #[derive(Debug)]
 pub(super) enum Choice {
     /// This key.
@@ -97,19 +97,19 @@ impl Pool {
     /// Draws, and takes the best candidate out.
     pub(super) fn choose(
         &mut self,
-        world: &mut World<'_>,
+        global: &mut SharedGuard<'_>,
         mut random: impl FnMut() -> u64,
     ) -> Choice {
         let Some(policy) = self.policy else { return Choice::Nothing };
         if self.survey.is_empty() || self.now.since(self.surveyed_at) >= SURVEY_AGE {
-            self.take_survey(world, false);
+            self.take_survey(global, false);
         }
         if policy.by == By::Chance {
             self.candidates.clear();
         }
-        let drawn = self.draw(world, policy, &mut random) || {
-            self.take_survey(world, true);
-            self.draw(world, policy, &mut random)
+        let drawn = self.draw(global, policy, &mut random) || {
+            self.take_survey(global, true);
+            self.draw(global, policy, &mut random)
         };
         match self.candidates.pop_back() {
             Some(victim) => Choice::Key(victim),
@@ -118,16 +118,16 @@ impl Pool {
         }
     }
 
-    fn take_survey(&mut self, world: &mut World<'_>, exact: bool) {
+    fn take_survey(&mut self, global: &mut SharedGuard<'_>, exact: bool) {
         let among = self.policy.map_or(Among::All, |policy| policy.among);
-        self.survey.take(world, among, exact);
+        self.survey.take(global, among, exact);
         self.surveyed_at = self.now;
     }
 
     /// Draws buckets until there are enough keys. False: there was none.
     fn draw(
         &mut self,
-        world: &mut World<'_>,
+        global: &mut SharedGuard<'_>,
         policy: Policy,
         random: &mut impl FnMut() -> u64,
     ) -> bool {
@@ -136,7 +136,7 @@ impl Pool {
         while seen < wanted && vain < DRAWS_IN_VAIN {
             let Some((slot, db, bucket)) = self.survey.draw(random()) else { break };
             let before = seen;
-            let Some(guard) = world.try_lock(slot) else {
+            let Some(guard) = global.try_lock(slot) else {
                 vain += 1;
                 continue;
             };

@@ -1,6 +1,6 @@
 //! The target's wait for its replicas to have the snapshot.
 //!
-//! The source's shard deletes its keys after the hand-over. A replica that lacks the snapshot would
+//! The source's shard deletes its keys after the cutover. A replica that lacks the snapshot would
 //! lose them all if it took over. So the target waits as long as its replicas catch up, also by a
 //! full synchronisation: the import itself may have overrun their output limit. It does not wait
 //! for a replica that stands still or stays away, since that would stop every migration.
@@ -9,12 +9,12 @@ use crate::Replication;
 use tessera_slot::{Millis, Offset};
 
 /// How long replicas may stand still, in milliseconds. They acknowledge once a second.
-const PATIENCE: u64 = 2000;
+const STALL_TIMEOUT: u64 = 2000;
 
 /// How far the target's replicas are with a snapshot.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CatchUp {
-    /// Where the snapshot ends in the target's history.
+    /// Where the snapshot ends in the target's replication log.
     end: Offset,
     /// How many replicas the target had when the import began.
     expected: usize,
@@ -43,18 +43,18 @@ impl CatchUp {
         }
         self.missing = missing;
         let is_complete = missing == 0 && !is_syncing && replication.online() >= self.expected;
-        is_complete || now.since(self.advanced) >= PATIENCE
+        is_complete || now.since(self.advanced) >= STALL_TIMEOUT
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ReplicaFacts;
+    use crate::ReplicaStatus;
 
     /// Replicas at these offsets. `None` is in a full synchronisation.
     fn at(offsets: &[Option<u64>]) -> Replication {
-        let replica = |offset: &Option<u64>| ReplicaFacts {
+        let replica = |offset: &Option<u64>| ReplicaStatus {
             ip: String::new(),
             port: 0,
             state: "",

@@ -1,5 +1,5 @@
-//! The history, as far as it concerns some slots: what the target of a migration gets after the
-//! snapshot.
+//! The replication log, as far as it concerns some slots: what the target of a migration gets after
+//! the snapshot.
 
 use crate::table::command::Keys;
 use crate::{Args, commands};
@@ -7,39 +7,40 @@ use std::fmt::Write;
 use tessera_resp::{Limits, RequestParser, Span, Step};
 use tessera_slot::{Slot, SlotSet};
 
-/// The history is this node's own: any length that fits the parser.
+/// The replication log is this node's own: any length that fits the parser.
 const LIMITS: Limits = Limits { max_bulk: u32::MAX as u64, authenticated: true };
 
-/// Why the history of some slots cannot be told.
+/// Why the replication log cannot be filtered for some slots.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Untold {
+pub enum FilterError {
     /// All keys were deleted, and other ones may have come since.
     #[error("Data was flushed")]
     Flushed,
     /// A script has changed these slots and others by one command.
     #[error("A command has changed slots of the migration and others together")]
     Mixed,
-    /// The history cannot be read.
+    /// The replication log cannot be read.
     #[error("The replication history is broken")]
     Broken,
 }
 
-/// Reads the history, and passes on what is written to some slots.
+/// Reads the replication log, and passes on what is written to some slots.
 pub struct SlotFilter {
     slots: SlotSet,
     parser: RequestParser,
     /// The bytes read so far of an incomplete command.
     input: Vec<u8>,
     spans: Vec<Span>,
-    /// The database in which the history stands, and the one that the reader was told last.
+    /// The database in which the replication log stands, and the one that was last selected for the
+    /// reader.
     db: Vec<u8>,
-    told_db: Option<Vec<u8>>,
+    selected_db: Option<Vec<u8>>,
     /// The part of an unfinished transaction that is passed on.
     transaction: Option<Vec<u8>>,
 }
 
 impl SlotFilter {
-    /// For these slots. The history begins with SELECT, as it does for a new reader.
+    /// For these slots. The replication log begins with SELECT, as it does for a new reader.
     pub fn new(slots: SlotSet) -> SlotFilter {
         SlotFilter {
             slots,
@@ -47,23 +48,24 @@ impl SlotFilter {
             input: Vec::new(),
             spans: Vec::new(),
             db: b"0".to_vec(),
-            told_db: None,
+            selected_db: None,
             transaction: None,
         }
     }
 
-    /// The most bytes that [`SlotFilter::take`] appends for `len` more bytes of the history. They
-    /// may complete an earlier command or transaction, and a SELECT may precede that.
+    /// The most bytes that [`SlotFilter::take`] appends for `len` more bytes of the replication
+    /// log. They may complete an earlier command or transaction, and a SELECT may precede that.
     pub fn most_output(&self, len: usize) -> usize {
         const FRAMING: usize = 128;
         len + self.input.len() + self.transaction.as_ref().map_or(0, Vec::len) + FRAMING
     }
 
-    /// Takes the next bytes of the history, and appends the commands that are to be passed on.
+    /// Takes the next bytes of the replication log, and appends the commands that are to be passed
+    /// on.
     ///
     /// # Errors
-    /// [`Untold`]: nothing may be passed on after that.
-    pub fn take(&mut self, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), Untold> {
+    /// [`FilterError`]: nothing may be passed on after that.
+    pub fn take(&mut self, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), FilterError> {
         let mut input = std::mem::take(&mut self.input);
         input.extend_from_slice(bytes);
         let mut done = 0;
@@ -79,7 +81,7 @@ impl SlotFilter {
                     done += len;
                 }
                 Ok(Step::Incomplete { .. }) => break,
-                Err(_) => return Err(Untold::Broken),
+                Err(_) => return Err(FilterError::Broken),
             }
         }
         input.drain(..done);
@@ -93,7 +95,12 @@ impl SlotFilter {
         !self.input.is_empty() || self.transaction.is_some()
     }
 
-    fn command(&mut self, raw: &[u8], args: Args<'_>, out: &mut Vec<u8>) -> Result<(), Untold> {
+    fn command(
+        &mut self,
+        raw: &[u8],
+        args: Args<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FilterError> {
         if args.is_empty() {
             return Ok(());
         }
@@ -109,7 +116,7 @@ impl SlotFilter {
         } else if args.is(0, "select") && args.len() == 2 {
             args.at(1).clone_into(&mut self.db);
         } else if args.is(0, "flushall") || args.is(0, "flushdb") || args.is(0, "swapdb") {
-            return Err(Untold::Flushed);
+            return Err(FilterError::Flushed);
         } else if self.is_wanted(args)? {
             self.pass_on(raw, out);
         }
@@ -118,21 +125,21 @@ impl SlotFilter {
 
     fn pass_on(&mut self, raw: &[u8], out: &mut Vec<u8>) {
         let out = self.transaction.as_mut().unwrap_or(out);
-        if self.told_db.as_ref() != Some(&self.db) {
+        if self.selected_db.as_ref() != Some(&self.db) {
             let mut head = String::new();
             write!(head, "*2\r\n$6\r\nSELECT\r\n${}\r\n", self.db.len())
                 .expect("writing to a string does not fail");
             out.extend_from_slice(head.as_bytes());
             out.extend_from_slice(&self.db);
             out.extend_from_slice(b"\r\n");
-            self.told_db = Some(self.db.clone());
+            self.selected_db = Some(self.db.clone());
         }
         out.extend_from_slice(raw);
     }
 
     /// Whether a command changes the slots.
-    fn is_wanted(&self, args: Args<'_>) -> Result<bool, Untold> {
-        let Some((command, _)) = commands::find(args) else { return Err(Untold::Broken) };
+    fn is_wanted(&self, args: Args<'_>) -> Result<bool, FilterError> {
+        let Some((command, _)) = commands::find(args) else { return Err(FilterError::Broken) };
         let is_here =
             |at: usize| args.get(at).is_some_and(|key| self.slots.contains(Slot::of_key(key)));
         match command.keys {
@@ -141,7 +148,7 @@ impl SlotFilter {
             keys => {
                 let mut places = keys.positions(args).unwrap_or_default().into_iter().map(is_here);
                 let Some(first) = places.next() else { return Ok(false) };
-                if places.all(|other| other == first) { Ok(first) } else { Err(Untold::Mixed) }
+                if places.all(|other| other == first) { Ok(first) } else { Err(FilterError::Mixed) }
             }
         }
     }
@@ -156,7 +163,7 @@ mod tests {
     const A: &str = "{06S}";
     const B: &str = "{6ZJ}";
 
-    fn history(lines: &[&str]) -> Vec<u8> {
+    fn log(lines: &[&str]) -> Vec<u8> {
         let mut bytes = Vec::new();
         for line in lines {
             encode_command(&mut bytes, &line.split(' ').collect::<Vec<_>>());
@@ -164,13 +171,14 @@ mod tests {
         bytes
     }
 
-    /// The bytes that the first slot's target gets, however the history is split into reads.
-    fn told(lines: &[&str]) -> Result<Vec<u8>, Untold> {
-        let history = history(lines);
+    /// The bytes that the first slot's target gets, however the replication log is split into
+    /// reads.
+    fn filtered(lines: &[&str]) -> Result<Vec<u8>, FilterError> {
+        let log = log(lines);
         let mut results = [1, 7, 64, usize::MAX].map(|piece| {
             let mut filter = SlotFilter::new(SlotSet::from_iter([Slot::MIN]));
             let mut out = Vec::new();
-            for bytes in history.chunks(piece.min(history.len())) {
+            for bytes in log.chunks(piece.min(log.len())) {
                 filter.take(bytes, &mut out)?;
             }
             assert!(!filter.is_in_the_middle());
@@ -187,8 +195,8 @@ mod tests {
         let many = &format!("MSET {A}x 1 {A}y 2");
         let lines =
             ["SELECT 0", b, a, "PING", "REPLCONF GETACK *", many, "SELECT 3", b, "SELECT 0", a];
-        assert_eq!(told(&lines), Ok(history(&["SELECT 0", a, many, a])));
-        assert_eq!(told(&[b, "FUNCTION LOAD code"]), Ok(Vec::new()));
+        assert_eq!(filtered(&lines), Ok(log(&["SELECT 0", a, many, a])));
+        assert_eq!(filtered(&[b, "FUNCTION LOAD code"]), Ok(Vec::new()));
     }
 
     #[test]
@@ -196,13 +204,13 @@ mod tests {
         let (a, b) = (&format!("LPUSH {A} 1"), &format!("LPUSH {B} 1"));
         let lines = ["MULTI", b, "EXEC", "MULTI", a, b, "SELECT 5", a, "EXEC", a];
         let wanted = ["MULTI", "SELECT 0", a, "SELECT 5", a, "EXEC", a];
-        assert_eq!(told(&lines), Ok(history(&wanted)));
+        assert_eq!(filtered(&lines), Ok(log(&wanted)));
     }
 
     #[test]
-    fn what_cannot_be_told_ends_it() {
-        assert_eq!(told(&["FLUSHALL ASYNC"]), Err(Untold::Flushed));
-        assert_eq!(told(&[&format!("MSET {A} 1 {B} 2")]), Err(Untold::Mixed));
-        assert_eq!(told(&["NONSENSE x"]), Err(Untold::Broken));
+    fn a_command_that_cannot_be_filtered_ends_it() {
+        assert_eq!(filtered(&["FLUSHALL ASYNC"]), Err(FilterError::Flushed));
+        assert_eq!(filtered(&[&format!("MSET {A} 1 {B} 2")]), Err(FilterError::Mixed));
+        assert_eq!(filtered(&["NONSENSE x"]), Err(FilterError::Broken));
     }
 }

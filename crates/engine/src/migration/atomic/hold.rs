@@ -33,7 +33,7 @@ pub struct SlotHold {
 
 impl SlotHold {
     /// Holds writes to these slots back, for the migration of this name. Some may still be under
-    /// way: they are through when somebody has had the world alone.
+    /// way: they are through when somebody has had the exclusive global lock.
     pub fn new(engine: &Arc<Engine>, job: NodeId, slots: &SlotSet) -> SlotHold {
         engine.change_held(|by_job| by_job.push((job, slots.clone())));
         SlotHold { engine: Arc::clone(engine), job }

@@ -1,8 +1,8 @@
 //! The target's side: what the connection of a source may do, and what becomes of its data.
 //!
-//! The source's commands run as any client's, and go to this node's history as they come. But they
-//! are for slots that are not served here yet, expired keys are theirs to delete, and nothing is
-//! answered. The first error ends the migration.
+//! The source's commands run as any client's, and go to this node's replication log as they come.
+//! But they are for slots that are not served here yet, expired keys are theirs to delete, and
+//! nothing gets a reply. The first error ends the migration.
 
 use super::{Operation, Phase, SlotMigration};
 use crate::{Engine, Fail, Mode, ReplyMode, Session};
@@ -65,7 +65,7 @@ impl Engine {
     pub(crate) fn judge_import(&self, session: &mut Session, reply: &Reply, start: usize) -> bool {
         let in_exec = session.take_failed_in_exec().into_iter().next();
         let Some(job) = &session.import else { return false };
-        let error = reply.buf.get(start..).and_then(|answer| answer.strip_prefix(b"-"));
+        let error = reply.buf.get(start..).and_then(|response| response.strip_prefix(b"-"));
         let text = error.map(|error| String::from_utf8_lossy(error).into_owned());
         let Some(text) = text.or(in_exec.map(|(_, failure)| failure.error)) else { return false };
         self.fail_import(job, text.trim_end());
@@ -87,12 +87,12 @@ impl Engine {
         self.host().clean_up(job);
     }
 
-    /// The keys of a failed import are gone: it is over, for replicas too. To be called with the
-    /// world entered.
+    /// The keys of a failed import are gone: it is over, for replicas too. To be called under the
+    /// global lock.
     pub fn end_import(&self, job: &SlotMigration) {
         job.enter(Phase::Failed, self.host().now());
         self.hide_moving();
-        self.tell_end(job, "failed");
+        self.propagate_end(job, "failed");
     }
 
     /// Claims the slots of an import.
@@ -102,13 +102,13 @@ impl Engine {
     pub(crate) fn claim_import(&self, job: &SlotMigration) -> Result<(), CannotTake> {
         if job.claim(self.host().now(), || self.host().take_slots(job))? {
             self.hide_moving();
-            self.tell_end(job, "success");
+            self.propagate_end(job, "success");
         }
         Ok(())
     }
 
     /// Tells replicas and the append-only file how an import has ended.
-    fn tell_end(&self, job: &SlotMigration, how: &str) {
+    fn propagate_end(&self, job: &SlotMigration, how: &str) {
         if !self.mode().any(Mode::REPLICA) {
             let name = job.name.to_string();
             let words = ["CLUSTER", "SYNCSLOTS", "FINISH", "NAME", &name, "STATE", how];
@@ -132,14 +132,14 @@ impl Engine {
         }
     }
 
-    /// The history has the beginning of an import of this node's primary.
+    /// The replication log has the beginning of an import of this node's primary.
     pub(crate) fn hear_import(&self, job: SlotMigration) {
         job.enter(Phase::OnPrimary, job.created);
         self.slot_migrations.add(&Arc::new(job));
         self.hide_moving();
     }
 
-    /// The history has the end of an import.
+    /// The replication log has the end of an import.
     pub(crate) fn hear_end(&self, name: &[u8], phase: Phase, now: Millis) {
         for job in self.slot_migrations.active(Operation::Import) {
             if job.name.to_hex() == name {
@@ -150,7 +150,7 @@ impl Engine {
     }
 
     /// This node is a replica from now on: its imports are its primary's to end.
-    pub fn hand_imports_over(&self) {
+    pub fn leave_imports_to_primary(&self) {
         for job in self.slot_migrations.active(Operation::Import) {
             let was_driven_here = job.is_driven_here();
             job.enter_with(Phase::OnPrimary, DEMOTED, self.host().now());
@@ -185,7 +185,7 @@ impl Engine {
     /// Ends the imports that this node has inherited: from a primary that it has replaced, or from
     /// the time before it was stopped. The slots may have been claimed before that. So their keys
     /// stay until it is known whose the slots are: this node's by `is_mine`, or another's, which
-    /// had the keys of all `dropped` slots deleted. To be called with the world entered.
+    /// had the keys of all `dropped` slots deleted. To be called under the global lock.
     pub fn end_inherited_imports(&self, is_mine: impl Fn(Slot) -> bool, dropped: &SlotSet) {
         if self.mode().any(Mode::REPLICA) {
             return;
@@ -212,7 +212,7 @@ impl Engine {
                 self.host().now(),
             );
             self.hide_moving();
-            self.tell_end(&job, how);
+            self.propagate_end(&job, how);
         }
     }
 

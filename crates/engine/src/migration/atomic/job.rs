@@ -15,7 +15,7 @@ const UNCONFIRMED: &str = "The claim to the slots was not confirmed. See CLUSTER
 pub enum Operation {
     /// It gives the slots away.
     Export,
-    /// It gets them.
+    /// This node receives the slots.
     Import,
 }
 
@@ -62,7 +62,7 @@ pub enum Phase {
     OnPrimary,
     /// The slots have moved.
     Success,
-    /// They have not.
+    /// The migration failed: the slots have not moved.
     Failed,
     /// Somebody has ended it.
     Cancelled,
@@ -145,7 +145,7 @@ pub struct SlotMigration {
     pub created: Millis,
     /// The connection that brings the data to this node.
     pub(super) client: Option<Arc<ClientInfo>>,
-    /// This node was told to get the slots, and shows that task in its place.
+    /// This node was asked to get the slots, and shows that task in its place.
     pub(super) is_of_task: bool,
     /// How many replicas the target had when the import began.
     pub(crate) replicas: usize,
@@ -237,8 +237,8 @@ impl SlotMigration {
         true
     }
 
-    /// Cancels an export. During the hand-over the target may claim the slots all the same. Then
-    /// the export stays in its phase until the source knows who has them.
+    /// Cancels an export. During the cutover the target may claim the slots all the same. Then the
+    /// export stays in its phase until the source knows who has them.
     pub(crate) fn cancel_export(&self, why: &'static str, now: Millis) {
         let mut status = self.status.lock();
         if !status.phase.is_active() {
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn an_export_that_is_cancelled_during_its_hand_over_shows_how_it_has_ended() {
+    fn an_export_that_is_cancelled_during_its_cutover_shows_how_it_has_ended() {
         let (name, nodes) = (NodeId([3; 20]), (NodeId([1; 20]), NodeId([2; 20])));
         for (cancelled_in, end, shown) in [
             (Phase::Replicating, Phase::Failed, (Phase::Cancelled, "enough")),

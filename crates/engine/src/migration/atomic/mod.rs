@@ -7,12 +7,12 @@
 //!
 //! Both sides keep a list of their migrations (`job.rs`), which CLUSTER GETSLOTMIGRATIONS shows.
 //! The target's replicas, and its append-only file, hear of the beginning and the end in the
-//! history: `CLUSTER SYNCSLOTS ESTABLISH` and `FINISH`.
+//! replication log: `CLUSTER SYNCSLOTS ESTABLISH` and `FINISH`.
 //!
-//! The target can be told to ask for the slots, as in Redis 8.4 (`task.rs`).
+//! The target can be asked to ask for the slots, as in Redis 8.4 (`task.rs`).
 //!
-//! Not here: the source's connection and its reading of the history (`server`), who owns a slot
-//! (`cluster`), keys that move one by one (`migration`).
+//! Not here: the source's connection and its reading of the replication log (`server`), who owns a
+//! slot (`cluster`), keys that move one by one (`migration`).
 
 mod catch_up;
 mod filter;
@@ -23,7 +23,7 @@ mod source;
 mod task;
 
 pub(crate) use catch_up::CatchUp;
-pub use filter::{SlotFilter, Untold};
+pub use filter::{FilterError, SlotFilter};
 pub use hold::SlotHold;
 pub use job::{Operation, Phase, SlotMigration, Status};
 pub use source::{
@@ -144,10 +144,10 @@ impl Engine {
         self.keyspace.hide_only(&dropping.iter().chain(kept).chain(coming).collect());
     }
 
-    /// Once a second: ends imports whose source has been silent for `patience` milliseconds.
-    pub fn end_silent_imports(&self, now: Millis, patience: u64) {
+    /// Once a second: ends imports whose source has been silent for `timeout` milliseconds.
+    pub fn end_silent_imports(&self, now: Millis, timeout: u64) {
         for job in self.slot_migrations.active(Operation::Import) {
-            if job.is_driven_here() && now.since(job.status().acknowledged) > patience {
+            if job.is_driven_here() && now.since(job.status().acknowledged) > timeout {
                 self.fail_import(&job, SILENT);
             }
         }

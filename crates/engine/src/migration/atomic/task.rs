@@ -1,4 +1,4 @@
-//! Slots that this node was told to get (CLUSTER MIGRATION IMPORT).
+//! Slots that this node was asked to get (CLUSTER MIGRATION IMPORT).
 //!
 //! A task has their owner send them: the host asks it ([`Host::import_slots`]), and what comes is a
 //! migration as any other. If that fails the task asks again, until the slots are here or somebody

@@ -8,9 +8,9 @@ use crate::{Engine, Mode};
 use std::io::Write;
 use tessera_dataset::LargePayload;
 use tessera_log::ReplId;
-use tessera_store::{Busy, KeyHash, Patience, Reading, Shown};
+use tessera_store::{Busy, KeyHash, Reading, Shown, WaitBudget};
 
-/// How the other server is told to take a key.
+/// How the other server is asked to take a key.
 pub(super) struct Order {
     pub(super) verb: &'static str,
     /// Milliseconds that the key has still to live; 0: no end.
@@ -68,8 +68,8 @@ pub struct LargeParcel<'e> {
     len: usize,
     /// The length of the payload, once it is measured.
     measured: Option<usize>,
-    /// The history in which the value was found: another one has other values.
-    history: ReplId,
+    /// The replication log in which the value was found: another one has other values.
+    repl_id: ReplId,
 }
 
 impl<'e> LargeParcel<'e> {
@@ -80,13 +80,13 @@ impl<'e> LargeParcel<'e> {
         order: Order,
         reading: Reading,
     ) -> LargeParcel<'e> {
-        let history = engine.log.identity().id;
+        let repl_id = engine.log.identity().id;
         let (payload, len, measured) = (None, 0, None);
-        LargeParcel { engine, thread, hash, order, reading, payload, len, measured, history }
+        LargeParcel { engine, thread, hash, order, reading, payload, len, measured, repl_id }
     }
 
     /// Measures the next piece, or appends it. The calling thread is the one that has packed the
-    /// key, and is not inside the world.
+    /// key, and is not under the global lock.
     ///
     /// # Errors
     /// If the slot is locked for longer than a thread waits: it is to be tried again.
@@ -118,11 +118,11 @@ impl<'e> LargeParcel<'e> {
 
     /// Appends the next piece of the payload. False: it was the last. `None`: the value is gone.
     fn read_on(&mut self, piece: &mut Vec<u8>) -> Result<Option<bool>, Busy> {
-        let patience = Patience::for_turn();
-        let mut world = self.engine.keyspace.enter(self.thread);
+        let wait_budget = WaitBudget::for_iteration();
+        let mut global = self.engine.keyspace.enter(self.thread);
         let is_same = !self.engine.mode().any(Mode::REPLICA.or(Mode::LOADING))
-            && self.engine.log.identity().id == self.history;
-        let mut guard = world.lock_within(self.hash.slot(), &patience)?;
+            && self.engine.log.identity().id == self.repl_id;
+        let mut guard = global.lock_within(self.hash.slot(), &wait_budget)?;
         let head = self.reading.head().clone();
         let payload = self.payload.get_or_insert_with(|| LargePayload::begin(&head, piece));
         let see = |shown: Shown<'_>| payload.put(&head, shown, piece);
@@ -138,7 +138,7 @@ impl<'e> LargeParcel<'e> {
             remains = Some(guard.read_again(self.hash, &mut self.reading));
         }
         drop(guard);
-        drop(world);
+        drop(global);
         drop(remains);
         Ok(more)
     }
@@ -146,13 +146,13 @@ impl<'e> LargeParcel<'e> {
 
 impl Drop for LargeParcel<'_> {
     fn drop(&mut self) {
-        let mut world = self.engine.keyspace.enter(self.thread);
+        let mut global = self.engine.keyspace.enter(self.thread);
         let remains = loop {
-            if let Some(mut guard) = world.lock_or_yield(self.hash.slot()) {
+            if let Some(mut guard) = global.lock_or_yield(self.hash.slot()) {
                 break guard.end_reading(self.hash, &self.reading);
             }
         };
-        drop(world);
+        drop(global);
         drop(remains);
     }
 }

@@ -21,7 +21,7 @@ use crate::commands::payload_of;
 use crate::keys::db::{Key, Locks, deletion};
 use crate::push::events::EventClass;
 use crate::table::command::{Command, Flags};
-use crate::{Args, Engine, Mode, Session, Turn};
+use crate::{Args, Engine, Iteration, Mode, Session};
 use large::Order;
 pub use large::{LargeParcel, Piece};
 use parking_lot::Mutex;
@@ -33,7 +33,7 @@ use tessera_collections::table::Item;
 use tessera_rdb::Version;
 use tessera_resp::Protocol;
 use tessera_slot::{Millis, Slot};
-use tessera_store::{Busy, KeyHash, Patience};
+use tessera_store::{Busy, KeyHash, WaitBudget};
 
 /// The credentials for the target server.
 #[derive(Clone, PartialEq, Eq)]
@@ -146,8 +146,8 @@ impl Drop for Parcel<'_> {
 
 impl Engine {
     /// Holds a key, and appends the command by which another server takes it; that of a large value
-    /// follows piece by piece. `thread` is the number of the calling thread, which is not inside
-    /// the world. A hash whose fields expire gets the form of the version `aging`.
+    /// follows piece by piece. `thread` is the number of the calling thread, which is not under the
+    /// global lock. A hash whose fields expire gets the form of the version `aging`.
     ///
     /// # Errors
     /// If its slot is locked for longer than a thread waits: it is to be tried again.
@@ -161,13 +161,13 @@ impl Engine {
         out: &mut Vec<u8>,
     ) -> Result<Packed<'e>, Busy> {
         let hash = self.keyspace.locate(key);
-        let (config, patience) = (self.config(), Patience::for_turn());
-        let mut world = self.keyspace.enter(thread);
-        let mut guard = world.lock_within(hash.slot(), &patience)?;
-        // No script that may use the key is running: it would have the slot, or the turn.
-        let turn = self.scripts.reaching.turn().ok_or(Busy::slot(hash.slot()))?;
+        let (config, wait_budget) = (self.config(), WaitBudget::for_iteration());
+        let mut global = self.keyspace.enter(thread);
+        let mut guard = global.lock_within(hash.slot(), &wait_budget)?;
+        // No script that may use the key is running: it would have the slot, or the write token.
+        let write_token = self.scripts.reaching.write_token().ok_or(Busy::slot(hash.slot()))?;
         let mut parcel = self.hold(migration.db, key, hash);
-        drop(turn);
+        drop(write_token);
         let entry = guard.entry(migration.db, key, hash);
         let Some(expiry) = entry.as_ref().map(|entry| entry.expiry()) else {
             return Ok(Packed::Nothing);
@@ -190,7 +190,7 @@ impl Engine {
         let payload = payload_of(&entry, &config, Some(aging));
         parcel.is_aging = entry.is_aging();
         drop(guard);
-        drop(world);
+        drop(global);
         order.begin(key, payload.len(), out);
         out.extend_from_slice(&payload);
         order.end(out);
@@ -206,8 +206,8 @@ impl Engine {
     }
 
     /// Deletes a key that the other server has. The caller lets go of the parcel after that, and
-    /// has replicas fed. `thread` is the number of the calling thread, which is not inside the
-    /// world.
+    /// has replicas fed. `thread` is the number of the calling thread, which is not under the
+    /// global lock.
     ///
     /// # Errors
     /// Why it is still here.
@@ -217,11 +217,11 @@ impl Engine {
         now: Millis,
         parcel: &Parcel<'_>,
     ) -> Result<(), Undelivered> {
-        let (config, patience) = (self.config(), Patience::for_turn());
+        let (config, wait_budget) = (self.config(), WaitBudget::for_iteration());
         let (hashes, slots) = (&mut Vec::new(), &mut Vec::new());
-        let turn = Turn::apart(thread, now, &config, &patience, hashes, slots);
-        let mut world = self.keyspace.enter(thread);
-        // These change only when nobody is in the world.
+        let iteration = Iteration::apart(thread, now, &config, &wait_budget, hashes, slots);
+        let mut global = self.keyspace.enter(thread);
+        // These change only when nobody is under the global lock.
         let mode = self.mode();
         if mode.any(Mode::REPLICA) {
             return Err(Undelivered::Demoted);
@@ -231,22 +231,22 @@ impl Engine {
         }
         let hash = self.keyspace.locate(&parcel.key);
         let guard =
-            world.lock_within(hash.slot(), &patience).map_err(|_: Busy| Undelivered::Busy)?;
+            global.lock_within(hash.slot(), &wait_budget).map_err(|_: Busy| Undelivered::Busy)?;
         let mut session = Session::new(Arc::clone(&self.nobody), true);
         session.db = parcel.db;
-        let mut db = self.db(&turn, &session, mode, Locks::One(guard), Flags::WRITE);
+        let mut db = self.db(&iteration, &session, mode, Locks::One(guard), Flags::WRITE);
         if let Some(found) = db.find(Key { bytes: &parcel.key, hash }) {
             found.delete();
             let verb = deletion(config.memory.lazyfree_lazy_server_del);
             self.log.append_command(parcel.db as u32, &[verb, &parcel.key]);
-            db.told.stats.bump(|stats| &stats.dirty, 1);
-            db.told.notifier.happened(parcel.db, EventClass::Generic, "del", &parcel.key);
+            db.observers.stats.bump(|stats| &stats.dirty, 1);
+            db.observers.notifier.happened(parcel.db, EventClass::Generic, "del", &parcel.key);
         }
-        let left = self.serve_after(&mut db, &turn, &mut session, Protocol::Resp2, true, None);
+        let left = self.serve_after(&mut db, &iteration, &mut session, Protocol::Resp2, true, None);
         self.note_dependence(&mut db.locks, &mut session, Flags::WRITE, true);
         drop(db);
         if let Some(left) = left {
-            self.serve_left(&mut world, &turn, left);
+            self.serve_left(&mut global, &iteration, left);
         }
         Ok(())
     }

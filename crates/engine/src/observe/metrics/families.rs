@@ -10,18 +10,18 @@ use crate::{Engine, FailoverPhase, MetricValue, Operation};
 use MetricKind::{Counter, Gauge};
 use tessera_cluster::ClusterState;
 use tessera_slot::{Millis, Slot};
-use tessera_store::Patience;
+use tessera_store::WaitBudget;
 
 const COUNTERS: Shape = Shape::Single(Counter);
 const GAUGES: Shape = Shape::Single(Gauge);
 
 impl Engine {
-    /// Adds all metrics. `thread` is the caller's shard of the world lock, which it may share with
+    /// Adds all metrics. `thread` is the caller's shard of the global lock, which it may share with
     /// another thread. Called with nothing locked, by a thread that serves no clients.
     pub fn expose(&self, thread: usize, now: Millis, out: &mut Exposition) {
-        let (facts, config) = (self.host().facts(), self.config());
-        self.survey_overhead(&mut self.keyspace.enter(thread), &Patience::for_turn(), now);
-        let source = Source::new(self, &facts, &config, now);
+        let (status, config) = (self.host().status(), self.config());
+        self.survey_overhead(&mut self.keyspace.enter(thread), &WaitBudget::for_iteration(), now);
+        let source = Source::new(self, &status, &config, now);
         out.single("redis_up", Gauge, "The server answers.", 1);
         instance(&source, out);
         table(&source, out);
@@ -52,18 +52,18 @@ fn instance(source: &Source<'_>, out: &mut Exposition) {
         (0, tls_port) => tls_port,
         (port, _) => port,
     };
-    let history = source.engine.log.identity().id;
+    let repl_id = source.engine.log.identity().id;
     let labels = [
         ("role", role),
         ("redis_version", crate::COMPATIBLE_VERSION),
         ("redis_build_id", env!("CARGO_PKG_VERSION")),
         ("redis_mode", mode),
-        ("os", &source.facts.os),
+        ("os", &source.status.os),
         ("maxmemory_policy", &policy),
         ("tcp_port", &port.to_string()),
         ("run_id", source.engine.run_id.as_str()),
-        ("process_id", &source.facts.process_id.to_string()),
-        ("master_replid", history.as_str()),
+        ("process_id", &source.status.process_id.to_string()),
+        ("master_replid", repl_id.as_str()),
     ];
     out.family("redis_instance_info", GAUGES, "What this node is.").value(&labels, 1);
     let started = source.engine.started.0 as f64 / 1000.0;
@@ -157,10 +157,10 @@ fn errors(engine: &Engine, out: &mut Exposition) {
 /// The keys of each database, also of empty ones.
 fn databases(engine: &Engine, thread: usize, out: &mut Exposition) {
     let databases = engine.keyspace.databases();
-    let mut world = engine.keyspace.enter(thread);
+    let mut global = engine.keyspace.enter(thread);
     // Slots that are held for long count as they were counted last.
-    let counts = world.count(0..databases, &Patience::for_turn());
-    drop(world);
+    let counts = global.count(0..databases, &WaitBudget::for_iteration());
+    drop(global);
     let mut add = |name: &str, doc: &str, value: fn(&tessera_store::Counted) -> usize| {
         let mut family = out.family(name, GAUGES, doc);
         for (index, counted) in counts.iter().enumerate() {
@@ -176,7 +176,7 @@ fn databases(engine: &Engine, thread: usize, out: &mut Exposition) {
 
 fn replicas(source: &Source<'_>, out: &mut Exposition) {
     let replicas = &source.replication().replicas;
-    let mut add = |name: &str, doc: &str, value: fn(&crate::ReplicaFacts) -> u64| {
+    let mut add = |name: &str, doc: &str, value: fn(&crate::ReplicaStatus) -> u64| {
         let mut family = out.family(name, GAUGES, doc);
         for replica in replicas {
             let port = replica.port.to_string();

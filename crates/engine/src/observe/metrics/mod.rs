@@ -14,7 +14,7 @@ mod table;
 
 use crate::client::registry::ClientKind;
 use crate::observe::stats::ThreadStats;
-use crate::{Engine, Facts, Health, Replication};
+use crate::{Engine, Health, HostStatus, Replication};
 pub use exposition::Exposition;
 pub(crate) use stats::STATS;
 use std::cell::OnceCell;
@@ -115,7 +115,7 @@ impl MetricValue {
 /// Where metrics are read from, at one moment.
 pub(crate) struct Source<'a> {
     pub(crate) engine: &'a Engine,
-    pub(crate) facts: &'a Facts,
+    pub(crate) status: &'a HostStatus,
     pub(crate) config: &'a Config,
     pub(crate) now: Millis,
     clients: OnceCell<ClientSums>,
@@ -138,12 +138,12 @@ struct ClientSums {
 impl<'a> Source<'a> {
     pub(crate) fn new(
         engine: &'a Engine,
-        facts: &'a Facts,
+        status: &'a HostStatus,
         config: &'a Config,
         now: Millis,
     ) -> Source<'a> {
         let (clients, replication) = (OnceCell::new(), OnceCell::new());
-        Source { engine, facts, config, now, clients, replication, overhead: OnceCell::new() }
+        Source { engine, status, config, now, clients, replication, overhead: OnceCell::new() }
     }
 
     /// The state of replication, which is asked for once.
@@ -156,7 +156,7 @@ impl<'a> Source<'a> {
     pub(crate) fn overhead(&self) -> u64 {
         *self.overhead.get_or_init(|| {
             let engine = self.engine;
-            let buffers = (engine.clients.memory() + self.facts.cluster_links.1) as u64;
+            let buffers = (engine.clients.memory() + self.status.cluster_links.1) as u64;
             let code = engine.scripts.size().1 as u64 + engine.libraries().bytes();
             let keys = engine.observed.key_overhead.bytes();
             let all = engine.startup_memory + engine.log.bytes() + buffers + code + keys;
@@ -201,7 +201,7 @@ pub struct Metric {
     pub name: &'static str,
     /// Its name for Prometheus, behind `redis_`.
     pub exported: &'static str,
-    /// How it moves.
+    /// How the value changes over time.
     pub kind: MetricKind,
     /// The metric's unit.
     pub unit: Unit,

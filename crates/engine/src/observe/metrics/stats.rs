@@ -29,7 +29,7 @@ pub(crate) const STATS: Metrics = &[
     })
     .exported("commands_processed_total"),
     Metric::gauge("instantaneous_ops_per_sec", "Commands run in a second.", |source| {
-        Whole(source.facts.rates.commands.round() as u64)
+        Whole(source.status.rates.commands.round() as u64)
     })
     .unit(PerSecond),
     Metric::counter("total_net_input_bytes", "Bytes received.", |source| {
@@ -55,23 +55,23 @@ pub(crate) const STATS: Metrics = &[
     .unit(Bytes)
     .exported("net_repl_output_bytes_total"),
     Metric::gauge("instantaneous_input_kbps", "Kilobytes received in a second.", |source| {
-        kilobytes(source.facts.rates.bytes_in)
+        kilobytes(source.status.rates.bytes_in)
     })
     .unit(KilobytesPerSecond),
     Metric::gauge("instantaneous_output_kbps", "Kilobytes sent in a second.", |source| {
-        kilobytes(source.facts.rates.bytes_out)
+        kilobytes(source.status.rates.bytes_out)
     })
     .unit(KilobytesPerSecond),
     Metric::gauge(
         "instantaneous_input_repl_kbps",
         "Kilobytes received from the primary in a second.",
-        |source| kilobytes(source.facts.rates.repl_in),
+        |source| kilobytes(source.status.rates.repl_in),
     )
     .unit(KilobytesPerSecond),
     Metric::gauge(
         "instantaneous_output_repl_kbps",
         "Kilobytes sent to replicas in a second.",
-        |source| kilobytes(source.facts.rates.repl_out),
+        |source| kilobytes(source.status.rates.repl_out),
     )
     .unit(KilobytesPerSecond),
     Metric::counter("rejected_connections", "Connections refused.", |source| {
@@ -241,13 +241,13 @@ pub(crate) const STATS: Metrics = &[
     )
     .exported("client_output_buffer_limit_disconnections_total"),
     Metric::counter("eventloop_cycles", "Turns of the threads that serve clients.", |source| {
-        Whole(source.sum(|thread| &thread.turns))
+        Whole(source.sum(|thread| &thread.iterations))
     })
     .exported("eventloop_cycles_total"),
     Metric::counter(
         "eventloop_duration_sum",
         "Time of these turns on all threads, without waiting.",
-        |source| Whole(source.sum(|thread| &thread.turn_nanos) / 1000),
+        |source| Whole(source.sum(|thread| &thread.iteration_nanos) / 1000),
     )
     .unit(Microseconds)
     .exported("eventloop_duration_sum_usec_total"),
@@ -261,15 +261,15 @@ pub(crate) const STATS: Metrics = &[
     Metric::gauge(
         "instantaneous_eventloop_cycles_per_sec",
         "Turns of the threads that serve clients in a second.",
-        |source| Whole(source.facts.rates.turns.round() as u64),
+        |source| Whole(source.status.rates.iterations.round() as u64),
     )
     .unit(PerSecond),
     Metric::gauge(
         "instantaneous_eventloop_duration_usec",
         "Time that one of these turns takes on average.",
         |source| {
-            let Rates { turns, turn_nanos, .. } = source.facts.rates;
-            Whole((turn_nanos / turns.max(1.0) / 1000.0).round() as u64)
+            let Rates { iterations, iteration_nanos, .. } = source.status.rates;
+            Whole((iteration_nanos / iterations.max(1.0) / 1000.0).round() as u64)
         },
     )
     .unit(Microseconds),

@@ -1,7 +1,7 @@
 //! The sections of INFO but `stats`: the metrics of each, in order.
 
 use super::{Metric, MetricValue, Metrics, Source, Unit};
-use crate::{Mode, PersistenceFacts};
+use crate::{Mode, PersistenceStatus};
 use MetricValue::{Nothing, Part, Signed, Time, Whole};
 use Unit::{Bytes, Seconds};
 
@@ -18,7 +18,7 @@ pub(crate) const SERVER: Metrics = &[
         Whole(u64::from(source.config.general.hz))
     }),
     Metric::gauge("io_threads_active", "Threads that serve clients.", |source| {
-        Whole(source.facts.io_threads as u64)
+        Whole(source.status.io_threads as u64)
     }),
 ];
 
@@ -28,7 +28,7 @@ pub(crate) const CLIENTS: Metrics = &[
         Whole(source.clients().connected)
     }),
     Metric::gauge("cluster_connections", "Sockets of the cluster bus.", |source| {
-        Whole(source.facts.cluster_links.0 as u64)
+        Whole(source.status.cluster_links.0 as u64)
     }),
     Metric::gauge("maxclients", "The directive maxclients.", |source| {
         Whole(u64::from(source.config.network.maxclients))
@@ -47,7 +47,7 @@ pub(crate) const CLIENTS: Metrics = &[
     )
     .exported("client_recent_max_output_buffer_bytes"),
     Metric::gauge("blocked_clients", "Clients that wait for something.", |source| {
-        Whole((source.engine.blocked_clients() + source.facts.waiting_clients) as u64)
+        Whole((source.engine.blocked_clients() + source.status.waiting_clients) as u64)
     }),
     Metric::gauge("tracking_clients", "Clients with client-side caching.", |source| {
         Whole(source.engine.tracking.clients() as u64)
@@ -77,11 +77,11 @@ fn used(source: &Source<'_>) -> u64 {
 
 /// Resident bytes.
 fn resident(source: &Source<'_>) -> u64 {
-    source.facts.resident.unwrap_or_else(|| used(source))
+    source.status.resident.unwrap_or_else(|| used(source))
 }
 
-/// Bytes of history beyond what `repl-backlog-size` asks for.
-fn extra_history(source: &Source<'_>) -> u64 {
+/// Bytes of replication log beyond what `repl-backlog-size` asks for.
+fn extra_log_bytes(source: &Source<'_>) -> u64 {
     source.engine.log.bytes().saturating_sub(source.engine.log.backlog_limit())
 }
 
@@ -117,7 +117,7 @@ pub(crate) const MEMORY: Metrics = &[
     })
     .exported("allocator_allocated_bytes"),
     Metric::bytes("total_system_memory", "Bytes of the machine's memory.", |source| {
-        Whole(source.facts.total_memory)
+        Whole(source.status.total_memory)
     })
     .exported("total_system_memory_bytes")
     .for_people(),
@@ -191,13 +191,13 @@ pub(crate) const MEMORY: Metrics = &[
     .exported("mem_total_replication_buffers_bytes"),
     Metric::bytes("mem_clients_slaves", "Bytes for replicas that are behind.", |source| {
         let has_replicas = source.replication().online() > 0;
-        Whole(if has_replicas { extra_history(source) } else { 0 })
+        Whole(if has_replicas { extra_log_bytes(source) } else { 0 })
     }),
     Metric::bytes("mem_clients_normal", "Bytes of clients' buffers.", |source| {
         Whole(source.engine.clients.memory() as u64)
     }),
     Metric::bytes("mem_cluster_links", "Bytes of the cluster bus' buffers.", |source| {
-        Whole(source.facts.cluster_links.1 as u64)
+        Whole(source.status.cluster_links.1 as u64)
     }),
     Metric::absent("mem_aof_buffer", "Bytes of a buffer of the append-only file.").unit(Bytes),
     Metric::absent("active_defrag_running", "Whether memory is being defragmented."),
@@ -210,15 +210,15 @@ pub(crate) const MEMORY: Metrics = &[
 ];
 
 /// The value of a metric of the append-only file, which is there while that is on.
-fn of_aof(source: &Source<'_>, read: fn(&PersistenceFacts) -> u64) -> MetricValue {
-    let facts = &source.facts.persistence;
-    if facts.aof.enabled { Whole(read(facts)) } else { Nothing }
+fn of_aof(source: &Source<'_>, read: fn(&PersistenceStatus) -> u64) -> MetricValue {
+    let status = &source.status.persistence;
+    if status.aof.enabled { Whole(read(status)) } else { Nothing }
 }
 
 /// The value of a metric of a load, which is there while there is one.
-fn of_load(source: &Source<'_>, read: fn(&PersistenceFacts) -> MetricValue) -> MetricValue {
-    let facts = &source.facts.persistence;
-    facts.load.started.map_or(Nothing, |_| read(facts))
+fn of_load(source: &Source<'_>, read: fn(&PersistenceStatus) -> MetricValue) -> MetricValue {
+    let status = &source.status.persistence;
+    status.load.started.map_or(Nothing, |_| read(status))
 }
 
 /// The metrics of saving and loading.
@@ -230,149 +230,149 @@ pub(crate) const PERSISTENCE: Metrics = &[
     Metric::flag(
         "async_loading",
         "Whether new data is being loaded while the old is served.",
-        |source| MetricValue::flag(source.engine.mode().any(Mode::LOADING_BESIDE)),
+        |source| MetricValue::flag(source.engine.mode().any(Mode::ASYNC_LOADING)),
     ),
     Metric::gauge("current_save_keys_processed", "Keys that the snapshot has seen.", |source| {
-        Whole(source.facts.persistence.saves.keys.0)
+        Whole(source.status.persistence.saves.keys.0)
     }),
     Metric::gauge("current_save_keys_total", "Keys that the snapshot is to see.", |source| {
-        Whole(source.facts.persistence.saves.keys.1)
+        Whole(source.status.persistence.saves.keys.1)
     }),
     Metric::gauge("current_save_bytes", "Bytes that the snapshot has written.", |source| {
-        Whole(source.facts.persistence.saves.bytes)
+        Whole(source.status.persistence.saves.bytes)
     })
     .unit(Bytes),
     Metric::gauge("current_save_eta_seconds", "Time that the snapshot still needs.", |source| {
-        Whole(source.facts.persistence.saves.seconds_left)
+        Whole(source.status.persistence.saves.seconds_left)
     })
     .unit(Seconds),
     Metric::counter(
         "rdb_changes_since_last_save",
         "Changes of the data since it was last saved.",
-        |source| Whole(source.facts.persistence.saves.changes),
+        |source| Whole(source.status.persistence.saves.changes),
     )
     .kept(),
     Metric::flag("rdb_bgsave_in_progress", "Whether a snapshot is being written.", |source| {
-        MetricValue::flag(source.facts.persistence.saves.running.is_some())
+        MetricValue::flag(source.status.persistence.saves.running.is_some())
     }),
     Metric::gauge("rdb_last_save_time", "When the data was last saved, Unix time.", |source| {
-        Whole(source.facts.persistence.saves.last)
+        Whole(source.status.persistence.saves.last)
     })
     .unit(Seconds)
     .exported("rdb_last_save_timestamp_seconds"),
     Metric::flag("rdb_last_bgsave_status", "Whether the last snapshot went well.", |source| {
-        MetricValue::Health(source.facts.persistence.saves.health)
+        MetricValue::Health(source.status.persistence.saves.health)
     }),
     Metric::gauge("rdb_last_bgsave_time_sec", "How long the last snapshot took.", |source| {
-        MetricValue::seconds(source.facts.persistence.saves.took)
+        MetricValue::seconds(source.status.persistence.saves.took)
     })
     .unit(Seconds)
     .exported("rdb_last_bgsave_duration_sec"),
     Metric::gauge(
         "rdb_current_bgsave_time_sec",
         "How long the snapshot under way has taken.",
-        |source| MetricValue::seconds(source.facts.persistence.saves.running),
+        |source| MetricValue::seconds(source.status.persistence.saves.running),
     )
     .unit(Seconds)
     .exported("rdb_current_bgsave_duration_sec"),
     Metric::counter("rdb_saves", "Snapshots written to a file.", |source| {
-        Whole(source.facts.persistence.saves.count)
+        Whole(source.status.persistence.saves.count)
     })
     .kept()
     .exported("rdb_saves_total"),
     Metric::gauge("rdb_last_load_keys_loaded", "Keys that the last snapshot brought.", |source| {
-        Whole(source.facts.persistence.load.keys)
+        Whole(source.status.persistence.load.keys)
     })
     .exported("rdb_last_load_loaded_keys"),
     Metric::gauge(
         "rdb_last_load_keys_expired",
         "Keys of the last snapshot whose time had come.",
-        |source| Whole(source.facts.persistence.load.expired),
+        |source| Whole(source.status.persistence.load.expired),
     )
     .exported("rdb_last_load_expired_keys"),
     Metric::flag("aof_enabled", "Whether the append-only file is on.", |source| {
-        MetricValue::flag(source.facts.persistence.aof.enabled)
+        MetricValue::flag(source.status.persistence.aof.enabled)
     }),
     Metric::flag(
         "aof_rewrite_in_progress",
         "Whether the append-only file is being rewritten.",
-        |source| MetricValue::flag(source.facts.persistence.aof.rewriting.is_some()),
+        |source| MetricValue::flag(source.status.persistence.aof.rewriting.is_some()),
     ),
     Metric::flag("aof_rewrite_scheduled", "Whether a rewrite waits to begin.", |source| {
-        MetricValue::flag(source.facts.persistence.aof.scheduled)
+        MetricValue::flag(source.status.persistence.aof.scheduled)
     }),
     Metric::gauge("aof_last_rewrite_time_sec", "How long the last rewrite took.", |source| {
-        MetricValue::seconds(source.facts.persistence.aof.rewrite_took)
+        MetricValue::seconds(source.status.persistence.aof.rewrite_took)
     })
     .unit(Seconds)
     .exported("aof_last_rewrite_duration_sec"),
     Metric::gauge(
         "aof_current_rewrite_time_sec",
         "How long the rewrite under way has taken.",
-        |source| MetricValue::seconds(source.facts.persistence.aof.rewriting),
+        |source| MetricValue::seconds(source.status.persistence.aof.rewriting),
     )
     .unit(Seconds)
     .exported("aof_current_rewrite_duration_sec"),
     Metric::flag("aof_last_bgrewrite_status", "Whether the last rewrite went well.", |source| {
-        MetricValue::Health(source.facts.persistence.aof.rewrite_health)
+        MetricValue::Health(source.status.persistence.aof.rewrite_health)
     }),
     Metric::counter("aof_rewrites", "Rewrites of the append-only file.", |source| {
-        Whole(source.facts.persistence.aof.rewrites)
+        Whole(source.status.persistence.aof.rewrites)
     })
     .kept()
     .exported("aof_rewrites_total"),
     Metric::gauge(
         "aof_rewrites_consecutive_failures",
         "Rewrites that have failed in a row.",
-        |source| Whole(source.facts.persistence.aof.failed_rewrites),
+        |source| Whole(source.status.persistence.aof.failed_rewrites),
     ),
     Metric::flag(
         "aof_last_write_status",
         "Whether the append-only file could be written.",
-        |source| MetricValue::Health(source.facts.persistence.aof.write_health),
+        |source| MetricValue::Health(source.status.persistence.aof.write_health),
     ),
     Metric::bytes("aof_current_size", "Bytes of the append-only file.", |source| {
-        of_aof(source, |facts| facts.aof.size)
+        of_aof(source, |status| status.aof.size)
     })
     .exported("aof_current_size_bytes"),
     Metric::bytes("aof_base_size", "Bytes of it when it was last rewritten.", |source| {
-        of_aof(source, |facts| facts.aof.base_size)
+        of_aof(source, |status| status.aof.base_size)
     })
     .exported("aof_base_size_bytes"),
     Metric::flag("aof_pending_rewrite", "Whether a rewrite waits to begin.", |source| {
-        of_aof(source, |facts| u64::from(facts.aof.scheduled))
+        of_aof(source, |status| u64::from(status.aof.scheduled))
     }),
     Metric::bytes("aof_buffer_length", "Bytes that are still to be appended.", |source| {
-        of_aof(source, |facts| facts.aof.behind)
+        of_aof(source, |status| status.aof.behind)
     }),
     Metric::flag("aof_pending_bio_fsync", "Whether a sync to disk is under way.", |source| {
-        of_aof(source, |facts| u64::from(facts.aof.syncing))
+        of_aof(source, |status| u64::from(status.aof.syncing))
     }),
     Metric::gauge("aof_delayed_fsync", "Syncs put off since others took long.", |source| {
-        of_aof(source, |facts| facts.aof.delayed)
+        of_aof(source, |status| status.aof.delayed)
     }),
     Metric::gauge("loading_start_time", "When the load began, Unix time.", |source| {
-        of_load(source, |facts| Whole(facts.load.started.unwrap_or(0)))
+        of_load(source, |status| Whole(status.load.started.unwrap_or(0)))
     })
     .unit(Seconds),
     Metric::bytes("loading_total_bytes", "Bytes to be loaded; 0: unknown.", |source| {
-        of_load(source, |facts| Whole(facts.load.total))
+        of_load(source, |status| Whole(status.load.total))
     }),
     Metric::bytes("loading_rdb_used_mem", "Bytes in use when it was saved.", |source| {
-        of_load(source, |facts| Whole(facts.load.memory_when_saved))
+        of_load(source, |status| Whole(status.load.memory_when_saved))
     }),
     Metric::bytes("loading_loaded_bytes", "Bytes that are loaded.", |source| {
-        of_load(source, |facts| Whole(facts.load.done))
+        of_load(source, |status| Whole(status.load.done))
     }),
     Metric::gauge("loading_loaded_keys", "Keys of the snapshot that are loaded.", |source| {
-        of_load(source, |facts| Whole(facts.load.keys))
+        of_load(source, |status| Whole(status.load.keys))
     }),
     Metric::gauge("loading_loaded_perc", "The part that is loaded.", |source| {
-        of_load(source, |facts| Part(facts.load.percent()))
+        of_load(source, |status| Part(status.load.percent()))
     })
     .unit(Unit::Percent),
     Metric::gauge("loading_eta_seconds", "How long it will take; -1: unknown.", |source| {
-        of_load(source, |facts| MetricValue::seconds(facts.load.seconds_left()))
+        of_load(source, |status| MetricValue::seconds(status.load.seconds_left()))
     })
     .unit(Seconds),
 ];
@@ -395,7 +395,7 @@ pub(crate) const REPLICAS: Metrics = &[
     ),
 ];
 
-/// The history.
+/// The replication log.
 pub(crate) const REPLICATION: Metrics = &[
     Metric::gauge("master_repl_offset", "Where the history ends.", |source| {
         Whole(source.engine.log.offset().0)
@@ -426,13 +426,13 @@ pub(crate) const REPLICATION: Metrics = &[
 /// Processor time of the process.
 pub(crate) const CPU: Metrics = &[
     Metric::counter("used_cpu_sys", "Processor time in the kernel.", |source| {
-        Time(source.facts.cpu.system)
+        Time(source.status.cpu.system)
     })
     .unit(Seconds)
     .kept()
     .exported("cpu_sys_seconds_total"),
     Metric::counter("used_cpu_user", "Processor time in the program.", |source| {
-        Time(source.facts.cpu.user)
+        Time(source.status.cpu.user)
     })
     .unit(Seconds)
     .kept()

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use tessera_resp::Reply;
 
 /// Fails if a client with subscriptions may not run a command: under RESP2 it could not tell
-/// answers from messages.
+/// replies from messages.
 #[cold]
 pub(crate) fn check_mode(session: &Session, command: &'static Command) -> Result<(), Fail> {
     if session.info.resp.load(Relaxed) > 2 {
@@ -36,7 +36,7 @@ impl Session {
         self.subscriptions.is_some() || self.has_tracking() && self.info.resp.load(Relaxed) > 2
     }
 
-    /// The number that the client is told with a name that it subscribes to.
+    /// The number that the client is reported with a name that it subscribes to.
     pub(crate) fn subscription_count(&self, space: Space) -> usize {
         self.subscriptions.as_ref().map_or(0, |subscriptions| subscriptions.count(space))
     }
@@ -182,7 +182,7 @@ impl Engine {
         }
     }
 
-    /// Writes the messages that a client was sent before among its answers: what follows there
+    /// Writes the messages that a client was sent before among its replies: what follows there
     /// comes after them.
     pub(crate) fn catch_up(&self, session: &mut Session, reply: &mut Reply) {
         self.pubsub.queue(session.info.thread()).catch_up(session, reply);

@@ -141,7 +141,7 @@ impl Kept {
         size_of::<Kept>() + self.bytes.len()
     }
 
-    /// Writes the message among the client's answers.
+    /// Writes the message among the client's replies.
     pub fn write(&self, session: &mut Session, reply: &mut Reply) {
         let Kept { number, kind, ref bytes } = *self;
         Delivery { number, kind, bytes, to: &[] }.write(session, reply);
@@ -159,12 +159,12 @@ impl Delivery<'_> {
         self.to
     }
 
-    /// Writes the message among the answers of one of them.
+    /// Writes the message among the replies of one of them.
     #[inline]
     pub fn write(&self, session: &mut Session, reply: &mut Reply) {
         let is_deaf = match self.kind {
             Kind::Monitored => !session.info.monitors.load(Relaxed),
-            // A RESP2 client without subscriptions would take a message for an answer.
+            // A RESP2 client without subscriptions would take a message for a reply.
             _ => session.subscriptions.is_none() && reply.protocol == Protocol::Resp2,
         };
         if self.number >= session.mail_seen && !is_deaf {
@@ -222,7 +222,7 @@ fn announce_invalid(reply: &mut Reply, redirected: bool) -> bool {
 #[derive(Debug, Default)]
 pub struct Fanout {
     mail: Mutex<Mail>,
-    /// About how many bytes of answers the messages will be.
+    /// About how many bytes of replies the messages will be.
     output: AtomicUsize,
     /// Bytes of the queue's buffers, and of those whose messages are being delivered.
     buffers: AtomicUsize,
@@ -293,7 +293,7 @@ impl Fanout {
         self.output.store(0, Relaxed);
     }
 
-    /// Writes what was sent to a client and not delivered yet among its answers now: what follows
+    /// Writes what was sent to a client and not delivered yet among its replies now: what follows
     /// there comes after it. To be called by the client's thread.
     pub(crate) fn catch_up(&self, session: &mut Session, reply: &mut Reply) {
         if !self.has_mail() {

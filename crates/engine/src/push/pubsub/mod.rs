@@ -4,7 +4,7 @@
 //! of the channel's shard while the message is queued, so that every subscriber sees the messages
 //! of a channel in the same order, whichever threads publish. [`Fanout`] is the queue to a thread:
 //! it holds the message once, with the list of its receivers. The thread writes it among the
-//! answers of each.
+//! replies of each.
 //!
 //! Nothing else is locked under these locks. They may be taken with slots locked: keyspace events
 //! and shard channels need that.

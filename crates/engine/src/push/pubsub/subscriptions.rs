@@ -36,7 +36,7 @@ impl Subscriptions {
         self.0[space as usize].remove(name)
     }
 
-    /// The number that clients are told with a name of this kind: channels and patterns count
+    /// The number that clients are reported with a name of this kind: channels and patterns count
     /// together, shard channels apart.
     pub(crate) fn count(&self, space: Space) -> usize {
         match space {

@@ -11,7 +11,7 @@
 //!
 //! Not here: CLIENT TRACKING and its relatives (`commands/connection/tracking.rs`).
 
-mod tell;
+mod invalidate;
 
 use crate::ClientInfo;
 use crate::keys::db::{Db, Key};
@@ -28,7 +28,7 @@ use tessera_store::{ChangedKey, SlotGuard, Tracking as Added};
 /// Which of its reads a client wants to be told about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Choice {
-    /// All.
+    /// Every read is tracked.
     #[default]
     All,
     /// OPTIN: those after CLIENT CACHING YES.
@@ -43,7 +43,7 @@ pub(crate) struct Mode {
     /// The client that gets the messages instead; 0: none.
     pub(crate) redirect: u64,
     pub(crate) choice: Choice,
-    /// Not to be told of its own changes.
+    /// Not to be notified of its own changes.
     pub(crate) noloop: bool,
     /// BCAST, with these prefixes.
     pub(crate) prefixes: Option<BTreeSet<Box<[u8]>>>,

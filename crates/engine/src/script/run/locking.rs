@@ -1,7 +1,7 @@
 //! The locks that a script takes while it runs. `reach.rs` has the rules.
 
 use super::{ENDED, Run};
-use crate::exec::execute::TOLD;
+use crate::exec::execute::PROPAGATED;
 use crate::keys::db::Locks;
 use crate::script::UndoLog;
 use crate::script::reach::{Reach, ReachingGuard};
@@ -32,7 +32,7 @@ pub(super) fn admit_early<'c>(
     }
     if reach == Reach::Everything {
         cx.engine.scripts.has_walkers.store(true, Relaxed);
-        return Err(Busy::WORLD);
+        return Err(Busy::GLOBAL);
     }
     if read_only || cx.engine.mode().any(Mode::REPLICA) {
         return Ok(None);
@@ -51,7 +51,7 @@ impl Run<'_, '_, '_, '_> {
     #[cold]
     pub(super) fn give_up(&mut self, busy: Busy) -> Refusal {
         if self.undo.is_some() && self.has_reached {
-            // Later runs take the turn first, so they are not undone again.
+            // Later runs take the write token first, so they are not undone again.
             Reach::Slots.note(self.about.reach);
         }
         self.ended = Some(match self.may_run_again() {
@@ -64,23 +64,23 @@ impl Run<'_, '_, '_, '_> {
         Refusal::End(ENDED)
     }
 
-    /// Prepares for a command whose slots are locked. A command with an effect needs the turn, or
-    /// its keys in the undo log.
+    /// Prepares for a command whose slots are locked. A command with an effect needs the write
+    /// token, or its keys in the undo log.
     pub(super) fn admit(&mut self, command: &Command, args: Args<'_>) -> Result<(), Refusal> {
         if self.undo.is_none() {
             // A run after a rollback asks at once, so it does not repeat its reads with each try.
-            let asks = command.flags.any(TOLD) || self.cx.session.undo_needs > 0;
+            let asks = command.flags.any(PROPAGATED) || self.cx.session.undo_needs > 0;
             if !asks || self.reaching.is_some() || !self.may_run_again() {
                 return Ok(());
             }
-            self.need_turn_or_undo()?;
+            self.need_token_or_undo()?;
         }
         let Some(undo) = &mut self.undo else { return Ok(()) };
         if undo.cover_within_limit(self.db, command, args).is_ok() {
             return Ok(());
         }
-        // The turn is cheaper than a larger log.
-        let Err(busy) = self.take_turn() else { return Ok(()) };
+        // The write token is cheaper than a larger log.
+        let Err(busy) = self.take_token() else { return Ok(()) };
         let engine = self.cx.engine;
         match self.undo.as_mut().is_some_and(|undo| undo.cover(engine, self.db, command, args)) {
             true => Ok(()),
@@ -88,13 +88,13 @@ impl Run<'_, '_, '_, '_> {
         }
     }
 
-    /// Takes the turn if it is free, or begins an undo log, or ends the run.
-    fn need_turn_or_undo(&mut self) -> Result<(), Refusal> {
+    /// Takes the write token if it is free, or begins an undo log, or ends the run.
+    fn need_token_or_undo(&mut self) -> Result<(), Refusal> {
         let engine = self.cx.engine;
         if engine.scripts.reaching.is_taken() && self.begin_undo() {
             return Ok(());
         }
-        let Err(busy) = self.take_turn() else { return Ok(()) };
+        let Err(busy) = self.take_token() else { return Ok(()) };
         if self.begin_undo() {
             return Ok(());
         }
@@ -115,7 +115,7 @@ impl Run<'_, '_, '_, '_> {
     pub(super) fn end_undo(&mut self) {
         let Some(undo) = self.undo.take() else { return };
         self.has_changed &= self.ended.is_none();
-        if !self.begins_unit {
+        if !self.begins_batch {
             self.cx.session.undo = Some(undo);
         } else if self.ended.is_some() {
             undo.roll_back(self.db, self.cx.session);
@@ -124,13 +124,14 @@ impl Run<'_, '_, '_, '_> {
         }
     }
 
-    /// Takes the turn. The run's effects cannot be undone after that.
-    fn take_turn(&mut self) -> Result<(), Busy> {
+    /// Takes the write token. The run's effects cannot be undone after that.
+    fn take_token(&mut self) -> Result<(), Busy> {
         let engine = self.cx.engine;
         let slot = self.slot.or(self.db.hashes.first().map(|hash| hash.slot()));
-        if !self.begins_unit {
-            // The turn would end with this script, but the rest of the transaction needs it too.
-            return Err(engine.busy_turn(slot));
+        if !self.begins_batch {
+            // The write token would end with this script, but the rest of the transaction needs it
+            // too.
+            return Err(engine.busy_token(slot));
         }
         self.reaching = engine.admit_reach(Reach::known(self.about.reach), self.db, slot)?;
         if let Some(undo) = self.undo.take() {
@@ -139,16 +140,17 @@ impl Run<'_, '_, '_, '_> {
         Ok(())
     }
 
-    /// Takes the world alone, for a command that may lock any slot.
+    /// Takes the exclusive global lock, for a command that may lock any slot.
     pub(super) fn need_everything(&mut self) -> Result<(), Refusal> {
         if !matches!(self.db.locks, Locks::All(_)) {
             Reach::Everything.note(self.about.reach);
             self.cx.engine.scripts.has_walkers.store(true, Relaxed);
         }
         if self.undo.is_some() {
-            self.take_turn().map_err(|busy| self.give_up(busy))?;
+            self.take_token().map_err(|busy| self.give_up(busy))?;
         }
-        // There a background thread may wait for this script's slots without leaving the world.
+        // There a background thread may wait for this script's slots without releasing the global
+        // lock.
         let may_deadlock = self.cx.engine.mode().any(Mode::REPLICA.or(Mode::CLUSTER));
         self.wait_for(may_deadlock, |db| db.locks.upgrade(db.keyspace, db.thread))?;
         self.db.exclusive();
@@ -167,7 +169,8 @@ impl Run<'_, '_, '_, '_> {
     }
 
     /// Tries to get a lock until it succeeds, unless the run can begin anew. The thread's other
-    /// clients run meanwhile. Without the turn, or with `may_deadlock`, the wait has a limit.
+    /// clients run meanwhile. Without the write token, or with `may_deadlock`, the wait has a
+    /// limit.
     fn wait_for(
         &mut self,
         may_deadlock: bool,
@@ -176,11 +179,11 @@ impl Run<'_, '_, '_, '_> {
         let (engine, mut begun) = (self.cx.engine, None);
         while let Err(busy) = lock(self.db) {
             let now = engine.host().clock_us();
-            let has_turn = engine.scripts.reaching.is_mine()
+            let has_token = engine.scripts.reaching.is_mine()
                 && !engine.keyspace.is_interrupted(self.db.thread);
             let is_late = now.saturating_sub(*begun.get_or_insert(now)) > LONGEST_WAIT;
             // A host without a clock says 0.
-            if self.may_run_again() || is_late && (may_deadlock || !has_turn) || now == 0 {
+            if self.may_run_again() || is_late && (may_deadlock || !has_token) || now == 0 {
                 return Err(self.give_up(busy));
             }
             if let Control::Kill(why) = self.interrupt() {

@@ -8,9 +8,9 @@ use super::worker::Worker;
 use super::{Digest, UndoLog, digest_of};
 use crate::client::acl::{Context, DeniedCall};
 use crate::exec::context::Propagate;
-use crate::exec::execute::{Called, TOLD};
+use crate::exec::execute::{Called, PROPAGATED};
 use crate::exec::redirect::Holds;
-use crate::keys::atomic_batch::Unit;
+use crate::keys::atomic_batch::AtomicBatch;
 use crate::keys::db::{Hashes, Locks};
 use crate::table::command::{ChannelUse, Command, Flags, Keys, range_end};
 use crate::{Args, Cx, Db, Done, Fail, FinishedCall, Mode as Obstacles};
@@ -44,7 +44,7 @@ struct Rights {
 /// Room that a thread's runs need, kept from one to the next.
 #[derive(Default)]
 pub(super) struct Spare {
-    unit: Option<Box<Unit>>,
+    batch: Option<Box<AtomicBatch>>,
     hashes: Vec<KeyHash>,
 }
 
@@ -69,7 +69,7 @@ struct Run<'r, 'w, 'k, 'c> {
     /// The client's database: SELECT holds for the script only.
     home: usize,
     /// It is no part of a transaction.
-    begins_unit: bool,
+    begins_batch: bool,
     /// It has called a command that writes.
     has_written: bool,
     /// A command has changed something.
@@ -86,9 +86,10 @@ struct Run<'r, 'w, 'k, 'c> {
     admitted: Option<Slot>,
     /// The command that has called it, as CLIENT LIST shows it.
     own_name: usize,
-    /// The turn, if this run has taken it.
+    /// The write token, if this run has taken it.
     reaching: Option<ReachingGuard<'c>>,
-    /// All its effects can be undone by this. It has no turn then. A transaction only lends it.
+    /// All its effects can be undone by this. It has no write token then. A transaction only lends
+    /// it.
     undo: Option<Box<UndoLog>>,
     /// Why the run was ended, whatever the script has made of it.
     ended: Option<Fail>,
@@ -108,8 +109,8 @@ const WARNING: u8 = 3;
 /// So long a script runs before others do, microseconds.
 const SHARE: u64 = 1000;
 
-/// The same at first for a script that has the world to itself. Others could use no key meanwhile,
-/// and a thread that waits for a slot would keep the script from being alone again.
+/// The same at first for a script that has the exclusive global lock. Others could use no key
+/// meanwhile, and a thread that waits for a slot would keep the script from being alone again.
 const SHARE_ALONE: u64 = 1_000_000;
 
 /// One in this many brief calls is timed, unless such short times are asked for.
@@ -250,7 +251,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         (read_only, spare): (bool, &mut Spare),
     ) -> Result<Self, Fail> {
         if cx.engine.mode().any(Obstacles::MONITORED) {
-            cx.engine.tell_of_script(cx.session, args, cx.now);
+            cx.engine.monitor_script(cx.session, args, cx.now);
         }
         let rights = rights(cx, about.flags, read_only)?;
         let slot = db.hashes.first().map(|hash| hash.slot());
@@ -259,9 +260,9 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             reach => locking::admit_early(reach, db, cx, rights.read_only)?,
         };
         let own_name = cx.session.info.last_command.load(Relaxed);
-        let begins_unit = db.unit.is_none();
-        if begins_unit {
-            db.unit = Some(spare.unit.take().unwrap_or_default());
+        let begins_batch = db.batch.is_none();
+        if begins_batch {
+            db.batch = Some(spare.batch.take().unwrap_or_default());
         }
         Ok(Run {
             home: cx.session.db,
@@ -274,7 +275,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             cx,
             about,
             rights,
-            begins_unit,
+            begins_batch,
             has_written: false,
             has_changed: false,
             has_published: false,
@@ -313,11 +314,11 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         }
         cx.session.db = self.home;
         db.index = self.home;
-        if self.begins_unit
-            && let Some(mut unit) = db.unit.take()
+        if self.begins_batch
+            && let Some(mut batch) = db.batch.take()
         {
-            unit.append_to(&cx.engine.log);
-            spare.unit = Some(unit);
+            batch.append_to(&cx.engine.log);
+            spare.batch = Some(batch);
         }
         if self.has_changed {
             cx.changed(1);
@@ -368,15 +369,15 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             };
         }
         self.has_published |= command.channels == ChannelUse::Publish;
-        let written = self.db.unit.as_ref().map_or(0, |unit| unit.len());
+        let written = self.db.batch.as_ref().map_or(0, |batch| batch.len());
         let start = reply.buf.len();
-        let (around, session) = self.cx.parts();
-        let stopwatch = around.beside.stopwatch;
+        let (context, session) = self.cx.parts();
+        let stopwatch = context.hooks.stopwatch;
         let is_timed = stopwatch.is_running()
             && (stopwatch.limits.single(command) == 0
-                || around.stats.runs(index).calls.is_multiple_of(TIMED_OF));
+                || context.stats.runs(index).calls.is_multiple_of(TIMED_OF));
         let begun = if is_timed { (stopwatch.ticks)() } else { 0 };
-        let called = engine.call(self.db, around, session, (command, index), args, reply, false);
+        let called = engine.call(self.db, context, session, (command, index), args, reply, false);
         if is_timed {
             self.note_time(index, args, begun, reply.buf.len() - start);
         }
@@ -386,9 +387,9 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         if called.has_changed {
             self.has_changed = true;
             if !self.is_replicated
-                && let Some(unit) = &mut self.db.unit
+                && let Some(batch) = &mut self.db.batch
             {
-                unit.truncate(written);
+                batch.truncate(written);
             }
             if engine.mode().any(Obstacles::REPLICA) && !self.cx.session.is_primary {
                 engine.note_replica_keys(self.db, command, args);
@@ -401,11 +402,11 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
     /// Notes how long a command took that began when the counter was at `begun`.
     fn note_time(&mut self, index: u32, args: Args<'_>, begun: u64, reply: usize) {
         let engine = self.cx.engine;
-        let (around, session) = self.cx.parts();
-        let nanos = around.beside.stopwatch.nanos(begun, (around.beside.stopwatch.ticks)());
+        let (context, session) = self.cx.parts();
+        let nanos = context.hooks.stopwatch.nanos(begun, (context.hooks.stopwatch.ticks)());
         let request = args.bytes();
         let call = FinishedCall { index, args, nanos, request, reply, is_nested: true };
-        engine.note_call(&session.info, around, &call);
+        engine.note_call(&session.info, context, &call);
     }
 
     /// Notes what is to be done for others when the script is through.
@@ -455,7 +456,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         if mode.any(Obstacles::RESTRICTED) {
             self.check_access(entry, args)?;
         }
-        if self.rights.read_only && command.flags.any(TOLD) {
+        if self.rights.read_only && command.flags.any(PROPAGATED) {
             return Err("Write commands are not allowed from read-only scripts.".into());
         }
         // A script that has written is not stopped by the state of the server.
@@ -556,7 +557,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         });
         slow.update(&mut self.db.locks);
         if engine.scripts.reaching.is_mine() {
-            slow.note_turn();
+            slow.note_token();
         }
         if now.saturating_sub(slow.begun) >= engine.busy_limit()
             && !engine.mode().any(Obstacles::SCRIPT_BUSY)

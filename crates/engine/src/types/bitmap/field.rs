@@ -12,7 +12,7 @@ pub(super) enum Kind {
 /// The treatment of a result that does not fit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Overflow {
-    /// Its lowest bits.
+    /// The result wraps around: its lowest bits are kept.
     Wrap,
     /// The nearest number that fits.
     Saturate,

@@ -2,7 +2,7 @@
 
 use super::{GEO, WRITE, position};
 use crate::table::command::{Command, KeyUse};
-use crate::types::sorted_set::{Condition, Tally, add_one, limits, told};
+use crate::types::sorted_set::{Condition, Tally, add_one, limits, notify_changed};
 use crate::{Args, Cx, Db, Done, Fail};
 use tessera_collections::{Collection, SortedSet};
 
@@ -60,7 +60,7 @@ fn geoadd(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         cx.notify_new(key.bytes);
     }
     if tally.added + tally.updated > 0 {
-        told(cx, key.bytes, "zadd", tally.added + tally.updated);
+        notify_changed(cx, key.bytes, "zadd", tally.added + tally.updated);
     }
     let updated = if changed { tally.updated } else { 0 };
     cx.reply.integer((tally.added + updated) as i64);

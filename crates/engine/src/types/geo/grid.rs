@@ -253,8 +253,9 @@ impl Region {
                 if place.distance_along_meridian(centre) > height / 2.0 {
                     return None;
                 }
-                let beside = Position { longitude: centre.longitude, latitude: place.latitude };
-                if place.distance(beside) > width / 2.0 {
+                let same_latitude =
+                    Position { longitude: centre.longitude, latitude: place.latitude };
+                if place.distance(same_latitude) > width / 2.0 {
                     return None;
                 }
                 Some(centre.distance(place))
@@ -450,24 +451,24 @@ mod tests {
             angle in 0.0..std::f64::consts::TAU, part in 0.0..1.0f64, kind in 0..3,
             corners in prop::collection::vec(0.0..std::f64::consts::TAU, 3..9),
         ) {
-            let beside = |angle: f64, part: f64| {
+            let same_latitude = |angle: f64, part: f64| {
                 let (dx, dy) = (reach * part * angle.cos(), reach * part * angle.sin());
                 Position {
                     longitude: longitude + dx / EARTH_RADIUS / (latitude * RADIAN).cos() / RADIAN,
                     latitude: latitude + dy / EARTH_RADIUS / RADIAN,
                 }
             };
-            let around = Position { longitude, latitude };
+            let corner = Position { longitude, latitude };
             let (centre, shape) = match kind {
-                0 => (around, Shape::Box(reach, reach * 2.0)),
-                1 => (around, Shape::Circle(reach)),
+                0 => (corner, Shape::Box(reach, reach * 2.0)),
+                1 => (corner, Shape::Circle(reach)),
                 _ => {
-                    let corners: Vec<_> = corners.iter().map(|&angle| beside(angle, 1.0)).collect();
+                    let corners: Vec<_> = corners.iter().map(|&angle| same_latitude(angle, 1.0)).collect();
                     (middle(&corners), Shape::Polygon(corners))
                 }
             };
             let region = Region { centre, shape, unit: 1.0 };
-            let place = beside(angle, part);
+            let place = same_latitude(angle, part);
             let place = Position::of_score(place.score());
             if region.distance(place).is_some() {
                 let score = place.score();

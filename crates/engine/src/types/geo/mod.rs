@@ -50,7 +50,7 @@ fn unit(arg: &[u8]) -> Result<f64, Fail> {
         .ok_or(Fail::text("ERR unsupported unit provided. please use M, KM, FT, MI"))
 }
 
-/// Answers a distance with four digits behind the point, as text in both protocols.
+/// Replies with a distance with four digits behind the point, as text in both protocols.
 fn reply_distance(reply: &mut Reply, distance: f64) {
     const PARTS: f64 = 10_000.0;
     // Rounded as Redis rounds: the scaled number to an integer, halves to even.
@@ -59,7 +59,7 @@ fn reply_distance(reply: &mut Reply, distance: f64) {
     reply.bulk(format!("{sign}{}.{:04}", scaled / 10_000, scaled % 10_000).as_bytes());
 }
 
-/// Answers longitude and latitude with up to 17 digits behind the point.
+/// Replies with longitude and latitude with up to 17 digits behind the point.
 fn reply_position(reply: &mut Reply, position: Position) {
     reply.array(2);
     for degrees in [position.longitude, position.latitude] {

@@ -269,7 +269,7 @@ impl Reader {
 }
 
 impl Query {
-    /// Metres in the unit of the answer.
+    /// Metres in the unit of the reply.
     pub(super) fn unit(&self) -> f64 {
         self.region.as_ref().map_or(1.0, |region| region.unit)
     }

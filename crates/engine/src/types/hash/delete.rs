@@ -29,7 +29,7 @@ pub(super) const HGETDEL: Command = Command::new("hgetdel", -5, hgetdel)
     )
     .touches(Touches::Member(4));
 
-/// Tells of fields that were removed from a hash, and deletes the key with the last of them.
+/// Notifies of fields that were removed from a hash, and deletes the key with the last of them.
 pub(super) fn removed(
     cx: &mut Cx<'_>,
     found: FoundAs<'_, '_, Hash>,
@@ -84,7 +84,7 @@ fn delete_all(
 }
 
 /// HDEL of a hash that may have fields which have expired: those stay until they are swept.
-/// Replicas still see them, so they are told of the fields that were removed instead of the
+/// Replicas still see them, so they are notified of the fields that were removed instead of the
 /// command.
 fn delete_some(
     cx: &mut Cx<'_>,
@@ -102,7 +102,7 @@ fn delete_some(
     cx.reply.integer(gone.len() as i64);
     if !gone.is_empty() {
         removed(cx, found, args.at(1), "hdel", &gone);
-        super::tell(cx, &[b"HDEL", args.at(1)], &gone);
+        super::propagate(cx, &[b"HDEL", args.at(1)], &gone);
     }
     Ok(())
 }
@@ -126,7 +126,7 @@ fn hgetdel(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     }
     if !gone.is_empty() {
         removed(cx, found, args.at(1), "hdel", &gone);
-        super::tell(cx, &[b"HDEL", args.at(1)], &gone);
+        super::propagate(cx, &[b"HDEL", args.at(1)], &gone);
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use super::delete::removed;
 use super::field_args::{Fields, fields_word, moment, options_first};
-use super::{HASH, WRITE_FAST, tell};
+use super::{HASH, WRITE_FAST, propagate};
 use crate::commands::generic::expire::Conditions;
 use crate::table::command::{Command, KeyUse, Touches};
 use crate::types::string::expiry_options::TimeForm;
@@ -49,7 +49,7 @@ pub(super) const HPEXPIREAT: Command = command(
     "key unix-time-milliseconds [NX|XX|GT|LT] FIELDS numfields field [field ...]",
 );
 
-/// The answers about a field.
+/// The replies about a field.
 const MISSING: i64 = -2;
 const REFUSED: i64 = 0;
 const SET: i64 = 1;
@@ -76,7 +76,7 @@ fn set_expiry(
     let mut changed: Vec<&[u8]> = Vec::new();
     for field in fields.iter() {
         let present = found.get().expiry(field, as_of);
-        let answer = match present {
+        let reply = match present {
             None => MISSING,
             Some(present) if !conditions.allow(present.map(Millis), at) => REFUSED,
             Some(_) if is_past => {
@@ -88,33 +88,33 @@ fn set_expiry(
                 SET
             }
         };
-        if answer > REFUSED {
+        if reply > REFUSED {
             changed.push(field);
         }
-        cx.reply.integer(answer);
+        cx.reply.integer(reply);
     }
     match changed.len() {
         0 => {}
         count if is_past => {
             cx.stats.bump(|stats| &stats.expired_fields, count as u64);
             removed(cx, found, key, "hexpired", &changed);
-            tell(cx, &[b"HDEL", key], &changed);
+            propagate(cx, &[b"HDEL", key], &changed);
         }
         count => {
             cx.notify_fields("hexpire", key, changed.iter().copied());
             cx.changed(count as u64);
             // Replicas get the moment, not the distance to it, and no condition.
-            tell_expiry(cx, key, at, &changed);
+            propagate_expiry(cx, key, at, &changed);
         }
     }
     Ok(())
 }
 
-/// Tells replicas when fields expire.
-pub(super) fn tell_expiry(cx: &mut Cx<'_>, key: &[u8], at: Millis, fields: &[&[u8]]) {
+/// Propagates the expiry time of fields.
+pub(super) fn propagate_expiry(cx: &mut Cx<'_>, key: &[u8], at: Millis, fields: &[&[u8]]) {
     let (at, count) = (at.0.to_string(), fields.len().to_string());
     let head = [b"HPEXPIREAT", key, at.as_bytes(), b"FIELDS", count.as_bytes()];
-    tell(cx, &head, fields);
+    propagate(cx, &head, fields);
 }
 
 fn hexpire(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {

@@ -1,10 +1,10 @@
 //! HGETEX: values, with something done to when their fields expire.
 
 use super::delete::removed;
-use super::expire::tell_expiry;
+use super::expire::propagate_expiry;
 use super::field_args::{Fields, fields_word, moment, options_first};
 use super::ttl::persisted;
-use super::{HASH, WRITE_FAST, bulk_or_null, tell};
+use super::{HASH, WRITE_FAST, bulk_or_null, propagate};
 use crate::table::command::{Command, KeyUse, Touches};
 use crate::types::string::expiry_options::ExpiryOption;
 use crate::{Args, Cx, Db, Done, Fail};
@@ -96,12 +96,12 @@ fn get_and_change(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done 
         Change::Delete => {
             cx.stats.bump(|stats| &stats.expired_fields, changed.len() as u64);
             removed(cx, found, key, "hexpired", &changed);
-            tell(cx, &[b"HDEL", key], &changed);
+            propagate(cx, &[b"HDEL", key], &changed);
         }
         Change::Set(at) => {
             cx.notify_fields("hexpire", key, changed.iter().copied());
             cx.changed(changed.len() as u64);
-            tell_expiry(cx, key, at, &changed);
+            propagate_expiry(cx, key, at, &changed);
         }
     }
     Ok(())

@@ -64,7 +64,7 @@ fn limits(cx: &Cx<'_>) -> HashLimits {
     }
 }
 
-/// Answers a name or a value.
+/// Replies with a name or a value.
 #[inline]
 fn bulk(reply: &mut Reply, element: Element<'_>) {
     match element {
@@ -73,7 +73,7 @@ fn bulk(reply: &mut Reply, element: Element<'_>) {
     }
 }
 
-/// Answers the value of a field, if there is one.
+/// Replies with the value of a field, if there is one.
 #[inline]
 fn bulk_or_null(reply: &mut Reply, value: Option<Element<'_>>) {
     match value {
@@ -82,8 +82,8 @@ fn bulk_or_null(reply: &mut Reply, value: Option<Element<'_>>) {
     }
 }
 
-/// Tells replicas of a command: its first words, then fields. Made only if somebody reads the log.
-fn tell(cx: &mut Cx<'_>, head: &[&[u8]], fields: &[&[u8]]) {
+/// Propagates a command: its first words, then fields. Made only if somebody reads the log.
+fn propagate(cx: &mut Cx<'_>, head: &[&[u8]], fields: &[&[u8]]) {
     cx.propagate_instead(|| {
         let mut command = words(head);
         command.extend(fields.iter().map(|field| field.to_vec()));
@@ -91,7 +91,7 @@ fn tell(cx: &mut Cx<'_>, head: &[&[u8]], fields: &[&[u8]]) {
     });
 }
 
-/// A command to be told to replicas, of such words.
+/// A command to be propagated to replicas, of such words.
 fn words(words: &[&[u8]]) -> Vec<Vec<u8>> {
     words.iter().map(|word| word.to_vec()).collect()
 }

@@ -2,7 +2,7 @@
 
 use super::delete::removed;
 use super::field_args::{Fields, fields_word, moment, options_first};
-use super::{GROW_FAST, HASH, limits, tell, words};
+use super::{GROW_FAST, HASH, limits, propagate, words};
 use crate::table::command::{Command, KeyUse, Touches};
 use crate::types::string::expiry_options::ExpiryOption;
 use crate::{Args, Cx, Db, Done, Fail};
@@ -166,7 +166,7 @@ fn set(
         head.extend(words(&[b"FIELDS", count.as_bytes()]));
     }
     let head: Vec<&[u8]> = head.iter().map(Vec::as_slice).collect();
-    tell(cx, &head, &texts);
+    propagate(cx, &head, &texts);
     Ok(())
 }
 
@@ -183,7 +183,7 @@ fn delete(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, fields: Fields<'
         }
         if !gone.is_empty() {
             removed(cx, found, key, "hexpired", &gone);
-            tell(cx, &[b"HDEL", key], &gone);
+            propagate(cx, &[b"HDEL", key], &gone);
         }
     }
     // All of them count as set, and as expired.

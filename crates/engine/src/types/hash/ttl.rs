@@ -1,7 +1,7 @@
 //! How long fields of a hash live, and making them live for ever.
 
 use super::field_args::Fields;
-use super::{HASH, READ_FAST, WRITE_FAST, tell};
+use super::{HASH, READ_FAST, WRITE_FAST, propagate};
 use crate::table::command::{Command, KeyUse, Touches};
 use crate::{Args, Cx, Db, Done, Fail, Handler};
 use tessera_collections::{Changed, Hash};
@@ -40,12 +40,12 @@ pub(super) const HPERSIST: Command = Command::new("hpersist", -5, hpersist)
     .doc(HASH, "7.4.0", COST, "Removes the expiry of fields of a hash.", SYNTAX)
     .touches(Touches::Member(4));
 
-/// The answers about a field that is not there, and one that does not expire.
+/// The replies about a field that is not there, and one that does not expire.
 const MISSING: i64 = -2;
 const FOR_EVER: i64 = -1;
 
-/// Answers what `show` makes of each field's expiry (Unix ms) and the time.
-fn answer(
+/// Replies with what `show` makes of each field's expiry (Unix ms) and the time.
+fn send_reply(
     db: &mut Db<'_, '_>,
     cx: &mut Cx<'_>,
     args: Args<'_>,
@@ -78,19 +78,19 @@ fn seconds(ms: i64) -> i64 {
 }
 
 fn httl(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    answer(db, cx, args, |at, now| seconds((at - now).max(0)))
+    send_reply(db, cx, args, |at, now| seconds((at - now).max(0)))
 }
 
 fn hpttl(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    answer(db, cx, args, |at, now| (at - now).max(0))
+    send_reply(db, cx, args, |at, now| (at - now).max(0))
 }
 
 fn hexpiretime(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    answer(db, cx, args, |at, _| seconds(at))
+    send_reply(db, cx, args, |at, _| seconds(at))
 }
 
 fn hpexpiretime(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    answer(db, cx, args, |at, _| at)
+    send_reply(db, cx, args, |at, _| at)
 }
 
 fn hpersist(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
@@ -125,9 +125,9 @@ fn hpersist(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     Ok(())
 }
 
-/// Tells of fields that live for ever now.
+/// Notifies of fields that live for ever now.
 pub(super) fn persisted(cx: &mut Cx<'_>, key: &[u8], fields: &[&[u8]]) {
     cx.notify_fields("hpersist", key, fields.iter().copied());
     cx.changed(fields.len() as u64);
-    tell(cx, &[b"HPERSIST", key, b"FIELDS", fields.len().to_string().as_bytes()], fields);
+    propagate(cx, &[b"HPERSIST", key, b"FIELDS", fields.len().to_string().as_bytes()], fields);
 }

@@ -32,7 +32,7 @@ enum Parts {
     Both,
 }
 
-fn answer(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, parts: Parts) -> Done {
+fn send_reply(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, parts: Parts) -> Done {
     let as_of = db.field_time();
     let found = db.read_as::<Hash>(db.key(args.at(1), 0))?;
     let len = found.as_ref().map_or(0, |found| found.get().live_len(as_of));
@@ -54,13 +54,13 @@ fn answer(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, parts: Parts) ->
 }
 
 fn hgetall(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    answer(db, cx, args, Parts::Both)
+    send_reply(db, cx, args, Parts::Both)
 }
 
 fn hkeys(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    answer(db, cx, args, Parts::Names)
+    send_reply(db, cx, args, Parts::Names)
 }
 
 fn hvals(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    answer(db, cx, args, Parts::Values)
+    send_reply(db, cx, args, Parts::Values)
 }

@@ -56,9 +56,9 @@ pub enum HllError {
 /// How registers are kept.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Encoding {
-    /// 6 bits each.
+    /// Every register in 6 bits.
     Dense,
-    /// Runs.
+    /// Registers in run-length encoding.
     Sparse,
 }
 

@@ -30,9 +30,9 @@ fn pfcount(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 /// The use of an estimate that was counted anew.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Keep {
-    /// Keep it in the key, and tell replicas.
-    Told,
-    /// Keep it in the key: the history is not ours to write.
+    /// Keep it in the key, and propagate the command.
+    Propagated,
+    /// Keep it in the key: the replication log is not ours to write.
     Here,
     /// Writes have been paused since the command was let in: nothing may change.
     Not,
@@ -40,7 +40,7 @@ enum Keep {
 
 fn count_one(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Result<u64, Fail> {
     let keep = match db.expired {
-        ExpiredKeys::Remove | ExpiredKeys::Show => Keep::Told,
+        ExpiredKeys::Remove | ExpiredKeys::Show => Keep::Propagated,
         ExpiredKeys::Hide if cx.engine.mode().any(Mode::REPLICA) => Keep::Here,
         ExpiredKeys::Hide => Keep::Not,
     };
@@ -59,7 +59,7 @@ fn count_one(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Result<u64
             Ok(())
         })?;
     }
-    if keep == Keep::Told {
+    if keep == Keep::Propagated {
         cx.changed(1);
     }
     Ok(count)

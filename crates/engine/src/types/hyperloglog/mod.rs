@@ -1,7 +1,7 @@
 //! HyperLogLog: how many different elements have been added to a key, estimated.
 //!
-//! The strings and what can be done with them are in `crate::types::hll`; here are the keys, the replies,
-//! and what replicas are told.
+//! The strings and what can be done with them are in `crate::types::hll`; here are the keys, the
+//! replies, and what is propagated.
 
 mod add;
 mod count;

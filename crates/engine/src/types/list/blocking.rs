@@ -189,7 +189,7 @@ fn move_or_wait(
     if cx.may_block {
         return cx.serve_or_block(db, &[key], deadline, operation);
     }
-    // Not the answer of a time-out: an element is missing, not a pair of key and element.
+    // Not the reply of a time-out: an element is missing, not a pair of key and element.
     if operation.serve(db, cx, key)? == Served::No {
         cx.reply.null();
     }

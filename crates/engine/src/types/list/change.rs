@@ -45,7 +45,7 @@ fn lset(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let index = found.get().number(integer(args.at(2))?).ok_or(Fail::IndexOutOfRange)?;
     found.edit().set(index, args.at(3), limits);
     cx.changed(1);
-    super::told(cx, "lset", key);
+    super::notify_changed(cx, "lset", key);
     cx.reply.ok();
     Ok(())
 }
@@ -72,7 +72,7 @@ fn linsert(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let len = list.len();
     drop(list);
     cx.changed(1);
-    super::told(cx, "linsert", key);
+    super::notify_changed(cx, "linsert", key);
     cx.reply.integer(len as i64);
     Ok(())
 }

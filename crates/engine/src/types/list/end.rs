@@ -1,7 +1,9 @@
 //! Adding and taking elements at the ends of lists.
 
 use super::read::reply_elements;
-use super::{LIST, TAKE, WRITE_FAST, drained, end_of, fed, limits, popped, reply_element};
+use super::{
+    LIST, TAKE, WRITE_FAST, drained, end_of, limits, notify_pushed, popped, reply_element,
+};
 use crate::keys::db::Key;
 use crate::keys::typed::FoundAs;
 use crate::table::command::{Command, Flags, KeyPlace, KeyUse, Keys};
@@ -111,7 +113,7 @@ fn push(mut found: FoundAs<'_, '_, List>, cx: &mut Cx<'_>, key: Key<'_>, end: En
     let len = list.len();
     drop(list);
     cx.changed(args.len() as u64 - 2);
-    fed(cx, end, key, is_new);
+    notify_pushed(cx, end, key, is_new);
     cx.reply.integer(len as i64);
 }
 
@@ -194,7 +196,7 @@ pub(super) fn pop_many(
 pub(super) struct Many {
     /// The end from which they take elements.
     pub(super) end: End,
-    /// How many.
+    /// How many elements are popped.
     pub(super) count: usize,
 }
 
@@ -244,7 +246,7 @@ fn lmpop(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     Ok(())
 }
 
-/// Answers a key with the elements taken from its list.
+/// Replies with a key with the elements taken from its list.
 pub(super) fn take_many(found: FoundAs<'_, '_, List>, cx: &mut Cx<'_>, key: Key<'_>, many: &Many) {
     cx.reply.array(2);
     cx.reply.bulk(key.bytes);

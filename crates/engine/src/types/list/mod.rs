@@ -67,7 +67,7 @@ fn end_of(args: Args<'_>, at: usize) -> Result<End, Fail> {
     }
 }
 
-/// Answers an element.
+/// Replies with an element.
 #[inline]
 fn reply_element(reply: &mut Reply, element: Element<'_>) {
     match element {
@@ -91,15 +91,15 @@ fn symmetric(arg: &[u8]) -> Result<i64, Fail> {
     ))
 }
 
-/// Tells of an event.
+/// Notifies of an event.
 #[inline]
-fn told(cx: &Cx<'_>, event: &'static str, key: Key<'_>) {
+fn notify_changed(cx: &Cx<'_>, event: &'static str, key: Key<'_>) {
     cx.notify(EventClass::List, event, key.bytes);
 }
 
-/// Tells that elements were added, and has those served who wait for them.
+/// Notifies that elements were added, and has those served who wait for them.
 #[inline]
-fn fed(cx: &mut Cx<'_>, end: End, key: Key<'_>, is_new: bool) {
+fn notify_pushed(cx: &mut Cx<'_>, end: End, key: Key<'_>, is_new: bool) {
     if is_new {
         cx.notify_new(key.bytes);
     } else {
@@ -109,13 +109,13 @@ fn fed(cx: &mut Cx<'_>, end: End, key: Key<'_>, is_new: bool) {
         End::Left => "lpush",
         End::Right => "rpush",
     };
-    told(cx, event, key);
+    notify_changed(cx, event, key);
 }
 
-/// Tells that elements were removed, and of the end of the key if they were the last.
+/// Notifies that elements were removed, and of the end of the key if they were the last.
 #[inline]
 fn drained(cx: &Cx<'_>, event: &'static str, key: Key<'_>, deleted: bool) {
-    told(cx, event, key);
+    notify_changed(cx, event, key);
     if deleted {
         cx.notify(EventClass::Generic, "del", key.bytes);
     }

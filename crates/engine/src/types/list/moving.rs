@@ -1,6 +1,6 @@
 //! Moving an element from one list to another.
 
-use super::{LIST, WRITE, drained, end_of, fed, limits, popped, reply_element};
+use super::{LIST, WRITE, drained, end_of, limits, notify_pushed, popped, reply_element};
 use crate::keys::db::Key;
 use crate::table::command::{Command, KeyUse};
 use crate::{Args, Cx, Db, Done, Fail};
@@ -81,10 +81,10 @@ pub(super) fn move_element(
     let mut found = db.find_or_make(destination, List::new)?;
     let mut list = found.edit();
     let is_new = list.is_empty();
-    list.push(to, std::iter::once(answered(cx.reply, start)), limits);
+    list.push(to, std::iter::once(replied(cx.reply, start)), limits);
     drop(list);
     cx.changed(1);
-    fed(cx, to, destination, is_new);
+    notify_pushed(cx, to, destination, is_new);
     drained(cx, popped(from), source, deleted);
     Ok(true)
 }
@@ -101,17 +101,17 @@ fn rotate(
     let mut list = found.edit();
     let start = cx.reply.buf.len();
     list.pop(from, limits, |element| reply_element(cx.reply, element));
-    list.push(to, std::iter::once(answered(cx.reply, start)), limits);
+    list.push(to, std::iter::once(replied(cx.reply, start)), limits);
     list.shrink(limits);
     drop(list);
     cx.changed(1);
-    fed(cx, to, key, false);
+    notify_pushed(cx, to, key, false);
     drained(cx, popped(from), key, false);
     Ok(true)
 }
 
 /// The element that was answered from `start` on, so that it need not be copied on its way.
-fn answered(reply: &Reply, start: usize) -> &[u8] {
+fn replied(reply: &Reply, start: usize) -> &[u8] {
     let bulk = &reply.buf[start..];
     let header = bulk.iter().position(|&byte| byte == b'\n').map_or(0, |line_end| line_end + 1);
     &bulk[header..bulk.len() - 2]

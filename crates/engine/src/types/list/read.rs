@@ -60,7 +60,7 @@ fn lrange(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     Ok(())
 }
 
-/// Answers `count` elements, which are there, from number `start` on in this direction.
+/// Replies with `count` elements, which are there, from number `start` on in this direction.
 pub(super) fn reply_elements(
     reply: &mut Reply,
     list: &List,

@@ -1,6 +1,6 @@
 //! Members come and go.
 
-use super::{SET, SHRINK_FAST, WRITE_FAST, limits, told_of_loss};
+use super::{SET, SHRINK_FAST, WRITE_FAST, limits, notify_removed};
 use crate::table::command::{Command, KeyUse};
 use crate::{Args, Cx, Db, Done, EventClass};
 use tessera_collections::Set;
@@ -86,7 +86,7 @@ fn srem(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     drop(set);
     let is_gone = found.delete_if_empty();
     cx.changed(removed);
-    told_of_loss(cx, "srem", args.at(1), is_gone);
+    notify_removed(cx, "srem", args.at(1), is_gone);
     cx.reply.integer(removed as i64);
     Ok(())
 }
@@ -108,7 +108,7 @@ fn smove(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     source.edit().remove(&mut probe);
     let is_gone = source.delete_if_empty();
     cx.changed(1);
-    told_of_loss(cx, "srem", from.bytes, is_gone);
+    notify_removed(cx, "srem", from.bytes, is_gone);
     let mut is_new = false;
     let mut destination = db.find_or_make(to, || {
         is_new = true;

@@ -51,7 +51,7 @@ fn limits(cx: &Cx<'_>) -> Limits {
     }
 }
 
-/// Answers a member.
+/// Replies with a member.
 #[inline]
 fn reply_member(reply: &mut Reply, member: Element<'_>) {
     match member {
@@ -60,7 +60,7 @@ fn reply_member(reply: &mut Reply, member: Element<'_>) {
     }
 }
 
-/// Answers a set whose size is not known before its members are written; `write` says it.
+/// Replies with a set whose size is not known before its members are written; `write` says it.
 fn reply_set(reply: &mut Reply, write: impl FnOnce(&mut Reply) -> usize) {
     let start = reply.buf.len();
     let count = write(reply);
@@ -70,8 +70,8 @@ fn reply_set(reply: &mut Reply, write: impl FnOnce(&mut Reply) -> usize) {
     reply.buf[start..].rotate_right(header);
 }
 
-/// Tells that members have left a set, and its key with the last of them if `is_gone`.
-fn told_of_loss(cx: &Cx<'_>, event: &'static str, key: &[u8], is_gone: bool) {
+/// Notifies that members have left a set, and its key with the last of them if `is_gone`.
+fn notify_removed(cx: &Cx<'_>, event: &'static str, key: &[u8], is_gone: bool) {
     cx.notify(EventClass::Set, event, key);
     if is_gone {
         cx.notify(EventClass::Generic, "del", key);

@@ -1,6 +1,6 @@
 //! Members by chance.
 
-use super::{READ, SET, SHRINK_FAST, limits, reply_member, told_of_loss};
+use super::{READ, SET, SHRINK_FAST, limits, notify_removed, reply_member};
 use crate::table::command::{Command, KeyUse};
 use crate::table::values::integer;
 use crate::types::repeated::Room;
@@ -61,7 +61,7 @@ fn pop_one(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, key: &[u8]) -> Done {
     );
     let is_gone = found.delete_if_empty();
     cx.changed(1);
-    told_of_loss(cx, "spop", key, is_gone);
+    notify_removed(cx, "spop", key, is_gone);
     Ok(())
 }
 
@@ -77,7 +77,7 @@ fn pop_many(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, key: &[u8], count: usize) -> D
         found.get().iter().for_each(|member| reply_member(cx.reply, member));
         found.delete();
         cx.changed(len as u64);
-        told_of_loss(cx, "spop", key, true);
+        notify_removed(cx, "spop", key, true);
         let verb = crate::keys::db::deletion(cx.config.memory.lazyfree_lazy_server_del);
         cx.propagate_instead(|| vec![verb.to_vec(), key.to_vec()]);
         return Ok(());
@@ -97,7 +97,7 @@ fn pop_many(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, key: &[u8], count: usize) -> D
         },
     );
     cx.changed(count as u64);
-    told_of_loss(cx, "spop", key, false);
+    notify_removed(cx, "spop", key, false);
     cx.propagate_many(|| popped.chunks_mut(BATCH).map(|batch| removal(key, batch)).collect());
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! ZADD and ZINCRBY.
 
-use super::{ADD_FAST, SORTED_SET, limits, reply_score, told};
+use super::{ADD_FAST, SORTED_SET, limits, notify_changed, reply_score};
 use crate::keys::typed::FoundAs;
 use crate::table::command::{Command, KeyUse, Touches};
 use crate::{Args, Cx, Db, Done, Fail};
@@ -186,7 +186,7 @@ fn add(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, increment: bool) ->
     }
     if tally.added + tally.updated > 0 {
         let event = if condition.increment { "zincr" } else { "zadd" };
-        told(cx, key.bytes, event, tally.added + tally.updated);
+        notify_changed(cx, key.bytes, event, tally.added + tally.updated);
     }
     match result {
         _ if !condition.increment => {

@@ -219,7 +219,7 @@ fn combine<'a>(
     }
 }
 
-fn answer(
+fn send_reply(
     db: &mut Db<'_, '_>,
     cx: &mut Cx<'_>,
     args: Args<'_>,
@@ -272,15 +272,15 @@ fn as_commands(key: &[u8], set: &SortedSet) -> Vec<Vec<Vec<u8>>> {
 }
 
 fn zunion(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    answer(db, cx, args, "zunion", Operation::Union)
+    send_reply(db, cx, args, "zunion", Operation::Union)
 }
 
 fn zinter(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    answer(db, cx, args, "zinter", Operation::Intersection)
+    send_reply(db, cx, args, "zinter", Operation::Intersection)
 }
 
 fn zdiff(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    answer(db, cx, args, "zdiff", Operation::Difference)
+    send_reply(db, cx, args, "zdiff", Operation::Difference)
 }
 
 fn zunionstore(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {

@@ -75,7 +75,7 @@ pub(super) struct Input<'a> {
 /// The aggregation of one member's scores.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Aggregate {
-    /// They are added.
+    /// The scores are added.
     #[default]
     Sum,
     /// The lowest counts.

@@ -80,7 +80,7 @@ pub(crate) fn limits(config: &Config) -> Limits {
     }
 }
 
-/// Answers a member.
+/// Replies with a member.
 #[inline]
 fn reply_member(reply: &mut Reply, member: Element<'_>) {
     match member {
@@ -89,13 +89,13 @@ fn reply_member(reply: &mut Reply, member: Element<'_>) {
     }
 }
 
-/// Answers a score.
+/// Replies with a score.
 #[inline]
 fn reply_score(reply: &mut Reply, score: f64) {
     reply.double_text(DoubleText::default().format(score));
 }
 
-/// Answers members, with their scores if asked for: in RESP3 as pairs, in RESP2 one behind the
+/// Replies with members, with their scores if asked for: in RESP3 as pairs, in RESP2 one behind the
 /// other.
 fn reply_members<'a>(
     reply: &mut Reply,
@@ -117,13 +117,13 @@ fn reply_members<'a>(
 
 /// Says that a sorted set has been changed so many times.
 #[inline]
-pub(crate) fn told(cx: &mut Cx<'_>, key: &[u8], event: &'static str, changes: u64) {
+pub(crate) fn notify_changed(cx: &mut Cx<'_>, key: &[u8], event: &'static str, changes: u64) {
     cx.changed(changes);
     cx.notify(EventClass::SortedSet, event, key);
 }
 
-/// Says that a key is gone since its last member was taken out.
-fn told_gone(cx: &Cx<'_>, key: &[u8]) {
+/// Notifies that a key is gone since its last member was taken out.
+fn notify_deleted(cx: &Cx<'_>, key: &[u8]) {
     cx.notify(EventClass::Generic, "del", key);
 }
 
@@ -142,10 +142,10 @@ pub(crate) fn store(
     let old = db.put(key, set);
     if len > 0 {
         cx.notify_stored(key.bytes, old, tessera_collections::Kind::SortedSet);
-        told(cx, key.bytes, event, changes);
+        notify_changed(cx, key.bytes, event, changes);
     } else if old.is_some() {
         cx.changed(1);
-        told_gone(cx, key.bytes);
+        notify_deleted(cx, key.bytes);
     }
     cx.reply.integer(len as i64);
 }

@@ -1,8 +1,8 @@
 //! Taking members from an end.
 
 use super::{
-    SORTED_SET, TAKE, WRITE, WRITE_FAST, counted_keys, natural, reply_member, reply_score, told,
-    told_gone,
+    SORTED_SET, TAKE, WRITE, WRITE_FAST, counted_keys, natural, notify_changed, notify_deleted,
+    reply_member, reply_score,
 };
 use crate::keys::typed::FoundAs;
 use crate::table::command::{Command, KeyPlace, Keys};
@@ -63,11 +63,11 @@ impl End {
 pub(super) enum Shape {
     /// Member, score, member, score …
     Flat,
-    /// Pairs.
+    /// Pairs of member and score.
     Pairs,
     /// The key, member, score.
     KeyFlat,
-    /// The key, pairs.
+    /// The key, then pairs of member and score.
     KeyPairs,
 }
 
@@ -118,9 +118,9 @@ pub(super) fn take(
     } else {
         found.edit().remove_ranks(ranks);
     }
-    told(cx, key, end.command(), count as u64);
+    notify_changed(cx, key, end.command(), count as u64);
     if gone {
-        told_gone(cx, key);
+        notify_deleted(cx, key);
     }
     count
 }

@@ -184,7 +184,7 @@ impl<'a> Query<'a> {
     }
 }
 
-fn answer(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, form: Form) -> Done {
+fn send_reply(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, form: Form) -> Done {
     let query = Query::parse(args, form)?;
     match db.read_as::<SortedSet>(db.key(args.at(form.key), 0))? {
         None => cx.reply.array(0),
@@ -202,27 +202,27 @@ const fn form(by: Option<By>, reverse: Option<bool>) -> Form {
 }
 
 fn zrange(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    answer(db, cx, args, form(None, None))
+    send_reply(db, cx, args, form(None, None))
 }
 
 fn zrevrange(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    answer(db, cx, args, form(Some(By::Rank), Some(true)))
+    send_reply(db, cx, args, form(Some(By::Rank), Some(true)))
 }
 
 fn zrangebyscore(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    answer(db, cx, args, form(Some(By::Score), Some(false)))
+    send_reply(db, cx, args, form(Some(By::Score), Some(false)))
 }
 
 fn zrevrangebyscore(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    answer(db, cx, args, form(Some(By::Score), Some(true)))
+    send_reply(db, cx, args, form(Some(By::Score), Some(true)))
 }
 
 fn zrangebylex(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    answer(db, cx, args, form(Some(By::Lex), Some(false)))
+    send_reply(db, cx, args, form(Some(By::Lex), Some(false)))
 }
 
 fn zrevrangebylex(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    answer(db, cx, args, form(Some(By::Lex), Some(true)))
+    send_reply(db, cx, args, form(Some(By::Lex), Some(true)))
 }
 
 fn zrangestore(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {

@@ -1,7 +1,7 @@
 //! Removing members, by name or by range.
 
 use super::bounds;
-use super::{DELETE, SORTED_SET, WRITE, WRITE_FAST, told, told_gone};
+use super::{DELETE, SORTED_SET, WRITE, WRITE_FAST, notify_changed, notify_deleted};
 use crate::table::command::{Command, Touches};
 use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done};
@@ -67,12 +67,12 @@ fn zrem(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     Ok(())
 }
 
-/// Tells of members that were removed, and answers their number.
+/// Notifies of members that were removed, and answers their number.
 fn finish(cx: &mut Cx<'_>, key: &[u8], event: &'static str, removed: usize, gone: bool) {
     if removed > 0 {
-        told(cx, key, event, removed as u64);
+        notify_changed(cx, key, event, removed as u64);
         if gone {
-            told_gone(cx, key);
+            notify_deleted(cx, key);
         }
     }
     cx.reply.integer(removed as i64);

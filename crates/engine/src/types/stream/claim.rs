@@ -118,7 +118,8 @@ impl Claim<'_> {
         Fate::Claimed
     }
 
-    /// Ends: replicas are told of what was done, and of the consumer if nothing of that names it.
+    /// Ends: replicas are notified of what was done, and of the consumer if nothing of that names
+    /// it.
     fn end(mut self, cx: &mut Cx<'_>, consumer: &[u8], is_new: bool, is_named: bool) {
         if is_new && !is_named {
             self.propagated.made(self.key, self.name, consumer);

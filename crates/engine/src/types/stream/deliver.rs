@@ -240,7 +240,7 @@ impl Reader {
         idle.filter(|&(id, _)| entries.contains(id))
     }
 
-    /// Answers an entry; with CLAIM also how long it was idle and how often it was delivered.
+    /// Replies with an entry; with CLAIM also how long it was idle and how often it was delivered.
     fn reply(&self, reply: &mut Reply, entry: &StreamEntry<'_>, idle: i64, deliveries: u64) {
         if self.min_idle.is_none() {
             return reply_entry(reply, entry);

@@ -6,7 +6,7 @@ use tessera_collections::{Consumer, Group, RELEASED, StreamBody, StreamId};
 use tessera_resp::Reply;
 use tessera_slot::Millis;
 
-/// Answers a stream with its entries and groups, of each list at most `count`.
+/// Replies with a stream with its entries and groups, of each list at most `count`.
 pub(super) fn reply_full(reply: &mut Reply, stream: &StreamBody, count: usize, now: Millis) {
     reply_common(reply, stream, 2, now);
     reply.bulk(b"entries");

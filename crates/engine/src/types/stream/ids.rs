@@ -91,7 +91,7 @@ pub(super) enum NewId {
     Auto,
     /// `ms-*`: the first one that is free in this millisecond.
     Within(u64),
-    /// This one.
+    /// The id that the client gave in full.
     Given(StreamId),
 }
 

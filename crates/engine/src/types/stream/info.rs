@@ -77,19 +77,19 @@ pub(super) fn reply_known(reply: &mut Reply, number: Option<i64>) {
     }
 }
 
-/// The name of a part of an answer, and a number.
+/// The name of a part of a reply, and a number.
 pub(super) fn reply_number(reply: &mut Reply, name: &str, number: u64) {
     reply.bulk(name.as_bytes());
     reply.integer(number as i64);
 }
 
-/// The name of a part of an answer, and an id.
+/// The name of a part of a reply, and an id.
 pub(super) fn reply_named_id(reply: &mut Reply, name: &str, id: StreamId) {
     reply.bulk(name.as_bytes());
     reply_id(reply, id);
 }
 
-/// A group's progress: three parts of an answer.
+/// A group's progress: three parts of a reply.
 pub(super) fn reply_progress(reply: &mut Reply, entries: &Entries, group: &Group) {
     reply_named_id(reply, "last-delivered-id", group.last_id);
     reply.bulk(b"entries-read");

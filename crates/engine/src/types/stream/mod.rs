@@ -31,7 +31,7 @@ const READ: Flags = Flags::READONLY;
 const READ_FAST: Flags = READ.or(Flags::FAST);
 const WRITE: Flags = Flags::WRITE;
 const WRITE_FAST: Flags = WRITE.or(Flags::FAST);
-/// The tips of commands whose answer is another each time.
+/// The tips of commands whose reply is another each time.
 const VARIES: &[&str] = &["nondeterministic_output"];
 
 pub(crate) const COMMANDS: &[Command] = &[
@@ -57,13 +57,13 @@ pub(crate) const COMMANDS: &[Command] = &[
     info::XINFO,
 ];
 
-/// Answers an id.
+/// Replies with an id.
 #[inline]
 fn reply_id(reply: &mut Reply, id: StreamId) {
     reply.bulk(id.text(&mut IdText::default()));
 }
 
-/// Answers a field or a value.
+/// Replies with a field or a value.
 #[inline]
 fn reply_element(reply: &mut Reply, element: Element<'_>) {
     match element {
@@ -72,7 +72,7 @@ fn reply_element(reply: &mut Reply, element: Element<'_>) {
     }
 }
 
-/// Answers an entry: its id, and its fields and values.
+/// Replies with an entry: its id, and its fields and values.
 fn reply_entry(reply: &mut Reply, entry: &StreamEntry<'_>) {
     reply.array(2);
     reply_entry_parts(reply, entry);
@@ -88,7 +88,7 @@ fn reply_entry_parts(reply: &mut Reply, entry: &StreamEntry<'_>) {
     }
 }
 
-/// Answers entries as an array, at most `count`; gives how many there were.
+/// Replies with entries as an array, at most `count`; gives how many there were.
 fn reply_entries<'a>(
     reply: &mut Reply,
     entries: impl Iterator<Item = StreamEntry<'a>>,
@@ -127,7 +127,7 @@ fn owner(group: &Group, pending: Pending) -> Option<&[u8]> {
     Some(group.consumer(pending.consumer).name()).filter(|&name| name != RELEASED)
 }
 
-/// The time of the turn as the times of deliveries are kept, Unix ms.
+/// The time of the iteration as the times of deliveries are kept, Unix ms.
 fn now(cx: &Cx<'_>) -> i64 {
     cx.now.0 as i64
 }
@@ -137,7 +137,7 @@ fn limit(count: i64) -> usize {
     usize::try_from(count).unwrap_or(0)
 }
 
-/// Tells of an event.
+/// Notifies of an event.
 fn notify(cx: &Cx<'_>, event: &'static str, key: Key<'_>) {
     cx.notify(EventClass::Stream, event, key.bytes);
 }

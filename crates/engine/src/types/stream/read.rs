@@ -1,4 +1,4 @@
-//! XREAD, and what it shares with XREADGROUP: the arguments, and the shape of the answer.
+//! XREAD, and what it shares with XREADGROUP: the arguments, and the shape of the reply.
 
 use super::{READ, STREAM, ids, limit, put_before, reply_entries};
 use crate::keys::db::Key;
@@ -135,7 +135,7 @@ fn unbalanced(of_group: bool) -> Fail {
     ))
 }
 
-/// Begins the part of an answer that is about one stream.
+/// Begins the part of a reply that is about one stream.
 pub(super) fn reply_stream(reply: &mut Reply, key: &[u8]) {
     if reply.protocol == Protocol::Resp2 {
         reply.array(2);
@@ -173,7 +173,7 @@ impl From {
         }
     }
 
-    /// Answers the entries of a stream. False: there are none, and nothing was written.
+    /// Replies with the entries of a stream. False: there are none, and nothing was written.
     fn read(self, reply: &mut Reply, key: &[u8], entries: &Entries, count: usize) -> bool {
         let first = match self {
             From::Behind(id) => id.next(),
@@ -236,7 +236,7 @@ impl Blocked for Wait {
         self.serve_keys(db, cx, &[key])
     }
 
-    /// Answers all streams that have something: one transaction may have fed several.
+    /// Replies with all streams that have something: one transaction may have fed several.
     fn serve_keys(
         &mut self,
         db: &mut Db<'_, '_>,

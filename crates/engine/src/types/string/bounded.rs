@@ -263,7 +263,7 @@ fn store<N: Number>(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, name: &[u8], new: N, t
     };
     let old = crate::keys::db::store(lookup, NewValue::Owned(new.value()), expiry, access);
     cx.changed(1);
-    super::counter::told(cx, old.is_none(), N::EVENT, name);
+    super::counter::notify_changed(cx, old.is_none(), N::EVENT, name);
     if let Some(event) = event {
         cx.notify(EventClass::Generic, event, name);
     }

@@ -64,13 +64,13 @@ fn add(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, name: &[u8], by: i64) -> Done {
     let new = old.checked_add(by).ok_or(Fail::text("ERR increment or decrement would overflow"))?;
     let is_new = crate::keys::db::store(lookup, NewValue::Integer(new), expiry, access).is_none();
     cx.changed(1);
-    told(cx, is_new, "incrby", name);
+    notify_changed(cx, is_new, "incrby", name);
     cx.reply.integer(new);
     Ok(())
 }
 
-/// Tells of a number that was changed.
-pub(super) fn told(cx: &Cx<'_>, is_new: bool, event: &'static str, key: &[u8]) {
+/// Notifies of a number that was changed.
+pub(super) fn notify_changed(cx: &Cx<'_>, is_new: bool, event: &'static str, key: &[u8]) {
     if is_new {
         cx.notify_new(key);
     }
@@ -111,7 +111,7 @@ fn incrbyfloat(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let value = Value::Bytes(sum.as_bytes().into(), false);
     let is_new = crate::keys::db::store(lookup, NewValue::Owned(value), expiry, access).is_none();
     cx.changed(1);
-    told(cx, is_new, "incrbyfloat", args.at(1));
+    notify_changed(cx, is_new, "incrbyfloat", args.at(1));
     cx.reply.bulk(sum.as_bytes());
     // Replicas get the result: they need not count alike.
     cx.propagate_instead(|| {

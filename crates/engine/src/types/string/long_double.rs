@@ -269,7 +269,7 @@ mod tests {
 
     #[test]
     fn sums_are_those_of_redis() {
-        // Answers of Redis 7.0.15 on x86-64.
+        // Replies of Redis 7.0.15 on x86-64.
         for (a, b, expected) in [
             ("10.5", "0.1", "10.6"),
             ("5.0e3", "200", "5200"),

@@ -81,7 +81,7 @@ fn store_pairs(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, pairs: usiz
         let (key, value) = (args.at(1 + 2 * ordinal), args.at(2 + 2 * ordinal));
         let lookup = db.lookup(db.key(key, ordinal));
         let old = crate::keys::db::store(lookup, NewValue::String(value), None, access);
-        super::told_of_set(cx, old, key);
+        super::notify_set(cx, old, key);
     }
     cx.changed(pairs as u64);
 }
@@ -161,7 +161,7 @@ fn msetex(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
             _ => moment,
         };
         let old = crate::keys::db::store(lookup, NewValue::String(value), until, access);
-        super::told_of_set(cx, old, key);
+        super::notify_set(cx, old, key);
         if moment.is_some() {
             cx.notify(EventClass::Generic, "expire", key);
         }

@@ -59,14 +59,14 @@ pub(crate) const COMMANDS: &[Command] = &[
     lcs::LCS,
 ];
 
-/// Tells of a string that was set in the place of a value of the type `old`.
+/// Notifies of a string that was set in the place of a value of the type `old`.
 #[inline]
-pub(crate) fn told_of_set(cx: &Cx<'_>, old: Option<Kind>, key: &[u8]) {
+pub(crate) fn notify_set(cx: &Cx<'_>, old: Option<Kind>, key: &[u8]) {
     cx.notify_stored(key, old, Kind::String);
     cx.notify(EventClass::String, "set", key);
 }
 
-/// Answers a string value.
+/// Replies with a string value.
 #[inline]
 pub(crate) fn reply_value(reply: &mut Reply, value: StringRef<'_>) {
     match value {

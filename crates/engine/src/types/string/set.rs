@@ -106,7 +106,7 @@ fn set(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         let access = db.access();
         let old = crate::keys::db::store(db.lookup(key), NewValue::String(value), None, access);
         cx.changed(1);
-        super::told_of_set(cx, old, args.at(1));
+        super::notify_set(cx, old, args.at(1));
         cx.reply.ok();
         return Ok(());
     }
@@ -149,7 +149,7 @@ fn set(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let expiry = if keep { kept } else { None };
     let old = crate::keys::db::store(db.lookup(key), NewValue::String(value), expiry, access);
     cx.changed(1);
-    super::told_of_set(cx, old, args.at(1));
+    super::notify_set(cx, old, args.at(1));
     if options.condition != Condition::Always || options.get {
         // Replicas get what was done, without the question whether to.
         cx.propagate_instead(|| {
@@ -175,7 +175,7 @@ fn put_until(
         (lookup, false) => {
             let old = crate::keys::db::store(lookup, NewValue::String(value), Some(at), access);
             cx.changed(1);
-            super::told_of_set(cx, old, key);
+            super::notify_set(cx, old, key);
             cx.notify(EventClass::Generic, "expire", key);
             // Replicas get the moment, not the distance to it.
             if !as_is {
@@ -202,7 +202,7 @@ fn setnx(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         Lookup::Vacant(vacant) => {
             vacant.insert(NewValue::String(args.at(2)), None, access);
             cx.changed(1);
-            super::told_of_set(cx, None, args.at(1));
+            super::notify_set(cx, None, args.at(1));
             cx.reply.integer(1);
         }
     }
@@ -231,7 +231,7 @@ fn getset(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     }
     let old = crate::keys::db::store(db.lookup(key), NewValue::String(args.at(2)), None, access);
     cx.changed(1);
-    super::told_of_set(cx, old, args.at(1));
+    super::notify_set(cx, old, args.at(1));
     cx.propagate_instead(|| [b"SET", args.at(1), args.at(2)].map(<[u8]>::to_vec).to_vec());
     Ok(())
 }

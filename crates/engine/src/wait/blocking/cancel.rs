@@ -3,19 +3,19 @@
 //! A blocked call counts in INFO commandstats when it ends, as in Valkey 9.1. The call of a client
 //! that leaves meanwhile does not count.
 
-use super::{Answer, Waiter};
+use super::{DelayedReply, Waiter};
 use crate::observe::stats::bump;
 use crate::table::command::Flags;
-use crate::wait::cleanup::Chore;
+use crate::wait::cleanup::Cleanup;
 use crate::{ClientInfo, Engine, Fail, Session, ThreadStats};
 use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_resp::Reply;
 use tessera_slot::SlotState;
-use tessera_store::World;
+use tessera_store::SharedGuard;
 
-/// The answer to a client that is not served.
+/// The reply to a client that is not served.
 pub(crate) enum Ending {
     /// As if the time were up.
     TimedOut,
@@ -59,7 +59,7 @@ impl Engine {
         self.blocking.keys()
     }
 
-    /// How many keys clients wait for who want to know when they are deleted.
+    /// How many keys have a waiter that wants to hear of their deletion.
     pub fn blocking_keys_for_deletion(&self) -> usize {
         self.blocking.keys_for_deletion()
     }
@@ -71,7 +71,7 @@ impl Engine {
         stats: &ThreadStats,
         waiter: &Waiter,
         ending: Ending,
-    ) -> Option<Answer> {
+    ) -> Option<DelayedReply> {
         let operation = waiter.operation.lock().take()?;
         self.blocking.forget(waiter);
         let mut reply = Reply::new(waiter.protocol);
@@ -90,27 +90,28 @@ impl Engine {
                 }
             }
         }
-        Some(Answer { bytes: reply.buf, offset: self.log.offset(), close })
+        Some(DelayedReply { bytes: reply.buf, offset: self.log.offset(), close })
     }
 
-    /// Answers a waiter an error, and counts the error's code.
+    /// Gives a waiter an error reply, and counts the error's code.
     pub(super) fn fail_waiter(&self, stats: &ThreadStats, fail: &Fail, reply: &mut Reply) {
         let text = fail.to_string();
         self.stats.note_error(stats, text.as_bytes());
         reply.error(text);
     }
 
-    /// A client's time is up: gives its answer. `None`: it is being served just now, and will get
-    /// that answer. `thread` is the number of the calling thread, which is not inside the world.
-    pub fn time_out(&self, thread: usize, client: &ClientInfo) -> Option<Answer> {
+    /// A client's time is up: gives its reply. `None`: it is being served just now, and will get
+    /// that answer. `thread` is the number of the calling thread, which is not under the global
+    /// lock.
+    pub fn time_out(&self, thread: usize, client: &ClientInfo) -> Option<DelayedReply> {
         let waiter = client.waiter.lock().clone()?;
-        let answer = self.end_waiting(self.stats.thread(thread), &waiter, Ending::TimedOut)?;
+        let reply = self.end_waiting(self.stats.thread(thread), &waiter, Ending::TimedOut)?;
         self.leave(&mut self.keyspace.enter(thread), &waiter);
-        Some(answer)
+        Some(reply)
     }
 
     /// Forgets what a client that is gone waited for and watched. `thread` is the number of the
-    /// calling thread, which is not inside the world.
+    /// calling thread, which is not under the global lock.
     pub fn forget(&self, thread: usize, session: &mut Session) {
         let waiter = session.info.waiter.lock().clone();
         if let Some(waiter) = waiter
@@ -146,12 +147,12 @@ impl Engine {
         let Some(routing) = self.host().routing() else { return };
         let is_down = self.mode().any(crate::Mode::CLUSTER_DOWN);
         let is_left = Cell::new(false);
-        self.end_where(thread, |world, waiter| {
+        self.end_where(thread, |global, waiter| {
             if is_down {
                 return Some(Ending::Failed(Fail::text("CLUSTERDOWN The cluster is down")));
             }
             let slot = waiter.keys.first()?.hash.slot();
-            let Some(guard) = world.try_lock(slot) else {
+            let Some(guard) = global.try_lock(slot) else {
                 is_left.set(true);
                 return None;
             };
@@ -166,7 +167,7 @@ impl Engine {
             )))
         });
         if is_left.get() {
-            self.leave_chore(Chore::Redirect);
+            self.defer_cleanup(Cleanup::Redirect);
         }
     }
 
@@ -174,18 +175,18 @@ impl Engine {
     pub(crate) fn end_where(
         &self,
         thread: usize,
-        choose: impl Fn(&mut World<'_>, &Waiter) -> Option<Ending>,
+        choose: impl Fn(&mut SharedGuard<'_>, &Waiter) -> Option<Ending>,
     ) {
         if !self.blocking.has_clients() {
             return;
         }
         let all: Vec<Arc<Waiter>> = self.blocking.all();
         for waiter in all {
-            let mut world = self.keyspace.enter(thread);
-            let Some(ending) = choose(&mut world, &waiter) else { continue };
-            if let Some(answer) = self.end_waiting(self.stats.thread(thread), &waiter, ending) {
-                self.leave(&mut world, &waiter);
-                self.host().answer(&waiter.info, answer);
+            let mut global = self.keyspace.enter(thread);
+            let Some(ending) = choose(&mut global, &waiter) else { continue };
+            if let Some(reply) = self.end_waiting(self.stats.thread(thread), &waiter, ending) {
+                self.leave(&mut global, &waiter);
+                self.host().send_reply(&waiter.info, reply);
             }
         }
     }

@@ -6,13 +6,13 @@
 //! After each command, still under its locks, the keys that it fed are served ([`serve`]); a waiter
 //! that needs a slot which is not locked is served right after, with all of its slots locked.
 //!
-//! A waiter's operation is the right to answer its client: whoever takes it out answers, so that a
-//! client is served, timed out, unblocked or forgotten exactly once. Lock order: slots, then the
-//! operation, then the log.
+//! A waiter's operation is the right to answer its client: the thread that takes it out replies, so
+//! that a client is served, timed out, unblocked or forgotten exactly once. Lock order: slots, then
+//! the operation, then the log.
 //!
 //! Deliberately not here: the operations themselves, which belong to the commands, and clocks and
 //! sockets, which belong to the server. The server calls [`crate::Engine::time_out`], and delivers
-//! the replies given to [`crate::Host::answer`].
+//! the replies given to [`crate::Host::send_reply`].
 
 mod cancel;
 mod serve;
@@ -46,8 +46,8 @@ pub enum Served {
 /// The operation that a blocked client waits for.
 pub trait Blocked: Send {
     /// Does it with this key, if the key has what it takes. Also what the command itself tries
-    /// first. A change is counted with [`Cx::changed`] and told to replicas in its form that does
-    /// not block, with [`Cx::propagate_instead`]. Other keys are found with [`Db::place`].
+    /// first. A change is counted with [`Cx::changed`] and propagated to replicas in its form that
+    /// does not block, with [`Cx::propagate_instead`]. Other keys are found with [`Db::place`].
     ///
     /// # Errors
     /// The client's error reply. A waiting client whose operation does not want deletions goes
@@ -77,7 +77,7 @@ pub trait Blocked: Send {
         Ok(Served::No)
     }
 
-    /// Writes the answer for the client when the time is up.
+    /// Writes the reply for the client when the time is up.
     fn timed_out(&self, reply: &mut Reply) {
         reply.null_array();
     }
@@ -99,9 +99,9 @@ pub trait Blocked: Send {
     }
 }
 
-/// The answer for a client that waited.
+/// The reply for a client that was blocked.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Answer {
+pub struct DelayedReply {
     /// The reply in the client's protocol.
     pub bytes: Vec<u8>,
     /// The end of the log after what was written for it: what WAIT asks for.
@@ -110,7 +110,7 @@ pub struct Answer {
     pub close: bool,
 }
 
-/// A key, kept.
+/// An owned copy of a key, with its database and hash.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ReadyKey {
     pub(crate) db: usize,
@@ -221,7 +221,7 @@ const SHARDS: usize = 16;
 pub(crate) struct Blocking {
     clients: AtomicUsize,
     keys: AtomicUsize,
-    /// Keys that somebody waits for who wants to know when they are deleted.
+    /// Keys with a waiter that wants to hear of their deletion.
     deletions: AtomicUsize,
     next: AtomicU64,
     waiters: [Mutex<BTreeMap<WaiterId, Arc<Waiter>>>; SHARDS],

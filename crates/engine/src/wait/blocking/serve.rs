@@ -1,17 +1,17 @@
 //! Serving those who wait, after a command that has fed their keys.
 
-use super::{After, Answer, Blocked, ReadyKey, Served, Waiter, wants_deletion};
+use super::{After, Blocked, DelayedReply, ReadyKey, Served, Waiter, wants_deletion};
 use crate::exec::context::Propagate;
 use crate::keys::db::{Db, Key, Locks};
 use crate::table::command::Flags;
-use crate::wait::cleanup::Chore;
-use crate::{Beside, Cx, Engine, Mode, Outcome, Session, Turn};
+use crate::wait::cleanup::Cleanup;
+use crate::{Cx, Engine, Hooks, Iteration, Mode, Outcome, Session};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use tessera_config::Config;
 use tessera_resp::Reply;
 use tessera_slot::{Millis, Slot};
-use tessera_store::{Patience, SlotGuard, WaiterId, World};
+use tessera_store::{SharedGuard, SlotGuard, WaitBudget, WaiterId};
 
 /// The waiters that could not be served under a command's own locks.
 #[derive(Default)]
@@ -91,7 +91,7 @@ impl Engine {
             work.push_back(ReadyKey { db, bytes: key.into(), hash: keyspace.locate(key) });
         };
         match &mut db.locks {
-            Locks::World(_) => {}
+            Locks::SharedGuard(_) => {}
             Locks::One(guard) => guard.settle(has_changed, changed, &mut news),
             Locks::Many(guards) => {
                 guards.iter_mut().for_each(|guard| guard.settle(has_changed, changed, &mut news));
@@ -171,7 +171,7 @@ impl Engine {
         if waiter.info.is_killed() {
             return Attempt::Through;
         }
-        let Some(answer) = self.attempt(db, config, &waiter, &mut **present, key, work) else {
+        let Some(reply) = self.attempt(db, config, &waiter, &mut **present, key, work) else {
             left.refused.insert(id);
             return Attempt::Waits;
         };
@@ -182,12 +182,12 @@ impl Engine {
         if self.leave_locked(db, &waiter) {
             left.leaving.push(Arc::clone(&waiter));
         }
-        self.host().answer(&waiter.info, answer);
+        self.host().send_reply(&waiter.info, reply);
         Attempt::Through
     }
 
     /// Lets a waiter's operation try its keys, in its own order: not only the one that is ready,
-    /// but all whose slots are locked. Gives the answer for its client, if it has one now.
+    /// but all whose slots are locked. Gives the reply for its client, if it has one now.
     fn attempt(
         &self,
         db: &mut Db<'_, '_>,
@@ -196,7 +196,7 @@ impl Engine {
         operation: &mut dyn Blocked,
         key: &ReadyKey,
         work: &mut VecDeque<ReadyKey>,
-    ) -> Option<Answer> {
+    ) -> Option<DelayedReply> {
         // The client's own session belongs to its thread; what an operation may ask of it is the
         // same here.
         let mut session = Session::new(Arc::clone(&waiter.info), true);
@@ -209,13 +209,13 @@ impl Engine {
             reply: &mut reply,
             config,
             now: db.now,
-            beside: &Beside::NOTHING,
-            stats: db.told.stats,
+            hooks: &Hooks::NOTHING,
+            stats: db.observers.stats,
             error_is_counted: false,
             outcome: Outcome::Next,
             may_block: false,
             dirty: 0,
-            told: false,
+            must_propagate: false,
             propagate: Propagate::AsIs,
             after: None,
         };
@@ -238,11 +238,11 @@ impl Engine {
             Err(fail) => {
                 let fail = self.redirect_woken(db, &keys, waiter.info.way()).unwrap_or(fail);
                 reply.buf.clear();
-                self.fail_waiter(db.told.stats, &fail, &mut reply);
+                self.fail_waiter(db.observers.stats, &fail, &mut reply);
             }
         }
-        waiter.count_call(db.told.stats, &reply);
-        Some(Answer { bytes: reply.buf, offset: self.log.offset(), close: false })
+        waiter.count_call(db.observers.stats, &reply);
+        Some(DelayedReply { bytes: reply.buf, offset: self.log.offset(), close: false })
     }
 
     /// Takes a waiter out of the queues whose slots are locked. True: it stands in others too.
@@ -269,64 +269,69 @@ impl Engine {
     }
 
     /// Takes a waiter out of all queues. It may be in them no longer.
-    pub(crate) fn leave(&self, world: &mut World<'_>, waiter: &Arc<Waiter>) {
+    pub(crate) fn leave(&self, global: &mut SharedGuard<'_>, waiter: &Arc<Waiter>) {
         let mut has_left = true;
         for key in &waiter.keys {
-            match world.try_lock(key.hash.slot()) {
+            match global.try_lock(key.hash.slot()) {
                 Some(mut guard) => self.leave_key(&mut guard, key, waiter),
                 None => has_left = false,
             }
         }
         if !has_left {
-            self.leave_chore(Chore::Leave(Arc::clone(waiter)));
+            self.defer_cleanup(Cleanup::Leave(Arc::clone(waiter)));
         }
     }
 
     /// Does what a command's own locks did not allow, once they are let go.
     #[cold]
-    pub(crate) fn serve_left(&self, world: &mut World<'_>, turn: &Turn<'_>, mut left: Unserved) {
+    pub(crate) fn serve_left(
+        &self,
+        global: &mut SharedGuard<'_>,
+        iteration: &Iteration<'_>,
+        mut left: Unserved,
+    ) {
         while !left.is_empty() {
             for waiter in std::mem::take(&mut left.leaving) {
-                self.leave(world, &waiter);
+                self.leave(global, &waiter);
             }
             for Overdue { key, waiter, behind } in std::mem::take(&mut left.keys) {
                 let mut slots = vec![key.hash.slot()];
                 slots.extend(waiter.also);
-                let Ok(locked) = world.lock_many_within(&mut slots, turn.patience) else {
+                let Ok(locked) = global.lock_many_within(&mut slots, iteration.wait_budget) else {
                     let keys = vec![Overdue { key, waiter, behind }];
-                    self.leave_chore(Chore::Serve(Unserved { keys, ..Unserved::default() }));
+                    self.defer_cleanup(Cleanup::Serve(Unserved { keys, ..Unserved::default() }));
                     continue;
                 };
-                let mut db = self.db_for_waiters(turn, Locks::Many(locked));
+                let mut db = self.db_for_waiters(iteration, Locks::Many(locked));
                 let mut work = VecDeque::new();
                 left.refused.clear();
                 self.settle(&mut db, false, &mut work);
-                self.serve_key(&mut db, turn.config, (key, behind), &mut work, &mut left);
-                self.serve_work(&mut db, turn.config, work, &mut left);
-                self.tell_changed_by_waiters(&mut db);
+                self.serve_key(&mut db, iteration.config, (key, behind), &mut work, &mut left);
+                self.serve_work(&mut db, iteration.config, work, &mut left);
+                self.invalidate_for_waiters(&mut db);
             }
         }
     }
 
-    /// Tells those who may have cached what waiting clients have changed.
-    fn tell_changed_by_waiters(&self, db: &mut Db<'_, '_>) {
+    /// Notifies the clients that may have cached what waiting clients have changed.
+    fn invalidate_for_waiters(&self, db: &mut Db<'_, '_>) {
         if !db.changed.is_empty() {
-            self.tell_changed(None, &std::mem::take(&mut db.changed));
+            self.invalidate_changed(None, &std::mem::take(&mut db.changed));
         }
     }
 
     /// A database with these locks, to serve waiting clients from.
     fn db_for_waiters<'w, 'k: 'w>(
         &'k self,
-        turn: &'w Turn<'_>,
+        iteration: &'w Iteration<'_>,
         locks: Locks<'w, 'k>,
     ) -> Db<'w, 'k> {
         let session = Session::new(Arc::clone(&self.nobody), true);
-        self.db(turn, &session, self.mode(), locks, Flags::WRITE)
+        self.db(iteration, &session, self.mode(), locks, Flags::WRITE)
     }
 
     /// Asks the operations that wait for time again. Whether there were any. `thread` is the number
-    /// of the calling thread, which is not inside the world.
+    /// of the calling thread, which is not under the global lock.
     pub fn serve_timed(&self, thread: usize, now: Millis) -> bool {
         let waiters: Vec<Arc<Waiter>> = self.blocking.timed.lock().values().cloned().collect();
         let keys = waiters.iter().flat_map(|waiter| &waiter.keys);
@@ -352,7 +357,7 @@ impl Engine {
     /// Serves those who wait for keys that have vanished or come without a command.
     pub(crate) fn serve_news(
         &self,
-        world: &mut World<'_>,
+        global: &mut SharedGuard<'_>,
         thread: usize,
         now: Millis,
         news: Vec<(usize, Vec<u8>)>,
@@ -361,21 +366,21 @@ impl Engine {
             return;
         }
         let config = self.config();
-        let (hashes, slots, patience) = (&mut Vec::new(), &mut Vec::new(), Patience::none());
-        let turn = Turn::apart(thread, now, &config, &patience, hashes, slots);
+        let (hashes, slots, wait_budget) = (&mut Vec::new(), &mut Vec::new(), WaitBudget::none());
+        let iteration = Iteration::apart(thread, now, &config, &wait_budget, hashes, slots);
         for (db, bytes) in news {
             let hash = self.keyspace.locate(&bytes);
-            let Some(guard) = world.try_lock(hash.slot()) else {
-                self.leave_chore(Chore::News(db, bytes));
+            let Some(guard) = global.try_lock(hash.slot()) else {
+                self.defer_cleanup(Cleanup::News(db, bytes));
                 continue;
             };
             let key = ReadyKey { db, hash, bytes: bytes.into() };
-            let mut locked = self.db_for_waiters(&turn, Locks::One(guard));
+            let mut locked = self.db_for_waiters(&iteration, Locks::One(guard));
             let after = After { ready: vec![key], ..After::default() };
             let left = self.serve_waiters(&mut locked, &config, false, after);
-            self.tell_changed_by_waiters(&mut locked);
+            self.invalidate_for_waiters(&mut locked);
             drop(locked);
-            self.serve_left(world, &turn, left);
+            self.serve_left(global, &iteration, left);
         }
     }
 }

@@ -13,7 +13,7 @@ mod zeros;
 
 pub use batch::{Batch, Command};
 
-use super::mark::{ANNOTATION_MAX, Annotation, HistoryMark, select_command};
+use super::mark::{ANNOTATION_MAX, Annotation, LogMark, select_command};
 use batch::Placed;
 use std::io::{ErrorKind, Read};
 use tessera_log::Identity;
@@ -62,15 +62,15 @@ pub struct Start {
     pub len: u64,
     /// The longest argument, in bytes (directive `proto-max-bulk-len`).
     pub max_bulk: u64,
-    /// Where the history stands behind the file before this one, if that is known.
-    pub history: Option<(Identity, Offset)>,
+    /// Where the replication log stands behind the file before this one, if that is known.
+    pub position: Option<(Identity, Offset)>,
 }
 
 impl Start {
-    /// The beginning of a file of `len` bytes, with nothing known about the history. Arguments may
-    /// be as long as the parser allows, 4 GiB.
+    /// The beginning of a file of `len` bytes, with nothing known about the replication log.
+    /// Arguments may be as long as the parser allows, 4 GiB.
     pub fn of(len: u64) -> Start {
-        Start { from: 0, len, max_bulk: u32::MAX.into(), history: None }
+        Start { from: 0, len, max_bulk: u32::MAX.into(), position: None }
     }
 }
 
@@ -79,8 +79,8 @@ impl Start {
 pub struct Tail {
     /// Its end: bytes from the beginning of the file.
     pub len: u64,
-    /// The names of the history there, and its offset, if marks say so.
-    pub history: Option<(Identity, Offset)>,
+    /// The names of the replication log there, and its offset, if marks say so.
+    pub position: Option<(Identity, Offset)>,
     /// The database that is selected there.
     pub db: u32,
 }
@@ -88,7 +88,7 @@ pub struct Tail {
 impl Tail {
     /// The tail of a base that is an RDB file of `len` bytes, and nothing else.
     pub fn of_rdb(len: u64) -> Tail {
-        Tail { len, history: None, db: 0 }
+        Tail { len, position: None, db: 0 }
     }
 }
 
@@ -98,17 +98,17 @@ pub enum Event<'a> {
     /// Commands, in order. Those between MULTI and EXEC may come in several batches, and EXEC never
     /// if the file is cut short: they are to be queued, as a client's are.
     Commands(Batch<'a>),
-    /// The following commands begin at this point of the history.
-    Mark(HistoryMark),
+    /// The following commands begin at this point of the replication log.
+    Mark(LogMark),
     /// The following commands were written at this time, Unix seconds, or later.
     Time(u64),
-    /// The file holds changes that the history does not tell.
+    /// The file holds changes that the replication log does not tell.
     OwnChanges,
 }
 
-/// Where the reader stands within what belongs together.
+/// Where the reader stands within an atomic batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Unit {
+enum AtomicState {
     /// Between commands.
     None,
     /// Between a mark and the SELECT of this database, which belongs to it.
@@ -134,9 +134,9 @@ pub struct CommandReader<R> {
     left: u64,
     spans: Vec<Span>,
     commands: Vec<Placed>,
-    unit: Unit,
-    /// The names of the history, and the offset minus the position in the file, wrapping.
-    history: Option<(Identity, u64)>,
+    atomic: AtomicState,
+    /// The names of the replication log, and the offset minus the position in the file, wrapping.
+    position: Option<(Identity, u64)>,
     db: u32,
     /// Whether the file has a mark, or anything else, before what comes.
     is_begun: bool,
@@ -159,7 +159,7 @@ enum Found {
 impl<R: Read> CommandReader<R> {
     /// A reader of what `source` gives, which stands at `start.from` in the file.
     pub fn new(source: R, start: Start) -> CommandReader<R> {
-        let history = start.history;
+        let position = start.position;
         CommandReader {
             source,
             limits: Limits { max_bulk: start.max_bulk, authenticated: true },
@@ -171,12 +171,12 @@ impl<R: Read> CommandReader<R> {
             left: start.len.saturating_sub(start.from),
             spans: Vec::new(),
             commands: Vec::new(),
-            unit: Unit::None,
-            history: history
+            atomic: AtomicState::None,
+            position: position
                 .map(|(identity, offset)| (identity, offset.0.wrapping_sub(start.from))),
             db: 0,
             is_begun: false,
-            tail: Tail { len: start.from, history, db: 0 },
+            tail: Tail { len: start.from, position, db: 0 },
             failed: None,
             is_over: false,
         }
@@ -252,7 +252,7 @@ impl<R: Read> CommandReader<R> {
 
     /// Whether MULTI was given, and its EXEC was not.
     pub fn is_in_transaction(&self) -> bool {
-        self.unit == Unit::Transaction
+        self.atomic == AtomicState::Transaction
     }
 
     /// The bytes that were read but not returned. After an error they begin with the bad data.
@@ -300,25 +300,25 @@ impl<R: Read> CommandReader<R> {
         let spans = command.args.of(&self.spans);
         let name = spans[0].of(bytes);
         let is = |word: &[u8]| name.eq_ignore_ascii_case(word);
-        if let Unit::Select(db) = self.unit {
+        if let AtomicState::Select(db) = self.atomic {
             let [select, number] = select_command(db);
             if spans.len() != 2 || !is(&select) || spans[1].of(bytes) != number {
                 return Err(self.corrupt("a history mark without the SELECT that it announces"));
             }
-            self.unit = Unit::None;
+            self.atomic = AtomicState::None;
             self.db = db;
             self.leave_out(command.len);
         } else if matches!(name.len(), 4..=6) {
             if is(b"multi") {
-                if self.unit == Unit::Transaction {
+                if self.atomic == AtomicState::Transaction {
                     return Err(self.corrupt("MULTI within MULTI"));
                 }
-                self.unit = Unit::Transaction;
+                self.atomic = AtomicState::Transaction;
             } else if is(b"exec") {
-                if self.unit != Unit::Transaction {
+                if self.atomic != AtomicState::Transaction {
                     return Err(self.corrupt("EXEC without MULTI"));
                 }
-                self.unit = Unit::None;
+                self.atomic = AtomicState::None;
             } else if is(b"select") {
                 let number = spans.get(1).and_then(|span| std::str::from_utf8(span.of(bytes)).ok());
                 match number.and_then(|number| number.parse().ok()) {
@@ -329,7 +329,7 @@ impl<R: Read> CommandReader<R> {
         }
         if !self.is_begun {
             // Some other server has written this file.
-            self.history = None;
+            self.position = None;
             self.is_begun = true;
         }
         self.advance(command.len);
@@ -340,17 +340,17 @@ impl<R: Read> CommandReader<R> {
     #[inline]
     fn advance(&mut self, len: usize) {
         self.taken += len;
-        if self.unit == Unit::None {
+        if self.atomic == AtomicState::None {
             let len = self.buffer_at + self.taken as u64;
             let offset =
                 |(identity, delta): (Identity, u64)| (identity, Offset(len.wrapping_add(delta)));
-            self.tail = Tail { len, history: self.history.map(offset), db: self.db };
+            self.tail = Tail { len, position: self.position.map(offset), db: self.db };
         }
     }
 
-    /// The next `len` bytes are no part of the history.
+    /// The next `len` bytes are no part of the replication log.
     fn leave_out(&mut self, len: usize) {
-        if let Some((_, delta)) = &mut self.history {
+        if let Some((_, delta)) = &mut self.position {
             *delta = delta.wrapping_sub(len as u64);
         }
     }
@@ -369,7 +369,7 @@ impl<R: Read> CommandReader<R> {
         let Some(annotation) = Annotation::parse(line) else {
             return Err(self.corrupt("a history mark that cannot be read"));
         };
-        if let Unit::Select(_) = self.unit {
+        if let AtomicState::Select(_) = self.atomic {
             return Err(self.corrupt("a history mark without the SELECT that it announces"));
         }
         match annotation {
@@ -388,7 +388,7 @@ impl<R: Read> CommandReader<R> {
                 self.advance(len);
                 Ok(Found::Event(Event::OwnChanges))
             }
-            Annotation::History { identity, offset, select } => {
+            Annotation::Position { identity, offset, select } => {
                 self.take_mark(identity, offset, select, len)
             }
         }
@@ -401,13 +401,13 @@ impl<R: Read> CommandReader<R> {
         select: Option<u32>,
         len: usize,
     ) -> Result<Found, ReadError> {
-        if self.unit == Unit::Transaction {
+        if self.atomic == AtomicState::Transaction {
             return Err(self.corrupt("a history mark within a transaction"));
         }
         let at = self.position();
         let is_there = |(_, delta): (Identity, u64)| at.wrapping_add(delta) == offset.0;
-        if !self.history.is_none_or(is_there) {
-            let (_, delta) = self.history.unwrap_or((identity, 0));
+        if !self.position.is_none_or(is_there) {
+            let (_, delta) = self.position.unwrap_or((identity, 0));
             let before = at.wrapping_add(delta);
             return Err(self.corrupt(&format!(
                 "a part of the history is missing: this is offset {}, what stands before it ends \
@@ -416,14 +416,14 @@ impl<R: Read> CommandReader<R> {
             )));
         }
         self.is_begun = true;
-        self.history = Some((identity, offset.0.wrapping_sub(at)));
+        self.position = Some((identity, offset.0.wrapping_sub(at)));
         self.leave_out(len);
         let db = select.unwrap_or(self.db);
         if let Some(db) = select {
-            self.unit = Unit::Select(db);
+            self.atomic = AtomicState::Select(db);
         }
         self.advance(len);
-        Ok(Found::Event(Event::Mark(HistoryMark { identity, offset, db })))
+        Ok(Found::Event(Event::Mark(LogMark { identity, offset, db })))
     }
 
     /// Reads more of the file; false at its end. `missing`: at least so many bytes belong to what
@@ -462,7 +462,7 @@ impl<R: Read> CommandReader<R> {
 
     /// The file ends here.
     fn end(&mut self) -> Result<(), ReadError> {
-        let is_whole = self.taken == self.filled && self.unit == Unit::None;
+        let is_whole = self.taken == self.filled && self.atomic == AtomicState::None;
         if is_whole { Ok(()) } else { Err(self.truncated()) }
     }
 

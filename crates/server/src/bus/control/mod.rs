@@ -33,8 +33,8 @@ const TICK: u64 = 100;
 const QUIET_TICK: u64 = 250;
 /// nodes.conf is written at leisure at most this often, milliseconds.
 const LEISURE: u64 = 1000;
-/// nodes.conf follows its journal after so many milliseconds. A hand-over has mostly ended by
-/// then (`tessera-bench moving --hand-overs 200`).
+/// nodes.conf follows its journal after so many milliseconds. A cutover has mostly ended by then
+/// (`tessera-bench moving --hand-overs 200`).
 const BEHIND_JOURNAL: u64 = 20;
 /// nodes.conf is replaced for so many durable saves in a row. More go to the journal first: a
 /// reshard causes several for each slot.
@@ -43,14 +43,14 @@ const REPLACED_IN_A_ROW: u64 = 100;
 /// in the journal after that time, so it is behind by twice this at most.
 const REPLACED_EVERY: u64 = 250;
 /// The most events that are taken in before this node does what else is due.
-const EVENTS_IN_A_TURN: usize = 64;
+const EVENTS_PER_ITERATION: usize = 64;
 /// How long after a failure nodes.conf is written again, where nothing can be done before.
 const SAVE_RETRY: Duration = Duration::from_millis(100);
 
 /// The control thread.
 pub(crate) struct Control {
     server: Arc<Server>,
-    /// Its shard of the world lock.
+    /// Its shard of the global lock.
     thread: usize,
     links: HashMap<LinkId, Link>,
     /// The configuration against which the links were last checked.
@@ -68,8 +68,8 @@ pub(crate) struct Control {
     save_at: Millis,
     /// Limits how often durable saves replace nodes.conf.
     replacements: Limit,
-    /// The state of replication that the core was last told.
-    told: (Option<Offset>, Option<PrimaryLink>),
+    /// The state of replication that was last reported.
+    reported: (Option<Offset>, Option<PrimaryLink>),
     /// Applies changes to this node's data and role; `None` outside cluster mode.
     applier: Option<Arc<Applier>>,
     ping: PingSchedule,
@@ -125,7 +125,7 @@ impl Control {
             save_failed: false,
             save_at: Millis(0),
             replacements: Limit::new(REPLACED_IN_A_ROW, REPLACED_EVERY),
-            told: (None, None),
+            reported: (None, None),
             applier: applier.clone(),
             ping: PingSchedule::new(now, period),
             second_at: now,
@@ -173,7 +173,7 @@ impl Control {
                         self.pass_on(cluster, first.event);
                         // It takes only so many: a flood of packets must not keep it from
                         // everything else.
-                        for _ in 1..EVENTS_IN_A_TURN {
+                        for _ in 1..EVENTS_PER_ITERATION {
                             let Ok(next) = arriving.try_recv() else { break };
                             self.pass_on(cluster, next.event);
                         }
@@ -239,7 +239,7 @@ impl Control {
     /// Milliseconds until something is due.
     fn due(&mut self, cluster: Option<&ClusterHandle>) -> u64 {
         let Some(cluster) = cluster else {
-            let is_quiet = self.server.follow.status().is_none();
+            let is_quiet = self.server.receiver.status().is_none();
             return if is_quiet { QUIET_TICK } else { TICK };
         };
         // Every event moves the next time a little: the first one named is kept, so that a flood of
@@ -287,7 +287,7 @@ impl Control {
         contexts.and_then(|contexts| of(&contexts)).map(Some).ok_or(LinkDownReason::Other)
     }
 
-    /// Does what is due by the clock, and tells the core of replication.
+    /// Does what is due by the clock, and notifies the core of replication.
     fn tick(&mut self, cluster: Option<&ClusterHandle>) {
         let now = time::monotonic();
         if let Some(applier) = &self.applier {
@@ -312,17 +312,17 @@ impl Control {
             self.ping_replicas();
         }
         let Some(cluster) = cluster else { return };
-        let status = self.server.follow.status();
+        let status = self.server.receiver.status();
         let loading = status.as_ref().is_some_and(|status| status.loading);
         // Data of a shard that this node has left counts as none.
-        let has_other_data = self.server.follow.has_other_data();
+        let has_other_data = self.server.receiver.has_other_data();
         let offset =
             if loading || has_other_data { Offset(0) } else { self.server.engine.log.offset() };
-        if self.told.0 != Some(offset) {
-            self.told.0 = Some(offset);
+        if self.reported.0 != Some(offset) {
+            self.reported.0 = Some(offset);
             cluster.event(Event::ReplicationOffset(offset));
         }
-        let is_unfit = self.server.follow.is_unfit();
+        let is_unfit = self.server.receiver.is_unfit();
         let link = status.map(|status| match (is_unfit, status.is_up()) {
             (true, _) => PrimaryLink::Incomplete,
             (false, true) => PrimaryLink::Up { heard: status.last_io.unwrap_or(now) },
@@ -332,12 +332,12 @@ impl Control {
         });
         let is_due = self.tick_at.is_none_or(|at| now >= at);
         if let Some(link) = link
-            && (is_due || is_news(self.told.1, link))
+            && (is_due || is_news(self.reported.1, link))
         {
-            self.told.1 = Some(link);
+            self.reported.1 = Some(link);
             // Looked at anew under the core's lock: a full synchronisation that drops this node's
             // data has told the core so, and this must not say otherwise.
-            cluster.event_of(|| match self.server.follow.is_unfit() {
+            cluster.event_of(|| match self.server.receiver.is_unfit() {
                 true => Event::PrimaryLink(PrimaryLink::Incomplete),
                 false => Event::PrimaryLink(link),
             });
@@ -354,11 +354,11 @@ impl Control {
     }
 
     /// Lets the core stop sparing empty slots, unless their keys are being loaded. DEBUG RELOAD
-    /// does that with the world alone.
+    /// does that with the exclusive global lock.
     fn forget_empty_slots(&self) {
         if let Some(cluster) = &self.server.cluster
             && !self.server.persistence.loading.is_under_way()
-            && let Some(_world) = self.server.engine.keyspace.try_enter(self.thread)
+            && let Some(_global) = self.server.engine.keyspace.try_enter(self.thread)
         {
             cluster.forget_empty_slots(&self.server.engine);
         }
@@ -376,18 +376,18 @@ impl Control {
     }
 
     /// Shows replicas that their link is alive. Only a primary appends to the log, and only until
-    /// it has promised to append no more; the world stays entered so that this holds.
+    /// it has promised to append no more; the global lock stays held so that this holds.
     fn ping_replicas(&self) {
         let engine = &self.server.engine;
         if !self.server.has_feeders() {
             return;
         }
-        let world = engine.keyspace.enter(self.thread);
+        let global = engine.keyspace.enter(self.thread);
         if !engine.mode().any(Mode::REPLICA) && !self.server.log_closed.load(Acquire) {
             engine.log.append_control(&["PING"]);
         }
-        drop(world);
-        self.server.feed_replicas(usize::MAX);
+        drop(global);
+        self.server.wake_senders(usize::MAX);
     }
 
     /// Carries out what the core wants, in order.
@@ -409,7 +409,9 @@ impl Control {
                         batch.then.into_iter().for_each(|effect| self.carry_out(&cluster, effect));
                     }
                     Work::Reply(client, value) => self.apply(Task::Reply(client, value)),
-                    Work::Answer(client, answer) => self.apply(Task::Answer(client, answer)),
+                    Work::DelayedReply(client, reply) => {
+                        self.apply(Task::DelayedReply(client, reply))
+                    }
                     Work::CleanUp(job) => self.apply(Task::CleanUp(job)),
                 }
             }
@@ -526,7 +528,7 @@ impl Control {
                 let inbox = self.inbox.clone();
                 tokio::spawn(async move {
                     if let Ok(found) = tokio::net::lookup_host((host.as_str(), port)).await {
-                        inbox.tell(Event::Resolved { addresses: found.collect() }).await;
+                        inbox.report(Event::Resolved { addresses: found.collect() }).await;
                     }
                 });
             }
@@ -547,10 +549,10 @@ impl Control {
 }
 
 /// Whether the core is to hear of this at once. Progress over a link that is up is told by ticks.
-fn is_news(told: Option<PrimaryLink>, link: PrimaryLink) -> bool {
-    match (told, link) {
+fn is_news(reported: Option<PrimaryLink>, link: PrimaryLink) -> bool {
+    match (reported, link) {
         (Some(PrimaryLink::Up { .. }), PrimaryLink::Up { .. }) => false,
-        (told, link) => told != Some(link),
+        (reported, link) => reported != Some(link),
     }
 }
 

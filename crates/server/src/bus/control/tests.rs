@@ -34,7 +34,7 @@ fn control_with(mut config: Config) -> Control {
         save_failed: false,
         save_at: Millis(0),
         replacements: Limit::new(REPLACED_IN_A_ROW, REPLACED_EVERY),
-        told: (None, None),
+        reported: (None, None),
         applier: Some(Arc::new(applier)),
         ping: PingSchedule::new(Millis(0), 1000),
         second_at: Millis(0),
@@ -120,11 +120,11 @@ fn the_reader_of_a_snapshot_that_begins_within_a_deletion_hears_of_all_keys() {
     deletion.step();
 
     let format = EntryFormat::of(&engine.config(), &engine.keyspace, Default::default(), Millis(0));
-    let world = engine.keyspace.enter_exclusive();
+    let global = engine.keyspace.enter_exclusive();
     let snapshot =
-        Snapshot::start(&engine.keyspace, &world, Arc::new(PreservedEntries::new(format)));
+        Snapshot::start(&engine.keyspace, &global, Arc::new(PreservedEntries::new(format)));
     let (_, mut reader) = engine.log.start_full_sync();
-    drop(world);
+    drop(global);
     deletion.finish();
 
     let heard = String::from_utf8_lossy(reader.peek().expect("the history is kept")).into_owned();

@@ -10,7 +10,7 @@ use tessera_config::Config;
 const MUCH: usize = 256 << 10;
 const VALUE: usize = 100_000;
 
-/// A turn with as many events as the thread itself takes.
+/// A loop iteration with as many events as the thread itself takes.
 fn step(thread: &mut IoThread) {
     thread.step(&mut Vec::with_capacity(256)).expect("epoll waits");
 }
@@ -38,22 +38,22 @@ fn many_clients_that_do_not_read_leave_the_others_their_turns() {
     let requests = "GET key\r\n".repeat(GETS);
     let mut hogs: Vec<UnixStream> =
         (0..HOGS).map(|_| client(&mut thread, requests.as_bytes())).collect();
-    // When 200 clients ask for 4 GB and do not read, then a turn makes 16 MiB of it and, as long as
-    // they are not known to be behind, little more than each one's first share.
+    // When 200 clients ask for 4 GB and do not read, then a loop iteration makes 16 MiB of it and,
+    // as long as they are not known to be behind, little more than each one's first share.
     let first = HOGS * (MUCH + 2 * VALUE);
     let each = 64 * (MUCH + 2 * VALUE);
     let mut before = 0;
-    for turn in 0..6 {
+    for round in 0..6 {
         other.write_all(b"PING\r\n").expect("there is room");
         step(&mut thread);
-        assert_eq!(received(&mut other).as_deref(), Some(&b"+PONG\r\n"[..]), "turn {turn}");
+        assert_eq!(received(&mut other).as_deref(), Some(&b"+PONG\r\n"[..]), "turn {round}");
         let now = pending(&mut thread);
-        let most = if turn == 0 { first } else { each };
-        assert!(now > before && now - before <= most, "turn {turn}: {before}, {now}");
+        let most = if round == 0 { first } else { each };
+        assert!(now > before && now - before <= most, "turn {round}: {before}, {now}");
         before = now;
     }
 
-    // Then each of them gets on: nobody is left out turn after turn.
+    // Then each of them gets on: nobody is left out iteration after iteration.
     let mut least = 0;
     for _ in 0..40 {
         step(&mut thread);
@@ -83,7 +83,7 @@ fn large_requests_are_read_in_shares_and_all_of_them_get_on() {
     let mut uploads: Vec<(UnixStream, usize)> =
         (0..UPLOADS).map(|_| (client(&mut thread, head.as_bytes()), 0)).collect();
     let piece = vec![b'x'; 1 << 20];
-    let mut turns = 0;
+    let mut rounds = 0;
     while uploads.iter().any(|(_, sent)| *sent < LENGTH + 2) {
         for (far, sent) in &mut uploads {
             let rest = &piece[..piece.len().min(LENGTH.saturating_sub(*sent))];
@@ -97,7 +97,7 @@ fn large_requests_are_read_in_shares_and_all_of_them_get_on() {
         other.write_all(b"PING\r\n").expect("there is room");
         let before = input(&mut thread);
         step(&mut thread);
-        turns += 1;
+        rounds += 1;
         assert_eq!(received(&mut other).as_deref(), Some(&b"+PONG\r\n"[..]));
         let read = input(&mut thread).saturating_sub(before);
         // 2 MiB, and what the last socket had.
@@ -105,7 +105,7 @@ fn large_requests_are_read_in_shares_and_all_of_them_get_on() {
         let all = uploads.iter().map(|(_, sent)| *sent);
         let (least, most) = (all.clone().min().unwrap_or(0), all.max().unwrap_or(0));
         assert!(most - least <= 6 << 20, "some get on and others do not: {least}, {most}");
-        assert!(turns < 10_000);
+        assert!(rounds < 10_000);
     }
     for (far, _) in &mut uploads {
         let mut all = Vec::new();

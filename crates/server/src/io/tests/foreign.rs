@@ -4,8 +4,8 @@ use super::{client, received, step, thread};
 use std::io::Write;
 use tessera_config::Config;
 
-/// The answer to these bytes, and whether the connection has ended then.
-fn answered(sent: &[u8]) -> (String, bool, Option<String>) {
+/// The reply to these bytes, and whether the connection has ended then.
+fn exchange(sent: &[u8]) -> (String, bool, Option<String>) {
     let mut thread = thread(Config::default());
     let mut far = client(&mut thread, sent);
     let (mut all, mut has_ended) = (Vec::new(), false);
@@ -22,7 +22,7 @@ fn answered(sent: &[u8]) -> (String, bool, Option<String>) {
     }
     let mut other = client(&mut thread, b"GET csrf\r\n");
     step(&mut thread);
-    let found = received(&mut other).filter(|answer| answer != b"$-1\r\n");
+    let found = received(&mut other).filter(|reply| reply != b"$-1\r\n");
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
     (text(all), has_ended, found.map(text))
 }
@@ -47,28 +47,28 @@ fn the_body_of_an_http_request_is_not_run() {
             "*3\r\n$3\r\nSET\r\n$4\r\ncsrf\r\n$5\r\nowned\r\n",
             "EXEC\r\nSET csrf owned\r\n",
         ] {
-            let (answer, has_ended, found) = answered(format!("PING\r\n{head}{body}").as_bytes());
+            let (reply, has_ended, found) = exchange(format!("PING\r\n{head}{body}").as_bytes());
             assert_eq!(found, None, "{head}{body}");
-            assert!(has_ended && answer.starts_with("+PONG\r\n"), "{head}{body}: {answer}");
+            assert!(has_ended && reply.starts_with("+PONG\r\n"), "{head}{body}: {reply}");
         }
     }
     // A request that only looks like it is a command like any other.
-    let (answer, has_ended, _) = answered(b"SET host: POST\r\nGET host:\r\nECHO HTTP/1.1\r\n");
-    assert_eq!((&answer[..], has_ended), ("+OK\r\n$4\r\nPOST\r\n$8\r\nHTTP/1.1\r\n", false));
+    let (reply, has_ended, _) = exchange(b"SET host: POST\r\nGET host:\r\nECHO HTTP/1.1\r\n");
+    assert_eq!((&reply[..], has_ended), ("+OK\r\n$4\r\nPOST\r\n$8\r\nHTTP/1.1\r\n", false));
 }
 
 #[test]
 fn a_tls_handshake_ends_the_connection() {
     let hello = b"\x16\x03\x01\x02\0\x01\0\x01\xfc\x03\x03\r\nSET csrf owned\r\n";
-    let (answer, has_ended, found) = answered(hello);
+    let (reply, has_ended, found) = exchange(hello);
     assert_eq!(found, None);
     assert!(has_ended);
-    assert_eq!(answer, "-ERR Protocol error: TLS handshake on a port without TLS\r\n");
+    assert_eq!(reply, "-ERR Protocol error: TLS handshake on a port without TLS\r\n");
 }
 
 #[test]
-fn client_reply_in_a_transaction_leaves_the_answer_of_exec_whole() {
-    for (sent, answer) in [
+fn client_reply_in_a_transaction_leaves_the_reply_of_exec_whole() {
+    for (sent, reply) in [
         ("MULTI|CLIENT REPLY OFF|PING|EXEC|PING", "+OK +QUEUED +QUEUED *2 +OK +PONG"),
         ("MULTI|CLIENT REPLY SKIP|PING|EXEC|PING|PING", "+OK +QUEUED +QUEUED *2 +OK +PONG +PONG"),
         (
@@ -94,7 +94,7 @@ fn client_reply_in_a_transaction_leaves_the_answer_of_exec_whole() {
                 step(&mut thread);
                 all.extend(received(&mut far).expect("the connection is there"));
             }
-            let expected: String = answer.split(' ').map(|part| format!("{part}\r\n")).collect();
+            let expected: String = reply.split(' ').map(|part| format!("{part}\r\n")).collect();
             assert_eq!(String::from_utf8_lossy(&all), expected, "{sent}");
             all.clear();
             far.write_all(b"CLIENT REPLY ON\r\nDISCARD\r\n").expect("there is room");

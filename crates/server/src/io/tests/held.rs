@@ -22,18 +22,18 @@ fn thread_with_debug() -> IoThread {
 fn ask(thread: &mut IoThread, far: &mut UnixStream, line: &str) -> String {
     far.write_all(format!("{line}\r\n").as_bytes()).expect("there is room");
     step(thread);
-    answer(far)
+    read_reply(far)
 }
 
-fn answer(far: &mut UnixStream) -> String {
+fn read_reply(far: &mut UnixStream) -> String {
     String::from_utf8(received(far).expect("it is connected")).expect("text")
 }
 
-/// Turns until the client has its answer.
-fn await_answer(thread: &mut IoThread, far: &mut UnixStream) -> String {
+/// Iterates until the client has its reply.
+fn await_reply(thread: &mut IoThread, far: &mut UnixStream) -> String {
     let started = Instant::now();
     loop {
-        let found = answer(far);
+        let found = read_reply(far);
         if !found.is_empty() {
             return found;
         }
@@ -50,8 +50,8 @@ fn clients_of_a_held_slot_wait_and_all_others_are_served() {
     let mut other = client(&mut thread, b"");
     ask(&mut thread, &mut other, "MSET held 0 free 0");
     let slot = engine.keyspace.locate(b"held").slot();
-    let mut world = engine.keyspace.enter(HOLDER);
-    let held = world.lock(slot);
+    let mut global = engine.keyspace.enter(HOLDER);
+    let held = global.lock(slot);
 
     let mut waiting: Vec<UnixStream> =
         (0..WAITING).map(|_| client(&mut thread, b"INCR held\r\nPING\r\n")).collect();
@@ -59,22 +59,22 @@ fn clients_of_a_held_slot_wait_and_all_others_are_served() {
     for number in 1..=200 {
         let started = Instant::now();
         other.write_all(b"INCR free\r\n").expect("there is room");
-        assert_eq!(await_answer(&mut thread, &mut other), format!(":{number}\r\n"));
+        assert_eq!(await_reply(&mut thread, &mut other), format!(":{number}\r\n"));
         slowest = slowest.max(started.elapsed());
     }
     assert!(slowest < Duration::from_millis(300), "an answer took {slowest:?}");
-    assert!(waiting.iter_mut().all(|far| answer(far).is_empty()), "they wait");
+    assert!(waiting.iter_mut().all(|far| read_reply(far).is_empty()), "they wait");
 
     // When the slot is free, then each runs once, in order with what follows.
     drop(held);
-    drop(world);
+    drop(global);
     let mut numbers: Vec<usize> = waiting
         .iter_mut()
         .map(|far| {
-            let answer = await_answer(&mut thread, far);
+            let reply = await_reply(&mut thread, far);
             let number =
-                answer.strip_prefix(':').and_then(|rest| rest.strip_suffix("\r\n+PONG\r\n"));
-            number.and_then(|text| text.parse().ok()).unwrap_or_else(|| panic!("{answer}"))
+                reply.strip_prefix(':').and_then(|rest| rest.strip_suffix("\r\n+PONG\r\n"));
+            number.and_then(|text| text.parse().ok()).unwrap_or_else(|| panic!("{reply}"))
         })
         .collect();
     numbers.sort_unstable();
@@ -87,15 +87,15 @@ fn who_waits_at_a_held_slot_can_be_killed_and_is_gone() {
     let engine = Arc::clone(&thread.server.engine);
     let mut other = client(&mut thread, b"");
     let slot = engine.keyspace.locate(b"held").slot();
-    let mut world = engine.keyspace.enter(HOLDER);
-    let held = world.lock(slot);
+    let mut global = engine.keyspace.enter(HOLDER);
+    let held = global.lock(slot);
     let mut waiting = client(&mut thread, b"INCR held\r\n");
     step(&mut thread);
     assert_eq!(ask(&mut thread, &mut other, "CLIENT KILL ID 2"), ":1\r\n");
     step(&mut thread);
     assert_eq!(received(&mut waiting), None);
     drop(held);
-    drop(world);
+    drop(global);
     assert_eq!(ask(&mut thread, &mut other, "EXISTS held"), ":0\r\n");
 }
 
@@ -113,9 +113,9 @@ fn a_flush_waits_for_a_long_command_and_nobody_else_does() {
     for _ in 0..100 {
         assert_eq!(ask(&mut thread, &mut other, "GET key"), "$1\r\nv\r\n");
     }
-    assert_eq!(answer(&mut flushing), "");
+    assert_eq!(read_reply(&mut flushing), "");
     drop(long);
-    assert_eq!(await_answer(&mut thread, &mut flushing), "+OK\r\n");
+    assert_eq!(await_reply(&mut thread, &mut flushing), "+OK\r\n");
     assert_eq!(ask(&mut thread, &mut other, "GET key"), "$-1\r\n");
 }
 
@@ -151,11 +151,11 @@ fn a_long_command_lets_its_own_threads_clients_run() {
     assert!(took >= Duration::from_millis(500), "the long command ended after {took:?}");
 
     // Then what waited behind it runs; the second one ran after the first.
-    assert_eq!(await_answer(&mut thread, &mut behind), "+OK\r\n");
-    assert_eq!(await_answer(&mut thread, &mut second), "+OK\r\n");
+    assert_eq!(await_reply(&mut thread, &mut behind), "+OK\r\n");
+    assert_eq!(await_reply(&mut thread, &mut second), "+OK\r\n");
     let mut all = String::new();
     while !all.ends_with("$2\r\n20\r\n") {
-        all += &await_answer(&mut thread, &mut long);
+        all += &await_reply(&mut thread, &mut long);
     }
     assert_eq!(all, "+OK\r\n+OK\r\n$2\r\n20\r\n");
 }
@@ -167,7 +167,7 @@ fn who_is_killed_in_a_long_command_is_gone_when_it_is_through() {
     let mut other = client(&mut thread, b"CLIENT KILL ID 1\r\n");
     step(&mut thread);
     step(&mut thread);
-    assert_eq!(await_answer(&mut thread, &mut other), ":1\r\n");
+    assert_eq!(await_reply(&mut thread, &mut other), ":1\r\n");
     let started = Instant::now();
     while received(&mut long).is_some() {
         assert!(started.elapsed() < Duration::from_secs(5), "it is still there");
@@ -184,10 +184,10 @@ fn a_long_command_whose_client_has_left_is_not_run_for_the_next_one() {
     let mut long = client(&mut thread, b"DEBUG HOLD held 0.5\r\n");
     let leaving = client(&mut thread, b"DEBUG HOLD free 0.01\r\n");
     let meanwhile = std::thread::spawn(move || {
-        let turns = || std::thread::sleep(Duration::from_millis(100));
-        turns();
+        let pause = || std::thread::sleep(Duration::from_millis(100));
+        pause();
         drop(leaving);
-        turns();
+        pause();
         // It gets the number of the one that has left.
         let (near, far) = UnixStream::pair().expect("two sockets");
         near.set_nonblocking(true).expect("a socket can");
@@ -203,8 +203,8 @@ fn a_long_command_whose_client_has_left_is_not_run_for_the_next_one() {
     step(&mut thread);
     let mut next = meanwhile.join().expect("it has come");
     step(&mut thread);
-    assert_eq!(await_answer(&mut thread, &mut long), "+OK\r\n");
-    assert_eq!(answer(&mut next), "", "it has asked nothing");
+    assert_eq!(await_reply(&mut thread, &mut long), "+OK\r\n");
+    assert_eq!(read_reply(&mut next), "", "it has asked nothing");
     assert_eq!(ask(&mut thread, &mut next, "ECHO own"), "$3\r\nown\r\n");
 }
 
@@ -215,7 +215,7 @@ fn what_was_answered_before_a_long_command_is_sent() {
     let mut all = String::new();
     while !all.ends_with("+OK\r\n") {
         step(&mut thread);
-        all += &await_answer(&mut thread, &mut long);
+        all += &await_reply(&mut thread, &mut long);
     }
     assert_eq!(all, "+PONG\r\n+OK\r\n");
 }

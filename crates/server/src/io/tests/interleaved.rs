@@ -1,7 +1,7 @@
-//! A client's answers do not depend on the bytes that other clients send in between.
+//! A client's replies do not depend on the bytes that other clients send in between.
 //!
 //! Clients of one thread send requests: good and malformed ones, pipelined, cut anywhere, in any
-//! order. Each client must get the answers, byte by byte, that it gets where nobody else sends
+//! order. Each client must get the replies, byte by byte, that it gets where nobody else sends
 //! anything. A batch holds requests of many clients, so whatever one client leaves behind in it
 //! would reach the next one.
 //!
@@ -35,11 +35,11 @@ struct Case {
     password: bool,
     clients: Vec<Pieces>,
     order: Vec<usize>,
-    /// Whether the thread takes a turn after a piece.
-    turns: Vec<bool>,
+    /// Whether the thread iterates after a piece.
+    iterates: Vec<bool>,
 }
 
-/// A command as its words. Keys stand in a database of the client's own, so that only the answers
+/// A command as its words. Keys stand in a database of the client's own, so that only the replies
 /// could tell of the others. Commands that depend on time, chance or a client's id are left out.
 fn words() -> impl Strategy<Value = Vec<String>> {
     const LINES: &[&str] = &[
@@ -219,12 +219,9 @@ fn pieces() -> impl Strategy<Value = Pieces> {
 fn case() -> impl Strategy<Value = Case> {
     let clients = prop::collection::vec(pieces(), 2..6);
     let order = prop::collection::vec(any::<usize>(), 50);
-    let turns = prop::collection::vec(prop::bool::weighted(0.3), 50);
-    (any::<bool>(), clients, order, turns).prop_map(|(password, clients, order, turns)| Case {
-        password,
-        clients,
-        order,
-        turns,
+    let iterates = prop::collection::vec(prop::bool::weighted(0.3), 50);
+    (any::<bool>(), clients, order, iterates).prop_map(|(password, clients, order, iterates)| {
+        Case { password, clients, order, iterates }
     })
 }
 
@@ -296,15 +293,15 @@ impl Servers {
     }
 }
 
-/// A turn that does not wait for anything.
-fn turn(thread: &mut IoThread, peers: &mut [Peer]) {
+/// A loop iteration that does not wait for anything.
+fn iterate(thread: &mut IoThread, peers: &mut [Peer]) {
     peers.iter_mut().for_each(Peer::send);
     thread.pace.next_scan = Millis(0);
     step(thread);
     peers.iter_mut().for_each(Peer::receive);
 }
 
-/// Turns until nothing moves any more.
+/// Iterates until nothing moves any more.
 fn settle(thread: &mut IoThread, peers: &mut [Peer]) {
     let state = |thread: &mut IoThread, peers: &[Peer]| {
         let conns = thread.conns.ids();
@@ -316,20 +313,20 @@ fn settle(thread: &mut IoThread, peers: &mut [Peer]) {
     let (mut before, mut quiet) = (state(thread, peers), 0);
     // A wrong password may be answered a little later. Nothing else here has a deadline.
     while quiet < 2 || thread.waiting.next_deadline().is_some() {
-        turn(thread, peers);
+        iterate(thread, peers);
         let now = state(thread, peers);
         quiet = if now == before { quiet + 1 } else { 0 };
         before = now;
     }
 }
 
-/// The clients' answers, and whether their connections have ended. All of them leave, and so does
+/// The clients' replies, and whether their connections have ended. All of them leave, and so does
 /// their data.
 fn outcome(thread: &mut IoThread, peers: Vec<Peer>) -> Vec<(String, bool)> {
     let text = |peer: Peer| (without_ids(&peer.got.escape_ascii().to_string()), peer.has_ended);
     let outcome = peers.into_iter().map(text).collect();
     while thread.conns.ids().any(|index| thread.conns.get_mut(index).is_some()) {
-        turn(thread, &mut []);
+        iterate(thread, &mut []);
     }
     thread.server.engine.keyspace.enter_exclusive().flush(None);
     outcome
@@ -358,8 +355,8 @@ fn together(servers: &mut Servers, case: &Case) -> Vec<(String, bool)> {
         let peer = &mut peers[*index];
         peer.unsent.extend(pieces.pop_front().expect("only such are left"));
         peer.send();
-        if case.turns[at % case.turns.len()] {
-            turn(thread, &mut peers);
+        if case.iterates[at % case.iterates.len()] {
+            iterate(thread, &mut peers);
         }
     }
     settle(thread, &mut peers);
@@ -376,14 +373,14 @@ fn alone(servers: &mut Servers, case: &Case, index: usize) -> (String, bool) {
 
 fn check(servers: &mut Servers, case: &Case) -> Vec<(String, bool)> {
     let together = together(servers, case);
-    for (index, answers) in together.iter().enumerate() {
-        assert_eq!(*answers, alone(servers, case, index), "client {index} of {case:?}");
+    for (index, replies) in together.iter().enumerate() {
+        assert_eq!(*replies, alone(servers, case, index), "client {index} of {case:?}");
     }
     together
 }
 
 #[test]
-fn other_clients_bytes_change_no_answer() {
+fn other_clients_bytes_change_no_reply() {
     let mut runner =
         TestRunner::new(Cases { failure_persistence: None, ..Cases::with_cases(CASES) });
     let run = |runner: &mut TestRunner| {
@@ -425,12 +422,12 @@ fn arguments_of_a_refused_request_reach_nobody() {
                 password,
                 clients: Vec::clone(&clients),
                 order: vec![0],
-                turns: vec![false],
+                iterates: vec![false],
             };
-            let answers = check(&mut servers, &case);
-            let good = answers.iter().skip(1).step_by(2);
+            let replies = check(&mut servers, &case);
+            let good = replies.iter().skip(1).step_by(2);
             let last = if password { "-NOAUTH Authentication required" } else { ":1" };
-            assert!(good.into_iter().all(|(text, _)| text.contains(last)), "{answers:?}");
+            assert!(good.into_iter().all(|(text, _)| text.contains(last)), "{replies:?}");
         }
     }
 }

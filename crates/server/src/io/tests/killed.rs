@@ -10,7 +10,7 @@ use tessera_config::Config;
 use tessera_config::value::{Bytes, BytesOrPercent};
 use tessera_engine::ClientInfo;
 
-/// The waiting command, one that would serve it, a question afterwards, and its answer if nothing
+/// The waiting command, one that would serve it, a question afterwards, and its reply if nothing
 /// was lost.
 const WAITS: &[(&str, &str, &str, &str)] = &[
     ("BLPOP q 0", "RPUSH q x", "LLEN q", ":1\r\n"),
@@ -40,7 +40,7 @@ const KILLS: &[&str] = &[
 ];
 
 /// Everything that is answered until nothing more comes.
-fn answers(thread: &mut IoThread, far: &mut UnixStream) -> String {
+fn replies(thread: &mut IoThread, far: &mut UnixStream) -> String {
     let mut all = Vec::new();
     for _ in 0..3 {
         thread.pace.next_scan = tessera_slot::Millis(0);
@@ -52,7 +52,7 @@ fn answers(thread: &mut IoThread, far: &mut UnixStream) -> String {
 
 fn ask(thread: &mut IoThread, far: &mut UnixStream, lines: &[&str]) -> String {
     far.write_all(format!("{}\r\n", lines.join("\r\n")).as_bytes()).expect("there is room");
-    answers(thread, far)
+    replies(thread, far)
 }
 
 /// A client that waits, and another one.
@@ -62,29 +62,31 @@ fn waiting(command: &str) -> (IoThread, UnixStream, UnixStream) {
     let mut other = client_from(&mut thread, "other", b"");
     ask(&mut thread, &mut other, &["XGROUP CREATE s g $ MKSTREAM"]);
     (&far).write_all(format!("{command}\r\n").as_bytes()).expect("there is room");
-    answers(&mut thread, &mut other);
+    replies(&mut thread, &mut other);
     assert_eq!(thread.server.engine.blocked_clients(), 1, "{command}");
     (thread, far, other)
 }
 
 #[test]
 fn who_is_killed_while_it_waits_is_given_nothing() {
-    for &(wait, feed, question, nothing_lost) in WAITS {
+    for &(wait, sender, question, nothing_lost) in WAITS {
         for kill in KILLS {
-            for lines in
-                [&["MULTI", kill, feed, "EXEC"][..], &[kill, feed], &["MULTI", kill, "EXEC", feed]]
-            {
+            for lines in [
+                &["MULTI", kill, sender, "EXEC"][..],
+                &[kill, sender],
+                &["MULTI", kill, "EXEC", sender],
+            ] {
                 let (mut thread, mut far, mut other) = waiting(wait);
                 ask(&mut thread, &mut other, lines);
-                let answer = ask(&mut thread, &mut other, &[question]);
-                assert_eq!(answer, nothing_lost, "{wait}, {lines:?}");
+                let reply = ask(&mut thread, &mut other, &[question]);
+                assert_eq!(reply, nothing_lost, "{wait}, {lines:?}");
                 assert_eq!(thread.server.engine.blocked_clients(), 0, "{wait}, {lines:?}");
                 assert_eq!(received(&mut far), None, "its connection is closed: {lines:?}");
             }
             // By a command of its own, before the thread has closed the connection.
             let (mut thread, _far, mut other) = waiting(wait);
             ask(&mut thread, &mut other, &[kill]);
-            ask(&mut thread, &mut other, &[feed]);
+            ask(&mut thread, &mut other, &[sender]);
             assert_eq!(ask(&mut thread, &mut other, &[question]), nothing_lost, "{wait}, {kill}");
         }
     }
@@ -92,26 +94,26 @@ fn who_is_killed_while_it_waits_is_given_nothing() {
 
 #[test]
 fn who_has_closed_its_socket_while_it_waits_is_given_nothing() {
-    for &(wait, feed, question, nothing_lost) in WAITS {
+    for &(wait, sender, question, nothing_lost) in WAITS {
         let (mut thread, far, mut other) = waiting(wait);
         drop(far);
-        ask(&mut thread, &mut other, &[feed]);
+        ask(&mut thread, &mut other, &[sender]);
         assert_eq!(ask(&mut thread, &mut other, &[question]), nothing_lost, "{wait}");
     }
 }
 
 #[test]
 fn who_is_evicted_while_it_waits_is_given_nothing() {
-    for &(wait, feed, question, nothing_lost) in WAITS {
+    for &(wait, sender, question, nothing_lost) in WAITS {
         let (mut thread, mut far, mut other) = waiting(wait);
         // When it takes more memory than all clients may.
         far.write_all(&[b'x'; 100_000]).expect("there is room");
-        answers(&mut thread, &mut other);
+        replies(&mut thread, &mut other);
         assert!(pending(&mut thread) < 1000);
         let mut config = Config::clone(&thread.server.engine.config());
         config.memory.maxmemory_clients = BytesOrPercent::Bytes(Bytes(100_000));
         thread.server.engine.set_config(config);
-        ask(&mut thread, &mut other, &[feed]);
+        ask(&mut thread, &mut other, &[sender]);
         assert_eq!(ask(&mut thread, &mut other, &[question]), nothing_lost, "{wait}");
         assert_eq!(thread.server.engine.stats.sum(|stats| &stats.evicted_clients), 1, "{wait}");
     }
@@ -136,7 +138,7 @@ fn who_takes_too_much_on_another_thread_is_in_no_list() {
 }
 
 #[test]
-fn who_was_served_before_it_is_killed_gets_its_answer() {
+fn a_client_served_before_it_is_killed_gets_its_reply() {
     let (mut thread, mut far, mut other) = waiting("BLPOP q 0");
     ask(&mut thread, &mut other, &["RPUSH q x", "CLIENT KILL ID 1"]);
     assert_eq!(received(&mut far).as_deref(), Some(&b"*2\r\n$1\r\nq\r\n$1\r\nx\r\n"[..]));
@@ -151,10 +153,10 @@ fn who_is_killed_is_in_no_list() {
         &mut thread,
         b"CLIENT KILL ID 1\r\nCLIENT LIST\r\nCLIENT KILL ID 1\r\nCLIENT KILL idle\r\n",
     );
-    let answer = answers(&mut thread, &mut other);
-    assert!(answer.starts_with(":1\r\n$"), "{answer}");
-    assert!(answer.ends_with(":0\r\n-ERR No such client\r\n"), "{answer}");
-    assert!(answer.contains("id=2 ") && !answer.contains("id=1 "), "{answer}");
+    let reply = replies(&mut thread, &mut other);
+    assert!(reply.starts_with(":1\r\n$"), "{reply}");
+    assert!(reply.ends_with(":0\r\n-ERR No such client\r\n"), "{reply}");
+    assert!(reply.contains("id=2 ") && !reply.contains("id=1 "), "{reply}");
     assert_eq!(received(&mut far), None);
 }
 
@@ -164,8 +166,8 @@ fn a_replica_that_is_killed_is_told_of_nothing_after_that() {
     let mut far = replica(&mut thread);
     let mut other = client(&mut thread, b"SET before 1\r\n");
     step(&mut thread);
-    let told = received(&mut far).expect("it is connected");
-    assert!(told.ends_with(b"before\r\n$1\r\n1\r\n"), "{}", told.escape_ascii());
+    let message = received(&mut far).expect("it is connected");
+    assert!(message.ends_with(b"before\r\n$1\r\n1\r\n"), "{}", message.escape_ascii());
 
     other.write_all(b"MULTI\r\nCLIENT KILL TYPE replica\r\nSET after 1\r\nEXEC\r\n").expect("room");
     for _ in 0..3 {

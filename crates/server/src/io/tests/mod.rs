@@ -1,4 +1,4 @@
-//! An I/O thread that a test drives turn by turn, with its clocks.
+//! An I/O thread that a test drives one iteration at a time, with its clocks.
 
 use super::Mailbox;
 use super::thread::IoThread;
@@ -53,15 +53,15 @@ fn client_from(thread: &mut IoThread, peer: &str, sent: &[u8]) -> UnixStream {
     far
 }
 
-/// One turn, as the thread itself takes it.
+/// One iteration, as the thread itself takes it.
 fn step(thread: &mut IoThread) {
     thread.step(&mut Vec::with_capacity(16)).expect("epoll waits");
 }
 
-/// A turn at these times.
-fn turn_at(thread: &mut IoThread, unix: Millis, steady: Millis) {
+/// A loop iteration at these times.
+fn iterate_at(thread: &mut IoThread, unix: Millis, steady: Millis) {
     (thread.clock.now, thread.clock.steady) = (unix, steady);
-    thread.turn();
+    thread.iterate();
 }
 
 /// The bytes that have come; `None` if the connection has ended.
@@ -77,21 +77,21 @@ fn received(far: &mut UnixStream) -> Option<Vec<u8>> {
 
 #[test]
 fn who_sets_the_clock_neither_ends_nor_prolongs_a_wait() {
-    for (command, answer) in [("BLPOP key 5\r\n", "*-1\r\n"), ("WAIT 1 5000\r\n", ":0\r\n")] {
+    for (command, reply) in [("BLPOP key 5\r\n", "*-1\r\n"), ("WAIT 1 5000\r\n", ":0\r\n")] {
         let mut thread = thread(Config::default());
         let mut far = client(&mut thread, command.as_bytes());
         step(&mut thread);
         let (unix, steady) = (thread.clock.now, thread.clock.steady);
 
         // When the clock is set forward by an hour, then back by one.
-        turn_at(&mut thread, unix.plus(HOUR), steady.plus(1000));
-        turn_at(&mut thread, Millis(unix.0 - HOUR), steady.plus(4999));
+        iterate_at(&mut thread, unix.plus(HOUR), steady.plus(1000));
+        iterate_at(&mut thread, Millis(unix.0 - HOUR), steady.plus(4999));
         // Then the client waits.
         assert_eq!(received(&mut far).as_deref(), Some(&b""[..]), "{command}");
 
         // When five seconds are over, then it waits no more.
-        turn_at(&mut thread, Millis(unix.0 - HOUR), steady.plus(5000));
-        assert_eq!(received(&mut far).as_deref(), Some(answer.as_bytes()), "{command}");
+        iterate_at(&mut thread, Millis(unix.0 - HOUR), steady.plus(5000));
+        assert_eq!(received(&mut far).as_deref(), Some(reply.as_bytes()), "{command}");
     }
 }
 
@@ -103,7 +103,7 @@ fn who_waits_again_and_again_does_not_leave_a_buffer_each_time() {
         far.write_all(b"WAIT 1 10\r\n").expect("there is room");
         step(&mut thread);
         let (unix, steady) = (thread.clock.now.plus(10), thread.clock.steady.plus(10));
-        turn_at(&mut thread, unix, steady);
+        iterate_at(&mut thread, unix, steady);
         assert_eq!(received(&mut far).as_deref(), Some(&b":0\r\n"[..]));
         far.write_all(b"PING\r\n").expect("there is room");
         step(&mut thread);
@@ -112,15 +112,15 @@ fn who_waits_again_and_again_does_not_leave_a_buffer_each_time() {
     }
 }
 
-/// A replica that has resumed this thread's history, and is fed.
+/// A replica that has resumed this thread's replication log, and is fed.
 fn replica(thread: &mut IoThread) -> UnixStream {
     let id = ReplId::from_random([1; 20]);
     thread.server.engine.log.activate(id);
     let next = thread.server.engine.log.offset().0 + 1;
     let mut far = client(thread, format!("PSYNC {id} {next}\r\n").as_bytes());
     step(thread);
-    let answer = received(&mut far).expect("it is connected");
-    assert!(answer.starts_with(b"+CONTINUE"), "{}", answer.escape_ascii());
+    let reply = received(&mut far).expect("it is connected");
+    assert!(reply.starts_with(b"+CONTINUE"), "{}", reply.escape_ascii());
     far
 }
 
@@ -147,7 +147,7 @@ fn a_replica_that_is_timed_out_while_it_waits_is_in_no_list() {
 
         // When it has not acknowledged anything for longer than `repl-timeout`.
         let (unix, steady) = (thread.clock.now.plus(HOUR), thread.clock.steady.plus(120_000));
-        turn_at(&mut thread, unix, steady);
+        iterate_at(&mut thread, unix, steady);
         let started = std::time::Instant::now();
         while received(&mut far).is_some() {
             assert!(started.elapsed() < std::time::Duration::from_secs(5), "{command}");
@@ -167,9 +167,9 @@ fn who_sets_the_clock_does_not_make_clients_idle() {
     step(&mut thread);
     assert_eq!(received(&mut far).as_deref(), Some(&b"+PONG\r\n"[..]));
     let (unix, steady) = (thread.clock.now, thread.clock.steady);
-    turn_at(&mut thread, unix.plus(HOUR), steady.plus(9000));
+    iterate_at(&mut thread, unix.plus(HOUR), steady.plus(9000));
     assert_eq!(received(&mut far).as_deref(), Some(&b""[..]), "it is not idle");
-    turn_at(&mut thread, Millis(unix.0 - HOUR), steady.plus(12_000));
+    iterate_at(&mut thread, Millis(unix.0 - HOUR), steady.plus(12_000));
     assert_eq!(received(&mut far), None, "it was idle for longer than the timeout");
 }
 
@@ -177,8 +177,8 @@ fn who_sets_the_clock_does_not_make_clients_idle() {
 fn a_client_that_does_not_read_leaves_the_others_their_turns() {
     const VALUE: usize = 100_000;
     const GETS: usize = 2000;
-    /// The output made for one client in a turn: 64 times 256 KiB, to which the last value of each
-    /// may add.
+    /// The output made for one client in a loop iteration: 64 times 256 KiB, to which the last
+    /// value of each may add.
     const SHARE: usize = 64 * ((256 << 10) + 2 * VALUE);
     let mut thread = thread(Config::default());
     let set = format!("SET key {}\r\nPING\r\n", "x".repeat(60_000));
@@ -196,23 +196,23 @@ fn a_client_that_does_not_read_leaves_the_others_their_turns() {
     for _ in 0..3 {
         other.write_all(b"PING\r\n").expect("there is room");
         step(&mut thread);
-        // Then others are answered in each turn, and it gets no more than its share of it.
+        // Then others are answered in each iteration, and it gets no more than its share of it.
         assert_eq!(received(&mut other).as_deref(), Some(&b"+PONG\r\n"[..]));
         let pending = pending(&mut thread);
         assert!(pending > before && pending - before <= SHARE, "{before}, {pending}");
         before = pending;
     }
 
-    // When it reads at last, then it gets every answer, whole and in order.
-    let answer = format!("${VALUE}\r\n{}\r\n", "x".repeat(VALUE)).into_bytes();
-    let (mut all, mut turns) = (Vec::new(), 0);
-    while all.len() < GETS * answer.len() {
+    // When it reads at last, then it gets every reply, whole and in order.
+    let reply = format!("${VALUE}\r\n{}\r\n", "x".repeat(VALUE)).into_bytes();
+    let (mut all, mut iterations) = (Vec::new(), 0);
+    while all.len() < GETS * reply.len() {
         all.extend(received(&mut hog).expect("the connection is there"));
         step(&mut thread);
-        turns += 1;
-        assert!(turns < 1_000_000, "only {} bytes came", all.len());
+        iterations += 1;
+        assert!(iterations < 1_000_000, "only {} bytes came", all.len());
     }
-    assert!(all.chunks(answer.len()).all(|chunk| chunk == answer));
+    assert!(all.chunks(reply.len()).all(|chunk| chunk == reply));
 }
 
 /// Bytes that wait for the slowest client.
@@ -240,7 +240,7 @@ fn replies_that_nobody_reads_count_as_memory_of_their_client() {
     // When a client asks for less than the limit and does not read, then what waits is counted.
     let half = LIMIT as usize / 2 / VALUE;
     let mut hog = client(&mut thread, "GET key\r\n".repeat(half).as_bytes());
-    // It gets 2 MiB of it in a turn.
+    // It gets 2 MiB of it in a loop iteration.
     (0..3).for_each(|_| step(&mut thread));
     let (waits, counted) = (pending(&mut thread), thread.server.engine.clients.memory());
     assert!(waits > LIMIT as usize / 3, "{waits}");
@@ -282,13 +282,13 @@ fn a_client_that_has_waited_long_is_not_idle_for_that() {
     let mut far = client(&mut thread, b"BLPOP key 3600\r\n");
     step(&mut thread);
     let (unix, steady) = (thread.clock.now.plus(HOUR), thread.clock.steady.plus(HOUR));
-    turn_at(&mut thread, unix, steady);
+    iterate_at(&mut thread, unix, steady);
     assert_eq!(received(&mut far).as_deref(), Some(&b"*-1\r\n"[..]));
 
-    // Then it is idle from its answer on.
-    turn_at(&mut thread, unix.plus(9000), steady.plus(9000));
+    // Then it is idle from its reply on.
+    iterate_at(&mut thread, unix.plus(9000), steady.plus(9000));
     assert_eq!(received(&mut far).as_deref(), Some(&b""[..]));
-    turn_at(&mut thread, unix.plus(12_000), steady.plus(12_000));
+    iterate_at(&mut thread, unix.plus(12_000), steady.plus(12_000));
     assert_eq!(received(&mut far), None);
 }
 
@@ -302,7 +302,7 @@ fn a_server_that_nobody_has_any_more_is_freed() {
 
 /// Sends commands in one batch; gives what is answered, and the time that each command took by INFO
 /// commandstats, in microseconds.
-fn answers_and_times(sent: &[u8]) -> (String, impl Fn(&str) -> u64) {
+fn replies_and_times(sent: &[u8]) -> (String, impl Fn(&str) -> u64) {
     let mut config = Config::default();
     config.general.enable_debug_command = tessera_config::table::general::ProtectedAction::Yes;
     let mut thread = thread(config);
@@ -312,20 +312,20 @@ fn answers_and_times(sent: &[u8]) -> (String, impl Fn(&str) -> u64) {
         step(thread);
         String::from_utf8(received(&mut far).expect("it is connected")).expect("text")
     };
-    let answers = ask(&mut thread, b"");
+    let replies = ask(&mut thread, b"");
     let info = ask(&mut thread, b"INFO commandstats\r\n");
     let usec = move |name: &str| -> u64 {
         let line = info.lines().find(|line| line.starts_with(name)).expect("it has run");
         let field = line.split([':', ',']).find_map(|field| field.strip_prefix("usec="));
         field.and_then(|number| number.parse().ok()).expect("a number")
     };
-    (answers, usec)
+    (replies, usec)
 }
 
 #[test]
 fn each_command_of_a_batch_is_charged_its_own_time() {
-    let (answers, usec) = answers_and_times(b"PING\r\nDEBUG SLEEP 0.05\r\nPING\r\nPING\r\n");
-    assert_eq!(answers, "+PONG\r\n+OK\r\n+PONG\r\n+PONG\r\n");
+    let (replies, usec) = replies_and_times(b"PING\r\nDEBUG SLEEP 0.05\r\nPING\r\nPING\r\n");
+    assert_eq!(replies, "+PONG\r\n+OK\r\n+PONG\r\n+PONG\r\n");
     // Evenly shared out, each PING would have a fourth of it.
     assert!(usec("cmdstat_debug") >= 45_000, "{}", usec("cmdstat_debug"));
     assert!(usec("cmdstat_ping") < 10_000, "{}", usec("cmdstat_ping"));
@@ -333,9 +333,9 @@ fn each_command_of_a_batch_is_charged_its_own_time() {
 
 #[test]
 fn each_command_of_a_transaction_is_charged_its_own_time_and_exec_all_of_it() {
-    let (answers, usec) =
-        answers_and_times(b"MULTI\r\nPING\r\nDEBUG SLEEP 0.05\r\nPING\r\nEXEC\r\n");
-    assert!(answers.ends_with("*3\r\n+PONG\r\n+OK\r\n+PONG\r\n"), "{answers}");
+    let (replies, usec) =
+        replies_and_times(b"MULTI\r\nPING\r\nDEBUG SLEEP 0.05\r\nPING\r\nEXEC\r\n");
+    assert!(replies.ends_with("*3\r\n+PONG\r\n+OK\r\n+PONG\r\n"), "{replies}");
     let sleep = usec("cmdstat_debug");
     assert!((40_000..200_000).contains(&sleep), "{sleep}");
     assert!(usec("cmdstat_exec") >= 45_000, "{}", usec("cmdstat_exec"));

@@ -1,9 +1,9 @@
 //! Slots on their way to another node as a whole: the source's side.
 //!
 //! Each migration has a thread. It sends a snapshot of the slots as commands, and then what the
-//! history tells of them. When the target has nearly everything, writes to the slots are held back
-//! for a moment. The target gets the rest and claims the slots, which the cluster bus tells this
-//! node. Until then this node owns them, whatever happens.
+//! replication log tells of them. When the target has nearly everything, writes to the slots are
+//! held back for a moment. The target gets the rest and claims the slots, which the cluster bus
+//! tells this node. Until then this node owns them, whatever happens.
 //!
 //! [`SlotSource`] decides when messages are sent, and when writes are paused and resumed. This
 //! thread carries its orders out.
@@ -49,8 +49,9 @@ const MOST: usize = 64;
 const AHEAD: usize = 1 << 20;
 /// How long the thread sleeps when there is nothing to send.
 const NAP: Duration = Duration::from_millis(1);
-/// The time between two turns while the snapshot flows, in milliseconds. A turn looks at all slots.
-const TURN_EVERY: u64 = 10;
+/// The time between two iterations while the snapshot flows, in milliseconds. A loop iteration
+/// looks at all slots.
+const ITERATE_EVERY: u64 = 10;
 
 /// The migration is over: [`Export::end`] says how.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -93,14 +94,14 @@ fn agree(
     job: &Arc<SlotMigration>,
 ) -> Result<(Wire, Arc<Mailbox>), SourceEnd> {
     let config = server.engine.config();
-    let patience = Duration::from_secs(config.replication.repl_timeout.into());
+    let timeout = Duration::from_secs(config.replication.repl_timeout.into());
     // As replicas do: what comes over is their stream, too.
     let is_encrypted = config.tls.replication;
     let address = address_of(server, job.target, is_encrypted)
         .ok_or_else(|| failed("Unable to connect to target node: its address is unknown"))?;
     let tls = is_encrypted.then_some(&server.tls);
     let route = Route::to(address, &config);
-    let mut wire = Wire::open(route, patience, tls).map_err(|error| match error.kind() {
+    let mut wire = Wire::open(route, timeout, tls).map_err(|error| match error.kind() {
         io::ErrorKind::TimedOut => failed(SILENT),
         _ => failed(format!("Unable to connect to target node: {}", plain(&error))),
     })?;
@@ -117,7 +118,7 @@ fn agree(
     Ok((wire, news))
 }
 
-/// Waits for the answer to what was said.
+/// Waits for the reply to what was said.
 fn await_consent(
     wire: &mut Wire,
     news: &Mailbox,
@@ -129,10 +130,10 @@ fn await_consent(
         if job.is_cancelled() {
             return Err(SourceEnd::Cancelled);
         }
-        if time::monotonic().since(asked) > wire.patience {
+        if time::monotonic().since(asked) > wire.timeout {
             return Err(failed(SILENT));
         }
-        wire.turn(news, Duration::from_millis(100)).map_err(|error| lost(&error))?;
+        wire.iterate(news, Duration::from_millis(100)).map_err(|error| lost(&error))?;
         match wire.next().map_err(|error| lost(&error))? {
             None => {}
             Some(TargetWord::Ok) => return Ok(()),
@@ -166,18 +167,19 @@ struct Export<'a> {
     end: Option<SourceEnd>,
     /// `None`: the connection has ended.
     wire: Option<Wire>,
-    /// The time of the last turn, by the monotonic clock.
+    /// The time of the last iteration, by the monotonic clock.
     turned_at: Millis,
     /// The snapshot's thread wakes this one by it.
     news: Arc<Mailbox>,
-    /// The history from the snapshot's moment on, and what of it concerns the slots.
-    history: Option<(Reader, SlotFilter)>,
-    /// The part of the history that was read and not given to the connection yet.
+    /// The replication log from the snapshot's moment on, and what of it concerns the slots.
+    log: Option<(Reader, SlotFilter)>,
+    /// The part of the replication log that was read and not given to the connection yet.
     writes: Vec<u8>,
     excess: Excess,
-    /// `None` once writes are held back for the hand-over.
+    /// `None` once writes are held back for the cutover.
     brake: Option<Brake<'a>>,
-    /// Writes are held back since then, in microseconds, and the history has to be sent up to here.
+    /// Writes are held back since then, in microseconds, and the replication log has to be sent up
+    /// to here.
     hold: Option<(SlotHold, u64)>,
     drains_to: Option<Offset>,
     /// The last field, so that it is dropped after the buffers.
@@ -202,7 +204,7 @@ impl<'a> Export<'a> {
             wire: Some(wire),
             turned_at: time::monotonic(),
             news,
-            history: None,
+            log: None,
             writes: Vec::new(),
             excess: Excess::default(),
             brake: Some(Brake::new(&server.engine, job)),
@@ -218,7 +220,7 @@ impl<'a> Export<'a> {
         let pipe = snapshots.request_slots(self.job.slots.clone(), Arc::clone(&self.news));
         let sent = self.send_snapshot(&pipe);
         pipe.close();
-        let mut went_on = sent.and_then(|()| self.tell(SourceEvent::SnapshotSent));
+        let mut went_on = sent.and_then(|()| self.handle(SourceEvent::SnapshotSent));
         while went_on.is_ok() {
             went_on = self.send_writes();
         }
@@ -226,7 +228,7 @@ impl<'a> Export<'a> {
     }
 
     /// Tells the source what happens, and carries out what it wants.
-    fn tell(&mut self, event: SourceEvent) -> Result<(), Over> {
+    fn handle(&mut self, event: SourceEvent) -> Result<(), Over> {
         let mut events = VecDeque::from([event]);
         while let Some(event) = events.pop_front() {
             let mut orders = Vec::new();
@@ -258,7 +260,7 @@ impl<'a> Export<'a> {
                 self.brake = None;
                 let hold = SlotHold::new(engine, self.job.name, &self.job.slots);
                 self.hold = Some((hold, time::monotonic_us()));
-                // Whoever was in the middle of a write is through when the world has been alone.
+                // Taking the global lock exclusively waits for every write that is under way.
                 drop(engine.keyspace.enter_exclusive());
                 self.drains_to = Some(engine.log.offset());
             }
@@ -310,8 +312,8 @@ impl<'a> Export<'a> {
             is_cancelled: self.job.is_cancelled(),
             lag: self.lag(),
             may_pause: !server.engine.slot_migrations.prevents_pause.load(Relaxed),
-            answered: in_doubt.and_then(|cluster| cluster.answered_at(self.job.target)),
-            majority_answered: asking.and_then(|cluster| cluster.majority_answered_at()),
+            replied: in_doubt.and_then(|cluster| cluster.replied_at(self.job.target)),
+            majority_replied: asking.and_then(|cluster| cluster.majority_replied_at()),
             silence: u64::from(config.replication.repl_timeout) * 1000,
             may_lack: may_lack(config.cluster.slot_migration_max_failover_repl_bytes),
             longest_hold: u64::from(config.cluster.manual_failover_timeout),
@@ -325,19 +327,19 @@ impl<'a> Export<'a> {
         routing.is_some_and(|view| view.node(self.job.target).is_none())
     }
 
-    /// One turn of the connection. Waits at most this long if there is nothing to do.
-    fn turn(&mut self, wait: Duration) -> Result<(), Over> {
+    /// One iteration of the connection. Waits at most this long if there is nothing to do.
+    fn iterate(&mut self, wait: Duration) -> Result<(), Over> {
         self.turned_at = time::monotonic();
         if self.source.is_sending() && self.has_forgotten_target() {
             self.fail("The target is no longer a node of this cluster")?;
         }
-        self.tell(SourceEvent::Tick)?;
+        self.handle(SourceEvent::Tick)?;
         let Some(wire) = &mut self.wire else {
             std::thread::sleep(wait.max(NAP));
             return Ok(());
         };
         let mut heard = Vec::new();
-        let turned = wire.turn(&self.news, wait).and_then(|()| {
+        let turned = wire.iterate(&self.news, wait).and_then(|()| {
             while let Some(word) = wire.next()? {
                 heard.push(word);
             }
@@ -346,13 +348,13 @@ impl<'a> Export<'a> {
         self.job.set_sent(wire.total);
         for word in heard {
             self.job.acknowledge(time::unix());
-            self.tell(SourceEvent::Heard(word))?;
+            self.handle(SourceEvent::Heard(word))?;
         }
         match turned {
             Ok(()) => Ok(()),
             Err(_) => {
                 self.wire = None;
-                self.tell(SourceEvent::Failed(DISCONNECTED.to_owned()))
+                self.handle(SourceEvent::Failed(DISCONNECTED.to_owned()))
             }
         }
     }
@@ -360,15 +362,15 @@ impl<'a> Export<'a> {
     /// Sends the slots as they were at one moment, as commands.
     fn send_snapshot(&mut self, pipe: &Pipe) -> Result<(), Over> {
         // The source's first orders name the phase before the snapshot, so they must come first.
-        self.tell(SourceEvent::Tick)?;
+        self.handle(SourceEvent::Tick)?;
         let start = loop {
             match pipe.take_start() {
                 Some(Ok(start)) => break start,
                 Some(Err(())) => return self.fail("No snapshot can be taken"),
-                None => self.turn(Duration::from_millis(100))?,
+                None => self.iterate(Duration::from_millis(100))?,
             }
         };
-        self.history = Some((start.reader, SlotFilter::new(self.job.slots.clone())));
+        self.log = Some((start.reader, SlotFilter::new(self.job.slots.clone())));
         self.job.enter(Phase::Snapshotting, time::unix());
         let options = LoadOptions::of(&self.server.engine.config(), time::unix());
         let job = self.job;
@@ -389,36 +391,37 @@ impl<'a> Export<'a> {
     }
 
     fn fail(&mut self, why: &str) -> Result<(), Over> {
-        self.tell(SourceEvent::Failed(why.to_owned()))
+        self.handle(SourceEvent::Failed(why.to_owned()))
     }
 
     /// Sends bytes of the snapshot as fast as the target takes them.
     fn send(&mut self, bytes: &[u8]) -> Result<(), Over> {
         while self.unsent() > AHEAD {
-            self.turn(NAP)?;
-            self.read_history()?;
+            self.iterate(NAP)?;
+            self.read_log()?;
         }
         if let Some(wire) = &mut self.wire {
             wire.out().extend_from_slice(bytes);
-            // The next turn finds a broken connection.
+            // The next iteration finds a broken connection.
             let _ = wire.send();
         }
-        if time::monotonic().since(self.turned_at) >= TURN_EVERY {
-            self.turn(Duration::ZERO)?;
+        if time::monotonic().since(self.turned_at) >= ITERATE_EVERY {
+            self.iterate(Duration::ZERO)?;
         }
-        self.read_history()
+        self.read_log()
     }
 
-    /// Reads what was written meanwhile, so that of the history little is kept for this migration.
-    fn read_history(&mut self) -> Result<(), Over> {
-        match self.take_history() {
+    /// Reads what was written meanwhile, so that of the replication log little is kept for this
+    /// migration.
+    fn read_log(&mut self) -> Result<(), Over> {
+        match self.take_log() {
             Ok(()) => Ok(()),
             Err(why) => self.fail(&why),
         }
     }
 
-    fn take_history(&mut self) -> Result<(), String> {
-        let Some((reader, filter)) = &mut self.history else { return Ok(()) };
+    fn take_log(&mut self) -> Result<(), String> {
+        let Some((reader, filter)) = &mut self.log else { return Ok(()) };
         let before = self.writes.len();
         while self.writes.len() - before < AHEAD {
             let bytes = reader.peek().map_err(|_| "The history was replaced")?;
@@ -441,8 +444,8 @@ impl<'a> Export<'a> {
     fn restrain(&mut self, pending: u64) -> Result<(), String> {
         let (config, now, lag) = (self.server.engine.config(), time::monotonic(), self.lag());
         let limit = config.network.client_output_buffer_limit.replica;
-        let patience = u64::from(config.cluster.manual_failover_timeout);
-        let is_stalled = self.full_since().is_some_and(|since| now.since(since) > patience);
+        let timeout = u64::from(config.cluster.manual_failover_timeout);
+        let is_stalled = self.full_since().is_some_and(|since| now.since(since) > timeout);
         if let Some(brake) = &mut self.brake {
             let is_due = self.source.is_catching_up() && brake.is_due(lag);
             let room = brake::room(&limit, self.job.status().keys);
@@ -466,13 +469,13 @@ impl<'a> Export<'a> {
         self.wire.as_ref().map_or(0, Wire::unsent)
     }
 
-    /// Bytes of the history that the target still lacks.
+    /// Bytes of the replication log that the target still lacks.
     fn lag(&self) -> u64 {
-        let unread = self.history.as_ref().map_or(0, |(reader, _)| reader.lag());
+        let unread = self.log.as_ref().map_or(0, |(reader, _)| reader.lag());
         unread + (self.writes.len() + self.unsent()) as u64
     }
 
-    /// Gives the connection what was read of the history.
+    /// Gives the connection what was read of the replication log.
     fn pass_on(&mut self) {
         if let Some(wire) = self.wire.as_mut().filter(|wire| wire.unsent() < AHEAD) {
             let out = wire.out();
@@ -492,23 +495,23 @@ impl<'a> Export<'a> {
     /// Sends what was written since the snapshot, for as long as the target needs it.
     fn send_writes(&mut self) -> Result<(), Over> {
         if self.source.is_sending() {
-            self.read_history()?;
+            self.read_log()?;
             if self.source.is_drained() {
                 self.writes.clear();
             }
             self.pass_on();
-            let is_read = |end| self.history.as_ref().is_none_or(|(from, _)| from.offset() >= end);
+            let is_read = |end| self.log.as_ref().is_none_or(|(from, _)| from.offset() >= end);
             if self.drains_to.is_some_and(is_read) && self.writes.is_empty() {
                 self.drains_to = None;
-                self.tell(SourceEvent::Drained)?;
+                self.handle(SourceEvent::Drained)?;
             }
         } else {
             // Nothing is kept for a target that has everything.
-            self.history = None;
+            self.log = None;
         }
         // A full connection ends the wait as soon as it has room.
         let has_work = self.lag() > 0 && self.full_since().is_none();
-        self.turn(if has_work { Duration::ZERO } else { NAP })
+        self.iterate(if has_work { Duration::ZERO } else { NAP })
     }
 }
 
@@ -560,8 +563,8 @@ impl Read for Payload<'_, '_, '_> {
                 PipeContent::Failed => return Err(io::ErrorKind::UnexpectedEof.into()),
                 PipeContent::Empty => {
                     let export = &mut *self.export.borrow_mut();
-                    let waited = export.turn(NAP);
-                    waited.and_then(|()| export.read_history()).map_err(stopped)?;
+                    let waited = export.iterate(NAP);
+                    waited.and_then(|()| export.read_log()).map_err(stopped)?;
                 }
             }
         }

@@ -27,18 +27,19 @@ pub(super) struct Wire {
     /// Since when the system has taken none of the bytes that wait, by the monotonic clock.
     pub(super) full_since: Option<Millis>,
     input: Vec<u8>,
-    /// How long its first answers may take, in milliseconds.
-    pub(super) patience: u64,
+    /// How long its first replies may take, in milliseconds.
+    pub(super) timeout: u64,
 }
 
 impl Wire {
-    /// Connects to the target; a TLS handshake, if there is to be one, is part of the first turns.
+    /// Connects to the target; a TLS handshake, if there is to be one, is part of the first
+    /// iterations.
     pub(super) fn open(
         route: Route,
-        patience: Duration,
+        timeout: Duration,
         tls: Option<&Encryption>,
     ) -> io::Result<Wire> {
-        let socket = route.connect_within(patience)?;
+        let socket = route.connect_within(timeout)?;
         socket.set_nodelay(true)?;
         socket.set_nonblocking(true)?;
         let socket = match tls {
@@ -46,7 +47,7 @@ impl Wire {
             None => socket2::Socket::from(socket).into(),
         };
         let (out, input) = (Vec::new(), Vec::new());
-        let patience = patience.as_millis() as u64;
+        let timeout = timeout.as_millis() as u64;
         Ok(Wire {
             socket,
             is_behind: false,
@@ -55,7 +56,7 @@ impl Wire {
             total: 0,
             full_since: None,
             input,
-            patience,
+            timeout,
         })
     }
 
@@ -69,7 +70,7 @@ impl Wire {
         self.out.capacity()
     }
 
-    /// Where whole commands are appended, which leave with the next turns.
+    /// Where whole commands are appended, which leave with the next iterations.
     pub(super) fn out(&mut self) -> &mut Vec<u8> {
         // A slow target never lets the buffer run empty.
         if self.sent >= self.unsent() {
@@ -88,7 +89,7 @@ impl Wire {
     ///
     /// # Errors
     /// If the connection has ended.
-    pub(super) fn turn(&mut self, news: &Mailbox, wait: Duration) -> io::Result<()> {
+    pub(super) fn iterate(&mut self, news: &Mailbox, wait: Duration) -> io::Result<()> {
         self.send()?;
         // Until the end of a handshake the socket takes nothing, whatever room there is.
         let waits = self.unsent() > 0 && !self.socket.is_handshaking();

@@ -35,15 +35,15 @@ impl Link {
     /// Does a TLS handshake over a new connection, within this time.
     ///
     /// # Errors
-    /// Why the other server is not trusted, or does not trust this one, or does not answer.
+    /// Why the other server is not trusted, or does not trust this one, or does not reply.
     pub(crate) fn encrypted(
         socket: TcpStream,
         encryption: &Encryption,
-        patience: Duration,
+        timeout: Duration,
     ) -> io::Result<Link> {
         let session = encryption.session_with_server()?;
         let mut tls = Encrypted { session, arrived: vec![0; CHUNK], plain: Vec::new(), taken: 0 };
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         let (reading, writing) = (socket.read_timeout()?, socket.write_timeout()?);
         while tls.session.is_handshaking() {
             let left = deadline.saturating_duration_since(Instant::now());
@@ -120,7 +120,7 @@ impl Drop for Link {
 }
 
 impl AsFd for Link {
-    /// For poll.
+    /// The descriptor to poll.
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
     }

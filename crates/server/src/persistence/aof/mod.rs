@@ -2,12 +2,12 @@
 //!
 //! One thread (`writing.rs`) copies the log's bytes to the last increment and has it synced
 //! (`syncing.rs`), as `appendfsync` wants it. So the threads that serve clients never wait for the
-//! disk: with `always` it is their answers that wait, for the offset that [`Aof::durable`] says. A
+//! disk: with `always` it is their replies that wait, for the offset that [`Aof::durable`] says. A
 //! rewrite (`rewrite.rs`) is a snapshot that becomes the base of a new increment.
 //!
-//! Whoever changes the history as a whole, or its name, does so with the world alone, and leaves an
-//! order with the offset before others come in again. The thread carries it out when it has written
-//! up to there.
+//! Whoever changes the replication log as a whole, or its name, does so with the exclusive global
+//! lock, and leaves an order with the offset before others come in again. The thread carries it out
+//! when it has written up to there.
 //!
 //! Not here: the files (`tessera-persist`), and loading them (`replay.rs`).
 
@@ -27,11 +27,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 use std::time::Duration;
 use tessera_config::Config;
 use tessera_config::table::persistence::AppendFsync;
-use tessera_engine::{AofFacts, Health, Mode};
+use tessera_engine::{AofStatus, Health, Mode};
 use tessera_log::{Identity, Reader};
-use tessera_persist::{AofDir, AofWriter, BaseKind, HistoryMark};
+use tessera_persist::{AofDir, AofWriter, BaseKind, LogMark};
 use tessera_slot::Offset;
-use tessera_store::WorldExclusive;
+use tessera_store::ExclusiveGuard;
 
 pub(crate) use rewrite::Rewrites;
 pub(crate) use writing::run;
@@ -44,15 +44,15 @@ const MOST_KEPT: u64 = 512 << 20;
 
 /// An order for the thread. Orders run in sequence, each once the log is written up to its offset.
 enum Order {
-    /// The append-only file begins, or begins anew with another history.
+    /// The append-only file begins, or begins anew with another replication log.
     Begin(Box<Beginning>),
     /// A snapshot was taken at this moment: what follows goes into another increment.
-    Snapshot(HistoryMark),
+    Snapshot(LogMark),
     /// The snapshot is in this file, in this form.
     Base(String, BaseKind),
     /// There will be no such snapshot.
     NoBase,
-    /// From this offset on the history has these names.
+    /// From this offset on the replication log has these names.
     Renamed(Offset, Identity),
     /// The file is turned off: what was written so far is brought to disk.
     End,
@@ -62,9 +62,9 @@ enum Order {
 struct Beginning {
     /// Goes on in what was loaded; `None`: the file is new.
     writer: Option<AofWriter<OsDisk>>,
-    /// The present moment of the history.
-    mark: HistoryMark,
-    /// Stands there.
+    /// The present moment of the replication log.
+    mark: LogMark,
+    /// Reads the replication log from `mark` on.
     reader: Reader,
     /// The data of that moment, if it is in a file already.
     base: Option<KeptFile>,
@@ -75,15 +75,15 @@ pub(crate) struct Aof {
     is_on: AtomicBool,
     /// The thread waits: whoever has something for it wakes it.
     is_idle: AtomicBool,
-    /// The history up to here is in the file; the thread's, read by others.
+    /// The replication log up to here is in the file; the thread's, read by others.
     written: AtomicU64,
     /// The log is kept from here on, since the increment is not on disk beyond.
     kept_from: AtomicU64,
-    /// Answers that depend on the history up to here may leave (`appendfsync always`).
+    /// Replies that depend on the replication log up to here may leave (`appendfsync always`).
     durable: AtomicU64,
-    /// The history up to here is on disk, whatever `appendfsync` says.
+    /// The replication log up to here is on disk, whatever `appendfsync` says.
     synced: AtomicU64,
-    /// Raised whenever the history is replaced by another one.
+    /// Raised whenever the replication log is replaced by another one.
     epoch: AtomicU64,
     /// Somebody waits for the disk, whatever `appendfsync` says.
     wants_sync: AtomicBool,
@@ -153,19 +153,19 @@ impl Aof {
         self.sleep.store(micros, Ordering::Relaxed);
     }
 
-    /// Answers that depend on the history up to here may leave.
+    /// Replies that depend on the replication log up to here may leave.
     #[inline]
     pub(crate) fn durable(&self) -> Offset {
         Offset(self.durable.load(Ordering::Acquire))
     }
 
-    /// Raised whenever the history is replaced by another one: answers that wait for the old one
-    /// would wait for ever.
+    /// Raised whenever the replication log is replaced by another one: replies that wait for the
+    /// old one would wait for ever.
     pub(crate) fn epoch(&self) -> u64 {
         self.epoch.load(Ordering::Acquire)
     }
 
-    /// The history up to here is on disk; `None`: the file is off.
+    /// The replication log up to here is on disk; `None`: the file is off.
     pub(crate) fn synced(&self) -> Option<Offset> {
         self.is_on().then(|| Offset(self.synced.load(Ordering::Acquire)))
     }
@@ -208,27 +208,28 @@ impl Aof {
     /// Turns the file on, for the data as it is. It is of use when the first snapshot is in it,
     /// which is asked for here. Called with nothing locked.
     pub(crate) fn turn_on(&self, server: &Arc<Server>) {
-        let mut world = server.engine.keyspace.enter_exclusive();
-        self.begin(server, &mut world);
-        drop(world);
+        let mut global = server.engine.keyspace.enter_exclusive();
+        self.begin(server, &mut global);
+        drop(global);
         tracing::info!("The append-only file is on. AOF background was scheduled.");
         self.rewrites.ask(server);
     }
 
-    /// As [`Aof::turn_on`], without the snapshot, for a caller who has the world alone.
-    pub(crate) fn begin(&self, server: &Server, _: &mut WorldExclusive<'_>) {
+    /// As [`Aof::turn_on`], without the snapshot, for a caller who has the exclusive global lock.
+    pub(crate) fn begin(&self, server: &Server, _: &mut ExclusiveGuard<'_>) {
         let log = &server.engine.log;
         log.activate(random_id());
         let (_, reader) = log.start_full_sync();
         self.start(server, (None, None), reader);
     }
 
-    /// Goes on in what was loaded, from the present end of the log. The caller has the world alone.
+    /// Goes on in what was loaded, from the present end of the log. The caller has the exclusive
+    /// global lock.
     pub(crate) fn resume(
         &self,
         server: &Server,
         writer: AofWriter<OsDisk>,
-        _: &mut WorldExclusive<'_>,
+        _: &mut ExclusiveGuard<'_>,
     ) {
         let (_, reader) = server.engine.log.start_full_sync();
         self.start(server, (Some(writer), None), reader);
@@ -242,7 +243,7 @@ impl Aof {
     ) {
         let mark = present_mark(server);
         let durable = writer.as_ref().and_then(AofWriter::durable).unwrap_or(Offset(0));
-        // With the order: the thread tells nothing of the history before from here on.
+        // With the order: the thread tells nothing of the replication log before from here on.
         let mut orders = self.orders.lock();
         for (number, value) in [
             (&self.written, mark.offset),
@@ -272,11 +273,11 @@ impl Aof {
         server.wake_waiting();
     }
 
-    /// Has commands know whether their answers wait for the disk. Without a base a restart finds
+    /// Has commands know whether their replies wait for the disk. Without a base a restart finds
     /// nothing, whatever is on disk: so there is nothing to wait for then.
     pub(crate) fn note_policy(&self, server: &Server) {
         let policy = server.engine.config().persistence.appendfsync;
-        // Under the mutex: nobody says so about a history that was replaced since.
+        // Under the mutex: nobody says so about a replication log that was replaced since.
         let orders = self.orders.lock();
         let waits = self.is_on() && policy == AppendFsync::Always && !self.is_without_base();
         server.engine.set_mode(Mode::DURABLE, waits);
@@ -284,12 +285,13 @@ impl Aof {
         self.wake();
     }
 
-    /// The data was replaced by another history's, if the file is on. `base` holds it, if it is in
-    /// a file already. The caller has the world alone. True: he then calls [`Rewrites::ask`].
+    /// The data was replaced by another replication log's, if the file is on. `base` holds it, if
+    /// it is in a file already. The caller has the exclusive global lock. True: he then calls
+    /// [`Rewrites::ask`].
     pub(crate) fn note_replaced(
         &self,
         server: &Server,
-        _: &mut WorldExclusive<'_>,
+        _: &mut ExclusiveGuard<'_>,
         base: Option<KeptFile>,
     ) -> bool {
         if !self.is_on() {
@@ -306,11 +308,11 @@ impl Aof {
         needs_base
     }
 
-    /// The history goes on under another name from its present end on. The caller has the world
-    /// alone.
-    pub(crate) fn note_renamed(&self, server: &Server, _: &mut WorldExclusive<'_>) {
+    /// The replication log goes on under another name from its present end on. The caller has the
+    /// exclusive global lock.
+    pub(crate) fn note_renamed(&self, server: &Server, _: &mut ExclusiveGuard<'_>) {
         if self.is_on() {
-            let HistoryMark { offset, identity, .. } = present_mark(server);
+            let LogMark { offset, identity, .. } = present_mark(server);
             self.order(Order::Renamed(offset, identity));
         }
     }
@@ -334,9 +336,9 @@ impl Aof {
 
     /// Waits until everything that is in the log by now is on disk. False: the disk does not take
     /// it. Called with nothing locked.
-    pub(crate) fn flush(&self, server: &Server, patience: Duration) -> bool {
+    pub(crate) fn flush(&self, server: &Server, timeout: Duration) -> bool {
         let end = server.engine.log.offset();
-        let deadline = time::monotonic().plus(patience.as_millis() as u64);
+        let deadline = time::monotonic().plus(timeout.as_millis() as u64);
         while self.is_on() && Offset(self.synced.load(Ordering::Acquire)) < end {
             if time::monotonic() >= deadline || self.fault().is_some() {
                 return false;
@@ -353,19 +355,19 @@ impl Aof {
         if self.is_on() { self.writer_status.lock().fault.clone() } else { None }
     }
 
-    pub(super) fn facts(&self, server: &Server) -> AofFacts {
+    pub(super) fn status(&self, server: &Server) -> AofStatus {
         let writer_status = self.writer_status.lock().clone();
         let end = server.engine.log.offset().0;
         let behind = end.saturating_sub(self.written.load(Ordering::Acquire));
         let health = if writer_status.fault.is_some() { Health::Bad } else { Health::Good };
-        AofFacts {
+        AofStatus {
             enabled: self.is_on(),
             write_health: health,
             size: writer_status.size,
             behind: if self.is_on() { behind } else { 0 },
             syncing: writer_status.is_syncing,
             delayed: writer_status.delayed,
-            ..self.rewrites.facts()
+            ..self.rewrites.status()
         }
     }
 
@@ -378,10 +380,10 @@ impl Aof {
     }
 }
 
-/// The present end of the history. The caller has the world alone.
-fn present_mark(server: &Server) -> HistoryMark {
+/// The present end of the replication log. The caller has the exclusive global lock.
+fn present_mark(server: &Server) -> LogMark {
     let log = &server.engine.log;
-    HistoryMark { identity: log.identity(), offset: log.offset(), db: log.stream_db() }
+    LogMark { identity: log.identity(), offset: log.offset(), db: log.stream_db() }
 }
 
 /// The directory of the append-only file, with what is there.

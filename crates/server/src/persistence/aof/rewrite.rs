@@ -15,12 +15,12 @@ use std::time::Duration;
 use tessera_config::Config;
 use tessera_config::table::persistence::RdbSaveVersion;
 use tessera_dataset::{LoadOptions, Observer, Progress, Purpose, Versions, split_aging, translate};
-use tessera_engine::{AofFacts, Fail, Health};
-use tessera_persist::{BaseKind, DataFile, Disk, HistoryMark, OWN_CHANGES};
+use tessera_engine::{AofStatus, Fail, Health};
+use tessera_persist::{BaseKind, DataFile, Disk, LogMark, OWN_CHANGES};
 use tessera_slot::Millis;
 
 /// After so many failures in a row there are pauses between rewrites that begin by themselves.
-const PATIENT_AFTER: u64 = 3;
+const BACK_OFF_AFTER: u64 = 3;
 /// The longest such pause, in milliseconds.
 const LONGEST_PAUSE: u64 = 60 * 60 * 1000;
 /// The shortest such pause, in milliseconds.
@@ -32,7 +32,7 @@ const FLUSH_BEFORE: Duration = Duration::from_secs(1);
 /// Rewrites, and what is known of them.
 #[derive(Default)]
 pub(crate) struct Rewrites {
-    /// A leaf.
+    /// A leaf in the lock order: nothing else is locked while it is held.
     state: Mutex<State>,
 }
 
@@ -80,7 +80,7 @@ impl Rewrites {
         server.snapshots.request_file(Box::new(owner), cancelled);
     }
 
-    /// BGREWRITEAOF; gives the status that is the answer.
+    /// BGREWRITEAOF; gives the status that is the reply.
     ///
     /// # Errors
     /// Why nothing is done.
@@ -89,7 +89,7 @@ impl Rewrites {
         server: &Arc<Server>,
         in_transaction: bool,
     ) -> std::result::Result<&'static str, Fail> {
-        if server.follow.is_incomplete() {
+        if server.receiver.is_incomplete() {
             return Err(Fail::text(NOT_WHOLE));
         }
         if self.state.lock().running.is_some() {
@@ -98,7 +98,7 @@ impl Rewrites {
             ));
         }
         self.ask(server);
-        Ok(match in_transaction || self.facts().scheduled {
+        Ok(match in_transaction || self.status().scheduled {
             true => "Background append only file rewriting scheduled",
             false => "Background append only file rewriting started",
         })
@@ -134,12 +134,12 @@ impl Rewrites {
     }
 
     /// The state of rewrites, for INFO.
-    pub(super) fn facts(&self) -> AofFacts {
+    pub(super) fn status(&self) -> AofStatus {
         let state = self.state.lock();
         let is_scheduled = state.running.as_ref().is_some_and(|running| running.is_scheduled);
         let begun = state.running.as_ref().filter(|running| !running.is_scheduled);
         let since = begun.map(|running| running.since);
-        AofFacts {
+        AofStatus {
             rewriting: since.map(|since| time::monotonic().since(since) / 1000),
             scheduled: state.is_wanted || is_scheduled,
             rewrite_health: state.health,
@@ -147,7 +147,7 @@ impl Rewrites {
             rewrites: state.count,
             failed_rewrites: state.failed,
             base_size: state.base_size.unwrap_or(0),
-            ..AofFacts::default()
+            ..AofStatus::default()
         }
     }
 
@@ -168,7 +168,7 @@ impl Rewrites {
         }
         let growth = (size.saturating_mul(100) / base.max(1)).saturating_sub(100);
         drop(state);
-        if growth >= percent && !server.follow.is_incomplete() {
+        if growth >= percent && !server.receiver.is_incomplete() {
             tracing::info!("Starting automatic rewriting of AOF on {growth}% growth");
             self.ask(server);
         }
@@ -221,7 +221,7 @@ impl Rewrites {
         let state = self.state.lock();
         let is_due = state.running.is_none() && time::monotonic().since(state.failed_at) >= 1000;
         drop(state);
-        if is_due && !server.follow.is_incomplete() {
+        if is_due && !server.receiver.is_incomplete() {
             self.ask(server);
         }
     }
@@ -229,7 +229,7 @@ impl Rewrites {
 
 impl State {
     fn is_pausing(&self) -> bool {
-        let Some(beyond) = self.failed.checked_sub(PATIENT_AFTER) else { return false };
+        let Some(beyond) = self.failed.checked_sub(BACK_OFF_AFTER) else { return false };
         let pause = SHORTEST_PAUSE.saturating_mul(1 << beyond.min(10)).min(LONGEST_PAUSE);
         time::monotonic().since(self.failed_at) < pause
     }
@@ -253,7 +253,7 @@ struct Base {
     has_begun: bool,
     /// The append-only file is off: the base is all that there will be.
     is_alone: bool,
-    /// The data holds changes that the history does not tell.
+    /// The data holds changes that the replication log lacks.
     has_own_changes: bool,
     /// Fields of some hashes expire. Redis and Valkey both read these only as commands.
     has_aging: bool,
@@ -369,7 +369,7 @@ impl FileOwner for BaseFile {
         DataFile::create(base.disk.clone(), &base.temporary, self.in_portions)
     }
 
-    fn needs_history(&self) -> bool {
+    fn needs_log(&self) -> bool {
         !self.base.is_alone
     }
 
@@ -384,7 +384,7 @@ impl FileOwner for BaseFile {
         let aof = &server.persistence.aof;
         aof.rewrites.note_begun();
         // A full synchronisation may have begun while this rewrite waited for its turn.
-        if server.follow.is_incomplete() {
+        if server.receiver.is_incomplete() {
             base.cancelled.store(true, Relaxed);
         }
         if base.is_alone {
@@ -396,7 +396,7 @@ impl FileOwner for BaseFile {
         {
             // Whoever reads the new increment does not know which database was selected before.
             server.engine.log.select_next();
-            aof.order(Order::Snapshot(HistoryMark { identity, offset, db: moment.stream_db }));
+            aof.order(Order::Snapshot(LogMark { identity, offset, db: moment.stream_db }));
             base.has_begun = true;
         } else {
             base.cancelled.store(true, Relaxed);

@@ -32,14 +32,14 @@ impl Syncer {
     /// If there can be no more threads.
     pub(super) fn start(server: &Arc<Server>) -> Result<Syncer> {
         let (files, wanted) = channel::<OsFile>();
-        let (tell, ended) = channel();
+        let (handle, ended) = channel();
         let server: Weak<Server> = Arc::downgrade(server);
         std::thread::Builder::new().name("aof-sync".to_owned()).spawn(move || {
             while let Ok(mut file) = wanted.recv() {
                 let started = Instant::now();
                 let outcome = file.sync_and_evict();
                 drop(file);
-                if tell.send(Synced { outcome, took: started.elapsed() }).is_err() {
+                if handle.send(Synced { outcome, took: started.elapsed() }).is_err() {
                     return;
                 }
                 if let Some(server) = server.upgrade() {

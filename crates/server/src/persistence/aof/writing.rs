@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use tessera_config::Config;
 use tessera_config::table::persistence::AppendFsync;
 use tessera_engine::Mode;
-use tessera_log::{HistoryReplaced, Reader};
+use tessera_log::{LogReplaced, Reader};
 use tessera_persist::{AofWriter, BaseKind, Fault};
 use tessera_slot::{Millis, Offset};
 
@@ -39,7 +39,7 @@ const SYNC_EARLY: u64 = 8 << 20;
 const SYNC_AT_MOST: u64 = 64 << 20;
 /// A sync that takes longer than this holds the next one up, which is counted.
 const SLOW_SYNC: Duration = Duration::from_secs(2);
-/// Files of the history that are removed before the next look at the log.
+/// Manifest history files that are removed before the next look at the log.
 const REMOVED_AT_ONCE: usize = 1;
 
 /// The time that the file is to have, Unix seconds (`aof-timestamp-enabled`).
@@ -68,7 +68,7 @@ struct File {
     reader: Reader,
     /// Keeps the log from where the file is on disk: after a failed sync that is written again.
     kept: Reader,
-    /// The history has been replaced; an order says how to go on.
+    /// The replication log has been replaced; an order says how to go on.
     is_cut_off: bool,
     /// The snapshot under way belongs to this file's present increment.
     expects_base: bool,
@@ -89,7 +89,7 @@ enum Next {
     GoOn,
     /// Nothing for so long, unless somebody wakes the thread.
     Rest(Duration),
-    /// The end.
+    /// Ends the thread.
     Quit,
 }
 
@@ -150,14 +150,14 @@ impl Writing {
         }
         let written = file.writer.written().0.saturating_sub(before.0);
         let policy = config.persistence.appendfsync;
-        let is_spared = config.persistence.no_appendfsync_on_rewrite
+        let skips_sync = config.persistence.no_appendfsync_on_rewrite
             && server.snapshots.progress.keys().is_some();
-        if is_quit || policy == AppendFsync::Always && !is_spared {
+        if is_quit || policy == AppendFsync::Always && !skips_sync {
             self.sync()?;
-        } else if self.is_sync_due(policy == AppendFsync::Everysec && !is_spared) {
+        } else if self.is_sync_due(policy == AppendFsync::Everysec && !skips_sync) {
             self.begin_sync()?;
         }
-        self.publish(is_spared);
+        self.publish(skips_sync);
         self.note_good();
         if is_quit && self.is_settled() {
             return Ok(Next::Quit);
@@ -220,7 +220,7 @@ impl Writing {
             Order::Begin(beginning) => self.begin(*beginning),
             Order::Snapshot(mark) => {
                 let Some(file) = &mut self.file else { return Ok(()) };
-                // Ignore a snapshot of a history that has since been replaced.
+                // Ignore a snapshot of a replication log that has since been replaced.
                 if file.is_cut_off || file.writer.written() != mark.offset {
                     return Ok(());
                 }
@@ -243,7 +243,7 @@ impl Writing {
             }
             Order::Renamed(offset, identity) => {
                 if let Some(file) = self.file.as_mut().filter(|file| !file.is_cut_off) {
-                    file.writer.rename_history(identity, offset);
+                    file.writer.rename_log(identity, offset);
                 }
                 Ok(())
             }
@@ -290,7 +290,7 @@ impl Writing {
         // A writer that has begun elsewhere stands at the same offset.
         debug_assert_eq!(writer.written(), reader.offset());
         let Ok(kept) = reader.duplicate() else {
-            // The history was replaced since: another order follows.
+            // The replication log was replaced since: another order follows.
             return Ok(());
         };
         let mut file = File { writer, reader, kept, is_cut_off: false, expects_base: false };
@@ -345,7 +345,7 @@ impl Writing {
                 return Ok(());
             };
             if bytes.is_empty() {
-                // The end is that of a longer history, which was replaced since.
+                // The end is that of a longer replication log, which was replaced since.
                 return Ok(());
             }
             let started = Instant::now();
@@ -428,13 +428,13 @@ impl Writing {
     }
 
     /// Tells others how far the file is.
-    fn publish(&mut self, is_spared: bool) {
+    fn publish(&mut self, skips_sync: bool) {
         let Some(file) = &mut self.file else { return };
         let aof = &self.server.persistence.aof;
         file.keep_from_synced();
         let orders = aof.orders.lock();
         if orders.queue.iter().any(|order| matches!(order, Order::Begin(_))) {
-            // The numbers are those of another history by now.
+            // The numbers are those of another replication log by now.
             return;
         }
         aof.kept_from.store(file.writer.synced().0, Ordering::Relaxed);
@@ -446,7 +446,7 @@ impl Writing {
         let durable = match file.writer.durable() {
             None => None,
             // The operator has chosen so.
-            Some(_) if is_spared => Some(file.writer.written()),
+            Some(_) if skips_sync => Some(file.writer.written()),
             durable => durable,
         };
         let has_news = durable
@@ -559,7 +559,7 @@ fn next_bytes<'a>(
     reader: &'a mut Reader,
     placeholder: &'a mut Option<(u64, Option<Vec<u8>>)>,
     end: Offset,
-) -> Result<&'a [u8], HistoryReplaced> {
+) -> Result<&'a [u8], LogReplaced> {
     let (at, omission) = (reader.offset().0, reader.next_omission()?);
     let bytes = reader.peek()?;
     let count = |until: u64| (bytes.len() as u64).min(until.min(end.0) - at) as usize;
@@ -574,13 +574,13 @@ fn next_bytes<'a>(
     Ok(&bytes[..count(end)])
 }
 
-/// Moves a reader forward, if its history is still there.
+/// Moves a reader forward, if its replication log is still there.
 fn advance_to(reader: &mut Reader, at: Offset) {
     while reader.offset() < at {
         let left = (at.0 - reader.offset().0) as usize;
         let count = match reader.peek() {
             Ok(bytes) => bytes.len().min(left),
-            Err(HistoryReplaced) => return,
+            Err(LogReplaced) => return,
         };
         reader.advance(count);
     }

@@ -1,6 +1,6 @@
 //! A snapshot that goes into a file which stays: BGSAVE's, and the base of an append-only file.
 
-use super::sink::{Moment, Sink, SinkPatience};
+use super::sink::{Moment, Sink, StallLimit};
 use crate::persistence::disk::OsDisk;
 use std::io::Result;
 use std::sync::Arc;
@@ -20,13 +20,14 @@ pub(crate) trait FileOwner: Send {
     /// The file system's.
     fn open(&mut self) -> Result<SnapshotFile>;
 
-    /// Whether the history must be kept from the moment of the snapshot on.
-    fn needs_history(&self) -> bool;
+    /// Whether the replication log must be kept from the moment of the snapshot on.
+    fn needs_log(&self) -> bool;
 
     /// The versions that the file may have.
     fn versions(&self) -> Versions;
 
-    /// The snapshot stands at this moment. The caller has the world alone: this must not block.
+    /// The snapshot stands at this moment. The caller has the exclusive global lock: this must not
+    /// block.
     fn begun(&mut self, moment: &Moment);
 
     /// The snapshot is whole. Takes the file, which is still under its temporary name.
@@ -81,8 +82,8 @@ impl Sink for FileSink {
         self.end(false);
     }
 
-    fn needs_history(&self) -> bool {
-        self.owner.needs_history()
+    fn needs_log(&self) -> bool {
+        self.owner.needs_log()
     }
 
     fn begin(&mut self, _: &Engine, moment: &Moment) {
@@ -93,7 +94,7 @@ impl Sink for FileSink {
         !self.cancelled.load(Relaxed)
     }
 
-    fn push(&mut self, chunk: &Arc<Vec<u8>>, _: &SinkPatience<'_>) -> bool {
+    fn push(&mut self, chunk: &Arc<Vec<u8>>, _: &StallLimit<'_>) -> bool {
         let Some(file) = &mut self.file else { return false };
         if self.cancelled.load(Relaxed) {
             return false;

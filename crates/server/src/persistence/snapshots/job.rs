@@ -1,7 +1,7 @@
 //! One walk through the keyspace, for all sinks that have come together.
 
 use super::progress::Progress;
-use super::sink::{Moment, Sink, SinkPatience};
+use super::sink::{Moment, Sink, StallLimit};
 use crate::background::share::{Share, Work};
 use crate::server::random_id;
 use crate::system::logging::limited;
@@ -15,7 +15,7 @@ use tessera_dataset::{
 use tessera_engine::{Engine, Mode};
 use tessera_rdb::{Checksum, Compression, Version, Writer};
 use tessera_slot::SlotSet;
-use tessera_store::{Patience, Snapshot, SnapshotSink};
+use tessera_store::{Snapshot, SnapshotSink, WaitBudget};
 
 /// Bytes collected before they are given to the sinks.
 const CHUNK: usize = 64 << 10;
@@ -37,7 +37,7 @@ fn refuse(sinks: Vec<Box<dyn Sink>>, for_files: &str, for_replicas: &str) -> Opt
     None
 }
 
-/// The present moment of the history. The caller has the world alone.
+/// The present moment of the replication log. The caller has the exclusive global lock.
 pub(super) fn moment(engine: &Engine, has_aging: bool) -> Moment {
     let log = &engine.log;
     Moment {
@@ -79,9 +79,9 @@ pub(super) fn begin_payload(
         let (open_slots, imports) = (engine.host().open_slots(), engine.imports_field());
         fields.extend((!open_slots.is_empty()).then_some(("cluster-slot-states", open_slots)));
         fields.extend((!imports.is_empty()).then_some(("cluster-slot-imports", imports)));
-        let rivals = engine.host().slot_rivals();
-        fields.extend((!rivals.is_empty()).then_some(("cluster-slot-rivals", rivals)));
-        fields.extend(engine.host().spared_field().map(|slots| ("cluster-slots-spared", slots)));
+        let claimants = engine.host().stale_claimants();
+        fields.extend((!claimants.is_empty()).then_some(("cluster-slot-rivals", claimants)));
+        fields.extend(engine.host().retained_field().map(|slots| ("cluster-slots-spared", slots)));
     }
     if moment.has_own_changes {
         fields.push((OWN_CHANGES, "1".to_owned()));
@@ -126,8 +126,8 @@ impl Job {
         stall: Duration,
     ) -> Option<Job> {
         let (config, now) = (engine.config(), crate::system::time::unix());
-        let mut world = engine.keyspace.enter_exclusive();
-        let has_aging = world.has_aging();
+        let mut global = engine.keyspace.enter_exclusive();
+        let has_aging = global.has_aging();
         let first = waiting.first()?.versions();
         let is_alike =
             |sink: &mut Box<dyn Sink>| !has_aging || sink.versions().aging == first.aging;
@@ -136,7 +136,7 @@ impl Job {
         let version = match (Versions { plain, ..first }).choose(has_aging) {
             Ok(version) => version,
             Err(cannot) => {
-                drop(world);
+                drop(global);
                 return refuse(sinks, &cannot.to_string(), OLD_REPLICA);
             }
         };
@@ -149,19 +149,19 @@ impl Job {
             format.options.compression = Compression::Off;
         }
         let preserved = Arc::new(PreservedEntries::new(format));
-        if sinks.iter().any(|sink| sink.needs_history()) {
-            // The history begins, if it did not yet, exactly where the snapshot stands.
+        if sinks.iter().any(|sink| sink.needs_log()) {
+            // The replication log begins, if it did not yet, exactly where the snapshot stands.
             engine.log.activate(random_id());
         }
         let kept: Arc<dyn SnapshotSink> = Arc::clone(&preserved) as Arc<dyn SnapshotSink>;
-        let Ok(snapshot) = Snapshot::start_of(&engine.keyspace, &world, slots, kept) else {
-            drop(world);
+        let Ok(snapshot) = Snapshot::start_of(&engine.keyspace, &global, slots, kept) else {
+            drop(global);
             return refuse(sinks, UNDER_WAY, UNDER_WAY);
         };
         let functions = if is_whole { engine.function_codes() } else { Vec::new() };
         let moment = moment(engine, has_aging);
         sinks.iter_mut().for_each(|sink| sink.begin(engine, &moment));
-        drop(world);
+        drop(global);
         let engine = Arc::clone(engine);
         Some(Job {
             engine,
@@ -185,7 +185,7 @@ impl Job {
         progress: &Progress,
     ) {
         let dbs = 0..self.engine.keyspace.databases();
-        let counted = self.engine.keyspace.enter(thread).count(dbs, &Patience::none());
+        let counted = self.engine.keyspace.enter(thread).count(dbs, &WaitBudget::none());
         let is_for_replicas = self.sinks.iter().any(|sink| sink.is_for_replicas());
         progress.begin(counted.iter().map(|db| db.keys as u64).sum(), is_for_replicas);
         let complete = self.walk(thread, others_wait, progress);
@@ -214,15 +214,15 @@ impl Job {
         let mut more = true;
         while more {
             let mut batch = EncodedBatch::default();
-            let mut world = self.engine.keyspace.enter(thread);
+            let mut global = self.engine.keyspace.enter(thread);
             while more && batch.bytes < PORTION {
-                more = self.snapshot.step(&mut world, |shown| encoder.take(&mut batch, shown));
+                more = self.snapshot.step(&mut global, |shown| encoder.take(&mut batch, shown));
                 // A step through a large value takes its time, even one that shows little.
                 if self.snapshot.is_within_large() || encoder.has_string() {
                     break;
                 }
             }
-            drop(world);
+            drop(global);
             encoder.finish_string(&mut batch);
             if !self.snapshot.is_within_large() {
                 batch.entries.append(&mut self.preserved.take());
@@ -259,8 +259,10 @@ impl Job {
             return Some(());
         }
         for slot in self.slots.iter() {
-            let mut world = self.engine.keyspace.enter(thread);
-            let Ok(guard) = world.lock_within(slot, &Patience::for_turn()) else { continue };
+            let mut global = self.engine.keyspace.enter(thread);
+            let Ok(guard) = global.lock_within(slot, &WaitBudget::for_iteration()) else {
+                continue;
+            };
             for db in (0..guard.databases()).filter(|&db| !guard.is_empty(db)) {
                 if self.db.replace(db) != Some(db) {
                     writer.select_db(db as u32).ok()?;
@@ -322,8 +324,8 @@ impl Job {
         // Without others one holds back nobody but itself: that is for its connection's time-out to
         // end.
         let is_shared = self.sinks.len() > 1;
-        let patience =
-            SinkPatience { stall: self.stall, others_wait: &|| is_shared || others_wait() };
-        self.keep_sinks(|sink| sink.push(&chunk, &patience))
+        let stall_limit =
+            StallLimit { stall: self.stall, others_wait: &|| is_shared || others_wait() };
+        self.keep_sinks(|sink| sink.push(&chunk, &stall_limit))
     }
 }

@@ -4,7 +4,7 @@
 //! walk of their own.
 //!
 //! Not here: how values are written (`dataset`), what a replica's connection does with what it gets
-//! (`feed.rs`), when files are wanted and what becomes of them (`persistence/`).
+//! (`sender.rs`), when files are wanted and what becomes of them (`persistence/`).
 
 mod file;
 mod job;
@@ -24,7 +24,7 @@ use crate::server::random_id;
 use file::FileSink;
 use job::{Job, begin_payload};
 use parking_lot::{Condvar, Mutex};
-use sink::{Nobody, Sink, SinkPatience, SpoolSink};
+use sink::{Nobody, Sink, SpoolSink, StallLimit};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -92,7 +92,7 @@ impl Waiting {
 /// The snapshot thread's queue.
 #[derive(Default)]
 pub(crate) struct SnapshotService {
-    /// A leaf.
+    /// A leaf in the lock order: nothing else is locked while it is held.
     waiting: Mutex<Waiting>,
     wanted: Condvar,
     quit: AtomicBool,
@@ -142,7 +142,7 @@ impl SnapshotService {
         self.wanted.notify_one();
     }
 
-    /// The thread. `thread` is its shard of the world lock.
+    /// The thread. `thread` is its shard of the global lock.
     pub(crate) fn run(&self, engine: &Arc<Engine>, thread: usize) {
         loop {
             let Some(Waiting { pipes, files, moves, .. }) = self.next(engine) else { return };
@@ -187,7 +187,7 @@ impl SnapshotService {
     /// Takes a snapshot of some slots.
     fn walk_slots(&self, engine: &Arc<Engine>, thread: usize, slots: &SlotSet, pipe: Arc<Pipe>) {
         if engine.keyspace.has_old_marks() {
-            // Otherwise one of the next snapshots would look at all entries with the world locked.
+            // Otherwise one of the next snapshots would look at all entries under the global lock.
             self.walk(engine, thread, &SlotSet::FULL, vec![Box::new(Nobody)]);
         }
         self.walk(engine, thread, slots, vec![Box::new(pipe)]);
@@ -226,15 +226,15 @@ fn sinks(pipes: Vec<Arc<Pipe>>) -> Vec<Box<dyn Sink>> {
 fn send_without_keys(engine: &Engine, pipe: Arc<Pipe>) {
     let version = pipe.versions.plain;
     for mut sink in sinks(vec![pipe]) {
-        let world = engine.keyspace.enter_exclusive();
+        let global = engine.keyspace.enter_exclusive();
         engine.log.activate(random_id());
         let moment = job::moment(engine, false);
         sink.begin(engine, &moment);
-        drop(world);
+        drop(global);
         let head = begin_payload(engine, version, &moment, &engine.function_codes());
         let payload = head.and_then(|writer| writer.finish().ok());
-        let patience = SinkPatience { stall: STALL, others_wait: &|| true };
-        let is_sent = payload.is_some_and(|bytes| sink.push(&Arc::new(bytes), &patience));
+        let stall_limit = StallLimit { stall: STALL, others_wait: &|| true };
+        let is_sent = payload.is_some_and(|bytes| sink.push(&Arc::new(bytes), &stall_limit));
         sink.end(is_sent);
     }
 }

@@ -3,7 +3,7 @@
 //! A pipe is bounded: the walk waits for its replica, but not for ever while others wait. Of a
 //! replica that must know the payload's length first it holds nothing but the finished file.
 
-use super::sink::SinkPatience;
+use super::sink::StallLimit;
 use super::spool::Spooled;
 use crate::io::Mailbox;
 use parking_lot::{Condvar, Mutex};
@@ -95,7 +95,8 @@ impl Pipe {
         state.start.take().map(|(id, reader)| Ok(Start { id, reader, length }))
     }
 
-    /// Bytes of the log that are kept for the replica, which has not been told of its start yet.
+    /// Bytes of the log that are kept for the replica, which has not been notified of its start
+    /// yet.
     pub(crate) fn lag(&self) -> u64 {
         self.state.lock().start.as_ref().map_or(0, |(_, reader)| reader.lag())
     }
@@ -147,13 +148,13 @@ impl Pipe {
         self.mailbox.wake();
     }
 
-    /// Adds a chunk, waiting for room. A replica that has taken nothing for as long as its patience
-    /// lasts is given up if somebody else waits. False if the replica is gone, or is given up.
-    pub(super) fn add(&self, chunk: &Arc<Vec<u8>>, patience: &SinkPatience<'_>) -> bool {
+    /// Adds a chunk, waiting for room. A replica that has taken nothing for the stall limit is
+    /// given up if somebody else waits. False if the replica is gone, or is given up.
+    pub(super) fn add(&self, chunk: &Arc<Vec<u8>>, stall_limit: &StallLimit<'_>) -> bool {
         let mut state = self.state.lock();
         while !state.closed && state.bytes >= PIPE_BYTES {
-            let is_late = self.room.wait_for(&mut state, patience.stall).timed_out();
-            if is_late && state.bytes >= PIPE_BYTES && (patience.others_wait)() {
+            let is_late = self.room.wait_for(&mut state, stall_limit.stall).timed_out();
+            if is_late && state.bytes >= PIPE_BYTES && (stall_limit.others_wait)() {
                 state.failed = true;
                 state.closed = true;
                 state.chunks.clear();

@@ -4,8 +4,8 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// How often the log is told.
-const TELL_EVERY: Duration = Duration::from_secs(5);
+/// How often progress is logged.
+const LOG_EVERY: Duration = Duration::from_secs(5);
 
 /// How far the walk under way is. The snapshot thread writes, anybody reads.
 #[derive(Default)]
@@ -15,7 +15,7 @@ pub(crate) struct Progress {
     keys: AtomicU64,
     total: AtomicU64,
     bytes: AtomicU64,
-    /// When the walk began, and when the log was told last. A leaf.
+    /// When the walk began, and when progress was last logged. A leaf.
     since: Mutex<Option<(Instant, Instant)>>,
 }
 
@@ -36,11 +36,11 @@ impl Progress {
         self.bytes.store(bytes, Relaxed);
         self.keys.store(keys, Relaxed);
         let mut since = self.since.lock();
-        let Some((_, told)) = &mut *since else { return };
-        if told.elapsed() < TELL_EVERY {
+        let Some((_, logged_at)) = &mut *since else { return };
+        if logged_at.elapsed() < LOG_EVERY {
             return;
         }
-        *told = Instant::now();
+        *logged_at = Instant::now();
         drop(since);
         let (total, left) = (self.total.load(Relaxed), self.seconds_left());
         let percent = keys * 100 / total.max(1);

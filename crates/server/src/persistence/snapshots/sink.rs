@@ -17,23 +17,24 @@ use tessera_log::Identity;
 use tessera_slot::Offset;
 
 /// How long a sink may hold a snapshot back.
-pub(super) struct SinkPatience<'a> {
+pub(super) struct StallLimit<'a> {
     /// How long it may take nothing while others wait.
     pub(super) stall: Duration,
     /// Whether others wait: other sinks, or other snapshots.
     pub(super) others_wait: &'a dyn Fn() -> bool,
 }
 
-/// Where a snapshot stands in the history.
+/// Where a snapshot stands in the replication log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Moment {
-    /// The place in the history; `None`: no history is kept.
+    /// The place in the replication log; `None`: no replication log is kept.
     pub(crate) place: Option<(Identity, Offset)>,
     /// The database in which the stream stands.
     pub(crate) stream_db: u32,
     /// Changes of the data since the server started.
     pub(crate) dirty: u64,
-    /// The data holds changes that a replica has made by itself: the history does not tell of them.
+    /// The data holds changes that a replica has made by itself: the replication log does not tell
+    /// of them.
     pub(crate) has_own_changes: bool,
     /// Fields of some hashes expire.
     pub(crate) has_aging: bool,
@@ -49,13 +50,13 @@ pub(super) trait Sink {
         self.end(false);
     }
 
-    /// Whether the history must be kept from the moment of the snapshot on.
-    fn needs_history(&self) -> bool;
+    /// Whether the replication log must be kept from the moment of the snapshot on.
+    fn needs_log(&self) -> bool;
 
-    /// The snapshot stands at this moment. The caller has the world alone.
+    /// The snapshot stands at this moment. The caller has the exclusive global lock.
     fn begin(&mut self, engine: &Engine, moment: &Moment);
 
-    /// Whether a node waits for the payload, for which the history is kept meanwhile.
+    /// Whether a node waits for the payload, for which the replication log is kept meanwhile.
     fn is_awaited(&self) -> bool {
         false
     }
@@ -74,7 +75,7 @@ pub(super) trait Sink {
     fn is_wanted(&self) -> bool;
 
     /// Takes the next bytes. False: it takes no more.
-    fn push(&mut self, chunk: &Arc<Vec<u8>>, patience: &SinkPatience<'_>) -> bool;
+    fn push(&mut self, chunk: &Arc<Vec<u8>>, stall_limit: &StallLimit<'_>) -> bool;
 
     /// Nothing more comes. `complete`: all has come, and was taken.
     fn end(&mut self, complete: bool);
@@ -94,7 +95,7 @@ impl Sink for Arc<Pipe> {
         self.versions
     }
 
-    fn needs_history(&self) -> bool {
+    fn needs_log(&self) -> bool {
         true
     }
 
@@ -111,8 +112,8 @@ impl Sink for Arc<Pipe> {
         !self.is_closed()
     }
 
-    fn push(&mut self, chunk: &Arc<Vec<u8>>, patience: &SinkPatience<'_>) -> bool {
-        self.add(chunk, patience)
+    fn push(&mut self, chunk: &Arc<Vec<u8>>, stall_limit: &StallLimit<'_>) -> bool {
+        self.add(chunk, stall_limit)
     }
 
     fn end(&mut self, complete: bool) {
@@ -128,7 +129,7 @@ impl Sink for Nobody {
         Versions::of(RdbSaveVersion::Auto, false)
     }
 
-    fn needs_history(&self) -> bool {
+    fn needs_log(&self) -> bool {
         false
     }
 
@@ -142,7 +143,7 @@ impl Sink for Nobody {
         true
     }
 
-    fn push(&mut self, _: &Arc<Vec<u8>>, _: &SinkPatience<'_>) -> bool {
+    fn push(&mut self, _: &Arc<Vec<u8>>, _: &StallLimit<'_>) -> bool {
         true
     }
 
@@ -176,7 +177,7 @@ impl Sink for SpoolSink {
         all.min_by_key(|versions| versions.plain).expect("there is a replica")
     }
 
-    fn needs_history(&self) -> bool {
+    fn needs_log(&self) -> bool {
         true
     }
 
@@ -192,7 +193,7 @@ impl Sink for SpoolSink {
         self.pipes.iter().any(|pipe| !pipe.is_closed())
     }
 
-    fn push(&mut self, chunk: &Arc<Vec<u8>>, _: &SinkPatience<'_>) -> bool {
+    fn push(&mut self, chunk: &Arc<Vec<u8>>, _: &StallLimit<'_>) -> bool {
         self.pipes.retain(|pipe| !pipe.is_closed());
         let Some(spool) = &mut self.spool else { return false };
         if let Err(error) = spool.write(chunk) {

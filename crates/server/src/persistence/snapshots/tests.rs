@@ -25,7 +25,7 @@ impl Sink for Memory {
         Versions { plain: Version::V11, aging: None }
     }
 
-    fn needs_history(&self) -> bool {
+    fn needs_log(&self) -> bool {
         false
     }
 
@@ -35,7 +35,7 @@ impl Sink for Memory {
         true
     }
 
-    fn push(&mut self, chunk: &Arc<Vec<u8>>, _: &SinkPatience<'_>) -> bool {
+    fn push(&mut self, chunk: &Arc<Vec<u8>>, _: &StallLimit<'_>) -> bool {
         self.0.lock().0.extend_from_slice(chunk);
         true
     }
@@ -134,13 +134,10 @@ fn a_replica_that_comes_back_to_reading_in_time_loses_nothing() {
     let mailbox = Arc::new(Mailbox::new().expect("an event descriptor"));
     let pipe = server.snapshots.request(true, ALL, OLD, mailbox);
     let chunk = Arc::new(vec![0; PIPE_BYTES]);
-    assert!(pipe.add(&chunk, &SinkPatience { stall: Duration::ZERO, others_wait: &|| true }));
+    assert!(pipe.add(&chunk, &StallLimit { stall: Duration::ZERO, others_wait: &|| true }));
     std::thread::scope(|scope| {
         let pushed = scope.spawn(|| {
-            pipe.add(
-                &chunk,
-                &SinkPatience { stall: Duration::from_secs(60), others_wait: &|| true },
-            )
+            pipe.add(&chunk, &StallLimit { stall: Duration::from_secs(60), others_wait: &|| true })
         });
         assert!(matches!(pipe.next(), PipeContent::Chunk(_)));
         assert!(pushed.join().expect("no panic"));

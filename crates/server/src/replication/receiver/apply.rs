@@ -1,20 +1,20 @@
 //! Applying the primary's stream.
 
-use super::Follower;
+use super::Receiver;
 use super::halt::{Halt, Verdict};
 use crate::io::ticks::{self, Last, Rate, Row};
 use crate::system::time;
 use std::sync::Arc;
 use tessera_config::Config;
 use tessera_engine::{
-    Args, Beside, Engine, FinishedCall, Mode, NotApplied, Prepared, Session, SlotCall, Stopwatch,
-    ThreadStats, Turn,
+    Args, Engine, FinishedCall, Hooks, Iteration, Mode, NotApplied, Prepared, Session, SlotCall,
+    Stopwatch, ThreadStats,
 };
 use tessera_log::{Omission, is_for_nodes};
 use tessera_replication::LinkEvent;
 use tessera_resp::{ArgRange, Limits, ProtocolError, Reply, RequestParser, Span, Step};
 use tessera_slot::{Millis, Slot};
-use tessera_store::{KeyHash, Patience, World};
+use tessera_store::{KeyHash, SharedGuard, WaitBudget};
 
 /// A primary is trusted with any length that fits the parser.
 const LIMITS: Limits = Limits { max_bulk: u32::MAX as u64, authenticated: true };
@@ -22,8 +22,9 @@ const LIMITS: Limits = Limits { max_bulk: u32::MAX as u64, authenticated: true }
 /// Commands that are looked up and prefetched together.
 const BATCH: usize = 32;
 
-/// After so many bytes of commands the world is left for a moment, for those who want it alone.
-const WORLD_BYTES: usize = 64 << 10;
+/// After so many bytes of commands the global lock is released for a moment, for threads that want
+/// it exclusively.
+const GLOBAL_HOLD_BYTES: usize = 64 << 10;
 
 /// The buffers of applying, and its findings.
 struct Applying {
@@ -38,7 +39,7 @@ struct Applying {
     row: Row,
     /// The next command has the same name as the present one, so it may join the row.
     row_goes_on: bool,
-    /// The messages to log after the world lock is released.
+    /// The messages to log after the global lock is released.
     complaints: Vec<String>,
     /// The command before which this replica stops.
     halt: Option<Halt>,
@@ -92,7 +93,7 @@ impl Applying {
         verdict
     }
 
-    /// Logs what has gone wrong. Called when the world is left.
+    /// Logs what has gone wrong. Called when the global lock is released.
     fn log_complaints(&mut self) {
         self.complaints.drain(..).for_each(|complaint| tracing::error!("{complaint}"));
     }
@@ -116,11 +117,11 @@ struct Planned {
 
 /// The state of the input after the parsed commands.
 enum Rest {
-    /// More commands, perhaps.
+    /// More commands may follow.
     More,
     /// The beginning of one, or nothing.
     Incomplete,
-    /// No commands.
+    /// The bytes are not commands.
     Broken(ProtocolError),
 }
 
@@ -168,9 +169,10 @@ fn charge(session: &mut Session, stats: &ThreadStats, len: usize, nanos: u64) {
     }
 }
 
-impl Follower {
+impl Receiver {
     /// Runs the whole commands that have come, appends them to the log as they are, and reports how
-    /// far the history is applied. A transaction is run only when its EXEC is here, and as one.
+    /// far the replication log is applied. A transaction is run only when its EXEC is here, and as
+    /// one.
     pub(super) fn apply(&mut self) {
         let is_synchronising = self.full_sync.is_some() || self.is_receiving || self.is_loading;
         if is_synchronising || self.unparsed.is_empty() {
@@ -182,8 +184,8 @@ impl Follower {
         let stats = server.engine.stats.thread(self.thread);
         self.held_back = false;
         let mut input = std::mem::take(&mut self.unparsed);
-        let (mut done, mut world_since, mut ahead) = (0, 0, Ahead::default());
-        let mut world = Some(server.engine.keyspace.enter(self.thread));
+        let (mut done, mut global_since, mut ahead) = (0, 0, Ahead::default());
+        let mut global = Some(server.engine.keyspace.enter(self.thread));
         'all: loop {
             let rest = ahead.look(&mut self.parser, &mut input, done, &server.engine);
             for (at, planned) in ahead.commands.iter().enumerate() {
@@ -196,18 +198,18 @@ impl Follower {
                 }
                 let next = ahead.commands.get(at + 1).map(|next| next.prepared.index);
                 applying.row_goes_on = next == Some(planned.prepared.index);
-                self.take(&server.engine, &mut world, &mut applying, raw, args, planned.prepared);
+                self.take(&server.engine, &mut global, &mut applying, raw, args, planned.prepared);
                 if applying.halt.is_some() {
                     applying.end_row(stats);
                     break 'all;
                 }
                 done += planned.len;
-                if done - world_since >= WORLD_BYTES && self.transaction.is_none() {
+                if done - global_since >= GLOBAL_HOLD_BYTES && self.transaction.is_none() {
                     applying.end_row(stats);
-                    drop(world.take());
+                    drop(global.take());
                     applying.log_complaints();
-                    world = Some(server.engine.keyspace.enter(self.thread));
-                    world_since = done;
+                    global = Some(server.engine.keyspace.enter(self.thread));
+                    global_since = done;
                 }
             }
             match rest {
@@ -219,18 +221,19 @@ impl Follower {
                     applying.complaints.push(complaint);
                     done = input.len();
                     self.parser = RequestParser::new();
-                    server.follow.state.lock().hang_up();
+                    server.receiver.state.lock().hang_up();
                     break;
                 }
             }
         }
-        drop(world);
+        drop(global);
         input.drain(..done);
         self.unparsed = input;
         self.report(applying);
     }
 
-    /// Tells the link how far the history is applied. Called when the world is left.
+    /// Tells the link how far the replication log is applied. Called when the global lock is
+    /// released.
     fn report(&mut self, mut applying: Applying) {
         applying.log_complaints();
         let offset = self.server.engine.log.offset();
@@ -239,7 +242,7 @@ impl Follower {
         if applying.ack_requested {
             self.event(LinkEvent::AckRequested, &[]);
         }
-        self.server.feed_replicas(usize::MAX);
+        self.server.wake_senders(usize::MAX);
         if let Some(halt) = applying.halt {
             self.halt(halt);
         }
@@ -258,7 +261,7 @@ impl Follower {
     fn take<'k>(
         &mut self,
         engine: &'k Engine,
-        world: &mut Option<World<'k>>,
+        global: &mut Option<SharedGuard<'k>>,
         applying: &mut Applying,
         raw: &[u8],
         args: Args<'_>,
@@ -272,8 +275,8 @@ impl Follower {
             if args.is(0, "multi") {
                 self.transaction = Some(vec![raw.to_vec()]);
             } else {
-                // Without leaving the world in between.
-                let failure = self.execute(engine, world, applying, args, prepared, raw.len());
+                // Without releasing the global lock in between.
+                let failure = self.execute(engine, global, applying, args, prepared, raw.len());
                 let verdict = failure.map(|it| applying.judge(engine, self.thread, it, false));
                 let omission = omission(args, 0, raw.len(), verdict == Some(Verdict::Skip));
                 if applying.halt.is_none() {
@@ -285,16 +288,16 @@ impl Follower {
         commands.push(raw.to_vec());
         if args.is(0, "exec") {
             let commands = self.transaction.take().unwrap_or_default();
-            self.take_transaction(engine, world, applying, commands);
+            self.take_transaction(engine, global, applying, commands);
         }
     }
 
-    /// Runs the commands from MULTI to EXEC. The world stays entered meanwhile, so no snapshot
+    /// Runs the commands from MULTI to EXEC. The global lock stays held meanwhile, so no snapshot
     /// stands in between, and the engine runs them as one.
     fn take_transaction<'k>(
         &mut self,
         engine: &'k Engine,
-        world: &mut Option<World<'k>>,
+        global: &mut Option<SharedGuard<'k>>,
         applying: &mut Applying,
         mut commands: Vec<Vec<u8>>,
     ) {
@@ -308,7 +311,7 @@ impl Follower {
             debug_assert!(parsed.is_ok(), "it was parsed before");
             let (args, len) = (Args::new(command, &spans), command.len());
             let (prepared, before) = (engine.prepare_replicated(args), self.session.queued_bytes());
-            let failure = self.execute(engine, world, applying, args, prepared, len);
+            let failure = self.execute(engine, global, applying, args, prepared, len);
             let verdict = failure.map(|it| applying.judge(engine, self.thread, it, false));
             if applying.halt.is_some() {
                 return self.session.discard_transaction();
@@ -347,7 +350,7 @@ impl Follower {
     fn execute<'k>(
         &mut self,
         engine: &'k Engine,
-        world: &mut Option<World<'k>>,
+        global: &mut Option<SharedGuard<'k>>,
         applying: &mut Applying,
         args: Args<'_>,
         prepared: Prepared,
@@ -358,11 +361,12 @@ impl Follower {
             applying.ack_requested |= args.is(1, "getack");
         } else if !args.is(0, "ping") {
             let stats = engine.stats.thread(self.thread);
-            let (patience, config) = (Patience::unlimited(), &applying.config);
+            let (wait_budget, config) = (WaitBudget::unlimited(), &applying.config);
             let (hashes, slots) = (&mut applying.hashes, &mut applying.slots);
-            let beside = Beside { others: None, stopwatch: &applying.stopwatch };
-            let mut turn = Turn::apart(self.thread, applying.now, config, &patience, hashes, slots);
-            turn.beside = &beside;
+            let hooks = Hooks { others: None, stopwatch: &applying.stopwatch };
+            let mut iteration =
+                Iteration::apart(self.thread, applying.now, config, &wait_budget, hashes, slots);
+            iteration.hooks = &hooks;
             applying.reply.buf.clear();
             let (session, reply) = (&mut self.session, &mut applying.reply);
             // EXEC times the commands that were queued for it.
@@ -371,7 +375,7 @@ impl Follower {
                 applying.row.begin(&prepared, &applying.stopwatch.limits, stats);
             }
             let began = config.cluster.slot_stats_enabled.is_on().then(ticks::now);
-            engine.execute(world, &mut turn, session, prepared, args, reply);
+            engine.execute(global, &mut iteration, session, prepared, args, reply);
             if let Some(began) = began {
                 charge(session, stats, len, applying.stopwatch.nanos(began, ticks::now()));
             }

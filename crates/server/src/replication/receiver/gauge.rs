@@ -4,7 +4,7 @@
 //! here is served by another one, which may be faster, though the write has arrived before the
 //! read. So an I/O thread of a replica lets what has arrived be applied before it runs what its
 //! clients have sent. It waits only for what was there before it looked, and not for long: a
-//! replica that is far behind answers all the same.
+//! replica that is far behind replies all the same.
 
 use parking_lot::Mutex;
 use std::net::TcpStream;
@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 /// How long reads wait for what has arrived before them.
-const PATIENCE: Duration = Duration::from_millis(1);
+const READ_WAIT_LIMIT: Duration = Duration::from_millis(1);
 
 /// How far a connection's stream is applied.
 pub(crate) struct Gauge {
@@ -52,7 +52,7 @@ impl Gauge {
             // One round may have begun before this look. The next one has read all that was there
             // then.
             let is_through = self.rounds.load(SeqCst) >= rounds + 2;
-            if is_through || start.elapsed() >= PATIENCE {
+            if is_through || start.elapsed() >= READ_WAIT_LIMIT {
                 return;
             }
             std::thread::yield_now();
@@ -119,7 +119,7 @@ mod tests {
         gauges.level();
         assert!(gauge.is_level());
 
-        // When something has come that nobody applies, then patience ends.
+        // When something has come that nobody applies, then the wait times out.
         far.write_all(b"x").expect("there is room");
         let start = Instant::now();
         while gauge.is_level() {
@@ -127,7 +127,7 @@ mod tests {
         }
         let start = Instant::now();
         gauges.level();
-        assert!(start.elapsed() >= PATIENCE);
+        assert!(start.elapsed() >= READ_WAIT_LIMIT);
 
         // Bytes that were read and not applied are not forgotten.
         gauge.begin();
@@ -147,6 +147,6 @@ mod tests {
         gauges.set_streaming(false);
         let start = Instant::now();
         (0..100).for_each(|_| gauges.level());
-        assert!(start.elapsed() < 100 * PATIENCE);
+        assert!(start.elapsed() < 100 * READ_WAIT_LIMIT);
     }
 }

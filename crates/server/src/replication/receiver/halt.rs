@@ -5,7 +5,7 @@
 //! synchronisation has replaced its data. An operator must ask for that, since the primary's data
 //! may be as unreadable here as its command, and the attempt would cost the replica its own.
 
-use super::Follower;
+use super::Receiver;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
 use tessera_config::table::general::PropagationErrorBehavior as Behavior;
@@ -14,9 +14,9 @@ use tessera_engine::{Cause, Engine, NotApplied};
 /// The fate of a command that has failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Verdict {
-    /// It stays in the history and in the append-only file.
+    /// It stays in the replication log and in the append-only file.
     Keep,
-    /// It stays in the history, and the append-only file leaves it out.
+    /// It stays in the replication log, and the append-only file leaves it out.
     Skip,
     /// The replica stops before it.
     Halt,
@@ -41,7 +41,7 @@ impl Verdict {
     }
 }
 
-impl Follower {
+impl Receiver {
     /// Stops following. Called with nothing locked.
     pub(super) fn halt(&mut self, Halt { failure, is_partial }: Halt) {
         let engine = &self.server.engine;
@@ -50,7 +50,7 @@ impl Follower {
         if matches!(behavior, Behavior::Panic | Behavior::PanicOnReplicas) {
             panic!("This replica panicked sending an error to its primary: {reason}");
         }
-        let mut state = self.server.follow.state.lock();
+        let mut state = self.server.receiver.state.lock();
         state.incomplete |= is_partial;
         state.halted = Some(reason);
         drop(state);
@@ -71,7 +71,7 @@ impl Follower {
         if !is_killed && behavior != Behavior::Ignore {
             return;
         }
-        let mut state = self.server.follow.state.lock();
+        let mut state = self.server.receiver.state.lock();
         if is_killed || state.incomplete {
             self.link.forget_position();
         } else {

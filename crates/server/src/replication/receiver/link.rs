@@ -1,7 +1,7 @@
 //! The thread: connects, feeds what it receives to the state machine, and carries its effects out.
 
 use super::gauge::Gauge;
-use super::{Follow, FollowStatus, Primary};
+use super::{Primary, ReceiverHandle, ReceiverStatus};
 use crate::io::ticks::Rate;
 use crate::net::outgoing::Route;
 use crate::net::tls::Link;
@@ -28,7 +28,7 @@ const READ_WAIT: Duration = Duration::from_millis(250);
 /// The same while what has come waits for the end of CLIENT PAUSE.
 const HELD_WAIT: Duration = Duration::from_millis(50);
 /// How long a connection may take to be made, or a write to be taken.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 const READ_BUFFER: usize = 256 << 10;
 /// How often it is looked whether this replica keeps up, milliseconds.
 const LOOK_AT_LEVEL: u64 = 1000;
@@ -36,9 +36,9 @@ const LOOK_AT_LEVEL: u64 = 1000;
 const MOST_HELD: usize = 64 << 20;
 
 /// The thread that follows a primary.
-pub(crate) struct Follower {
+pub(crate) struct Receiver {
     pub(super) server: Arc<Server>,
-    /// Its shard of the world lock and its counters.
+    /// Its shard of the global lock and its counters.
     pub(super) thread: usize,
     /// The primary as a client of this node.
     pub(super) session: Session,
@@ -75,25 +75,25 @@ pub(crate) struct Follower {
     pub(super) rate: Rate,
 }
 
-impl Follower {
-    /// The thread's function: follows whoever is wanted until it is told to quit.
+impl Receiver {
+    /// The thread's function: follows whoever is wanted until it is asked to quit.
     pub(crate) fn run(server: Arc<Server>, thread: usize) {
-        let follow = Arc::clone(&server.follow);
+        let receiver = Arc::clone(&server.receiver);
         loop {
             let (primary, version) = {
-                let mut state = follow.state.lock();
+                let mut state = receiver.state.lock();
                 while state.taken == state.version && !state.quit {
-                    follow.changed.wait(&mut state);
+                    receiver.changed.wait(&mut state);
                 }
                 if state.quit {
                     return;
                 }
                 state.taken = state.version;
-                follow.changed.notify_all();
+                receiver.changed.notify_all();
                 (state.wanted.clone(), state.version)
             };
             if let Some(primary) = primary {
-                Follower::new(Arc::clone(&server), thread, primary, version).follow();
+                Receiver::new(Arc::clone(&server), thread, primary, version).replicate();
             }
         }
     }
@@ -103,7 +103,7 @@ impl Follower {
         thread: usize,
         primary: Primary,
         version: u64,
-    ) -> Follower {
+    ) -> Receiver {
         let name = format!("{}:{}", primary.host, primary.port);
         let id = server.engine.clients.next_id();
         let info =
@@ -113,16 +113,17 @@ impl Follower {
         let mut session = Session::new(info, true);
         session.is_primary = true;
         let log = &server.engine.log;
-        // This node's writes as a primary are history too: the new primary may know it. So it is at
-        // its very beginning: the data to which nothing was added yet goes by its name too.
-        let may_resume = log.is_active() && server.follow.state.lock().halted.is_none();
+        // This node's writes as a primary are part of the log too: the new primary may know it. So
+        // it is at its very beginning: the data to which nothing was added yet goes by its name
+        // too.
+        let may_resume = log.is_active() && server.receiver.state.lock().halted.is_none();
         let position = may_resume.then(|| Position { id: log.identity().id, offset: log.offset() });
         // A primary that grants to continue from there does not select again.
         session.db = log.stream_db() as usize;
         let node_id = server.cluster.as_ref().map(|cluster| cluster.id());
         let config = link_config(&server, node_id, primary.id);
         let link = ReplicaLink::new(config, position, time::monotonic());
-        Follower {
+        Receiver {
             server,
             thread,
             session,
@@ -162,15 +163,15 @@ impl Follower {
     pub(super) fn apply_received(&mut self) {
         if self.handle().begin_applying(self.version) {
             self.apply();
-            self.server.follow.end_applying();
+            self.server.receiver.end_applying();
         }
     }
 
-    fn handle(&self) -> &Follow {
-        &self.server.follow
+    fn handle(&self) -> &ReceiverHandle {
+        &self.server.receiver
     }
 
-    fn follow(mut self) {
+    fn replicate(mut self) {
         tracing::info!("Connecting to PRIMARY {}:{}", self.primary.host, self.primary.port);
         while self.is_wanted() {
             self.step();
@@ -209,10 +210,10 @@ impl Follower {
         let Some(socket) = &mut self.socket else {
             let deadline = self.link.deadline().filter(|_| !self.is_halted);
             let wait = deadline.map_or(50, |at| at.since(time::monotonic())).min(50);
-            let mut state = self.server.follow.state.lock();
+            let mut state = self.server.receiver.state.lock();
             if state.version == self.version && !state.quit {
                 let wait = Duration::from_millis(wait.max(1));
-                self.server.follow.changed.wait_for(&mut state, wait);
+                self.server.receiver.changed.wait_for(&mut state, wait);
             }
             return;
         };
@@ -221,8 +222,8 @@ impl Follower {
             return;
         }
         // Woken, or late: the read itself does not wait then.
-        let is_impatient = self.held_back || self.link.owes_acknowledgement();
-        if !is_readable(socket, if is_impatient { HELD_WAIT } else { READ_WAIT }) {
+        let is_urgent = self.held_back || self.link.owes_acknowledgement();
+        if !is_readable(socket, if is_urgent { HELD_WAIT } else { READ_WAIT }) {
             self.note_level();
             return;
         }
@@ -267,7 +268,7 @@ impl Follower {
         if self.handle().begin_applying(self.version) {
             self.event(LinkEvent::Received(bytes), bytes);
             self.apply();
-            self.server.follow.end_applying();
+            self.server.receiver.end_applying();
         }
     }
 
@@ -315,7 +316,7 @@ impl Follower {
                 }
             }
             LinkEffect::BeginFullSync { id, offset, .. } => {
-                self.server.handover.note_answer(true);
+                self.server.failover.note_reply(true);
                 tracing::info!("Full resync from primary: {id}:{offset}");
                 self.payload.clear();
                 self.payload_ended = false;
@@ -326,21 +327,21 @@ impl Follower {
             LinkEffect::EndPayload => self.payload_ended = true,
             LinkEffect::Resume { id, renamed } => {
                 self.resume(id, renamed);
-                self.server.handover.note_answer(true);
+                self.server.failover.note_reply(true);
             }
             LinkEffect::Stream(range) => self.unparsed.extend_from_slice(&received[range]),
             LinkEffect::Close(fault) => {
                 match &fault {
                     // Tools look for this line.
-                    LinkFault::Auth(answer) => {
-                        tracing::warn!("Unable to AUTH to PRIMARY: {answer}")
+                    LinkFault::Auth(reply) => {
+                        tracing::warn!("Unable to AUTH to PRIMARY: {reply}")
                     }
                     _ => {
                         tracing::warn!("Link with primary {} given up: {fault}", self.primary.host)
                     }
                 }
                 if matches!(fault, LinkFault::Psync(_) | LinkFault::Protocol(_)) {
-                    self.server.handover.note_answer(false);
+                    self.server.failover.note_reply(false);
                 }
                 self.drop_connection();
             }
@@ -351,14 +352,14 @@ impl Follower {
     fn connect(&mut self) -> LinkEvent<'static> {
         match self.open() {
             Ok(socket) => {
-                let mut state = self.server.follow.state.lock();
+                let mut state = self.server.receiver.state.lock();
                 if state.version != self.version {
                     return LinkEvent::Closed;
                 }
                 state.socket = socket.socket().try_clone().ok();
                 drop(state);
                 tracing::info!("PRIMARY <-> REPLICA sync started");
-                self.gauge = self.server.follow.gauges.begin(socket.socket());
+                self.gauge = self.server.receiver.gauges.begin(socket.socket());
                 self.socket = Some(socket);
                 LinkEvent::Connected
             }
@@ -384,14 +385,14 @@ impl Follower {
         }
         let mut found = (host.as_str(), *port).to_socket_addrs()?;
         let addr = found.next().ok_or(ErrorKind::NotFound)?;
-        let socket = Route::to(addr, &self.server.engine.config()).connect_within(PATIENCE)?;
+        let socket = Route::to(addr, &self.server.engine.config()).connect_within(TIMEOUT)?;
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(READ_WAIT))?;
-        socket.set_write_timeout(Some(PATIENCE))?;
+        socket.set_write_timeout(Some(TIMEOUT))?;
         if !self.server.engine.config().tls.replication {
             return Ok(Link::plain(socket));
         }
-        Link::encrypted(socket, &self.server.tls, PATIENCE).inspect_err(|error| {
+        Link::encrypted(socket, &self.server.tls, TIMEOUT).inspect_err(|error| {
             limited!(warn, "No TLS connection with primary {host}:{port}: {error}");
         })
     }
@@ -399,10 +400,10 @@ impl Follower {
     fn resume(&mut self, id: ReplId, renamed: bool) {
         tracing::info!("Successful partial resynchronization with primary.");
         if renamed {
-            let mut world = self.server.engine.keyspace.enter_exclusive();
+            let mut global = self.server.engine.keyspace.enter_exclusive();
             self.server.engine.log.shift_replication_id(id);
-            self.server.persistence.aof.note_renamed(&self.server, &mut world);
-            drop(world);
+            self.server.persistence.aof.note_renamed(&self.server, &mut global);
+            drop(global);
             self.server.disconnect_replicas();
         }
     }
@@ -417,13 +418,13 @@ impl Follower {
             state.last_io = last_io.or(state.last_io);
             let last_io = state.last_io;
             let is_new = state.status.as_ref().map(|status| status.link.phase) != Some(link.phase);
-            state.status = Some(FollowStatus {
+            state.status = Some(ReceiverStatus {
                 link,
                 loading: self.is_loading || self.full_sync.is_some(),
                 last_io,
                 level_at: Some(self.level_at),
             });
-            let is_streaming = state.status.as_ref().is_some_and(FollowStatus::is_up);
+            let is_streaming = state.status.as_ref().is_some_and(ReceiverStatus::is_up);
             state.has_other_data &= !is_streaming;
             self.handle().note_stale(&state);
             drop(state);
@@ -435,7 +436,7 @@ impl Follower {
     }
 }
 
-impl Follow {
+impl ReceiverHandle {
     /// From now on this primary's bytes are applied, unless another one is wanted already.
     pub(super) fn begin_applying(&self, version: u64) -> bool {
         let mut state = self.state.lock();
@@ -448,7 +449,7 @@ impl Follow {
         self.changed.notify_all();
     }
 
-    /// As [`Follow::begin_applying`], for a payload that replaces all data.
+    /// As [`ReceiverHandle::begin_applying`], for a payload that replaces all data.
     pub(super) fn begin_loading(&self, version: u64) -> bool {
         let mut state = self.state.lock();
         state.loading = state.version == version && !state.quit;
@@ -494,6 +495,6 @@ fn link_config(server: &Server, node_id: Option<NodeId>, primary_id: Option<Node
         password: replication.masterauth.reveal().map(<[u8]>::to_vec),
         version: crate::server::REPLICA_VERSION.to_owned(),
         timeout_ms: u64::from(replication.repl_timeout) * 1000,
-        hands_over: server.handover.is_in_progress(),
+        fails_over: server.failover.is_in_progress(),
     }
 }

@@ -9,7 +9,7 @@
 //! So a primary that fails meanwhile leaves a replica with its data, unless it was to be dropped
 //! first. The append-only file begins anew with the payload as its base, if it could be kept.
 
-use super::Follower;
+use super::Receiver;
 use crate::persistence::snapshots::{KeptFile, Spool, Spooled};
 use crate::persistence::{Into, Watch, count_keys, fill};
 use crate::server::{Server, random_id};
@@ -25,7 +25,7 @@ use tessera_engine::{Fail, Mode, StagedLibraries};
 use tessera_log::Log;
 use tessera_replication::{LinkEvent, Position};
 use tessera_slot::Offset;
-use tessera_store::WorldExclusive;
+use tessera_store::ExclusiveGuard;
 
 /// Bytes that are written to a file at once.
 const PIECE: usize = 256 << 10;
@@ -41,12 +41,12 @@ enum Way {
     /// Into a file. The old data is dropped when that is whole.
     File,
     /// As it comes, into a keyspace that then replaces the old one.
-    Beside,
+    Staged,
 }
 
 /// The payload as it comes: reading from it reads from the connection.
 struct Payload<'a> {
-    follower: &'a mut Follower,
+    receiving: &'a mut Receiver,
     /// Gets everything that is read, as long as it can be written.
     copy: Option<Spool>,
     /// It is loaded beside the old data, so waiting for the rest takes memory.
@@ -54,15 +54,15 @@ struct Payload<'a> {
 }
 
 impl<'a> Payload<'a> {
-    fn of(follower: &'a mut Follower) -> Payload<'a> {
-        Payload { follower, copy: None, is_second_copy: false }
+    fn of(receiving: &'a mut Receiver) -> Payload<'a> {
+        Payload { receiving, copy: None, is_second_copy: false }
     }
 
     /// As [`Payload::of`], for somebody who wants no file of it. The append-only file does.
-    fn copied(follower: &'a mut Follower) -> Payload<'a> {
-        let wants_copy = follower.server.persistence.aof.is_on();
+    fn copied(receiving: &'a mut Receiver) -> Payload<'a> {
+        let wants_copy = receiving.server.persistence.aof.is_on();
         let copy = wants_copy.then(|| Spool::create_kept(Path::new("."))).transpose();
-        Payload { copy: copy.inspect_err(cannot_keep).ok().flatten(), ..Payload::of(follower) }
+        Payload { copy: copy.inspect_err(cannot_keep).ok().flatten(), ..Payload::of(receiving) }
     }
 
     fn kept(self) -> Option<KeptFile> {
@@ -76,23 +76,23 @@ fn cannot_keep(error: &io::Error) {
 
 impl Read for Payload<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        let follower = &mut *self.follower;
-        if !follower.is_wanted() {
+        let receiving = &mut *self.receiving;
+        if !receiving.is_wanted() {
             return Err(io::Error::other(NOT_WANTED));
         }
-        while follower.payload.is_empty() && !follower.payload_ended {
-            if !follower.is_wanted() {
+        while receiving.payload.is_empty() && !receiving.payload_ended {
+            if !receiving.is_wanted() {
                 return Err(io::Error::other(NOT_WANTED));
             }
-            if !follower.is_connected() {
+            if !receiving.is_connected() {
                 return Err(ErrorKind::ConnectionAborted.into());
             }
-            follower.step();
-            if self.is_second_copy && follower.is_primary_silent() {
-                follower.lost("the primary is silent here and on the cluster bus");
+            receiving.step();
+            if self.is_second_copy && receiving.is_primary_silent() {
+                receiving.lost("the primary is silent here and on the cluster bus");
             }
         }
-        let count = follower.payload.read(out)?;
+        let count = receiving.payload.read(out)?;
         if let Some(copy) = &mut self.copy
             && let Err(error) = copy.write(&out[..count])
         {
@@ -105,17 +105,17 @@ impl Read for Payload<'_> {
 
 /// A payload that is whole. While it is read, the primary hears that this replica is alive.
 struct Received<'a> {
-    follower: &'a mut Follower,
+    receiving: &'a mut Receiver,
     file: Spooled,
 }
 
 impl Read for Received<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        if !self.follower.is_wanted() {
+        if !self.receiving.is_wanted() {
             return Err(io::Error::other(NOT_WANTED));
         }
-        self.follower.event(LinkEvent::Tick, &[]);
-        self.follower.publish();
+        self.receiving.event(LinkEvent::Tick, &[]);
+        self.receiving.publish();
         self.file.read(out)
     }
 }
@@ -131,8 +131,8 @@ struct Taking {
 }
 
 impl Taking {
-    fn of(follower: &Follower) -> Taking {
-        let (server, version) = (Arc::clone(&follower.server), follower.version);
+    fn of(receiving: &Receiver) -> Taking {
+        let (server, version) = (Arc::clone(&receiving.server), receiving.version);
         Taking { server, version, keys: 0, libraries: StagedLibraries::default() }
     }
 }
@@ -149,7 +149,7 @@ impl Watch for Taking {
         let new = progress.keys.saturating_sub(std::mem::replace(&mut self.keys, progress.keys));
         let micros = || self.server.engine.config().persistence.key_load_delay;
         match crate::persistence::delay::delay(new, micros, || {
-            self.server.follow.is_current(self.version)
+            self.server.receiver.is_current(self.version)
         }) {
             true => ControlFlow::Continue(()),
             false => ControlFlow::Break(()),
@@ -161,12 +161,12 @@ impl Watch for Taking {
     }
 }
 
-impl Follower {
+impl Receiver {
     /// Replaces all data by the payload's, which is about to come.
     pub(super) fn synchronise(&mut self, grant: Position) {
         match self.way() {
             Way::Direct => self.load(grant, None),
-            Way::Beside => self.load_beside(grant),
+            Way::Staged => self.load_staged(grant),
             Way::File => {
                 self.is_receiving = true;
                 let received = self.receive();
@@ -186,13 +186,13 @@ impl Follower {
 
     fn way(&self) -> Way {
         let server = &self.server;
-        if server.follow.is_incomplete() || count_keys(server, server.mailboxes.len()) == 0 {
+        if server.receiver.is_incomplete() || count_keys(server, server.mailboxes.len()) == 0 {
             return Way::Direct;
         }
         match server.engine.config().replication.repl_diskless_load {
             ReplDisklessLoad::FlushBeforeLoad | ReplDisklessLoad::Flushdb => Way::Direct,
             ReplDisklessLoad::Disabled | ReplDisklessLoad::OnEmptyDb => Way::File,
-            ReplDisklessLoad::Swapdb => Way::Beside,
+            ReplDisklessLoad::Swapdb => Way::Staged,
         }
     }
 
@@ -227,11 +227,11 @@ impl Follower {
         let engine = &server.engine;
         // A node that was told meanwhile to follow another primary, or none, keeps its data, and
         // may have taken writes since.
-        if !server.follow.begin_loading(self.version) {
+        if !server.receiver.begin_loading(self.version) {
             return;
         }
         if !gives_up_data(&server) {
-            server.follow.end_loading();
+            server.receiver.end_loading();
             self.lost(ELECTED);
             return;
         }
@@ -245,7 +245,7 @@ impl Follower {
         let mut taking = Taking::of(self);
         let (loaded, base) = match received {
             Some((file, kept)) => {
-                let mut received = Received { follower: self, file };
+                let mut received = Received { receiving: self, file };
                 (take_in(&mut received, into, &mut taking), kept)
             }
             None => {
@@ -274,15 +274,15 @@ impl Follower {
     }
 
     /// Loads the payload beside the old data, and exchanges the two. Clients are served meanwhile,
-    /// if the old data is of the same history.
-    fn load_beside(&mut self, grant: Position) {
+    /// if the old data is of the same replication log.
+    fn load_staged(&mut self, grant: Position) {
         let server = Arc::clone(&self.server);
         let engine = &server.engine;
-        if !server.follow.begin_loading(self.version) {
+        if !server.receiver.begin_loading(self.version) {
             return;
         }
-        let mode = match is_own_history(&engine.log, grant) {
-            true => Mode::LOADING_BESIDE,
+        let mode = match is_own_log(&engine.log, grant) {
+            true => Mode::ASYNC_LOADING,
             false => Mode::LOADING,
         };
         self.announce_load();
@@ -290,20 +290,20 @@ impl Follower {
         self.is_receiving = true;
         self.publish();
         let started = std::time::Instant::now();
-        let mut beside = engine.keyspace.beside();
+        let mut staging = engine.keyspace.staging();
         let mut taking = Taking::of(self);
         let mut payload = Payload { is_second_copy: true, ..Payload::copied(self) };
-        let into = Into { keyspace: &beside, thread: 0 };
+        let into = Into { keyspace: &staging, thread: 0 };
         let loaded = take_in(&mut payload, into, &mut taking);
         let base = if loaded.is_ok() { payload.kept() } else { None };
         let event = match self.while_wanted(loaded) {
             Ok(loaded) if gives_up_data(&server) => {
                 // A snapshot under way cannot be completed.
                 server.persistence.saves.cancel();
-                let replace = |world: &mut WorldExclusive<'_>| {
-                    engine.tell_flushed(world);
+                let replace = |global: &mut ExclusiveGuard<'_>| {
+                    engine.invalidate_all(global);
                     engine.replace_libraries(taking.libraries);
-                    world.replace_by(&mut beside)
+                    global.replace_by(&mut staging)
                 };
                 let (old, needs_base) = adopt(&server, grant, loaded.stream_db, base, replace);
                 engine.keyspace.discards().flushed(old);
@@ -313,8 +313,8 @@ impl Follower {
             }
             loaded => {
                 self.note_not_loaded(loaded.err().unwrap_or_else(|| ELECTED.to_owned()));
-                server.follow.end_applying();
-                let loaded = beside.enter_exclusive().flush(None);
+                server.receiver.end_applying();
+                let loaded = staging.enter_exclusive().flush(None);
                 engine.keyspace.discards().flushed(loaded);
                 LinkEvent::LoadFailed
             }
@@ -334,10 +334,13 @@ impl Follower {
     }
 
     /// A node that was told meanwhile to follow another primary, or none, must not take this
-    /// primary's history as its own after that. From here to `end_applying` such an order waits.
+    /// primary's replication log as its own after that. From here to `end_applying` such an order
+    /// waits.
     fn while_wanted(&self, loaded: Result<Loaded, String>) -> Result<Loaded, String> {
         match loaded {
-            Ok(_) if !self.server.follow.begin_applying(self.version) => Err(NOT_WANTED.to_owned()),
+            Ok(_) if !self.server.receiver.begin_applying(self.version) => {
+                Err(NOT_WANTED.to_owned())
+            }
             loaded => loaded,
         }
     }
@@ -347,7 +350,7 @@ impl Follower {
         tracing::warn!("Failed trying to load the PRIMARY synchronization DB: {why}");
         if self.is_wanted() && (self.payload_ended || self.is_connected()) {
             let why = why.replace(char::is_control, " ");
-            self.server.follow.state.lock().load_error =
+            self.server.receiver.state.lock().load_error =
                 Some(format!("its data cannot be loaded: {why}"));
         }
     }
@@ -365,20 +368,20 @@ impl Follower {
         }
         if let Some(cluster) = &self.server.cluster {
             let open_slots = loaded.origin.open_slots.clone().unwrap_or_default();
-            let rivals = loaded.origin.slot_rivals.clone().unwrap_or_default();
-            let spared = loaded.origin.spared_slots.clone();
-            cluster.event(Event::Synchronised { open_slots, rivals, spared });
+            let claimants = loaded.origin.stale_claimants.clone().unwrap_or_default();
+            let retained = loaded.origin.retained_slots.clone();
+            cluster.event(Event::Synchronised { open_slots, claimants, retained });
             let imports = loaded.origin.slot_imports.as_deref().unwrap_or_default();
             self.server.engine.adopt_imports(imports);
         }
-        let mut state = self.server.follow.state.lock();
+        let mut state = self.server.receiver.state.lock();
         (state.incomplete, state.halted, state.load_error) = (false, None, None);
         drop(state);
         if needs_base {
             self.server.persistence.aof.rewrites.ask(&self.server);
         }
         self.server.persistence.saves.note_replaced(&self.server);
-        self.server.follow.end_applying();
+        self.server.receiver.end_applying();
         self.session.db = loaded.stream_db;
     }
 
@@ -386,7 +389,7 @@ impl Follower {
     fn go_on(&mut self, event: LinkEvent<'_>) {
         self.server.persistence.loading.end_progress();
         self.payload.clear();
-        self.server.follow.end_loading();
+        self.server.receiver.end_loading();
         self.event(event, &[]);
         self.publish();
         self.apply_received();
@@ -394,7 +397,7 @@ impl Follower {
 }
 
 /// Whether the data here is an earlier state of what the primary grants.
-fn is_own_history(log: &Log, grant: Position) -> bool {
+fn is_own_log(log: &Log, grant: Position) -> bool {
     let identity = log.identity();
     log.is_active() && identity.id == grant.id
 }
@@ -402,11 +405,11 @@ fn is_own_history(log: &Log, grant: Position) -> bool {
 /// Says that the data is about to be replaced: such a replica must not be elected. False: it has
 /// been, and keeps its data.
 fn gives_up_data(server: &Server) -> bool {
-    let was_incomplete = server.follow.is_incomplete();
-    server.follow.set_incomplete(true);
+    let was_incomplete = server.receiver.is_incomplete();
+    server.receiver.set_incomplete(true);
     let gives_up = server.cluster.as_ref().is_none_or(|cluster| cluster.gives_up_data());
     if !gives_up {
-        server.follow.set_incomplete(was_incomplete);
+        server.receiver.set_incomplete(was_incomplete);
     } else if let keys @ 1.. = count_keys(server, server.mailboxes.len()) {
         tracing::warn!(
             "THE DATA OF THIS NODE IS GIVEN UP: a full synchronisation replaces its {keys} keys by \
@@ -417,37 +420,38 @@ fn gives_up_data(server: &Server) -> bool {
     gives_up
 }
 
-/// Empties this node. Replicas of it begin anew: they must not continue from a history whose data
-/// is gone.
+/// Empties this node. Replicas of it begin anew: they must not continue from a replication log
+/// whose data is gone.
 fn drop_data(server: &Server) {
     let engine = &server.engine;
-    let mut world = engine.keyspace.enter_exclusive();
-    let flushed = world.flush(None);
-    engine.tell_flushed(&mut world);
+    let mut global = engine.keyspace.enter_exclusive();
+    let flushed = global.flush(None);
+    engine.invalidate_all(&mut global);
     engine.flush_libraries();
     engine.log.adopt(random_id(), Offset(0), 0);
-    drop(world);
+    drop(global);
     engine.keyspace.discards().flushed(flushed);
     server.disconnect_replicas();
 }
 
-/// The history goes on where the primary's does, and the append-only file begins anew: with `base`,
-/// which holds the data, if it is there. `replace` puts the data in place, if it is not yet.
+/// The replication log goes on where the primary's does, and the append-only file begins anew: with
+/// `base`, which holds the data, if it is there. `replace` puts the data in place, if it is not
+/// yet.
 /// Gives its result, and whether the append-only file still needs a base.
 fn adopt<T>(
     server: &Arc<Server>,
     grant: Position,
     stream_db: usize,
     base: Option<KeptFile>,
-    replace: impl FnOnce(&mut WorldExclusive<'_>) -> T,
+    replace: impl FnOnce(&mut ExclusiveGuard<'_>) -> T,
 ) -> (T, bool) {
     let engine = &server.engine;
-    let mut world = engine.keyspace.enter_exclusive();
-    let replaced = replace(&mut world);
+    let mut global = engine.keyspace.enter_exclusive();
+    let replaced = replace(&mut global);
     // They were changes of the old data.
     engine.take_own_changes();
     engine.log.adopt(grant.id, grant.offset, stream_db as u32);
-    (replaced, server.persistence.aof.note_replaced(server, &mut world, base))
+    (replaced, server.persistence.aof.note_replaced(server, &mut global, base))
 }
 
 /// Reads a whole payload into a keyspace.
@@ -468,7 +472,7 @@ fn take_in(payload: &mut impl Read, into: Into<'_>, taking: &mut Taking) -> Resu
 #[cfg(test)]
 mod tests {
     use crate::bus::{ClusterHandle, cluster_config};
-    use crate::replication::receiver::{Follower, Primary};
+    use crate::replication::receiver::{Primary, Receiver};
     use crate::server::Server;
     use crate::system::time;
     use std::sync::Arc;
@@ -480,7 +484,7 @@ mod tests {
 
     #[test]
     fn a_payload_drops_nothing_when_the_core_has_been_elected() {
-        // Given: the core is a primary already, but nodes.conf is not on disk yet, so the follower
+        // Given: the core is a primary already, but nodes.conf is not on disk yet, so the receiver
         // still follows.
         let mut config = tessera_config::Config::default();
         config.cluster.enabled = true;
@@ -489,16 +493,16 @@ mod tests {
         let server = Server::without_threads(config, Some(cluster));
         let slot = server.put(b"key");
         let primary = Primary { host: "127.0.0.1".to_owned(), port: 1, id: None };
-        server.follow.set(Some(primary.clone()));
-        let version = server.follow.state.lock().version;
-        let mut follower = Follower::new(Arc::clone(&server), 0, primary, version);
+        server.receiver.set(Some(primary.clone()));
+        let version = server.receiver.state.lock().version;
+        let mut receiving = Receiver::new(Arc::clone(&server), 0, primary, version);
 
         // When a full synchronisation is granted.
-        follower.synchronise(Position { id: ReplId::from_random([2; 20]), offset: Offset(1) });
+        receiving.synchronise(Position { id: ReplId::from_random([2; 20]), offset: Offset(1) });
 
         // Then the data that the node was elected with is all there.
         assert_eq!(server.engine.keyspace.peek_len(slot), 1);
-        assert!(!server.engine.mode().any(Mode::LOADING) && !server.follow.is_incomplete());
+        assert!(!server.engine.mode().any(Mode::LOADING) && !server.receiver.is_incomplete());
     }
 
     #[test]
@@ -507,16 +511,16 @@ mod tests {
         let server = Server::without_threads(tessera_config::Config::default(), None);
         let slot = server.put(b"key");
         let primary = Primary { host: "127.0.0.1".to_owned(), port: 1, id: None };
-        server.follow.set(Some(primary.clone()));
-        let version = server.follow.state.lock().version;
-        let mut follower = Follower::new(Arc::clone(&server), 0, primary, version);
-        server.follow.set(None);
+        server.receiver.set(Some(primary.clone()));
+        let version = server.receiver.state.lock().version;
+        let mut receiving = Receiver::new(Arc::clone(&server), 0, primary, version);
+        server.receiver.set(None);
 
-        // When the follower comes to it.
-        follower.synchronise(Position { id: ReplId::from_random([2; 20]), offset: Offset(1) });
+        // When the receiver comes to it.
+        receiving.synchronise(Position { id: ReplId::from_random([2; 20]), offset: Offset(1) });
 
         // Then the data is what it was.
         assert_eq!(server.engine.keyspace.peek_len(slot), 1);
-        assert!(!server.engine.mode().any(Mode::LOADING) && !server.follow.is_incomplete());
+        assert!(!server.engine.mode().any(Mode::LOADING) && !server.receiver.is_incomplete());
     }
 }

@@ -1,10 +1,10 @@
 //! Following a primary: the driver of [`tessera_replication::ReplicaLink`], on a thread of its own
 //! with a blocking socket.
 //!
-//! [`Follow`] is the handle: others say whom to follow and read how it goes. The thread applies the
-//! stream through the engine, as the client that may write on a replica, and appends it to this
-//! node's own log byte by byte, so that its replicas, and a later promotion, go on in the same
-//! history.
+//! [`ReceiverHandle`] is the handle: others say whom to follow and read how it goes. The thread
+//! applies the stream through the engine, as the client that may write on a replica, and appends it
+//! to this node's own log byte by byte, so that its replicas, and a later promotion, go on in the
+//! same replication log.
 
 mod apply;
 mod gauge;
@@ -20,9 +20,9 @@ use tessera_engine::{ClientInfo, Engine, Mode};
 use tessera_replication::{LinkPhase, LinkStatus};
 use tessera_slot::{Millis, NodeId};
 
-pub(crate) use link::Follower;
+pub(crate) use link::Receiver;
 
-/// Whom to follow.
+/// The primary to replicate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Primary {
     /// Empty while the cluster does not know its address.
@@ -37,13 +37,13 @@ pub(crate) struct Primary {
 pub(crate) struct Order {
     /// The client that is answered when it is carried out; `None`: no client waits for it.
     pub(crate) client: Option<Arc<ClientInfo>>,
-    /// Whom to follow; `None`: NO ONE.
+    /// The primary to replicate; `None`: NO ONE.
     pub(crate) primary: Option<Primary>,
 }
 
-/// How it goes.
+/// The state of the link to the primary.
 #[derive(Clone, Debug)]
-pub(crate) struct FollowStatus {
+pub(crate) struct ReceiverStatus {
     pub(crate) link: LinkStatus,
     /// A full synchronisation is being loaded: the data is incomplete.
     pub(crate) loading: bool,
@@ -53,7 +53,7 @@ pub(crate) struct FollowStatus {
     pub(crate) level_at: Option<Millis>,
 }
 
-impl FollowStatus {
+impl ReceiverStatus {
     /// Whether the link is up and the data complete.
     pub(crate) fn is_up(&self) -> bool {
         self.link.phase == LinkPhase::Connected && !self.loading
@@ -64,7 +64,7 @@ impl FollowStatus {
 struct State {
     wanted: Option<Primary>,
     /// Orders of clients that wait for them, oldest first, with the one that is being carried out:
-    /// [`Follow::order`].
+    /// [`ReceiverHandle::order`].
     orders: VecDeque<Order>,
     /// Raised whenever `wanted` changes.
     version: u64,
@@ -75,9 +75,9 @@ struct State {
     /// The thread is loading a payload, or undoing that: a change of `wanted` makes it give up and
     /// waits for it.
     loading: bool,
-    status: Option<FollowStatus>,
+    status: Option<ReceiverStatus>,
     /// When something last came from a primary, since this node began to follow anybody. A replica
-    /// that is told to follow another primary has its data still.
+    /// that is asked to follow another primary has its data still.
     last_io: Option<Millis>,
     socket: Option<TcpStream>,
     /// The data is not whole: a full synchronisation has begun to replace it and has not ended
@@ -95,7 +95,7 @@ struct State {
 
 impl State {
     /// Whom this node follows, from the moment in which a client has ordered it, and how it goes.
-    fn shown(&self) -> Option<(&Primary, Option<&FollowStatus>)> {
+    fn shown(&self) -> Option<(&Primary, Option<&ReceiverStatus>)> {
         match self.orders.back() {
             Some(order) if order.primary != self.wanted => Some((order.primary.as_ref()?, None)),
             _ => Some((self.wanted.as_ref()?, self.status.as_ref())),
@@ -113,7 +113,7 @@ impl State {
 
 /// The handle of the thread that follows a primary.
 #[derive(Default)]
-pub(crate) struct Follow {
+pub(crate) struct ReceiverHandle {
     state: Mutex<State>,
     changed: Condvar,
     /// How far the stream is applied.
@@ -133,7 +133,7 @@ impl State {
     }
 }
 
-impl Follow {
+impl ReceiverHandle {
     /// Keeps [`Mode::STALE`] of this engine in step with the link from now on.
     pub(crate) fn report_to(&self, engine: &Arc<Engine>) {
         self.engine.get_or_init(|| Arc::clone(engine));
@@ -142,7 +142,7 @@ impl Follow {
     /// Tells commands whether the data may be old. The state is still locked after its change, so
     /// INFO never shows a link that commands do not know of yet.
     fn note_stale(&self, state: &State) {
-        let is_up = |status: Option<&FollowStatus>| status.is_some_and(FollowStatus::is_up);
+        let is_up = |status: Option<&ReceiverStatus>| status.is_some_and(ReceiverStatus::is_up);
         if let Some(engine) = self.engine.get() {
             engine.set_mode(Mode::STALE, state.shown().is_some_and(|(_, status)| !is_up(status)));
         }
@@ -176,7 +176,7 @@ impl Follow {
     }
 
     /// Notes what a client has ordered, if `start` can start a thread that calls
-    /// [`Follow::carry_out`].
+    /// [`ReceiverHandle::carry_out`].
     pub(crate) fn order<E>(
         &self,
         order: Order,
@@ -192,7 +192,7 @@ impl Follow {
     /// Carries out the oldest order: in the order in which clients gave them, whichever thread
     /// comes first.
     pub(crate) fn carry_out(&self, how: impl FnOnce(Order)) {
-        let _turn = self.carrying_out.lock();
+        let _iteration = self.carrying_out.lock();
         let oldest = self.state.lock().orders.front().cloned();
         if let Some(order) = oldest {
             how(order);
@@ -216,7 +216,7 @@ impl Follow {
     }
 
     /// How it goes; `None` while nobody is followed.
-    pub(crate) fn status(&self) -> Option<FollowStatus> {
+    pub(crate) fn status(&self) -> Option<ReceiverStatus> {
         self.state.lock().status.clone()
     }
 
@@ -255,7 +255,7 @@ impl Follow {
 
     /// Whom this node follows, as clients are shown it: from the moment in which one has ordered
     /// it. And how it goes.
-    pub(crate) fn shown(&self) -> Option<(Primary, Option<FollowStatus>)> {
+    pub(crate) fn shown(&self) -> Option<(Primary, Option<ReceiverStatus>)> {
         self.state.lock().shown().map(|(primary, status)| (primary.clone(), status.cloned()))
     }
 
@@ -282,7 +282,7 @@ mod tests {
 
     #[test]
     fn orders_are_carried_out_as_they_were_given_whichever_thread_comes_first() {
-        let follow = Follow::default();
+        let receiver = ReceiverHandle::default();
         let primary = |port| Some(Primary { host: "h".to_owned(), port, id: None });
         let client = || Arc::new(ClientInfo::new(1, String::new(), String::new(), 0, 0, 0));
         let order_of = |primary| Order { client: Some(client()), primary };
@@ -292,20 +292,20 @@ mod tests {
             let mut threads = Vec::new();
             for order in given.clone() {
                 let (start, started) = mpsc::channel::<()>();
-                let (follow, done) = (&follow, done.clone());
+                let (receiver, done) = (&receiver, done.clone());
                 let spawn = || {
                     scope.spawn(move || {
                         started.recv().expect("the test lets every thread go");
-                        follow.carry_out(|order| {
+                        receiver.carry_out(|order| {
                             done.send(order.primary).expect("the test listens");
                         });
                     });
                     Ok::<(), ()>(())
                 };
-                follow.order(order_of(order), spawn).expect("a thread can be started");
+                receiver.order(order_of(order), spawn).expect("a thread can be started");
                 threads.push(start);
             }
-            let refused = follow.order(order_of(primary(9)), || Err("no thread"));
+            let refused = receiver.order(order_of(primary(9)), || Err("no thread"));
             assert_eq!(refused, Err("no thread"));
             // The last thread comes first.
             threads.iter().rev().for_each(|start| start.send(()).expect("it waits for this"));

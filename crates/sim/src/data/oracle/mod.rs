@@ -22,28 +22,28 @@
 //! primary are its holders. A holder has the write until its process ends or its data is replaced
 //! by a full synchronisation. Whenever a replica is promoted in the shard:
 //!
-//! - if it is a holder, its history includes the write;
-//! - if its history does not include the write, then there was no other replica of the same primary
-//!   whose does and that could have stood, or the election was one of those in which the replica
-//!   with the most data cannot be expected to win: an operator has forced it, or the primary's
-//!   failure is not the only trouble (`most_data.rs` says what counts).
+//! - if it is a holder, its replication log includes the write;
+//! - if its replication log does not include the write, then there was no other replica of the same
+//!   primary whose does and that could have stood, or the election was one of those in which the
+//!   replica with the most data cannot be expected to win: an operator has forced it, or the
+//!   primary's failure is not the only trouble (`most_data.rs` says what counts).
 //!
-//! If the history includes the write, each read of the new reign finds it. Otherwise the promise is
-//! void: the write is lost by the rules. It is void too when its key's primary starts a reign with
-//! an empty process, which no replica has replaced.
+//! If the replication log includes the write, each read of the new reign finds it. Otherwise the
+//! promise is void: the write is lost by the rules. It is void too when its key's primary starts a
+//! reign with an empty process, which no replica has replaced.
 //!
-//! `hand_over.rs` tells what holds for slots that move to another shard.
+//! `cutover.rs` tells what holds for slots that move to another shard.
 
-mod hand_over;
-pub(crate) mod histories;
+mod cutover;
+pub(crate) mod logs;
 pub(crate) mod promises;
 mod reads;
 mod register;
 
 use crate::net::HostId;
-use hand_over::Exceptions;
-pub use hand_over::HandOver;
-use histories::Histories;
+pub use cutover::Cutover;
+use cutover::Exceptions;
+use logs::Logs;
 use promises::Promises;
 use std::collections::BTreeMap;
 use tessera_cluster::LinkId;
@@ -54,7 +54,7 @@ use tessera_slot::{Offset, Slot, SlotSet};
 pub(crate) type ProcessId = (HostId, u64);
 
 /// How long an older reign may go on answering when a later one has begun, in milliseconds. It is
-/// the limit of the invariant `one_writer.rs`, and the time that an answer is under way.
+/// the limit of the invariant `one_writer.rs`, and the time that a reply is under way.
 const MOMENT: u64 = 900 + 700;
 /// How long a takeover that an operator has forced excuses two writers, in milliseconds.
 const EXCUSED: u64 = 20_000;
@@ -66,7 +66,7 @@ pub enum Rule {
     Invented,
     /// Operations are linearizable as long as a primary lives and reigns.
     Reign,
-    /// Histories do not fork.
+    /// Replication logs do not fork.
     Fork,
     /// A write that WAIT has acknowledged survives.
     Wait,
@@ -110,7 +110,7 @@ pub struct Counts {
     pub loads: u64,
     /// Replicas that were promoted.
     pub promotions: u64,
-    /// Moments of a history that a second node was compared at.
+    /// Moments of a replication log that a second node was compared at.
     pub compared: u64,
     /// Migrations of whole slots whose targets have claimed them.
     pub claimed: u64,
@@ -137,7 +137,7 @@ pub(crate) enum Kind {
 pub(crate) enum Outcome {
     Unknown,
     Refused,
-    /// With the value, if the answer is one.
+    /// With the value, if the reply is one.
     Acknowledged(Option<Vec<u8>>),
 }
 
@@ -148,7 +148,7 @@ pub(crate) struct Operation {
     pub(crate) kind: Kind,
     /// The process that was asked.
     pub(crate) process: ProcessId,
-    /// The reign that has answered.
+    /// The reign that has replied.
     pub(crate) reign: Option<u64>,
     pub(crate) asked: u64,
     /// `u64::MAX`: it may still happen.
@@ -162,7 +162,7 @@ impl Operation {
         matches!(self.outcome, Outcome::Acknowledged(_))
     }
 
-    /// The value of an answer that is one.
+    /// The value of a reply that is one.
     pub(crate) fn value(&self) -> Option<&[u8]> {
         match &self.outcome {
             Outcome::Acknowledged(value) => value.as_deref(),
@@ -190,12 +190,12 @@ pub(crate) struct Oracle {
     /// The reign of each process that is a primary.
     present: BTreeMap<ProcessId, u64>,
     exceptions: Exceptions,
-    /// For each slot: the latest reign that has answered, and since when.
+    /// For each slot: the latest reign that has replied, and since when.
     latest: BTreeMap<Slot, (u64, u64)>,
     /// Slots that move key by key. Two shards answer for them, so [`Rule::Stale`] cannot order
     /// their reigns.
     pub(crate) opened: SlotSet,
-    pub(crate) histories: Histories,
+    pub(crate) logs: Logs,
     pub(crate) promises: Promises,
     /// The write that a connection has waited for when it was last answered.
     waits: BTreeMap<(ProcessId, LinkId), (ReplId, Offset)>,
@@ -278,7 +278,7 @@ impl Oracle {
     }
 
     /// A client was answered, or has given up.
-    pub(crate) fn answered(&mut self, number: usize, outcome: Outcome, now: u64) {
+    pub(crate) fn replied(&mut self, number: usize, outcome: Outcome, now: u64) {
         let step = self.next_step();
         let operation = &mut self.operations[number];
         match outcome {
@@ -326,7 +326,7 @@ impl Oracle {
     }
 
     /// A node has answered WAIT.
-    pub(crate) fn wait_answered(
+    pub(crate) fn wait_completed(
         &mut self,
         (process, link): (ProcessId, LinkId),
         position: Option<(ReplId, Offset)>,
@@ -350,7 +350,7 @@ impl Oracle {
     /// Looks at the whole record, and gives all that was broken.
     pub(crate) fn verdict(&mut self, now: u64) -> Vec<Violation> {
         let mut all = self.violations.clone();
-        all.append(&mut self.histories.violations.clone());
+        all.append(&mut self.logs.violations.clone());
         let found = reads::check(&self.operations).into_iter();
         all.extend(found.map(|text| Violation { rule: Rule::Invented, at: now, text }));
         let found = register::check(&self.operations, &self.reigns).into_iter();

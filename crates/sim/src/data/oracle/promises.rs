@@ -37,7 +37,7 @@ pub(crate) struct Candidate {
 }
 
 impl Oracle {
-    /// WAIT was answered for this operation, and the answer means everybody.
+    /// WAIT was answered for this operation, and the reply means everybody.
     pub(crate) fn promised(
         &mut self,
         operation: usize,
@@ -46,7 +46,7 @@ impl Oracle {
     ) {
         let Operation { process, asked, .. } = self.operations[operation];
         if self.flushes.get(&process).is_some_and(|&step| step >= asked) {
-            // FLUSHALL has come between the write and the answer to WAIT.
+            // FLUSHALL has come between the write and the reply to WAIT.
             return;
         }
         let since = self.next_step();
@@ -73,7 +73,7 @@ impl Oracle {
         for mut promise in promises {
             let has = |candidate: &Candidate| {
                 let position = candidate.position;
-                position.is_some_and(|position| self.histories.includes(position, promise.moment))
+                position.is_some_and(|position| self.logs.includes(position, promise.moment))
             };
             if !slots.contains(promise.slot) {
                 self.promises.0.push(promise);
@@ -115,7 +115,7 @@ impl Oracle {
     ) {
         let Some(moment) = taker.position else { return };
         let has = |replica: &&Candidate| {
-            replica.position.is_some_and(|position| self.histories.includes(position, moment))
+            replica.position.is_some_and(|position| self.logs.includes(position, moment))
         };
         let mut holders: Vec<ProcessId> =
             replicas.iter().filter(has).map(|replica| replica.process).collect();

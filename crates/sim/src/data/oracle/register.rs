@@ -8,7 +8,7 @@
 //! zone lies within a forward one.
 //!
 //! DEL writes nothing that could be told apart: it counts as a cluster without reads, and a read of
-//! nothing is checked by itself. INCR and APPEND tell their order by their answers.
+//! nothing is checked by itself. INCR and APPEND tell their order by their replies.
 
 use super::reads::TOKEN;
 use super::{Kind, Operation, Reign};
@@ -224,8 +224,8 @@ fn overlap(zones: &[Zone]) -> Option<String> {
     }
     zones.iter().filter(|zone| !zone.is_forward()).find_map(|zone| {
         let (begin, end) = zone.span();
-        let around = forward.iter().find(|(from, to)| *from < begin && end < *to)?;
-        Some(format!("a write at {begin} to {end} leaves no trace in {around:?}"))
+        let enclosing = forward.iter().find(|(from, to)| *from < begin && end < *to)?;
+        Some(format!("a write at {begin} to {end} leaves no trace in {enclosing:?}"))
     })
 }
 
@@ -241,7 +241,7 @@ mod tests {
             .iter()
             .map(|&(what, asked, done)| {
                 let value = vec![what.to_ascii_lowercase() as u8];
-                let (kind, answer) = match what {
+                let (kind, reply) = match what {
                     '-' => (Kind::Del, None),
                     '_' => (Kind::Get, None),
                     'a'..='z' => (Kind::Set(value), None),
@@ -254,7 +254,7 @@ mod tests {
                     reign: Some(0),
                     asked,
                     done,
-                    outcome: Outcome::Acknowledged(answer),
+                    outcome: Outcome::Acknowledged(reply),
                     asked_at: asked,
                 }
             })

@@ -2,9 +2,9 @@
 //!
 //! Locks: the keys that BY and GET name depend on the elements, so they are not among the command's
 //! keys. In cluster mode their patterns must lie in the slot of the command's key, which is locked.
-//! Otherwise they may be anywhere: such a call has the world alone ([`Command::alone_if`]), since
-//! slots that are known only while others are locked cannot be locked in order. Calls without such
-//! patterns lock the slots of their keys, as any command.
+//! Otherwise they may be anywhere: such a call has the exclusive global lock
+//! ([`Command::alone_if`]), since slots that are known only while others are locked cannot be
+//! locked in order. Calls without such patterns lock the slots of their keys, as any command.
 
 mod order;
 mod pattern;
@@ -191,19 +191,19 @@ fn wanted((offset, count): (i64, i64), len: usize) -> Range<usize> {
 }
 
 fn sort(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    sort_and_answer(db, cx, args, true)
+    sort_and_reply(db, cx, args, true)
 }
 
 fn sort_ro(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    sort_and_answer(db, cx, args, false)
+    sort_and_reply(db, cx, args, false)
 }
 
-fn sort_and_answer(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, may_store: bool) -> Done {
+fn sort_and_reply(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, may_store: bool) -> Done {
     let mut options = options(cx, args, may_store)?;
     let rows = rows(db, cx, args, &mut options)?;
     match options.store {
         Some(key) => store(db, cx, key, &rows, &options.get),
-        None => answer(db, cx, &rows, &options.get),
+        None => send_reply(db, cx, &rows, &options.get),
     }
     if options.is_tracked {
         options.get.iter().for_each(|pattern| track(db, cx, &rows, pattern));
@@ -279,7 +279,7 @@ fn each(
     }
 }
 
-fn answer(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, rows: &[Row], get: &[Pattern<'_>]) {
+fn send_reply(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, rows: &[Row], get: &[Pattern<'_>]) {
     cx.reply.array(rows.len() * get.len().max(1));
     each(db, rows, get, false, |value| match value {
         Some(value) => cx.reply.bulk(value),

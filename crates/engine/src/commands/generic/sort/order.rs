@@ -14,7 +14,7 @@ pub(super) struct Row {
 
 /// The weight that an element is sorted by.
 enum Weight {
-    /// Itself, as text.
+    /// The element itself, compared as text.
     Element,
     /// A number.
     Number(f64),

@@ -9,10 +9,10 @@ use tessera_slot::{Slot, crc16};
 pub(super) struct Pattern<'a> {
     text: &'a [u8],
     /// The text around the element's place; `None`: the pattern names no key.
-    key: Option<Around<'a>>,
+    key: Option<Affixes<'a>>,
 }
 
-struct Around<'a> {
+struct Affixes<'a> {
     before: &'a [u8],
     behind: &'a [u8],
     /// A field of the hash that the key holds.
@@ -28,9 +28,9 @@ impl<'a> Pattern<'a> {
             let arrow = rest.windows(2).position(|pair| pair == b"->");
             match arrow.filter(|arrow| arrow + 2 < rest.len()) {
                 Some(arrow) => {
-                    Around { before, behind: &rest[..arrow], field: Some(&rest[arrow + 2..]) }
+                    Affixes { before, behind: &rest[..arrow], field: Some(&rest[arrow + 2..]) }
                 }
-                None => Around { before, behind: rest, field: None },
+                None => Affixes { before, behind: rest, field: None },
             }
         });
         Pattern { text, key }
@@ -70,7 +70,7 @@ impl<'a> Pattern<'a> {
 
     /// The key that it names with this element.
     pub(super) fn key_of(&self, element: &[u8]) -> Option<Vec<u8>> {
-        self.key.as_ref().map(|Around { before, behind, .. }| [before, element, behind].concat())
+        self.key.as_ref().map(|Affixes { before, behind, .. }| [before, element, behind].concat())
     }
 
     /// Shows the value that it stands for with this element; `None`: there is no such value. If the
@@ -86,7 +86,7 @@ impl<'a> Pattern<'a> {
         if self.is_element() {
             return show(Some(element));
         }
-        let (Some(Around { field, .. }), Some(key)) = (&self.key, self.key_of(element)) else {
+        let (Some(Affixes { field, .. }), Some(key)) = (&self.key, self.key_of(element)) else {
             return show(None);
         };
         let as_of = db.field_time();

@@ -127,13 +127,13 @@ pub(super) fn digest(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done 
     let (mut digest, now) = (Digest::default(), db.now);
     for index in 0..db.keyspace().databases() {
         let (mut keys, mut is_empty) = (Digest::default(), true);
-        let patience = db.patience;
-        let scanned = db.world().scan(
+        let wait_budget = db.wait_budget;
+        let scanned = db.global().scan(
             index,
             ScanCursor::default(),
             usize::MAX,
             Slot::MAX,
-            patience,
+            wait_budget,
             |entry| {
                 is_empty = false;
                 let mut part = Digest::default();

@@ -36,7 +36,7 @@ pub(super) fn protocol(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> D
             reply.push(2);
             reply.bulk(b"server-cpu-usage");
             reply.integer(42);
-            // A push is no answer to the command.
+            // A push is no reply to the command.
             reply.ok();
         }
         "verbatim" => reply.verbatim("txt", b"This is a verbatim\nstring"),

@@ -1,5 +1,5 @@
 //! DEBUG RELOAD: all data is written as RDB, dropped, and read back. That happens in memory and
-//! with the world locked, so that no client sees a part of it; then the snapshot's file is written,
+//! under the global lock, so that no client sees a part of it; then the snapshot's file is written,
 //! which RELOAD NOSAVE loads. For tests.
 
 use super::check_allowed;
@@ -10,7 +10,7 @@ use tessera_config::Config;
 use tessera_dataset::{EntryFormat, Existing, LoadOptions, Target, load};
 use tessera_rdb::{Checksum, Version, Writer};
 use tessera_slot::{Millis, Slot};
-use tessera_store::WorldExclusive;
+use tessera_store::ExclusiveGuard;
 
 pub(super) fn reload(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     check_allowed(cx)?;
@@ -32,10 +32,10 @@ pub(super) fn reload(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Do
         return cx.defer(Task::Debug(DebugRequest::Reload { flush, merge }));
     }
     let now = db.now;
-    let world = db.exclusive();
-    let file = write(world, cx.config, now).expect("memory takes all bytes");
+    let global = db.exclusive();
+    let file = write(global, cx.config, now).expect("memory takes all bytes");
     if flush {
-        let flushed = world.flush(None);
+        let flushed = global.flush(None);
         cx.engine.host().free_later(flushed);
     } else if !merge && !cx.engine.function_codes().is_empty() {
         // Libraries stay as they are, also where keys are dropped.
@@ -43,7 +43,7 @@ pub(super) fn reload(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Do
     }
     let existing = if merge { Existing::Replace } else { Existing::Refuse };
     let options = LoadOptions { existing, ..LoadOptions::of(cx.config, now) };
-    load(&*file, &mut Target::Alone(world), &options, &mut ())
+    load(&*file, &mut Target::Alone(global), &options, &mut ())
         .map_err(|error| Fail::text(format!("{FAILED}: {error}")))?;
     cx.defer(Task::Debug(DebugRequest::Save))
 }
@@ -51,13 +51,13 @@ pub(super) fn reload(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Do
 const FAILED: &str = "ERR Error trying to load the RDB dump";
 
 /// The whole keyspace as a file of the newest version, which holds most.
-fn write(world: &mut WorldExclusive<'_>, config: &Config, now: Millis) -> io::Result<Vec<u8>> {
-    let format = EntryFormat::of(config, world.keyspace(), Version::V80, now);
+fn write(global: &mut ExclusiveGuard<'_>, config: &Config, now: Millis) -> io::Result<Vec<u8>> {
+    let format = EntryFormat::of(config, global.keyspace(), Version::V80, now);
     let mut writer = Writer::new(Vec::new(), Version::V80, Checksum::On)?;
-    for db in 0..world.keyspace().databases() {
+    for db in 0..global.keyspace().databases() {
         let mut entries = Vec::new();
         for slot in Slot::all() {
-            world.lock(slot).for_each(db, |entry| format.encode(&mut entries, entry));
+            global.lock(slot).for_each(db, |entry| format.encode(&mut entries, entry));
         }
         if !entries.is_empty() {
             writer.select_db(db as u32)?;

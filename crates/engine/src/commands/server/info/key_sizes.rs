@@ -8,7 +8,7 @@ use crate::{Db, Engine};
 use std::collections::BTreeMap;
 use tessera_collections::Kind;
 use tessera_slot::Slot;
-use tessera_store::{Busy, Counted, Entry, Patience, ScanCursor};
+use tessera_store::{Busy, Counted, Entry, ScanCursor, WaitBudget};
 
 /// The keys of one step. No lock is held between steps.
 const STEP: usize = 1000;
@@ -85,19 +85,20 @@ pub(crate) fn append_in_background(
     let keyspace = &engine.keyspace;
     let mut databases = vec![Counted::default(); keyspace.databases()];
     for slot in Slot::all() {
-        let mut world = keyspace.enter(thread);
+        let mut global = keyspace.enter(thread);
         loop {
-            let Some(guard) = world.lock_or_yield(slot) else { continue };
+            let Some(guard) = global.lock_or_yield(slot) else { continue };
             databases.iter_mut().enumerate().for_each(|(db, all)| all.keys += guard.len(db));
             break;
         }
     }
-    // A step leaves the world and begins anew if a slot is held: its holder may want to be alone.
+    // A step releases the global lock and begins anew if a slot is held: its holder may want to be
+    // alone.
     append(text, &databases, |index, cursor, histograms| {
         loop {
-            let (before, patience) = (histograms.clone(), &Patience::for_turn());
+            let (before, wait_budget) = (histograms.clone(), &WaitBudget::for_iteration());
             let see = |entry: &Entry| histograms.count(entry);
-            match keyspace.enter(thread).scan(index, cursor, STEP, Slot::MAX, patience, see) {
+            match keyspace.enter(thread).scan(index, cursor, STEP, Slot::MAX, wait_budget, see) {
                 Ok(next) => break Ok(next),
                 Err(_) => *histograms = before,
             }
@@ -107,9 +108,10 @@ pub(crate) fn append_in_background(
 
 /// Appends the section within a transaction or a script, which cannot wait for another thread.
 pub(super) fn append_now(db: &mut Db<'_, '_>, text: &mut String) -> Result<(), Busy> {
-    let (count, patience) = (db.keyspace().databases(), db.patience);
-    let databases = db.world().count(0..count, patience);
+    let (count, wait_budget) = (db.keyspace().databases(), db.wait_budget);
+    let databases = db.global().count(0..count, wait_budget);
     append(text, &databases, |index, cursor, histograms| {
-        db.world().scan(index, cursor, STEP, Slot::MAX, patience, |entry| histograms.count(entry))
+        db.global()
+            .scan(index, cursor, STEP, Slot::MAX, wait_budget, |entry| histograms.count(entry))
     })
 }

@@ -76,8 +76,8 @@ fn wanted(args: Args<'_>) -> impl Fn(&Section) -> bool {
 
 fn info(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let wanted = wanted(args);
-    let facts = cx.engine.host().facts();
-    let source = Source::new(cx.engine, &facts, cx.config, cx.now);
+    let status = cx.engine.host().status();
+    let source = Source::new(cx.engine, &status, cx.config, cx.now);
     let mut text = String::new();
     for section in SECTIONS.iter().filter(|section| wanted(section)) {
         let mut lines = Lines::default();

@@ -4,7 +4,7 @@ use super::{Lines, Section};
 use crate::observe::metrics;
 use crate::observe::metrics::Source;
 use crate::observe::stats::CommandSums;
-use crate::{Args, CertificateFacts, Db, PrimaryFacts};
+use crate::{Args, CertificateStatus, Db, PrimaryStatus};
 use std::time::Duration;
 use tessera_resp::{Protocol, Reply, Span};
 use tessera_store::Counted;
@@ -45,7 +45,7 @@ fn directive(source: &Source<'_>, name: &str) -> String {
 }
 
 fn server(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
-    let Source { engine, facts, config, now, .. } = source;
+    let Source { engine, status, config, now, .. } = source;
     lines.add("redis_version", super::super::COMPATIBLE_VERSION);
     lines.add("server_name", "tessera");
     lines.add("tessera_version", env!("CARGO_PKG_VERSION"));
@@ -54,11 +54,11 @@ fn server(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     lines.add("redis_build_id", env!("CARGO_PKG_VERSION"));
     lines.add("redis_mode", super::super::mode_name(config));
     lines.add("server_mode", super::super::mode_name(config));
-    lines.add("os", &facts.os);
+    lines.add("os", &status.os);
     lines.add("arch_bits", usize::BITS);
     lines.add("monotonic_clock", "POSIX clock_gettime");
     lines.add("multiplexing_api", "epoll");
-    lines.add("process_id", facts.process_id);
+    lines.add("process_id", status.process_id);
     lines.add("process_supervised", directive(source, "supervised"));
     lines.add("run_id", engine.run_id.as_str());
     let port = match (config.network.port, config.tls.port) {
@@ -68,12 +68,12 @@ fn server(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     lines.add("tcp_port", port);
     lines.add("server_time_usec", u128::from(now.0) * 1000);
     lines.add("uptime_in_days", now.since(engine.started) / 86_400_000);
-    if let Some(left) = facts.shutdown_in_ms {
+    if let Some(left) = status.shutdown_in_ms {
         lines.add("shutdown_in_milliseconds", left);
     }
     lines.add("lru_clock", (now.0 / 1000) & 0xff_ffff);
-    lines.add("executable", &facts.executable);
-    lines.add("config_file", &facts.config_file);
+    lines.add("executable", &status.executable);
+    lines.add("config_file", &status.config_file);
     lines.add("availability_zone", config.general.availability_zone.replace(['\r', '\n'], " "));
     lines.metrics(metrics::SERVER, source);
     let binds: String = config.network.bind.0.iter().map(|bind| format!(",bind={bind}")).collect();
@@ -88,7 +88,8 @@ fn server(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
 
 fn clients(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     lines.metrics(metrics::CLIENTS, source);
-    let (reason, actions, left) = source.engine.standstill(source.now, source.facts.shutdown_in_ms);
+    let (reason, actions, left) =
+        source.engine.standstill(source.now, source.status.shutdown_in_ms);
     lines.add("paused_reason", reason);
     lines.add("paused_actions", actions);
     lines.add("paused_timeout_milliseconds", left);
@@ -106,8 +107,8 @@ pub(super) fn human(bytes: u64) -> String {
 
 fn memory(db: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     let (used, peak) = source.engine.memory();
-    let patience = db.patience;
-    source.engine.survey_overhead(db.world(), patience, source.now);
+    let wait_budget = db.wait_budget;
+    source.engine.survey_overhead(db.global(), wait_budget, source.now);
     let data = used.saturating_sub(source.overhead());
     let since_startup = used.saturating_sub(source.engine.startup_memory);
     let share = |part: u64, all: u64| format!("{:.2}%", part as f64 * 100.0 / all.max(1) as f64);
@@ -117,7 +118,7 @@ fn memory(db: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     lines.add("maxmemory_policy", directive(source, "maxmemory-policy"));
     lines.add("mem_allocator", "mimalloc");
     // The allocator's pages are not counted. All that is resident and not in use shows as its RSS.
-    let resident = source.facts.resident.unwrap_or(used);
+    let resident = source.status.resident.unwrap_or(used);
     lines.add("allocator_active", used);
     lines.add("allocator_resident", resident);
     for (name, whole, part) in [
@@ -133,7 +134,7 @@ fn memory(db: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
 
 fn persistence(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     lines.metrics(metrics::PERSISTENCE, source);
-    let (seen, all) = source.facts.persistence.saves.keys;
+    let (seen, all) = source.status.persistence.saves.keys;
     lines.add("current_fork_perc", format!("{:.2}", seen as f64 * 100.0 / all.max(1) as f64));
     // There is no fork, so nothing is copied on write.
     for name in [
@@ -153,7 +154,7 @@ fn replication(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     let replication = source.replication();
     lines.add("role", if replication.primary.is_some() { "slave" } else { "master" });
     if let Some(primary) = &replication.primary {
-        follow_lines(source, primary, lines);
+        primary_link_lines(source, primary, lines);
     }
     lines.metrics(metrics::REPLICAS, source);
     for (index, replica) in replication.replicas.iter().enumerate() {
@@ -175,7 +176,7 @@ fn replication(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
 }
 
 /// The link to the primary.
-fn follow_lines(source: &Source<'_>, primary: &PrimaryFacts, lines: &mut Lines) {
+fn primary_link_lines(source: &Source<'_>, primary: &PrimaryStatus, lines: &mut Lines) {
     let seconds = |time: Option<u64>| time.map_or(-1, |time| time as i64);
     let (offset, link) = (source.engine.log.offset(), primary.link);
     lines.add("master_host", &primary.host);
@@ -213,18 +214,18 @@ fn follow_lines(source: &Source<'_>, primary: &PrimaryFacts, lines: &mut Lines) 
 fn cpu(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     let seconds = |time: Duration| format!("{}.{:06}", time.as_secs(), time.subsec_micros());
     lines.metrics(metrics::CPU, source);
-    let facts = source.facts;
-    for (of, time) in [("children", facts.cpu_children), ("main_thread", facts.cpu_thread)] {
+    let status = source.status;
+    for (of, time) in [("children", status.cpu_children), ("main_thread", status.cpu_thread)] {
         lines.add(format!("used_cpu_sys_{of}"), seconds(time.system));
         lines.add(format!("used_cpu_user_{of}"), seconds(time.user));
     }
 }
 
 fn tls(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
-    for (of, certificate) in ["server", "client", "ca"].into_iter().zip(&source.facts.certificates)
+    for (of, certificate) in ["server", "client", "ca"].into_iter().zip(&source.status.certificates)
     {
         let serial = certificate.as_ref().map_or("none", |known| &known.serial);
-        let left = |known: &CertificateFacts| known.ends as i64 - (source.now.0 / 1000) as i64;
+        let left = |known: &CertificateStatus| known.ends as i64 - (source.now.0 / 1000) as i64;
         lines.add(format!("tls_{of}_cert_serial"), serial);
         let left = certificate.as_ref().map_or(0, left);
         lines.add(format!("tls_{of}_cert_expires_in_seconds"), left);
@@ -295,8 +296,8 @@ fn scripting_engines(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines)
 }
 
 fn keyspace(db: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
-    let (databases, patience) = (db.keyspace().databases(), db.patience);
-    let counts = db.world().count(0..databases, patience);
+    let (databases, wait_budget) = (db.keyspace().databases(), db.wait_budget);
+    let counts = db.global().count(0..databases, wait_budget);
     for (index, Counted { keys, expiring, aging }) in counts.into_iter().enumerate() {
         if keys > 0 {
             let ttl = if expiring > 0 { source.engine.observed.ttls.average(index) } else { 0 };

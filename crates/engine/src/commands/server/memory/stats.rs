@@ -17,7 +17,7 @@ struct Overhead {
     /// The process' resident memory.
     resident: u64,
     backlog: u64,
-    /// The history beyond the backlog that is kept for replicas that are behind.
+    /// The replication log beyond the backlog that is kept for replicas that are behind.
     replicas: u64,
     clients: u64,
     links: u64,
@@ -30,23 +30,23 @@ impl Overhead {
     fn survey(db: &mut Db<'_, '_>, cx: &Cx<'_>) -> Overhead {
         let log = &cx.engine.log;
         let (used, peak) = cx.engine.memory();
-        let history = log.bytes();
-        let beyond = history.saturating_sub(log.backlog_limit());
+        let log_bytes = log.bytes();
+        let beyond = log_bytes.saturating_sub(log.backlog_limit());
         let replicas = if cx.engine.host().replication().online() > 0 { beyond } else { 0 };
-        let facts = cx.engine.host().facts();
-        let (count, patience) = (db.keyspace().databases(), db.patience);
+        let status = cx.engine.host().status();
+        let (count, wait_budget) = (db.keyspace().databases(), db.wait_budget);
         Overhead {
             peak,
             used,
             startup: cx.engine.startup_memory.min(used),
-            resident: facts.resident.unwrap_or(used),
-            backlog: history - replicas,
+            resident: status.resident.unwrap_or(used),
+            backlog: log_bytes - replicas,
             replicas,
             clients: cx.engine.clients.memory() as u64,
-            links: facts.cluster_links.1 as u64,
+            links: status.cluster_links.1 as u64,
             scripts: cx.engine.scripts.size().1 as u64,
             functions: cx.engine.libraries().bytes(),
-            databases: databases(db.world(), count, patience),
+            databases: databases(db.global(), count, wait_budget),
         }
     }
 

@@ -26,22 +26,22 @@ use tessera_slot::Millis;
 
 /// How often the target is told that this node is alive, milliseconds.
 const SAY_EVERY: u64 = 1000;
-/// The same while writes wait for the target's claim. Its answer tells if the claim was beaten.
+/// The same while writes wait for the target's claim. Its reply tells if the claim was beaten.
 const ASK_TARGET_EVERY: u64 = 50;
-/// The target runs what it gets without delay if it answers within this time, milliseconds.
+/// The target runs what it gets without delay if it replies within this time, milliseconds.
 const PROMPT: u64 = 5;
-/// How long a target that answers later is waited for, milliseconds. Valkey answers once a second,
+/// How long a target that replies later is waited for, milliseconds. Valkey replies once a second,
 /// whatever it has run.
-const LATE_PATIENCE: u64 = 1000;
+const LATE_REPLY_TIMEOUT: u64 = 1000;
 /// How often the voters are pinged before the pause, in milliseconds.
 const ASK_VOTERS_EVERY: u64 = 100;
-/// How long a voter's answer counts, in milliseconds.
-const ANSWER_LASTS: u64 = 2 * ASK_VOTERS_EVERY;
+/// How long a voter's reply counts, in milliseconds.
+const REPLY_LASTS: u64 = 2 * ASK_VOTERS_EVERY;
 /// How long after the grant a target that is silent may still claim the slots, in milliseconds.
 const LAST_CLAIM: u64 = GRANT_LASTS + 500;
-/// How many answers of the target over the cluster bus are waited for. The second is one to a
+/// How many replies of the target over the cluster bus are waited for. The second is one to a
 /// question that was put when its permission had run out.
-const ANSWERS: u8 = 2;
+const REPLIES: u8 = 2;
 
 /// The message of a migration whose target has not claimed the slots in time.
 const UNPAUSED: &str = "Unpaused before migration completed";
@@ -58,7 +58,7 @@ const UNCONFIRMED: &str =
 /// A message from the target.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TargetWord {
-    /// The answer to AUTH or ESTABLISH.
+    /// The reply to AUTH or ESTABLISH.
     Ok,
     /// The same, with the error's text. Later: why it has given up.
     Refused(String),
@@ -165,10 +165,10 @@ pub struct SourceView {
     /// Writes may be held back: no test forbids it.
     pub may_pause: bool,
     /// When the target has last answered over the cluster bus, by the monotonic clock.
-    pub answered: Option<Millis>,
+    pub replied: Option<Millis>,
     /// Since when a majority of the voters has answered pings, by the monotonic clock. It is needed
     /// only while [`SlotSource::is_asking_voters`].
-    pub majority_answered: Option<Millis>,
+    pub majority_replied: Option<Millis>,
     /// `repl-timeout`, in milliseconds.
     pub silence: u64,
     /// Bytes that the target may lack when writes are held back.
@@ -213,7 +213,7 @@ pub enum SourceOrder {
     /// Claim this node's slots by an epoch that beats a claim of the target. If the cluster core
     /// refuses that, because it may not be up to date, it is ordered again.
     Reclaim,
-    /// It is over.
+    /// The migration is over.
     End(SourceEnd),
 }
 
@@ -224,7 +224,7 @@ pub enum SourceEnd {
     Moved,
     /// Somebody has ended it.
     Cancelled,
-    /// It has failed.
+    /// The migration has failed.
     Failed(String),
 }
 
@@ -270,9 +270,9 @@ enum Stage {
 /// How a source finds out whether the target has claimed the slots.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Question {
-    /// The target answers over the connection what came behind the grant.
+    /// The target replies over the connection what came behind the grant.
     OverConnection { acks: u64 },
-    /// It answers over the cluster bus: since when it was asked, its last answer before, and how
+    /// It replies over the cluster bus: since when it was asked, its last reply before, and how
     /// many are still to come.
     OverBus { since: Millis, before: Option<Millis>, left: u8 },
     /// It has not claimed them, or says nothing.
@@ -296,10 +296,10 @@ pub struct SlotSource {
     /// answered.
     said: Millis,
     asked: u64,
-    answered: u64,
+    replied: u64,
     /// The last question was answered, and how long that took, in milliseconds.
-    is_answered: bool,
-    answer_time: u64,
+    has_reply: bool,
+    reply_time: u64,
     wants_pause: Option<Millis>,
     /// `None` until the target is ready for the pause.
     pings: Option<Pings>,
@@ -315,9 +315,9 @@ impl SlotSource {
             heard: now,
             said: now,
             asked: 0,
-            answered: 0,
-            is_answered: true,
-            answer_time: 0,
+            replied: 0,
+            has_reply: true,
+            reply_time: 0,
             wants_pause: None,
             pings: None,
             wants_slots: false,
@@ -364,7 +364,7 @@ impl SlotSource {
     }
 
     fn say_alive(&mut self, now: Millis, out: &mut Vec<SourceOrder>) {
-        (self.said, self.is_answered) = (now, false);
+        (self.said, self.has_reply) = (now, false);
         self.asked += 1;
         out.push(SourceOrder::Say("ACK"));
     }
@@ -409,14 +409,14 @@ impl SlotSource {
             TargetWord::Ok => {}
             TargetWord::Refused(why) => return Err(SourceEnd::Failed(why)),
             TargetWord::Ack => {
-                self.answered += 1;
-                self.answer_time = now.since(self.said);
-                self.is_answered = true;
+                self.replied += 1;
+                self.reply_time = now.since(self.said);
+                self.has_reply = true;
             }
             TargetWord::RequestPause => {
                 self.wants_pause = Some(now);
-                // Earlier answers say nothing of the writes that have followed the snapshot.
-                self.answer_time = u64::MAX;
+                // Earlier replies say nothing of the writes that have followed the snapshot.
+                self.reply_time = u64::MAX;
             }
             TargetWord::RequestFailover => self.wants_slots = true,
         }
@@ -467,7 +467,7 @@ impl SlotSource {
             _ => {}
         }
         self.check(view)?;
-        let is_granted = matches!(self.stage, Stage::Granted { .. }) && self.is_answered;
+        let is_granted = matches!(self.stage, Stage::Granted { .. }) && self.has_reply;
         let silence = if is_granted { ASK_TARGET_EVERY } else { SAY_EVERY };
         if view.now.since(self.said) >= silence {
             self.say_alive(view.now, out);
@@ -514,7 +514,7 @@ impl SlotSource {
     }
 
     /// Holds writes back if the target wants that, lacks little, and runs what it gets without
-    /// delay. A majority must have answered since the target was first ready, and lately.
+    /// delay. A majority must have replied since the target was first ready, and lately.
     fn pause_if_due(&mut self, view: &SourceView, out: &mut Vec<SourceOrder>) {
         let Some(since) = self.wants_pause else { return };
         if !std::mem::replace(&mut self.is_waiting_shown, true) {
@@ -523,24 +523,24 @@ impl SlotSource {
         if !view.may_pause {
             return;
         }
-        let is_prompt = self.is_answered && self.answer_time <= PROMPT;
-        let is_late = view.now.since(since) > LATE_PATIENCE;
+        let is_prompt = self.has_reply && self.reply_time <= PROMPT;
+        let is_late = view.now.since(since) > LATE_REPLY_TIMEOUT;
         if view.lag <= view.may_lack && (is_prompt || is_late) {
             let first = self.pings.map_or(view.now, |pings| pings.first);
-            let counts = |at| at >= first && view.now.since(at) <= ANSWER_LASTS;
-            if view.majority_answered.is_some_and(counts) {
+            let counts = |at| at >= first && view.now.since(at) <= REPLY_LASTS;
+            if view.majority_replied.is_some_and(counts) {
                 self.stage = Stage::Draining(view.now);
                 out.push(SourceOrder::Hold);
             } else if self.pings.is_none() {
                 self.pings = Some(Pings { first, last: first });
                 out.push(SourceOrder::AskVoters);
             }
-        } else if self.is_answered {
+        } else if self.has_reply {
             self.say_alive(view.now, out);
         }
     }
 
-    /// Keeps the voters' answers fresh until the pause, however long they travel. The wait for a
+    /// Keeps the voters' replies fresh until the pause, however long they travel. The wait for a
     /// majority has a limit, because writers may be slowed down meanwhile.
     fn ask_voters_again(
         &mut self,
@@ -550,8 +550,8 @@ impl SlotSource {
         let (Stage::Replicating, Some(pings)) = (&self.stage, &mut self.pings) else {
             return Ok(());
         };
-        let silent_since = view.majority_answered.map_or(pings.first, |at| at.max(pings.first));
-        if view.now.since(silent_since) > view.node_timeout + ANSWER_LASTS {
+        let silent_since = view.majority_replied.map_or(pings.first, |at| at.max(pings.first));
+        if view.now.since(silent_since) > view.node_timeout + REPLY_LASTS {
             return Err(SourceEnd::failed(NO_MAJORITY));
         }
         if view.now.since(pings.last) >= ASK_VOTERS_EVERY {
@@ -573,22 +573,20 @@ impl SlotSource {
             self.stage = Stage::Over;
             return;
         }
-        let patience = 2 * view.node_timeout + LAST_CLAIM;
-        let ask = |left| Question::OverBus { since: view.now, before: view.answered, left };
+        let timeout = 2 * view.node_timeout + LAST_CLAIM;
+        let ask = |left| Question::OverBus { since: view.now, before: view.replied, left };
         let next = match *question {
             Question::OverConnection { acks }
-                if self.answered >= acks || view.now.since(*granted) >= LAST_CLAIM =>
+                if self.replied >= acks || view.now.since(*granted) >= LAST_CLAIM =>
             {
-                ask(ANSWERS)
+                ask(REPLIES)
             }
-            Question::OverBus { before, left, .. } if view.answered != before => match left {
+            Question::OverBus { before, left, .. } if view.replied != before => match left {
                 0 | 1 => Question::Reclaim,
                 _ => ask(left - 1),
             },
             // A replica of the target may take over from it, and claim them in its place.
-            Question::OverBus { since, .. } if view.now.since(since) > patience => {
-                Question::Reclaim
-            }
+            Question::OverBus { since, .. } if view.now.since(since) > timeout => Question::Reclaim,
             Question::Reclaim => Question::Reclaim,
             _ => return,
         };

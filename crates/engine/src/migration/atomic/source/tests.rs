@@ -17,9 +17,9 @@ impl Fixture {
             is_cancelled: false,
             lag: 0,
             may_pause: true,
-            answered: None,
-            // This answer never grows old.
-            majority_answered: Some(Millis(u64::MAX)),
+            replied: None,
+            // This reply never grows old.
+            majority_replied: Some(Millis(u64::MAX)),
             silence: 60_000,
             may_lack: 1000,
             longest_hold: 5000,
@@ -34,7 +34,7 @@ impl Fixture {
     /// Everything is sent, and the target wants the slots.
     fn replicating() -> Fixture {
         let mut fixture = Fixture::new();
-        let sent = fixture.tell(SourceEvent::SnapshotSent);
+        let sent = fixture.handle(SourceEvent::SnapshotSent);
         assert_eq!(sent, [Say("SNAPSHOT-EOF"), Enter(Phase::Replicating)]);
         assert_eq!(fixture.hear(TargetWord::Ack), []);
         fixture
@@ -43,7 +43,7 @@ impl Fixture {
     /// The target is ready, and the voters have last answered just before that.
     fn asking_voters() -> Fixture {
         let mut fixture = Fixture::replicating();
-        fixture.view.majority_answered = Some(fixture.view.now);
+        fixture.view.majority_replied = Some(fixture.view.now);
         fixture.pass(1);
         assert_eq!(fixture.get_ready(), [AskVoters]);
         fixture
@@ -53,7 +53,7 @@ impl Fixture {
     fn granted() -> Fixture {
         let mut fixture = Fixture::replicating();
         assert_eq!(fixture.get_ready(), [Hold]);
-        assert_eq!(fixture.tell(SourceEvent::Drained), [Say("PAUSED"), Enter(Phase::Paused)]);
+        assert_eq!(fixture.handle(SourceEvent::Drained), [Say("PAUSED"), Enter(Phase::Paused)]);
         let granted = fixture.hear(TargetWord::RequestFailover);
         assert_eq!(granted, [Say("FAILOVER-GRANTED"), Enter(Phase::Granted)]);
         fixture
@@ -66,20 +66,20 @@ impl Fixture {
         self.hear(TargetWord::Ack)
     }
 
-    fn tell(&mut self, event: SourceEvent) -> Vec<SourceOrder> {
+    fn handle(&mut self, event: SourceEvent) -> Vec<SourceOrder> {
         let mut out = Vec::new();
         self.source.handle(event, &self.view, &mut out);
         out
     }
 
     fn hear(&mut self, word: TargetWord) -> Vec<SourceOrder> {
-        self.tell(SourceEvent::Heard(word))
+        self.handle(SourceEvent::Heard(word))
     }
 
     /// Time passes. Signs of life are left out.
     fn pass(&mut self, millis: u64) -> Vec<SourceOrder> {
         self.view.now = self.view.now.plus(millis);
-        let mut orders = self.tell(SourceEvent::Tick);
+        let mut orders = self.handle(SourceEvent::Tick);
         orders.retain(|order| *order != Say("ACK"));
         orders
     }
@@ -91,7 +91,7 @@ fn slots_move_when_the_target_has_claimed_them() {
     assert_eq!(fixture.pass(3), []);
     fixture.view.holder = Holder::There;
     assert_eq!(fixture.pass(1), [End(SourceEnd::Moved)]);
-    assert_eq!(fixture.tell(SourceEvent::Failed("late".to_owned())), [], "it is over");
+    assert_eq!(fixture.handle(SourceEvent::Failed("late".to_owned())), [], "it is over");
 }
 
 #[test]
@@ -108,12 +108,12 @@ fn writes_are_held_back_only_when_little_is_left_and_the_target_is_prompt() {
     fixture.view.may_pause = true;
     assert_eq!(fixture.pass(1), [Hold]);
 
-    // One that never answers promptly is waited for a second.
+    // One that never replies promptly is waited for a second.
     let mut fixture = Fixture::replicating();
     fixture.view.lag = 1001;
     fixture.hear(TargetWord::RequestPause);
     fixture.view.lag = 0;
-    assert_eq!(fixture.pass(LATE_PATIENCE), []);
+    assert_eq!(fixture.pass(LATE_REPLY_TIMEOUT), []);
     assert_eq!(fixture.pass(1), [Hold]);
 }
 
@@ -121,17 +121,17 @@ fn writes_are_held_back_only_when_little_is_left_and_the_target_is_prompt() {
 fn writes_are_held_back_only_when_a_majority_has_just_answered() {
     let mut fixture = Fixture::asking_voters();
     assert_eq!(fixture.pass(1), []);
-    fixture.view.majority_answered = Some(fixture.view.now);
-    assert_eq!(fixture.pass(ANSWER_LASTS + 1), [AskVoters], "the answers are too old");
-    fixture.view.majority_answered = Some(fixture.view.now);
-    assert_eq!(fixture.pass(ANSWER_LASTS), [Hold]);
-    assert_eq!(fixture.pass(ANSWER_LASTS), [], "nobody is pinged during the pause");
+    fixture.view.majority_replied = Some(fixture.view.now);
+    assert_eq!(fixture.pass(REPLY_LASTS + 1), [AskVoters], "the answers are too old");
+    fixture.view.majority_replied = Some(fixture.view.now);
+    assert_eq!(fixture.pass(REPLY_LASTS), [Hold]);
+    assert_eq!(fixture.pass(REPLY_LASTS), [], "nobody is pinged during the pause");
 }
 
 #[test]
 fn a_source_without_a_majority_gives_up() {
     let mut fixture = Fixture::asking_voters();
-    assert_eq!(fixture.pass(fixture.view.node_timeout + ANSWER_LASTS), [AskVoters]);
+    assert_eq!(fixture.pass(fixture.view.node_timeout + REPLY_LASTS), [AskVoters]);
     assert_eq!(fixture.pass(1), [End(SourceEnd::failed(NO_MAJORITY))]);
 }
 
@@ -140,7 +140,10 @@ fn before_the_grant_whatever_goes_wrong_ends_it_at_once() {
     type Trouble = fn(&mut Fixture) -> Vec<SourceOrder>;
     let cases: [(Trouble, SourceEnd); 5] = [
         (|fixture| fixture.hear(TargetWord::Refused("no".to_owned())), SourceEnd::failed("no")),
-        (|fixture| fixture.tell(SourceEvent::Failed("gone".to_owned())), SourceEnd::failed("gone")),
+        (
+            |fixture| fixture.handle(SourceEvent::Failed("gone".to_owned())),
+            SourceEnd::failed("gone"),
+        ),
         (|fixture| fixture.pass(60_001), SourceEnd::failed(SILENT)),
         (
             |fixture| {
@@ -172,29 +175,29 @@ fn after_the_grant_writes_wait_until_it_is_known_who_has_the_slots() {
     let failed = SourceEnd::failed("gone");
     // The target has answered what came behind the grant, and then twice over the bus.
     let mut fixture = Fixture::granted();
-    assert_eq!(fixture.tell(SourceEvent::Failed("gone".to_owned())), [Say("ACK")]);
+    assert_eq!(fixture.handle(SourceEvent::Failed("gone".to_owned())), [Say("ACK")]);
     assert_eq!(fixture.pass(1), []);
     assert_eq!(fixture.hear(TargetWord::Ack), [Ask]);
-    fixture.view.answered = Some(fixture.view.now);
+    fixture.view.replied = Some(fixture.view.now);
     assert_eq!(fixture.pass(1), [Ask]);
     assert_eq!(fixture.pass(1), []);
-    fixture.view.answered = Some(fixture.view.now);
+    fixture.view.replied = Some(fixture.view.now);
     assert_eq!(fixture.pass(1), [Reclaim]);
     assert_eq!(fixture.pass(1), [Reclaim], "the core was not up to date");
-    assert_eq!(fixture.tell(SourceEvent::Reclaimed), [End(failed.clone())]);
+    assert_eq!(fixture.handle(SourceEvent::Reclaimed), [End(failed.clone())]);
 
     // It is silent.
     let mut fixture = Fixture::granted();
-    fixture.tell(SourceEvent::Failed("gone".to_owned()));
+    fixture.handle(SourceEvent::Failed("gone".to_owned()));
     assert_eq!(fixture.pass(LAST_CLAIM), [Ask]);
     assert_eq!(fixture.pass(2 * 2000 + LAST_CLAIM), []);
     assert_eq!(fixture.pass(1), [Reclaim]);
-    assert_eq!(fixture.tell(SourceEvent::Reclaimed), [End(failed.clone())]);
+    assert_eq!(fixture.handle(SourceEvent::Reclaimed), [End(failed.clone())]);
 
     // It has claimed them, or a replica has taken this node's place.
     for (holder, end) in [(Holder::There, SourceEnd::Moved), (Holder::Successor, failed)] {
         let mut fixture = Fixture::granted();
-        fixture.tell(SourceEvent::Failed("gone".to_owned()));
+        fixture.handle(SourceEvent::Failed("gone".to_owned()));
         fixture.view.holder = holder;
         assert_eq!(fixture.pass(1), [End(end)]);
     }
@@ -204,7 +207,7 @@ fn after_the_grant_writes_wait_until_it_is_known_who_has_the_slots() {
 fn writes_do_not_wait_long_for_a_claim_that_was_beaten() {
     let mut fixture = Fixture::granted();
     fixture.view.now = fixture.view.now.plus(ASK_TARGET_EVERY);
-    assert_eq!(fixture.tell(SourceEvent::Tick), [Say("ACK")]);
+    assert_eq!(fixture.handle(SourceEvent::Tick), [Say("ACK")]);
     let beaten = TargetWord::Refused("not confirmed".to_owned());
     assert_eq!(fixture.hear(TargetWord::Ack), []);
     assert_eq!(fixture.hear(beaten.clone()), [Say("ACK")]);
@@ -216,12 +219,12 @@ fn writes_do_not_wait_long_for_a_claim_that_was_beaten() {
 fn an_older_answer_says_nothing_about_the_grant() {
     let mut fixture = Fixture::replicating();
     fixture.get_ready();
-    fixture.tell(SourceEvent::Drained);
+    fixture.handle(SourceEvent::Drained);
     fixture.view.now = fixture.view.now.plus(SAY_EVERY);
     let asked = fixture.hear(TargetWord::RequestFailover);
     assert_eq!(asked, [Say("ACK"), Say("FAILOVER-GRANTED"), Enter(Phase::Granted)]);
     fixture.view.is_cancelled = true;
-    assert_eq!(fixture.tell(SourceEvent::Tick), [Say("ACK")]);
+    assert_eq!(fixture.handle(SourceEvent::Tick), [Say("ACK")]);
     assert_eq!(fixture.hear(TargetWord::Ack), [], "it was sent before the grant");
     assert_eq!(fixture.hear(TargetWord::Ack), [Ask]);
 }
@@ -254,7 +257,7 @@ fn a_migration_succeeds_only_when_the_claim_is_confirmed() {
         let mut fixture = Fixture::granted();
         fixture.view.holder = Holder::Provisional;
         assert_eq!(fixture.pass(1), []);
-        assert_eq!(fixture.tell(SourceEvent::Failed("lost".to_owned())), []);
+        assert_eq!(fixture.handle(SourceEvent::Failed("lost".to_owned())), []);
         assert_eq!(fixture.pass(5000), []);
         fixture.view.holder = holder;
         assert_eq!(fixture.pass(1), [End(end)]);

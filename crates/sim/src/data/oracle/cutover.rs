@@ -2,8 +2,8 @@
 //!
 //! Whoever has the slots acknowledges nothing from the moment in which the other may claim them. So
 //! the claim continues the reign, for these slots: what was acknowledged before is there after it,
-//! and the histories of their keys stay linearizable across it. Promises of WAIT move on with the
-//! data; from then on the taker and those of its replicas hold them that have it.
+//! and the replication logs of their keys stay linearizable across it. Promises of WAIT move on
+//! with the data; from then on the taker and those of its replicas hold them that have it.
 
 use super::promises::Candidate;
 use super::{Kind, Operation, Oracle, ProcessId, Rule};
@@ -14,7 +14,7 @@ use tessera_slot::{NodeId, Slot, SlotRange, SlotSet};
 
 /// Slots that have moved, as their former owner knows it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct HandOver {
+pub struct Cutover {
     /// In milliseconds since the run began.
     pub at: u64,
     /// The slots, but for those that another migration has claimed since.
@@ -34,7 +34,7 @@ pub(super) struct Exceptions {
     given: BTreeMap<(ProcessId, Slot), u64>,
     /// The process that has let a migration's target claim the slots.
     grants: BTreeMap<NodeId, ProcessId>,
-    moved: Vec<HandOver>,
+    moved: Vec<Cutover>,
 }
 
 impl Exceptions {
@@ -105,7 +105,7 @@ impl Oracle {
         replicas: &[Candidate],
     ) {
         self.counts.claimed += 1;
-        // The claim supersedes earlier hand-overs, even if its source dies before it hears of it.
+        // The claim supersedes earlier cutovers, even if its source dies before it hears of it.
         for earlier in &mut self.exceptions.moved {
             earlier.slots = earlier.slots.iter().filter(|slot| !slots.contains(*slot)).collect();
         }
@@ -147,10 +147,10 @@ impl Oracle {
     /// The former owner of slots knows that they have moved.
     pub(crate) fn moved(&mut self, job: &Arc<SlotMigration>, at: u64) {
         self.counts.moved += 1;
-        self.exceptions.moved.push(HandOver { at, slots: job.slots.clone(), to: job.target });
+        self.exceptions.moved.push(Cutover { at, slots: job.slots.clone(), to: job.target });
     }
 
-    pub(crate) fn hand_overs(&self) -> &[HandOver] {
+    pub(crate) fn cutovers(&self) -> &[Cutover] {
         &self.exceptions.moved
     }
 

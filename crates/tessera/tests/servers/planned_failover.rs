@@ -1,10 +1,10 @@
-//! A primary hands its role over to a replica: FAILOVER, and at its end.
+//! A primary fails over to a replica: FAILOVER, and at its end.
 
 use crate::common::cluster::{Cluster, tag_in};
 use crate::common::eventually;
 use crate::common::load::Writer;
 use crate::common::server::Server;
-use crate::common::wire::{Answer, Wire};
+use crate::common::wire::{Reply, Wire};
 use rustix::process::{Pid, Signal, kill_process};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Instant;
@@ -38,12 +38,12 @@ fn write_until(over: &AtomicBool, servers: [u16; 2]) -> u64 {
     let (mut number, mut at) = (0, 0);
     while !over.load(Relaxed) {
         match wires[at].say(&format!("SET number {}", number + 1)) {
-            Answer::Error(text) => {
+            Reply::Error(text) => {
                 assert!(text.starts_with("READONLY"), "{text}");
                 at = 1 - at;
             }
-            answer => {
-                assert_eq!(answer.text(), "OK");
+            reply => {
+                assert_eq!(reply.text(), "OK");
                 number += 1;
             }
         }
@@ -52,14 +52,14 @@ fn write_until(over: &AtomicBool, servers: [u16; 2]) -> u64 {
 }
 
 /// Hands over from one to the other under load: the other has every write, and both go on in one
-/// history.
-fn hand_over(from: &Server, to: &Server) {
+/// replication log.
+fn fail_over(from: &Server, to: &Server) {
     let over = AtomicBool::new(false);
     let full_syncs = to.wire().info("stats", "sync_full");
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| write_until(&over, [from.port, to.port]));
         eventually("something is written", || match from.say("GET number") {
-            Answer::Null => Err("nothing".to_owned()),
+            Reply::Null => Err("nothing".to_owned()),
             _ => Ok(()),
         });
         assert_eq!(from.say(&format!("FAILOVER TO 127.0.0.1 {}", to.port)).text(), "OK");
@@ -81,9 +81,9 @@ fn the_replica_takes_over_with_every_write_and_back_again() {
     let temp = tempfile::tempdir().expect("a directory");
     let (one, other) = (Server::tessera(temp.path(), &[]), Server::tessera(temp.path(), &[]));
     follow(&other, &one);
-    hand_over(&one, &other);
+    fail_over(&one, &other);
     other.say("DEL number");
-    hand_over(&other, &one);
+    fail_over(&other, &one);
 }
 
 #[test]
@@ -93,9 +93,9 @@ fn redis_takes_over_and_hands_back() {
     let ours = Server::tessera(temp.path(), &[]);
     let theirs = Server::peer(&program, temp.path(), &[]);
     follow(&theirs, &ours);
-    hand_over(&ours, &theirs);
+    fail_over(&ours, &theirs);
     theirs.say("DEL number");
-    hand_over(&theirs, &ours);
+    fail_over(&theirs, &ours);
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn a_primary_whose_replica_is_too_slow_stays_the_primary() {
         ("FAILOVER TIMEOUT 0", "ERR FAILOVER timeout must be greater than 0"),
         ("FAILOVER TO", "ERR syntax error"),
     ] {
-        assert_eq!(one.say(command), Answer::Error(refusal.to_owned()), "{command}");
+        assert_eq!(one.say(command), Reply::Error(refusal.to_owned()), "{command}");
     }
     follow(&other, &one);
     let to = format!("FAILOVER TO 127.0.0.1 {}", other.port);
@@ -137,12 +137,12 @@ fn a_primary_whose_replica_is_too_slow_stays_the_primary() {
     assert_eq!(one.say("SET key again").text(), "OK");
     eventually("the replica has it", || {
         let found = other.say("GET key");
-        if found == Answer::Bulk(b"again".to_vec()) { Ok(()) } else { Err(format!("{found:?}")) }
+        if found == Reply::Bulk(b"again".to_vec()) { Ok(()) } else { Err(format!("{found:?}")) }
     });
 }
 
 #[test]
-fn a_primary_of_a_cluster_that_is_told_to_end_hands_its_slots_over_first() {
+fn a_primary_of_a_cluster_that_is_told_to_end_fails_over_first() {
     // The replicas announce another address to their primaries than the cluster knows.
     let mut cluster =
         Cluster::start(&["shutdown-on-sigterm failover", "replica-announce-ip localhost"]);
@@ -169,12 +169,12 @@ fn a_primary_of_a_cluster_that_is_told_to_end_hands_its_slots_over_first() {
 
 #[test]
 fn a_primary_that_ends_passes_over_a_replica_that_may_not_take_over() {
-    // Given: a primary whose only replica is barred, and a long time limit for hand-overs.
+    // Given: a primary whose only replica is barred, and a long time limit for failovers.
     let barred = "cluster-replica-no-failover yes";
     let mut cluster = Cluster::start(&[barred, "cluster-manual-failover-timeout 600000"]);
     let old = cluster.shards()[0].primary;
 
-    // When it is told to hand its slots over and end.
+    // When it is asked to hand its slots over and end.
     let mut wire = Wire::connect(old).expect("it runs");
     wire.send(b"SHUTDOWN NOSAVE FAILOVER\r\n").expect("it is connected");
 

@@ -1,11 +1,12 @@
-//! Threads that serve clients do not hang behind those that hold slots, or the world, for long.
+//! Threads that serve clients do not hang behind those that hold slots, or the global lock, for
+//! long.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 use tessera_slot::{Slot, SlotState};
 use tessera_store::{
-    Busy, Counted, Keyspace, KeyspaceOptions, Lookup, NewValue, Patience, Placement,
+    Busy, Counted, Keyspace, KeyspaceOptions, Lookup, NewValue, Placement, WaitBudget,
 };
 
 const THREADS: usize = 4;
@@ -22,47 +23,47 @@ fn slot(number: u16) -> Slot {
 #[test]
 fn a_slot_that_is_held_is_refused_and_all_others_are_not() {
     let keyspace = keyspace();
-    let (mut holder, mut world) = (keyspace.enter(0), keyspace.enter(1));
+    let (mut holder, mut global) = (keyspace.enter(0), keyspace.enter(1));
     let held = holder.lock(slot(7));
-    let patience = Patience::for_turn();
+    let wait_budget = WaitBudget::for_iteration();
     let started = Instant::now();
     for _ in 0..100_000 {
-        assert_eq!(world.lock_within(slot(7), &patience).err(), Some(Busy::slot(slot(7))));
-        assert!(world.lock_within(slot(8), &patience).is_ok());
+        assert_eq!(global.lock_within(slot(7), &wait_budget).err(), Some(Busy::slot(slot(7))));
+        assert!(global.lock_within(slot(8), &wait_budget).is_ok());
     }
-    // A thread waits in vain a few times in a turn, and not each time.
+    // A thread waits in vain a few times in a loop iteration, and not each time.
     assert!(started.elapsed() < Duration::from_secs(5), "{:?}", started.elapsed());
 
     // When some of several slots are held, then none of them is kept.
     let mut many = vec![slot(9), slot(7), slot(6)];
-    assert_eq!(world.lock_many_within(&mut many, &patience).err(), Some(Busy::slot(slot(7))));
+    assert_eq!(global.lock_many_within(&mut many, &wait_budget).err(), Some(Busy::slot(slot(7))));
     drop(held);
     assert!(keyspace.is_free(slot(6)) && keyspace.is_free(slot(7)));
-    assert!(world.lock_many_within(&mut many, &patience).is_ok());
+    assert!(global.lock_many_within(&mut many, &wait_budget).is_ok());
 }
 
 #[test]
 fn keys_of_a_held_slot_count_as_they_were_counted_last() {
     let keyspace = keyspace();
-    let patience = Patience::for_turn();
-    let mut world = keyspace.enter(1);
+    let wait_budget = WaitBudget::for_iteration();
+    let mut global = keyspace.enter(1);
     let hash = keyspace.locate(b"key");
     for (key, count) in [(&b"{key}1"[..], 1), (b"{key}2", 2)] {
-        match world.lock(hash.slot()).lookup(0, key, keyspace.locate(key)) {
+        match global.lock(hash.slot()).lookup(0, key, keyspace.locate(key)) {
             Lookup::Vacant(vacant) => vacant.insert(NewValue::String(b"v"), None, 0),
             Lookup::Found(_) => panic!("it is new"),
         }
-        assert_eq!(world.count(0..1, &patience)[0].keys, count);
+        assert_eq!(global.count(0..1, &wait_budget)[0].keys, count);
     }
     let mut holder = keyspace.enter(0);
     let _held = holder.lock(hash.slot());
     let counted = Counted { keys: 2, expiring: 0, aging: 0 };
-    assert_eq!(world.count(0..2, &patience), [counted, Counted::default()]);
+    assert_eq!(global.count(0..2, &wait_budget), [counted, Counted::default()]);
     assert_eq!(keyspace.peek_len(hash.slot()), 2);
 }
 
 #[test]
-fn who_wants_the_world_alone_does_not_stop_others_behind_a_long_command() {
+fn an_exclusive_waiter_does_not_stop_others_behind_a_long_command() {
     let keyspace = keyspace();
     let (is_alone, done) = (AtomicBool::new(false), AtomicBool::new(false));
     let (entered, is_entered) = channel();
@@ -83,26 +84,26 @@ fn who_wants_the_world_alone_does_not_stop_others_behind_a_long_command() {
             drop(alone);
             done.store(true, SeqCst);
         });
-        // When a thread with patience wants it too, then it is refused.
-        let refused = keyspace.enter_exclusive_within(&Patience::for_turn()).err();
-        assert_eq!(refused, Some(Busy::WORLD));
-        let (mut turns, mut slowest) = (0, Duration::ZERO);
+        // When a thread with a wait budget wants it too, then it is refused.
+        let refused = keyspace.enter_exclusive_within(&WaitBudget::for_iteration()).err();
+        assert_eq!(refused, Some(Busy::GLOBAL));
+        let (mut rounds, mut slowest) = (0, Duration::ZERO);
         while !done.load(SeqCst) {
             let started = Instant::now();
-            let world = keyspace.enter(0);
+            let global = keyspace.enter(0);
             assert!(!is_alone.load(SeqCst), "somebody was alone, but was not");
             slowest = slowest.max(started.elapsed());
-            turns += 1;
-            drop(world);
+            rounds += 1;
+            drop(global);
             std::thread::yield_now();
         }
-        assert!(turns > 100, "{turns} turns while others waited");
+        assert!(rounds > 100, "{rounds} turns while others waited");
         assert!(slowest < Duration::from_millis(300), "one took {slowest:?}");
     });
 }
 
 #[test]
-fn who_wants_the_world_alone_gets_it_from_many_busy_threads() {
+fn an_exclusive_waiter_gets_the_lock_from_many_busy_threads() {
     // Batches of three milliseconds, one directly after the other: never are none under way.
     const BUSY: usize = 64;
     const TIMES: usize = 5;
@@ -116,11 +117,11 @@ fn who_wants_the_world_alone_gets_it_from_many_busy_threads() {
             let (keyspace, stop, inside) = (&keyspace, &stop, &inside);
             scope.spawn(move || {
                 while !stop.load(SeqCst) {
-                    let world = keyspace.enter(thread);
+                    let global = keyspace.enter(thread);
                     inside.fetch_add(1, SeqCst);
                     std::thread::sleep(Duration::from_millis(3));
                     inside.fetch_sub(1, SeqCst);
-                    drop(world);
+                    drop(global);
                 }
             });
         }
@@ -147,14 +148,14 @@ fn a_thread_in_the_middle_of_a_command_may_enter_again() {
             drop(keyspace.enter_exclusive());
             done.store(true, SeqCst);
         });
-        // When somebody waits for the world alone, then this thread still enters it, again and
-        // again.
+        // When somebody waits for the exclusive global lock, then this thread still enters it,
+        // again and again.
         std::thread::sleep(Duration::from_millis(50));
         for _ in 0..1000 {
             let _interrupted = keyspace.interrupt(0);
             let mut inner = keyspace.enter(0);
-            assert!(inner.lock_within(slot(1), &Patience::none()).is_err());
-            assert!(inner.lock_within(slot(2), &Patience::none()).is_ok());
+            assert!(inner.lock_within(slot(1), &WaitBudget::none()).is_err());
+            assert!(inner.lock_within(slot(2), &WaitBudget::none()).is_ok());
         }
         assert!(!done.load(SeqCst));
         drop(held);
@@ -177,8 +178,8 @@ fn nobody_finds_a_slot_in_a_state_that_it_should_not_have_any_more() {
             scope.spawn(move || {
                 while !stop.load(SeqCst) {
                     let before = wanted.load(SeqCst);
-                    let mut world = keyspace.enter(thread);
-                    let guard = world.lock(slot(3));
+                    let mut global = keyspace.enter(thread);
+                    let guard = global.lock(slot(3));
                     let SlotState::Migrating { to } = guard.state() else { continue };
                     let found = number(to);
                     assert!(found >= before, "state {found} is older than {before}");
@@ -224,7 +225,7 @@ fn a_held_slot_has_its_new_state_for_whoever_comes_next() {
 }
 
 #[test]
-fn many_threads_with_and_without_patience_come_through() {
+fn many_threads_with_and_without_a_wait_budget_come_through() {
     const EACH: usize = 3000;
     let keyspace = keyspace();
     let (inside, alone) = (AtomicUsize::new(0), AtomicUsize::new(0));
@@ -234,30 +235,30 @@ fn many_threads_with_and_without_patience_come_through() {
             let (keyspace, inside, alone, got) = (&keyspace, &inside, &alone, &got);
             scope.spawn(move || {
                 let mut random = 0x9e37_79b9u32.wrapping_mul(thread as u32 + 1) | 1;
-                let patience =
-                    if thread == 0 { Patience::unlimited() } else { Patience::for_turn() };
+                let wait_budget =
+                    if thread == 0 { WaitBudget::unlimited() } else { WaitBudget::for_iteration() };
                 for _ in 0..EACH {
                     random ^= random << 13;
                     random ^= random >> 17;
                     random ^= random << 5;
                     if thread != 0 {
-                        patience.renew();
+                        wait_budget.renew();
                     }
                     if random.is_multiple_of(16) {
-                        if let Ok(world) = keyspace.enter_exclusive_within(&patience) {
+                        if let Ok(global) = keyspace.enter_exclusive_within(&wait_budget) {
                             assert_eq!(alone.fetch_add(1, SeqCst), 0, "alone means alone");
                             assert_eq!(inside.load(SeqCst), 0, "nobody is inside");
                             alone.fetch_sub(1, SeqCst);
-                            drop(world);
+                            drop(global);
                             got.fetch_add(1, SeqCst);
                         }
                         continue;
                     }
-                    let mut world = keyspace.enter(thread);
+                    let mut global = keyspace.enter(thread);
                     inside.fetch_add(1, SeqCst);
                     let mut slots: Vec<Slot> =
                         (0..3).map(|at| slot((random >> (8 * at)) as u16 % 8)).collect();
-                    if let Ok(guards) = world.lock_many_within(&mut slots, &patience) {
+                    if let Ok(guards) = global.lock_many_within(&mut slots, &wait_budget) {
                         std::hint::spin_loop();
                         drop(guards);
                     }

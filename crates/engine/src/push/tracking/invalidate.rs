@@ -7,37 +7,38 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
-use tessera_store::{ChangedKey, WorldExclusive};
+use tessera_store::{ChangedKey, ExclusiveGuard};
 
 /// The number of keys invalidated at once when too many are tracked.
 const GIVEN_UP: usize = 100;
 
 impl Engine {
-    /// Tells those who may have cached what a client's command has changed.
+    /// Notifies the clients that may have cached what a client's command has changed.
     #[cold]
-    pub(crate) fn tell_changed_by(&self, client: u64, db: &mut Db<'_, '_>) {
+    pub(crate) fn invalidate_changed_by(&self, client: u64, db: &mut Db<'_, '_>) {
         let (changed, retired) = (std::mem::take(&mut db.changed), std::mem::take(&mut db.retired));
         let retired = BTreeSet::from_iter(retired);
         let is_retired = |changed: &ChangedKey| retired.contains(&changed.key);
         let (retired, changed): (Vec<_>, Vec<_>) = changed.into_iter().partition(is_retired);
         for (by, changed) in [(None, retired), (Some(client), changed)] {
             if !changed.is_empty() {
-                self.tell_changed(by, &changed);
+                self.invalidate_changed(by, &changed);
             }
         }
     }
 
-    /// Tells those who may have cached these keys. `by`: the client that has changed them.
+    /// Notifies the clients that may have cached these keys. `by`: the client that has changed
+    /// them.
     #[cold]
-    pub(crate) fn tell_changed(&self, by: Option<u64>, changed: &[ChangedKey]) {
+    pub(crate) fn invalidate_changed(&self, by: Option<u64>, changed: &[ChangedKey]) {
         self.tracking.forget(changed);
         let trackers = self.tracking.trackers.read();
         for ChangedKey { key, readers } in changed {
             let trackers = readers.iter().filter_map(|reader| trackers.get(reader));
-            // One that has turned to BCAST since is told of its prefixes.
-            let told =
+            // One that has turned to BCAST since is notified of its prefixes.
+            let recipients =
                 trackers.filter(|tracker| !tracker.broadcast && !tracker.knows_of_changes(by));
-            self.tell(told, Invalidated::Keys(&[key]));
+            self.invalidate(recipients, Invalidated::Keys(&[key]));
         }
         let prefixes = self.tracking.prefixes.read();
         // A transaction may have changed a key several times.
@@ -50,44 +51,47 @@ impl Engine {
         for (prefix, keys) in by_prefix {
             let keys = Vec::from_iter(keys);
             let trackers = prefixes[prefix].iter().filter_map(|client| trackers.get(client));
-            let told = trackers.filter(|tracker| !tracker.knows_of_changes(by));
-            self.tell(told, Invalidated::Keys(&keys));
+            let recipients = trackers.filter(|tracker| !tracker.knows_of_changes(by));
+            self.invalidate(recipients, Invalidated::Keys(&keys));
         }
     }
 
-    /// All keys are gone, or all of a database, which is the same to caches: whoever tracks is told
-    /// to forget everything.
-    pub fn tell_flushed(&self, world: &mut WorldExclusive<'_>) {
+    /// All keys are gone, or all of a database, which is the same to caches: whoever tracks is
+    /// asked to forget everything.
+    pub fn invalidate_all(&self, global: &mut ExclusiveGuard<'_>) {
         if self.tracking.keys() > 0 {
             let mut forgotten = Vec::new();
-            Slot::all().for_each(|slot| world.lock(slot).untrack(usize::MAX, &mut forgotten));
+            Slot::all().for_each(|slot| global.lock(slot).untrack(usize::MAX, &mut forgotten));
             self.tracking.forget(&forgotten);
         }
         if self.tracking.is_on() {
-            self.tell(self.tracking.trackers.read().values(), Invalidated::All);
+            self.invalidate(self.tracking.trackers.read().values(), Invalidated::All);
         }
     }
 
     /// These slots are served elsewhere now: clients forget the keys that they have read in them.
     /// Nobody knows what BCAST clients have read, so they forget everything if `had_keys`.
-    /// `thread` is the number of the calling thread, which is not inside the world.
-    pub fn tell_moved(&self, thread: usize, slots: &SlotSet, had_keys: bool) {
+    /// `thread` is the number of the calling thread, which is not under the global lock.
+    pub fn invalidate_moved(&self, thread: usize, slots: &SlotSet, had_keys: bool) {
         for slot in slots.iter().take_while(|_| self.tracking.keys() > 0) {
             let mut read = Vec::new();
             self.keyspace.enter(thread).lock(slot).untrack(usize::MAX, &mut read);
             if !read.is_empty() {
-                self.tell_changed(None, &read);
+                self.invalidate_changed(None, &read);
             }
         }
         if had_keys {
             let trackers = self.tracking.trackers.read();
-            self.tell(trackers.values().filter(|tracker| tracker.broadcast), Invalidated::All);
+            self.invalidate(
+                trackers.values().filter(|tracker| tracker.broadcast),
+                Invalidated::All,
+            );
         }
     }
 
     /// Keeps the number of tracked keys within `tracking-table-max-keys`: some are given up, as if
-    /// they had changed. `thread` is the number of the calling thread, which is not inside the
-    /// world.
+    /// they had changed. `thread` is the number of the calling thread, which is not under the
+    /// global lock.
     #[cold]
     pub fn limit_tracked_keys(&self, thread: usize) {
         let most = self.config().observe.tracking_table_max_keys as usize;
@@ -99,13 +103,13 @@ impl Engine {
                 break;
             }
             *cursor = cursor.wrapping_add(1);
-            let mut world = self.keyspace.enter(thread);
-            if let Some(mut guard) = world.try_lock(Slot::from_low_bits(*cursor)) {
+            let mut global = self.keyspace.enter(thread);
+            if let Some(mut guard) = global.try_lock(Slot::from_low_bits(*cursor)) {
                 guard.untrack(over, &mut given_up);
             }
         }
         if !given_up.is_empty() {
-            self.tell_changed(None, &given_up);
+            self.invalidate_changed(None, &given_up);
         }
     }
 
@@ -115,14 +119,18 @@ impl Engine {
         most > 0 && self.tracking.keys() as u64 > most
     }
 
-    /// Tells all of these the same, which is encoded once for those of one thread.
-    fn tell<'a>(&self, trackers: impl Iterator<Item = &'a Tracker>, told: Invalidated<'_>) {
+    /// Sends all trackers the same invalidation, which is encoded once for those of one thread.
+    fn invalidate<'a>(
+        &self,
+        trackers: impl Iterator<Item = &'a Tracker>,
+        invalidated: Invalidated<'_>,
+    ) {
         let mut bytes = Vec::new();
-        if let Invalidated::Keys(keys) = told {
+        if let Invalidated::Keys(keys) = invalidated {
             bytes.push(b'*');
             tessera_resp::encode_parts(&mut bytes, keys);
         }
-        let kind = |redirected| match told {
+        let kind = |redirected| match invalidated {
             Invalidated::Keys(_) => Kind::Invalid { redirected },
             Invalidated::All => Kind::Flushed { redirected },
         };

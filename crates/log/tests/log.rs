@@ -1,6 +1,6 @@
-//! The history as its users see it.
+//! The log as its users see it.
 
-use tessera_log::{CannotServe, HistoryReplaced, Log, Reader, ReplId, encode_command};
+use tessera_log::{CannotServe, Log, LogReplaced, Reader, ReplId, encode_command};
 use tessera_slot::Offset;
 
 const KIB: u64 = 1024;
@@ -38,13 +38,13 @@ fn stream(commands: &[&str]) -> Vec<u8> {
     out
 }
 
-/// Whether a replica at this offset of this history can continue from there.
+/// Whether a replica at this offset of this log can continue from there.
 fn can_serve(log: &Log, id: &ReplId, offset: Offset) -> Result<(), CannotServe> {
     log.open_reader(id, offset).map(drop)
 }
 
 #[test]
-fn an_inactive_history_keeps_nothing() {
+fn an_inactive_log_keeps_nothing() {
     let log = Log::new(id(0), KIB);
     assert_eq!(log.append_command(0, &["SET", "a", "1"]), Offset(0));
     assert_eq!((log.offset(), log.bytes(), log.is_active()), (Offset(0), 0, false));
@@ -181,7 +181,7 @@ fn the_backlog_is_trimmed_to_its_size_but_not_under_a_reader() {
 }
 
 #[test]
-fn a_reader_sees_that_the_history_has_another_name() {
+fn a_reader_sees_that_the_log_has_another_name() {
     let log = active_log(KIB);
     let (_, mut reader) = log.start_full_sync();
     log.append_control(&["PING"]);
@@ -193,20 +193,20 @@ fn a_reader_sees_that_the_history_has_another_name() {
 }
 
 #[test]
-fn a_replaced_history_cuts_its_readers_off() {
+fn a_replaced_log_cuts_its_readers_off() {
     let log = active_log(KIB);
     let (name, mut reader) = log.start_full_sync();
     log.append_control(&["PING"]);
     log.adopt(id(9), Offset(5000), 0);
-    assert_eq!(reader.peek(), Err(HistoryReplaced));
-    assert_eq!(can_serve(&log, &name, Offset(0)), Err(CannotServe::OtherHistory));
+    assert_eq!(reader.peek(), Err(LogReplaced));
+    assert_eq!(can_serve(&log, &name, Offset(0)), Err(CannotServe::OtherLog));
     assert_eq!(can_serve(&log, &id(9), Offset(5000)), Ok(()));
     assert_eq!((log.offset(), log.first_offset()), (Offset(5000), Offset(5000)));
     assert_eq!(log.identity().second, None);
 
     let mut reader = log.open_reader(&id(9), Offset(5000)).unwrap();
     log.deactivate();
-    assert_eq!(reader.peek(), Err(HistoryReplaced));
+    assert_eq!(reader.peek(), Err(LogReplaced));
     assert_eq!((log.bytes(), log.offset()), (0, Offset(5000)));
     assert_eq!(log.append_control(&["PING"]), Offset(5000));
     // A new beginning has a new name: what happened in between is not known.

@@ -1,15 +1,15 @@
 //! A keyspace that is filled beside the present one and then takes its place: so a replica can load
 //! all of its primary's data while it still serves what it has.
 //!
-//! Not here: loading, and what clients are told meanwhile.
+//! Not here: loading, and what clients see meanwhile.
 
-use crate::keyspace::{Flushed, Keyspace, KeyspaceOptions, WorldExclusive};
+use crate::keyspace::{ExclusiveGuard, Flushed, Keyspace, KeyspaceOptions};
 use tessera_slot::Slot;
 
 impl Keyspace {
     /// An empty keyspace in which every key has the place that it has here, to be filled and given
-    /// to [`WorldExclusive::replace_by`].
-    pub fn beside(&self) -> Keyspace {
+    /// to [`ExclusiveGuard::replace_by`].
+    pub fn staging(&self) -> Keyspace {
         let (databases, placement) = (self.databases(), self.placement());
         let options = KeyspaceOptions { databases, placement, seed: 0, threads: 1 };
         let keyspace = Keyspace::with_hasher(options, self.hasher().clone());
@@ -19,9 +19,9 @@ impl Keyspace {
     }
 }
 
-impl WorldExclusive<'_> {
-    /// All keys are replaced by those of a keyspace that was made by [`Keyspace::beside`], which is
-    /// empty then. Gives the old ones. A snapshot under way is given up: it would show some of
+impl ExclusiveGuard<'_> {
+    /// All keys are replaced by those of a keyspace that was made by [`Keyspace::staging`], which
+    /// is empty then. Gives the old ones. A snapshot under way is given up: it would show some of
     /// both.
     pub fn replace_by(&mut self, other: &mut Keyspace) -> Flushed {
         let keyspace = self.keyspace();
@@ -69,8 +69,8 @@ mod tests {
 
     fn put(keyspace: &Keyspace, db: usize, key: &str, expiry: Option<Millis>) {
         let hash = keyspace.locate(key.as_bytes());
-        let mut world = keyspace.enter(0);
-        let mut guard = world.lock(hash.slot());
+        let mut global = keyspace.enter(0);
+        let mut guard = global.lock(hash.slot());
         match guard.lookup(db, key.as_bytes(), hash) {
             Lookup::Vacant(vacant) => vacant.insert(NewValue::String(b"v"), expiry, 0),
             Lookup::Found(_) => panic!("{key} is new"),
@@ -91,8 +91,8 @@ mod tests {
     }
 
     fn snapshot(keyspace: &Arc<Keyspace>) -> Snapshot {
-        let world = keyspace.enter_exclusive();
-        Snapshot::start(keyspace, &world, Arc::new(Nobody)).expect("none is under way")
+        let global = keyspace.enter_exclusive();
+        Snapshot::start(keyspace, &global, Arc::new(Nobody)).expect("none is under way")
     }
 
     #[test]
@@ -104,7 +104,7 @@ mod tests {
         put(&keyspace, 2, "both", None);
         assert!(shown(&keyspace, snapshot(&keyspace)).1);
 
-        let mut other = keyspace.beside();
+        let mut other = keyspace.staging();
         let mut expected = BTreeSet::new();
         for key in 0..500 {
             let (db, name) = (key % 2, format!("new:{key}"));
@@ -139,7 +139,7 @@ mod tests {
         for walks in [0, 1, 199, 254, 255, 256, 257, 512] {
             let keyspace = Arc::new(Keyspace::new(options));
             put(&keyspace, 0, "old", None);
-            let mut other = keyspace.beside();
+            let mut other = keyspace.staging();
             put(&other, 0, "new", None);
             (0..walks).for_each(|_| drop(shown(&keyspace, snapshot(&keyspace))));
 

@@ -1,4 +1,4 @@
-//! The surroundings of every handler: the configuration, the time, chance, and the outbox, into
+//! The context of every handler: the configuration, the time, randomness, and the outbox, into
 //! which a handler puts what it wants done.
 
 use crate::outbox::{Outbox, Save};
@@ -6,8 +6,8 @@ use crate::rng::Rng;
 use crate::{Batch, ClusterConfig, Effect, LogLevel, LogTopic, NodesConf, Now};
 use tessera_slot::Millis;
 
-/// How many durable saves guests may cause in a second.
-const GUEST_SAVES: u32 = 10;
+/// How many durable saves unverified nodes may cause in a second.
+const UNVERIFIED_SAVES: u32 = 10;
 
 /// A step that a handler can ask for, to be taken before the current call returns.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -16,7 +16,7 @@ pub(crate) enum Step {
     State,
     /// The election is looked at.
     Election,
-    /// The driver is told what has changed for commands.
+    /// The driver is informed what has changed for commands.
     View,
     /// Others hear of a change by command. May stay for the next tick.
     Announce,
@@ -32,7 +32,7 @@ pub(crate) enum Step {
 
 /// A node's environment, such as its configuration, the time and randomness.
 #[derive(Clone, Debug)]
-pub(crate) struct Surroundings {
+pub(crate) struct Context {
     config: ClusterConfig,
     now: Now,
     rng: Rng,
@@ -42,14 +42,14 @@ pub(crate) struct Surroundings {
     /// A change of nodes.conf that may be written at leisure waits for the next tick: the file
     /// names all nodes, and must not be made anew for each packet.
     unsaved: bool,
-    /// The beginning of a second, and the number of saves for guests in it.
-    guest_saves: (Millis, u32),
+    /// The beginning of a second, and the number of saves for unverified nodes in it.
+    unverified_saves: (Millis, u32),
 }
 
-impl Surroundings {
-    pub(crate) fn new(config: ClusterConfig, now: Now, rng: Rng) -> Surroundings {
+impl Context {
+    pub(crate) fn new(config: ClusterConfig, now: Now, rng: Rng) -> Context {
         let (out, wanted) = (Outbox::default(), [false; 8]);
-        Surroundings { config, now, rng, out, wanted, unsaved: false, guest_saves: (now.mono, 0) }
+        Context { config, now, rng, out, wanted, unsaved: false, unverified_saves: (now.mono, 0) }
     }
 
     pub(crate) fn config(&self) -> &ClusterConfig {
@@ -126,13 +126,13 @@ impl Surroundings {
     }
 
     /// A save that a stranger can cause. It is durable unless there is a flood of them.
-    pub(crate) fn save_for_guest(&mut self) {
-        let (since, count) = &mut self.guest_saves;
+    pub(crate) fn save_for_unverified(&mut self) {
+        let (since, count) = &mut self.unverified_saves;
         if self.now.mono.since(*since) >= 1000 {
             (*since, *count) = (self.now.mono, 0);
         }
         *count += 1;
-        self.out.save(if *count <= GUEST_SAVES { Save::Durable } else { Save::Lazy });
+        self.out.save(if *count <= UNVERIFIED_SAVES { Save::Durable } else { Save::Lazy });
     }
 
     pub(crate) fn want(&mut self, step: Step) {

@@ -7,8 +7,8 @@
 //! They are deleted once their slots' owner has said, after this node became a primary, that the
 //! slots are its own. Before that this node cannot know whether it should own them itself.
 //!
-//! Keys that came by MIGRATE are no strays, since they may be the only copy. They stay for
-//! `--cluster fix`, also when their import was closed. Their slots are *spared* until they are
+//! Keys that came by MIGRATE are not orphaned, since they may be the only copy. They stay for
+//! `--cluster fix`, also when their import was closed. Their slots are *retained* until they are
 //! empty or belong to this shard. nodes.conf keeps these slots in a variable, which Redis and
 //! Valkey pass over. A full synchronisation brings them in a field of the payload.
 
@@ -17,46 +17,47 @@ use crate::open_slots::OpenSlots;
 use crate::slot_sets::{common, minus, parse_range, union};
 use tessera_slot::{Millis, Slot, SlotSet};
 
-/// An answer that comes so long after the question was put, in milliseconds, is one to it.
+/// A reply that comes so long after the question was put, in milliseconds, is one to it.
 const SURE_AFTER: u64 = 1000;
 
 /// The owners that are still to be heard.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Strays {
+pub(crate) struct OrphanedKeys {
     /// Since when this node is a primary, and the slots whose owners it has not heard since.
     looking: Option<(Millis, SlotSet)>,
     /// The slots that this shard may have begun to import key by key. A slot leaves the set
     /// when this shard owns it, or when it is closed and empty.
-    spared: SlotSet,
+    retained: SlotSet,
 }
 
-impl Strays {
-    /// Reads [`Strays::to_text`]; `None` if it is malformed.
-    pub(crate) fn parse(text: &str) -> Option<Strays> {
+impl OrphanedKeys {
+    /// Reads [`OrphanedKeys::to_text`]; `None` if it is malformed.
+    pub(crate) fn parse(text: &str) -> Option<OrphanedKeys> {
         let mut ranges = text.split_terminator(':').map(parse_range);
-        let spared = ranges.try_fold(SlotSet::EMPTY, |all, range| Some(union(&all, &range?)))?;
-        Some(Strays { looking: None, spared })
+        let retained = ranges.try_fold(SlotSet::EMPTY, |all, range| Some(union(&all, &range?)))?;
+        Some(OrphanedKeys { looking: None, retained })
     }
 
-    /// The spared slots whose import is not open, such as `7:9-12`. Empty if there are none.
+    /// The retained slots whose import is not open, such as `7:9-12`. Empty if there are none.
     pub(crate) fn to_text(&self, open: &OpenSlots) -> String {
-        let closed = minus(&self.spared, &open.imported());
+        let closed = minus(&self.retained, &open.imported());
         closed.ranges().map(|range| range.to_string()).collect::<Vec<_>>().join(":")
     }
 
-    /// This replica has its primary's keys, and takes its [`Strays::to_text`]. Redis and Valkey
-    /// send none, so any of their keys may be the only copy.
+    /// This replica has its primary's keys, and takes its [`OrphanedKeys::to_text`]. Redis and
+    /// Valkey send none, so any of their keys may be the only copy.
     pub(crate) fn adopt(&mut self, text: Option<&str>) {
-        self.spared = text.and_then(Strays::parse).map_or(SlotSet::FULL, |theirs| theirs.spared);
+        self.retained =
+            text.and_then(OrphanedKeys::parse).map_or(SlotSet::FULL, |theirs| theirs.retained);
     }
 
     /// Keys have come by MIGRATE to a slot of which this node did not know that it was open.
     pub(crate) fn spare(&mut self, slot: Slot) {
-        self.spared.insert(slot);
+        self.retained.insert(slot);
     }
 
-    pub(crate) fn spared(&self) -> &SlotSet {
-        &self.spared
+    pub(crate) fn retained(&self) -> &SlotSet {
+        &self.retained
     }
 
     /// This node is a primary with keys that it may not need.
@@ -69,7 +70,8 @@ impl Strays {
     pub(crate) fn note_imports(&mut self, nodes: &Nodes, open: &OpenSlots) {
         let me = nodes.me();
         let primary = me.primary().and_then(|id| nodes.get(id)).unwrap_or(me);
-        self.spared = minus(&union(&self.spared, &may_get_keys(nodes, open)), primary.slots.set());
+        self.retained =
+            minus(&union(&self.retained, &may_get_keys(nodes, open)), primary.slots.set());
     }
 
     /// Stops sparing the slots that have no keys and can get none. True if there were any.
@@ -79,9 +81,9 @@ impl Strays {
         open: &OpenSlots,
         is_empty: impl Fn(Slot) -> bool,
     ) -> bool {
-        let closed = minus(&self.spared, &may_get_keys(nodes, open));
+        let closed = minus(&self.retained, &may_get_keys(nodes, open));
         let empty: SlotSet = closed.iter().filter(|slot| is_empty(*slot)).collect();
-        self.spared = minus(&self.spared, &empty);
+        self.retained = minus(&self.retained, &empty);
         !empty.is_empty()
     }
 
@@ -103,8 +105,8 @@ impl Strays {
                 found = union(&found, &common(node.slots.set(), left));
             }
         }
-        // A spared slot is found later, if it turns out to hold keys of a failed atomic import.
-        let found = minus(&minus(&minus(&found, open.disowned()), &open.kept), &self.spared);
+        // A retained slot is found later, if it turns out to hold keys of a failed atomic import.
+        let found = minus(&minus(&minus(&found, open.disowned()), &open.kept), &self.retained);
         *left = minus(&minus(left, &found), nodes.me().slots.set());
         if !nodes.others().any(|node| node.slots.meets(left)) {
             self.looking = None;
@@ -131,75 +133,75 @@ mod tests {
     #[test]
     fn the_keys_of_a_slot_go_when_its_owner_has_spoken_since() {
         // Given: node 1 has become a primary at 5000, and imports a slot of node 2.
-        let (mut nodes, mut open, mut strays) =
-            (three_shards(1), OpenSlots::default(), Strays::default());
+        let (mut nodes, mut open, mut orphans) =
+            (three_shards(1), OpenSlots::default(), OrphanedKeys::default());
         open.import(Slot::from_low_bits(6000), id(2));
-        strays.look(Millis(5000));
-        let answer = |nodes: &mut Nodes, byte, at| {
+        orphans.look(Millis(5000));
+        let reply = |nodes: &mut Nodes, byte, at| {
             nodes.get_mut(id(byte)).expect("it is there").pong_received = Some(Millis(at));
         };
 
         // When others answer questions that may be older, then nothing goes.
-        [2, 3].into_iter().for_each(|byte| answer(&mut nodes, byte, 5900));
-        assert_eq!(strays.take_found(&nodes, &open), SlotSet::EMPTY);
+        [2, 3].into_iter().for_each(|byte| reply(&mut nodes, byte, 5900));
+        assert_eq!(orphans.take_found(&nodes, &open), SlotSet::EMPTY);
 
-        // When one answers later, then what it owns goes, but for what is on its way here.
-        answer(&mut nodes, 2, 6001);
+        // When one replies later, then what it owns goes, but for what is on its way here.
+        reply(&mut nodes, 2, 6001);
         let theirs = minus(&slots(SLOTS[1].clone()), &slots(6000..=6000));
-        assert_eq!(strays.take_found(&nodes, &open), theirs);
-        assert!(strays.is_looking());
-        answer(&mut nodes, 2, 6500);
-        answer(&mut nodes, 3, 6500);
-        assert_eq!(strays.take_found(&nodes, &open), slots(SLOTS[2].clone()), "each goes once");
-        assert!(!strays.is_looking());
+        assert_eq!(orphans.take_found(&nodes, &open), theirs);
+        assert!(orphans.is_looking());
+        reply(&mut nodes, 2, 6500);
+        reply(&mut nodes, 3, 6500);
+        assert_eq!(orphans.take_found(&nodes, &open), slots(SLOTS[2].clone()), "each goes once");
+        assert!(!orphans.is_looking());
     }
 
     #[test]
     fn a_replica_of_redis_spares_all_slots_of_other_shards() {
         for is_redis in [true, false] {
-            let (mut nodes, mut strays) = (three_shards(4), Strays::default());
+            let (mut nodes, mut orphans) = (three_shards(4), OrphanedKeys::default());
             let primary = nodes.get_mut(id(1)).expect("it is there");
             primary.heard(Millis(1));
             primary.light_headers = !is_redis;
-            strays.note_imports(&nodes, &OpenSlots::default());
+            orphans.note_imports(&nodes, &OpenSlots::default());
             let others = minus(&SlotSet::FULL, &slots(SLOTS[0].clone()));
-            assert_eq!(strays.spared, if is_redis { others } else { SlotSet::EMPTY });
+            assert_eq!(orphans.retained, if is_redis { others } else { SlotSet::EMPTY });
         }
     }
 
     #[test]
-    fn a_slot_is_spared_until_this_shard_has_owned_it() {
-        let (nodes, mut strays) = (three_shards(1), Strays::default());
+    fn a_slot_is_retained_until_this_shard_has_owned_it() {
+        let (nodes, mut orphans) = (three_shards(1), OrphanedKeys::default());
         let [own, other] = [0, 6000].map(Slot::from_low_bits);
         let mut open = OpenSlots::default();
         [own, other].into_iter().for_each(|slot| open.import(slot, id(2)));
-        strays.note_imports(&nodes, &open);
+        orphans.note_imports(&nodes, &open);
         open.end_all();
-        strays.note_imports(&nodes, &open);
-        assert_eq!(strays.spared, SlotSet::from_iter([other]));
+        orphans.note_imports(&nodes, &open);
+        assert_eq!(orphans.retained, SlotSet::from_iter([other]));
     }
 
     #[test]
-    fn a_slot_is_spared_as_long_as_it_has_keys_or_may_get_some() {
+    fn a_slot_is_retained_as_long_as_it_has_keys_or_may_get_some() {
         let (nodes, mut open) = (three_shards(1), OpenSlots::default());
-        let mut strays = Strays::parse("6000-6002").expect("a range");
+        let mut orphans = OrphanedKeys::parse("6000-6002").expect("a range");
         open.import(Slot::from_low_bits(6000), id(2));
         let is_empty = |slot: Slot| slot.number() != 6001;
-        assert!(strays.forget_empty(&nodes, &open, is_empty));
-        assert_eq!(strays.spared, slots(6000..=6001));
-        assert!(!strays.forget_empty(&nodes, &open, is_empty));
+        assert!(orphans.forget_empty(&nodes, &open, is_empty));
+        assert_eq!(orphans.retained, slots(6000..=6001));
+        assert!(!orphans.forget_empty(&nodes, &open, is_empty));
     }
 
     #[test]
-    fn spared_slots_survive_as_text() {
-        let (mut strays, mut open) = (Strays::default(), OpenSlots::default());
+    fn retained_slots_survive_as_text() {
+        let (mut orphans, mut open) = (OrphanedKeys::default(), OpenSlots::default());
         open.import(Slot::from_low_bits(8), id(2));
         for (given, kept) in [(Some("7-12"), "7:9-12"), (Some(""), ""), (None, "0-7:9-16383")] {
-            strays.adopt(given);
-            assert_eq!(strays.to_text(&open), kept);
+            orphans.adopt(given);
+            assert_eq!(orphans.to_text(&open), kept);
         }
         for wrong in [":", "9-7", "16384", "1,2"] {
-            assert!(Strays::parse(wrong).is_none(), "{wrong}");
+            assert!(OrphanedKeys::parse(wrong).is_none(), "{wrong}");
         }
     }
 }

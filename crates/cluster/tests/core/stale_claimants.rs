@@ -32,8 +32,8 @@ pub(crate) fn pass_in_majority(node: &mut Node, millis: u64) {
     }
 }
 
-/// Node 1 or its replica 4, with node 3 as a rival. Node 1 has outbid it by epoch 5.
-fn with_rival(me: u8) -> Node {
+/// Node 1 or its replica 4, with node 3 as a stale claimant. Node 1 has outbid it by epoch 5.
+fn with_claimant(me: u8) -> Node {
     let text = format!("{} slotRivals {}:{IMPORTED}\n", three_shards(me).trim_end(), id(3));
     let mut node = Node::from_conf(&text);
     pass_in_majority(&mut node, 3000);
@@ -71,7 +71,7 @@ fn must_refuse_slots(node: &mut Node) {
 fn a_primary_that_wakes_up_does_not_outbid_its_successor() {
     // A forced failover needs less than the node timeout.
     for (sleep, ticks) in [(5000, 0), (1500, 0), (1500, 1)] {
-        let mut node = with_rival(1);
+        let mut node = with_claimant(1);
         node.now += sleep;
         node.pass(100 * ticks);
         hear(&mut node, claim(3, 8, true));
@@ -81,14 +81,14 @@ fn a_primary_that_wakes_up_does_not_outbid_its_successor() {
 }
 
 #[test]
-fn a_primary_that_wakes_up_takes_no_epoch_for_a_hand_over() {
-    let mut node = with_rival(1);
+fn a_primary_that_wakes_up_takes_no_epoch_for_a_cutover() {
+    let mut node = with_claimant(1);
     take_whole(&mut node);
     node.now += 5000;
     hear(&mut node, claim(2, 20, false));
     assert_eq!(epoch(&node), 8);
 
-    let mut node = with_rival(1);
+    let mut node = with_claimant(1);
     node.now += 5000;
     must_refuse_slots(&mut node);
 }
@@ -96,7 +96,7 @@ fn a_primary_that_wakes_up_takes_no_epoch_for_a_hand_over() {
 #[test]
 fn a_primary_takes_no_epoch_while_its_replica_may_be_elected() {
     for request in [Body::MfStart, Body::AuthRequest] {
-        let mut node = with_rival(1);
+        let mut node = with_claimant(1);
         let link = node.accept();
         node.receive(link, Header { current_epoch: Epoch(7), ..header(4) }, request);
         hear(&mut node, claim(3, 6, true));
@@ -116,7 +116,7 @@ fn a_replaced_primary_with_a_last_slot_leaves_its_imports_to_its_successor() {
     imported.slots.insert(Slot::MAX);
     released.slots = released.slots.iter().filter(|slot| *slot != Slot::MAX).collect();
     for (news, restarts) in [(imported.clone(), false), (imported, true), (released, false)] {
-        let mut node = with_rival(1);
+        let mut node = with_claimant(1);
         node.command(&format!("setslot {} importing {}", Slot::MAX, id(3)));
         hear(&mut node, claim(4, 7, false));
         if restarts {
@@ -144,11 +144,11 @@ fn a_replaced_primary_keeps_its_keys_as_long_as_it_is_behind() {
 }
 
 #[test]
-fn a_replica_forgets_a_rival_only_when_its_primary_has_given_the_slot_back() {
-    // The primary's claims to the slot before and after the rival's.
+fn a_replica_forgets_a_stale_claimant_only_when_its_primary_has_given_the_slot_back() {
+    // The primary's claims to the slot before and after the stale claimant's.
     for (before, after, resumes) in [(true, true, true), (false, false, true), (true, false, false)]
     {
-        let mut node = with_rival(4);
+        let mut node = with_claimant(4);
         hear(&mut node, claim(1, 5, before));
         hear(&mut node, claim(3, 6, true));
         hear(&mut node, claim(1, 5, after));
@@ -159,9 +159,9 @@ fn a_replica_forgets_a_rival_only_when_its_primary_has_given_the_slot_back() {
 }
 
 #[test]
-fn a_slot_that_is_granted_to_a_rival_is_not_defended_against_it() {
+fn a_slot_that_is_granted_to_a_stale_claimant_is_not_defended_against_it() {
     for (target, keeps) in [(2, true), (3, false)] {
-        let mut node = with_rival(1);
+        let mut node = with_claimant(1);
         node.cluster.grant_slots(at(node.now), &SlotSet::from_iter([IMPORTED]), id(target));
         hear(&mut node, claim(3, 6, true));
         assert_eq!(node.cluster.claims().slots.contains(IMPORTED), keeps, "node {target}");
@@ -169,8 +169,8 @@ fn a_slot_that_is_granted_to_a_rival_is_not_defended_against_it() {
 }
 
 /// Node 1 has just taken a slot from node 2 as a whole, and its replica asks for its place.
-fn asked_after_a_hand_over(request: Body) -> Node {
-    let mut node = with_rival(1);
+fn asked_after_a_cutover(request: Body) -> Node {
+    let mut node = with_claimant(1);
     take_whole(&mut node);
     let link = node.accept();
     node.receive(link, Header { current_epoch: Epoch(13), ..header(4) }, request);
@@ -179,7 +179,7 @@ fn asked_after_a_hand_over(request: Body) -> Node {
 
 #[test]
 fn a_manual_failover_waits_until_the_former_owner_is_outdone() {
-    let mut node = asked_after_a_hand_over(Body::MfStart);
+    let mut node = asked_after_a_cutover(Body::MfStart);
     let pauses = |node: &mut Node| {
         node.pass(100);
         node.effects().iter().any(|effect| matches!(effect, Effect::PauseWrites { .. }))
@@ -192,12 +192,12 @@ fn a_manual_failover_waits_until_the_former_owner_is_outdone() {
 
 #[test]
 fn a_former_owner_is_not_outdone_during_a_forced_failover() {
-    let mut node = asked_after_a_hand_over(Body::AuthRequest);
+    let mut node = asked_after_a_cutover(Body::AuthRequest);
     hear(&mut node, claim(2, 20, false));
     assert_eq!(epoch(&node), 8);
 }
 
-/// Whether a replica opens the import again when it takes over after the rival's claim.
+/// Whether a replica opens the import again when it takes over after the stale claimant's claim.
 fn resumes_import(mut node: Node) -> bool {
     hear(&mut node, claim(3, 6, true));
     node.command("failover takeover");
@@ -205,8 +205,8 @@ fn resumes_import(mut node: Node) -> bool {
 }
 
 #[test]
-fn a_replica_forgets_a_rival_if_the_slot_has_moved_back_during_its_restart() {
-    let mut node = with_rival(4);
+fn a_replica_forgets_a_stale_claimant_if_the_slot_has_moved_back_during_its_restart() {
+    let mut node = with_claimant(4);
     hear(&mut node, claim(1, 5, true));
     let mut node = restarted(node);
     hear(&mut node, claim(3, 6, true));
@@ -215,22 +215,29 @@ fn a_replica_forgets_a_rival_if_the_slot_has_moved_back_during_its_restart() {
 }
 
 #[test]
-fn a_full_synchronisation_replaces_the_rivals_of_a_replica() {
-    let without_rival = |me| Node::from_conf(&three_shards(me));
-    let cases = [(with_rival(1), without_rival(4), true), (without_rival(1), with_rival(4), false)];
+fn a_full_synchronisation_replaces_the_stale_claimants_of_a_replica() {
+    let without_claimant = |me| Node::from_conf(&three_shards(me));
+    let cases = [
+        (with_claimant(1), without_claimant(4), true),
+        (without_claimant(1), with_claimant(4), false),
+    ];
     for (primary, mut replica, resumes) in cases {
-        let rivals = primary.cluster.slot_rivals();
-        replica.handle(Event::Synchronised { open_slots: String::new(), rivals, spared: None });
+        let claimants = primary.cluster.stale_claimants();
+        replica.handle(Event::Synchronised {
+            open_slots: String::new(),
+            claimants,
+            retained: None,
+        });
         assert_eq!(resumes_import(replica), resumes);
     }
 }
 
 #[test]
-fn a_replica_that_misses_setslot_node_learns_the_rival_from_the_claim() {
+fn a_replica_that_misses_setslot_node_learns_the_stale_claimant_from_the_claim() {
     let mut node = Node::from_conf(&three_shards(4));
     hear(&mut node, claim(3, 3, true));
     let open_slots = format!("{IMPORTED}<{},", id(3));
-    node.handle(Event::Synchronised { open_slots, rivals: String::new(), spared: None });
+    node.handle(Event::Synchronised { open_slots, claimants: String::new(), retained: None });
     hear(&mut node, claim(1, 5, true));
     assert!(resumes_import(node));
 }

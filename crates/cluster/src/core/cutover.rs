@@ -2,18 +2,18 @@
 //! them until this one claims them. A majority confirms the claim (`provisional.rs` says how).
 //!
 //! The former owner holds writes back when this node may claim its slots. Before it lets them go on
-//! it must be sure that this node has not: it asks with [`Cluster::ask`], and what the answer's
-//! header does not claim was not taken. It may be that no answer comes, or that one is overtaken by
+//! it must be sure that this node has not: it asks with [`Cluster::ask`], and what the reply's
+//! header does not claim was not taken. It may be that no reply comes, or that one is overtaken by
 //! a late claim. So it claims its slots anew then ([`Cluster::reclaim_slots`]).
 //!
 //! Not here: how the data comes (`server`), and slots that move key by key (`open_slots.rs`).
 
 use super::Cluster;
 use crate::bus::{Body, Header, MessageFlags, PingKind};
+use crate::context::Step;
 use crate::node::Node;
 use crate::provisional::{HEADROOM, epoch_to_reserve, is_passed};
 use crate::slot_sets::minus;
-use crate::surroundings::Step;
 use crate::{LinkId, LogLevel, Now};
 use tessera_slot::{Epoch, Millis, NodeId, SlotSet};
 
@@ -29,7 +29,7 @@ pub enum CannotTake {
     /// It may not know the latest epochs: its claim could be void.
     #[error("This node has not caught up with the majority of the primaries")]
     Behind,
-    /// The voters were asked, and have not answered yet. The caller may try again.
+    /// The voters were asked, and have not replied yet. The caller may try again.
     #[error("Unable to reach the majority of the primaries")]
     NotYet,
 }
@@ -38,7 +38,7 @@ impl Cluster {
     /// Reserves the epoch for a claim to slots of `from`, so that [`Cluster::take_slots`] need not
     /// wait for it. Drain [`Cluster::poll_batch`] afterwards.
     pub fn expect_slots(&mut self, now: Now, from: NodeId) {
-        self.around.set_now(now);
+        self.context.set_now(now);
         if !self.open.provisional.is_open() {
             self.reserve_epoch(from);
         }
@@ -51,7 +51,7 @@ impl Cluster {
         if self.open.provisional.reserved.is_none_or(|epoch| epoch <= to_beat) {
             let epoch = epoch_to_reserve(&self.nodes, self.epochs.current());
             let current = Some(Epoch(epoch.0 + HEADROOM)).filter(|next| *next < Epoch::HIGHEST)?;
-            self.epochs.see(current, &mut self.around);
+            self.epochs.see(current, &mut self.context);
             self.open.provisional.reserved = Some(epoch);
             self.ping_all(Node::is_voter);
         }
@@ -79,7 +79,7 @@ impl Cluster {
         slots: &SlotSet,
         from: NodeId,
     ) -> Result<(), CannotTake> {
-        self.around.set_now(now);
+        self.context.set_now(now);
         self.check_up_to_date()?;
         let theirs = self.nodes.get(from).filter(|node| minus(slots, node.slots.set()).is_empty());
         if theirs.is_none() {
@@ -92,18 +92,18 @@ impl Cluster {
             self.broadcast_pong(|node| !node.is_voter() && node.id != from);
             self.ping_all(|node| node.is_voter() || node.id == from);
             self.ask_former_owners();
-            self.around.want(Step::Hurry);
+            self.context.want(Step::Hurry);
         }
         self.settle();
         epoch.map(drop).ok_or(CannotTake::NotYet)
     }
 
-    /// Answers a ping with a provisional claim, or takes a pong's verdict on this node's claim.
+    /// Replies to a ping with a provisional claim, or takes a pong's verdict on this node's claim.
     pub(super) fn exchange_verdicts(&mut self, link: LinkId, header: &Header, kind: PingKind) {
         if kind == PingKind::Pong {
             let nth = self.links.count_pong(link);
             if matches!(link, LinkId::Outgoing(_)) && self.open.provisional.is_open() {
-                let (epoch, now) = (self.nodes.me().config_epoch, self.around.now());
+                let (epoch, now) = (self.nodes.me().config_epoch, self.context.now());
                 self.open.provisional.take_pong((link, nth), header, epoch, now);
                 let deleted = self.open.provisional.deleted_by(header, self.id());
                 self.confirm(&deleted, "Their former owner");
@@ -112,7 +112,7 @@ impl Cluster {
             let verdict =
                 if self.accepts(header) { MessageFlags::ACCEPTS } else { MessageFlags::DISPUTES };
             self.send_ping_with(link, PingKind::Pong, verdict);
-            self.around.want(Step::Hurry);
+            self.context.want(Step::Hurry);
         }
     }
 
@@ -120,7 +120,7 @@ impl Cluster {
     fn accepts(&self, claim: &Header) -> bool {
         let owns_all = |node: &Node| minus(&claim.slots, node.slots.set()).is_empty();
         self.nodes.get(claim.sender).is_some_and(owns_all)
-            && self.voting.contenders(&self.nodes, claim, self.around.now()).next().is_none()
+            && self.voting.contenders(&self.nodes, claim, self.context.now()).next().is_none()
     }
 
     /// Asks the voters again while this node's claim is provisional, or gives its slots back.
@@ -131,13 +131,13 @@ impl Cluster {
         let sources = self.open.provisional.sources.ids();
         let is_asked = |node: &Node| node.is_voter() || sources.contains(&node.id);
         self.ping_all(|node| is_asked(node) && node.ping_sent.is_none());
-        self.open.provisional.is_withdrawn |= self.ownership().is_beaten_by_rival();
+        self.open.provisional.is_withdrawn |= self.ownership().is_beaten_by_claimant();
         let (claim, mine) = (&self.open.provisional, self.nodes.me().config_epoch);
         // An UPDATE about a node itself makes it claim the slots, by this epoch.
         let update = |source: &Node| {
             let slots = Box::new(claim.sources.slots_of(source.id)?.clone());
             let config_epoch = mine.max(source.config_epoch).next();
-            let is_due = claim.has_answered(source.id) && !self.is_behind();
+            let is_due = claim.has_replied(source.id) && !self.is_behind();
             is_due.then_some((source.id, Body::Update { node: source.id, config_epoch, slots }))
         };
         let updates: Vec<_> =
@@ -171,22 +171,22 @@ impl Cluster {
             return;
         }
         let text = format!("{by} has confirmed my claim to {} slot(s)", slots.len());
-        self.around.log(LogLevel::Notice, text);
+        self.context.log(LogLevel::Notice, text);
         let sources = self.open.provisional.sources.ids();
-        self.open.rivals.take_from(&mut self.open.provisional.sources, slots);
+        self.open.claimants.take_from(&mut self.open.provisional.sources, slots);
         self.ping_all(|node| sources.contains(&node.id));
         // After a restart this node must not give back slots whose keys the source has deleted.
-        self.around.changed_durably();
-        self.around.want(Step::Hurry);
+        self.context.changed_durably();
+        self.context.want(Step::Hurry);
     }
 
     /// Allows `to` to claim slots of this node. If they have come from there, they are not
     /// defended against it any more. Drain [`Cluster::poll_batch`] afterwards.
     pub fn grant_slots(&mut self, now: Now, slots: &SlotSet, to: NodeId) {
-        self.around.set_now(now);
-        if self.open.rivals.release(to, slots) {
-            self.around.save_durably();
-            self.around.want(Step::Hurry);
+        self.context.set_now(now);
+        if self.open.claimants.release(to, slots) {
+            self.context.save_durably();
+            self.context.want(Step::Hurry);
         }
         self.settle();
     }
@@ -198,7 +198,7 @@ impl Cluster {
     /// # Errors
     /// Why it does not.
     pub fn reclaim_slots(&mut self, now: Now) -> Result<(), CannotTake> {
-        self.around.set_now(now);
+        self.context.set_now(now);
         self.check_up_to_date()?;
         if self.open.provisional.is_open() || self.open.has_hearsay() {
             return Err(CannotTake::NotYet);
@@ -218,16 +218,16 @@ impl Cluster {
         if self.may_be_replaced() { Err(CannotTake::Behind) } else { Ok(()) }
     }
 
-    /// Pings a node, whose answer says what it claims.
+    /// Pings a node, whose reply says what it claims.
     pub fn ask(&mut self, now: Now, node: NodeId) {
-        self.around.set_now(now);
+        self.context.set_now(now);
         self.ping(node);
         self.settle();
     }
 
-    /// Pings the voters. [`Cluster::majority_answered_at`] shows their answers.
+    /// Pings the voters. [`Cluster::majority_replied_at`] shows their replies.
     pub fn ask_voters(&mut self, now: Now) {
-        self.around.set_now(now);
+        self.context.set_now(now);
         self.ping_all(Node::is_voter);
         self.settle();
     }
@@ -235,19 +235,19 @@ impl Cluster {
     /// The latest time since which a majority of the voters has answered pings, by the monotonic
     /// clock. This node counts as answering `now`. `None` if there is no such time, or if this node
     /// may have missed a failover.
-    pub fn majority_answered_at(&self, now: Now) -> Option<Millis> {
+    pub fn majority_replied_at(&self, now: Now) -> Option<Millis> {
         if self.is_behind() {
             return None;
         }
         let own = self.nodes.me().is_voter().then_some(now.mono);
         let voters = self.nodes.others().filter(|node| node.is_voter());
-        let mut answers: Vec<_> = voters.filter_map(|node| node.pong_received).chain(own).collect();
-        answers.sort_unstable();
-        answers.into_iter().nth_back(self.nodes.quorum() - 1)
+        let mut replies: Vec<_> = voters.filter_map(|node| node.pong_received).chain(own).collect();
+        replies.sort_unstable();
+        replies.into_iter().nth_back(self.nodes.quorum() - 1)
     }
 
     /// When a node last answered a ping, by the monotonic clock; `None`: never.
-    pub fn answered_at(&self, node: NodeId) -> Option<Millis> {
+    pub fn replied_at(&self, node: NodeId) -> Option<Millis> {
         self.nodes.get(node)?.pong_received
     }
 }

@@ -1,24 +1,24 @@
-//! Histories: which data stands at which offset, who extends them, and where they part.
+//! Replication logs: which data stands at which offset, who extends them, and where they part.
 
 use super::{ProcessId, Rule, Violation};
 use std::collections::HashMap;
 use tessera_log::{Identity, ReplId};
 use tessera_slot::Offset;
 
-/// The observations of all histories.
+/// The observations of all replication logs.
 #[derive(Debug, Default)]
-pub(crate) struct Histories {
+pub(crate) struct Logs {
     /// The data at a moment, and who was seen there first.
     data: HashMap<(ReplId, Offset), (u64, ProcessId)>,
-    /// The one process that extends a history.
+    /// The one process that extends a replication log.
     writers: HashMap<ReplId, ProcessId>,
-    /// Where a history comes from: its former name, and up to where that is the same.
+    /// Where a replication log comes from: its former name, and up to where that is the same.
     parents: HashMap<ReplId, (ReplId, Offset)>,
     pub(crate) compared: u64,
     pub(crate) violations: Vec<Violation>,
 }
 
-impl Histories {
+impl Logs {
     fn violated(&mut self, at: u64, text: String) {
         // One tells the story; the rest follows from it.
         if self.violations.len() < 20 {
@@ -54,7 +54,7 @@ impl Histories {
         }
     }
 
-    /// A process has added to a history as its primary.
+    /// A process has added to a replication log as its primary.
     pub(crate) fn extended(&mut self, id: ReplId, process: ProcessId, at: u64) {
         let writer = *self.writers.entry(id).or_insert(process);
         if writer != process {
@@ -66,7 +66,7 @@ impl Histories {
         }
     }
 
-    /// A history goes on under a new name, by which its former name is good up to `until`.
+    /// A replication log goes on under a new name, by which its former name is good up to `until`.
     pub(crate) fn continued(&mut self, new: ReplId, former: ReplId, until: Offset) {
         self.parents.insert(new, (former, until));
     }
@@ -83,7 +83,7 @@ impl Histories {
         }
     }
 
-    /// Whether who is at `position` has a moment of a history behind it.
+    /// Whether a node at `position` has a moment of a replication log behind it.
     pub(crate) fn includes(&self, position: (ReplId, Offset), moment: (ReplId, Offset)) -> bool {
         let (mut id, mut offset) = position;
         while id != moment.0 {

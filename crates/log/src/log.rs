@@ -1,4 +1,4 @@
-//! The history itself, as the rest of the node sees it.
+//! The replication log itself, as the rest of the node sees it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,12 +18,12 @@ pub(crate) struct Shared {
     active: AtomicBool,
     /// End of the last whole append.
     pub(crate) end: AtomicU64,
-    /// Raised whenever the bytes are replaced by another history.
+    /// Raised whenever the bytes are replaced by another log.
     pub(crate) generation: AtomicU64,
-    /// Raised whenever the history goes on under another name; under the mutex.
+    /// Raised whenever the log goes on under another name; under the mutex.
     pub(crate) names: AtomicU64,
     pub(crate) inner: Mutex<Inner>,
-    /// Bytes of chunks that the history does not have any more, and that are not freed yet. Raised
+    /// Bytes of chunks that the log does not have any more, and that are not freed yet. Raised
     /// under the mutex.
     dropped: AtomicU64,
 }
@@ -47,7 +47,7 @@ impl Shared {
         self.dropped.fetch_add(bytes, Ordering::Relaxed);
         drop(inner);
         // Chunk by chunk: of what a slow replica has kept that takes milliseconds, and all the
-        // while it is memory of the history.
+        // while it is memory of the log.
         for chunk in garbage {
             let bytes = chunk.capacity() as u64;
             drop(chunk);
@@ -60,19 +60,19 @@ impl Shared {
 /// megabytes must not stop the other writers of the node while it is copied.
 const ENCODE_BEFOREHAND: usize = CHUNK;
 
-/// The ordered history of writes. Cheap to clone; all clones are the same history.
+/// The ordered log of writes. Cheap to clone; all clones are the same log.
 ///
 /// Appends of one key come in order because the caller holds the key's slot locked. The calls that
-/// replace the whole history ([`Log::activate`], [`Log::adopt`], [`Log::start_full_sync`]) need the
-/// world locked, so that no write falls between the data and the history.
+/// replace the whole log ([`Log::activate`], [`Log::adopt`], [`Log::start_full_sync`]) need the
+/// global lock, so that no write falls between the data and the log.
 #[derive(Clone)]
 pub struct Log {
     shared: Arc<Shared>,
 }
 
 impl Log {
-    /// An inactive history called `id`, which will keep at least `backlog_limit` bytes
-    /// (directive `repl-backlog-size`).
+    /// An inactive log called `id`, which will keep at least `backlog_limit` bytes (directive
+    /// `repl-backlog-size`).
     pub fn new(id: ReplId, backlog_limit: u64) -> Log {
         Log {
             shared: Arc::new(Shared {
@@ -86,20 +86,20 @@ impl Log {
         }
     }
 
-    /// Whether the history is needed. If not, appends do nothing.
+    /// Whether the log is needed. If not, appends do nothing.
     #[inline]
     pub fn is_active(&self) -> bool {
-        // Relaxed: it changes with the world locked, which orders it with every write.
+        // Relaxed: it changes under the global lock, which orders it with every write.
         self.shared.active.load(Ordering::Relaxed)
     }
 
-    /// The end of the history.
+    /// The end of the log.
     #[inline]
     pub fn offset(&self) -> Offset {
         Offset(self.shared.end.load(Ordering::Acquire))
     }
 
-    /// Adds one write in database `db`. Returns the end of the history after it.
+    /// Adds one write in database `db`. Returns the end of the log after it.
     #[inline]
     pub fn append_command<A: AsRef<[u8]>>(&self, db: u32, args: &[A]) -> Offset {
         if !self.is_active() {
@@ -119,7 +119,7 @@ impl Log {
         self.append(|to| to.control(args))
     }
 
-    /// Adds bytes of the primary's stream, as they are: a replica's history is its primary's. After
+    /// Adds bytes of the primary's stream, as they are: a replica's log is its primary's. After
     /// them it stands in database `db`.
     pub fn append_raw(&self, db: u32, bytes: &[u8]) -> Offset {
         self.append(|to| to.raw(db, bytes))
@@ -141,8 +141,8 @@ impl Log {
         })
     }
 
-    /// Begins to keep the history, under a name of its own since no past can be vouched for.
-    /// Returns false and changes nothing if it is kept already. The world is locked.
+    /// Begins to keep the log, under a name of its own since no past can be vouched for. Returns
+    /// false and changes nothing if it is kept already. The global lock is held.
     pub fn activate(&self, fresh: ReplId) -> bool {
         let mut inner = self.shared.inner.lock();
         if inner.active {
@@ -153,8 +153,8 @@ impl Log {
         true
     }
 
-    /// Stops keeping the history and frees it (`repl-backlog-ttl`). Readers are cut off.
-    /// The world is locked.
+    /// Stops keeping the log and frees it (`repl-backlog-ttl`). Readers are cut off.
+    /// The global lock is held.
     pub fn deactivate(&self) {
         self.shared.change(|inner| {
             let end = inner.end;
@@ -163,9 +163,9 @@ impl Log {
         });
     }
 
-    /// From now on this is the history of a primary, of which the data at `offset` was loaded,
-    /// where its stream stands in database `db`: a full resync as a replica. Readers are cut off
-    /// and need a full resync too. The world is locked.
+    /// From now on this is the log of a primary, of which the data at `offset` was loaded, where
+    /// its stream stands in database `db`: a full resync as a replica. Readers are cut off and need
+    /// a full resync too. The global lock is held.
     pub fn adopt(&self, id: ReplId, offset: Offset, db: u32) {
         self.shared.change(|inner| {
             inner.identity = Identity::new(id);
@@ -175,9 +175,9 @@ impl Log {
         });
     }
 
-    /// From now on this is a history of which the data at `offset` was loaded from a file, with the
-    /// names that the file says, and with the stream in database `db`. The history was not kept
-    /// before. The world is locked.
+    /// From now on this is a log of which the data at `offset` was loaded from a file, with the
+    /// names that the file says, and with the stream in database `db`. The log was not kept before.
+    /// The global lock is held.
     pub fn resume(&self, identity: Identity, offset: Offset, db: u32) {
         self.shared.change(|inner| {
             inner.identity = identity;
@@ -193,8 +193,8 @@ impl Log {
         self.shared.inner.lock().select_next = true;
     }
 
-    /// The history goes on under a new name: at promotion, and when a primary answers PSYNC with a
-    /// new id. The old name stays good for what was written until now.
+    /// The log goes on under a new name: at promotion, and when a primary answers PSYNC with a new
+    /// id. The old name stays good for what was written until now.
     pub fn shift_replication_id(&self, new: ReplId) {
         let mut inner = self.shared.inner.lock();
         let at = Offset(inner.end);
@@ -203,20 +203,20 @@ impl Log {
         inner.select_next = true;
     }
 
-    /// The database in which the stream stands at the end of the history: in which a reader that
+    /// The database in which the stream stands at the end of the log: in which a reader that
     /// continues from there has to begin, if its next command is a write without a SELECT before
     /// it.
     pub fn stream_db(&self) -> u32 {
         self.shared.inner.lock().stream_db
     }
 
-    /// The names of the history.
+    /// The names of the log.
     pub fn identity(&self) -> Identity {
         self.shared.inner.lock().identity
     }
 
-    /// A reader that continues at `offset` of the history called `id`; the bytes from there on are
-    /// kept for it. What is there by chance, beyond the backlog's size, is not served.
+    /// A reader that continues at `offset` of the log called `id`; the bytes from there on are kept
+    /// for it. What is there by chance, beyond the backlog's size, is not served.
     pub fn open_reader(&self, id: &ReplId, offset: Offset) -> Result<Reader, CannotServe> {
         self.trim();
         let mut inner = self.shared.inner.lock();
@@ -226,7 +226,7 @@ impl Log {
 
     /// The beginning of a full resync: the current name, and a reader at the current end. The
     /// writes that a primary adds there begin with SELECT; those that a replica passes on do not
-    /// ([`Log::stream_db`]). The history is active and the world is locked, so that the snapshot is
+    /// ([`Log::stream_db`]). The log is active and the global lock is held, so that the snapshot is
     /// of this very moment.
     pub fn start_full_sync(&self) -> (ReplId, Reader) {
         let mut inner = self.shared.inner.lock();
@@ -252,7 +252,7 @@ impl Log {
         self.shared.inner.lock().is_replicated = is_replicated;
     }
 
-    /// Bytes of memory that the history takes beyond the backlog. Without replication that is all.
+    /// Bytes of memory that the log takes beyond the backlog. Without replication that is all.
     pub fn bytes_beyond_backlog(&self) -> u64 {
         let inner = self.shared.inner.lock();
         let backlog = if inner.is_replicated { inner.limit } else { 0 };
@@ -273,7 +273,7 @@ impl Log {
         self.shared.change(Inner::trim);
     }
 
-    /// Bytes of memory that the history takes, with those that are dropped but not freed yet.
+    /// Bytes of memory that the log takes, with those that are dropped but not freed yet.
     pub fn bytes(&self) -> u64 {
         let inner = self.shared.inner.lock();
         inner.allocated + self.shared.dropped.load(Ordering::Relaxed)

@@ -1,5 +1,5 @@
-//! Nodes that are not proven: those in a handshake, and those of which another node has told but
-//! which have not answered yet.
+//! Nodes that are not proven: those in a handshake, and those that another node has introduced but
+//! which have not replied yet.
 //!
 //! Each process that reaches the bus can introduce any number of them. Each of them takes a
 //! connection and a place in the table, so their number is limited, in all and from one source. A
@@ -33,13 +33,13 @@ pub(crate) struct Place {
 }
 
 /// The place for one more node from this source, where an acquaintance may take so long.
-pub(crate) fn place_for(nodes: &Nodes, source: Source, now: Millis, patience: u64) -> Place {
+pub(crate) fn place_for(nodes: &Nodes, source: Source, now: Millis, timeout: u64) -> Place {
     let (mut all, mut of_one, mut stale) = (0, 0, None);
     for node in nodes.unproven() {
         let Some(other) = node.source.filter(|other| other.is_like(source)) else { continue };
         all += 1;
         of_one += usize::from(other == source);
-        if !node.in_handshake() && now.since(node.created) > patience {
+        if !node.in_handshake() && now.since(node.created) > timeout {
             stale = Some(node.id);
         }
     }
@@ -72,7 +72,7 @@ pub(crate) fn pause_before_retry(node: &Node, now: Millis, shortest: u64) -> u64
 }
 
 /// Whether a node that this one has met, but that has not opened a link in return, is due for
-/// another MEET: it has had no place for one more guest. It gets them later and later.
+/// another MEET: it has had no place for one more unverified node. It gets them later and later.
 pub(crate) fn is_due_for_meet(node: &Node, now: Millis, longest: u64) -> bool {
     let pause = (now.since(node.created) / 2).clamp(FIRST_PAUSE, longest);
     node.met_at.is_some_and(|at| now.since(at) >= pause)
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
     use crate::node::ShardId;
 
-    fn told_by(sources: impl Iterator<Item = Source>) -> Nodes {
+    fn introduced_by(sources: impl Iterator<Item = Source>) -> Nodes {
         let id = |number: usize| NodeId([number as u8; 20]);
         let mut nodes = Nodes::new(Node::new(id(0), ShardId(id(0)), Millis(0)));
         for (index, source) in sources.enumerate() {
@@ -108,12 +108,12 @@ mod tests {
     fn one_source_does_not_take_all_places() {
         let (talker, other) =
             (Source::Gossip(NodeId([200; 20])), Source::Gossip(NodeId([201; 20])));
-        let nodes = told_by((0..40).map(|_| talker));
-        let patience = 1000;
-        let place = |source, now| place_for(&nodes, source, Millis(now), patience);
+        let nodes = introduced_by((0..40).map(|_| talker));
+        let timeout = 1000;
+        let place = |source, now| place_for(&nodes, source, Millis(now), timeout);
         assert_eq!(place(talker, 500), Place { is_free: false, stale: None });
         assert_eq!(place(other, 500), Place { is_free: true, stale: None });
-        assert_eq!(place(Source::Guest([127, 0, 0, 1].into()), 500).stale, None);
+        assert_eq!(place(Source::Unverified([127, 0, 0, 1].into()), 500).stale, None);
         // The last of those that have had their time goes.
         let stale = Some(NodeId([6; 20]));
         assert_eq!(place(talker, 1006), Place { is_free: true, stale });
@@ -122,7 +122,7 @@ mod tests {
     #[test]
     fn all_sources_together_have_their_limit() {
         let source = |index: u8| Source::Gossip(NodeId([200 + index % 4; 20]));
-        let nodes = told_by((0..64).map(source));
+        let nodes = introduced_by((0..64).map(source));
         let place = place_for(&nodes, Source::Gossip(NodeId([250; 20])), Millis(100), 1000);
         assert_eq!(place, Place { is_free: false, stale: None });
     }

@@ -18,7 +18,7 @@ const OUTPUT_LIMIT: u64 = 256 << 10;
 
 /// The data that is sent to the replica next.
 pub(crate) enum Stage {
-    /// Nothing but answers.
+    /// Nothing but replies.
     Talk,
     /// The snapshot has been asked for.
     Wanted,
@@ -30,17 +30,17 @@ pub(crate) enum Stage {
     Stream(Reader),
 }
 
-/// A replica's feed.
-pub(crate) struct Feed {
+/// The sender of one replica's snapshot and stream.
+pub(crate) struct ReplicaSender {
     pub(crate) session: ReplicaSession,
     pub(crate) stage: Stage,
     outbox: Vec<u8>,
 }
 
-impl Feed {
-    fn new(now: Millis, timeout_ms: u64) -> Feed {
+impl ReplicaSender {
+    fn new(now: Millis, timeout_ms: u64) -> ReplicaSender {
         let session = ReplicaSession::new(now, timeout_ms);
-        Feed { session, stage: Stage::Talk, outbox: Vec::new() }
+        ReplicaSender { session, stage: Stage::Talk, outbox: Vec::new() }
     }
 
     pub(crate) fn is_replica(&self) -> bool {
@@ -61,7 +61,7 @@ impl Node {
         let permission = self.permission(ctx);
         let timeout = self.options.repl_timeout;
         let Some(conn) = self.conns.get_mut(&link) else { return };
-        conn.feed.get_or_insert_with(|| Feed::new(ctx.now.mono, timeout));
+        conn.sender.get_or_insert_with(|| ReplicaSender::new(ctx.now.mono, timeout));
         let words: Vec<&[u8]> = args.from(1).collect();
         let event = if args.is(0, "replconf") {
             SessionEvent::Replconf(&words)
@@ -74,7 +74,7 @@ impl Node {
     }
 
     fn permission(&self, ctx: &Ctx<'_>) -> SyncPermission {
-        let is_usable = self.follower.as_ref().is_none_or(|follower| follower.is_up(ctx.now.mono));
+        let is_usable = self.receiver.as_ref().is_none_or(|receiver| receiver.is_up(ctx.now.mono));
         match is_usable && !ctx.withholds {
             true => SyncPermission::Granted,
             false => SyncPermission::OwnLinkDown,
@@ -92,11 +92,11 @@ impl Node {
         event: SessionEvent<'_>,
         ctx: &mut Ctx<'_>,
     ) {
-        let Some(feed) = self.conns.get_mut(&link).and_then(|conn| conn.feed.as_mut()) else {
+        let Some(sender) = self.conns.get_mut(&link).and_then(|conn| conn.sender.as_mut()) else {
             return;
         };
         let mut effects = Vec::new();
-        feed.session.handle(ctx.now.mono, event, &mut effects);
+        sender.session.handle(ctx.now.mono, event, &mut effects);
         for effect in effects {
             self.session_effect(link, effect, ctx);
         }
@@ -104,22 +104,22 @@ impl Node {
     }
 
     fn session_effect(&mut self, link: LinkId, effect: SessionEffect, ctx: &mut Ctx<'_>) {
-        let Some(feed) = self.conns.get_mut(&link).and_then(|conn| conn.feed.as_mut()) else {
+        let Some(sender) = self.conns.get_mut(&link).and_then(|conn| conn.sender.as_mut()) else {
             return;
         };
         match effect {
-            SessionEffect::Send(bytes) => feed.outbox.extend_from_slice(&bytes),
+            SessionEffect::Send(bytes) => sender.outbox.extend_from_slice(&bytes),
             SessionEffect::AckRequested => self.request_ack(ctx),
             SessionEffect::TryResume { id, offset } => {
                 let mut id = id;
                 let own = self.engine.log.identity().id;
-                if ctx.bug == Some(Bug::ResumesAnyHistory) {
+                if ctx.bug == Some(Bug::ResumesAnyLog) {
                     id = own;
                 }
                 let event = match self.engine.log.open_reader(&id, offset) {
                     Ok(reader) => {
                         ctx.oracle.counts.partial_syncs += 1;
-                        feed.stage = Stage::Loaded(reader);
+                        sender.stage = Stage::Loaded(reader);
                         SessionEvent::Resumed(own)
                     }
                     Err(_) => SessionEvent::NotResumable,
@@ -128,10 +128,10 @@ impl Node {
             }
             SessionEffect::StartFullSync { .. } => {
                 ctx.oracle.counts.full_syncs += 1;
-                feed.stage = Stage::Wanted;
+                sender.stage = Stage::Wanted;
                 self.waiting.push(link);
             }
-            SessionEffect::StartStream => feed.start_stream(),
+            SessionEffect::StartStream => sender.start_stream(),
             SessionEffect::TakeOver { .. } => unreachable!("no link here hands over"),
             SessionEffect::Close(_) => self.close(link, ctx),
         }
@@ -139,9 +139,9 @@ impl Node {
 
     /// Tells WAIT how far the replica is.
     fn note_acknowledged(&self, link: LinkId) {
-        let feed = self.conns.get(&link).and_then(|conn| conn.feed.as_ref());
-        if let Some(feed) = feed.filter(|feed| feed.session.is_online()) {
-            self.host.noted().acknowledged.insert(link, feed.session.acked());
+        let sender = self.conns.get(&link).and_then(|conn| conn.sender.as_ref());
+        if let Some(sender) = sender.filter(|sender| sender.session.is_online()) {
+            self.host.noted().acknowledged.insert(link, sender.session.acked());
         }
     }
 
@@ -157,15 +157,16 @@ impl Node {
         self.session_event(link, SessionEvent::SnapshotStarted { id, offset }, ctx);
         let mark = *ctx.random_id().as_bytes();
         self.session_event(link, SessionEvent::PayloadReady(Framing::Mark(mark)), ctx);
-        if let Some(feed) = self.conns.get_mut(&link).and_then(|conn| conn.feed.as_mut()) {
-            feed.stage = Stage::Payload { ready: Vec::new(), is_whole: false, reader };
+        if let Some(sender) = self.conns.get_mut(&link).and_then(|conn| conn.sender.as_mut()) {
+            sender.stage = Stage::Payload { ready: Vec::new(), is_whole: false, reader };
         }
     }
 
     /// Gives a piece of the payload to a replica; false if it is gone.
     pub(crate) fn push_payload(&mut self, link: LinkId, bytes: &[u8], is_last: bool) -> bool {
-        let feed = self.conns.get_mut(&link).and_then(|conn| conn.feed.as_mut());
-        let Some(Stage::Payload { ready, is_whole, .. }) = feed.map(|feed| &mut feed.stage) else {
+        let sender = self.conns.get_mut(&link).and_then(|conn| conn.sender.as_mut());
+        let Some(Stage::Payload { ready, is_whole, .. }) = sender.map(|sender| &mut sender.stage)
+        else {
             return false;
         };
         ready.extend_from_slice(bytes);
@@ -174,36 +175,36 @@ impl Node {
     }
 
     /// Lets the sessions see the time.
-    pub(crate) fn pump_feeds(&mut self, ctx: &mut Ctx<'_>) {
-        for link in self.feeds() {
+    pub(crate) fn pump_senders(&mut self, ctx: &mut Ctx<'_>) {
+        for link in self.senders() {
             self.session_event(link, SessionEvent::Tick, ctx);
         }
     }
 
-    fn feeds(&self) -> Vec<LinkId> {
-        let with_feed = self.conns.iter().filter(|(_, conn)| conn.feed.is_some());
-        with_feed.map(|(link, _)| *link).collect()
+    fn senders(&self) -> Vec<LinkId> {
+        let with_sender = self.conns.iter().filter(|(_, conn)| conn.sender.is_some());
+        with_sender.map(|(link, _)| *link).collect()
     }
 
     /// Sends all replicas what there is.
-    pub(crate) fn feed_all(&mut self, ctx: &mut Ctx<'_>) {
-        for link in self.feeds() {
-            if self.send_feed(link, ctx).is_none() {
+    pub(crate) fn send_to_all(&mut self, ctx: &mut Ctx<'_>) {
+        for link in self.senders() {
+            if self.run_sender(link, ctx).is_none() {
                 self.close(link, ctx);
             }
         }
     }
 
     /// Sends one replica what there is; `None` if it is to be disconnected.
-    fn send_feed(&mut self, link: LinkId, ctx: &mut Ctx<'_>) -> Option<()> {
-        let Some(feed) = self.conns.get_mut(&link).and_then(|conn| conn.feed.as_mut()) else {
+    fn run_sender(&mut self, link: LinkId, ctx: &mut Ctx<'_>) -> Option<()> {
+        let Some(sender) = self.conns.get_mut(&link).and_then(|conn| conn.sender.as_mut()) else {
             return Some(());
         };
-        if !feed.outbox.is_empty() {
-            ctx.out.push(Output::Send { link, bytes: std::mem::take(&mut feed.outbox) });
+        if !sender.outbox.is_empty() {
+            ctx.out.push(Output::Send { link, bytes: std::mem::take(&mut sender.outbox) });
         }
         let has_room = ctx.stalled(link) < SOCKET;
-        match &mut feed.stage {
+        match &mut sender.stage {
             Stage::Talk | Stage::Wanted | Stage::Loaded(_) => Some(()),
             Stage::Stream(reader) | Stage::Payload { reader, .. }
                 if reader.lag() > OUTPUT_LIMIT =>
@@ -234,18 +235,18 @@ impl Node {
     }
 
     fn payload_sent(&mut self, link: LinkId, ctx: &mut Ctx<'_>) {
-        if let Some(feed) = self.conns.get_mut(&link).and_then(|conn| conn.feed.as_mut()) {
-            feed.stage = match std::mem::replace(&mut feed.stage, Stage::Talk) {
+        if let Some(sender) = self.conns.get_mut(&link).and_then(|conn| conn.sender.as_mut()) {
+            sender.stage = match std::mem::replace(&mut sender.stage, Stage::Talk) {
                 Stage::Payload { reader, .. } => Stage::Loaded(reader),
                 stage => stage,
             };
         }
         self.session_event(link, SessionEvent::PayloadSent, ctx);
-        let Some(feed) = self.conns.get_mut(&link).and_then(|conn| conn.feed.as_mut()) else {
+        let Some(sender) = self.conns.get_mut(&link).and_then(|conn| conn.sender.as_mut()) else {
             return;
         };
-        if !feed.outbox.is_empty() {
-            ctx.out.push(Output::Send { link, bytes: std::mem::take(&mut feed.outbox) });
+        if !sender.outbox.is_empty() {
+            ctx.out.push(Output::Send { link, bytes: std::mem::take(&mut sender.outbox) });
         }
     }
 }

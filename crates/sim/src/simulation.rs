@@ -51,7 +51,7 @@ pub(crate) enum Happening {
 type Entry = (u64, u64, HostId, u64);
 
 /// A simulated cluster.
-pub struct World {
+pub struct Simulation {
     /// Milliseconds since the run began.
     pub now: u64,
     /// The seed that the run follows from.
@@ -64,7 +64,7 @@ pub struct World {
     /// Whether clients write: primaries' offsets grow.
     pub writes: bool,
     /// Whether a replica that finds its primary again may need a full synchronisation:
-    /// [`World::suffer`] says so.
+    /// [`Simulation::suffer`] says so.
     pub(crate) full_syncs: bool,
     /// How many full synchronisations have begun.
     pub full_syncs_begun: u64,
@@ -99,10 +99,10 @@ impl Keyspace for NoKeys {
     }
 }
 
-impl World {
-    /// A world with this many hosts, on which nothing runs yet.
-    pub fn new(seed: u64, hosts: usize, config: ClusterConfig) -> World {
-        World {
+impl Simulation {
+    /// A simulation with this many hosts, on which nothing runs yet.
+    pub fn new(seed: u64, hosts: usize, config: ClusterConfig) -> Simulation {
+        Simulation {
             now: 0,
             seed,
             rng: Rng::new(seed),
@@ -200,7 +200,7 @@ impl World {
 
     /// Runs while the condition holds, looking every 10 ms; gives how long it took, or `None` if it
     /// still holds at the limit.
-    pub fn run_while(&mut self, limit: u64, waiting: impl Fn(&World) -> bool) -> Option<u64> {
+    pub fn run_while(&mut self, limit: u64, waiting: impl Fn(&Simulation) -> bool) -> Option<u64> {
         self.run_while_looking_every(10, limit, waiting)
     }
 
@@ -209,7 +209,7 @@ impl World {
         &mut self,
         step: u64,
         limit: u64,
-        waiting: impl Fn(&World) -> bool,
+        waiting: impl Fn(&Simulation) -> bool,
     ) -> Option<u64> {
         let start = self.now;
         while waiting(self) {
@@ -285,7 +285,7 @@ impl World {
         self.trouble(host);
         // No data survives a process here. The core knows before anybody can connect, however long
         // its first save takes.
-        self.tell_at_once(host, Event::Loaded { offset: Offset(0) });
+        self.report_at_once(host, Event::Loaded { offset: Offset(0) });
         let first = self.now + self.rng.below(100);
         self.schedule_tick(host, generation, first);
         if self.data.is_some() {
@@ -416,7 +416,7 @@ impl World {
             return self.schedule_tick(host, generation, next);
         }
         if self.data.is_some() {
-            self.tell_core(host, true);
+            self.report_to_core(host, true);
         } else {
             self.replicate(host);
         }
@@ -446,12 +446,12 @@ impl World {
             })
         };
         let replicas: Vec<HostId> = (0..self.host_count()).filter(follows).collect();
-        let is_told = |answer: Option<Value>| matches!(answer, Some(Value::Simple(_)));
+        let is_confirmed = |reply: Option<Value>| matches!(reply, Some(Value::Simple(_)));
         let mut all = self.is_running(host);
         for replica in replicas {
-            all &= is_told(self.command_of(replica, &line, true));
+            all &= is_confirmed(self.command_of(replica, &line, true));
         }
-        all && is_told(self.command(host, &line))
+        all && is_confirmed(self.command(host, &line))
     }
 
     /// Runs a CLUSTER subcommand on a node.

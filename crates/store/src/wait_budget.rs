@@ -1,8 +1,8 @@
 //! How long a thread waits for what somebody else has locked.
 //!
-//! A long command or script holds its slots, and its thread's shard of the world lock, for as long
+//! A long command or script holds its slots, and its thread's shard of the global lock, for as long
 //! as it runs. A thread that serves clients must not wait for that: it would hang, and with it all
-//! of its other clients. So it waits a bounded time in each turn ([`Patience`]), and is told
+//! of its other clients. So it waits a bounded time in each iteration ([`WaitBudget`]), and learns
 //! ([`Busy`]) what it did not get. What to do then is the caller's business.
 //!
 //! Also here: what is to be done with a slot as soon as it is free ([`WantedStates`]), and the size
@@ -22,17 +22,17 @@ use tessera_slot::{SLOT_COUNT, Slot, SlotState};
 
 /// How long one lock is waited for.
 pub(crate) const WAIT: Duration = Duration::from_micros(200);
-/// How long a shard of the world lock is waited for while others are held. All threads stand still
+/// How long a shard of the global lock is waited for while others are held. All threads stand still
 /// meanwhile.
-pub(crate) const WORLD_WAIT: Duration = Duration::from_micros(500);
-/// The same for a thread that has waited for the slowest one first: it comes seldom.
-pub(crate) const LONG_WORLD_WAIT: Duration = Duration::from_millis(2);
-/// The same when that was not enough.
-pub(crate) const LONGEST_WORLD_WAIT: Duration = Duration::from_millis(4);
-/// How often a thread waits in vain in one turn: for a millisecond in all.
+pub(crate) const GLOBAL_WAIT: Duration = Duration::from_micros(500);
+/// The wait of a thread that has waited for the slowest shard first. That is rare.
+pub(crate) const LONG_GLOBAL_WAIT: Duration = Duration::from_millis(2);
+/// The wait for a shard after [`LONG_GLOBAL_WAIT`] was not enough.
+pub(crate) const LONGEST_GLOBAL_WAIT: Duration = Duration::from_millis(4);
+/// How often a thread waits in vain in one iteration: for a millisecond in all.
 const WAITS_IN_VAIN: u32 = 5;
 
-/// A lock that is held for longer than a thread waits: a slot or the world.
+/// A lock that is held for longer than a thread waits: a slot or the global lock.
 ///
 /// It is one word, as the parts of a guard are. Where either is returned, the compiler moves both
 /// by the smallest parts of either, and the processor waits where it reads a word that was written
@@ -41,17 +41,17 @@ const WAITS_IN_VAIN: u32 = 5;
 pub struct Busy(u64);
 
 impl Busy {
-    /// The world: commands are running that do not come to an end.
-    pub const WORLD: Busy = Busy(u64::MAX);
+    /// The global lock: a long command holds it.
+    pub const GLOBAL: Busy = Busy(u64::MAX);
 
     /// A slot.
     pub const fn slot(slot: Slot) -> Busy {
         Busy(slot.number() as u64)
     }
 
-    /// The slot; `None`: it is the world.
+    /// The slot; `None`: it is the global lock.
     pub fn as_slot(self) -> Option<Slot> {
-        (self != Busy::WORLD).then(|| Slot::from_low_bits(self.0 as u16))
+        (self != Busy::GLOBAL).then(|| Slot::from_low_bits(self.0 as u16))
     }
 }
 
@@ -64,27 +64,27 @@ impl std::fmt::Debug for Busy {
     }
 }
 
-/// How often a thread still waits in vain.
+/// A thread's lock-wait budget: how many more waits for a lock may time out.
 #[derive(Debug)]
-pub struct Patience(Cell<Option<u32>>);
+pub struct WaitBudget(Cell<Option<u32>>);
 
-impl Patience {
+impl WaitBudget {
     /// For a thread that may wait for as long as it takes: it serves nobody else.
-    pub const fn unlimited() -> Patience {
-        Patience(Cell::new(None))
+    pub const fn unlimited() -> WaitBudget {
+        WaitBudget(Cell::new(None))
     }
 
     /// For a thread that takes what is free just now.
-    pub const fn none() -> Patience {
-        Patience(Cell::new(Some(0)))
+    pub const fn none() -> WaitBudget {
+        WaitBudget(Cell::new(Some(0)))
     }
 
-    /// For one turn of a thread that serves clients.
-    pub const fn for_turn() -> Patience {
-        Patience(Cell::new(Some(WAITS_IN_VAIN)))
+    /// For one iteration of a thread that serves clients.
+    pub const fn for_iteration() -> WaitBudget {
+        WaitBudget(Cell::new(Some(WAITS_IN_VAIN)))
     }
 
-    /// Another turn begins.
+    /// Refills the budget for a new loop iteration.
     pub fn renew(&self) {
         self.0.set(Some(WAITS_IN_VAIN));
     }
@@ -108,8 +108,8 @@ impl Patience {
 /// States that slots get as soon as somebody has them locked. The mutex is a leaf below the slots'.
 #[derive(Default)]
 pub(crate) struct WantedStates {
-    /// How many there are, and one more if every change is to be heard of: who locks a slot looks
-    /// at nothing else.
+    /// How many there are, and one more if every change is to be heard of: a thread that locks a
+    /// slot looks at nothing else.
     count: AtomicUsize,
     /// Whether slots are to note the changes of all keys.
     hears_all: AtomicBool,

@@ -1,13 +1,13 @@
-//! Replication histories: what the files are compared with.
+//! Replication logs: what the files are compared with.
 
 use super::chance::Chance;
 use tessera_log::{Identity, ReplId, SecondId, encode_command};
-use tessera_persist::HistoryMark;
+use tessera_persist::LogMark;
 use tessera_slot::Offset;
 
-/// One history. Each full synchronisation begins another one.
+/// One replication log. Each full synchronisation begins another one.
 #[derive(Clone)]
-pub(crate) struct History {
+pub(crate) struct Log {
     /// Which of them it is.
     pub(crate) number: u64,
     start: u64,
@@ -20,12 +20,12 @@ pub(crate) struct History {
     pub(crate) may_be_found: bool,
 }
 
-impl History {
-    pub(crate) fn new(number: u64, chance: &mut Chance) -> History {
+impl Log {
+    pub(crate) fn new(number: u64, chance: &mut Chance) -> Log {
         let (start, db) = (chance.below(1 << 20) as u64, chance.below(3) as u32);
         let identity = Identity::new(id(chance));
         let ends = vec![(start, db)];
-        History {
+        Log {
             number,
             start,
             bytes: Vec::new(),
@@ -44,17 +44,17 @@ impl History {
     }
 
     /// This moment.
-    pub(crate) fn mark(&self) -> HistoryMark {
-        HistoryMark { identity: self.identity(), offset: self.end(), db: self.last().1 }
+    pub(crate) fn mark(&self) -> LogMark {
+        LogMark { identity: self.identity(), offset: self.end(), db: self.last().1 }
     }
 
     /// A moment at which it can end, at `from` or later.
-    pub(crate) fn some_mark(&self, from: Offset, chance: &mut Chance) -> HistoryMark {
+    pub(crate) fn some_mark(&self, from: Offset, chance: &mut Chance) -> LogMark {
         let later: Vec<_> = self.ends.iter().filter(|(end, _)| *end >= from.0).collect();
         let &(end, db) = later[chance.below(later.len())];
         let since = |identity: &&Identity| identity.second.is_none_or(|it| it.until.0 <= end);
         let identity = self.identities.iter().rfind(since).expect("it has a name");
-        HistoryMark { identity: *identity, offset: Offset(end), db }
+        LogMark { identity: *identity, offset: Offset(end), db }
     }
 
     fn last(&self) -> (u64, u32) {
@@ -103,13 +103,13 @@ impl History {
         self.ends.push((self.start + self.bytes.len() as u64, db));
     }
 
-    /// The history goes on under another name.
+    /// The replication log goes on under another name.
     pub(crate) fn rename(&mut self, chance: &mut Chance) {
         let former = SecondId { id: self.identity().id, until: self.end() };
         self.identities.push(Identity { id: id(chance), second: Some(former) });
     }
 
-    /// Drops the history after this offset.
+    /// Drops the replication log after this offset.
     pub(crate) fn cut(&mut self, at: Offset) {
         self.bytes.truncate((at.0 - self.start) as usize);
         self.ends.retain(|(end, _)| *end <= at.0);
