@@ -7,8 +7,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use tessera_cli::client::Client;
 use tessera_cli::load::Table;
+use tessera_client::Client;
 
 use crate::server::{Program, Server};
 

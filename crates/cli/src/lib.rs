@@ -1,8 +1,7 @@
 //! Tools on the client's side.
 //!
-//! [`console`] is the client for people and scripts. [`up`] runs a whole cluster on one machine;
-//! [`client`] is the small RESP client that it, and other tools, ask servers with. All talk to
-//! servers by the protocol only, so that they work with any server that speaks it. [`health`] asks
+//! [`console`] is the client for people and scripts. [`up`] runs a whole cluster on one machine.
+//! Both use the protocol only, so they work with any server that speaks it. [`health`] asks
 //! a server's port for monitoring. [`check`] looks at data files. [`load`] makes load and
 //! measures it, for [`bench`] and for the developers' own measurements.
 //!
@@ -10,11 +9,7 @@
 
 pub mod bench;
 pub mod check;
-pub mod client;
-mod connection;
 pub mod console;
 pub mod health;
-mod interrupt;
 pub mod load;
-mod reply;
 pub mod up;

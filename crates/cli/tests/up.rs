@@ -10,10 +10,10 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use tessera_cli::client::Client;
 use tessera_cli::up::command::run;
 use tessera_cli::up::watch::{self, Event, NodeState, Watcher};
 use tessera_cli::up::{self, Options, RunningCluster, UpError};
+use tessera_client::Client;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 

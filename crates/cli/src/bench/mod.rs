@@ -23,8 +23,8 @@ use commands::Test;
 use options::{Form, Parsed, Spread, Wanted};
 use report::Measured;
 
-use crate::client::Reply;
-use crate::connection::{Fault, resolve};
+use tessera_client::{Fault, Reply, resolve};
+
 use crate::console::options::text;
 use crate::console::session::{Failure, Session};
 use crate::console::stop::Stop;

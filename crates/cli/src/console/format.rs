@@ -3,8 +3,9 @@
 //! Scripts read all of these, so they are those of redis-cli to the byte; a test compares them
 //! (`crates/tessera/tests/console`). Rendering recurses: the parser of replies limits their depth.
 
+use tessera_client::Reply;
+
 use super::options::quoted;
-use crate::reply::Reply;
 
 /// The form of the output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

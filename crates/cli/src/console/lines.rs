@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
+use tessera_client::{Fault, reason};
 use tessera_config::split_args;
 
 use super::format::Format;
@@ -19,7 +20,6 @@ use super::input::{Lines, has_trailing_comment};
 use super::options::{number, text};
 use super::screen;
 use super::session::{Failure, Session};
-use crate::connection::{Fault, reason};
 
 /// A command that takes longer than this has its time shown.
 const LONG: Duration = Duration::from_millis(500);

@@ -260,7 +260,7 @@ fn input() -> Result<Vec<u8>, Failure> {
         Ok(_) => Ok(bytes),
         Err(error) => Err(Failure::Said(format!(
             "Reading from standard input: {}",
-            crate::connection::reason(&error)
+            tessera_client::reason(&error)
         ))),
     }
 }
@@ -280,7 +280,7 @@ fn source(bytes: Vec<u8>, origin: &str) -> Result<Vec<u8>, Failure> {
 /// EVAL with the script in a file; a comma ends the keys.
 fn script(file: &Path, words: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, Failure> {
     let text = std::fs::read(file).map_err(|error| {
-        let reason = crate::connection::reason(&error);
+        let reason = tessera_client::reason(&error);
         Failure::Said(format!("Can't open file '{}': {reason}", file.display()))
     })?;
     let text = source(text, &format!("'{}'", file.display()))?;

@@ -1,11 +1,12 @@
 //! Walks through the keys of a server by SCAN, for `--scan` and the modes that look at keys.
 
+use tessera_client::Reply;
+
 use super::format::Format;
 use super::options::{quoted, text};
 use super::screen;
 use super::session::{Failure, Session};
 use super::stop::Stop;
-use crate::reply::Reply;
 
 /// The next keys, and where the walk goes on; 0: it is over.
 pub(crate) fn step(session: &mut Session, cursor: &mut u64) -> Result<Vec<Vec<u8>>, Failure> {

@@ -7,13 +7,13 @@ use std::io::{self, IsTerminal as _};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tessera_client::{
+    Address, ConnectOptions, Connection, Fault, Interrupts, Redirection, Reply, reason,
+};
 use tessera_tls::{Files, tool_config};
 
 use super::options::{Options, number, text};
 use super::{screen, secrets};
-use crate::connection::{Address, ConnectOptions, Connection, Fault, reason};
-use crate::interrupt::Interrupts;
-use crate::reply::{Redirection, Reply};
 
 /// Where systems keep the authorities that they trust; `SSL_CERT_DIR` comes before.
 const AUTHORITIES: [&str; 2] = ["/etc/ssl/certs", "/etc/pki/tls/certs"];

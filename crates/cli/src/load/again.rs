@@ -6,8 +6,9 @@
 
 use std::net::{SocketAddr, ToSocketAddrs as _};
 
+use tessera_client::Redirection;
+
 use super::LoadError;
-use crate::reply::Redirection;
 
 /// Where commands go next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

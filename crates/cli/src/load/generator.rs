@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 use rustix::event::epoll::{self, EventFlags};
+use tessera_client::reason;
 
 use super::follow::{Detour, Map};
 use super::keys::Keys;
@@ -22,7 +23,6 @@ use super::replies::ReplyCounter;
 use super::requests::Batch;
 use super::wire::Wire;
 use super::{Common, Load, LoadError, News, Pace};
-use crate::connection::reason;
 
 /// How long the generator waits for any answer before it gives up.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(30);

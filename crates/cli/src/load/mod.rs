@@ -28,6 +28,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
+use tessera_client::{encode, reason};
 
 pub use keys::{Order, Random, Zipf};
 pub use nodes::{Node, cluster, single};
@@ -35,7 +36,6 @@ pub use replies::{NotResp, ReplyCounter};
 pub use requests::Template;
 pub use table::{Table, ratio, thousands};
 
-use crate::connection::{encode, reason};
 use follow::Map;
 use generator::Part;
 use keys::Turns;

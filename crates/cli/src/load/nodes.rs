@@ -5,11 +5,10 @@ use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use tessera_client::{Client, ConnectOptions, Reply};
 use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
 use super::LoadError;
-use crate::client::{Client, Reply};
-use crate::connection::ConnectOptions;
 
 /// How long a question may take.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -8,9 +8,9 @@ use rustix::event::epoll::EventFlags;
 use rustix::io::Errno;
 use rustix::net::{self, AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, sockopt};
 use rustls::ClientConnection;
+use tessera_client::tls_session;
 
 use super::nodes::Node;
-use crate::connection::tls_session;
 
 #[derive(Debug)]
 pub(crate) struct Wire {

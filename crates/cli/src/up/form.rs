@@ -9,11 +9,12 @@
 
 use std::time::{Duration, Instant};
 
+use tessera_client::{ClientError, Reply, info_field, restore_functions};
+
 use super::plan::Plan;
 use super::process::Node;
 use super::view::{self, SeenNode, Shard};
 use super::{PATIENCE, UpError};
-use crate::client::{ClientError, Reply, info_field, restore_functions};
 
 /// How often nodes are asked whether something has come about.
 const ASK_EVERY: Duration = Duration::from_millis(50);

@@ -26,12 +26,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use tessera_client::{ClientError, Reply};
+
 use directory::{Directory, Found};
 use plan::Plan;
 use process::{End, Node};
 use view::Shard;
-
-use crate::client::{ClientError, Reply};
 
 /// How long nodes may take to come up, form, or find each other again.
 const PATIENCE: Duration = Duration::from_secs(60);

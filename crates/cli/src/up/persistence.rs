@@ -7,12 +7,13 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use tessera_client::ClientError;
+
 use super::command::say;
 use super::directory::{is_directive, read_text, write_config};
 use super::form::Formation;
 use super::process::Node;
 use super::{PATIENCE, UpError, listed};
-use crate::client::ClientError;
 
 /// Says which nodes keep no append-only file. `turns_on`: they keep one from now on.
 pub(super) fn look_after(

@@ -100,9 +100,10 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "engine",
         ],
     ),
-    ("cli", &["slot", "resp", "config", "tls", "rdb", "persist"]),
+    ("client", &["resp"]),
+    ("cli", &["slot", "resp", "config", "tls", "rdb", "persist", "client"]),
     ("tessera", &["server", "cli", "config", "store"]),
-    ("bench", &["cli", "slot"]),
+    ("bench", &["cli", "client", "slot"]),
     (
         "fuzz",
         &[

@@ -1,9 +1,10 @@
 //! `backup`: fetches a snapshot from each primary, and describes the nodes in `nodes.json`.
 
+use tessera_client::reason;
+
 use super::check::check;
 use super::nodes::{Node, show};
 use super::{Manager, Tone};
-use crate::connection::reason;
 use crate::console::options::path;
 use crate::console::session::Failure;
 use crate::console::transfer::snapshot;

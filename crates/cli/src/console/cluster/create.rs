@@ -6,13 +6,12 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use tessera_client::{info_field, without_login};
 use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
 use super::check::check;
 use super::nodes::{Cluster, Node, show};
 use super::{Manager, Tone, read_place};
-use crate::client::info_field;
-use crate::connection::without_login;
 use crate::console::options::text;
 use crate::console::session::Failure;
 use crate::up::view::parse_nodes;
@@ -235,7 +234,7 @@ pub(super) fn set_epoch(node: &mut Node, epoch: usize) -> Result<(), Failure> {
 /// The command that makes others meet a node. It takes addresses only, no names.
 pub(super) fn meet(manager: &Manager, node: &Node) -> Result<Vec<String>, Failure> {
     let prefers_ipv6 = manager.connecting.family == Some(6);
-    let address = crate::connection::resolve(&node.host, node.port, prefers_ipv6);
+    let address = tessera_client::resolve(&node.host, node.port, prefers_ipv6);
     let Ok(Some(address)) = address.map(|all| all.first().copied()) else {
         let host = &node.host;
         return Err(Failure::Said(format!("Invalid IP address or hostname specified: {host}")));

@@ -1,11 +1,12 @@
 //! `call` and `set-timeout`: the same command on every node.
 
+use tessera_client::Reply;
+
 use super::{Manager, Tone, place};
 use crate::console::format::{Format, Output};
 use crate::console::options::{number, text};
 use crate::console::secrets;
 use crate::console::session::Failure;
-use crate::reply::Reply;
 
 /// The shortest node timeout that makes sense, in milliseconds.
 const TIMEOUT_MIN: i64 = 100;

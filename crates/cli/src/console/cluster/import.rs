@@ -1,15 +1,13 @@
 //! `import`: takes the keys over from a server outside of the cluster.
 
+use tessera_client::{Reply, encode, info_field};
 use tessera_slot::Slot;
 
 use super::check::check;
 use super::{Manager, place, read_place};
-use crate::client::info_field;
-use crate::connection::encode;
 use crate::console::options::text;
 use crate::console::scan;
 use crate::console::session::{Failure, Session};
-use crate::reply::Reply;
 
 /// How many keys are looked at in each step.
 const STEP: i64 = 1000;

@@ -1,13 +1,13 @@
 //! `add-node` and `del-node`: nodes join a cluster, and leave it.
 
+use tessera_client::{Reply, restore_functions};
+
 use super::check::check;
 use super::create::{await_join, expect_empty, meet};
 use super::nodes::{Cluster, Node};
 use super::{Manager, place};
-use crate::client::restore_functions;
 use crate::console::options::text;
 use crate::console::session::Failure;
-use crate::reply::Reply;
 
 /// How a node answers that has forgotten another already.
 const UNKNOWN: &[u8] = b"ERR Unknown node";

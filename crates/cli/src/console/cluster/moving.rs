@@ -4,13 +4,13 @@
 //! in small groups (MIGRATE), while clients are sent from one node to the other. The owner is
 //! changed on the target first: if it dies before others know, the slot has the owner that it had.
 
+use tessera_client::Reply;
 use tessera_slot::Slot;
 
 use super::nodes::{Cluster, Node};
 use super::{Manager, Tone};
 use crate::console::options::text;
 use crate::console::session::Failure;
-use crate::reply::Reply;
 
 /// The errors that the source may return when it is told of the new owner. They are harmless: the
 /// source gave away its last slot and became a replica.

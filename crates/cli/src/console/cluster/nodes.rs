@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use tessera_client::{Reply, info_field};
 use tessera_slot::{Slot, SlotSet};
 
 use super::{Manager, Tone};
-use crate::client::info_field;
 use crate::console::options::text;
 use crate::console::session::{Failure, Session};
-use crate::reply::Reply;
 use crate::up::view::{SeenNode, parse_nodes};
 
 /// Flags of nodes that take no part.

@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use tessera_client::{Reply, info_field};
 use tessera_slot::Slot;
 
 use super::moving::tell_former_owner;
 use super::nodes::{Cluster, Node};
-use crate::client::info_field;
 use crate::console::session::Failure;
-use crate::reply::Reply;
 
 /// How long the primaries may take to hear of each other's epochs.
 const EPOCHS_SPREAD_WITHIN: Duration = Duration::from_secs(30);

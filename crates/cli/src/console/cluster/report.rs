@@ -1,13 +1,13 @@
 //! `--json` for the subcommands that redis-cli has too: one object, printed at their end.
 
 use serde_json::{Map, Value, json};
+use tessera_client::Reply;
 
 use super::survey::Survey;
 use super::{Manager, read_place, status};
 use crate::console::options::text;
 use crate::console::screen;
 use crate::console::session::Failure;
-use crate::reply::Reply;
 
 /// The results that a subcommand has collected so far.
 #[derive(Default)]

@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use tessera_client::{Reply, info_field};
 use tessera_slot::SlotSet;
 
 use super::nodes::{Cluster, Missing};
-use crate::client::info_field;
 use crate::console::options::text;
 use crate::console::session::{Failure, Session};
-use crate::reply::Reply;
 use crate::up::view::{SeenNode, parse_nodes};
 
 /// One node's report about itself.

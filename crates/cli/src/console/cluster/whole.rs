@@ -6,12 +6,12 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use tessera_client::Reply;
 use tessera_slot::{Slot, SlotSet};
 
 use super::Manager;
 use super::nodes::{Cluster, Node};
 use crate::console::session::{Failure, Session};
-use crate::reply::Reply;
 
 /// How often a node is asked how far it is.
 const LOOK_EVERY: Duration = Duration::from_millis(50);

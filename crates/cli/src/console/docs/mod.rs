@@ -9,8 +9,9 @@ use std::collections::BTreeMap;
 
 use syntax::Argument;
 
+use tessera_client::Reply;
+
 use super::Names;
-use crate::reply::Reply;
 
 /// Everything that a server says.
 #[derive(Debug, Default)]

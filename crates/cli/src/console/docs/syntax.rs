@@ -3,7 +3,7 @@
 //! Optional arguments that stand side by side come in any order. So the typed words are followed
 //! from left to right: each is given to the first argument that takes it.
 
-use crate::reply::Reply;
+use tessera_client::Reply;
 
 /// The type of an argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,11 +4,12 @@
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::{Duration, Instant};
 
+use tessera_client::Reply;
+
 use super::super::screen;
 use super::super::session::{Failure, Session};
 use super::keys::ask_all;
 use super::percent;
-use crate::reply::Reply;
 
 /// Requests that are sent at once.
 const BATCH: usize = 250;

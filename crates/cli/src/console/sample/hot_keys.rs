@@ -3,13 +3,14 @@
 
 use std::thread::sleep;
 
+use tessera_client::Reply;
+
 use super::super::options::{quoted, text};
 use super::super::session::{Failure, Session};
 use super::super::stop::Stop;
 use super::super::{scan, screen};
 use super::keys::{ask_all, begin};
 use super::percent;
-use crate::reply::Reply;
 
 /// Walks through all keys, until the end or Ctrl-C, and shows so many.
 pub(crate) fn run(session: &mut Session, shown: usize) -> Result<(), Failure> {

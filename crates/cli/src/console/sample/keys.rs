@@ -2,12 +2,13 @@
 
 use std::thread::sleep;
 
+use tessera_client::Reply;
+
 use super::super::options::{quoted, text};
 use super::super::session::{Failure, Session};
 use super::super::stop::Stop;
 use super::super::{scan, screen};
 use super::percent;
-use crate::reply::Reply;
 
 /// Types with the command that tells a key's size, and what that counts.
 const TYPES: [(&str, &str, &str); 6] = [
@@ -240,7 +241,7 @@ pub(super) fn ask_all(
     let mut is_asked = Vec::new();
     for question in questions {
         if let Some(words) = &question {
-            crate::connection::encode(&mut request, words);
+            tessera_client::encode(&mut request, words);
         }
         is_asked.push(question.is_some());
     }

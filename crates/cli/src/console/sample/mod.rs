@@ -12,10 +12,11 @@ pub(crate) mod statistics;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use tessera_client::Reply;
+
 use super::format::Format;
 use super::screen;
 use super::session::{Failure, Session};
-use crate::reply::Reply;
 
 /// Time between two PINGs.
 const PAUSE: Duration = Duration::from_millis(10);

@@ -3,12 +3,12 @@
 use std::thread::sleep;
 use std::time::Duration;
 
+use tessera_client::{Reply, info_field};
+
 use super::super::options::text;
 use super::super::screen;
 use super::super::session::{Failure, Session};
 use super::ask_patiently;
-use crate::client::info_field;
-use crate::reply::Reply;
 
 /// After so many lines the heading is shown again.
 const HEADING_EVERY: usize = 20;

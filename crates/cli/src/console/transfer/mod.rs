@@ -4,10 +4,10 @@ pub(crate) mod pipe;
 pub(crate) mod replica;
 pub(crate) mod snapshot;
 
+use tessera_client::{Connection, Reply};
+
 use super::options::{number, text};
 use super::session::Failure;
-use crate::connection::Connection;
-use crate::reply::Reply;
 
 /// The mark behind a snapshot whose length is not known when it begins, in bytes.
 const MARK: usize = 40;

@@ -8,14 +8,13 @@ use std::io::{ErrorKind, Read as _};
 use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use tessera_client::{Connection, Fault, Reply, encode, reason};
 use tessera_config::text::{BOM, Encoding};
 
 use super::super::input::split_at_cr;
 use super::super::options::text;
 use super::super::screen;
 use super::super::session::{Failure, Session};
-use crate::connection::{Connection, Fault, encode, reason};
-use crate::reply::Reply;
 
 /// The size of one read from standard input, in bytes.
 const PIECE: usize = 64 << 10;

@@ -3,11 +3,12 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
+use tessera_client::Fault;
+
 use super::super::format::{Format, Output};
 use super::super::screen;
 use super::super::session::{Failure, Session};
 use super::{End, Snapshot, tell};
-use crate::connection::Fault;
 
 /// Connects as a replica, and shows the commands until the primary ends the connection.
 pub(crate) fn run(session: &mut Session) -> Result<(), Failure> {

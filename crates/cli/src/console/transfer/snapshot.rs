@@ -4,9 +4,10 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use tessera_client::{Connection, reason};
+
 use super::super::session::Failure;
 use super::{End, Snapshot, tell};
-use crate::connection::{Connection, reason};
 
 /// Fetches it into a file, which is there only once it is whole; `-`: to standard output.
 pub(crate) fn fetch(

@@ -6,20 +6,19 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use tessera_client::{Reply, info_field};
 use tessera_slot::{Slot, SlotSet};
 
 use super::measure::{Size, sum};
 use super::progress::Progress;
 use super::steps::Step;
 use super::{Moving, total};
-use crate::client::info_field;
 use crate::console::cluster::evictions::Evictions;
 use crate::console::cluster::moving::{MoveMode, move_slot};
 use crate::console::cluster::nodes::{Cluster, Node};
 use crate::console::cluster::{Manager, create, fix, members, survey, whole};
 use crate::console::session::Failure;
 use crate::console::stop::Stop;
-use crate::reply::Reply;
 
 /// How often a node is asked whether it has come so far.
 const LOOK_EVERY: Duration = Duration::from_millis(50);

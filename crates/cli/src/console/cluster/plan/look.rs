@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use tessera_client::without_login;
 use tessera_slot::SlotSet;
 
 use super::Moving;
 use super::steps::Member;
-use crate::connection::without_login;
 use crate::console::cluster::nodes::{Cluster, Node};
 use crate::console::cluster::{Manager, check, create, read_place, whole};
 use crate::console::options::text;

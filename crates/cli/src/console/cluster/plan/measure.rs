@@ -4,12 +4,11 @@ use std::ops::{Add, AddAssign};
 use std::thread::sleep;
 use std::time::Duration;
 
+use tessera_client::{Reply, encode};
 use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
 use super::super::nodes::{Cluster, Node};
-use crate::connection::encode;
 use crate::console::session::{Failure, Session};
-use crate::reply::Reply;
 
 /// How many requests are on their way at once.
 const AT_ONCE: usize = 1000;

@@ -20,9 +20,9 @@ use ratatui::crossterm::event::{self, Event, KeyCode, KeyEvent, KeyEventKind, Ke
 use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::io::Errno;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+use tessera_client::{reason, resolve};
 
 use super::Manager;
-use crate::connection::{reason, resolve};
 use crate::console::options::Options;
 use crate::console::screen;
 use crate::console::session::Failure;

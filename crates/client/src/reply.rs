@@ -4,7 +4,7 @@
 //! is not complete it keeps the elements that are, so nothing is read twice. A length that a server
 //! promises takes no memory before its bytes are there.
 //!
-//! Deliberately not here: sockets (`connection.rs`), how replies are shown (`console/format`), the
+//! Deliberately not here: sockets (`connection.rs`), how replies are shown, the
 //! streamed types of RESP3, which no server sends.
 
 /// The longest line of a reply, in bytes.
@@ -49,7 +49,7 @@ pub enum Reply {
 
 impl Reply {
     /// The bytes of a string of any kind.
-    pub(crate) fn bytes(&self) -> Option<&[u8]> {
+    pub fn bytes(&self) -> Option<&[u8]> {
         match self {
             Reply::Status(text) | Reply::Bulk(text) | Reply::Verbatim(text) => Some(text),
             _ => None,
@@ -75,7 +75,7 @@ impl Reply {
     }
 
     /// The value of this name in a map, or in an array of names and values.
-    pub(crate) fn field(&self, name: &str) -> Option<&Reply> {
+    pub fn field(&self, name: &str) -> Option<&Reply> {
         let is_it = |key: &Reply| key.bytes() == Some(name.as_bytes());
         match self {
             Reply::Map(pairs) => pairs.iter().find(|(key, _)| is_it(key)).map(|(_, value)| value),
@@ -91,7 +91,7 @@ impl Reply {
 /// A protocol error: the server sent bytes that are not a reply.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("Protocol error, {0}")]
-pub(crate) struct Malformed(String);
+pub struct Malformed(String);
 
 impl Malformed {
     fn because(reason: &str) -> Malformed {
@@ -125,7 +125,7 @@ enum Element {
 
 /// Makes replies of bytes.
 #[derive(Debug, Default)]
-pub(crate) struct ReplyParser {
+pub struct ReplyParser {
     buffer: Vec<u8>,
     /// How much of the buffer's beginning is parsed.
     parsed: usize,
@@ -135,12 +135,12 @@ pub(crate) struct ReplyParser {
 
 impl ReplyParser {
     /// Takes what has arrived.
-    pub(crate) fn feed(&mut self, bytes: &[u8]) {
+    pub fn feed(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
 
     /// Removes and returns the bytes that have arrived but are not parsed.
-    pub(crate) fn take_rest(&mut self) -> Vec<u8> {
+    pub fn take_rest(&mut self) -> Vec<u8> {
         let rest = self.buffer.split_off(self.parsed);
         self.buffer.clear();
         self.parsed = 0;
@@ -148,7 +148,7 @@ impl ReplyParser {
     }
 
     /// The next reply, if all of it is there.
-    pub(crate) fn next(&mut self) -> Result<Option<Reply>, Malformed> {
+    pub fn next_reply(&mut self) -> Result<Option<Reply>, Malformed> {
         while let Some(element) = self.element()? {
             let whole = match element {
                 Element::Whole(reply) => Some(reply),
@@ -286,18 +286,20 @@ fn number(line: &[u8]) -> Result<i64, Malformed> {
 
 /// Where a cluster sends a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Redirection {
-    pub(crate) slot: i64,
-    /// Empty: that of the node that says so.
-    pub(crate) host: String,
-    pub(crate) port: u16,
-    /// The slot is on its way there: that node wants to be asked with ASKING.
-    pub(crate) asks: bool,
+pub struct Redirection {
+    /// The hash slot of the command's keys.
+    pub slot: i64,
+    /// The target's host; empty if it is the host of the node that redirects.
+    pub host: String,
+    /// The target's port for clients.
+    pub port: u16,
+    /// The slot is migrating, so the command needs ASKING before it.
+    pub asks: bool,
 }
 
 impl Redirection {
     /// Reads an error of a server; `None`: it is none of this kind.
-    pub(crate) fn read(error: &[u8]) -> Option<Redirection> {
+    pub fn read(error: &[u8]) -> Option<Redirection> {
         let error = String::from_utf8_lossy(error);
         let mut words = error.split(' ');
         let asks = match words.next()? {
@@ -323,7 +325,7 @@ mod tests {
         let mut found = Vec::new();
         for piece in text.as_bytes().chunks(piece) {
             parser.feed(piece);
-            while let Some(reply) = parser.next()? {
+            while let Some(reply) = parser.next_reply()? {
                 found.push(reply);
             }
         }
@@ -389,7 +391,7 @@ mod tests {
     fn what_is_promised_takes_no_memory() {
         let mut parser = ReplyParser::default();
         parser.feed(b"*4000000000\r\n$4000000000000\r\nabc");
-        assert_eq!(parser.next(), Ok(None));
+        assert_eq!(parser.next_reply(), Ok(None));
         assert_eq!(parser.take_rest(), b"$4000000000000\r\nabc");
         assert!(parser.buffer.capacity() < 1000);
     }

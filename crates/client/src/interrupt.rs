@@ -8,11 +8,11 @@ use signal_hook::consts::SIGINT;
 
 /// Notices Ctrl-C. As long as the program runs, that does not end it any more.
 #[derive(Debug)]
-pub(crate) struct Interrupts(UnixStream);
+pub struct Interrupts(UnixStream);
 
 impl Interrupts {
     /// Begins to notice it.
-    pub(crate) fn listen() -> io::Result<Interrupts> {
+    pub fn listen() -> io::Result<Interrupts> {
         let (seen, noted) = UnixStream::pair()?;
         seen.set_nonblocking(true)?;
         signal_hook::low_level::pipe::register(SIGINT, noted)?;
@@ -20,7 +20,7 @@ impl Interrupts {
     }
 
     /// Whether Ctrl-C was pressed since this was asked last.
-    pub(crate) fn take(&self) -> bool {
+    pub fn take(&self) -> bool {
         let mut noted = [0; 64];
         matches!((&self.0).read(&mut noted), Ok(1..))
     }

@@ -6,9 +6,8 @@ use std::io;
 use std::net::ToSocketAddrs;
 use std::time::Duration;
 
-pub use crate::reply::Reply;
-
 use crate::connection::{Address, ConnectOptions, Connection, Fault};
+use crate::reply::Reply;
 
 /// Why a command has no answer.
 #[derive(Debug, thiserror::Error)]
@@ -49,7 +48,7 @@ impl Client {
     }
 
     /// The same, with TLS if `connect_options` has it.
-    pub(crate) fn connect_by(
+    pub fn connect_by(
         address: impl ToSocketAddrs,
         timeout: Duration,
         connect_options: ConnectOptions,
@@ -93,7 +92,7 @@ impl Client {
 /// Gives a new primary the functions of its cluster, by `ask`. Gives the reply to FUNCTION RESTORE.
 ///
 /// The node has no replicas yet, so `min-replicas-to-write` is lifted for this one write.
-pub(crate) fn restore_functions<E>(
+pub fn restore_functions<E>(
     dump: &[u8],
     mut ask: impl FnMut(&[&[u8]]) -> Result<Reply, E>,
 ) -> Result<Reply, E> {
@@ -112,7 +111,7 @@ pub(crate) fn restore_functions<E>(
 }
 
 /// A field in the text of INFO.
-pub(crate) fn info_field<'a>(text: &'a str, field: &str) -> Option<&'a str> {
+pub fn info_field<'a>(text: &'a str, field: &str) -> Option<&'a str> {
     let mut fields = text.lines().filter_map(|line| line.split_once(':'));
     fields.find(|(name, _)| *name == field).map(|(_, value)| value.trim())
 }

@@ -3,7 +3,7 @@
 //! It waits for each reply; Ctrl-C ends the wait if [`Interrupts`] are given. What is read beyond a
 //! reply stays with the connection, so replies and raw bytes (`SYNC`) can take turns.
 //!
-//! Deliberately not here: AUTH, redirections and reconnecting (`console/session.rs`).
+//! Deliberately not here: AUTH, redirections and reconnecting.
 
 use std::fmt;
 use std::io::{self, ErrorKind, Read, Write};
@@ -33,7 +33,7 @@ const TLS_ALERT: [u8; 2] = [21, 3];
 
 /// Where a server is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Address {
+pub enum Address {
     /// A host's name or address, and a port.
     Tcp(String, u16),
     /// The path of a unix socket.
@@ -50,24 +50,24 @@ impl fmt::Display for Address {
 }
 
 /// An address for a message. Users give a URI with its password where only a host is expected.
-pub(crate) fn without_login(address: &str) -> &str {
+pub fn without_login(address: &str) -> &str {
     address.rsplit_once('@').map_or(address, |(_, host)| host)
 }
 
 /// How to connect.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ConnectOptions {
+pub struct ConnectOptions {
     /// With TLS: its configuration, and the server's name if the server is to hear it.
-    pub(crate) tls: Option<(Arc<ClientConfig>, Option<ServerName<'static>>)>,
+    pub tls: Option<(Arc<ClientConfig>, Option<ServerName<'static>>)>,
     /// How long connecting may take.
-    pub(crate) limit: Option<Duration>,
+    pub limit: Option<Duration>,
     /// IPv6 before IPv4, if a name has both.
-    pub(crate) prefers_ipv6: bool,
+    pub prefers_ipv6: bool,
 }
 
 /// Why there is no reply.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Fault {
+pub enum Fault {
     /// The server has closed the connection.
     #[error("Server closed the connection")]
     Closed,
@@ -90,7 +90,7 @@ pub(crate) enum Fault {
 
 impl Fault {
     /// Whether the server has closed the connection in good order.
-    pub(crate) fn is_close(&self) -> bool {
+    pub fn is_close(&self) -> bool {
         match self {
             Fault::Unanswered(fault) => fault.is_close(),
             fault => matches!(fault, Fault::Closed),
@@ -108,7 +108,7 @@ impl From<io::Error> for Fault {
 }
 
 /// The system's words for an error, without those that Rust adds.
-pub(crate) fn reason(error: &io::Error) -> String {
+pub fn reason(error: &io::Error) -> String {
     if error.kind() == ErrorKind::WouldBlock {
         return "no answer in time".to_owned();
     }
@@ -201,15 +201,15 @@ impl<T: Read + Write> ReadWrite for T {}
 
 /// A connection to a server.
 #[derive(Debug)]
-pub(crate) struct Connection {
+pub struct Connection {
     socket: Socket,
     parser: ReplyParser,
     /// It is plain TCP, and no byte has come yet.
     may_be_tls_port: bool,
     /// The interrupts that end a wait; `None`: Ctrl-C ends the program.
-    pub(crate) interrupts: Option<Arc<Interrupts>>,
+    pub interrupts: Option<Arc<Interrupts>>,
     /// Is told each second that such a wait takes, and 0 when it is over.
-    pub(crate) clock: Option<fn(u64)>,
+    pub clock: Option<fn(u64)>,
 }
 
 impl AsFd for Connection {
@@ -223,10 +223,7 @@ impl AsFd for Connection {
 
 impl Connection {
     /// Connects.
-    pub(crate) fn open(
-        address: &Address,
-        connect_options: &ConnectOptions,
-    ) -> io::Result<Connection> {
+    pub fn open(address: &Address, connect_options: &ConnectOptions) -> io::Result<Connection> {
         let plain = match address {
             Address::Tcp(host, port) => Plain::Tcp(connect(host, *port, connect_options)?),
             Address::Unix(path) => Plain::Unix(UnixStream::connect(path)?),
@@ -254,12 +251,12 @@ impl Connection {
     }
 
     /// How long a read or a write may take from now on.
-    pub(crate) fn set_limit(&self, limit: Duration) -> io::Result<()> {
+    pub fn set_limit(&self, limit: Duration) -> io::Result<()> {
         self.socket.plain().set_limit(Some(limit))
     }
 
     /// Whether reads and writes return at once if there is nothing to do.
-    pub(crate) fn set_nonblocking(&self, nonblocking: bool) -> io::Result<()> {
+    pub fn set_nonblocking(&self, nonblocking: bool) -> io::Result<()> {
         match self.socket.plain() {
             Plain::Tcp(socket) => socket.set_nonblocking(nonblocking),
             Plain::Unix(socket) => socket.set_nonblocking(nonblocking),
@@ -267,21 +264,21 @@ impl Connection {
     }
 
     /// Sends a command.
-    pub(crate) fn send<A: AsRef<[u8]>>(&mut self, words: &[A]) -> Result<(), Fault> {
+    pub fn send<A: AsRef<[u8]>>(&mut self, words: &[A]) -> Result<(), Fault> {
         let mut request = Vec::new();
         encode(&mut request, words);
         self.send_raw(&request)
     }
 
     /// Sends bytes as they are.
-    pub(crate) fn send_raw(&mut self, bytes: &[u8]) -> Result<(), Fault> {
+    pub fn send_raw(&mut self, bytes: &[u8]) -> Result<(), Fault> {
         let stream = self.socket.stream();
         stream.write_all(bytes)?;
         Ok(stream.flush()?)
     }
 
     /// Sends what the socket takes at once; gives how many bytes, of a socket that does not block.
-    pub(crate) fn send_some(&mut self, bytes: &[u8]) -> Result<usize, Fault> {
+    pub fn send_some(&mut self, bytes: &[u8]) -> Result<usize, Fault> {
         let would_block = |error: io::Error| match error.kind() {
             ErrorKind::WouldBlock | ErrorKind::Interrupted => Ok(0),
             _ => Err(Fault::from(error)),
@@ -290,7 +287,7 @@ impl Connection {
     }
 
     /// Whether bytes that were taken are still to be sent; tries to send them.
-    pub(crate) fn has_unsent(&mut self) -> Result<bool, Fault> {
+    pub fn has_unsent(&mut self) -> Result<bool, Fault> {
         let Socket::Tls(tls) = &mut self.socket else { return Ok(false) };
         while tls.conn.wants_write() {
             match tls.conn.write_tls(&mut tls.sock) {
@@ -303,9 +300,9 @@ impl Connection {
     }
 
     /// Waits for the next reply.
-    pub(crate) fn receive(&mut self) -> Result<Reply, Fault> {
+    pub fn receive(&mut self) -> Result<Reply, Fault> {
         loop {
-            if let Some(reply) = self.parser.next()? {
+            if let Some(reply) = self.parser.next_reply()? {
                 return Ok(reply);
             }
             self.fill()?;
@@ -313,18 +310,18 @@ impl Connection {
     }
 
     /// Sends a command and waits for its reply. An error of the server is a reply, too.
-    pub(crate) fn ask<A: AsRef<[u8]>>(&mut self, words: &[A]) -> Result<Reply, Fault> {
+    pub fn ask<A: AsRef<[u8]>>(&mut self, words: &[A]) -> Result<Reply, Fault> {
         self.send(words)?;
         self.receive()
     }
 
     /// The next reply, if it has arrived.
-    pub(crate) fn arrived(&mut self) -> Result<Option<Reply>, Fault> {
-        Ok(self.parser.next()?)
+    pub fn arrived(&mut self) -> Result<Option<Reply>, Fault> {
+        Ok(self.parser.next_reply()?)
     }
 
     /// Waits for bytes that belong to no reply.
-    pub(crate) fn receive_raw(&mut self) -> Result<Vec<u8>, Fault> {
+    pub fn receive_raw(&mut self) -> Result<Vec<u8>, Fault> {
         let rest = self.parser.take_rest();
         if !rest.is_empty() {
             return Ok(rest);
@@ -334,13 +331,13 @@ impl Connection {
     }
 
     /// Gives back bytes that were received and belong to replies.
-    pub(crate) fn give_back(&mut self, bytes: &[u8]) {
+    pub fn give_back(&mut self, bytes: &[u8]) {
         self.parser.feed(bytes);
     }
 
     /// Reads what is there, and waits if that is nothing. A socket that does not block gives an
     /// error of the kind `WouldBlock` then.
-    pub(crate) fn fill(&mut self) -> Result<(), Fault> {
+    pub fn fill(&mut self) -> Result<(), Fault> {
         self.wait()?;
         let mut piece = [0; PIECE];
         loop {
@@ -408,7 +405,7 @@ impl Connection {
     }
 
     /// Whether the server has closed the connection meanwhile.
-    pub(crate) fn is_closed(&mut self) -> bool {
+    pub fn is_closed(&mut self) -> bool {
         let mut ready = [PollFd::new(&*self, PollFlags::IN)];
         let now = rustix::event::Timespec::default();
         if !matches!(poll(&mut ready, Some(&now)), Ok(1..)) {
@@ -429,7 +426,7 @@ impl Connection {
 }
 
 /// The client's side of TLS. A server that is to hear no name hears none.
-pub(crate) fn tls_session(
+pub fn tls_session(
     config: &Arc<ClientConfig>,
     name: Option<ServerName<'static>>,
 ) -> io::Result<ClientConnection> {
@@ -440,14 +437,14 @@ pub(crate) fn tls_session(
 }
 
 /// Appends a command as a server reads it.
-pub(crate) fn encode<A: AsRef<[u8]>>(request: &mut Vec<u8>, words: &[A]) {
+pub fn encode<A: AsRef<[u8]>>(request: &mut Vec<u8>, words: &[A]) {
     let words: Vec<&[u8]> = words.iter().map(AsRef::as_ref).collect();
     request.push(b'*');
     tessera_resp::encode_parts(request, &words);
 }
 
 /// The addresses of a host, in the order in which they are tried.
-pub(crate) fn resolve(host: &str, port: u16, prefers_ipv6: bool) -> io::Result<Vec<SocketAddr>> {
+pub fn resolve(host: &str, port: u16, prefers_ipv6: bool) -> io::Result<Vec<SocketAddr>> {
     let mut addresses: Vec<SocketAddr> = (host, port).to_socket_addrs()?.collect();
     addresses.sort_by_key(|address| address.is_ipv6() != prefers_ipv6);
     Ok(addresses)
