@@ -73,7 +73,7 @@ impl Membership<'_> {
     ) {
         let id = self.begin_handshake(address, Some(source));
         if let Some(node) = self.nodes.get_mut(id) {
-            node.extensions = header.message_flags.has(MessageFlags::EXT_DATA);
+            node.extensions = header.message_flags.contains(MessageFlags::EXT_DATA);
         }
         self.links.bind(self.nodes, self.context, id, link);
         self.links.open(self.nodes, self.context, id);

@@ -26,9 +26,9 @@ pub(crate) enum Role {
 impl Role {
     /// The role according to a packet's flags. They do not say whose replica a replica is.
     pub(crate) fn from_flags(flags: NodeFlags) -> Role {
-        if flags.has(NodeFlags::PRIMARY) {
+        if flags.contains(NodeFlags::PRIMARY) {
             Role::Primary
-        } else if flags.has(NodeFlags::REPLICA) {
+        } else if flags.contains(NodeFlags::REPLICA) {
             Role::Replica { of: None }
         } else {
             Role::Unknown
@@ -358,8 +358,11 @@ impl Node {
     /// The flags as they stand in CLUSTER NODES and nodes.conf.
     pub(crate) fn flag_names(&self, myself: bool) -> String {
         let flags = self.flags(myself);
-        let names: Vec<&str> =
-            FLAG_NAMES.iter().filter(|(flag, _)| flags.has(*flag)).map(|(_, name)| *name).collect();
+        let names: Vec<&str> = FLAG_NAMES
+            .iter()
+            .filter(|(flag, _)| flags.contains(*flag))
+            .map(|(_, name)| *name)
+            .collect();
         if names.is_empty() { "noflags".to_owned() } else { names.join(",") }
     }
 

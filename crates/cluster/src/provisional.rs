@@ -105,8 +105,8 @@ impl ProvisionalClaim {
         if self.earlier_pings.get(&link).is_some_and(|pings| nth <= *pings) {
             return;
         }
-        let accepts = header.message_flags.has(MessageFlags::ACCEPTS);
-        let disputes = header.message_flags.has(MessageFlags::DISPUTES);
+        let accepts = header.message_flags.contains(MessageFlags::ACCEPTS);
+        let disputes = header.message_flags.contains(MessageFlags::DISPUTES);
         self.gives_verdicts.insert(header.sender, accepts || disputes);
         if disputes {
             self.verdicts.remove(&header.sender);

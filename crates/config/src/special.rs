@@ -475,98 +475,114 @@ impl Setting for ShutdownOptions {
     }
 }
 
-/// The statistics that are kept for each slot: `yes` or `no`, or the words of Redis 8.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SlotStats(u8);
+bitflags::bitflags! {
+    /// The statistics that are kept for each slot: `yes` or `no`, or the words of Redis 8.
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+    pub struct SlotStats: u8 {
+        /// Processor time.
+        const CPU = 1;
+        /// Network traffic.
+        const NET = 1 << 1;
+        /// Memory.
+        const MEM = 1 << 2;
+    }
+}
 
 impl SlotStats {
-    /// The words that a configuration may use. Bit n belongs to word n.
+    /// The words that a configuration may use. The first three are in the order of the flags.
     pub const WORDS: &'static [&'static str] = &["cpu", "net", "mem", "yes", "no"];
-    const ALL: u8 = 0b111;
 
     /// Whether use of CPU and network is counted. One is not counted without the other.
     #[inline]
     pub fn is_on(self) -> bool {
-        self.0 != 0
+        !self.is_empty()
     }
 }
 
 impl Setting for SlotStats {
     fn parse(_: &Self, args: &[Vec<u8>], _: &Kind) -> Result<Self, Refused> {
         let refused = || "argument must be 'yes' or 'no'".to_owned();
-        let bits = |word: &Vec<u8>| {
+        let named = |word: &Vec<u8>| {
             let at = Self::WORDS.iter().position(|one| one.as_bytes().eq_ignore_ascii_case(word));
-            at.map(|at| [1, 2, 4, Self::ALL, 0][at])
+            at.map(|at| [Self::CPU, Self::NET, Self::MEM, Self::all(), Self::empty()][at])
         };
-        let all = args.iter().try_fold(0, |all, word| Some(all | bits(word)?));
-        all.filter(|_| !args.is_empty()).map(SlotStats).ok_or_else(refused)
+        let all: Option<Self> = args.iter().map(named).collect();
+        all.filter(|_| !args.is_empty()).ok_or_else(refused)
     }
 
     fn show(&self) -> Vec<u8> {
-        match self.0 {
-            0 => b"no".to_vec(),
-            Self::ALL => b"yes".to_vec(),
-            bits => words((0..3).filter(|at| bits >> at & 1 == 1).map(|at| Self::WORDS[at].into())),
+        if self.is_empty() {
+            return b"no".to_vec();
         }
+        if self.is_all() {
+            return b"yes".to_vec();
+        }
+        let set = Self::all().iter().zip(Self::WORDS).filter(|(flag, _)| self.contains(*flag));
+        words(set.map(|(_, &word)| word.into()))
     }
 }
 
-/// The classes of events that are published to clients (`notify-keyspace-events`): bits named by
-/// Redis' letters.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct KeyspaceEvents(u32);
+bitflags::bitflags! {
+    /// The classes of events that are published to clients, and the kinds of channel
+    /// (`notify-keyspace-events`). The classes are named by Redis' letters.
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+    pub struct KeyspaceEvents: u32 {
+        /// `A`: all classes but new, replaced and missed keys, and `a`. That letter stands for the
+        /// arrays of Redis 8.8; it is accepted and has no events.
+        const USUAL_CLASSES = (1 << 10) - 1;
+        /// `K`: a channel for each key.
+        const BY_KEY = 1 << 14;
+        /// `E`: a channel for each event.
+        const BY_EVENT = 1 << 15;
+        /// `S`: the fields of hashes, on a channel for each key.
+        const FIELDS_BY_KEY = 1 << 17;
+        /// `T`: the fields of hashes, on a channel for each event.
+        const FIELDS_BY_EVENT = 1 << 18;
+        /// `I`: a channel for each field of a key.
+        const BY_FIELD = 1 << 19;
+        /// `V`: the fields of hashes, on a channel for each event and key.
+        const FIELDS_BY_EVENT_AND_KEY = 1 << 20;
+        const _ = (1 << 21) - 1;
+    }
+}
 
 impl KeyspaceEvents {
     /// The letters, in the order in which CONFIG GET prints them; bit n belongs to letter n.
     const LETTERS: &'static [u8] = b"g$lshzxetdanocKEmSTIV";
-    /// The classes that `A` stands for: all but new, replaced and missed keys, and the kinds of
-    /// channel. `a`, the arrays of Redis 8.8, is accepted and has no events.
-    const ALL: u32 = (1 << 10) - 1;
 
     /// Whether the class with this letter is published.
-    pub fn contains(self, letter: u8) -> bool {
-        Self::bit(letter).is_some_and(|bit| self.0 & bit == bit)
+    pub fn has_letter(self, letter: u8) -> bool {
+        Self::of_letter(letter).is_some_and(|class| self.contains(class))
     }
 
     /// Whether the fields of hashes are published on any kind of channel.
     pub fn has_fields(self) -> bool {
-        b"STIV".iter().any(|&letter| self.contains(letter))
+        let lists = Self::FIELDS_BY_KEY | Self::FIELDS_BY_EVENT | Self::FIELDS_BY_EVENT_AND_KEY;
+        self.intersects(lists | Self::BY_FIELD)
     }
 
-    /// Whether nothing is published.
-    pub fn is_empty(self) -> bool {
-        self.0 == 0
-    }
-
-    fn bit(letter: u8) -> Option<u32> {
+    fn of_letter(letter: u8) -> Option<Self> {
         if letter == b'A' {
-            return Some(Self::ALL);
+            return Some(Self::USUAL_CLASSES);
         }
-        Self::LETTERS.iter().position(|&known| known == letter).map(|at| 1 << at)
+        let at = Self::LETTERS.iter().position(|&known| known == letter)?;
+        Some(Self::from_bits_retain(1 << at))
     }
 }
 
 impl Setting for KeyspaceEvents {
     fn parse(_: &Self, args: &[Vec<u8>], _: &Kind) -> Result<Self, Refused> {
-        let mut events = 0;
-        for &letter in single(args)? {
-            events |= Self::bit(letter).ok_or_else(|| {
-                "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.".to_owned()
-            })?;
-        }
-        Ok(KeyspaceEvents(events))
+        let events: Option<Self> = single(args)?.iter().copied().map(Self::of_letter).collect();
+        events.ok_or_else(|| "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.".to_owned())
     }
 
     fn show(&self) -> Vec<u8> {
-        let all = self.0 & Self::ALL == Self::ALL;
-        let mut letters = if all { b"A".to_vec() } else { Vec::new() };
-        for (at, &letter) in Self::LETTERS.iter().enumerate() {
-            // Redis leaves `n` unsaid beside `A`, so that it is lost on a rewrite; here it stays.
-            let said = all && Self::ALL >> at & 1 == 1;
-            if self.0 >> at & 1 == 1 && !said {
-                letters.push(letter);
-            }
-        }
+        // Redis leaves `n` unsaid beside `A`, so that it is lost on a rewrite; here it stays.
+        let (mut letters, rest) = match self.contains(Self::USUAL_CLASSES) {
+            true => (b"A".to_vec(), self.difference(Self::USUAL_CLASSES)),
+            false => (Vec::new(), *self),
+        };
+        letters.extend(Self::LETTERS.iter().filter(|&&letter| rest.has_letter(letter)));
         letters
     }
 
@@ -610,8 +626,8 @@ mod tests {
         assert_eq!(shown::<KeyspaceEvents>("mA"), Ok("Am".into()));
         assert!(shown::<KeyspaceEvents>("Q").is_err());
         let events = KeyspaceEvents::parse(&Default::default(), &args("K$"), &Kind::Special);
-        assert!(events.as_ref().is_ok_and(|events| events.contains(b'$')));
-        assert!(events.is_ok_and(|events| !events.contains(b'A')));
+        assert!(events.as_ref().is_ok_and(|events| events.has_letter(b'$')));
+        assert!(events.is_ok_and(|events| !events.has_letter(b'A')));
     }
 
     #[test]

@@ -11,84 +11,76 @@ use tessera_log::{Log, ReplId};
 use tessera_slot::Millis;
 use tessera_store::{Keyspace, KeyspaceOptions, Placement};
 
-/// The state of the node, as far as commands depend on it. One load tells that nothing hinders any.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Mode(u32);
+bitflags::bitflags! {
+    /// The state of the node, as far as commands depend on it. One load tells that nothing hinders any.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub struct Mode: u32 {
+        /// A replica that refuses writes of clients.
+        const READ_ONLY = 1;
+        /// The data is being loaded.
+        const LOADING = 1 << 1;
+        /// A replica without its primary that may not answer (`replica-serve-stale-data no`).
+        const STALE = 1 << 2;
+        /// Cluster mode: slots may be served elsewhere.
+        const CLUSTER = 1 << 3;
+        /// The cluster is down, as this node sees it.
+        const CLUSTER_DOWN = 1 << 4;
+        /// Fewer good replicas than `min-replicas-to-write`.
+        const FEW_REPLICAS = 1 << 5;
+        /// Writes wait (manual failover).
+        const WRITES_PAUSED = 1 << 6;
+        /// This node is a replica.
+        const REPLICA = 1 << 7;
+        /// Clients are, or were until a moment that has passed, paused by CLIENT PAUSE.
+        const PAUSED = 1 << 8;
+        /// The disk does not take what is to be kept: writes are refused.
+        const DISK_ERROR = 1 << 9;
+        /// The disk does not keep up with what is to be kept: writes wait.
+        const DISK_BEHIND = 1 << 10;
+        /// Replies wait until what they depend on is on disk (`appendfsync always`).
+        const DURABLE = 1 << 11;
+        /// A script has been running for longer than `busy-reply-threshold`.
+        const SCRIPT_BUSY = 1 << 12;
+        /// Keys are on their way to another server, and must not change meanwhile.
+        const HOLDS_KEYS = 1 << 13;
+        /// Some user is or was restricted.
+        const RESTRICTED = 1 << 14;
+        /// The data of a full synchronisation is being loaded beside the old data, which is served
+        /// still (`repl-diskless-load swapdb`).
+        const ASYNC_LOADING = 1 << 15;
+
+        /// Writes to some slots are held back, which are about to leave this node.
+        const HOLDS_SLOTS = 1 << 16;
+        /// Clients in MONITOR are sent each command.
+        const MONITORED = 1 << 17;
+        /// Data comes from another server, which knows when keys expire (`import-mode`): here nothing
+        /// is removed for its age or for want of memory.
+        const IMPORTS = 1 << 18;
+        /// This node waits for news of its cluster, and removes no keys meanwhile. The deletions would
+        /// raise its offset, and hide that a replica has more data.
+        const SETTLING = 1 << 19;
+    }
+}
 
 impl Mode {
-    /// A replica that refuses writes of clients.
-    pub const READ_ONLY: Mode = Mode(1);
-    /// The data is being loaded.
-    pub const LOADING: Mode = Mode(2);
-    /// A replica without its primary that may not answer (`replica-serve-stale-data no`).
-    pub const STALE: Mode = Mode(4);
-    /// Cluster mode: slots may be served elsewhere.
-    pub const CLUSTER: Mode = Mode(8);
-    /// The cluster is down, as this node sees it.
-    pub const CLUSTER_DOWN: Mode = Mode(16);
-    /// Fewer good replicas than `min-replicas-to-write`.
-    pub const FEW_REPLICAS: Mode = Mode(32);
-    /// Writes wait (manual failover).
-    pub const WRITES_PAUSED: Mode = Mode(64);
-    /// This node is a replica.
-    pub const REPLICA: Mode = Mode(128);
-    /// Clients are, or were until a moment that has passed, paused by CLIENT PAUSE.
-    pub const PAUSED: Mode = Mode(256);
-    /// The disk does not take what is to be kept: writes are refused.
-    pub const DISK_ERROR: Mode = Mode(512);
-    /// The disk does not keep up with what is to be kept: writes wait.
-    pub const DISK_BEHIND: Mode = Mode(1024);
-    /// Replies wait until what they depend on is on disk (`appendfsync always`).
-    pub const DURABLE: Mode = Mode(2048);
-    /// A script has been running for longer than `busy-reply-threshold`.
-    pub(crate) const SCRIPT_BUSY: Mode = Mode(4096);
-    /// Keys are on their way to another server, and must not change meanwhile.
-    pub(crate) const HOLDS_KEYS: Mode = Mode(8192);
-    /// Some user is or was restricted.
-    pub(crate) const RESTRICTED: Mode = Mode(16_384);
-    /// The data of a full synchronisation is being loaded beside the old data, which is served
-    /// still (`repl-diskless-load swapdb`).
-    pub const ASYNC_LOADING: Mode = Mode(32_768);
-
-    /// Writes to some slots are held back, which are about to leave this node.
-    pub(crate) const HOLDS_SLOTS: Mode = Mode(65_536);
-    /// Clients in MONITOR are sent each command.
-    pub(crate) const MONITORED: Mode = Mode(131_072);
-    /// Data comes from another server, which knows when keys expire (`import-mode`): here nothing
-    /// is removed for its age or for want of memory.
-    pub(crate) const IMPORTS: Mode = Mode(262_144);
-    /// This node waits for news of its cluster, and removes no keys meanwhile. The deletions would
-    /// raise its offset, and hide that a replica has more data.
-    pub const SETTLING: Mode = Mode(524_288);
     /// The modes in which keys that have expired are hidden, and not removed.
-    pub(crate) const KEEPS_EXPIRED: Mode = Mode::IMPORTS.or(Mode::SETTLING);
+    pub(crate) const KEEPS_EXPIRED: Mode = Mode::IMPORTS.union(Mode::SETTLING);
 
     /// The modes that do not restrict the commands of every client.
     const PLAIN: Mode = Mode::CLUSTER
-        .or(Mode::DURABLE)
-        .or(Mode::HOLDS_KEYS)
-        .or(Mode::HOLDS_SLOTS)
-        .or(Mode::RESTRICTED)
-        .or(Mode::MONITORED)
-        .or(Mode::IMPORTS)
-        .or(Mode::SETTLING);
-
-    /// Whether any of these is set.
-    #[inline]
-    pub fn any(self, of: Mode) -> bool {
-        self.0 & of.0 != 0
-    }
-
-    /// The union of both sets of bits.
-    pub const fn or(self, other: Mode) -> Mode {
-        Mode(self.0 | other.0)
-    }
+        .union(Mode::DURABLE)
+        .union(Mode::HOLDS_KEYS)
+        .union(Mode::HOLDS_SLOTS)
+        .union(Mode::RESTRICTED)
+        .union(Mode::MONITORED)
+        .union(Mode::IMPORTS)
+        .union(Mode::SETTLING);
 
     /// Whether no command is refused, or held back, because of the node's state. Its slots, and
     /// what users may do, are another matter.
     #[inline]
     pub fn is_plain(self) -> bool {
-        self.0 & !Mode::PLAIN.0 == 0
+        Mode::PLAIN.contains(self)
     }
 }
 
@@ -224,7 +216,7 @@ impl Engine {
             renamed,
             config: ArcSwap::from_pointee(options.config),
             config_version: AtomicU64::new(0),
-            mode: AtomicU32::new(mode.0),
+            mode: AtomicU32::new(mode.bits()),
             host: OnceLock::new(),
             random: AtomicU64::new(options.seed | 1),
             peak_memory: AtomicU64::new(0),
@@ -285,15 +277,15 @@ impl Engine {
     /// The obstacles to some commands.
     #[inline]
     pub fn mode(&self) -> Mode {
-        Mode(self.mode.load(Relaxed))
+        Mode::from_bits_retain(self.mode.load(Relaxed))
     }
 
     /// Sets or clears what stands in the way of some commands.
     pub fn set_mode(&self, mode: Mode, on: bool) {
         if on {
-            self.mode.fetch_or(mode.0, Relaxed);
+            self.mode.fetch_or(mode.bits(), Relaxed);
         } else {
-            self.mode.fetch_and(!mode.0, Relaxed);
+            self.mode.fetch_and(!mode.bits(), Relaxed);
         }
     }
 
@@ -319,5 +311,5 @@ impl Engine {
 fn mode_of(config: &Config) -> Mode {
     let wanted =
         [(Mode::CLUSTER, config.cluster.enabled), (Mode::IMPORTS, config.general.import_mode)];
-    wanted.into_iter().filter(|(_, on)| *on).fold(Mode(0), |all, (mode, _)| all.or(mode))
+    wanted.into_iter().filter(|(_, on)| *on).map(|(mode, _)| mode).collect()
 }

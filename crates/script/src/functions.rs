@@ -257,7 +257,7 @@ fn flags(frame: &mut Frame<'_>, table: i32) -> Result<ScriptFlags, Raise> {
         }
         let name = frame.bytes(top + 1).unwrap_or_default().to_ascii_lowercase();
         let flag = ScriptFlags::named(&name).ok_or_else(|| fail(frame, "unknown flag given"))?;
-        flags = flags.or(flag);
+        flags |= flag;
         frame.truncate(top);
     }
     frame.truncate(top);

@@ -1,21 +1,23 @@
 //! The first line of a script or library: `#!lua name=… flags=…`.
 
-/// The flags that a script declares in its shebang line or its registration.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct ScriptFlags(u8);
+bitflags::bitflags! {
+    /// The flags that a script declares in its shebang line or its registration.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+    pub struct ScriptFlags: u8 {
+        /// The script writes nothing.
+        const NO_WRITES = 1;
+        /// It may run when there is no memory left.
+        const ALLOW_OOM = 1 << 1;
+        /// It may run on a replica that has lost its primary.
+        const ALLOW_STALE = 1 << 2;
+        /// It may not run in a cluster.
+        const NO_CLUSTER = 1 << 3;
+        /// In a cluster it may use keys of several slots.
+        const ALLOW_CROSS_SLOT_KEYS = 1 << 4;
+    }
+}
 
 impl ScriptFlags {
-    /// The script writes nothing.
-    pub const NO_WRITES: ScriptFlags = ScriptFlags(1);
-    /// It may run when there is no memory left.
-    pub const ALLOW_OOM: ScriptFlags = ScriptFlags(2);
-    /// It may run on a replica that has lost its primary.
-    pub const ALLOW_STALE: ScriptFlags = ScriptFlags(4);
-    /// It may not run in a cluster.
-    pub const NO_CLUSTER: ScriptFlags = ScriptFlags(8);
-    /// In a cluster it may use keys of several slots.
-    pub const ALLOW_CROSS_SLOT_KEYS: ScriptFlags = ScriptFlags(16);
-
     /// Names and flags, in the order of FUNCTION LIST.
     const NAMES: [(&'static str, ScriptFlags); 5] = [
         ("no-writes", ScriptFlags::NO_WRITES),
@@ -24,16 +26,6 @@ impl ScriptFlags {
         ("no-cluster", ScriptFlags::NO_CLUSTER),
         ("allow-cross-slot-keys", ScriptFlags::ALLOW_CROSS_SLOT_KEYS),
     ];
-
-    /// Whether all of these are there.
-    pub fn has(self, flags: ScriptFlags) -> bool {
-        self.0 & flags.0 == flags.0
-    }
-
-    /// The union of both sets of flags.
-    pub fn or(self, flags: ScriptFlags) -> ScriptFlags {
-        ScriptFlags(self.0 | flags.0)
-    }
 
     /// The flag with this name.
     pub fn named(name: &[u8]) -> Option<ScriptFlags> {
@@ -45,7 +37,7 @@ impl ScriptFlags {
     pub fn names(self) -> impl Iterator<Item = &'static str> {
         ScriptFlags::NAMES
             .into_iter()
-            .filter(move |&(_, flag)| self.has(flag))
+            .filter(move |&(_, flag)| self.contains(flag))
             .map(|(name, _)| name)
     }
 }
@@ -121,7 +113,7 @@ pub fn script_flags(body: &[u8]) -> Result<Option<(ScriptFlags, usize)>, String>
         for name in list.split(|&byte| byte == b',').filter(|_| !list.is_empty()) {
             let flag = ScriptFlags::named(name)
                 .ok_or_else(|| format!("Unexpected flag in script shebang: {}", shown(name)))?;
-            flags = flags.or(flag);
+            flags |= flag;
         }
     }
     Ok(Some((flags, len)))
@@ -136,7 +128,7 @@ mod tests {
         let flags = |body: &str| script_flags(body.as_bytes());
         assert_eq!(flags("return 1"), Ok(None));
         assert_eq!(flags("#!lua\nreturn 1"), Ok(Some((ScriptFlags::default(), 5))));
-        let both = ScriptFlags::NO_WRITES.or(ScriptFlags::ALLOW_STALE);
+        let both = ScriptFlags::NO_WRITES | ScriptFlags::ALLOW_STALE;
         assert_eq!(flags("#!lua flags=no-writes,allow-stale\nx"), Ok(Some((both, 33))));
         for (body, error) in [
             ("#!lua", "Invalid script shebang"),

@@ -161,7 +161,7 @@ impl Server {
 
     /// The process' role has changed, by which the kernel is to judge it when memory is short.
     pub(crate) fn adjust_oom_score(&self) {
-        let is_replica = self.engine.mode().any(Mode::REPLICA);
+        let is_replica = self.engine.mode().intersects(Mode::REPLICA);
         if let Err(error) = self.oom_score.adjust(&self.engine.config(), is_replica) {
             tracing::warn!("Unable to write oom_score_adj: {error}");
         }
@@ -229,8 +229,8 @@ impl Server {
     /// Asks the replicas how far they are, if they were not asked since the log had this offset. To
     /// be called under the global lock.
     pub(crate) fn ask_acknowledgements(&self, offset: Offset) {
-        let is_own =
-            !self.log_closed.load(Ordering::Acquire) && !self.engine.mode().any(Mode::REPLICA);
+        let is_own = !self.log_closed.load(Ordering::Acquire)
+            && !self.engine.mode().intersects(Mode::REPLICA);
         if !is_own || !self.has_feeders() {
             return;
         }
@@ -331,14 +331,14 @@ impl Server {
     fn expire_log(&self, ttl: u64, now: Millis) {
         let log = &self.engine.log;
         let is_alone = || {
-            let is_primary = !self.engine.mode().any(Mode::REPLICA);
+            let is_primary = !self.engine.mode().intersects(Mode::REPLICA);
             is_primary && log.is_active() && self.replicas.count() == 0
         };
         let is_unread = || is_alone() && log.reader_count() == 0;
         let mut since = self.unread_since.lock();
         if ttl == 0 || !is_alone() {
             *since = None;
-            if self.replicas.count() > 0 || self.engine.mode().any(Mode::REPLICA) {
+            if self.replicas.count() > 0 || self.engine.mode().intersects(Mode::REPLICA) {
                 log.set_replicated(true);
             }
         } else if now.since(*since.get_or_insert(now)) >= ttl {

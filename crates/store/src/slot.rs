@@ -63,31 +63,19 @@ struct Rare {
     tracked: Option<Box<Tracked>>,
 }
 
-/// Why changes of a slot's keys are noted: a set of reasons. Nearly always there is none.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-struct Noted(u8);
-
-impl Noted {
-    /// Clients watch or wait for some of them.
-    const MARKS: Noted = Noted(1);
-    /// Clients may have cached some of them.
-    const TRACKED: Noted = Noted(2);
-    /// Somebody wants to hear of every change.
-    const ALL: Noted = Noted(4);
-    /// The command under way has touched a tracked key. Without this bit, every command in the
-    /// slot would pay two cache misses to find that it has not.
-    const TOUCHED: Noted = Noted(8);
-
-    fn has(self, reason: Noted) -> bool {
-        self.0 & reason.0 != 0
-    }
-
-    fn set(&mut self, reason: Noted, on: bool) {
-        if on {
-            self.0 |= reason.0;
-        } else {
-            self.0 &= !reason.0;
-        }
+bitflags::bitflags! {
+    /// Why changes of a slot's keys are noted: a set of reasons. Nearly always there is none.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+    struct Noted: u8 {
+        /// Clients watch or wait for some of them.
+        const MARKS = 1;
+        /// Clients may have cached some of them.
+        const TRACKED = 1 << 1;
+        /// Somebody wants to hear of every change.
+        const ALL = 1 << 2;
+        /// The command under way has touched a tracked key. Without this bit, every command in the
+        /// slot would pay two cache misses to find that it has not.
+        const TOUCHED = 1 << 3;
     }
 }
 
@@ -226,7 +214,7 @@ impl SlotData {
         let Some(rare) = &mut self.rare else { return };
         if rare.others.iter().all(|table| table.bucket_count() == 0) {
             rare.others = Vec::new();
-            if self.marked == Noted::default() {
+            if self.marked.is_empty() {
                 self.rare = None;
             }
         }
@@ -234,12 +222,12 @@ impl SlotData {
 
     /// The marks on keys, if there are any.
     pub(crate) fn marks(&self) -> Option<&Marks> {
-        if self.marked.has(Noted::MARKS) { Some(&self.rare.as_ref()?.marks) } else { None }
+        if self.marked.contains(Noted::MARKS) { Some(&self.rare.as_ref()?.marks) } else { None }
     }
 
     /// As [`SlotData::marks`], to change them.
     pub(crate) fn marks_mut(&mut self) -> Option<&mut Marks> {
-        if self.marked.has(Noted::MARKS) { Some(&mut self.rare.as_mut()?.marks) } else { None }
+        if self.marked.contains(Noted::MARKS) { Some(&mut self.rare.as_mut()?.marks) } else { None }
     }
 
     /// The marks, to which one is about to be added.
@@ -259,7 +247,7 @@ impl SlotData {
 
     fn drop_unused_rare(&mut self) {
         let is_used = |rare: &Rare| {
-            !rare.others.is_empty() || rare.tracked.is_some() || self.marked.has(Noted::MARKS)
+            !rare.others.is_empty() || rare.tracked.is_some() || self.marked.contains(Noted::MARKS)
         };
         if !self.rare.as_deref().is_some_and(is_used) {
             self.rare = None;
@@ -296,12 +284,12 @@ impl SlotData {
     /// Whether changes of keys are noted.
     #[inline]
     pub(crate) fn is_marked(&self) -> bool {
-        self.marked != Noted::default()
+        !self.marked.is_empty()
     }
 
     /// Notes a change of a key for those who may have cached it.
     pub(crate) fn note_tracked(&mut self, key: &[u8], change: Change, hasher: &KeyHasher) {
-        if self.marked.has(Noted::ALL) {
+        if self.marked.contains(Noted::ALL) {
             self.tracked_or_new().note(key, change, true, hasher);
         } else if let Some(tracked) = self.tracked_mut() {
             tracked.note(key, change, false, hasher);
@@ -311,7 +299,7 @@ impl SlotData {
 
     /// Whether the command under way has touched a tracked key.
     pub(crate) fn is_tracked_touched(&self) -> bool {
-        self.marked.has(Noted::TOUCHED)
+        self.marked.contains(Noted::TOUCHED)
     }
 
     /// Brings [`SlotData::is_tracked_touched`] up to date.

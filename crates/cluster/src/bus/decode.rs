@@ -137,9 +137,9 @@ fn read_header(bytes: &[u8]) -> Result<Header, DecodeError> {
         port: at(bytes, layout::PORT)?.u16()?,
         secondary_port: at(bytes, layout::SECONDARY_PORT)?.u16()?,
         bus_port: at(bytes, layout::BUS_PORT)?.u16()?,
-        flags: NodeFlags(at(bytes, layout::FLAGS)?.u16()?),
+        flags: NodeFlags::from_bits_retain(at(bytes, layout::FLAGS)?.u16()?),
         cluster_ok: bytes[layout::STATE] == 0,
-        message_flags: MessageFlags(bytes[layout::MESSAGE_FLAGS]),
+        message_flags: MessageFlags::from_bits_retain(bytes[layout::MESSAGE_FLAGS]),
     })
 }
 
@@ -180,7 +180,8 @@ fn read_ping(bytes: &[u8], kind: PingKind) -> Result<Body, DecodeError> {
     let section = reader.bytes(count * GOSSIP_LEN)?;
     let gossip = section.chunks_exact(GOSSIP_LEN).map(read_gossip).collect::<Result<_, _>>()?;
     let mut extensions = Vec::new();
-    if MessageFlags(bytes[layout::MESSAGE_FLAGS]).has(MessageFlags::EXT_DATA) {
+    if MessageFlags::from_bits_retain(bytes[layout::MESSAGE_FLAGS]).contains(MessageFlags::EXT_DATA)
+    {
         for _ in 0..at(bytes, layout::EXTENSIONS)?.u16()? {
             extensions.push(Extension::read(&mut reader)?);
         }
@@ -197,7 +198,7 @@ fn read_gossip(entry: &[u8]) -> Result<Gossip, DecodeError> {
         ip: ip(at(entry, gossip::IP)?.bytes(layout::IP_LEN)?),
         port: at(entry, gossip::PORT)?.u16()?,
         bus_port: at(entry, gossip::BUS_PORT)?.u16()?,
-        flags: NodeFlags(at(entry, gossip::FLAGS)?.u16()?),
+        flags: NodeFlags::from_bits_retain(at(entry, gossip::FLAGS)?.u16()?),
         secondary_port: at(entry, gossip::SECONDARY_PORT)?.u16()?,
     })
 }

@@ -78,9 +78,9 @@ fn header_bytes(header: &Header) -> Vec<u8> {
     put_ip(&mut out, layout::MY_IP, header.ip);
     put(&mut out, layout::SECONDARY_PORT, &header.secondary_port.to_be_bytes());
     put(&mut out, layout::BUS_PORT, &header.bus_port.to_be_bytes());
-    put(&mut out, layout::FLAGS, &header.flags.0.to_be_bytes());
+    put(&mut out, layout::FLAGS, &header.flags.bits().to_be_bytes());
     out[layout::STATE] = u8::from(!header.cluster_ok);
-    out[layout::MESSAGE_FLAGS] = header.message_flags.0;
+    out[layout::MESSAGE_FLAGS] = header.message_flags.bits();
     out
 }
 
@@ -123,7 +123,7 @@ fn append_gossip(out: &mut Vec<u8>, entry: &Gossip) {
     put_ip(&mut fields, gossip::IP, entry.ip);
     put(&mut fields, gossip::PORT, &entry.port.to_be_bytes());
     put(&mut fields, gossip::BUS_PORT, &entry.bus_port.to_be_bytes());
-    put(&mut fields, gossip::FLAGS, &entry.flags.0.to_be_bytes());
+    put(&mut fields, gossip::FLAGS, &entry.flags.bits().to_be_bytes());
     put(&mut fields, gossip::SECONDARY_PORT, &entry.secondary_port.to_be_bytes());
     out.extend_from_slice(&fields);
 }

@@ -23,87 +23,58 @@ pub use layout::HEADER_LEN;
 use std::net::IpAddr;
 use tessera_slot::{Epoch, NodeId, Offset, SlotSet};
 
-/// The `flags` of a node in headers and gossip.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub struct NodeFlags(pub u16);
-
-impl NodeFlags {
-    /// The node is a primary.
-    pub const PRIMARY: NodeFlags = NodeFlags(1);
-    /// The node is a replica.
-    pub const REPLICA: NodeFlags = NodeFlags(1 << 1);
-    /// The sender cannot reach the node.
-    pub(crate) const PFAIL: NodeFlags = NodeFlags(1 << 2);
-    /// A majority has agreed that the node has failed.
-    pub(crate) const FAIL: NodeFlags = NodeFlags(1 << 3);
-    /// The node is the sender itself.
-    pub(crate) const MYSELF: NodeFlags = NodeFlags(1 << 4);
-    /// The first packets are still being exchanged; the name is not known yet.
-    pub(crate) const HANDSHAKE: NodeFlags = NodeFlags(1 << 5);
-    /// The node's address is not known.
-    pub(crate) const NOADDR: NodeFlags = NodeFlags(1 << 6);
-    /// MEET is to be sent to the node.
-    pub const MEET: NodeFlags = NodeFlags(1 << 7);
-    /// The primary has, or had, replicas: others may migrate to it.
-    pub(crate) const MIGRATE_TO: NodeFlags = NodeFlags(1 << 8);
-    /// The replica will not stand for election.
-    pub(crate) const NOFAILOVER: NodeFlags = NodeFlags(1 << 9);
-    /// The node understands ping extensions.
-    pub const EXTENSIONS: NodeFlags = NodeFlags(1 << 10);
-    /// The node understands light headers.
-    pub const LIGHT_HEADERS: NodeFlags = NodeFlags(1 << 11);
-
-    /// Whether any of `other`'s bits is set.
-    pub fn has(self, other: NodeFlags) -> bool {
-        self.0 & other.0 != 0
+bitflags::bitflags! {
+    /// The `flags` of a node in headers and gossip.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+    pub struct NodeFlags: u16 {
+        /// The node is a primary.
+        const PRIMARY = 1;
+        /// The node is a replica.
+        const REPLICA = 1 << 1;
+        /// The sender cannot reach the node.
+        const PFAIL = 1 << 2;
+        /// A majority has agreed that the node has failed.
+        const FAIL = 1 << 3;
+        /// The node is the sender itself.
+        const MYSELF = 1 << 4;
+        /// The first packets are still being exchanged; the name is not known yet.
+        const HANDSHAKE = 1 << 5;
+        /// The node's address is not known.
+        const NOADDR = 1 << 6;
+        /// MEET is to be sent to the node.
+        const MEET = 1 << 7;
+        /// The primary has, or had, replicas: others may migrate to it.
+        const MIGRATE_TO = 1 << 8;
+        /// The replica will not stand for election.
+        const NOFAILOVER = 1 << 9;
+        /// The node understands ping extensions.
+        const EXTENSIONS = 1 << 10;
+        /// The node understands light headers.
+        const LIGHT_HEADERS = 1 << 11;
     }
 }
 
-impl std::ops::BitOr for NodeFlags {
-    type Output = NodeFlags;
-    fn bitor(self, other: NodeFlags) -> NodeFlags {
-        NodeFlags(self.0 | other.0)
-    }
-}
+bitflags::bitflags! {
+    /// The first byte of a header's message flags.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+    pub struct MessageFlags: u8 {
+        /// The sender, a primary, has paused writes for a manual failover.
+        const PAUSED = 1;
+        /// Vote for the sender although its primary has not failed.
+        const FORCE_ACK = 1 << 1;
+        /// The sender understands ping extensions; some may follow the gossip section.
+        const EXT_DATA = 1 << 2;
 
-impl std::ops::BitOrAssign for NodeFlags {
-    fn bitor_assign(&mut self, other: NodeFlags) {
-        self.0 |= other.0;
-    }
-}
+        // The following bits are Tessera's own. Redis and Valkey ignore them.
 
-/// The first byte of a header's message flags.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-pub struct MessageFlags(pub u8);
-
-impl MessageFlags {
-    /// The sender, a primary, has paused writes for a manual failover.
-    pub const PAUSED: MessageFlags = MessageFlags(1);
-    /// Vote for the sender although its primary has not failed.
-    pub const FORCE_ACK: MessageFlags = MessageFlags(1 << 1);
-    /// The sender understands ping extensions; some may follow the gossip section.
-    pub const EXT_DATA: MessageFlags = MessageFlags(1 << 2);
-
-    // The following bits are Tessera's own. Redis and Valkey ignore them.
-
-    /// In a pong: the sender knows or expects another owner of slots that the ping has claimed.
-    pub const DISPUTES: MessageFlags = MessageFlags(1 << 4);
-    /// In a pong: the sender has saved the ping's claim, and has not voted against it.
-    pub const ACCEPTS: MessageFlags = MessageFlags(1 << 5);
-    /// The sender claims slots that no majority has confirmed yet. Its pings ask for a verdict.
-    pub const PROVISIONAL: MessageFlags = MessageFlags(1 << 6);
-    /// The sender is loading its files, so its offset does not count yet.
-    pub const LOADING: MessageFlags = MessageFlags(1 << 7);
-
-    /// Whether any of `other`'s bits is set.
-    pub fn has(self, other: MessageFlags) -> bool {
-        self.0 & other.0 != 0
-    }
-}
-
-impl std::ops::BitOrAssign for MessageFlags {
-    fn bitor_assign(&mut self, other: MessageFlags) {
-        self.0 |= other.0;
+        /// In a pong: the sender knows or expects another owner of slots that the ping has claimed.
+        const DISPUTES = 1 << 4;
+        /// In a pong: the sender has saved the ping's claim, and has not voted against it.
+        const ACCEPTS = 1 << 5;
+        /// The sender claims slots that no majority has confirmed yet. Its pings ask for a verdict.
+        const PROVISIONAL = 1 << 6;
+        /// The sender is loading its files, so its offset does not count yet.
+        const LOADING = 1 << 7;
     }
 }
 

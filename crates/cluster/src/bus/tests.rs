@@ -36,9 +36,11 @@ fn headers() -> impl Strategy<Value = Header> {
             port: ports.0,
             secondary_port: ports.1,
             bus_port: ports.2,
-            flags: NodeFlags(flags),
+            flags: NodeFlags::from_bits_retain(flags),
             cluster_ok,
-            message_flags: MessageFlags(message_flags | MessageFlags::EXT_DATA.0),
+            message_flags: MessageFlags::from_bits_retain(
+                message_flags | MessageFlags::EXT_DATA.bits(),
+            ),
         },
     )
 }
@@ -52,7 +54,7 @@ fn gossips() -> impl Strategy<Value = Gossip> {
             ip,
             port: numbers.0,
             bus_port: numbers.1,
-            flags: NodeFlags(numbers.2),
+            flags: NodeFlags::from_bits_retain(numbers.2),
             secondary_port: numbers.3,
         },
     )

@@ -108,7 +108,7 @@ impl Cluster {
                 let deleted = self.open.provisional.deleted_by(header, self.id());
                 self.confirm(&deleted, "Their former owner");
             }
-        } else if header.message_flags.has(MessageFlags::PROVISIONAL) {
+        } else if header.message_flags.contains(MessageFlags::PROVISIONAL) {
             let verdict =
                 if self.accepts(header) { MessageFlags::ACCEPTS } else { MessageFlags::DISPUTES };
             self.send_ping_with(link, PingKind::Pong, verdict);

@@ -13,14 +13,14 @@ impl Cluster {
     pub(super) fn take_gossip(&mut self, sender: NodeId, section: &[Gossip]) {
         let sender_votes = self.nodes.get(sender).is_some_and(Node::is_voter);
         for entry in section {
-            if entry.node == self.id() || entry.flags.has(NodeFlags::HANDSHAKE) {
+            if entry.node == self.id() || entry.flags.contains(NodeFlags::HANDSHAKE) {
                 continue;
             }
             let Some(node) = self.nodes.get(entry.node) else {
                 self.add_gossiped(sender, entry);
                 continue;
             };
-            let is_unreachable = entry.flags.has(NodeFlags::PFAIL | NodeFlags::FAIL);
+            let is_unreachable = entry.flags.intersects(NodeFlags::PFAIL | NodeFlags::FAIL);
             let is_lost = self.is_lost(node, entry);
             if !is_unreachable && !is_lost && node.reports.is_empty() {
                 continue;
@@ -44,7 +44,7 @@ impl Cluster {
     /// A node that we cannot reach may have moved: others who reach it say where it is.
     fn take_gossiped_address(&mut self, entry: &Gossip) {
         let Some(node) = self.nodes.get(entry.node) else { return };
-        let reachable_to_sender = !entry.flags.has(NodeFlags::PFAIL | NodeFlags::FAIL);
+        let reachable_to_sender = !entry.flags.intersects(NodeFlags::PFAIL | NodeFlags::FAIL);
         let address = address_in(entry, self.context.config());
         if self.is_lost(node, entry) && reachable_to_sender && address.ip.is_some() {
             self.links.set_address(&mut self.nodes, &mut self.context, entry.node, address);
@@ -57,7 +57,7 @@ impl Cluster {
         let now = self.context.now();
         let source = Source::Gossip(sender);
         if entry.ip.is_none()
-            || entry.flags.has(NodeFlags::NOADDR)
+            || entry.flags.contains(NodeFlags::NOADDR)
             || self.forgotten.is_banned(entry.node, now)
             || !self.make_place(source)
         {
@@ -68,7 +68,7 @@ impl Cluster {
         node.source = Some(source);
         node.address = address_in(entry, self.context.config());
         node.role = Role::from_flags(entry.flags);
-        if entry.flags.has(NodeFlags::FAIL) {
+        if entry.flags.contains(NodeFlags::FAIL) {
             node.health = Health::Failed { since: now, gone: false };
         }
         self.nodes.insert(node);

@@ -202,14 +202,14 @@ impl Cluster {
         let heard = self.attention.hearing_time(self.context.now());
         let Some(node) = self.nodes.get_mut(sender) else { return };
         node.heard(heard);
-        node.extensions |= header.message_flags.has(MessageFlags::EXT_DATA);
-        node.light_headers = header.flags.has(NodeFlags::LIGHT_HEADERS);
+        node.extensions |= header.message_flags.contains(MessageFlags::EXT_DATA);
+        node.light_headers = header.flags.contains(NodeFlags::LIGHT_HEADERS);
         if node.in_handshake() {
             return;
         }
         node.offset = header.offset;
         self.ownership().take_epochs(sender, header);
-        if header.message_flags.has(MessageFlags::PAUSED) {
+        if header.message_flags.contains(MessageFlags::PAUSED) {
             self.primary_has_paused(sender, header.offset);
         }
     }
@@ -221,7 +221,7 @@ impl Cluster {
         header: &Header,
         kind: PingKind,
     ) -> Go {
-        let is_provisional = header.message_flags.has(MessageFlags::PROVISIONAL);
+        let is_provisional = header.message_flags.contains(MessageFlags::PROVISIONAL);
         if kind != PingKind::Pong {
             let is_refused = sender.is_none()
                 && kind == PingKind::Meet
@@ -251,10 +251,10 @@ impl Cluster {
         }
         if let Some(id) = sender {
             if let Some(node) = self.nodes.get_mut(id) {
-                node.no_failover = header.flags.has(NodeFlags::NOFAILOVER);
+                node.no_failover = header.flags.contains(NodeFlags::NOFAILOVER);
                 node.is_provisional = is_provisional;
                 node.is_loading =
-                    node.no_failover && header.message_flags.has(MessageFlags::LOADING);
+                    node.no_failover && header.message_flags.contains(MessageFlags::LOADING);
             }
             if kind == PingKind::Ping {
                 self.membership().take_address(id, link, header);

@@ -35,8 +35,8 @@ impl Cluster {
     /// still know this node, and only this reply tells them its new shard.
     pub(super) fn reply_to_stranger(&mut self, link: LinkId, header: &Header) {
         let mut extensions = Vec::new();
-        if header.message_flags.has(MessageFlags::EXT_DATA) {
-            let knows_clients = header.flags.has(NodeFlags::LIGHT_HEADERS);
+        if header.message_flags.contains(MessageFlags::EXT_DATA) {
+            let knows_clients = header.flags.contains(NodeFlags::LIGHT_HEADERS);
             let (me, now) = (self.nodes.me(), self.context.now());
             extensions = gossip::extensions(me, &Forgotten::default(), now, knows_clients);
         }

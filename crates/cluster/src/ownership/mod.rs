@@ -79,7 +79,7 @@ impl Ownership<'_> {
         {
             self.open.has_outdone(sender);
         }
-        let may_be_provisional = header.message_flags.has(MessageFlags::PROVISIONAL);
+        let may_be_provisional = header.message_flags.contains(MessageFlags::PROVISIONAL);
         if is_news {
             let (epoch, slots) = (header.config_epoch, &header.slots);
             let claim = Claim { epoch, slots, has_replaced_me, may_be_provisional };

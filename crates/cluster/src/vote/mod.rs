@@ -205,7 +205,7 @@ impl Voter<'_> {
         if self.predecessor_may_vote() {
             return Some("my predecessor may not know yet that I have its vote".to_owned());
         }
-        if header.message_flags.has(MessageFlags::FORCE_ACK) {
+        if header.message_flags.contains(MessageFlags::FORCE_ACK) {
             return None;
         }
         let gives_way = self.gives_way_since.filter(|_| primary == self.nodes.my_id());
@@ -232,7 +232,9 @@ impl Voter<'_> {
         let primary = node.primary().and_then(|id| self.nodes.get(id));
         let Some(primary) = primary else { return Err("I don't know its primary".to_owned()) };
         let gives_way = primary.id == self.nodes.my_id() && self.gives_way_since.is_some();
-        if !primary.has_failed() && !gives_way && !header.message_flags.has(MessageFlags::FORCE_ACK)
+        if !primary.has_failed()
+            && !gives_way
+            && !header.message_flags.contains(MessageFlags::FORCE_ACK)
         {
             return Err("its primary is up".to_owned());
         }

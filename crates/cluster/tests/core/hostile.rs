@@ -36,8 +36,8 @@ fn headers() -> impl Strategy<Value = Header> {
             made.sender = id(sender);
             made.current_epoch = current;
             made.config_epoch = config;
-            made.flags = NodeFlags(flags);
-            made.message_flags = MessageFlags(message);
+            made.flags = NodeFlags::from_bits_retain(flags);
+            made.message_flags = MessageFlags::from_bits_retain(message);
             if !usual {
                 made.slots = slots;
                 made.primary = primary;
@@ -57,7 +57,7 @@ fn gossips() -> impl Strategy<Value = Gossip> {
         ip: Some([127, 0, 0, host].into()),
         port: 7000,
         bus_port: 17_000,
-        flags: NodeFlags(flags),
+        flags: NodeFlags::from_bits_retain(flags),
         secondary_port: 0,
     })
 }

@@ -7,7 +7,7 @@ use tessera_cluster::{CannotTake, Effect, LinkId};
 use tessera_slot::{Epoch, Slot, SlotSet, SlotState};
 
 /// The reply of a Redis or Valkey node.
-const NO_VERDICT: MessageFlags = MessageFlags(0);
+const NO_VERDICT: MessageFlags = MessageFlags::empty();
 
 fn started(me: u8) -> Node {
     let mut node = Node::from_conf(&three_shards(me));
@@ -73,7 +73,7 @@ fn a_source_without_verdicts_confirms_the_claim_by_giving_the_slots_up() {
         for _ in 0..3 {
             node.receive(link, pong.clone(), ping(PingKind::Pong));
         }
-        assert_eq!(pong_flags(&mut node, header(2)).has(MessageFlags::PROVISIONAL), !serves);
+        assert_eq!(pong_flags(&mut node, header(2)).contains(MessageFlags::PROVISIONAL), !serves);
     }
 }
 
@@ -83,7 +83,7 @@ fn a_replica_of_the_source_confirms_nothing_by_following_the_target() {
     for _ in 0..3 {
         node.receive(link, Header { primary: Some(id(3)), ..header(4) }, ping(PingKind::Pong));
     }
-    assert!(pong_flags(&mut node, header(2)).has(MessageFlags::PROVISIONAL));
+    assert!(pong_flags(&mut node, header(2)).contains(MessageFlags::PROVISIONAL));
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn pong_flags(node: &mut Node, header: Header) -> MessageFlags {
 #[test]
 fn a_claim_is_still_provisional_after_a_restart_and_yields_to_an_election() {
     let mut node = restarted(target().0);
-    assert!(pong_flags(&mut node, header(2)).has(MessageFlags::PROVISIONAL));
+    assert!(pong_flags(&mut node, header(2)).contains(MessageFlags::PROVISIONAL));
     hear(&mut node, claim(4, 10, true));
     assert!(!node.cluster.claims().slots.contains(Slot::MIN));
 }
@@ -128,7 +128,7 @@ fn provisional_claim() -> Header {
 #[test]
 fn a_voter_disputes_a_claim_while_its_vote_may_give_the_slots_away() {
     let mut node = Node::from_conf(&three_shards(2));
-    assert!(pong_flags(&mut node, provisional_claim()).has(MessageFlags::ACCEPTS));
+    assert!(pong_flags(&mut node, provisional_claim()).contains(MessageFlags::ACCEPTS));
 
     for restarts in [false, true] {
         let mut node = Node::from_conf(&three_shards(2));
@@ -137,12 +137,12 @@ fn a_voter_disputes_a_claim_while_its_vote_may_give_the_slots_away() {
         node.receive(link, request, Body::AuthRequest);
         let mut node = if restarts { restarted(node) } else { node };
         assert!(
-            pong_flags(&mut node, provisional_claim()).has(MessageFlags::DISPUTES),
+            pong_flags(&mut node, provisional_claim()).contains(MessageFlags::DISPUTES),
             "{restarts}"
         );
         node.pass(4000);
         assert!(
-            pong_flags(&mut node, provisional_claim()).has(MessageFlags::ACCEPTS),
+            pong_flags(&mut node, provisional_claim()).contains(MessageFlags::ACCEPTS),
             "{restarts}"
         );
     }

@@ -48,7 +48,7 @@ const TAKEN: &[&str] = &[
 ];
 
 /// The flags that bar a command from the admin port even if its family is listed.
-const SLOW: Flags = Flags::EXCLUSIVE.or(Flags::YIELDS);
+const SLOW: Flags = Flags::EXCLUSIVE.union(Flags::YIELDS);
 
 /// By index: whether the command runs on the admin port.
 static RUNS: LazyLock<Box<[bool]>> = LazyLock::new(|| {
@@ -57,7 +57,7 @@ static RUNS: LazyLock<Box<[bool]>> = LazyLock::new(|| {
         let family = parent.unwrap_or(command).name;
         (is_taken(family) || is_taken(&joined_name(command, parent)))
             && !command.has_keys()
-            && !command.flags.any(SLOW)
+            && !command.flags.intersects(SLOW)
     };
     let parent_of = |parent: Option<u32>| parent.map(|parent| ALL[parent as usize].command);
     ALL.iter().map(|entry| runs(entry.command, parent_of(entry.parent))).collect()

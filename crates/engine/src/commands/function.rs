@@ -11,8 +11,8 @@ use tessera_rdb::{Checksum, DumpBody, Limits, dump_functions};
 const SCRIPTING: Group = Group::Scripting;
 /// Libraries change with the exclusive global lock, so that the replication log has the changes in
 /// their order.
-const CHANGE: Flags = Flags::NOSCRIPT.or(Flags::WRITE).or(Flags::EXCLUSIVE);
-const LOAD: Flags = CHANGE.or(Flags::DENYOOM);
+const CHANGE: Flags = Flags::NOSCRIPT.union(Flags::WRITE).union(Flags::EXCLUSIVE);
+const LOAD: Flags = CHANGE.union(Flags::DENYOOM);
 const SUCCEEDED: &[&str] = &["request_policy:all_shards", "response_policy:all_succeeded"];
 
 pub(super) const FUNCTION: Command = Command::new("function", -2, container)
@@ -39,7 +39,7 @@ pub(super) const FUNCTION: Command = Command::new("function", -2, container)
             "Forgets all libraries.",
             "[ASYNC|SYNC]",
         ),
-        Command::new("help", 2, show_help).flags(Flags::LOADING.or(Flags::STALE)).doc(
+        Command::new("help", 2, show_help).flags(Flags::LOADING.union(Flags::STALE)).doc(
             SCRIPTING,
             "7.0.0",
             "O(1)",
@@ -47,7 +47,7 @@ pub(super) const FUNCTION: Command = Command::new("function", -2, container)
             "",
         ),
         Command::new("kill", 2, kill)
-            .flags(Flags::NOSCRIPT.or(Flags::ALLOW_BUSY))
+            .flags(Flags::NOSCRIPT.union(Flags::ALLOW_BUSY))
             .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
             .doc(SCRIPTING, "7.0.0", "O(1)", "Ends a function that runs for long.", ""),
         Command::new("list", -2, list)
@@ -75,7 +75,7 @@ pub(super) const FUNCTION: Command = Command::new("function", -2, container)
             "serialized-value [FLUSH|APPEND|REPLACE]",
         ),
         Command::new("stats", 2, stats)
-            .flags(Flags::NOSCRIPT.or(Flags::ALLOW_BUSY))
+            .flags(Flags::NOSCRIPT.union(Flags::ALLOW_BUSY))
             .tips(&[
                 "nondeterministic_output",
                 "request_policy:all_shards",

@@ -9,9 +9,9 @@ use tessera_config::Glob;
 use tessera_resp::Reply;
 use tessera_slot::Slot;
 
-const ALWAYS: Flags = Flags::PUBSUB.or(Flags::LOADING).or(Flags::STALE);
-const SUBSCRIBING: Flags = ALWAYS.or(Flags::NOSCRIPT).or(Flags::IN_PUBSUB);
-const PUBLISHING: Flags = ALWAYS.or(Flags::FAST).or(Flags::MAY_REPLICATE);
+const ALWAYS: Flags = Flags::PUBSUB.union(Flags::LOADING).union(Flags::STALE);
+const SUBSCRIBING: Flags = ALWAYS.union(Flags::NOSCRIPT).union(Flags::IN_PUBSUB);
+const PUBLISHING: Flags = ALWAYS.union(Flags::FAST).union(Flags::MAY_REPLICATE);
 
 const fn command(
     name: &'static str,
@@ -134,7 +134,7 @@ const PUBSUB: Command = command(
     )
     .flags(ALWAYS),
     command("help", 2, show_help, "6.2.0", ("O(1)", "Shows the subcommands.", ""))
-        .flags(Flags::LOADING.or(Flags::STALE)),
+        .flags(Flags::LOADING.union(Flags::STALE)),
     command(
         "numpat",
         2,

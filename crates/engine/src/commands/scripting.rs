@@ -8,16 +8,16 @@ use crate::{Args, Cx, Db, Done, Fail};
 const SCRIPTING: Group = Group::Scripting;
 const COST: &str = "Depends on the script that is executed.";
 const WRITER: Flags = Flags::NOSCRIPT
-    .or(Flags::SKIP_MONITOR)
-    .or(Flags::MAY_REPLICATE)
-    .or(Flags::NO_MANDATORY_KEYS)
-    .or(Flags::STALE);
+    .union(Flags::SKIP_MONITOR)
+    .union(Flags::MAY_REPLICATE)
+    .union(Flags::NO_MANDATORY_KEYS)
+    .union(Flags::STALE);
 const READER: Flags = Flags::NOSCRIPT
-    .or(Flags::SKIP_MONITOR)
-    .or(Flags::NO_MANDATORY_KEYS)
-    .or(Flags::STALE)
-    .or(Flags::READONLY);
-const SCRIPT: Flags = Flags::NOSCRIPT.or(Flags::STALE);
+    .union(Flags::SKIP_MONITOR)
+    .union(Flags::NO_MANDATORY_KEYS)
+    .union(Flags::STALE)
+    .union(Flags::READONLY);
+const SCRIPT: Flags = Flags::NOSCRIPT.union(Flags::STALE);
 
 /// A command that runs a script, whose number of keys is the second argument.
 const fn runner(
@@ -140,7 +140,7 @@ pub(super) const COMMANDS: &[Command] = &[
                 "Forgets all scripts.",
                 "[ASYNC|SYNC]",
             ),
-            Command::new("help", 2, show_help).flags(Flags::LOADING.or(Flags::STALE)).doc(
+            Command::new("help", 2, show_help).flags(Flags::LOADING.union(Flags::STALE)).doc(
                 SCRIPTING,
                 "5.0.0",
                 "O(1)",
@@ -148,7 +148,7 @@ pub(super) const COMMANDS: &[Command] = &[
                 "",
             ),
             Command::new("kill", 2, kill)
-                .flags(Flags::NOSCRIPT.or(Flags::ALLOW_BUSY))
+                .flags(Flags::NOSCRIPT.union(Flags::ALLOW_BUSY))
                 .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
                 .doc(SCRIPTING, "2.6.0", "O(1)", "Ends a script that runs for long.", ""),
             Command::new("load", 3, load_script).flags(SCRIPT).tips(ALL_NODES).doc(

@@ -6,18 +6,18 @@ use crate::table::command::{Command, Flags, Group, KeyUse, Role};
 use crate::{Args, Cx, Db, Done, Fail};
 
 const TRANSACTIONS: Group = Group::Transactions;
-const ALWAYS: Flags = Flags::NOSCRIPT.or(Flags::LOADING).or(Flags::STALE);
-const FAST: Flags = ALWAYS.or(Flags::FAST).or(Flags::ALLOW_BUSY);
+const ALWAYS: Flags = Flags::NOSCRIPT.union(Flags::LOADING).union(Flags::STALE);
+const FAST: Flags = ALWAYS.union(Flags::FAST).union(Flags::ALLOW_BUSY);
 
 pub(super) const COMMANDS: &[Command] = &[
-    Command::new("multi", 1, multi).flags(FAST.or(Flags::NO_MULTI)).doc(
+    Command::new("multi", 1, multi).flags(FAST.union(Flags::NO_MULTI)).doc(
         TRANSACTIONS,
         "1.2.0",
         "O(1)",
         "Begins a transaction: the commands that follow are kept until EXEC.",
         "",
     ),
-    Command::new("exec", 1, exec).role(Role::Exec).flags(ALWAYS.or(Flags::SKIP_SLOWLOG)).doc(
+    Command::new("exec", 1, exec).role(Role::Exec).flags(ALWAYS.union(Flags::SKIP_SLOWLOG)).doc(
         TRANSACTIONS,
         "1.2.0",
         "Depends on the commands of the transaction",
@@ -32,7 +32,7 @@ pub(super) const COMMANDS: &[Command] = &[
         "",
     ),
     Command::new("watch", -2, watch)
-        .flags(FAST.or(Flags::NO_MULTI))
+        .flags(FAST.union(Flags::NO_MULTI))
         .keys(1, -1, 1)
         .uses(&[KeyUse::RO])
         .doc(

@@ -11,7 +11,7 @@ use tessera_store::Busy;
 
 /// Commands that are refused while the disk does not take what is to be kept: writes, and PING, so
 /// that whoever watches the server hears of it.
-const REFUSED_WITHOUT_DISK: Flags = Flags::WRITE.or(Flags::SAYS_HEALTH);
+const REFUSED_WITHOUT_DISK: Flags = Flags::WRITE.union(Flags::SAYS_HEALTH);
 
 impl Engine {
     /// The checks before a command may run, apart from that of its slot.
@@ -27,14 +27,14 @@ impl Engine {
             return Err(Fail::Arity(commands::full_name(command).into()).into());
         }
         if !session.authenticated
-            && !command.flags.has(Flags::NO_AUTH)
+            && !command.flags.contains(Flags::NO_AUTH)
             // It may have been opened since the client connected.
             && !self.admits_everybody()
         {
             return Err(crate::exec::unknown::not_authenticated().into());
         }
         let mode = self.mode();
-        if mode.any(Mode::RESTRICTED)
+        if mode.intersects(Mode::RESTRICTED)
             && let Err(denied) = self.check_access(session, entry, args)
             // A source may write, but need not have @dangerous, to which RESTORE belongs.
             && !(session.brings_slots() && command.name == "restore" && denied == Denied::Command)
@@ -42,7 +42,7 @@ impl Engine {
             let stats = self.stats.thread(iteration.thread);
             return Err(self.deny(session, stats, denied, entry, args, iteration.now).into());
         }
-        if session.subscriptions.is_some() && !command.flags.has(Flags::IN_PUBSUB) {
+        if session.subscriptions.is_some() && !command.flags.contains(Flags::IN_PUBSUB) {
             crate::push::pubsub::check_mode(session, command)?;
         }
         if mode.is_plain() || session.is_primary {
@@ -71,51 +71,54 @@ impl Engine {
         iteration: &Iteration<'_>,
         session: &Session,
     ) -> Result<(), Refusal> {
-        if flags.has(Flags::SAYS_HEALTH)
+        if flags.contains(Flags::SAYS_HEALTH)
             && let Some(fail) = self.busy_health()
         {
             return Err(fail.into());
         }
         if session.takes_redirects
-            && mode.any(Mode::REPLICA)
+            && mode.intersects(Mode::REPLICA)
             && let Some(refusal) = self.redirect_to_primary(flags, mode, session)
         {
             return Err(refusal);
         }
         // A load may wait for the end of a script, so the commands that kill one must run.
-        let text = if mode.any(Mode::LOADING) && !flags.any(Flags::LOADING.or(Flags::ALLOW_BUSY))
-            || mode.any(Mode::ASYNC_LOADING) && flags.has(Flags::NO_ASYNC_LOADING)
+        let text = if mode.intersects(Mode::LOADING)
+            && !flags.intersects(Flags::LOADING.union(Flags::ALLOW_BUSY))
+            || mode.intersects(Mode::ASYNC_LOADING) && flags.contains(Flags::NO_ASYNC_LOADING)
         {
             if self.host().is_load_brief() {
                 return Err(Refusal::Wait(Park::Locked(Busy::GLOBAL)));
             }
             "LOADING Redis is loading the dataset in memory"
-        } else if mode.any(Mode::STALE)
+        } else if mode.intersects(Mode::STALE)
             && !iteration.config.replication.replica_serve_stale_data
-            && !flags.has(Flags::STALE)
+            && !flags.contains(Flags::STALE)
         {
             "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'."
-        } else if mode.any(Mode::DISK_ERROR) && flags.any(REFUSED_WITHOUT_DISK) {
+        } else if mode.intersects(Mode::DISK_ERROR) && flags.intersects(REFUSED_WITHOUT_DISK) {
             return Err(Fail::text(self.host().disk_error()).into());
-        } else if flags.any(PROPAGATED) && mode.any(Mode::WRITES_PAUSED.or(Mode::DISK_BEHIND)) {
+        } else if flags.intersects(PROPAGATED)
+            && mode.intersects(Mode::WRITES_PAUSED.union(Mode::DISK_BEHIND))
+        {
             return Err(Refusal::Wait(Park::WritesPaused));
-        } else if flags.has(Flags::WRITE)
-            && mode.any(Mode::READ_ONLY)
-            && (!mode.any(Mode::CLUSTER) || matches!(keys, Keys::None) && !is_exec)
+        } else if flags.contains(Flags::WRITE)
+            && mode.intersects(Mode::READ_ONLY)
+            && (!mode.intersects(Mode::CLUSTER) || matches!(keys, Keys::None) && !is_exec)
         {
             // In a cluster a command with keys is redirected to the primary instead.
             "READONLY You can't write against a read only replica."
-        } else if flags.has(Flags::WRITE)
-            && mode.any(Mode::FEW_REPLICAS)
-            && !mode.any(Mode::REPLICA)
+        } else if flags.contains(Flags::WRITE)
+            && mode.intersects(Mode::FEW_REPLICAS)
+            && !mode.intersects(Mode::REPLICA)
             // The source of a slot migration has accepted these writes already.
             && !session.brings_slots()
         {
             "NOREPLICAS Not enough good replicas to write."
-        } else if mode.any(Mode::PAUSED)
+        } else if mode.intersects(Mode::PAUSED)
             && session.info.kind() != ClientKind::Replica
             && !session.info.admin
-            && self.is_held_back(flags.any(PROPAGATED), iteration.now)
+            && self.is_held_back(flags.intersects(PROPAGATED), iteration.now)
         {
             return Err(Refusal::Wait(Park::WritesPaused));
         } else {

@@ -18,7 +18,7 @@ use tessera_slot::Offset;
 use tessera_store::{AllSlots, Busy, ExclusiveGuard, KeyHash, MemberHash, SharedGuard};
 
 /// Commands that may be propagated to replicas: they are held back while writes are paused.
-pub(crate) const PROPAGATED: Flags = Flags::WRITE.or(Flags::MAY_REPLICATE);
+pub(crate) const PROPAGATED: Flags = Flags::WRITE.union(Flags::MAY_REPLICATE);
 
 /// A request that has been looked up.
 #[derive(Clone, Copy)]
@@ -44,7 +44,8 @@ impl Prepared {
     #[inline]
     pub fn yields(&self) -> bool {
         self.command.is_some_and(|command| {
-            command.flags.has(Flags::YIELDS) || matches!(command.role, Role::Script(_) | Role::Exec)
+            command.flags.contains(Flags::YIELDS)
+                || matches!(command.role, Role::Script(_) | Role::Exec)
         })
     }
 }
@@ -193,7 +194,7 @@ impl Engine {
         };
         let mode = self.mode();
         let mut db = self.db(iteration, session, mode, locks, command.flags);
-        if mode.any(GUARDED)
+        if mode.intersects(GUARDED)
             && let Some(redirect) = self.redirect(&mut db, session, command, args, Holds::Await)
         {
             drop(db);
@@ -208,7 +209,7 @@ impl Engine {
         let context = iteration.context(self);
         let called =
             self.call(&mut db, context, session, (command, prepared.index), args, reply, may_block);
-        if called.has_changed && mode.any(Mode::REPLICA) && !session.is_primary {
+        if called.has_changed && mode.intersects(Mode::REPLICA) && !session.is_primary {
             self.note_replica_keys(&mut db, command, args);
         }
         let left = self.serve_after(
@@ -260,7 +261,7 @@ impl Engine {
         if command.role.is_script() {
             let places = command.keys.positions(args)?;
             iteration.hashes.extend(places.into_iter().map(|at| self.keyspace.locate(args.at(at))));
-            if self.mode().any(Mode::CLUSTER)
+            if self.mode().intersects(Mode::CLUSTER)
                 && iteration.hashes.windows(2).any(|pair| pair[0].slot() != pair[1].slot())
             {
                 *global = Some(alone.share(iteration.thread));
@@ -273,7 +274,7 @@ impl Engine {
     /// Whether a call runs with the exclusive global lock.
     #[inline]
     pub(crate) fn runs_alone(&self, command: &Command, args: Args<'_>) -> bool {
-        command.runs_alone(args, self.mode().any(Mode::CLUSTER))
+        command.runs_alone(args, self.mode().intersects(Mode::CLUSTER))
             || command.role.is_script()
                 && self.scripts.has_walkers()
                 && self.script_reach(command, args) == Reach::Everything
@@ -315,10 +316,10 @@ impl Engine {
         // A write that has come so far came before the pause: what it removes, replicas must be
         // told.
         let is_kept = || {
-            !flags.any(PROPAGATED)
-                && (mode.any(Mode::KEEPS_EXPIRED) || self.pause_end(iteration.now).is_some())
+            !flags.intersects(PROPAGATED)
+                && (mode.intersects(Mode::KEEPS_EXPIRED) || self.pause_end(iteration.now).is_some())
         };
-        let is_source = session.is_import_source && mode.any(Mode::IMPORTS);
+        let is_source = session.is_import_source && mode.intersects(Mode::IMPORTS);
         Db {
             locks,
             keyspace: &self.keyspace,
@@ -402,7 +403,7 @@ impl Engine {
             }
         }
         let Cx { outcome, mut after, error_is_counted, .. } = cx;
-        if self.mode().any(Mode::MONITORED) {
+        if self.mode().intersects(Mode::MONITORED) {
             self.monitor_call(db, session, command, args, (outcome, now));
         }
         if session.has_tracking()
@@ -489,7 +490,7 @@ impl Engine {
     fn record(&self, cx: &mut Cx<'_>, db: &mut Db<'_, '_>, args: Args<'_>) {
         // A replica's replication log is its primary's: what clients write to a writable replica
         // stays there.
-        if cx.session.is_primary || self.mode().any(Mode::REPLICA) {
+        if cx.session.is_primary || self.mode().intersects(Mode::REPLICA) {
             return;
         }
         self.charge_replicas(cx, db, args);
@@ -532,7 +533,7 @@ impl Engine {
         debug_assert!(
             !self.log.is_active()
                 || cx.propagate != Propagate::AsIs
-                || self.mode().any(Mode::REPLICA),
+                || self.mode().intersects(Mode::REPLICA),
             "the form of a blocking command that does not block is propagated instead"
         );
         cx.stats.bump(|stats| &stats.dirty, cx.dirty);
@@ -589,8 +590,11 @@ impl Engine {
             return Ok(Locks::One(global.lock_within(one.slot(), iteration.wait_budget)?));
         }
         // The append-only file may be that of a server outside a cluster.
-        if self.mode().any(Mode::CLUSTER) && command.role != Role::Inspect && !session.is_primary {
-            debug_assert!(!command.flags.has(Flags::EXCLUSIVE));
+        if self.mode().intersects(Mode::CLUSTER)
+            && command.role != Role::Inspect
+            && !session.is_primary
+        {
+            debug_assert!(!command.flags.contains(Flags::EXCLUSIVE));
             return Err(cross_slot());
         }
         iteration.slots.clear();
@@ -619,7 +623,7 @@ impl Engine {
         reply: &mut Reply,
     ) -> Outcome {
         let mut fail = Fail::text("OOM command not allowed when used memory > 'maxmemory'.");
-        if self.mode().any(Mode::CLUSTER)
+        if self.mode().intersects(Mode::CLUSTER)
             && let Err(other) =
                 self.check_slots(global, iteration, session, prepared, command, args)
         {
@@ -739,7 +743,7 @@ impl From<Fail> for Refusal {
 fn expired_keys(follows: bool, mode: Mode, is_kept: impl FnOnce() -> bool) -> ExpiredKeys {
     if follows {
         ExpiredKeys::Show
-    } else if mode.any(Mode::REPLICA) || mode.any(Mode::WRITES_PAUSED) || is_kept() {
+    } else if mode.intersects(Mode::REPLICA) || mode.intersects(Mode::WRITES_PAUSED) || is_kept() {
         ExpiredKeys::Hide
     } else {
         ExpiredKeys::Remove

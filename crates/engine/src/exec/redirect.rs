@@ -15,11 +15,11 @@ use tessera_store::{Busy, KeyHash};
 const DOWN: &str = "CLUSTERDOWN The cluster is down";
 
 /// The modes in which a command's keys may not be its to use.
-pub(crate) const GUARDED: Mode = Mode::CLUSTER.or(HOLDS);
+pub(crate) const GUARDED: Mode = Mode::CLUSTER.union(HOLDS);
 /// The modes in which a command is not simply served, though its slot is this node's.
-const UNUSUAL: Mode = Mode::CLUSTER_DOWN.or(HOLDS);
+const UNUSUAL: Mode = Mode::CLUSTER_DOWN.union(HOLDS);
 /// The modes in which some commands wait.
-const HOLDS: Mode = Mode::HOLDS_KEYS.or(Mode::HOLDS_SLOTS);
+const HOLDS: Mode = Mode::HOLDS_KEYS.union(Mode::HOLDS_SLOTS);
 
 impl Engine {
     /// The redirection or refusal for a command whose slot is not simply served here. Called under
@@ -52,7 +52,7 @@ impl Engine {
         let slot = calls.iter().find_map(|call| call.hashes.first())?.slot();
         let state = db.locks.guard(slot).state();
         let mode = self.mode();
-        let is_usual = state == SlotState::Served && !mode.any(UNUSUAL);
+        let is_usual = state == SlotState::Served && !mode.intersects(UNUSUAL);
         if is_usual || session.is_primary || only_inspect(calls) {
             return None;
         }
@@ -60,22 +60,22 @@ impl Engine {
             return import.refusal(slot);
         }
         // A slot that has left is redirected at once, while its migration may still hold it.
-        let has_left = mode.any(Mode::CLUSTER) && matches!(state, SlotState::Remote { .. });
-        if mode.any(HOLDS) && !has_left {
+        let has_left = mode.intersects(Mode::CLUSTER) && matches!(state, SlotState::Remote { .. });
+        if mode.intersects(HOLDS) && !has_left {
             if let Some(busy) = self.first_held(calls) {
                 return Some(busy.into());
             }
-            let is_served = state == SlotState::Served && !mode.any(Mode::CLUSTER_DOWN);
-            if is_served || !mode.any(Mode::CLUSTER) {
+            let is_served = state == SlotState::Served && !mode.intersects(Mode::CLUSTER_DOWN);
+            if is_served || !mode.intersects(Mode::CLUSTER) {
                 return None;
             }
         }
         let flags = flags();
         let Some(routing) = self.host().routing() else { return Some(Fail::text(DOWN)) };
-        if calls.iter().all(|call| call.command.flags.has(Flags::PUBSUB)) {
+        if calls.iter().all(|call| call.command.flags.contains(Flags::PUBSUB)) {
             return self.redirect_channel(&routing, slot, session.info.way());
         }
-        if let Some(refusal) = routing.refusal(slot, flags.has(Flags::WRITE)) {
+        if let Some(refusal) = routing.refusal(slot, flags.contains(Flags::WRITE)) {
             return Some(Fail::text(refusal));
         }
         let moved = || routing.moved(slot, session.info.way()).map(Fail::text);
@@ -88,7 +88,7 @@ impl Engine {
             return Some(try_again());
         }
         let state = match state {
-            SlotState::Remote { .. } if session.readonly && !flags.has(Flags::WRITE) => {
+            SlotState::Remote { .. } if session.readonly && !flags.contains(Flags::WRITE) => {
                 routing.replicated_state(slot)
             }
             state => state,
@@ -99,7 +99,7 @@ impl Engine {
                 presence(db, calls).at_source(|| routing.ask(slot, to, session.info.way()))
             }
             SlotState::Importing { .. } => {
-                if !session.asking && !flags.has(Flags::ASKING) {
+                if !session.asking && !flags.contains(Flags::ASKING) {
                     return moved();
                 }
                 let presence = presence(db, calls);
@@ -197,7 +197,7 @@ fn presence(db: &mut Db<'_, '_>, calls: &[Call<'_>]) -> Presence {
     let (mut presence, mut first) = (Presence::default(), None);
     let home = db.index;
     for (index, &Call { command, args, hashes, .. }) in with_databases(db, calls) {
-        if command.flags.has(Flags::PUBSUB) {
+        if command.flags.contains(Flags::PUBSUB) {
             continue;
         }
         db.index = index;
@@ -233,7 +233,7 @@ fn with_databases<'c, 'a>(
 /// Whether one of the calls is a COPY or MOVE into another database.
 fn crosses_databases(db: &Db<'_, '_>, calls: &[Call<'_>]) -> bool {
     with_databases(db, calls).any(|(index, call)| {
-        call.command.flags.has(Flags::OTHER_DATABASE)
+        call.command.flags.contains(Flags::OTHER_DATABASE)
             && crate::commands::destination(call.command, call.args)
                 .is_some_and(|(to, _)| to != index && to < db.keyspace.databases())
     })

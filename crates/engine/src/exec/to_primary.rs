@@ -19,12 +19,13 @@ impl Engine {
         mode: Mode,
         session: &Session,
     ) -> Option<Refusal> {
-        let is_data = flags.has(Flags::WRITE) || flags.has(Flags::READONLY) && !session.readonly;
-        if mode.any(Mode::CLUSTER) || !is_data {
+        let is_data =
+            flags.contains(Flags::WRITE) || flags.contains(Flags::READONLY) && !session.readonly;
+        if mode.intersects(Mode::CLUSTER) || !is_data {
             return None;
         }
         let primary = self.host().followed().0?;
-        if mode.any(Mode::WRITES_PAUSED) {
+        if mode.intersects(Mode::WRITES_PAUSED) {
             return Some(Refusal::Wait(Park::WritesPaused));
         }
         Some(Fail::text(format!("{REDIRECT} {}:{}", primary.host, primary.port)).into())

@@ -36,7 +36,7 @@ impl Engine {
     /// Whether the client may not run a command whatever its subcommand is.
     fn is_denied(&self, session: &Session, parent: &'static Command, args: Args<'_>) -> bool {
         let entry = commands::entry_named(parent.name);
-        self.mode().any(Mode::RESTRICTED)
+        self.mode().intersects(Mode::RESTRICTED)
             && entry.is_some_and(|(index, parent)| {
                 self.check_access(session, (parent, index), args).is_err()
             })

@@ -66,12 +66,12 @@ impl Engine {
             // wait for a whole round.
             let mut global = self.keyspace.enter(thread);
             let mode = self.mode();
-            let keeps_keys = Mode::WRITES_PAUSED.or(Mode::KEEPS_EXPIRED);
-            let is_paused = mode.any(keeps_keys) || self.pause_end(now).is_some();
+            let keeps_keys = Mode::WRITES_PAUSED.union(Mode::KEEPS_EXPIRED);
+            let is_paused = mode.intersects(keeps_keys) || self.pause_end(now).is_some();
             if !self.active_expiry.load(Relaxed) || is_paused {
                 return Expired { removed, complete: true, any: true };
             }
-            if mode.any(Mode::REPLICA) {
+            if mode.intersects(Mode::REPLICA) {
                 drop(global);
                 self.observed.ttls.end_round();
                 removed += self.expire_replica_keys(thread, now);

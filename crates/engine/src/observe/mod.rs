@@ -92,7 +92,7 @@ impl Limits {
 
     /// Bytes of a request from which on a call of this command is timed by itself; 0: each is.
     pub fn single(&self, command: &Command) -> usize {
-        if command.flags.any(Flags::BRIEF) { self.request } else { 0 }
+        if command.flags.intersects(Flags::BRIEF) { self.request } else { 0 }
     }
 
     /// Whether a call may have to be logged.
@@ -190,9 +190,9 @@ impl Engine {
             self.renew_limits();
         }
         let micros = call.nanos / 1000;
-        let event = if command.flags.has(Flags::FAST) { "fast-command" } else { "command" };
+        let event = if command.flags.contains(Flags::FAST) { "fast-command" } else { "command" };
         self.note_delay(event, micros, config, now);
-        if command.flags.has(Flags::SKIP_SLOWLOG) {
+        if command.flags.contains(Flags::SKIP_SLOWLOG) {
             return;
         }
         for about in About::ALL {

@@ -95,7 +95,7 @@ impl Engine {
         args: Args<'_>,
         (origin, now): (Origin, Millis),
     ) {
-        if command.flags.any(Flags::ADMIN) || self.mode().any(Mode::LOADING) {
+        if command.flags.intersects(Flags::ADMIN) || self.mode().intersects(Mode::LOADING) {
             return;
         }
         let write = |line: &mut Vec<u8>| write_call(line, session, command, args, origin);

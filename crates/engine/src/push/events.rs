@@ -128,19 +128,19 @@ impl crate::Engine {
         let publish = |kind: &str, of: &[&[u8]], message: &[&[u8]]| {
             self.publish_here(&channel(kind, &of.concat()), &message.concat(), false);
         };
-        if asked.contains(b'S') {
+        if asked.contains(KeyspaceEvents::FIELDS_BY_KEY) {
             publish("subkeyspace", &[key], &[name, b"|", &fields]);
         }
-        if asked.contains(b'T') {
+        if asked.contains(KeyspaceEvents::FIELDS_BY_EVENT) {
             publish("subkeyevent", &[name], &[&counted(key), b"|", &fields]);
         }
         // A line feed parts the key from the field, so a key that has one would be ambiguous.
-        if asked.contains(b'I') && !key.contains(&b'\n') {
+        if asked.contains(KeyspaceEvents::BY_FIELD) && !key.contains(&b'\n') {
             for field in event.fields {
                 publish("subkeyspaceitem", &[key, b"\n", field], &[name]);
             }
         }
-        if asked.contains(b'V') {
+        if asked.contains(KeyspaceEvents::FIELDS_BY_EVENT_AND_KEY) {
             publish("subkeyspaceevent", &[name, b"|", key], &[&fields]);
         }
     }
@@ -194,8 +194,11 @@ impl<'a> Notifier<'a> {
         key: &[u8],
         fields: &[Vec<u8>],
     ) {
-        let (by_key, by_event) = (self.asked.contains(b'K'), self.asked.contains(b'E'));
-        if self.asked.contains(class.letter())
+        let (by_key, by_event) = (
+            self.asked.contains(KeyspaceEvents::BY_KEY),
+            self.asked.contains(KeyspaceEvents::BY_EVENT),
+        );
+        if self.asked.has_letter(class.letter())
             && (by_key || by_event || !fields.is_empty())
             && let Some(sink) = self.sink.get()
         {

@@ -9,7 +9,8 @@ use crate::{Args, Engine};
 use tessera_script::{ScriptFlags, script_flags};
 
 /// The properties of a call that the script's own flags decide.
-const DECLARED: Flags = Flags::WRITE.or(Flags::DENYOOM).or(Flags::STALE).or(Flags::MAY_REPLICATE);
+const DECLARED: Flags =
+    Flags::WRITE.union(Flags::DENYOOM).union(Flags::STALE).union(Flags::MAY_REPLICATE);
 
 impl Engine {
     /// The properties of a call: those of its command, unless that runs a script which declares
@@ -18,7 +19,7 @@ impl Engine {
     pub(crate) fn flags_of(&self, command: &Command, args: Args<'_>) -> Flags {
         let Role::Script(by) = command.role else { return command.flags };
         match self.declared_flags(by, args) {
-            Some(declared) => command.flags.without(DECLARED).or(as_command(declared)),
+            Some(declared) => command.flags.difference(DECLARED).union(as_command(declared)),
             None => command.flags,
         }
     }
@@ -42,15 +43,15 @@ impl Engine {
 
 /// The properties of a command that does what a script declares.
 fn as_command(declared: ScriptFlags) -> Flags {
-    let mut flags = Flags::NONE;
-    if !declared.has(ScriptFlags::NO_WRITES) {
-        flags = flags.or(Flags::WRITE);
-        if !declared.has(ScriptFlags::ALLOW_OOM) {
-            flags = flags.or(Flags::DENYOOM);
+    let mut flags = Flags::empty();
+    if !declared.contains(ScriptFlags::NO_WRITES) {
+        flags = flags.union(Flags::WRITE);
+        if !declared.contains(ScriptFlags::ALLOW_OOM) {
+            flags = flags.union(Flags::DENYOOM);
         }
     }
-    if declared.has(ScriptFlags::ALLOW_STALE) {
-        flags = flags.or(Flags::STALE);
+    if declared.contains(ScriptFlags::ALLOW_STALE) {
+        flags = flags.union(Flags::STALE);
     }
     flags
 }

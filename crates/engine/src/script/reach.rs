@@ -89,7 +89,7 @@ impl Reach {
 
     /// The reach of a script with this source that declares `flags`.
     pub(super) fn with(self, flags: Option<ScriptFlags>) -> Reach {
-        let crosses = flags.is_some_and(|flags| flags.has(ScriptFlags::ALLOW_CROSS_SLOT_KEYS));
+        let crosses = flags.is_some_and(|flags| flags.contains(ScriptFlags::ALLOW_CROSS_SLOT_KEYS));
         if crosses && self == Reach::Unknown { Reach::Slots } else { self }
     }
 
@@ -103,8 +103,10 @@ impl Reach {
         }
         let args = Args::new(&bytes, &spans);
         match operands.first().and_then(|_| commands::find(args)) {
-            Some((command, _)) if command.flags.has(Flags::NOSCRIPT) => Reach::Declared,
-            Some((command, _)) if command.flags.any(Flags::WALKS.or(Flags::EXCLUSIVE)) => {
+            Some((command, _)) if command.flags.contains(Flags::NOSCRIPT) => Reach::Declared,
+            Some((command, _))
+                if command.flags.intersects(Flags::WALKS.union(Flags::EXCLUSIVE)) =>
+            {
                 Reach::Everything
             }
             Some((command, _)) if has_declared_keys(command, args, operands) => Reach::Declared,
@@ -164,7 +166,7 @@ impl Engine {
         db: &mut Db<'_, '_>,
         slot: Option<Slot>,
     ) -> Result<Option<ReachingGuard<'_>>, Busy> {
-        if reach == Reach::Unknown && self.mode().any(Mode::CLUSTER) {
+        if reach == Reach::Unknown && self.mode().intersects(Mode::CLUSTER) {
             let held = slot.filter(|&slot| self.held_keys.may_be_in(slot));
             return held.map_or(Ok(None), |slot| Err(Busy::slot(slot)));
         }
@@ -178,11 +180,11 @@ impl Engine {
         }
         let write_token =
             self.scripts.reaching.write_token().ok_or_else(|| self.busy_token(slot))?;
-        if self.mode().any(Mode::HOLDS_KEYS) {
+        if self.mode().intersects(Mode::HOLDS_KEYS) {
             return Err(Busy::slot(slot.unwrap_or(Slot::MIN)));
         }
         // The thread that applies a primary's stream keeps its slots while it waits for more.
-        if self.mode().any(Mode::REPLICA) {
+        if self.mode().intersects(Mode::REPLICA) {
             db.locks.upgrade(db.keyspace, db.thread)?;
         }
         Ok(Some(write_token))
@@ -191,7 +193,7 @@ impl Engine {
     /// The obstacle of a command that waits for the write token. `slot`: a slot of its own.
     pub(crate) fn busy_token(&self, slot: Option<Slot>) -> Busy {
         // A client that waits for the global lock hears BUSY from a slow script.
-        match self.mode().any(Mode::SCRIPT_BUSY) {
+        match self.mode().intersects(Mode::SCRIPT_BUSY) {
             true => Busy::GLOBAL,
             false => Busy::slot(slot.unwrap_or(Slot::MIN)),
         }

@@ -242,7 +242,7 @@ impl Engine {
     #[cold]
     pub(crate) fn busy_health(&self) -> Option<Fail> {
         self.mode()
-            .any(Mode::SCRIPT_BUSY)
+            .intersects(Mode::SCRIPT_BUSY)
             .then(|| self.scripts.slow.first())?
             .map(|slow| slow.error())
     }

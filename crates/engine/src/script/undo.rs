@@ -66,7 +66,9 @@ impl UndoLog {
         db: &mut Db<'_, '_>,
         session: &Session,
     ) -> Option<Box<UndoLog>> {
-        if engine.mode().any(Mode::CLUSTER.or(Mode::REPLICA)) || matches!(db.locks, Locks::All(_)) {
+        if engine.mode().intersects(Mode::CLUSTER.union(Mode::REPLICA))
+            || matches!(db.locks, Locks::All(_))
+        {
             return None;
         }
         let mut log = UndoLog { keys: HashMap::new(), bytes: 0, limit: SMALL, denied: None };
@@ -114,14 +116,14 @@ impl UndoLog {
         if command.channels == ChannelUse::Publish {
             return self.check_room(args.bytes());
         }
-        let writes = command.flags.any(PROPAGATED);
+        let writes = command.flags.intersects(PROPAGATED);
         if writes && db.hashes.is_empty() || command.role == Role::Migrate {
             return Err(UNLIMITED);
         }
         for at in command.keys.positions(args).unwrap_or_default() {
             self.cover_key(db, args.at(at), writes)?;
         }
-        if command.flags.has(Flags::OTHER_DATABASE)
+        if command.flags.contains(Flags::OTHER_DATABASE)
             && let Some((index, key)) = commands::destination(command, args)
             && index < db.keyspace.databases()
         {

@@ -9,40 +9,27 @@ macro_rules! word_set {
         $(#[$meta:meta])*
         $set:ident($repr:ty) { $($bit:literal $name:ident $word:literal, $doc:literal;)* }
     ) => {
-        $(#[$meta])*
-        #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-        pub struct $set($repr);
+        bitflags::bitflags! {
+            $(#[$meta])*
+            #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+            pub struct $set: $repr {
+                $(#[doc = $doc] const $name = 1 << $bit;)*
+            }
+        }
 
         impl $set {
-            $(#[doc = $doc] pub const $name: $set = $set(1 << $bit);)*
-            /// No word.
-            pub const NONE: $set = $set(0);
             /// All words with their texts, in the order in which clients see them.
             pub const WORDS: &[($set, &str)] = &[$(($set::$name, $word)),*];
 
-            /// The words of both.
-            pub const fn or(self, other: $set) -> $set {
-                $set(self.0 | other.0)
-            }
-
-            /// Whether all words of `other` are there.
-            #[inline]
-            pub const fn has(self, other: $set) -> bool {
-                self.0 & other.0 == other.0
-            }
-
-            /// Whether there is no word.
-            pub const fn is_none(self) -> bool {
-                self.0 == 0
-            }
-
-            /// The texts of its words.
+            /// The texts of its words. A word with an empty text is not shown.
             pub fn words(self) -> impl Iterator<Item = &'static str> {
-                $set::WORDS.iter().filter(move |(word, _)| self.has(*word)).map(|&(_, text)| text)
+                let set = $set::WORDS.iter().filter(move |(word, _)| self.contains(*word));
+                set.map(|&(_, text)| text).filter(|text| !text.is_empty())
             }
         }
     };
 }
+pub(super) use word_set;
 
 word_set! {
     /// How a command uses a key: one of the first four, and what it does with the data.
@@ -63,30 +50,30 @@ word_set! {
 
 impl KeyUse {
     /// Reads data.
-    pub(crate) const RO_ACCESS: KeyUse = KeyUse::RO.or(KeyUse::ACCESS);
+    pub(crate) const RO_ACCESS: KeyUse = KeyUse::RO.union(KeyUse::ACCESS);
     /// Reads and changes data.
-    pub(crate) const RW_ACCESS: KeyUse = KeyUse::RW.or(KeyUse::ACCESS);
+    pub(crate) const RW_ACCESS: KeyUse = KeyUse::RW.union(KeyUse::ACCESS);
     /// Replies with what it changes.
-    pub(crate) const RW_ACCESS_UPDATE: KeyUse = KeyUse::RW_ACCESS.or(KeyUse::UPDATE);
+    pub(crate) const RW_ACCESS_UPDATE: KeyUse = KeyUse::RW_ACCESS.union(KeyUse::UPDATE);
     /// The same, as the arguments say.
     pub(crate) const RW_ACCESS_UPDATE_VARIABLE_FLAGS: KeyUse =
-        KeyUse::RW_ACCESS_UPDATE.or(KeyUse::VARIABLE_FLAGS);
+        KeyUse::RW_ACCESS_UPDATE.union(KeyUse::VARIABLE_FLAGS);
     /// Reads data and adds some.
-    pub(crate) const RW_ACCESS_INSERT: KeyUse = KeyUse::RW_ACCESS.or(KeyUse::INSERT);
+    pub(crate) const RW_ACCESS_INSERT: KeyUse = KeyUse::RW_ACCESS.union(KeyUse::INSERT);
     /// Replies with what it removes.
-    pub(crate) const RW_ACCESS_DELETE: KeyUse = KeyUse::RW_ACCESS.or(KeyUse::DELETE);
+    pub(crate) const RW_ACCESS_DELETE: KeyUse = KeyUse::RW_ACCESS.union(KeyUse::DELETE);
     /// Changes data.
-    pub(crate) const RW_UPDATE: KeyUse = KeyUse::RW.or(KeyUse::UPDATE);
+    pub(crate) const RW_UPDATE: KeyUse = KeyUse::RW.union(KeyUse::UPDATE);
     /// Adds data.
-    pub(crate) const RW_INSERT: KeyUse = KeyUse::RW.or(KeyUse::INSERT);
+    pub(crate) const RW_INSERT: KeyUse = KeyUse::RW.union(KeyUse::INSERT);
     /// Removes data.
-    pub(crate) const RW_DELETE: KeyUse = KeyUse::RW.or(KeyUse::DELETE);
+    pub(crate) const RW_DELETE: KeyUse = KeyUse::RW.union(KeyUse::DELETE);
     /// Replaces a value.
-    pub(crate) const OW_UPDATE: KeyUse = KeyUse::OW.or(KeyUse::UPDATE);
+    pub(crate) const OW_UPDATE: KeyUse = KeyUse::OW.union(KeyUse::UPDATE);
     /// Makes a value.
-    pub(crate) const OW_INSERT: KeyUse = KeyUse::OW.or(KeyUse::INSERT);
+    pub(crate) const OW_INSERT: KeyUse = KeyUse::OW.union(KeyUse::INSERT);
     /// Removes the key with its data.
-    pub(crate) const RM_DELETE: KeyUse = KeyUse::RM.or(KeyUse::DELETE);
+    pub(crate) const RM_DELETE: KeyUse = KeyUse::RM.union(KeyUse::DELETE);
 }
 
 word_set! {
@@ -127,12 +114,16 @@ mod tests {
             (KeyUse::RO, "RO"),
             (KeyUse::RW_ACCESS_UPDATE_VARIABLE_FLAGS, "RW access update variable_flags"),
             (KeyUse::RM_DELETE, "RM delete"),
-            (KeyUse::NONE, ""),
+            (KeyUse::empty(), ""),
         ] {
             assert_eq!(words(key_use), text);
         }
-        let both = Categories::DANGEROUS.or(Categories::ADMIN);
+        let both = Categories::DANGEROUS.union(Categories::ADMIN);
         assert_eq!(both.words().collect::<Vec<_>>(), ["@admin", "@dangerous"]);
-        assert!(both.has(Categories::ADMIN) && !both.has(Categories::READ) && !both.is_none());
+        assert!(
+            both.contains(Categories::ADMIN)
+                && !both.contains(Categories::READ)
+                && !both.is_empty()
+        );
     }
 }

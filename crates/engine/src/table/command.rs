@@ -1,96 +1,39 @@
 //! The description of a command: the one place that everything about it is read from (execution,
 //! COMMAND, ACL categories).
 
+use crate::table::categories::word_set;
 pub(crate) use crate::table::categories::{Categories, KeyUse};
 use crate::{Args, Cx, Db, Done, Fail};
 
-/// Properties of a command, as COMMAND INFO shows them.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Flags(u32);
-
-macro_rules! flags {
-    ($($bit:literal $name:ident $word:literal, $doc:literal;)*) => {
-        impl Flags {
-            $(#[doc = $doc] pub const $name: Flags = Flags(1 << $bit);)*
-            /// The flags with the words that COMMAND INFO shows; an empty word is not shown.
-            const WORDS: &[(Flags, &str)] = &[$((Flags::$name, $word)),*];
-        }
-    };
-}
-
-flags! {
-    0 WRITE "write", "May change keys.";
-    1 READONLY "readonly", "Reads keys, and changes none.";
-    2 DENYOOM "denyoom", "May need memory: refused when there is none left.";
-    3 ADMIN "admin", "Administers the server.";
-    4 PUBSUB "pubsub", "Belongs to publish/subscribe.";
-    5 NOSCRIPT "noscript", "Not allowed in scripts.";
-    6 BLOCKING "blocking", "May make its client wait.";
-    7 LOADING "loading", "Allowed while the data is being loaded.";
-    8 STALE "stale", "Allowed on a replica that has lost its primary.";
-    9 SKIP_MONITOR "skip_monitor", "Not shown by MONITOR.";
-    10 SKIP_SLOWLOG "skip_slowlog", "Not in the slow log.";
-    11 ASKING "asking", "Allowed on a slot that is being imported.";
-    12 FAST "fast", "Constant or logarithmic time.";
-    13 NO_AUTH "no_auth", "Allowed before authentication.";
-    14 MAY_REPLICATE "", "May be sent to replicas though it writes nothing. Not shown.";
-    15 NO_MANDATORY_KEYS "no_mandatory_keys", "Works without any key too.";
-    16 NO_ASYNC_LOADING "no_async_loading", "Not allowed during a load beside the old data.";
-    17 NO_MULTI "no_multi", "Not allowed in a transaction.";
-    18 ALLOW_BUSY "allow_busy", "Allowed while a script is busy.";
-    19 EXCLUSIVE "", "Runs with the world to itself. Not shown.";
-    20 YIELDS "", "May run for long, and lets its thread's other clients run meanwhile. Not shown.";
-    21 SAYS_HEALTH "", "Its answer says that the server is well. Not shown.";
-    22 IN_PUBSUB "", "Allowed to a RESP2 client with subscriptions. Not shown.";
-    23 WALKS "", "Looks at keys that are not among its arguments. Not shown.";
-    24 BRIEF "", "Takes no longer than others of its kind, unless it has much to read or write. Not shown.";
-    25 OTHER_DATABASE "", "May write to its keys in another database. Not shown.";
-}
-
-impl Flags {
-    /// No property.
-    pub const NONE: Flags = Flags(0);
-
-    /// Both sets of properties.
-    pub const fn or(self, other: Flags) -> Flags {
-        Flags(self.0 | other.0)
-    }
-
-    /// The properties that both have.
-    pub const fn and(self, other: Flags) -> Flags {
-        Flags(self.0 & other.0)
-    }
-
-    /// These without those of `other`.
-    pub const fn without(self, other: Flags) -> Flags {
-        Flags(self.0 & !other.0)
-    }
-
-    /// Whether all properties of `other` are there.
-    #[inline]
-    pub const fn has(self, other: Flags) -> bool {
-        self.0 & other.0 == other.0
-    }
-
-    /// Whether any property of `other` is there.
-    #[inline]
-    pub const fn any(self, other: Flags) -> bool {
-        self.0 & other.0 != 0
-    }
-
-    /// The words that COMMAND INFO shows.
-    pub fn words(self) -> impl Iterator<Item = &'static str> {
-        Flags::WORDS
-            .iter()
-            .filter(move |(flag, word)| self.has(*flag) && !word.is_empty())
-            .map(|&(_, word)| word)
-    }
-}
-
-impl std::ops::BitOr for Flags {
-    type Output = Flags;
-    fn bitor(self, other: Flags) -> Flags {
-        self.or(other)
+word_set! {
+    /// Properties of a command, as COMMAND INFO shows them.
+    Flags(u32) {
+        0 WRITE "write", "May change keys.";
+        1 READONLY "readonly", "Reads keys, and changes none.";
+        2 DENYOOM "denyoom", "May need memory: refused when there is none left.";
+        3 ADMIN "admin", "Administers the server.";
+        4 PUBSUB "pubsub", "Belongs to publish/subscribe.";
+        5 NOSCRIPT "noscript", "Not allowed in scripts.";
+        6 BLOCKING "blocking", "May make its client wait.";
+        7 LOADING "loading", "Allowed while the data is being loaded.";
+        8 STALE "stale", "Allowed on a replica that has lost its primary.";
+        9 SKIP_MONITOR "skip_monitor", "Not shown by MONITOR.";
+        10 SKIP_SLOWLOG "skip_slowlog", "Not in the slow log.";
+        11 ASKING "asking", "Allowed on a slot that is being imported.";
+        12 FAST "fast", "Constant or logarithmic time.";
+        13 NO_AUTH "no_auth", "Allowed before authentication.";
+        14 MAY_REPLICATE "", "May be sent to replicas though it writes nothing. Not shown.";
+        15 NO_MANDATORY_KEYS "no_mandatory_keys", "Works without any key too.";
+        16 NO_ASYNC_LOADING "no_async_loading", "Not allowed during a load beside the old data.";
+        17 NO_MULTI "no_multi", "Not allowed in a transaction.";
+        18 ALLOW_BUSY "allow_busy", "Allowed while a script is busy.";
+        19 EXCLUSIVE "", "Runs with the world to itself. Not shown.";
+        20 YIELDS "", "May run for long, and lets its thread's other clients run. Not shown.";
+        21 SAYS_HEALTH "", "Its answer says that the server is well. Not shown.";
+        22 IN_PUBSUB "", "Allowed to a RESP2 client with subscriptions. Not shown.";
+        23 WALKS "", "Looks at keys that are not among its arguments. Not shown.";
+        24 BRIEF "", "As quick as its kind, unless it has much to read or write. Not shown.";
+        25 OTHER_DATABASE "", "May write to its keys in another database. Not shown.";
     }
 }
 
@@ -250,7 +193,7 @@ impl Group {
             Group::Scripting => Categories::SCRIPTING,
             Group::Transactions => Categories::TRANSACTION,
             Group::PubSub => Categories::PUBSUB,
-            Group::Server | Group::Cluster => Categories::NONE,
+            Group::Server | Group::Cluster => Categories::empty(),
         }
     }
 }
@@ -390,7 +333,7 @@ impl Command {
             name,
             arity,
             handler,
-            flags: Flags::NONE,
+            flags: Flags::empty(),
             keys: Keys::None,
             key_uses: &[],
             use_by: None,
@@ -402,7 +345,7 @@ impl Command {
             complexity: "O(1)",
             summary: "",
             syntax: "",
-            categories: Categories::NONE,
+            categories: Categories::empty(),
             secrets: None,
             role: Role::Usual,
             tips: &[],
@@ -452,7 +395,7 @@ impl Command {
     /// Whether a call runs with the exclusive global lock.
     #[inline]
     pub(crate) fn runs_alone(&self, args: Args<'_>, is_cluster: bool) -> bool {
-        self.flags.has(Flags::EXCLUSIVE)
+        self.flags.contains(Flags::EXCLUSIVE)
             || !is_cluster && self.alone_if.is_some_and(|alone_if| alone_if(args))
     }
 
@@ -468,7 +411,7 @@ impl Command {
     /// How key number `ordinal` is used.
     pub(crate) fn key_use(&self, ordinal: usize) -> KeyUse {
         match self.key_uses {
-            [] if self.flags.has(Flags::WRITE) => KeyUse::RW_ACCESS_UPDATE,
+            [] if self.flags.contains(Flags::WRITE) => KeyUse::RW_ACCESS_UPDATE,
             [] => KeyUse::RO_ACCESS,
             uses => uses[ordinal.min(uses.len() - 1)],
         }
@@ -516,13 +459,14 @@ impl Command {
 
     /// Sets the cost, in words; and, by these and the flags, whether it is brief.
     pub(crate) const fn costs(mut self, complexity: &'static str) -> Command {
-        const NOT_BRIEF: Flags = Flags::ADMIN.or(Flags::BLOCKING).or(Flags::YIELDS);
+        const NOT_BRIEF: Flags = Flags::ADMIN.union(Flags::BLOCKING).union(Flags::YIELDS);
         const EACH_KEY: &str = "O(N) where N is the number of keys";
         let is_constant = is_same(complexity, "O(1)") || is_same(complexity, EACH_KEY);
-        let is_brief = (is_constant || self.flags.has(Flags::FAST)) && !self.flags.any(NOT_BRIEF);
-        self.flags = self.flags.without(Flags::BRIEF);
+        let is_brief =
+            (is_constant || self.flags.contains(Flags::FAST)) && !self.flags.intersects(NOT_BRIEF);
+        self.flags = self.flags.difference(Flags::BRIEF);
         if is_brief {
-            self.flags = self.flags.or(Flags::BRIEF);
+            self.flags = self.flags.union(Flags::BRIEF);
         }
         self.complexity = complexity;
         self
@@ -578,26 +522,26 @@ impl Command {
     pub(crate) fn all_categories(&self) -> Categories {
         let by_flag = [
             (Flags::WRITE, Categories::WRITE),
-            (Flags::ADMIN, Categories::ADMIN.or(Categories::DANGEROUS)),
+            (Flags::ADMIN, Categories::ADMIN.union(Categories::DANGEROUS)),
             (Flags::PUBSUB, Categories::PUBSUB),
             (Flags::BLOCKING, Categories::BLOCKING),
             (Flags::FAST, Categories::FAST),
         ];
         let mut all = self.categories;
         for (flag, categories) in by_flag {
-            if self.flags.has(flag) {
-                all = all.or(categories);
+            if self.flags.contains(flag) {
+                all |= categories;
             }
         }
         // The right to read keys does not include the right to run scripts.
-        if self.flags.has(Flags::READONLY) && !self.role.is_script() {
-            all = all.or(Categories::READ);
+        if self.flags.contains(Flags::READONLY) && !self.role.is_script() {
+            all = all.union(Categories::READ);
         }
-        if !self.flags.has(Flags::FAST) {
-            all = all.or(Categories::SLOW);
+        if !self.flags.contains(Flags::FAST) {
+            all = all.union(Categories::SLOW);
         }
-        if self.categories.is_none() && self.subcommands.is_empty() {
-            all = all.or(self.group.category());
+        if self.categories.is_empty() && self.subcommands.is_empty() {
+            all |= self.group.category();
         }
         all
     }

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tessera_slot::{Offset, SLOT_COUNT, Slot};
 
 /// Commands that look at keys.
-const LOOKS: Flags = Flags::READONLY.or(Flags::WRITE);
+const LOOKS: Flags = Flags::READONLY.union(Flags::WRITE);
 
 /// By slot: the end of the replication log after the last write to it. Read and written with the
 /// slot locked.
@@ -42,7 +42,7 @@ impl Engine {
         has_changed: bool,
     ) {
         // An administrator is told how things are, also if the disk takes nothing.
-        if self.mode().any(Mode::DURABLE) && !session.info.admin {
+        if self.mode().intersects(Mode::DURABLE) && !session.info.admin {
             let offset = self.dependence(locks, flags, has_changed);
             session.depends = session.depends.max(offset);
         }
@@ -65,7 +65,7 @@ impl Engine {
             }
             Locks::All(_) if has_changed => Slot::all().map(look_at).max().unwrap_or(0),
             Locks::All(_) => end.0,
-            Locks::SharedGuard(_) if has_changed || flags.any(LOOKS) => end.0,
+            Locks::SharedGuard(_) if has_changed || flags.intersects(LOOKS) => end.0,
             Locks::SharedGuard(_) => 0,
         };
         // An offset past the end comes from a replication log that was replaced by a shorter one.

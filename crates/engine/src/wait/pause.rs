@@ -47,7 +47,7 @@ impl Engine {
 
     /// When the pause that clients have asked for ends; `None`: there is none, or it is over.
     pub fn pause_end(&self, now: Millis) -> Option<Millis> {
-        if !self.mode().any(Mode::PAUSED) {
+        if !self.mode().intersects(Mode::PAUSED) {
             return None;
         }
         Some(Millis(self.pause.until.load(Relaxed))).filter(|&until| until > now)
@@ -68,8 +68,12 @@ impl Engine {
         let failover = Millis(self.pause.failover_until.load(Relaxed)).since(now);
         match shutdown {
             Some(left) => ("shutdown_in_progress", "write", left),
-            None if mode.any(Mode::WRITES_PAUSED) => ("failover_in_progress", "write", failover),
-            None if mode.any(Mode::HOLDS_SLOTS) => ("slot_migration_in_progress", "write", 0),
+            None if mode.intersects(Mode::WRITES_PAUSED) => {
+                ("failover_in_progress", "write", failover)
+            }
+            None if mode.intersects(Mode::HOLDS_SLOTS) => {
+                ("slot_migration_in_progress", "write", 0)
+            }
             None => ("none", "none", 0),
         }
     }
@@ -77,12 +81,12 @@ impl Engine {
     /// Whether a command of the stream of this replica's primary has to wait for the end of a
     /// pause: it is held back as those of clients are. EXEC counts as a write.
     pub fn holds_primary_back(&self, args: Args<'_>, now: Millis) -> bool {
-        if !self.mode().any(Mode::PAUSED) {
+        if !self.mode().intersects(Mode::PAUSED) {
             return false;
         }
         let prepared = self.prepare_replicated(args);
         let writes = prepared.is_exec()
-            || prepared.command.is_some_and(|command| command.flags.any(PROPAGATED));
+            || prepared.command.is_some_and(|command| command.flags.intersects(PROPAGATED));
         self.is_held_back(writes, now)
     }
 

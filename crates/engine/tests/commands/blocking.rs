@@ -86,7 +86,7 @@ fn bgone(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     Ok(())
 }
 
-const WRITE: Flags = Flags::WRITE.or(Flags::BLOCKING);
+const WRITE: Flags = Flags::WRITE.union(Flags::BLOCKING);
 static BTAKE: Command = Command::new("btake", -3, btake).flags(WRITE).keys(1, -2, 1);
 static BPASS: Command = Command::new("bpass", 4, bpass).flags(WRITE).keys(1, 2, 1);
 static BGONE: Command = Command::new("bgone", 2, bgone).flags(WRITE).keys(1, 1, 1);

@@ -152,7 +152,7 @@ impl Applier {
                 self.delete(thread, deletion, &engine.without_coming(&slots), None);
             }
             // The new primary has inherited the import, and ends it.
-            Task::CleanUp(_) if engine.mode().any(Mode::REPLICA) => {}
+            Task::CleanUp(_) if engine.mode().intersects(Mode::REPLICA) => {}
             Task::CleanUp(job) => {
                 if let Some(job) = self.unless_paused(job) {
                     self.delete(thread, deletion, &job.slots, Some(Arc::clone(&job)));

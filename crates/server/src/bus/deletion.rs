@@ -127,7 +127,7 @@ impl<'s> Deletion<'s> {
         let mut cursor = 0;
         loop {
             let mut global = engine.keyspace.enter(self.thread);
-            if engine.mode().any(Mode::REPLICA) || !engine.log.is_active() {
+            if engine.mode().intersects(Mode::REPLICA) || !engine.log.is_active() {
                 return;
             }
             let (mut bytes, mut ends) = (Vec::new(), vec![0]);

@@ -255,7 +255,7 @@ impl IoThread {
 
     /// Learns which answers may leave.
     pub(super) fn note_durable(&mut self) {
-        let is_waited_for = self.server.engine.mode().any(Mode::DURABLE);
+        let is_waited_for = self.server.engine.mode().intersects(Mode::DURABLE);
         let aof = &self.server.persistence.aof;
         self.spare.durable = if is_waited_for { aof.durable() } else { Offset(u64::MAX) };
     }
@@ -309,7 +309,7 @@ impl IoThread {
             let engine = &self.server.engine;
             let goes_on = match park {
                 Park::WritesPaused => {
-                    !engine.mode().any(Mode::WRITES_PAUSED.or(Mode::DISK_BEHIND))
+                    !engine.mode().intersects(Mode::WRITES_PAUSED.union(Mode::DISK_BEHIND))
                         && engine.pause_end(self.clock.now).is_none()
                 }
                 Park::Crowded => !engine.pubsub.is_crowded(),
@@ -336,7 +336,7 @@ impl IoThread {
     /// Clients in WAIT.
     fn look_at_gates(&mut self) {
         let Some(highest) = self.waiting.gates.highest() else { return };
-        if self.server.engine.mode().any(Mode::REPLICA) {
+        if self.server.engine.mode().intersects(Mode::REPLICA) {
             for index in self.waiting.gates.all() {
                 self.complete(index, |conn| {
                     conn.output.reply.error(DEMOTED);

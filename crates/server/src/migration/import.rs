@@ -40,7 +40,7 @@ pub(crate) fn start(server: &Arc<Server>, task: &Arc<ImportTask>) -> io::Result<
 fn run(server: &Server, task: &ImportTask) {
     tracing::info!("Import task {} begins", task.id);
     while let Err(why) = attempt(server, task) {
-        if server.engine.mode().any(Mode::REPLICA) {
+        if server.engine.mode().intersects(Mode::REPLICA) {
             server.engine.end_task(task, "slot migration not allowed on replica.");
         }
         if !task.fail(&why) {

@@ -19,7 +19,7 @@ pub(super) fn obstacles(server: &Server) -> Vec<String> {
     if server.stop.is_asked() {
         all.push("the server is shutting down".to_owned());
     }
-    if mode.any(Mode::LOADING) {
+    if mode.intersects(Mode::LOADING) {
         all.push(loading(server));
     }
     if let Some(error) = server.receiver.error() {

@@ -112,7 +112,8 @@ impl CommandTrial {
         let prepared = engine.prepare_replicated(Args::new(command.bytes, command.spans));
         // Only writes to keys are run: other commands may never end, or reach beyond the keyspace.
         if prepared.command.is_some_and(|known| {
-            let writes_keys = known.flags.has(Flags::WRITE) && !matches!(known.keys, Keys::None);
+            let writes_keys =
+                known.flags.contains(Flags::WRITE) && !matches!(known.keys, Keys::None);
             known.takes(command.spans.len()) && (!writes_keys || known.name == "migrate")
         }) {
             return None;

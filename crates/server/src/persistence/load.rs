@@ -89,7 +89,7 @@ pub(crate) fn load(server: &Arc<Server>, thread: usize) -> Result<()> {
         None => is_replica(server),
     };
     if follows {
-        engine.set_mode(Mode::REPLICA.or(Mode::STALE), true);
+        engine.set_mode(Mode::REPLICA.union(Mode::STALE), true);
         engine.set_mode(Mode::READ_ONLY, engine.config().replication.replica_read_only);
     }
     server.persistence.saves.note_loaded(server);

@@ -250,7 +250,7 @@ impl Saves {
 
     /// Once a second or so: begins a snapshot if the configuration wants one by now.
     pub(crate) fn tick(&self, server: &Arc<Server>) {
-        if server.receiver.is_incomplete() || server.engine.mode().any(Mode::LOADING) {
+        if server.receiver.is_incomplete() || server.engine.mode().intersects(Mode::LOADING) {
             return;
         }
         let config = server.engine.config();
@@ -377,7 +377,7 @@ impl Saves {
 /// Whether the keyspace holds only a part of a primary's data, or of the files that it starts with.
 fn has_partial_data(server: &Server) -> bool {
     let is_starting =
-        server.persistence.loading.is_under_way() && server.engine.mode().any(Mode::LOADING);
+        server.persistence.loading.is_under_way() && server.engine.mode().intersects(Mode::LOADING);
     is_starting || server.receiver.is_incomplete()
 }
 

@@ -151,7 +151,7 @@ impl Change {
         if self.oom_score.is_some() {
             return Ok(());
         }
-        let is_replica = self.server.engine.mode().any(Mode::REPLICA);
+        let is_replica = self.server.engine.mode().intersects(Mode::REPLICA);
         self.oom_score = self.server.oom_score.adjust(config, is_replica).map_err(|error| {
             tracing::warn!("Unable to write oom_score_adj: {error}");
             "Failed to set current oom_score_adj. Check server logs."
@@ -280,7 +280,7 @@ impl Change {
             }
             Effect::MemoryLimit => warn_of_low_limit(config.memory.maxmemory.0, engine.memory().0),
             Effect::ReadOnly => {
-                if engine.mode().any(Mode::REPLICA) {
+                if engine.mode().intersects(Mode::REPLICA) {
                     engine.set_mode(Mode::READ_ONLY, config.replication.replica_read_only);
                 }
             }

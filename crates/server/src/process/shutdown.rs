@@ -222,7 +222,7 @@ fn await_commands(server: &Server) -> Option<Ending> {
 fn await_replicas(server: &Server, ending: Ending) -> bool {
     let engine = &server.engine;
     let online = || server.replicas.all().iter().filter(|replica| replica.online).count();
-    if online() == 0 || engine.mode().any(Mode::REPLICA) {
+    if online() == 0 || engine.mode().intersects(Mode::REPLICA) {
         return server.stop.current().is_some();
     }
     let offset = engine.log.offset();

@@ -9,7 +9,7 @@ use tessera_engine::Mode;
 pub(crate) fn set_primary(server: &Server, primary: Option<Primary>) {
     let engine = &server.engine;
     let Some(primary) = primary else {
-        if !engine.mode().any(Mode::REPLICA) {
+        if !engine.mode().intersects(Mode::REPLICA) {
             return;
         }
         server.receiver.set(None);

@@ -520,7 +520,7 @@ fn note_status(server: &Server, conn: &Conn, now: Millis) {
     if let Some(status) = sender.session.status(now) {
         let online = sender.session.state() == SessionState::Online;
         if server.replicas.update(conn.info(), status, online) {
-            if server.engine.mode().any(tessera_engine::Mode::FEW_REPLICAS) {
+            if server.engine.mode().intersects(tessera_engine::Mode::FEW_REPLICAS) {
                 server.count_good_replicas(&server.engine.config());
             }
             // Somebody may be waiting for this very acknowledgement.

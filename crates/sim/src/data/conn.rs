@@ -167,7 +167,7 @@ impl Node {
         let Some(mut conn) = self.conns.remove(&link) else { return Outcome::Close };
         let (before, start) = (engine.log.offset(), reply.buf.len());
         let prepared = engine.prepare(args);
-        let is_write = prepared.command.is_some_and(|command| command.flags.has(Flags::WRITE));
+        let is_write = prepared.command.is_some_and(|command| command.flags.contains(Flags::WRITE));
         if ctx.bug == Some(Bug::ForgetsWrites) && args.is(0, "set") && ctx.rng.one_in(20) {
             reply.ok();
             self.conns.insert(link, conn);
@@ -207,7 +207,7 @@ impl Node {
             .collect();
         for (link, park) in parked {
             match park {
-                Park::Acknowledged { .. } if self.engine.mode().any(Mode::REPLICA) => {
+                Park::Acknowledged { .. } if self.engine.mode().intersects(Mode::REPLICA) => {
                     let mut reply = Reply::default();
                     reply.error("UNBLOCKED force unblock from blocking operation");
                     self.send_reply(link, reply, ctx);
@@ -230,7 +230,7 @@ impl Node {
                     }
                 }
                 Park::Locked(_) => self.unpark(link, Reply::default(), ctx),
-                Park::WritesPaused if !self.engine.mode().any(Mode::WRITES_PAUSED) => {
+                Park::WritesPaused if !self.engine.mode().intersects(Mode::WRITES_PAUSED) => {
                     self.unpark(link, Reply::default(), ctx);
                 }
                 _ => {}

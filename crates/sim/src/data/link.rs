@@ -297,7 +297,7 @@ impl Node {
         let engine = Arc::clone(&self.engine);
         let Some(mut receiver) = self.receiver.take() else { return };
         let prepared = engine.prepare_replicated(args);
-        let is_write = prepared.command.is_some_and(|command| command.flags.has(Flags::WRITE));
+        let is_write = prepared.command.is_some_and(|command| command.flags.contains(Flags::WRITE));
         if !(is_write && ctx.bug == Some(Bug::SkipsCommands) && ctx.rng.one_in(50)) {
             let mut reply = Reply::default();
             self.with_iteration(ctx.now.unix, |iteration| {

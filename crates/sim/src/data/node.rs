@@ -123,7 +123,7 @@ impl Node {
     }
 
     pub(crate) fn is_replica(&self) -> bool {
-        self.engine.mode().any(Mode::REPLICA)
+        self.engine.mode().intersects(Mode::REPLICA)
     }
 
     /// The offset that the core is told.

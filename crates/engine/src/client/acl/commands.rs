@@ -73,7 +73,7 @@ impl AllowedCommands {
         } else if name.starts_with('@') {
             let known = Categories::WORDS.iter().find(|&&(_, word)| word == name);
             let &(category, _) = known.ok_or(Fault::UnknownCommand)?;
-            let is_in = |command: &Command| command.all_categories().has(category);
+            let is_in = |command: &Command| command.all_categories().contains(category);
             for (index, (command, _)) in (0..).zip(commands::all()) {
                 if is_in(command) {
                     self.set_entry(index, command, allowed);

@@ -83,7 +83,7 @@ impl Databases {
                 unnamed((0..selected.count).all(|index| self.contains(index)))
             }
             (_, "move") => check_named(2).and(unnamed(self.contains(selected.index))),
-            _ if command.flags.has(Flags::OTHER_DATABASE) => {
+            _ if command.flags.contains(Flags::OTHER_DATABASE) => {
                 let other = crate::commands::destination(command, args).map(|(index, _)| index);
                 let is_denied = |index| index < selected.count && !self.contains(index);
                 unnamed(self.contains(selected.index) && !other.is_some_and(is_denied))
@@ -108,6 +108,6 @@ impl Databases {
 fn uses_data(command: &Command) -> bool {
     let categories = command.all_categories();
     let of_data = [Categories::KEYSPACE, Categories::READ, Categories::WRITE];
-    of_data.into_iter().any(|category| categories.has(category))
-        || !matches!(command.keys, Keys::None) && !categories.has(Categories::PUBSUB)
+    of_data.into_iter().any(|category| categories.contains(category))
+        || !matches!(command.keys, Keys::None) && !categories.contains(Categories::PUBSUB)
 }

@@ -59,8 +59,8 @@ impl Access {
     fn needed(key_use: KeyUse) -> Access {
         let writes = [KeyUse::INSERT, KeyUse::DELETE, KeyUse::UPDATE];
         Access {
-            reads: key_use.has(KeyUse::ACCESS),
-            writes: writes.into_iter().any(|write| key_use.has(write)),
+            reads: key_use.contains(KeyUse::ACCESS),
+            writes: writes.into_iter().any(|write| key_use.contains(write)),
         }
     }
 
@@ -233,7 +233,7 @@ impl Selector {
         if !self.databases.are_all() {
             self.databases.check(command, args, selected)?;
         }
-        if !self.commands.allow(index, args) && !command.flags.has(Flags::NO_AUTH) {
+        if !self.commands.allow(index, args) && !command.flags.contains(Flags::NO_AUTH) {
             return Err(Denied::Command);
         }
         if !self.all_keys
@@ -268,7 +268,7 @@ impl Selector {
         let same_use = command.use_by.map(|use_by| use_by(args));
         let is_denied = |&(ordinal, at): &(usize, usize)| {
             let key_use = same_use.unwrap_or_else(|| command.key_use(ordinal));
-            !key_use.has(KeyUse::NOT_KEY) && !self.allows_key(args.at(at), key_use)
+            !key_use.contains(KeyUse::NOT_KEY) && !self.allows_key(args.at(at), key_use)
         };
         let denied = match command.keys {
             Keys::None => None,

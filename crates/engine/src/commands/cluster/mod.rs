@@ -15,15 +15,15 @@ use std::sync::atomic::Ordering::Relaxed;
 use tessera_slot::Slot;
 
 const CLUSTER: Group = Group::Cluster;
-const FAST: Flags = Flags::FAST.or(Flags::LOADING).or(Flags::STALE);
+const FAST: Flags = Flags::FAST.union(Flags::LOADING).union(Flags::STALE);
 const CONNECTION: Categories = Categories::CONNECTION;
 const CHANGING: &[&str] = &["nondeterministic_output"];
 /// Changes the cluster.
-const CHANGE: Flags = Flags::NO_ASYNC_LOADING.or(Flags::ADMIN).or(Flags::STALE);
+const CHANGE: Flags = Flags::NO_ASYNC_LOADING.union(Flags::ADMIN).union(Flags::STALE);
 /// Only for administrators.
-const ADMIN: Flags = Flags::ADMIN.or(Flags::STALE);
+const ADMIN: Flags = Flags::ADMIN.union(Flags::STALE);
 /// Describes the cluster.
-const SHOW: Flags = Flags::LOADING.or(Flags::STALE);
+const SHOW: Flags = Flags::LOADING.union(Flags::STALE);
 
 const N_SLOTS: &str = "O(N) where N is the number of slots";
 const N_NODES: &str = "O(N) where N is the number of nodes";
@@ -57,8 +57,8 @@ pub(super) const COMMANDS: &[Command] = &[
         "",
     ),
     Command::new("trimslots", -5, slots::trimslots)
-        .flags(Flags::WRITE.or(Flags::EXCLUSIVE))
-        .categories(Categories::KEYSPACE.or(Categories::DANGEROUS))
+        .flags(Flags::WRITE.union(Flags::EXCLUSIVE))
+        .categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
         .doc(
             Group::Server,
             "8.4.0",
@@ -129,7 +129,7 @@ const SUBCOMMANDS: &[Command] = &[
     here(
         "countkeysinslot",
         3,
-        Flags::STALE.or(Flags::WALKS),
+        Flags::STALE.union(Flags::WALKS),
         countkeysinslot,
         "3.0.0",
         "Answers the number of keys in a slot.",
@@ -152,7 +152,7 @@ const SUBCOMMANDS: &[Command] = &[
     here(
         "flushslot",
         -3,
-        Flags::WRITE.or(Flags::NO_ASYNC_LOADING).or(Flags::ADMIN).or(Flags::EXCLUSIVE),
+        Flags::WRITE.union(Flags::NO_ASYNC_LOADING).union(Flags::ADMIN).union(Flags::EXCLUSIVE),
         slots::flushslot,
         "9.0.0",
         "Deletes all keys of a slot.",
@@ -164,7 +164,7 @@ const SUBCOMMANDS: &[Command] = &[
     here(
         "getkeysinslot",
         4,
-        Flags::STALE.or(Flags::WALKS),
+        Flags::STALE.union(Flags::WALKS),
         getkeysinslot,
         "3.0.0",
         "Answers keys of a slot.",
@@ -175,7 +175,7 @@ const SUBCOMMANDS: &[Command] = &[
     here(
         "getslotmigrations",
         2,
-        SHOW.or(Flags::ADMIN),
+        SHOW.union(Flags::ADMIN),
         migrations::getslotmigrations,
         "9.0.0",
         "Describes the migrations of slots from and to this node.",
@@ -230,7 +230,7 @@ const SUBCOMMANDS: &[Command] = &[
     sub(
         "reset",
         -2,
-        ADMIN.or(Flags::NOSCRIPT),
+        ADMIN.union(Flags::NOSCRIPT),
         "3.0.0",
         "Makes this node forget the cluster.",
         "[HARD|SOFT]",
@@ -248,7 +248,7 @@ const SUBCOMMANDS: &[Command] = &[
     here(
         "setslot",
         -4,
-        CHANGE.or(Flags::MAY_REPLICATE),
+        CHANGE.union(Flags::MAY_REPLICATE),
         setslot,
         "3.0.0",
         "Says where a slot is, or goes.",
@@ -272,7 +272,7 @@ const SUBCOMMANDS: &[Command] = &[
     here(
         "syncslots",
         -3,
-        CHANGE.or(Flags::NOSCRIPT).or(Flags::MAY_REPLICATE),
+        CHANGE.union(Flags::NOSCRIPT).union(Flags::MAY_REPLICATE),
         migrations::syncslots,
         "9.0.0",
         "Nodes send this to each other while slots move.",

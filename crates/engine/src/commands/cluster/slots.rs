@@ -69,7 +69,7 @@ fn flush_slots(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, slots: &SlotSet) -> Done {
     }
     let verb = deletion(cx.config.memory.lazyfree_lazy_user_flush);
     let (mut flushed, mut batch, mut count) = (Flushed::default(), AtomicBatch::default(), 0);
-    let is_cluster = cx.engine.mode().any(Mode::CLUSTER);
+    let is_cluster = cx.engine.mode().intersects(Mode::CLUSTER);
     let global = db.exclusive();
     // Outside a cluster the keys of a hash slot may be anywhere.
     for place in if is_cluster { slots.iter() } else { SlotSet::FULL.iter() } {

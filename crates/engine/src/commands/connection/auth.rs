@@ -10,7 +10,7 @@ use crate::{Args, Blocked, Cx, Db, Done, Fail, Mode, ReplyMode, Served};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_resp::{Protocol, Reply};
 
-const BEFORE_AUTH: Flags = ALWAYS.or(Flags::NO_AUTH).or(Flags::ALLOW_BUSY);
+const BEFORE_AUTH: Flags = ALWAYS.union(Flags::NO_AUTH).union(Flags::ALLOW_BUSY);
 
 pub(super) const AUTH: Command =
     Command::new("auth", -2, auth).flags(BEFORE_AUTH).hides_if(|_, at| at > 0).doc(
@@ -28,8 +28,10 @@ pub(super) const HELLO: Command =
         "Chooses the protocol version, and may authenticate and name the connection.",
         "[protover] [AUTH <username password>] [SETNAME clientname]",
     );
-pub(super) const RESET: Command =
-    Command::new("reset", 1, reset).role(Role::AtOnce).flags(BEFORE_AUTH.or(Flags::IN_PUBSUB)).doc(
+pub(super) const RESET: Command = Command::new("reset", 1, reset)
+    .role(Role::AtOnce)
+    .flags(BEFORE_AUTH.union(Flags::IN_PUBSUB))
+    .doc(
         Group::Connection,
         "6.2.0",
         "O(1)",
@@ -168,7 +170,7 @@ fn hello(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 /// Replies with what clients want to know of the server. The name is the one they know.
 fn introduce(cx: &mut Cx<'_>) {
     let proto = if cx.reply.protocol == Protocol::Resp3 { 3 } else { 2 };
-    let replica = cx.engine.mode().any(Mode::REPLICA);
+    let replica = cx.engine.mode().intersects(Mode::REPLICA);
     let reply = &mut *cx.reply;
     let zone = &cx.config.general.availability_zone;
     reply.map(7 + usize::from(!zone.is_empty()));

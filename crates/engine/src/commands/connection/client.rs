@@ -7,8 +7,8 @@ use crate::table::container::{container, help};
 use crate::{Args, Cx, Db, Done, Fail, Handler, ReplyMode};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-const OWN: Flags = Flags::NOSCRIPT.or(Flags::LOADING).or(Flags::STALE);
-const ADMIN: Flags = OWN.or(Flags::ADMIN);
+const OWN: Flags = Flags::NOSCRIPT.union(Flags::LOADING).union(Flags::STALE);
+const ADMIN: Flags = OWN.union(Flags::ADMIN);
 const ALL_NODES: &[&str] = &["request_policy:all_nodes", "response_policy:all_succeeded"];
 
 const fn sub(
@@ -43,7 +43,7 @@ pub(super) const CLIENT: Command = Command::new("client", -2, container)
         sub("getname", 2, getname, "2.6.9", "Answers the connection's name.", ""),
         sub("getredir", 2, tracking::getredir, "6.0.0", "Answers where invalidation messages go.", ""),
         sub("help", 2, show_help, "5.0.0", "Shows the subcommands.", "")
-            .flags(Flags::LOADING.or(Flags::STALE)),
+            .flags(Flags::LOADING.union(Flags::STALE)),
         sub("id", 2, id, "5.0.0", "Answers the connection's id.", ""),
         sub(
             "import-source",

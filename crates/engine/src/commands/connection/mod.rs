@@ -14,11 +14,11 @@ use crate::{Args, Cx, Db, Done, Fail, Outcome};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_resp::Protocol;
 
-const ALWAYS: Flags = Flags::NOSCRIPT.or(Flags::LOADING).or(Flags::STALE).or(Flags::FAST);
+const ALWAYS: Flags = Flags::NOSCRIPT.union(Flags::LOADING).union(Flags::STALE).union(Flags::FAST);
 
 pub(super) const COMMANDS: &[Command] = &[
     Command::new("ping", -1, ping)
-        .flags(Flags::FAST.or(Flags::SAYS_HEALTH).or(Flags::IN_PUBSUB))
+        .flags(Flags::FAST.union(Flags::SAYS_HEALTH).union(Flags::IN_PUBSUB))
         .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
         .doc(
             Group::Connection,
@@ -27,7 +27,7 @@ pub(super) const COMMANDS: &[Command] = &[
             "Answers PONG, or the message it was given.",
             "[message]",
         ),
-    Command::new("echo", 2, echo).flags(Flags::LOADING.or(Flags::STALE).or(Flags::FAST)).doc(
+    Command::new("echo", 2, echo).flags(Flags::LOADING.union(Flags::STALE).union(Flags::FAST)).doc(
         Group::Connection,
         "1.0.0",
         "O(1)",
@@ -35,7 +35,7 @@ pub(super) const COMMANDS: &[Command] = &[
         "message",
     ),
     Command::new("select", 2, select)
-        .flags(Flags::LOADING.or(Flags::STALE).or(Flags::FAST))
+        .flags(Flags::LOADING.union(Flags::STALE).union(Flags::FAST))
         .role(Role::Select)
         .doc(
             Group::Connection,
@@ -46,7 +46,7 @@ pub(super) const COMMANDS: &[Command] = &[
         ),
     Command::new("quit", -1, quit)
         .role(Role::AtOnce)
-        .flags(ALWAYS.or(Flags::ALLOW_BUSY).or(Flags::NO_AUTH).or(Flags::IN_PUBSUB))
+        .flags(ALWAYS.union(Flags::ALLOW_BUSY).union(Flags::NO_AUTH).union(Flags::IN_PUBSUB))
         .doc(Group::Connection, "1.0.0", "O(1)", "Closes the connection.", ""),
     auth::AUTH,
     auth::HELLO,

@@ -24,7 +24,7 @@ pub(super) const CLUSTERSCAN: Command = Command {
     keys: Keys::Search { find: |_| Ok(Vec::new()), specs: &[(KeyPlace::At(1), KeyUse::NOT_KEY)] },
     ..Command::new("clusterscan", -2, cluster_scan)
 }
-.flags(READ.or(Flags::WALKS))
+.flags(READ.union(Flags::WALKS))
 .categories(Categories::KEYSPACE)
 .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"])
 .doc(

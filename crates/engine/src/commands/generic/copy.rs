@@ -7,7 +7,7 @@ use crate::{Args, Cx, Db, Done, EventClass, Fail};
 use tessera_store::{Lookup, NewValue};
 
 pub(super) const COPY: Command = Command::new("copy", -3, copy)
-    .flags(WRITE.or(Flags::DENYOOM).or(Flags::OTHER_DATABASE))
+    .flags(WRITE.union(Flags::DENYOOM).union(Flags::OTHER_DATABASE))
     .keys(1, 2, 1)
     .uses(&[KeyUse::RO_ACCESS, KeyUse::OW_UPDATE])
     .doc(
@@ -18,7 +18,7 @@ pub(super) const COPY: Command = Command::new("copy", -3, copy)
         "source destination [DB destination-db] [REPLACE]",
     );
 pub(super) const MOVE: Command = Command::new("move", 3, move_key)
-    .flags(WRITE_FAST.or(Flags::OTHER_DATABASE))
+    .flags(WRITE_FAST.union(Flags::OTHER_DATABASE))
     .keys(1, 1, 1)
     .doc(GENERIC, "1.0.0", "O(1)", "Moves a key to another database.", "key db");
 

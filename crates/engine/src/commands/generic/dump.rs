@@ -27,16 +27,16 @@ pub(super) const DUMP: Command = Command::new("dump", 2, dump)
         "key",
     );
 pub(super) const RESTORE: Command =
-    restore_command("restore", "2.6.0").flags(WRITE.or(Flags::DENYOOM));
+    restore_command("restore", "2.6.0").flags(WRITE.union(Flags::DENYOOM));
 /// The command that MIGRATE of Redis sends to a node that is importing the slot.
-pub(super) const RESTORE_ASKING: Command =
-    restore_command("restore-asking", "3.0.0").flags(WRITE.or(Flags::DENYOOM).or(Flags::ASKING));
+pub(super) const RESTORE_ASKING: Command = restore_command("restore-asking", "3.0.0")
+    .flags(WRITE.union(Flags::DENYOOM).union(Flags::ASKING));
 
 const fn restore_command(name: &'static str, since: &'static str) -> Command {
     Command::new(name, -4, restore)
         .keys(1, 1, 1)
         .uses(&[KeyUse::OW_UPDATE])
-        .categories(Categories::KEYSPACE.or(Categories::DANGEROUS))
+        .categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
         .doc(
             GENERIC,
             since,

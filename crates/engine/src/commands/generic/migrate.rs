@@ -23,7 +23,7 @@ pub(super) const MIGRATE: Command = Command {
         find: |args| Ok(keys(args).collect()),
         specs: &[
             (KeyPlace::At(KEY), KeyUse::RW_ACCESS_DELETE),
-            (KeyPlace::AllBehind("KEYS", -2), KeyUse::RW_ACCESS_DELETE.or(KeyUse::INCOMPLETE)),
+            (KeyPlace::AllBehind("KEYS", -2), KeyUse::RW_ACCESS_DELETE.union(KeyUse::INCOMPLETE)),
         ],
     },
     ..Command::new("migrate", -6, migrate)
@@ -31,7 +31,7 @@ pub(super) const MIGRATE: Command = Command {
         .uses(&[KeyUse::RW_ACCESS_DELETE])
         .role(Role::Migrate)
         .hides_if(is_login)
-        .categories(Categories::KEYSPACE.or(Categories::DANGEROUS))
+        .categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
         .tips(&["nondeterministic_output"])
         .doc(
             GENERIC,

@@ -22,9 +22,9 @@ use crate::table::command::{Command, Flags, Group};
 
 const GENERIC: Group = Group::Generic;
 const READ: Flags = Flags::READONLY;
-const READ_FAST: Flags = READ.or(Flags::FAST);
+const READ_FAST: Flags = READ.union(Flags::FAST);
 const WRITE: Flags = Flags::WRITE;
-const WRITE_FAST: Flags = WRITE.or(Flags::FAST);
+const WRITE_FAST: Flags = WRITE.union(Flags::FAST);
 
 pub(super) const COMMANDS: &[Command] = &[
     delete::DEL,

@@ -29,7 +29,7 @@ pub(super) const OBJECT: Command = Command::new("object", -2, container)
         question("freq", freq, "4.0.0", "Answers how often a key is used, under an LFU policy."),
         question("idletime", idletime, "2.2.3", "Answers for how many seconds a key was not used."),
         question("refcount", refcount, "2.2.3", "Answers how many references a value has."),
-        Command::new("help", 2, show_help).flags(Flags::LOADING.or(Flags::STALE)).doc(
+        Command::new("help", 2, show_help).flags(Flags::LOADING.union(Flags::STALE)).doc(
             GENERIC,
             "6.2.0",
             "O(1)",

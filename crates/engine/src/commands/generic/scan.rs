@@ -11,12 +11,12 @@ use tessera_slot::{SLOT_COUNT, Slot};
 use tessera_store::{Busy, Entry, ScanCursor};
 
 pub(super) const RANDOMKEY: Command = Command::new("randomkey", 1, random_key)
-    .flags(READ.or(Flags::WALKS))
+    .flags(READ.union(Flags::WALKS))
     .tips(&["request_policy:all_shards", "response_policy:special", "nondeterministic_output"])
     .doc(GENERIC, "1.0.0", "O(1)", "Answers some key of the database.", "");
 pub(super) const KEYS: Command = Command::new("keys", 2, keys)
-    .flags(READ.or(Flags::WALKS))
-    .categories(Categories::KEYSPACE.or(Categories::DANGEROUS))
+    .flags(READ.union(Flags::WALKS))
+    .categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
     .tips(&["request_policy:all_shards", "nondeterministic_output_order"])
     .doc(
         GENERIC,
@@ -26,7 +26,7 @@ pub(super) const KEYS: Command = Command::new("keys", 2, keys)
         "pattern",
     );
 pub(super) const SCAN: Command = Command::new("scan", -2, scan)
-    .flags(READ.or(Flags::WALKS))
+    .flags(READ.union(Flags::WALKS))
     .tips(&["nondeterministic_output", "request_policy:special", "response_policy:special"])
     .doc(
         GENERIC,

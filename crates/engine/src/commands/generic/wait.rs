@@ -35,7 +35,7 @@ pub const WITHOUT_AOF: &str =
     "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.";
 
 fn wait(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    if cx.engine.mode().any(Mode::REPLICA) {
+    if cx.engine.mode().intersects(Mode::REPLICA) {
         return Err(Fail::text(
             "ERR WAIT cannot be used with replica instances. Please also note that if a replica is configured to be \
              writable (which is not the default) writes to replicas are just local and are not propagated.",
@@ -54,7 +54,7 @@ fn wait_aof(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let replicas = integer(args.at(2)).ok().and_then(|replicas| usize::try_from(replicas).ok());
     let replicas = replicas.ok_or(Fail::text("ERR value is out of range, must be positive"))?;
     let timeout = timeout(cx, args.at(3))?;
-    if cx.engine.mode().any(Mode::REPLICA) {
+    if cx.engine.mode().intersects(Mode::REPLICA) {
         return Err(Fail::text(
             "ERR WAITAOF cannot be used with replica instances. Please also note that writes to replicas are just \
              local and are not propagated.",

@@ -13,8 +13,8 @@ use tessera_resp::Reply;
 
 const USERS: &str = "O(N). Where N is the number of configured users.";
 const ALL_NODES: &[&str] = &["request_policy:all_nodes", "response_policy:all_succeeded"];
-const OPEN: Flags = ALWAYS.or(Flags::NOSCRIPT);
-const ADMIN: Flags = OPEN.or(Flags::ADMIN);
+const OPEN: Flags = ALWAYS.union(Flags::NOSCRIPT);
+const ADMIN: Flags = OPEN.union(Flags::ADMIN);
 
 /// The arguments after the subcommand's name are secret.
 const NAMES_AND_RULES: fn(Args<'_>, usize) -> bool = |_, at| at > 1;
@@ -163,7 +163,7 @@ fn cat(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
                 let name = String::from_utf8_lossy(name);
                 return Err(Fail::text(format!("ERR Unknown category '{name}'")));
             };
-            let is_in = |&(command, _): &(&Command, _)| command.all_categories().has(category);
+            let is_in = |&(command, _): &(&Command, _)| command.all_categories().contains(category);
             let names: Vec<String> = commands::all()
                 .filter(is_in)
                 .map(|(command, parent)| commands::joined_name(command, parent))

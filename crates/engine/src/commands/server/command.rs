@@ -278,7 +278,7 @@ fn keys_of(engine: &Engine, args: Args<'_>) -> Result<(&'static Command, Vec<usi
         return Err(Fail::text("ERR Invalid number of arguments specified for command"));
     }
     let positions = command.keys.positions(inner);
-    if command.flags.has(Flags::NO_MANDATORY_KEYS) {
+    if command.flags.contains(Flags::NO_MANDATORY_KEYS) {
         return Ok((command, positions.unwrap_or_default()));
     }
     let positions =

@@ -8,7 +8,7 @@ use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, Fail, Handler};
 use tessera_resp::Reply;
 
-const ADMIN: Flags = ALWAYS.or(Flags::ADMIN);
+const ADMIN: Flags = ALWAYS.union(Flags::ADMIN);
 const ALL_NODES: &[&str] = &["request_policy:all_nodes", "nondeterministic_output"];
 const SUM: &[&str] =
     &["request_policy:all_nodes", "response_policy:agg_sum", "nondeterministic_output"];

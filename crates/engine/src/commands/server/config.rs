@@ -8,7 +8,7 @@ use crate::{Args, Cx, Db, Done, Engine, Fail, Mode};
 use tessera_config::{SetContext, SetError};
 use tessera_resp::Reply;
 
-const ADMIN: Flags = ALWAYS.or(Flags::ADMIN).or(Flags::NOSCRIPT);
+const ADMIN: Flags = ALWAYS.union(Flags::ADMIN).union(Flags::NOSCRIPT);
 const ALL_NODES: &[&str] = &["request_policy:all_nodes", "response_policy:all_succeeded"];
 
 pub(super) const CONFIG: Command = Command::new("config", -2, container)
@@ -110,7 +110,7 @@ fn set(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let pair = |at: usize| (args.at(at).to_vec(), args.at(at + 1).to_vec());
     cx.defer(Task::SetConfig {
         pairs: (2..args.len()).step_by(2).map(pair).collect(),
-        loading: cx.engine.mode().any(Mode::LOADING.or(Mode::ASYNC_LOADING)),
+        loading: cx.engine.mode().intersects(Mode::LOADING.union(Mode::ASYNC_LOADING)),
         local_client: cx.session.info.local,
     })
 }

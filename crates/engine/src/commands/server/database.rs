@@ -7,15 +7,15 @@ use crate::{Args, Cx, Db, Done, Fail, Mode, Outcome, Park};
 use tessera_store::Busy;
 
 const ALL_SHARDS: &[&str] = &["request_policy:all_shards", "response_policy:all_succeeded"];
-const DANGEROUS: Categories = Categories::KEYSPACE.or(Categories::DANGEROUS);
+const DANGEROUS: Categories = Categories::KEYSPACE.union(Categories::DANGEROUS);
 
 pub(super) const DBSIZE: Command = Command::new("dbsize", 1, dbsize)
-    .flags(Flags::READONLY.or(Flags::FAST).or(Flags::WALKS))
+    .flags(Flags::READONLY.union(Flags::FAST).union(Flags::WALKS))
     .categories(Categories::KEYSPACE)
     .tips(&["request_policy:all_shards", "response_policy:agg_sum"])
     .doc(SERVER, "1.0.0", "O(1)", "Answers the number of keys in the database.", "");
 pub(super) const FLUSHDB: Command = Command::new("flushdb", -1, flushdb)
-    .flags(Flags::WRITE.or(Flags::EXCLUSIVE))
+    .flags(Flags::WRITE.union(Flags::EXCLUSIVE))
     .categories(DANGEROUS)
     .tips(ALL_SHARDS)
     .doc(
@@ -26,7 +26,7 @@ pub(super) const FLUSHDB: Command = Command::new("flushdb", -1, flushdb)
         "[ASYNC|SYNC]",
     );
 pub(super) const FLUSHALL: Command = Command::new("flushall", -1, flushall)
-    .flags(Flags::WRITE.or(Flags::EXCLUSIVE))
+    .flags(Flags::WRITE.union(Flags::EXCLUSIVE))
     .categories(DANGEROUS)
     .tips(ALL_SHARDS)
     .doc(
@@ -37,7 +37,7 @@ pub(super) const FLUSHALL: Command = Command::new("flushall", -1, flushall)
         "[ASYNC|SYNC]",
     );
 pub(super) const SWAPDB: Command = Command::new("swapdb", 3, swapdb)
-    .flags(Flags::WRITE.or(Flags::FAST).or(Flags::EXCLUSIVE))
+    .flags(Flags::WRITE.union(Flags::FAST).union(Flags::EXCLUSIVE))
     .categories(DANGEROUS)
     .doc(SERVER, "4.0.0", "O(1)", "Exchanges two databases.", "index1 index2");
 
@@ -87,7 +87,7 @@ fn swapdb(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     if cx.config.cluster.enabled {
         return Err(Fail::text("ERR SWAPDB is not allowed in cluster mode"));
     }
-    if cx.engine.mode().any(Mode::HOLDS_KEYS) {
+    if cx.engine.mode().intersects(Mode::HOLDS_KEYS) {
         // A key that is on its way to another server is deleted in its database.
         return Err(Busy::GLOBAL.into());
     }

@@ -9,7 +9,7 @@ use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, Fail, Handler};
 use tessera_slot::{SLOT_COUNT, Slot, SlotRange, SlotSet};
 
-const ADMIN: Flags = Flags::ADMIN.or(Flags::NOSCRIPT);
+const ADMIN: Flags = Flags::ADMIN.union(Flags::NOSCRIPT);
 
 /// How many kinds of figures there are.
 const METRICS: i64 = 2;

@@ -6,7 +6,7 @@ use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done};
 
 pub(super) const LOLWUT: Command =
-    Command::new("lolwut", -1, lolwut).flags(Flags::READONLY.or(Flags::FAST)).doc(
+    Command::new("lolwut", -1, lolwut).flags(Flags::READONLY.union(Flags::FAST)).doc(
         SERVER,
         "5.0.0",
         "O(1)",

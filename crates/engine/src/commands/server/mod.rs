@@ -23,8 +23,8 @@ use crate::{Args, Cx, Db, Done, Mode};
 use tessera_config::Config;
 
 const SERVER: Group = Group::Server;
-const ALWAYS: Flags = Flags::LOADING.or(Flags::STALE);
-const ALWAYS_FAST: Flags = ALWAYS.or(Flags::FAST);
+const ALWAYS: Flags = Flags::LOADING.union(Flags::STALE);
+const ALWAYS_FAST: Flags = ALWAYS.union(Flags::FAST);
 
 /// The version of Redis whose commands and replies this server has: what clients that ask for a
 /// version get.
@@ -77,7 +77,7 @@ pub(super) fn mode_name(config: &Config) -> &'static str {
 fn time(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
     // To a script the time stands still, until it has run for longer than others wait: one that
     // waits for a moment would never end.
-    let now = match db.is_in_script() && cx.engine.mode().any(Mode::SCRIPT_BUSY) {
+    let now = match db.is_in_script() && cx.engine.mode().intersects(Mode::SCRIPT_BUSY) {
         true => cx.engine.host().unix_us() / 1000,
         false => cx.now.0,
     };

@@ -6,7 +6,7 @@ use crate::table::command::{Command, Flags};
 use crate::table::container::{container, help};
 use crate::{Args, Cx, Db, Done, Fail};
 
-const FLAGS: Flags = ALWAYS.or(Flags::ADMIN).or(Flags::NOSCRIPT);
+const FLAGS: Flags = ALWAYS.union(Flags::ADMIN).union(Flags::NOSCRIPT);
 
 pub(super) const MODULE: Command = Command::new("module", -2, container)
     .doc(SERVER, "4.0.0", "Depends on subcommand.", "Modules, which this server does not have.", "")
@@ -19,7 +19,7 @@ pub(super) const MODULE: Command = Command::new("module", -2, container)
             "",
         ),
         Command::new("list", 2, list)
-            .flags(Flags::ADMIN.or(Flags::NOSCRIPT))
+            .flags(Flags::ADMIN.union(Flags::NOSCRIPT))
             .tips(&["nondeterministic_output_order"])
             .doc(SERVER, "4.0.0", "O(1)", "Answers an empty list.", ""),
         Command::new("load", -3, refuse).flags(FLAGS).doc(

@@ -4,8 +4,9 @@ use super::{ALWAYS, SERVER};
 use crate::table::command::{Command, Flags};
 use crate::{Args, Cx, Db, Done, Fail};
 
-pub(super) const MONITOR: Command =
-    Command::new("monitor", 1, monitor).flags(ALWAYS.or(Flags::ADMIN).or(Flags::NOSCRIPT)).doc(
+pub(super) const MONITOR: Command = Command::new("monitor", 1, monitor)
+    .flags(ALWAYS.union(Flags::ADMIN).union(Flags::NOSCRIPT))
+    .doc(
         SERVER,
         "1.0.0",
         "",

@@ -8,13 +8,13 @@ use crate::{Args, Cx, Db, Done, Fail, FailoverRequest, Outcome};
 use tessera_replication::LinkPhase;
 
 const REPLICAOF_FLAGS: Flags =
-    Flags::NO_ASYNC_LOADING.or(Flags::ADMIN).or(Flags::NOSCRIPT).or(Flags::STALE);
+    Flags::NO_ASYNC_LOADING.union(Flags::ADMIN).union(Flags::NOSCRIPT).union(Flags::STALE);
 const STREAM: Flags =
-    Flags::NO_ASYNC_LOADING.or(Flags::ADMIN).or(Flags::NO_MULTI).or(Flags::NOSCRIPT);
+    Flags::NO_ASYNC_LOADING.union(Flags::ADMIN).union(Flags::NO_MULTI).union(Flags::NOSCRIPT);
 
 pub(super) const ROLE: Command = Command::new("role", 1, role)
-    .flags(ALWAYS_FAST.or(Flags::NOSCRIPT))
-    .categories(Categories::ADMIN.or(Categories::DANGEROUS))
+    .flags(ALWAYS_FAST.union(Flags::NOSCRIPT))
+    .categories(Categories::ADMIN.union(Categories::DANGEROUS))
     .doc(SERVER, "2.8.12", "O(1)", "Answers whether this is a primary or a replica.", "");
 pub(super) const REPLICAOF: Command =
     Command::new("replicaof", 3, replicaof).flags(REPLICAOF_FLAGS).doc(
@@ -28,7 +28,7 @@ pub(super) const SLAVEOF: Command = Command::new("slaveof", 3, replicaof)
     .flags(REPLICAOF_FLAGS)
     .doc(SERVER, "1.0.0", "O(1)", "The old name of REPLICAOF.", "<<host port>|<NO ONE>>");
 pub(super) const FAILOVER: Command = Command::new("failover", -1, failover)
-    .flags(Flags::ADMIN.or(Flags::NOSCRIPT).or(Flags::STALE))
+    .flags(Flags::ADMIN.union(Flags::NOSCRIPT).union(Flags::STALE))
     .doc(
         SERVER,
         "6.2.0",
@@ -38,7 +38,7 @@ pub(super) const FAILOVER: Command = Command::new("failover", -1, failover)
     );
 pub(super) const REPLCONF: Command = Command::new("replconf", -1, to_replication)
     .role(Role::Replconf)
-    .flags(ALWAYS.or(Flags::ADMIN).or(Flags::NOSCRIPT).or(Flags::ALLOW_BUSY))
+    .flags(ALWAYS.union(Flags::ADMIN).union(Flags::NOSCRIPT).union(Flags::ALLOW_BUSY))
     .doc(SERVER, "3.0.0", "O(1)", "What replicas and primaries tell each other.", "");
 pub(super) const PSYNC: Command = Command::new("psync", -3, to_replication).flags(STREAM).doc(
     SERVER,

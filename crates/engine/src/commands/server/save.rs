@@ -4,10 +4,10 @@ use super::{ALWAYS_FAST, SERVER};
 use crate::table::command::{Categories, Command, Flags};
 use crate::{Args, BackgroundSave, Cx, Db, Done, Fail, Outcome, Park};
 
-const FLAGS: Flags = Flags::NO_ASYNC_LOADING.or(Flags::ADMIN).or(Flags::NOSCRIPT);
+const FLAGS: Flags = Flags::NO_ASYNC_LOADING.union(Flags::ADMIN).union(Flags::NOSCRIPT);
 
 pub(super) const SAVE: Command =
-    Command::new("save", 1, save).flags(FLAGS.or(Flags::NO_MULTI)).doc(
+    Command::new("save", 1, save).flags(FLAGS.union(Flags::NO_MULTI)).doc(
         SERVER,
         "1.0.0",
         "O(N), where N is the number of keys",
@@ -23,7 +23,7 @@ pub(super) const BGSAVE: Command = Command::new("bgsave", -1, bgsave).flags(FLAG
 );
 pub(super) const LASTSAVE: Command = Command::new("lastsave", 1, lastsave)
     .flags(ALWAYS_FAST)
-    .categories(Categories::ADMIN.or(Categories::DANGEROUS))
+    .categories(Categories::ADMIN.union(Categories::DANGEROUS))
     .tips(&["nondeterministic_output"])
     .doc(
         SERVER,

@@ -6,7 +6,13 @@ use crate::wait::deferred::Task;
 use crate::{Args, Cx, Db, Done, Fail, Outcome, Park, ShutdownMode};
 
 pub(super) const SHUTDOWN: Command = Command::new("shutdown", -1, shutdown)
-    .flags(ALWAYS.or(Flags::ADMIN).or(Flags::NOSCRIPT).or(Flags::NO_MULTI).or(Flags::ALLOW_BUSY))
+    .flags(
+        ALWAYS
+            .union(Flags::ADMIN)
+            .union(Flags::NOSCRIPT)
+            .union(Flags::NO_MULTI)
+            .union(Flags::ALLOW_BUSY),
+    )
     .doc(
         SERVER,
         "1.0.0",

@@ -13,7 +13,10 @@ impl<'h> Broadcasts<'h> {
     /// Begins the hold before the first `command` that may publish.
     #[inline]
     pub(super) fn before(hold: &mut Option<Self>, engine: &'h Engine, command: &Command) {
-        if command.group == Group::PubSub && hold.is_none() && engine.mode().any(Mode::CLUSTER) {
+        if command.group == Group::PubSub
+            && hold.is_none()
+            && engine.mode().intersects(Mode::CLUSTER)
+        {
             engine.host().hold_broadcasts();
             *hold = Some(Broadcasts(engine.host()));
         }

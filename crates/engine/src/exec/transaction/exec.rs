@@ -148,7 +148,7 @@ impl Engine {
         reply: &mut Reply,
     ) -> Result<Ran, Refusal> {
         let (plan, reach) = self.plan(iteration.hashes, &transaction.queue);
-        let is_cluster = self.mode().any(Mode::CLUSTER) && !session.is_primary;
+        let is_cluster = self.mode().intersects(Mode::CLUSTER) && !session.is_primary;
         if is_cluster && iteration.hashes.windows(2).any(|pair| pair[0].slot() != pair[1].slot()) {
             return Err(crate::exec::redirect::cross_slot().into());
         }
@@ -163,7 +163,7 @@ impl Engine {
         };
         let mode = self.mode();
         let mut db = self.db(iteration, session, mode, locks, transaction.flags());
-        if mode.any(GUARDED)
+        if mode.intersects(GUARDED)
             && !session.is_primary
             && let Some(fail) = self.redirect_plan(&mut db, iteration, session, transaction, &plan)
         {
@@ -309,8 +309,10 @@ impl Engine {
         keys: Range<usize>,
     ) -> Result<Range<usize>, Fail> {
         let Locks::All(slots) = &mut db.locks else { return Ok(keys) };
-        let needs_global =
-            || self.needs_global(queued, keys.is_empty()) || queued.command.flags.has(Flags::WALKS);
+        let needs_global = || {
+            self.needs_global(queued, keys.is_empty())
+                || queued.command.flags.contains(Flags::WALKS)
+        };
         if !queued.command.role.is_script() && needs_global() {
             if !(0..TRIES_TO_BE_ALONE).any(|_| slots.be_alone_again(db.thread).is_ok()) {
                 return Err(Fail::text(
@@ -331,7 +333,7 @@ impl Engine {
         queued: &Queued,
         own_name: usize,
     ) -> Result<(), Fail> {
-        if !self.mode().any(Mode::RESTRICTED) {
+        if !self.mode().intersects(Mode::RESTRICTED) {
             return Ok(());
         }
         let (command, args) = (queued.command, queued.args());
@@ -425,7 +427,7 @@ impl Engine {
             if !all.gaps.is_empty() {
                 describe_later(&mut all.gaps, session, (queued, plan.as_slice()), reply, start);
             }
-            if called.has_changed && mode.any(Mode::REPLICA) && !session.is_primary {
+            if called.has_changed && mode.intersects(Mode::REPLICA) && !session.is_primary {
                 self.note_replica_keys(db, queued.command, queued.args());
             }
             has_changed |= called.has_changed;
@@ -464,7 +466,8 @@ fn describe_later(
     start: usize,
 ) {
     let is_cluster = |command: &Command| command.group == Group::Cluster;
-    let may_change = |command: &Command| is_cluster(command) && command.flags.has(Flags::ADMIN);
+    let may_change =
+        |command: &Command| is_cluster(command) && command.flags.contains(Flags::ADMIN);
     if is_cluster(queued.command)
         && matches!(queued.command.name, "slots" | "shards" | "nodes")
         && reply.buf.get(start) != Some(&b'-')

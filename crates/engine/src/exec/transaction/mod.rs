@@ -77,8 +77,8 @@ impl Transaction {
             memory: 0,
             is_broken: false,
             selected: None,
-            some: Flags::NONE,
-            all: Flags::LOADING.or(Flags::STALE),
+            some: Flags::empty(),
+            all: Flags::LOADING.union(Flags::STALE),
         }
     }
 
@@ -102,14 +102,14 @@ impl Transaction {
             self.queue.push_mut(Queued { command, index, args: OwnedArgs::default(), first });
         queued.args.append(args);
         self.memory += queued.memory();
-        self.some = self.some.or(flags);
-        self.all = self.all.and(flags);
+        self.some |= flags;
+        self.all &= flags;
     }
 
     /// Whether some of the commands may run for long, and let others run meanwhile.
     pub(crate) fn yields(&self) -> bool {
         self.queue.iter().any(|queued| {
-            queued.command.role.is_script() || queued.command.flags.has(Flags::YIELDS)
+            queued.command.role.is_script() || queued.command.flags.contains(Flags::YIELDS)
         })
     }
 
@@ -122,7 +122,9 @@ impl Transaction {
     /// The properties of EXEC: it writes, or may be propagated to replicas, if one of its commands
     /// does, and is allowed during a load if all of them are.
     pub(crate) fn flags(&self) -> Flags {
-        self.some.and(Flags::WRITE.or(Flags::DENYOOM).or(Flags::MAY_REPLICATE)).or(self.all)
+        self.some
+            .intersection(Flags::WRITE.union(Flags::DENYOOM).union(Flags::MAY_REPLICATE))
+            .union(self.all)
     }
 }
 

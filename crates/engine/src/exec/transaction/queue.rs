@@ -14,7 +14,7 @@ use tessera_store::SharedGuard;
 /// Whether a command is barred from transactions: by its flag, or because the server carries it out
 /// after its reply.
 fn is_barred(command: &Command) -> bool {
-    command.flags.has(Flags::NO_MULTI) || command.role == Role::Replconf
+    command.flags.contains(Flags::NO_MULTI) || command.role == Role::Replconf
 }
 
 impl Session {
@@ -61,7 +61,7 @@ impl Engine {
         match command.role {
             Role::Exec => {
                 let outcome = self.exec(global, iteration, session, prepared.index, reply);
-                if self.mode().any(Mode::MONITORED) && session.transaction.is_none() {
+                if self.mode().intersects(Mode::MONITORED) && session.transaction.is_none() {
                     self.show_to_monitors(session, command, args, (Origin::Client, iteration.now));
                 }
                 return outcome;
@@ -73,7 +73,7 @@ impl Engine {
                     session,
                 );
                 reply.ok();
-                if self.mode().any(Mode::MONITORED) {
+                if self.mode().intersects(Mode::MONITORED) {
                     self.show_to_monitors(session, command, args, (Origin::Client, iteration.now));
                 }
                 return Outcome::Next;
@@ -84,7 +84,7 @@ impl Engine {
             }
             _ => {}
         }
-        if self.mode().any(Mode::CLUSTER)
+        if self.mode().intersects(Mode::CLUSTER)
             && let Err(fail) = self.check_slots(global, iteration, session, prepared, command, args)
         {
             return match fail.into() {

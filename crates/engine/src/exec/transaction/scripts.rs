@@ -34,7 +34,7 @@ impl Queued {
             Group::Connection => matches!(command.name, "ping" | "echo" | "select"),
             _ => {
                 !matches!(command.keys, Keys::None)
-                    && !command.flags.any(Flags::ADMIN.or(Flags::WALKS))
+                    && !command.flags.intersects(Flags::ADMIN.union(Flags::WALKS))
                     && command.role != Role::Migrate
             }
         }

@@ -166,7 +166,7 @@ impl Engine {
             Usage::Within(left) => (Room::Enough, left / self.eviction.threads.len() as u64),
             Usage::Over(_) if !self.may_evict(now, config) => (Room::Enough, u64::MAX),
             // Only the source of an import may delete keys, but the limit still holds.
-            Usage::Over(_) if self.mode().any(Mode::IMPORTS) => (Room::None, 0),
+            Usage::Over(_) if self.mode().intersects(Mode::IMPORTS) => (Room::None, 0),
             Usage::Over(excess) => {
                 let started = self.host().clock_us();
                 let room = self.evict(global, thread, now, config, excess);
@@ -195,7 +195,7 @@ impl Engine {
             Some(transaction) if command.role == Role::Exec => transaction.flags(),
             _ => command.flags,
         };
-        let may_need_some = flags.has(Flags::DENYOOM) || command.role.is_script();
+        let may_need_some = flags.contains(Flags::DENYOOM) || command.role.is_script();
         if !may_need_some || session.is_primary {
             return true;
         }
@@ -240,9 +240,9 @@ impl Engine {
     fn may_evict(&self, now: Millis, config: &Config) -> bool {
         let mode = self.mode();
         let is_left_to_primary =
-            mode.any(Mode::REPLICA) && config.replication.replica_ignore_maxmemory;
-        let is_paused = mode.any(Mode::WRITES_PAUSED) || self.pause_end(now).is_some();
-        !(mode.any(Mode::LOADING.or(Mode::SETTLING)) || is_left_to_primary || is_paused)
+            mode.intersects(Mode::REPLICA) && config.replication.replica_ignore_maxmemory;
+        let is_paused = mode.intersects(Mode::WRITES_PAUSED) || self.pause_end(now).is_some();
+        !(mode.intersects(Mode::LOADING.union(Mode::SETTLING)) || is_left_to_primary || is_paused)
     }
 
     /// Evicts keys until so many bytes are free.
@@ -318,7 +318,7 @@ impl Engine {
     fn notify_evicted(&self, thread: usize, config: &Config, victim: &Victim) {
         self.stats.thread(thread).bump(|stats| &stats.evicted, 1);
         // A replica's replication log is its primary's.
-        if self.mode().any(Mode::REPLICA) {
+        if self.mode().intersects(Mode::REPLICA) {
             self.replica_keys.note_change();
         } else if self.log.is_active() {
             let command = [deletion(config.memory.lazyfree_lazy_eviction), &victim.key];

@@ -109,7 +109,7 @@ impl Engine {
 
     /// Tells replicas and the append-only file how an import has ended.
     fn propagate_end(&self, job: &SlotMigration, how: &str) {
-        if !self.mode().any(Mode::REPLICA) {
+        if !self.mode().intersects(Mode::REPLICA) {
             let name = job.name.to_string();
             let words = ["CLUSTER", "SYNCSLOTS", "FINISH", "NAME", &name, "STATE", how];
             self.log.append_control(&words);
@@ -179,7 +179,8 @@ impl Engine {
 
     /// False also while the slot is locked, or keys are being loaded. It never waits.
     fn is_surely_empty(&self, slot: Slot) -> bool {
-        self.keyspace.peek_len_within(slot, Duration::ZERO) == 0 && !self.mode().any(Mode::LOADING)
+        self.keyspace.peek_len_within(slot, Duration::ZERO) == 0
+            && !self.mode().intersects(Mode::LOADING)
     }
 
     /// Ends the imports that this node has inherited: from a primary that it has replaced, or from
@@ -187,7 +188,7 @@ impl Engine {
     /// stay until it is known whose the slots are: this node's by `is_mine`, or another's, which
     /// had the keys of all `dropped` slots deleted. To be called under the global lock.
     pub fn end_inherited_imports(&self, is_mine: impl Fn(Slot) -> bool, dropped: &SlotSet) {
-        if self.mode().any(Mode::REPLICA) {
+        if self.mode().intersects(Mode::REPLICA) {
             return;
         }
         for job in self.slot_migrations.active(Operation::Import) {

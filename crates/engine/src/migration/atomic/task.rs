@@ -260,7 +260,7 @@ impl Engine {
     /// Why they cannot be got, in the words of Redis.
     pub fn source_of(&self, slots: &SlotSet) -> Result<Option<NodeId>, String> {
         let view = self.host().routing().ok_or("the cluster is down")?;
-        if self.mode().any(Mode::REPLICA) {
+        if self.mode().intersects(Mode::REPLICA) {
             return Err("slot migration not allowed on replica.".to_owned());
         }
         if self.host().open_slots().contains(['<', '>']) {

@@ -120,7 +120,7 @@ impl<'e> LargeParcel<'e> {
     fn read_on(&mut self, piece: &mut Vec<u8>) -> Result<Option<bool>, Busy> {
         let wait_budget = WaitBudget::for_iteration();
         let mut global = self.engine.keyspace.enter(self.thread);
-        let is_same = !self.engine.mode().any(Mode::REPLICA.or(Mode::LOADING))
+        let is_same = !self.engine.mode().intersects(Mode::REPLICA.union(Mode::LOADING))
             && self.engine.log.identity().id == self.repl_id;
         let mut guard = global.lock_within(self.hash.slot(), &wait_budget)?;
         let head = self.reading.head().clone();

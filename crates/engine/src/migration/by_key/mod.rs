@@ -176,7 +176,7 @@ impl Engine {
             return Ok(Packed::Nothing);
         }
         let order = Order {
-            verb: if self.mode().any(Mode::CLUSTER) { "RESTORE-ASKING" } else { "RESTORE" },
+            verb: if self.mode().intersects(Mode::CLUSTER) { "RESTORE-ASKING" } else { "RESTORE" },
             ttl: expiry.map_or(0, |at| at.since(now)).to_string(),
             replace: migration.replace,
         };
@@ -223,10 +223,10 @@ impl Engine {
         let mut global = self.keyspace.enter(thread);
         // These change only when nobody is under the global lock.
         let mode = self.mode();
-        if mode.any(Mode::REPLICA) {
+        if mode.intersects(Mode::REPLICA) {
             return Err(Undelivered::Demoted);
         }
-        if mode.any(Mode::WRITES_PAUSED) {
+        if mode.intersects(Mode::WRITES_PAUSED) {
             return Err(Undelivered::Busy);
         }
         let hash = self.keyspace.locate(&parcel.key);
@@ -263,7 +263,7 @@ impl Engine {
         admitted: Option<Slot>,
     ) -> Option<Busy> {
         let flags = self.flags_of(command, args);
-        if flags.any(Flags::READONLY.or(Flags::PUBSUB)) {
+        if flags.intersects(Flags::READONLY.union(Flags::PUBSUB)) {
             return None;
         }
         let held_slots = &self.slot_migrations.held;

@@ -224,13 +224,13 @@ fn of_load(source: &Source<'_>, read: fn(&PersistenceStatus) -> MetricValue) -> 
 /// The metrics of saving and loading.
 pub(crate) const PERSISTENCE: Metrics = &[
     Metric::flag("loading", "Whether the data is being loaded.", |source| {
-        MetricValue::flag(source.engine.mode().any(Mode::LOADING))
+        MetricValue::flag(source.engine.mode().intersects(Mode::LOADING))
     })
     .exported("loading_dump_file"),
     Metric::flag(
         "async_loading",
         "Whether new data is being loaded while the old is served.",
-        |source| MetricValue::flag(source.engine.mode().any(Mode::ASYNC_LOADING)),
+        |source| MetricValue::flag(source.engine.mode().intersects(Mode::ASYNC_LOADING)),
     ),
     Metric::gauge("current_save_keys_processed", "Keys that the snapshot has seen.", |source| {
         Whole(source.status.persistence.saves.keys.0)

@@ -96,7 +96,7 @@ impl Engine {
     }
 
     fn broadcast(&self, channel: &[u8], message: &[u8], sharded: bool) {
-        if self.mode().any(crate::Mode::CLUSTER) {
+        if self.mode().intersects(crate::Mode::CLUSTER) {
             self.host().broadcast(channel, message, sharded);
         }
     }

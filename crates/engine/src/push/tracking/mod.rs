@@ -224,8 +224,8 @@ impl Engine {
         has_changed: bool,
     ) -> bool {
         // A script's reads are tracked by the commands that it calls.
-        let is_read = command.flags.has(Flags::READONLY)
-            && !command.flags.has(Flags::PUBSUB)
+        let is_read = command.flags.contains(Flags::READONLY)
+            && !command.flags.contains(Flags::PUBSUB)
             && !command.role.is_script();
         if !is_read || !session.tracks_reads() {
             return false;

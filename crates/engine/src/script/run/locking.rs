@@ -34,7 +34,7 @@ pub(super) fn admit_early<'c>(
         cx.engine.scripts.has_walkers.store(true, Relaxed);
         return Err(Busy::GLOBAL);
     }
-    if read_only || cx.engine.mode().any(Mode::REPLICA) {
+    if read_only || cx.engine.mode().intersects(Mode::REPLICA) {
         return Ok(None);
     }
     let slot = db.hashes.first().map(|hash| hash.slot());
@@ -69,7 +69,7 @@ impl Run<'_, '_, '_, '_> {
     pub(super) fn admit(&mut self, command: &Command, args: Args<'_>) -> Result<(), Refusal> {
         if self.undo.is_none() {
             // A run after a rollback asks at once, so it does not repeat its reads with each try.
-            let asks = command.flags.any(PROPAGATED) || self.cx.session.undo_needs > 0;
+            let asks = command.flags.intersects(PROPAGATED) || self.cx.session.undo_needs > 0;
             if !asks || self.reaching.is_some() || !self.may_run_again() {
                 return Ok(());
             }
@@ -98,7 +98,7 @@ impl Run<'_, '_, '_, '_> {
         if self.begin_undo() {
             return Ok(());
         }
-        if self.has_reached && !engine.mode().any(Mode::CLUSTER) {
+        if self.has_reached && !engine.mode().intersects(Mode::CLUSTER) {
             Reach::Slots.note(self.about.reach);
         }
         Err(self.give_up(busy))
@@ -151,7 +151,7 @@ impl Run<'_, '_, '_, '_> {
         }
         // There a background thread may wait for this script's slots without releasing the global
         // lock.
-        let may_deadlock = self.cx.engine.mode().any(Mode::REPLICA.or(Mode::CLUSTER));
+        let may_deadlock = self.cx.engine.mode().intersects(Mode::REPLICA.union(Mode::CLUSTER));
         self.wait_for(may_deadlock, |db| db.locks.upgrade(db.keyspace, db.thread))?;
         self.db.exclusive();
         Ok(())
@@ -161,7 +161,7 @@ impl Run<'_, '_, '_, '_> {
     #[cold]
     pub(super) fn reach_for(&mut self, slot: Slot) -> Result<(), Refusal> {
         self.has_reached = true;
-        let is_second = self.cx.engine.mode().any(Mode::CLUSTER) && self.slot.is_some();
+        let is_second = self.cx.engine.mode().intersects(Mode::CLUSTER) && self.slot.is_some();
         if is_second || Reach::known(self.about.reach) == Reach::Declared {
             Reach::Slots.note(self.about.reach);
         }

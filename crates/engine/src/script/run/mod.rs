@@ -250,7 +250,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         args: Args<'r>,
         (read_only, spare): (bool, &mut Spare),
     ) -> Result<Self, Fail> {
-        if cx.engine.mode().any(Obstacles::MONITORED) {
+        if cx.engine.mode().intersects(Obstacles::MONITORED) {
             cx.engine.monitor_script(cx.session, args, cx.now);
         }
         let rights = rights(cx, about.flags, read_only)?;
@@ -339,7 +339,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         if let Err(text) = self.check((command, index), args) {
             return self.refuse(Some(index), text);
         }
-        if command.flags.has(Flags::WRITE) && !self.has_written {
+        if command.flags.contains(Flags::WRITE) && !self.has_written {
             if let Some(slow) = self.slow.as_ref().filter(|slow| !slow.may_write()) {
                 return Err(Refusal::End(slow.last_words()));
             }
@@ -350,16 +350,16 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         if Reach::known(self.about.reach) != Reach::Declared || self.undo.is_some() {
             self.admit(command, args)?;
         }
-        if engine.mode().any(Obstacles::HOLDS_KEYS.or(Obstacles::HOLDS_SLOTS))
+        if engine.mode().intersects(Obstacles::HOLDS_KEYS.union(Obstacles::HOLDS_SLOTS))
             && !self.cx.session.is_primary
             && let Some(busy) = engine.waits_for_held(command, args, &self.db.hashes, self.admitted)
         {
             return Err(self.give_up(busy));
         }
-        if self.admitted.is_none() && command.flags.has(Flags::WRITE) {
+        if self.admitted.is_none() && command.flags.contains(Flags::WRITE) {
             self.admitted = self.db.hashes.first().map(|hash| hash.slot());
         }
-        if engine.mode().any(Obstacles::CLUSTER)
+        if engine.mode().intersects(Obstacles::CLUSTER)
             && !self.cx.session.is_primary
             && let Err(fail) = self.check_slot(command, args)
         {
@@ -391,7 +391,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             {
                 batch.truncate(written);
             }
-            if engine.mode().any(Obstacles::REPLICA) && !self.cx.session.is_primary {
+            if engine.mode().intersects(Obstacles::REPLICA) && !self.cx.session.is_primary {
                 engine.note_replica_keys(self.db, command, args);
             }
         }
@@ -449,18 +449,18 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         if !command.takes(args.len()) {
             return Err("Wrong number of args calling command from script".into());
         }
-        if command.flags.has(Flags::NOSCRIPT) && !self.cx.engine.scripts.allows_all() {
+        if command.flags.contains(Flags::NOSCRIPT) && !self.cx.engine.scripts.allows_all() {
             return Err("This Redis command is not allowed from script".into());
         }
         let mode = self.cx.engine.mode();
-        if mode.any(Obstacles::RESTRICTED) {
+        if mode.intersects(Obstacles::RESTRICTED) {
             self.check_access(entry, args)?;
         }
-        if self.rights.read_only && command.flags.any(PROPAGATED) {
+        if self.rights.read_only && command.flags.intersects(PROPAGATED) {
             return Err("Write commands are not allowed from read-only scripts.".into());
         }
         // A script that has written is not stopped by the state of the server.
-        if !self.has_written && command.flags.has(Flags::DENYOOM) && self.rights.lacks_memory {
+        if !self.has_written && command.flags.contains(Flags::DENYOOM) && self.rights.lacks_memory {
             return Err("-OOM command not allowed when used memory > 'maxmemory'.".into());
         }
         if mode.is_plain() || self.cx.session.is_primary {
@@ -487,19 +487,22 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
     #[cold]
     fn check_mode(&self, command: &Command, mode: Obstacles) -> Result<(), Cow<'static, str>> {
         let serves_stale = self.cx.config.replication.replica_serve_stale_data;
-        if mode.any(Obstacles::STALE) && !serves_stale && !command.flags.has(Flags::STALE) {
+        if mode.intersects(Obstacles::STALE)
+            && !serves_stale
+            && !command.flags.contains(Flags::STALE)
+        {
             return Err("Can not execute the command on a stale replica".into());
         }
-        if !command.flags.has(Flags::WRITE) || self.has_written {
+        if !command.flags.contains(Flags::WRITE) || self.has_written {
             return Ok(());
         }
-        if mode.any(Obstacles::READ_ONLY) {
+        if mode.intersects(Obstacles::READ_ONLY) {
             return Err("-READONLY You can't write against a read only replica.".into());
         }
-        if mode.any(Obstacles::DISK_ERROR) {
+        if mode.intersects(Obstacles::DISK_ERROR) {
             return Err(format!("-{}", self.cx.engine.host().disk_error()).into());
         }
-        if mode.any(Obstacles::FEW_REPLICAS) && !mode.any(Obstacles::REPLICA) {
+        if mode.intersects(Obstacles::FEW_REPLICAS) && !mode.intersects(Obstacles::REPLICA) {
             return Err("-NOREPLICAS Not enough good replicas to write.".into());
         }
         Ok(())
@@ -525,8 +528,8 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
                 hashes.extend(places.into_iter().map(|at| keyspace.locate(args.at(at))));
             }
         }
-        let is_cluster = self.cx.engine.mode().any(Obstacles::CLUSTER);
-        if command.flags.has(Flags::WALKS) || command.runs_alone(args, is_cluster) {
+        let is_cluster = self.cx.engine.mode().intersects(Obstacles::CLUSTER);
+        if command.flags.contains(Flags::WALKS) || command.runs_alone(args, is_cluster) {
             return self.need_everything();
         }
         for at in 0..self.db.hashes.len() {
@@ -560,7 +563,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             slow.note_token();
         }
         if now.saturating_sub(slow.begun) >= engine.busy_limit()
-            && !engine.mode().any(Obstacles::SCRIPT_BUSY)
+            && !engine.mode().intersects(Obstacles::SCRIPT_BUSY)
         {
             engine.set_mode(Obstacles::SCRIPT_BUSY, true);
             let (time, name) = ((now - slow.begun) / 1000, self.about.name.escape_ascii());
@@ -625,8 +628,8 @@ fn rights(cx: &mut Cx<'_>, flags: Option<ScriptFlags>, read_only: bool) -> Resul
     let mode = cx.engine.mode();
     let is_primary = cx.session.is_primary;
     let lacks_memory = std::mem::take(&mut cx.session.lacks_memory);
-    let allows = |flag| flags.is_some_and(|flags| flags.has(flag));
-    let is_stale = mode.any(Obstacles::STALE)
+    let allows = |flag| flags.is_some_and(|flags| flags.contains(flag));
+    let is_stale = mode.intersects(Obstacles::STALE)
         && !cx.config.replication.replica_serve_stale_data
         && !is_primary;
     if is_stale && !allows(ScriptFlags::ALLOW_STALE) {
@@ -637,23 +640,26 @@ fn rights(cx: &mut Cx<'_>, flags: Option<ScriptFlags>, read_only: bool) -> Resul
     let Some(flags) = flags else {
         return Ok(Rights { read_only, lacks_memory, cross_slot: true });
     };
-    let writes = !flags.has(ScriptFlags::NO_WRITES);
-    let lacks_memory = lacks_memory && writes && !flags.has(ScriptFlags::ALLOW_OOM);
-    let text = if flags.has(ScriptFlags::NO_CLUSTER) && mode.any(Obstacles::CLUSTER) {
+    let writes = !flags.contains(ScriptFlags::NO_WRITES);
+    let lacks_memory = lacks_memory && writes && !flags.contains(ScriptFlags::ALLOW_OOM);
+    let text = if flags.contains(ScriptFlags::NO_CLUSTER) && mode.intersects(Obstacles::CLUSTER) {
         "ERR Can not run script on cluster, 'no-cluster' flag is set."
-    } else if writes && mode.any(Obstacles::DISK_ERROR) && !is_primary {
+    } else if writes && mode.intersects(Obstacles::DISK_ERROR) && !is_primary {
         return Err(Fail::text(cx.engine.host().disk_error()));
-    } else if writes && mode.any(Obstacles::READ_ONLY) && !is_primary {
+    } else if writes && mode.intersects(Obstacles::READ_ONLY) && !is_primary {
         "READONLY You can't write against a read only replica."
     } else if writes && read_only {
         "ERR Can not execute a script with write flag using *_ro command."
-    } else if writes && mode.any(Obstacles::FEW_REPLICAS) && !mode.any(Obstacles::REPLICA) {
+    } else if writes
+        && mode.intersects(Obstacles::FEW_REPLICAS)
+        && !mode.intersects(Obstacles::REPLICA)
+    {
         "NOREPLICAS Not enough good replicas to write."
     } else if lacks_memory {
         "OOM command not allowed when used memory > 'maxmemory'."
     } else {
         let read_only = read_only || !writes;
-        let cross_slot = flags.has(ScriptFlags::ALLOW_CROSS_SLOT_KEYS);
+        let cross_slot = flags.contains(ScriptFlags::ALLOW_CROSS_SLOT_KEYS);
         return Ok(Rights { read_only, lacks_memory, cross_slot });
     };
     Err(Fail::text(text))

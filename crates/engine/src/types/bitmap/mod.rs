@@ -21,8 +21,8 @@ use tessera_store::{Lookup, NewValue, Value, make_room};
 
 const BITMAP: Group = Group::Bitmap;
 const READ: Flags = Flags::READONLY;
-const READ_FAST: Flags = READ.or(Flags::FAST);
-const WRITE: Flags = Flags::WRITE.or(Flags::DENYOOM);
+const READ_FAST: Flags = READ.union(Flags::FAST);
+const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM);
 
 pub(crate) const COMMANDS: &[Command] = &[
     bit::SETBIT,

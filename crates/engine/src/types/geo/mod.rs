@@ -14,7 +14,7 @@ use tessera_resp::Reply;
 
 const GEO: Group = Group::Geo;
 const READ: Flags = Flags::READONLY;
-const WRITE: Flags = Flags::WRITE.or(Flags::DENYOOM);
+const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM);
 
 pub(crate) const COMMANDS: &[Command] = &[
     add::GEOADD,

@@ -20,9 +20,9 @@ use tessera_resp::Reply;
 
 const HASH: Group = Group::Hash;
 const READ: Flags = Flags::READONLY;
-const READ_FAST: Flags = READ.or(Flags::FAST);
-const WRITE_FAST: Flags = Flags::WRITE.or(Flags::FAST);
-const GROW_FAST: Flags = WRITE_FAST.or(Flags::DENYOOM);
+const READ_FAST: Flags = READ.union(Flags::FAST);
+const WRITE_FAST: Flags = Flags::WRITE.union(Flags::FAST);
+const GROW_FAST: Flags = WRITE_FAST.union(Flags::DENYOOM);
 
 pub(crate) const COMMANDS: &[Command] = &[
     set::HSET,

@@ -7,7 +7,7 @@ use crate::{Args, Cx, Db, Done, EventClass, Fail};
 use tessera_store::{Lookup, NewValue, Value};
 
 pub(super) const PFADD: Command = Command::new("pfadd", -2, pfadd)
-    .flags(WRITE.or(Flags::FAST))
+    .flags(WRITE.union(Flags::FAST))
     .keys(1, 1, 1)
     .uses(&[KeyUse::RW_INSERT])
     .doc(

@@ -7,7 +7,7 @@ use crate::types::hll::Registers;
 use crate::{Args, Cx, Db, Done, Fail, Mode};
 
 pub(super) const PFCOUNT: Command = Command::new("pfcount", -2, pfcount)
-    .flags(Flags::READONLY.or(Flags::MAY_REPLICATE))
+    .flags(Flags::READONLY.union(Flags::MAY_REPLICATE))
     .keys(1, -1, 1)
     .uses(&[KeyUse::RW_ACCESS])
     .doc(
@@ -41,7 +41,7 @@ enum Keep {
 fn count_one(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Result<u64, Fail> {
     let keep = match db.expired {
         ExpiredKeys::Remove | ExpiredKeys::Show => Keep::Propagated,
-        ExpiredKeys::Hide if cx.engine.mode().any(Mode::REPLICA) => Keep::Here,
+        ExpiredKeys::Hide if cx.engine.mode().intersects(Mode::REPLICA) => Keep::Here,
         ExpiredKeys::Hide => Keep::Not,
     };
     let Some(mut found) = db.read(db.key(args.at(1), 0)) else { return Ok(0) };

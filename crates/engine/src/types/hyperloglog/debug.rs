@@ -7,7 +7,7 @@ use crate::{Args, Cx, Db, Done, Fail};
 use tessera_store::Found;
 
 pub(super) const PFDEBUG: Command = Command::new("pfdebug", 3, pfdebug)
-    .flags(WRITE.or(Flags::ADMIN))
+    .flags(WRITE.union(Flags::ADMIN))
     .keys(2, 2, 1)
     .uses(&[KeyUse::RW_ACCESS])
     .doc(

@@ -16,7 +16,7 @@ use std::iter::once;
 use tessera_store::{Entry, Found};
 
 const HYPERLOGLOG: Group = Group::HyperLogLog;
-const WRITE: Flags = Flags::WRITE.or(Flags::DENYOOM);
+const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM);
 
 pub(crate) const COMMANDS: &[Command] =
     &[add::PFADD, count::PFCOUNT, merge::PFMERGE, debug::PFDEBUG, debug::PFSELFTEST];

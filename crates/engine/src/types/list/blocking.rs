@@ -10,7 +10,7 @@ use tessera_collections::{End, List};
 
 const fn pop_command(name: &'static str, handler: Handler, summary: &'static str) -> Command {
     Command::new(name, -3, handler)
-        .flags(TAKE.or(Flags::BLOCKING))
+        .flags(TAKE.union(Flags::BLOCKING))
         .keys(1, -2, 1)
         .uses(&[KeyUse::RW_ACCESS_DELETE])
         .doc(LIST, "2.0.0", "O(N) where N is the number of keys", summary, "key [key ...] timeout")
@@ -33,7 +33,7 @@ pub(super) const BLMPOP: Command = Command {
     },
     ..Command::new("blmpop", -5, blmpop)
 }
-.flags(TAKE.or(Flags::BLOCKING))
+.flags(TAKE.union(Flags::BLOCKING))
 .uses(&[KeyUse::RW_ACCESS_DELETE])
 .doc(
     LIST,
@@ -43,7 +43,7 @@ pub(super) const BLMPOP: Command = Command {
     "timeout numkeys key [key ...] <LEFT|RIGHT> [COUNT count]",
 );
 pub(super) const BLMOVE: Command = Command::new("blmove", 6, blmove)
-    .flags(WRITE.or(Flags::BLOCKING))
+    .flags(WRITE.union(Flags::BLOCKING))
     .keys(1, 2, 1)
     .uses(USES)
     .doc(
@@ -54,7 +54,7 @@ pub(super) const BLMOVE: Command = Command::new("blmove", 6, blmove)
         "source destination <LEFT|RIGHT> <LEFT|RIGHT> timeout",
     );
 pub(super) const BRPOPLPUSH: Command = Command::new("brpoplpush", 4, brpoplpush)
-    .flags(WRITE.or(Flags::BLOCKING))
+    .flags(WRITE.union(Flags::BLOCKING))
     .keys(1, 2, 1)
     .uses(USES)
     .doc(

@@ -29,7 +29,7 @@ const fn push_command(
 
 const fn pop_command(name: &'static str, handler: Handler, summary: &'static str) -> Command {
     Command::new(name, -2, handler)
-        .flags(TAKE.or(Flags::FAST))
+        .flags(TAKE.union(Flags::FAST))
         .keys(1, 1, 1)
         .uses(&[KeyUse::RW_ACCESS_DELETE])
         .doc(LIST, "1.0.0", "O(N) where N is the number of elements taken", summary, "key [count]")

@@ -17,9 +17,9 @@ use tessera_resp::Reply;
 
 const LIST: Group = Group::List;
 const READ: Flags = Flags::READONLY;
-const READ_FAST: Flags = READ.or(Flags::FAST);
-const WRITE: Flags = Flags::WRITE.or(Flags::DENYOOM);
-const WRITE_FAST: Flags = WRITE.or(Flags::FAST);
+const READ_FAST: Flags = READ.union(Flags::FAST);
+const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM);
+const WRITE_FAST: Flags = WRITE.union(Flags::FAST);
 /// The flags of commands that only take away.
 const TAKE: Flags = Flags::WRITE;
 

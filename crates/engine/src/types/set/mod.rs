@@ -13,11 +13,11 @@ use tessera_resp::Reply;
 
 const SET: Group = Group::Set;
 const READ: Flags = Flags::READONLY;
-const READ_FAST: Flags = READ.or(Flags::FAST);
-const WRITE: Flags = Flags::WRITE.or(Flags::DENYOOM);
-const WRITE_FAST: Flags = WRITE.or(Flags::FAST);
+const READ_FAST: Flags = READ.union(Flags::FAST);
+const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM);
+const WRITE_FAST: Flags = WRITE.union(Flags::FAST);
 /// The flags of commands which only take members away.
-const SHRINK_FAST: Flags = Flags::WRITE.or(Flags::FAST);
+const SHRINK_FAST: Flags = Flags::WRITE.union(Flags::FAST);
 
 pub(crate) const COMMANDS: &[Command] = &[
     change::SADD,

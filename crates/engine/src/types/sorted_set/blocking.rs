@@ -7,7 +7,7 @@ use crate::{Args, Blocked, Cx, Db, Done, Fail, Key, Served, deadline_in_seconds}
 use tessera_collections::SortedSet;
 
 pub(super) const BZPOPMIN: Command = Command::new("bzpopmin", -3, bzpopmin)
-    .flags(WRITE_FAST.or(Flags::BLOCKING))
+    .flags(WRITE_FAST.union(Flags::BLOCKING))
     .keys(1, -2, 1)
     .uses(TAKE)
     .doc(
@@ -18,7 +18,7 @@ pub(super) const BZPOPMIN: Command = Command::new("bzpopmin", -3, bzpopmin)
         "key [key ...] timeout-float",
     );
 pub(super) const BZPOPMAX: Command = Command::new("bzpopmax", -3, bzpopmax)
-    .flags(WRITE_FAST.or(Flags::BLOCKING))
+    .flags(WRITE_FAST.union(Flags::BLOCKING))
     .keys(1, -2, 1)
     .uses(TAKE)
     .doc(
@@ -34,7 +34,7 @@ pub(super) const BZMPOP: Command = Command {
         specs: &[(KeyPlace::Counted(2), TAKE[0])],
     },
     ..Command::new("bzmpop", -5, bzmpop)
-        .flags(WRITE.or(Flags::BLOCKING))
+        .flags(WRITE.union(Flags::BLOCKING))
         .uses(TAKE)
         .doc(
             SORTED_SET,

@@ -24,11 +24,11 @@ use tessera_resp::{Protocol, Reply};
 
 const SORTED_SET: Group = Group::SortedSet;
 const READ: Flags = Flags::READONLY;
-const READ_FAST: Flags = READ.or(Flags::FAST);
+const READ_FAST: Flags = READ.union(Flags::FAST);
 const WRITE: Flags = Flags::WRITE;
-const WRITE_FAST: Flags = WRITE.or(Flags::FAST);
-const ADD: Flags = WRITE.or(Flags::DENYOOM);
-const ADD_FAST: Flags = ADD.or(Flags::FAST);
+const WRITE_FAST: Flags = WRITE.union(Flags::FAST);
+const ADD: Flags = WRITE.union(Flags::DENYOOM);
+const ADD_FAST: Flags = ADD.union(Flags::FAST);
 const DELETE: &[KeyUse] = &[KeyUse::RW_DELETE];
 const TAKE: &[KeyUse] = &[KeyUse::RW_ACCESS_DELETE];
 const STORE: &[KeyUse] = &[KeyUse::OW_UPDATE, KeyUse::RO_ACCESS];

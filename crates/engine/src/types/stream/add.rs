@@ -11,7 +11,7 @@ use crate::{Args, Cx, Db, Done, Fail, FoundAs};
 use tessera_collections::{Stream, StreamId, StreamLimits};
 
 pub(super) const XADD: Command = Command::new("xadd", -5, xadd)
-    .flags(WRITE_FAST.or(Flags::DENYOOM))
+    .flags(WRITE_FAST.union(Flags::DENYOOM))
     .keys(1, 1, 1)
     .uses(&[KeyUse::RW_UPDATE])
     .tips(VARIES)

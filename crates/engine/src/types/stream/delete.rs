@@ -29,7 +29,7 @@ pub(super) const XTRIM: Command = Command::new("xtrim", -4, xtrim)
         "key <MAXLEN|MINID> [=|~] threshold [LIMIT count] [KEEPREF|DELREF|ACKED]",
     );
 pub(super) const XSETID: Command = Command::new("xsetid", -3, xsetid)
-    .flags(WRITE_FAST.or(Flags::DENYOOM))
+    .flags(WRITE_FAST.union(Flags::DENYOOM))
     .keys(1, 1, 1)
     .uses(&[KeyUse::RW_UPDATE])
     .doc(

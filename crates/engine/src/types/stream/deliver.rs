@@ -21,7 +21,7 @@ pub(super) const XREADGROUP: Command = Command {
     },
     ..Command::new("xreadgroup", -7, xreadgroup)
 }
-.flags(WRITE.or(Flags::BLOCKING))
+.flags(WRITE.union(Flags::BLOCKING))
 .uses(&[KeyUse::RO_ACCESS])
 .doc(
     STREAM,

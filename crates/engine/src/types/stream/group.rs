@@ -7,7 +7,7 @@ use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, Fail, FoundAs};
 use tessera_collections::{Group, Stream, StreamId};
 
-const MAKE: Flags = WRITE.or(Flags::DENYOOM);
+const MAKE: Flags = WRITE.union(Flags::DENYOOM);
 
 pub(super) const XGROUP: Command = Command::new("xgroup", -2, container)
     .doc(STREAM, "5.0.0", "Depends on subcommand.", "Consumer groups of a stream.", "")
@@ -42,7 +42,7 @@ pub(super) const XGROUP: Command = Command::new("xgroup", -2, container)
             "Deletes a consumer group.",
             "key group",
         ),
-        Command::new("help", 2, show_help).flags(Flags::LOADING.or(Flags::STALE)).doc(
+        Command::new("help", 2, show_help).flags(Flags::LOADING.union(Flags::STALE)).doc(
             STREAM,
             "5.0.0",
             "O(1)",

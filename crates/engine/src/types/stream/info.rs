@@ -29,7 +29,7 @@ pub(super) const XINFO: Command = Command::new("xinfo", -2, container)
             "Answers the consumer groups of a stream.",
             "key",
         ),
-        Command::new("help", 2, show_help).flags(Flags::LOADING.or(Flags::STALE)).doc(
+        Command::new("help", 2, show_help).flags(Flags::LOADING.union(Flags::STALE)).doc(
             STREAM,
             "5.0.0",
             "O(1)",

@@ -28,9 +28,9 @@ use tessera_resp::Reply;
 
 const STREAM: Family = Family::Stream;
 const READ: Flags = Flags::READONLY;
-const READ_FAST: Flags = READ.or(Flags::FAST);
+const READ_FAST: Flags = READ.union(Flags::FAST);
 const WRITE: Flags = Flags::WRITE;
-const WRITE_FAST: Flags = WRITE.or(Flags::FAST);
+const WRITE_FAST: Flags = WRITE.union(Flags::FAST);
 /// The tips of commands whose reply is another each time.
 const VARIES: &[&str] = &["nondeterministic_output"];
 

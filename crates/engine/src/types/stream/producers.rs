@@ -27,7 +27,7 @@ pub(super) const XCFGSET: Command = Command::new("xcfgset", -2, xcfgset)
         "key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]",
     );
 pub(super) const XIDMPRECORD: Command = Command::new("xidmprecord", 5, xidmprecord)
-    .flags(WRITE_FAST.or(Flags::DENYOOM))
+    .flags(WRITE_FAST.union(Flags::DENYOOM))
     .keys(1, 1, 1)
     .uses(&[KeyUse::RW_UPDATE])
     .doc(

@@ -18,7 +18,7 @@ pub(super) const XREAD: Command = Command {
     },
     ..Command::new("xread", -4, xread)
 }
-.flags(READ.or(Flags::BLOCKING))
+.flags(READ.union(Flags::BLOCKING))
 .doc(
     STREAM,
     "5.0.0",

@@ -25,7 +25,7 @@ pub(super) const XDELEX: Command = Command::new("xdelex", -5, xdelex)
 pub(super) const XACKDEL: Command = Command::new("xackdel", -6, xackdel)
     .flags(WRITE_FAST)
     .keys(1, 1, 1)
-    .uses(&[KeyUse::RW_UPDATE.or(KeyUse::DELETE)])
+    .uses(&[KeyUse::RW_UPDATE.union(KeyUse::DELETE)])
     .doc(
         STREAM,
         "8.2.0",

@@ -6,7 +6,7 @@ use crate::{Args, Cx, Db, Done, EventClass, Fail};
 use tessera_store::{Found, StringRef};
 use xxhash_rust::xxh3::xxh3_64;
 
-const DELETE: Flags = Flags::WRITE.or(Flags::FAST);
+const DELETE: Flags = Flags::WRITE.union(Flags::FAST);
 
 pub(super) const DIGEST: Command =
     Command::new("digest", 2, digest).flags(READ_FAST).keys(1, 1, 1).doc(
@@ -19,7 +19,7 @@ pub(super) const DIGEST: Command =
 pub(super) const DELEX: Command = Command::new("delex", -2, delex)
     .flags(DELETE)
     .keys(1, 1, 1)
-    .uses(&[KeyUse::RW_DELETE.or(KeyUse::VARIABLE_FLAGS)])
+    .uses(&[KeyUse::RW_DELETE.union(KeyUse::VARIABLE_FLAGS)])
     .uses_by(|args| if args.len() == 2 { KeyUse::RM_DELETE } else { KeyUse::RW_DELETE })
     .doc(
         STRING,

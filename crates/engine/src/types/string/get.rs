@@ -14,7 +14,7 @@ pub(super) const GET: Command = Command::new("get", 2, get).flags(READ_FAST).key
     "key",
 );
 pub(super) const GETEX: Command =
-    Command::new("getex", -2, getex).flags(Flags::WRITE.or(Flags::FAST)).keys(1, 1, 1).doc(
+    Command::new("getex", -2, getex).flags(Flags::WRITE.union(Flags::FAST)).keys(1, 1, 1).doc(
         STRING,
         "6.2.0",
         "O(1)",
@@ -22,7 +22,7 @@ pub(super) const GETEX: Command =
         "key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST]",
     );
 pub(super) const GETDEL: Command = Command::new("getdel", 2, getdel)
-    .flags(Flags::WRITE.or(Flags::FAST))
+    .flags(Flags::WRITE.union(Flags::FAST))
     .keys(1, 1, 1)
     .uses(&[KeyUse::RW_ACCESS_DELETE])
     .doc(STRING, "6.2.0", "O(1)", "Gets the string of a key and deletes the key.", "key");

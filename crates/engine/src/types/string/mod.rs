@@ -23,9 +23,9 @@ use tessera_store::{Entry, StringRef};
 
 const STRING: Group = Group::String;
 const READ: Flags = Flags::READONLY;
-const READ_FAST: Flags = READ.or(Flags::FAST);
-const WRITE: Flags = Flags::WRITE.or(Flags::DENYOOM);
-const WRITE_FAST: Flags = WRITE.or(Flags::FAST);
+const READ_FAST: Flags = READ.union(Flags::FAST);
+const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM);
+const WRITE_FAST: Flags = WRITE.union(Flags::FAST);
 /// How a key is used whose old value does not matter.
 const OVERWRITE: &[KeyUse] = &[KeyUse::OW_UPDATE];
 

@@ -38,7 +38,7 @@ impl Waiter {
 
     /// Whether a replica may serve it: the client has said READONLY, and its command only reads.
     fn suits_replica(&self) -> bool {
-        let writes = |index| crate::commands::entry(index).flags.has(Flags::WRITE);
+        let writes = |index| crate::commands::entry(index).flags.contains(Flags::WRITE);
         self.readonly && !self.entry().is_none_or(writes)
     }
 
@@ -145,7 +145,7 @@ impl Engine {
     /// be called after slots, or the state of the cluster, have changed.
     pub fn redirect_blocked(&self, thread: usize) {
         let Some(routing) = self.host().routing() else { return };
-        let is_down = self.mode().any(crate::Mode::CLUSTER_DOWN);
+        let is_down = self.mode().intersects(crate::Mode::CLUSTER_DOWN);
         let is_left = Cell::new(false);
         self.end_where(thread, |global, waiter| {
             if is_down {

@@ -349,7 +349,7 @@ impl Engine {
 
     /// Whether a waiter may write to a slot though no command was admitted to do so.
     pub(crate) fn may_write_unasked(&self, slot: Slot, now: Millis) -> bool {
-        !self.mode().any(Mode::WRITES_PAUSED.or(Mode::REPLICA))
+        !self.mode().intersects(Mode::WRITES_PAUSED.union(Mode::REPLICA))
             && self.pause_end(now).is_none()
             && !self.slot_migrations.held.has(slot)
     }

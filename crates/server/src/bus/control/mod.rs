@@ -372,7 +372,7 @@ impl Control {
             && log.is_active()
             && self.server.has_feeders()
             && log.offset() == Offset(0)
-            && !self.server.engine.mode().any(Mode::REPLICA)
+            && !self.server.engine.mode().intersects(Mode::REPLICA)
     }
 
     /// Shows replicas that their link is alive. Only a primary appends to the log, and only until
@@ -383,7 +383,7 @@ impl Control {
             return;
         }
         let global = engine.keyspace.enter(self.thread);
-        if !engine.mode().any(Mode::REPLICA) && !self.server.log_closed.load(Acquire) {
+        if !engine.mode().intersects(Mode::REPLICA) && !self.server.log_closed.load(Acquire) {
             engine.log.append_control(&["PING"]);
         }
         drop(global);

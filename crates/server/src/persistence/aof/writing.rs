@@ -411,7 +411,7 @@ impl Writing {
     /// A sync has ended, which took so long.
     fn note_sync(&mut self, took: Duration) {
         self.synced_at = time::monotonic();
-        if self.server.engine.mode().any(Mode::DURABLE) {
+        if self.server.engine.mode().intersects(Mode::DURABLE) {
             self.server.note_delay("aof-fsync-always", took);
         }
         let mut writer_status = self.server.persistence.aof.writer_status.lock();
@@ -458,7 +458,7 @@ impl Writing {
         if has_news {
             self.server.wake_waiting();
         }
-        if self.server.engine.mode().any(Mode::DISK_BEHIND)
+        if self.server.engine.mode().intersects(Mode::DISK_BEHIND)
             && !aof.is_behind(&self.server, MOST_BEHIND / 2, MOST_KEPT / 2)
         {
             self.server.engine.set_mode(Mode::DISK_BEHIND, false);

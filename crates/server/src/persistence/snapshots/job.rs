@@ -255,7 +255,7 @@ impl Job {
     /// In a cluster, writes the sizes of the slots, by which Valkey sizes its tables. They are
     /// hints: writes since the snapshot's moment may count.
     fn write_slot_sizes(&mut self, thread: usize, writer: &mut Writer<Vec<u8>>) -> Option<()> {
-        if !self.engine.mode().any(Mode::CLUSTER) {
+        if !self.engine.mode().intersects(Mode::CLUSTER) {
             return Some(());
         }
         for slot in self.slots.iter() {

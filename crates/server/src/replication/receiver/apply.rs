@@ -253,7 +253,8 @@ impl Receiver {
     fn is_held_back(&mut self, args: Args<'_>, now: Millis) -> bool {
         let engine = &self.server.engine;
         self.held_back = !args.is_empty()
-            && (engine.mode().any(Mode::DISK_BEHIND) || engine.holds_primary_back(args, now));
+            && (engine.mode().intersects(Mode::DISK_BEHIND)
+                || engine.holds_primary_back(args, now));
         self.held_back
     }
 

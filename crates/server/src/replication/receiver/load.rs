@@ -502,7 +502,9 @@ mod tests {
 
         // Then the data that the node was elected with is all there.
         assert_eq!(server.engine.keyspace.peek_len(slot), 1);
-        assert!(!server.engine.mode().any(Mode::LOADING) && !server.receiver.is_incomplete());
+        assert!(
+            !server.engine.mode().intersects(Mode::LOADING) && !server.receiver.is_incomplete()
+        );
     }
 
     #[test]
@@ -521,6 +523,8 @@ mod tests {
 
         // Then the data is what it was.
         assert_eq!(server.engine.keyspace.peek_len(slot), 1);
-        assert!(!server.engine.mode().any(Mode::LOADING) && !server.receiver.is_incomplete());
+        assert!(
+            !server.engine.mode().intersects(Mode::LOADING) && !server.receiver.is_incomplete()
+        );
     }
 }

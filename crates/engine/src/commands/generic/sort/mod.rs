@@ -26,14 +26,16 @@ const SORTED: (KeyPlace, KeyUse) = (KeyPlace::At(1), KeyUse::RO_ACCESS);
 /// The keys that BY and GET speak of are named by elements.
 const NAMED: (KeyPlace, KeyUse) = (KeyPlace::Unknown, KeyUse::RO_ACCESS);
 const STORED: (KeyPlace, KeyUse) = (KeyPlace::Unknown, KeyUse::OW_UPDATE);
-const CATEGORIES: Categories =
-    Categories::SET.or(Categories::SORTEDSET).or(Categories::LIST).or(Categories::DANGEROUS);
+const CATEGORIES: Categories = Categories::SET
+    .union(Categories::SORTEDSET)
+    .union(Categories::LIST)
+    .union(Categories::DANGEROUS);
 
 pub(super) const SORT: Command = Command {
     keys: Keys::Search { find: sort_keys, specs: &[SORTED, NAMED, STORED] },
     ..Command::new("sort", -2, sort)
 }
-        .flags(Flags::WRITE.or(Flags::DENYOOM))
+        .flags(Flags::WRITE.union(Flags::DENYOOM))
         .uses(&[KeyUse::RO_ACCESS, KeyUse::OW_UPDATE])
         .alone_if(names_other_keys)
         .categories(CATEGORIES)

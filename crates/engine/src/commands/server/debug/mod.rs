@@ -16,7 +16,7 @@ use std::time::Duration;
 use tessera_config::table::general::ProtectedAction;
 use tessera_slot::NodeId;
 
-const FLAGS: Flags = ALWAYS.or(Flags::ADMIN).or(Flags::NOSCRIPT);
+const FLAGS: Flags = ALWAYS.union(Flags::ADMIN).union(Flags::NOSCRIPT);
 
 pub(super) const DEBUG: Command = Command::new("debug", -2, container)
     .flags(FLAGS)
@@ -43,7 +43,7 @@ pub(super) const DEBUG: Command = Command::new("debug", -2, container)
             "Says whether a dropped packet of the cluster bus ends its link.",
             "<0|1>",
         ),
-        Command::new("digest", 2, digest::digest).flags(FLAGS.or(Flags::WALKS)).doc(
+        Command::new("digest", 2, digest::digest).flags(FLAGS.union(Flags::WALKS)).doc(
             SERVER,
             "1.0.0",
             "O(N) where N is the number of keys",
@@ -130,7 +130,7 @@ pub(super) const DEBUG: Command = Command::new("debug", -2, container)
                 "Describes the table of a large value.",
                 "key [FULL]",
             ),
-        Command::new("hold", 4, hold).flags(FLAGS.or(Flags::YIELDS)).keys(2, 2, 1).doc(
+        Command::new("hold", 4, hold).flags(FLAGS.union(Flags::YIELDS)).keys(2, 2, 1).doc(
             SERVER,
             "7.2.4",
             "O(1)",
@@ -184,7 +184,7 @@ pub(super) const DEBUG: Command = Command::new("debug", -2, container)
             "Says whether a shutdown that is asked for waits.",
             "<0|1>",
         ),
-        Command::new("populate", -3, digest::populate).flags(FLAGS.or(Flags::WALKS)).doc(
+        Command::new("populate", -3, digest::populate).flags(FLAGS.union(Flags::WALKS)).doc(
             SERVER,
             "1.0.0",
             "O(N) where N is the number of keys",
@@ -238,7 +238,7 @@ pub(super) const DEBUG: Command = Command::new("debug", -2, container)
                 "Describes the nodes of a list.",
                 "key [0|1]",
             ),
-        Command::new("reload", -2, reload::reload).flags(FLAGS.or(Flags::EXCLUSIVE)).doc(
+        Command::new("reload", -2, reload::reload).flags(FLAGS.union(Flags::EXCLUSIVE)).doc(
             SERVER,
             "1.0.0",
             "O(N) where N is the number of keys",
@@ -477,7 +477,7 @@ fn close_on_drop(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 
 fn replicate(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     check_allowed(cx)?;
-    if cx.engine.mode().any(Mode::REPLICA) {
+    if cx.engine.mode().intersects(Mode::REPLICA) {
         return Err(Fail::text("ERR a replica passes on what its primary says"));
     }
     let command: Vec<_> = args.from(2).collect();

@@ -11,7 +11,7 @@ use crate::{Args, Cx, Db, Done, Flags, MetricValue, Metrics};
 use sections::SECTIONS;
 
 pub(super) const INFO: Command = Command::new("info", -1, info)
-    .flags(ALWAYS.or(Flags::WALKS))
+    .flags(ALWAYS.union(Flags::WALKS))
     .categories(Categories::DANGEROUS)
     .tips(&["nondeterministic_output", "request_policy:all_shards", "response_policy:special"])
     .doc(SERVER, "1.0.0", "O(1)", "Describes the state of the server.", "[section [section ...]]");

@@ -9,7 +9,7 @@ use crate::table::command::{Command, Flags};
 use crate::table::container::{container, help};
 use crate::{Args, Cx, Db, Done, Engine, Fail, Handler, commands};
 
-const ADMIN: Flags = ALWAYS.or(Flags::ADMIN).or(Flags::NOSCRIPT);
+const ADMIN: Flags = ALWAYS.union(Flags::ADMIN).union(Flags::NOSCRIPT);
 const SPECIAL: &[&str] =
     &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"];
 const SUM: &[&str] = &["request_policy:all_nodes", "response_policy:agg_sum"];
