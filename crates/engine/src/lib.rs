@@ -31,7 +31,6 @@ pub use client::registry::{
     AckWait, ClientFilter, ClientInfo, ClientKind, ClientNames, Clients, UNBLOCKED,
 };
 pub use client::session::{ReplyMode, Session};
-pub use commands::COMPATIBLE_VERSION;
 pub use commands::{WITHOUT_AOF, reply_to_wait};
 pub use engine::{Engine, EngineOptions, Mode};
 pub use exec::context::{Cx, Level, Outcome, Park, Promise};
@@ -62,6 +61,7 @@ pub use observe::{FinishedCall, Limits, WaitingCall};
 pub use push::events::{Event, EventClass, EventSink};
 pub use push::pubsub::{Delivery, Fanout, Kept, Mail, PubSub, Subscriber};
 pub use script::StagedLibraries;
+pub use table::COMPATIBLE_VERSION;
 pub use table::args::Args;
 pub use table::categories::{Categories, KeyUse};
 pub use table::command::{Command, Flags, Group, Handler, KeyPlace, Keys, Role};

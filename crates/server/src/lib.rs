@@ -23,6 +23,7 @@ mod server;
 mod system;
 
 pub use persistence::CommandTrial;
-pub use process::start::{StartError, VERSION, run};
+pub use process::start::{StartError, run};
 pub use process::usage::{CalledAs, NO_SENTINEL};
+pub use system::VERSION;
 pub use tessera_engine::COMPATIBLE_VERSION;

@@ -220,9 +220,17 @@ pub(crate) fn entry(index: u32) -> &'static Command {
     ALL[index as usize].command
 }
 
-/// Every command and subcommand with its index, in the order of the tables.
-pub(crate) fn all() -> impl Iterator<Item = (&'static Command, Option<&'static Command>)> {
+/// Every command and subcommand with its parent, in the order of the tables.
+pub fn all() -> impl Iterator<Item = (&'static Command, Option<&'static Command>)> {
     ALL.iter().map(|entry| (entry.command, entry.parent.map(|parent| ALL[parent as usize].command)))
+}
+
+/// `get`, or `config|get` for a subcommand, by which errors call a command whatever it is called
+/// here.
+pub(crate) fn full_name(command: &'static Command) -> String {
+    all()
+        .find(|(known, _)| std::ptr::eq(*known, command))
+        .map_or_else(|| command.name.to_owned(), |(_, parent)| joined_name(command, parent))
 }
 
 #[cfg(test)]

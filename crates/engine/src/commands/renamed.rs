@@ -4,7 +4,7 @@
 //! unknown. A write in the log keeps the name that the client has used, as in Redis; a primary's
 //! commands are found by their names in the table too, whatever they are called here.
 
-use super::index::{self, ALL, by_name, joined_name};
+use super::index::{self, ALL, by_name};
 use crate::table::command::Command;
 use crate::{Args, Engine};
 use tessera_config::{ParseError, RenamedCommand};
@@ -108,12 +108,4 @@ impl Engine {
         };
         top.map(|index| ALL[index as usize].command)
     }
-}
-
-/// `get`, or `config|get` for a subcommand, by which errors call a command whatever it is called
-/// here.
-pub(crate) fn full_name(command: &'static Command) -> String {
-    super::all()
-        .find(|(known, _)| std::ptr::eq(*known, command))
-        .map_or_else(|| command.name.to_owned(), |(_, parent)| joined_name(command, parent))
 }

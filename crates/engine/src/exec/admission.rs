@@ -4,9 +4,10 @@
 //! Not here: memory (`evict`), and whether this node serves the slot (`redirect.rs`).
 
 use crate::client::acl::Denied;
+use crate::commands::index;
 use crate::exec::execute::{PROPAGATED, Refusal};
 use crate::table::command::{Command, Flags, Keys, Role};
-use crate::{Args, ClientKind, Engine, Fail, Iteration, Mode, Park, Session, commands};
+use crate::{Args, ClientKind, Engine, Fail, Iteration, Mode, Park, Session};
 use tessera_store::Busy;
 
 /// Commands that are refused while the disk does not take what is to be kept: writes, and PING, so
@@ -24,7 +25,7 @@ impl Engine {
         iteration: &Iteration<'_>,
     ) -> Result<(), Refusal> {
         if !command.takes(args.len()) {
-            return Err(Fail::Arity(commands::full_name(command).into()).into());
+            return Err(Fail::Arity(index::full_name(command).into()).into());
         }
         if !session.authenticated
             && !command.flags.contains(Flags::NO_AUTH)

@@ -1,5 +1,6 @@
 //! From a request to its reply: what is common to all commands.
 
+use crate::commands::index;
 use crate::exec::context::{Cx, Outcome, Park, Propagate};
 use crate::exec::iteration::{CallContext, Iteration};
 use crate::exec::redirect::{GUARDED, Holds, cross_slot};
@@ -10,7 +11,7 @@ use crate::push::events::Notifier;
 use crate::script::Reach;
 use crate::table::command::{Command, Flags, Keys, Role, Touches, range_end};
 use crate::wait::blocking::{After, Unserved};
-use crate::{Args, Engine, Fail, Mode, ReplyMode, Session, ThreadStats, commands};
+use crate::{Args, Engine, Fail, Mode, ReplyMode, Session, ThreadStats};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
 use tessera_resp::{Protocol, Reply};
@@ -60,7 +61,7 @@ impl Engine {
     /// As [`Engine::prepare`], for a command that a primary has sent: it is found by its name in
     /// the table too, whatever that is called here.
     pub fn prepare_replicated(&self, args: Args<'_>) -> Prepared {
-        self.prepare_found(self.find(args).or_else(|| commands::find(args)), args)
+        self.prepare_found(self.find(args).or_else(|| index::find(args)), args)
     }
 
     #[inline]

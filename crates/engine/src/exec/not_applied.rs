@@ -3,7 +3,8 @@
 //!
 //! Not here: what happens then. That is for whoever has sent the command to the engine.
 
-use crate::{Args, Session, commands};
+use crate::commands::index;
+use crate::{Args, Session};
 
 /// The longest command name, and the longest error, that is shown, in bytes.
 const NAME_MAX: usize = 64;
@@ -47,7 +48,7 @@ impl NotApplied {
         let error = error.trim_end().replace(char::is_control, " ");
         let lower = error.to_ascii_lowercase();
         let says = |words: &[&str]| words.iter().any(|word| lower.contains(word));
-        let is_script = commands::find(args).is_some_and(|(command, _)| command.role.is_script());
+        let is_script = index::find(args).is_some_and(|(command, _)| command.role.is_script());
         let is_message = ["publish", "spublish"].iter().any(|name| args.is(0, name));
         let cause = if is_message || tessera_log::is_for_nodes(&args.to_vec()) {
             Cause::Harmless

@@ -1,7 +1,7 @@
 //! The errors for commands that are not in the table, and for clients that may run none.
 
 use crate::client::acl::Denied;
-use crate::commands;
+use crate::commands::index;
 use crate::table::command::Command;
 use crate::{Args, Engine, Fail, Mode, Session};
 
@@ -35,7 +35,7 @@ impl Engine {
 
     /// Whether the client may not run a command whatever its subcommand is.
     fn is_denied(&self, session: &Session, parent: &'static Command, args: Args<'_>) -> bool {
-        let entry = commands::entry_named(parent.name);
+        let entry = index::entry_named(parent.name);
         self.mode().intersects(Mode::RESTRICTED)
             && entry.is_some_and(|(index, parent)| {
                 self.check_access(session, (parent, index), args).is_err()

@@ -20,8 +20,9 @@
 //! the flag `allow-cross-slot-keys`, or has used another slot before. A run that waits without the
 //! write token fails after some seconds, and says so.
 
+use crate::commands::index;
 use crate::table::command::{Command, Flags, Keys, Role, ScriptBy};
-use crate::{Args, Db, Engine, Mode, commands};
+use crate::{Args, Db, Engine, Mode};
 use parking_lot::{ReentrantMutex, ReentrantMutexGuard};
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use std::time::Duration;
@@ -102,7 +103,7 @@ impl Reach {
             bytes.extend_from_slice(text);
         }
         let args = Args::new(&bytes, &spans);
-        match operands.first().and_then(|_| commands::find(args)) {
+        match operands.first().and_then(|_| index::find(args)) {
             Some((command, _)) if command.flags.contains(Flags::NOSCRIPT) => Reach::Declared,
             Some((command, _))
                 if command.flags.intersects(Flags::WALKS.union(Flags::EXCLUSIVE)) =>

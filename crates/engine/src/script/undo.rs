@@ -11,11 +11,12 @@
 //! (`slow.rs`). A command that outgrows its log is rolled back. Its session remembers the size, so
 //! it copies nothing again before it can have that much.
 
+use crate::commands::destination;
 use crate::exec::execute::PROPAGATED;
 use crate::keys::db::{Key, Locks, store};
 use crate::push::outbox;
 use crate::table::command::{ChannelUse, Command, Flags, Role};
-use crate::{Args, Db, Engine, Mode, Session, commands};
+use crate::{Args, Db, Engine, Mode, Session};
 use std::collections::HashMap;
 use tessera_slot::Millis;
 use tessera_store::{Lookup, NewValue, Value, used_memory};
@@ -124,7 +125,7 @@ impl UndoLog {
             self.cover_key(db, args.at(at), writes)?;
         }
         if command.flags.contains(Flags::OTHER_DATABASE)
-            && let Some((index, key)) = commands::destination(command, args)
+            && let Some((index, key)) = destination(command, args)
             && index < db.keyspace.databases()
         {
             let home = std::mem::replace(&mut db.index, index);

@@ -9,3 +9,7 @@ pub(crate) mod container;
 pub(crate) mod error;
 pub(crate) mod syntax;
 pub(crate) mod values;
+
+/// The version of Redis whose commands and replies this server has: what clients that ask for a
+/// version get.
+pub const COMPATIBLE_VERSION: &str = "7.4.0";

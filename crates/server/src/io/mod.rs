@@ -26,7 +26,6 @@ mod malformed;
 mod output;
 mod spare;
 mod thread;
-pub(crate) mod ticks;
 mod timers;
 mod timing;
 mod waiting;

@@ -7,12 +7,12 @@ use super::linger::Lingering;
 use super::long::LongCommands;
 use super::mailbox::{Mailbox, Message};
 use super::spare::{KEEP_BUFFER, Spare, UncountedTraffic};
-use super::ticks::Rate;
 use super::waiting::Waiting;
 use crate::net::accept::{Accepted, Listener, Transport, accept};
 use crate::net::socket::Received;
 use crate::server::Server;
 use crate::system::logging::{Limit, limited};
+use crate::system::ticks::Rate;
 use crate::system::time;
 use rustix::event::epoll;
 use rustix::event::epoll::{CreateFlags, EventData, EventFlags};
@@ -290,7 +290,7 @@ impl IoThread {
         if !self.is_admin() {
             self.server.halt.wait();
         }
-        let began = super::ticks::now();
+        let began = crate::system::ticks::now();
         self.clock.now = time::unix();
         self.clock.steady = time::monotonic();
         self.note_durable();

@@ -1,10 +1,10 @@
 //! How long clients' commands take: what is counted, and which calls are logged.
 //!
-//! Not here: the counter by which time is measured (`ticks.rs`), the logs (`tessera_engine`).
+//! Not here: the counter that measures time (`system/ticks.rs`), the logs (`tessera_engine`).
 
 use super::conns::ConnId;
 use super::thread::IoThread;
-use super::ticks::{Last, Row, now};
+use crate::system::ticks::{Last, Row, now};
 use tessera_engine::{
     Engine, FinishedCall, Iteration, Outcome, Park, Prepared, Session, SlotCall, SlotUse,
     Stopwatch, WaitingCall,

@@ -1,5 +1,6 @@
 //! From a command line to a running server, and down again.
 
+use crate::VERSION;
 use crate::background::share::{Share, Work};
 use crate::background::{deferred, expire};
 use crate::bus::{ClusterHandle, Control, NodesFile, cluster_config};
@@ -26,9 +27,6 @@ use tessera_config::{Config, Source, command_line, load};
 use tessera_engine::commands::check_renamed;
 use tessera_engine::{Engine, EngineOptions, Mode, Users};
 use tessera_slot::{Slot, SlotState};
-
-/// The version of this program.
-pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Threads beside the I/O threads that run commands, walk the keyspace or count: the one for
 /// administrators, the import thread, the receiver, the control thread, the applier's, the snapshot

@@ -10,5 +10,9 @@ pub(crate) mod sleep;
 pub(crate) mod sources;
 pub(crate) mod supervisor;
 pub(crate) mod syslog;
+pub(crate) mod ticks;
 pub(crate) mod time;
 pub(crate) mod title;
+
+/// The version of this program.
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");

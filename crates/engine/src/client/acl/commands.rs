@@ -6,7 +6,7 @@ use super::ordered::Ordered;
 use super::selector::has_spaces;
 use super::user::Fault;
 use crate::Args;
-use crate::commands;
+use crate::commands::index;
 use crate::table::command::{Categories, Command};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +31,7 @@ impl AllowedCommands {
         AllowedCommands {
             are_all: false,
             begins_with_all: false,
-            bits: vec![0; commands::count().div_ceil(64)].into(),
+            bits: vec![0; index::count().div_ceil(64)].into(),
             first_args: BTreeMap::new(),
             rules: Ordered::new(),
         }
@@ -68,13 +68,13 @@ impl AllowedCommands {
     pub(super) fn set(&mut self, rule: &[u8], allowed: bool) -> Result<(), Fault> {
         let Ok(text) = std::str::from_utf8(rule) else { return Err(Fault::UnknownCommand) };
         let name = text.to_ascii_lowercase();
-        if is_absent(&name) && commands::entry_named(&name).is_none() {
+        if is_absent(&name) && index::entry_named(&name).is_none() {
             self.are_all &= allowed;
         } else if name.starts_with('@') {
             let known = Categories::WORDS.iter().find(|&&(_, word)| word == name);
             let &(category, _) = known.ok_or(Fault::UnknownCommand)?;
             let is_in = |command: &Command| command.all_categories().contains(category);
-            for (index, (command, _)) in (0..).zip(commands::all()) {
+            for (index, (command, _)) in (0..).zip(index::all()) {
                 if is_in(command) {
                     self.set_entry(index, command, allowed);
                 }
@@ -87,18 +87,18 @@ impl AllowedCommands {
     }
 
     fn set_command(&mut self, name: &str, allowed: bool) -> Result<(), Fault> {
-        if let Some((index, command)) = commands::entry_named(name) {
+        if let Some((index, command)) = index::entry_named(name) {
             self.set_entry(index, command, allowed);
             return Ok(());
         }
         // The part after the bar is not a known subcommand.
         let (name, arg) = name.rsplit_once('|').ok_or(Fault::UnknownCommand)?;
-        let (index, command) = commands::entry_named(name).ok_or(Fault::UnknownCommand)?;
+        let (index, command) = index::entry_named(name).ok_or(Fault::UnknownCommand)?;
         // The rule must stay one word of the ACL file.
         if has_spaces(arg.as_bytes()) {
             return Err(Fault::Syntax);
         }
-        if command.name == commands::FREE && !arg.is_empty() {
+        if command.name == index::FREE && !arg.is_empty() {
             return Ok(());
         }
         if !allowed || !command.subcommands.is_empty() {

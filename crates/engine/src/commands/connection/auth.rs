@@ -177,7 +177,7 @@ fn introduce(cx: &mut Cx<'_>) {
     reply.bulk(b"server");
     reply.bulk(b"redis");
     reply.bulk(b"version");
-    reply.bulk(server::COMPATIBLE_VERSION.as_bytes());
+    reply.bulk(crate::COMPATIBLE_VERSION.as_bytes());
     reply.bulk(b"proto");
     reply.integer(proto);
     reply.bulk(b"id");

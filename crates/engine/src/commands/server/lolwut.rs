@@ -57,7 +57,7 @@ fn lolwut(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     text.push_str(&format!(
         "\nTessera ver. {} (Redis ver. {})\n",
         env!("CARGO_PKG_VERSION"),
-        super::COMPATIBLE_VERSION
+        crate::COMPATIBLE_VERSION
     ));
     cx.reply.verbatim("txt", text.as_bytes());
     Ok(())

@@ -26,10 +26,6 @@ const SERVER: Group = Group::Server;
 const ALWAYS: Flags = Flags::LOADING.union(Flags::STALE);
 const ALWAYS_FAST: Flags = ALWAYS.union(Flags::FAST);
 
-/// The version of Redis whose commands and replies this server has: what clients that ask for a
-/// version get.
-pub const COMPATIBLE_VERSION: &str = "7.4.0";
-
 pub(super) const COMMANDS: &[Command] = &[
     info::INFO,
     config::CONFIG,

@@ -1,8 +1,9 @@
 //! The replication log, as far as it concerns some slots: what the target of a migration gets after
 //! the snapshot.
 
+use crate::Args;
+use crate::commands::index;
 use crate::table::command::Keys;
-use crate::{Args, commands};
 use std::fmt::Write;
 use tessera_resp::{Limits, RequestParser, Span, Step};
 use tessera_slot::{Slot, SlotSet};
@@ -139,7 +140,7 @@ impl SlotFilter {
 
     /// Whether a command changes the slots.
     fn is_wanted(&self, args: Args<'_>) -> Result<bool, FilterError> {
-        let Some((command, _)) = commands::find(args) else { return Err(FilterError::Broken) };
+        let Some((command, _)) = index::find(args) else { return Err(FilterError::Broken) };
         let is_here =
             |at: usize| args.get(at).is_some_and(|key| self.slots.contains(Slot::of_key(key)));
         match command.keys {

@@ -167,7 +167,7 @@ pub(super) fn merge_alone(
 fn setting(
     said: &mut Option<u64>,
     arg: &[u8],
-    (option, batch): (&str, &str),
+    (option, unit): (&str, &str),
     range: RangeInclusive<u64>,
 ) -> Done {
     if said.is_some() {
@@ -175,7 +175,7 @@ fn setting(
     }
     *said = u64::try_from(integer(arg)?).ok().filter(|value| range.contains(value));
     let (least, most) = range.into_inner();
-    let refusal = || Fail::text(format!("ERR {option} must be between {least} and {most} {batch}"));
+    let refusal = || Fail::text(format!("ERR {option} must be between {least} and {most} {unit}"));
     said.map(drop).ok_or_else(refusal)
 }
 

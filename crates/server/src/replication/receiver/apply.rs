@@ -2,7 +2,7 @@
 
 use super::Receiver;
 use super::halt::{Halt, Verdict};
-use crate::io::ticks::{self, Last, Rate, Row};
+use crate::system::ticks::{self, Last, Rate, Row};
 use crate::system::time;
 use std::sync::Arc;
 use tessera_config::Config;

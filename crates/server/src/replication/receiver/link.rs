@@ -2,11 +2,11 @@
 
 use super::gauge::Gauge;
 use super::{Primary, ReceiverHandle, ReceiverStatus};
-use crate::io::ticks::Rate;
 use crate::net::outgoing::Route;
 use crate::net::tls::Link;
 use crate::server::Server;
 use crate::system::logging::{Limit, limited};
+use crate::system::ticks::Rate;
 use crate::system::time;
 use rustix::event::{PollFd, PollFlags};
 use rustix::io::Errno;

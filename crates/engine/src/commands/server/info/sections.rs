@@ -46,7 +46,7 @@ fn directive(source: &Source<'_>, name: &str) -> String {
 
 fn server(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     let Source { engine, status, config, now, .. } = source;
-    lines.add("redis_version", super::super::COMPATIBLE_VERSION);
+    lines.add("redis_version", crate::COMPATIBLE_VERSION);
     lines.add("server_name", "tessera");
     lines.add("tessera_version", env!("CARGO_PKG_VERSION"));
     lines.add("redis_git_sha1", "00000000");

@@ -101,7 +101,7 @@ impl Row {
 
 /// The rate of the counter.
 pub(crate) struct Rate {
-    pub(super) nanos_per_tick: f64,
+    pub(crate) nanos_per_tick: f64,
     /// The beginning of the time by which it is measured.
     since: (Instant, u64),
 }
