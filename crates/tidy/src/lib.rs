@@ -7,6 +7,7 @@
 //! Deliberately not here: anything that rustc or clippy checks already.
 
 mod document;
+mod imports;
 mod mask;
 mod public;
 mod source;

@@ -12,6 +12,7 @@ use tessera_tidy::{Source, all_files, rust_files};
 mod assertions;
 mod comments;
 mod documents;
+mod layers;
 mod public_items;
 
 /// Lines of a file: past this it is two ideas.
@@ -185,7 +186,7 @@ const UNSAFE_ALLOWED: &[(&str, &str)] = &[
         "crates/engine/src/types/simd.rs",
         "instructions that not every processor has; measured there",
     ),
-    ("crates/server/src/io/ticks.rs", "reads the processor's counter, which changes nothing"),
+    ("crates/server/src/system/ticks.rs", "reads the processor's counter, which changes nothing"),
     ("crates/server/src/system/crash.rs", "handles fatal signals, which no safe interface offers"),
     ("crates/server/src/system/title.rs", "sets environment variables while there is one thread"),
     ("crates/script/src/lua/", "calls Lua's C interface; measured (docs/decisions.md)"),
