@@ -18,6 +18,7 @@ mod exec;
 mod host;
 mod keys;
 mod migration;
+mod mode;
 mod observe;
 mod push;
 mod script;
@@ -32,7 +33,7 @@ pub use client::registry::{
 };
 pub use client::session::{ReplyMode, Session};
 pub use commands::{WITHOUT_AOF, reply_to_wait};
-pub use engine::{Engine, EngineOptions, Mode};
+pub use engine::{Engine, EngineOptions};
 pub use exec::context::{Cx, Level, Outcome, Park, Promise};
 pub use exec::execute::Prepared;
 pub use exec::iteration::{Hooks, Iteration, Stopwatch};
@@ -53,6 +54,7 @@ pub use migration::atomic::{
     TargetWord, may_lack,
 };
 pub use migration::by_key::{LargeParcel, Login, Migration, Packed, Parcel, Piece, Undelivered};
+pub use mode::Mode;
 pub use observe::metrics::{Exposition, Metric, MetricKind, MetricValue, Metrics, Unit};
 pub use observe::peak::RecentPeak;
 pub use observe::slot_use::{Metered, SlotCall, SlotUse};

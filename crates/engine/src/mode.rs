@@ -1,0 +1,74 @@
+//! The state of the node, as far as it restricts commands.
+
+bitflags::bitflags! {
+    /// The state of the node, as far as commands depend on it. One load tells that nothing hinders any.
+    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+    pub struct Mode: u32 {
+        /// A replica that refuses writes of clients.
+        const READ_ONLY = 1;
+        /// The data is being loaded.
+        const LOADING = 1 << 1;
+        /// A replica without its primary that may not answer (`replica-serve-stale-data no`).
+        const STALE = 1 << 2;
+        /// Cluster mode: slots may be served elsewhere.
+        const CLUSTER = 1 << 3;
+        /// The cluster is down, as this node sees it.
+        const CLUSTER_DOWN = 1 << 4;
+        /// Fewer good replicas than `min-replicas-to-write`.
+        const FEW_REPLICAS = 1 << 5;
+        /// Writes wait (manual failover).
+        const WRITES_PAUSED = 1 << 6;
+        /// This node is a replica.
+        const REPLICA = 1 << 7;
+        /// Clients are, or were until a moment that has passed, paused by CLIENT PAUSE.
+        const PAUSED = 1 << 8;
+        /// The disk does not take what is to be kept: writes are refused.
+        const DISK_ERROR = 1 << 9;
+        /// The disk does not keep up with what is to be kept: writes wait.
+        const DISK_BEHIND = 1 << 10;
+        /// Replies wait until what they depend on is on disk (`appendfsync always`).
+        const DURABLE = 1 << 11;
+        /// A script has been running for longer than `busy-reply-threshold`.
+        const SCRIPT_BUSY = 1 << 12;
+        /// Keys are on their way to another server, and must not change meanwhile.
+        const HOLDS_KEYS = 1 << 13;
+        /// Some user is or was restricted.
+        const RESTRICTED = 1 << 14;
+        /// The data of a full synchronisation is being loaded beside the old data, which is served
+        /// still (`repl-diskless-load swapdb`).
+        const ASYNC_LOADING = 1 << 15;
+
+        /// Writes to some slots are held back, which are about to leave this node.
+        const HOLDS_SLOTS = 1 << 16;
+        /// Clients in MONITOR are sent each command.
+        const MONITORED = 1 << 17;
+        /// Data comes from another server, which knows when keys expire (`import-mode`): here nothing
+        /// is removed for its age or for want of memory.
+        const IMPORTS = 1 << 18;
+        /// This node waits for news of its cluster, and removes no keys meanwhile. The deletions would
+        /// raise its offset, and hide that a replica has more data.
+        const SETTLING = 1 << 19;
+    }
+}
+
+impl Mode {
+    /// The modes in which keys that have expired are hidden, and not removed.
+    pub(crate) const KEEPS_EXPIRED: Mode = Mode::IMPORTS.union(Mode::SETTLING);
+
+    /// The modes that do not restrict the commands of every client.
+    const PLAIN: Mode = Mode::CLUSTER
+        .union(Mode::DURABLE)
+        .union(Mode::HOLDS_KEYS)
+        .union(Mode::HOLDS_SLOTS)
+        .union(Mode::RESTRICTED)
+        .union(Mode::MONITORED)
+        .union(Mode::IMPORTS)
+        .union(Mode::SETTLING);
+
+    /// Whether no command is refused, or held back, because of the node's state. Its slots, and
+    /// what users may do, are another matter.
+    #[inline]
+    pub fn is_plain(self) -> bool {
+        Mode::PLAIN.contains(self)
+    }
+}
