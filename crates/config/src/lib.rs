@@ -15,6 +15,7 @@ mod glob;
 mod parse;
 mod redact;
 mod reference;
+mod refused;
 mod rewrite;
 mod set;
 pub mod special;

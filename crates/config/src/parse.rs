@@ -9,7 +9,7 @@ use crate::special::SavePoints;
 use crate::table::network::IO_THREADS_MAX;
 use crate::table::{directives, find};
 use crate::text::{LINE_BYTES_MAX, TextError, hidden_cause, shown};
-use crate::value::{Kind, Setting};
+use crate::value::{Kind, Refused, Setting};
 use crate::{Config, Directive};
 
 /// How deep `include` may nest; a file that includes itself ends here.
@@ -42,6 +42,29 @@ impl Source {
     pub fn new(name: impl Into<String>, text: impl Into<Vec<u8>>) -> Source {
         Source { name: name.into(), text: text.into() }
     }
+}
+
+/// Why a line of a configuration is refused.
+#[derive(Debug, thiserror::Error)]
+enum LineError {
+    #[error(transparent)]
+    Value(#[from] Refused),
+    #[error(transparent)]
+    Text(#[from] TextError),
+    #[error("{}", .0.0)]
+    Include(IncludeError),
+    #[error("include nests deeper than {INCLUDE_DEPTH_MAX}")]
+    TooDeep,
+    #[error("more than {SOURCES_MAX} files are included")]
+    TooManyFiles,
+    #[error("modules are not available in this version")]
+    Module,
+    #[error("sentinel directive while not in sentinel mode")]
+    Sentinel,
+    #[error("Bad directive or wrong number of arguments")]
+    UnknownDirective,
+    #[error("Duplicate user found. A user can only be defined once in config files")]
+    DuplicateUser,
 }
 
 /// Why an `include` could not be read, for the user.
@@ -138,18 +161,18 @@ impl Directive {
         config: &mut Config,
         mut args: Vec<Vec<u8>>,
         is_first: bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), Refused> {
         let list = self.spec.kind.takes_list();
         // These judge an empty list themselves: `save` alone says as much as `save ""`, no rules.
         if args.is_empty() && (self.name == "save" || matches!(self.spec.kind, Kind::Choices(_))) {
             args.push(Vec::new());
         }
         if args.is_empty() || (!list && args.len() != 1) {
-            return Err("wrong number of arguments".to_owned());
+            return Err(Refused::Arity);
         }
         // One argument for a list may hold the whole list: --bind "127.0.0.1 ::1".
         if list && args.len() == 1 && !args[0].is_empty() {
-            args = split_args(&args[0]).map_err(|error| error.to_string())?;
+            args = split_args(&args[0])?;
         }
         if self.name != "save" {
             return self.parse(config, &args);
@@ -351,7 +374,7 @@ impl Loader {
                 Ok(sources) => stack.extend(
                     sources.into_iter().rev().map(|source| Reading::new(source, depth + 1)),
                 ),
-                Err(reason) => refused(self.error(&place, reason))?,
+                Err(error) => refused(self.error(&place, error.to_string()))?,
             }
         }
         Ok(())
@@ -373,9 +396,9 @@ impl Loader {
         path: &str,
         depth: usize,
         include: &mut dyn FnMut(&str) -> Result<Vec<Source>, IncludeError>,
-    ) -> Result<Vec<Source>, String> {
+    ) -> Result<Vec<Source>, LineError> {
         if depth >= INCLUDE_DEPTH_MAX {
-            return Err(format!("include nests deeper than {INCLUDE_DEPTH_MAX}"));
+            return Err(LineError::TooDeep);
         }
         let mut found = include(path);
         let is_missing = !found.as_ref().is_ok_and(|sources| !sources.is_empty());
@@ -383,23 +406,23 @@ impl Loader {
             found = include(&format!("{}/{path}", self.config.general.dir))
                 .or_else(|error| found.and(Err(error)));
         }
-        let sources = found.map_err(|error| error.0)?;
+        let sources = found.map_err(LineError::Include)?;
         if sources.is_empty() {
             self.warnings.push(format!("No file matches 'include {}'", shown(path.as_bytes())));
         }
         self.opened += sources.len();
         if self.opened > SOURCES_MAX {
-            return Err(format!("more than {SOURCES_MAX} files are included"));
+            return Err(LineError::TooManyFiles);
         }
         Ok(sources)
     }
 
     /// Takes one line; gives the path of an `include` back to the caller.
-    fn line(&mut self, place: &Place) -> Result<Option<String>, String> {
+    fn line(&mut self, place: &Place) -> Result<Option<String>, LineError> {
         if place.line.len() > LINE_BYTES_MAX {
-            return Err(TextError::LineTooLong.to_string());
+            return Err(TextError::LineTooLong.into());
         }
-        let mut args = split_args(&place.line).map_err(|error| error.to_string())?;
+        let mut args = split_args(&place.line).map_err(Refused::Quotes)?;
         if args.is_empty() {
             return Ok(None);
         }
@@ -423,11 +446,11 @@ impl Loader {
         name: &[u8],
         args: Vec<Vec<u8>>,
         place: &Place,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<Option<String>, LineError> {
         match (name, args.as_slice()) {
             (b"include", [path]) => {
                 let path = String::from_utf8(path.clone());
-                return path.map(Some).map_err(|_| "argument is not valid UTF-8".to_owned());
+                return path.map(Some).map_err(|_| Refused::NotUtf8.into());
             }
             (b"rename-command", [from, to]) => {
                 let (from, to, place) = (from.clone(), to.clone(), place.clone());
@@ -435,20 +458,20 @@ impl Loader {
             }
             (b"user", [_, ..]) => self.user(args, place)?,
             (b"loadmodule", [_, ..]) => {
-                return Err("modules are not available in this version".to_owned());
+                return Err(LineError::Module);
             }
             (b"sentinel", [_, ..]) => {
-                return Err("sentinel directive while not in sentinel mode".to_owned());
+                return Err(LineError::Sentinel);
             }
             (_, [_]) if IGNORED.iter().any(|ignored| ignored.as_bytes() == name) => {}
-            _ => return Err("Bad directive or wrong number of arguments".to_owned()),
+            _ => return Err(LineError::UnknownDirective),
         }
         Ok(None)
     }
 
     /// A user has one line. Only one that CONFIG REWRITE has appended may meet another: it
     /// overrides an included file, and yields to the command line.
-    fn user(&mut self, args: Vec<Vec<u8>>, place: &Place) -> Result<(), String> {
+    fn user(&mut self, args: Vec<Vec<u8>>, place: &Place) -> Result<(), LineError> {
         if place.is_included {
             self.included_users.push(args.clone());
         }
@@ -459,8 +482,7 @@ impl Loader {
             return Ok(());
         };
         if known.source_name == place.source_name || known.is_generated == place.is_generated {
-            let twice = "Duplicate user found. A user can only be defined once in config files";
-            return Err(twice.to_owned());
+            return Err(LineError::DuplicateUser);
         }
         if !place.is_included {
             (*known, self.config.users[at]) = (place.clone(), args);

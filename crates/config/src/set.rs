@@ -3,6 +3,7 @@
 use crate::Config;
 use crate::table::general::ProtectedAction;
 use crate::table::{Directive, Effect, find};
+use crate::value::Refused;
 
 /// The circumstances of a CONFIG SET: the moment and the client.
 #[derive(Clone, Copy, Debug, Default)]
@@ -48,6 +49,7 @@ impl Config {
         for (directive, (name, value)) in named.iter().zip(pairs) {
             changed_config
                 .set_one(directive, value.as_ref())
+                .map_err(|refused| refused.to_string())
                 .and_then(|()| {
                     let is_allowed =
                         directive.spec.mutable || directive.same(self, &changed_config);
@@ -101,7 +103,7 @@ impl Config {
         }
     }
 
-    fn set_one(&mut self, directive: &Directive, value: &[u8]) -> Result<(), String> {
+    fn set_one(&mut self, directive: &Directive, value: &[u8]) -> Result<(), Refused> {
         let args: Vec<Vec<u8>> = if !directive.spec.kind.takes_list() {
             vec![value.to_vec()]
         } else if value.is_empty() {

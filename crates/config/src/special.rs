@@ -47,7 +47,7 @@ impl Setting for SavePoints {
         if is_cleared(args) {
             return Ok(SavePoints(Vec::new()));
         }
-        let refused = || "Invalid save parameters".to_owned();
+        let refused = || Refused::SavePoints;
         let mut rules = Vec::new();
         let (pairs, []) = args.as_chunks::<2>() else { return Err(refused()) };
         for [seconds, changes] in pairs {
@@ -116,20 +116,15 @@ impl Setting for OutputLimits {
     fn parse(previous: &Self, args: &[Vec<u8>], _: &Kind) -> Result<Self, Refused> {
         let mut limits = *previous;
         let (groups, []) = args.as_chunks::<4>() else {
-            return Err("Wrong number of arguments in buffer limit configuration.".to_owned());
+            return Err(Refused::OutputLimitArity);
         };
         for [class, hard, soft, seconds] in groups {
-            let limit = limits.class_mut(class).ok_or_else(|| {
-                "Invalid client class specified in buffer limit configuration.".to_owned()
-            })?;
+            let limit = limits.class_mut(class).ok_or(Refused::OutputLimitClass)?;
             let seconds = strict_integer(seconds).and_then(|seconds| u64::try_from(seconds).ok());
             let (Some(hard_bytes), Some(soft_bytes), Some(soft_seconds)) =
                 (memory(hard), memory(soft), seconds)
             else {
-                return Err(
-                    "Error in hard, soft or soft_seconds setting in buffer limit configuration."
-                        .to_owned(),
-                );
+                return Err(Refused::OutputLimitValue);
             };
             *limit = OutputLimit { hard_bytes, soft_bytes, soft_seconds };
         }
@@ -177,14 +172,14 @@ impl Default for BindAddresses {
 impl Setting for BindAddresses {
     fn parse(_: &Self, args: &[Vec<u8>], _: &Kind) -> Result<Self, Refused> {
         if args.len() > BIND_ADDRESSES_MAX {
-            return Err("Too many bind addresses specified.".to_owned());
+            return Err(Refused::TooManyAddresses);
         }
         if is_cleared(args) {
             return Ok(BindAddresses(Vec::new()));
         }
         let address = |text: &Vec<u8>| match String::from_utf8(text.clone()) {
-            Ok(text) if text.contains('#') => Err("an address has no #".to_owned()),
-            text => text.map_err(|_| "argument is not valid UTF-8".to_owned()),
+            Ok(text) if text.contains('#') => Err(Refused::CommentInAddress),
+            text => text.map_err(|_| Refused::NotUtf8),
         };
         args.iter().map(address).collect::<Result<_, _>>().map(BindAddresses)
     }
@@ -219,9 +214,7 @@ impl Setting for Networks {
         let network = |text: &Vec<u8>| {
             let text = crate::text::shown(text);
             let address = text.parse::<IpAddr>().map(IpNet::from);
-            address.or_else(|_| text.parse::<IpNet>()).map_err(|_| {
-                format!("'{text}' is neither an IP address nor a network such as 10.0.0.0/8")
-            })
+            address.or_else(|_| text.parse::<IpNet>()).map_err(|_| Refused::NotNetwork(text))
         };
         args.iter().map(network).collect::<Result<_, _>>().map(Networks)
     }
@@ -280,7 +273,7 @@ impl Setting for ClusterSeeds {
         }
         let seed = |text: &Vec<u8>| {
             let seed = String::from_utf8(text.clone()).ok().filter(|seed| place(seed).is_some());
-            seed.ok_or_else(|| "a seed is host:port or host:port@bus-port".to_owned())
+            seed.ok_or(Refused::NotSeed)
         };
         args.iter().map(seed).collect::<Result<_, _>>().map(ClusterSeeds)
     }
@@ -310,15 +303,14 @@ pub struct PrimaryAddress {
 
 impl Setting for ReplicaOf {
     fn parse(_: &Self, args: &[Vec<u8>], _: &Kind) -> Result<Self, Refused> {
-        let [host, port] = args else { return Err("wrong number of arguments".to_owned()) };
+        let [host, port] = args else { return Err(Refused::Arity) };
         if host.eq_ignore_ascii_case(b"no") && port.eq_ignore_ascii_case(b"one") {
             return Ok(ReplicaOf(None));
         }
         let port = strict_integer(port)
             .and_then(|port| u16::try_from(port).ok())
-            .ok_or_else(|| "Invalid primary port".to_owned())?;
-        let host = String::from_utf8(host.clone())
-            .map_err(|_| "argument is not valid UTF-8".to_owned())?;
+            .ok_or(Refused::PrimaryPort)?;
+        let host = String::from_utf8(host.clone()).map_err(|_| Refused::NotUtf8)?;
         Ok(ReplicaOf(Some(PrimaryAddress { host, port })))
     }
 
@@ -347,16 +339,13 @@ impl Default for OomScores {
 impl Setting for OomScores {
     fn parse(_: &Self, args: &[Vec<u8>], _: &Kind) -> Result<Self, Refused> {
         let [primary, replica, child] = args else {
-            return Err("wrong number of arguments".to_owned());
+            return Err(Refused::Arity);
         };
         let score = |text: &[u8]| {
             strict_integer(text)
                 .and_then(|score| i32::try_from(score).ok())
                 .filter(|score| (-2000..=2000).contains(score))
-                .ok_or_else(|| {
-                    "Invalid oom-score-adj-values, elements must be between -2000 and 2000."
-                        .to_owned()
-                })
+                .ok_or(Refused::OomScore)
         };
         Ok(OomScores([score(primary)?, score(replica)?, score(child)?]))
     }
@@ -386,13 +375,12 @@ impl Setting for Percentiles {
                 .ok()
                 .and_then(|text| text.parse().ok())
                 .filter(|number: &f64| number.is_finite())
-                .ok_or_else(|| "Invalid latency-tracking-info-percentiles parameters".to_owned())?;
+                .ok_or(Refused::NotPercentile)?;
             if (0.0..=100.0).contains(&number) {
                 // As precise as it is shown, so that a rewritten file says the same.
                 Ok((number * 1e6).round() / 1e6)
             } else {
-                Err("latency-tracking-info-percentiles parameters should sit between [0.0,100.0]"
-                    .to_owned())
+                Err(Refused::PercentileOutOfRange)
             }
         };
         args.iter().map(percentile).collect::<Result<_, _>>().map(Percentiles)
@@ -445,18 +433,18 @@ impl Setting for ShutdownOptions {
                 b"force" => options.force = true,
                 b"safe" => options.safe = true,
                 b"failover" => options.failover = true,
-                _ => return Err(crate::value::not_a_choice(Self::WORDS)),
+                _ => return Err(Refused::NotAChoice(Self::WORDS)),
             }
         }
         options.save = match (save, nosave) {
             (true, true) => {
-                return Err("shutdown options SAVE and NOSAVE can't be used simultaneously".into());
+                return Err(Refused::SaveAndNoSave);
             }
             (false, false) => None,
             _ => Some(save),
         };
         if args.is_empty() {
-            return Err(crate::value::not_a_choice(Self::WORDS));
+            return Err(Refused::NotAChoice(Self::WORDS));
         }
         Ok(options)
     }
@@ -501,13 +489,12 @@ impl SlotStats {
 
 impl Setting for SlotStats {
     fn parse(_: &Self, args: &[Vec<u8>], _: &Kind) -> Result<Self, Refused> {
-        let refused = || "argument must be 'yes' or 'no'".to_owned();
         let named = |word: &Vec<u8>| {
             let at = Self::WORDS.iter().position(|one| one.as_bytes().eq_ignore_ascii_case(word));
             at.map(|at| [Self::CPU, Self::NET, Self::MEM, Self::all(), Self::empty()][at])
         };
         let all: Option<Self> = args.iter().map(named).collect();
-        all.filter(|_| !args.is_empty()).ok_or_else(refused)
+        all.filter(|_| !args.is_empty()).ok_or(Refused::NotYesOrNo)
     }
 
     fn show(&self) -> Vec<u8> {
@@ -573,7 +560,7 @@ impl KeyspaceEvents {
 impl Setting for KeyspaceEvents {
     fn parse(_: &Self, args: &[Vec<u8>], _: &Kind) -> Result<Self, Refused> {
         let events: Option<Self> = single(args)?.iter().copied().map(Self::of_letter).collect();
-        events.ok_or_else(|| "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.".to_owned())
+        events.ok_or(Refused::EventClass)
     }
 
     fn show(&self) -> Vec<u8> {
@@ -601,6 +588,7 @@ mod tests {
 
     fn shown<T: Setting + Default>(text: &str) -> Result<String, String> {
         T::parse(&T::default(), &args(text), &Kind::List)
+            .map_err(|error| error.to_string())
             .map(|value| String::from_utf8(value.show()).expect("these values are text"))
     }
 
@@ -636,8 +624,8 @@ mod tests {
         let parsed = SavePoints::parse(&cleared, &args("60 1 300 0"), &Kind::List);
         assert_eq!(parsed.map(|rules| rules.show()), Ok(b"60 1 300 0".to_vec()));
         for wrong in ["0 1", "60", "60 -1", "x 1", "60 1 5"] {
-            let error = "Invalid save parameters".to_owned();
-            assert_eq!(SavePoints::parse(&cleared, &args(wrong), &Kind::List), Err(error));
+            let error = SavePoints::parse(&cleared, &args(wrong), &Kind::List).unwrap_err();
+            assert_eq!(error.to_string(), "Invalid save parameters");
         }
         assert_eq!(cleared.lines(), [b"\"\"".to_vec()]);
     }

@@ -3,9 +3,7 @@
 use std::ops::RangeInclusive;
 
 use crate::args::quote;
-
-/// Why a value was refused, in Redis' words.
-pub type Refused = String;
+pub use crate::refused::Refused;
 
 /// The values that a directive accepts. The table gives one to each directive; readers of values
 /// look up their limits here.
@@ -62,7 +60,7 @@ pub trait Setting: Clone + PartialEq {
 pub(crate) fn single(args: &[Vec<u8>]) -> Result<&[u8], Refused> {
     match args {
         [value] => Ok(value),
-        _ => Err("wrong number of arguments".to_owned()),
+        _ => Err(Refused::Arity),
     }
 }
 
@@ -109,8 +107,8 @@ pub(crate) fn memory_with_unit(bytes: u64) -> String {
     bytes.to_string()
 }
 
-fn out_of_range(low: impl std::fmt::Display, high: impl std::fmt::Display) -> Refused {
-    format!("argument must be between {low} and {high} inclusive")
+fn out_of_range(low: impl Into<i128>, high: impl Into<i128>) -> Refused {
+    Refused::OutOfRange { low: low.into(), high: high.into() }
 }
 
 impl Setting for bool {
@@ -118,7 +116,7 @@ impl Setting for bool {
         match single(args)?.to_ascii_lowercase().as_slice() {
             b"yes" => Ok(true),
             b"no" => Ok(false),
-            _ => Err("argument must be 'yes' or 'no'".to_owned()),
+            _ => Err(Refused::NotYesOrNo),
         }
     }
 
@@ -136,7 +134,7 @@ macro_rules! integers {
                     _ => (i64::MIN, i64::MAX),
                 };
                 let number = strict_integer(single(args)?)
-                    .ok_or_else(|| "argument couldn't be parsed into an integer".to_owned())?;
+                    .ok_or(Refused::NotInteger)?;
                 if !(low..=high).contains(&number) {
                     return Err(out_of_range(low, high));
                 }
@@ -176,11 +174,10 @@ fn memory_range(kind: &Kind) -> RangeInclusive<u64> {
 
 impl Setting for Bytes {
     fn parse(_: &Self, args: &[Vec<u8>], kind: &Kind) -> Result<Self, Refused> {
-        let bytes =
-            memory(single(args)?).ok_or_else(|| "argument must be a memory value".to_owned())?;
+        let bytes = memory(single(args)?).ok_or(Refused::NotMemory)?;
         let range = memory_range(kind);
         if !range.contains(&bytes) {
-            return Err(out_of_range(range.start(), range.end()));
+            return Err(out_of_range(*range.start(), *range.end()));
         }
         Ok(Bytes(bytes))
     }
@@ -218,7 +215,7 @@ impl Setting for BytesOrPercent {
             .strip_suffix(b"%")
             .and_then(strict_integer)
             .filter(|percent| *percent >= 0)
-            .ok_or_else(|| "argument must be a memory or percent value".to_owned())?;
+            .ok_or(Refused::NotMemoryOrPercent)?;
         let limit = match kind {
             Kind::MemoryOrPercent(limit) => *limit,
             _ => 100,
@@ -227,7 +224,7 @@ impl Setting for BytesOrPercent {
             // Nothing of maxmemory is no limit at all, as in Redis.
             Ok(0) => Ok(BytesOrPercent::Bytes(Bytes(0))),
             Ok(percent) if percent <= limit => Ok(BytesOrPercent::Percent(percent)),
-            _ => Err(format!("percentage argument must be less or equal to {limit}")),
+            _ => Err(Refused::PercentTooHigh(limit)),
         }
     }
 
@@ -259,10 +256,10 @@ impl Setting for FileMode {
         let mode = std::str::from_utf8(single(args)?)
             .ok()
             .and_then(|text| i64::from_str_radix(text, 8).ok())
-            .ok_or_else(|| "argument couldn't be parsed as an octal number".to_owned())?;
+            .ok_or(Refused::NotOctal)?;
         match u32::try_from(mode) {
             Ok(mode) if (low..=high).contains(&mode) => Ok(FileMode(mode)),
-            _ => Err(format!("argument must be between {low:o} and {high:o} inclusive")),
+            _ => Err(Refused::OctalOutOfRange { low, high }),
         }
     }
 
@@ -273,8 +270,7 @@ impl Setting for FileMode {
 
 impl Setting for String {
     fn parse(_: &Self, args: &[Vec<u8>], kind: &Kind) -> Result<Self, Refused> {
-        let text = std::str::from_utf8(single(args)?)
-            .map_err(|_| "argument is not valid UTF-8".to_owned())?;
+        let text = std::str::from_utf8(single(args)?).map_err(|_| Refused::NotUtf8)?;
         if let Kind::Text(check) = kind {
             check(text)?;
         }
@@ -347,7 +343,7 @@ macro_rules! choices {
                 args: &[Vec<u8>],
                 _: &$crate::value::Kind,
             ) -> Result<Self, $crate::value::Refused> {
-                let refused = || $crate::value::not_a_choice(Self::WORDS);
+                let refused = || $crate::value::Refused::NotAChoice(Self::WORDS);
                 let [word] = args else { return Err(refused()) };
                 let is = |known: &&str| known.as_bytes().eq_ignore_ascii_case(word);
                 $(if [$word $(, $other)*].iter().any(is) {
@@ -363,10 +359,6 @@ macro_rules! choices {
     };
 }
 pub(crate) use choices;
-
-pub(crate) fn not_a_choice(words: &[&str]) -> Refused {
-    format!("argument(s) must be one of the following: {}", words.join(", "))
-}
 
 #[cfg(test)]
 mod tests {
@@ -417,8 +409,14 @@ mod tests {
         };
         assert_eq!(parse("5%"), Ok(BytesOrPercent::Percent(5)));
         assert_eq!(parse("1gb"), Ok(BytesOrPercent::Bytes(Bytes(1 << 30))));
-        assert_eq!(parse("101%").unwrap_err(), "percentage argument must be less or equal to 100");
-        assert_eq!(parse("-5%").unwrap_err(), "argument must be a memory or percent value");
+        assert_eq!(
+            parse("101%").unwrap_err().to_string(),
+            "percentage argument must be less or equal to 100"
+        );
+        assert_eq!(
+            parse("-5%").unwrap_err().to_string(),
+            "argument must be a memory or percent value"
+        );
     }
 
     #[test]

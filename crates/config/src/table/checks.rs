@@ -12,12 +12,12 @@ pub(super) fn anything(_: &str) -> Result<(), Refused> {
     Ok(())
 }
 
-fn base_name(directive: &str, what: &str, text: &str) -> Result<(), Refused> {
+fn base_name(directive: &'static str, what: &'static str, text: &str) -> Result<(), Refused> {
     if text.is_empty() {
-        return Err(format!("{directive} can't be empty"));
+        return Err(Refused::Empty(directive));
     }
     if text.contains(['/', '\\']) {
-        return Err(format!("{directive} can't be a path, just a {what}"));
+        return Err(Refused::Path { directive, what });
     }
     Ok(())
 }
@@ -35,23 +35,23 @@ pub(super) fn append_dir_name(text: &str) -> Result<(), Refused> {
 }
 
 pub(super) fn cluster_config_file(text: &str) -> Result<(), Refused> {
-    if text.is_empty() { Err("cluster-config-file can't be empty".to_owned()) } else { Ok(()) }
+    if text.is_empty() { Err(Refused::Empty("cluster-config-file")) } else { Ok(()) }
 }
 
 /// An address of either family, or nothing.
 pub(super) fn ip_address(text: &str) -> Result<(), Refused> {
     let is_valid = text.is_empty() || text.parse::<IpAddr>().is_ok();
-    if is_valid { Ok(()) } else { Err("argument must be an IP address".to_owned()) }
+    if is_valid { Ok(()) } else { Err(Refused::NotIpAddress) }
 }
 
 pub(super) fn host_name(text: &str) -> Result<(), Refused> {
     if text.len() > HOST_NAME_MAX {
-        return Err(format!("Hostnames must be less than {} characters", HOST_NAME_MAX + 1));
+        return Err(Refused::HostNameTooLong(HOST_NAME_MAX + 1));
     }
     if text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.')) {
         Ok(())
     } else {
-        Err("Hostnames may only contain alphanumeric characters, hyphens or dots".to_owned())
+        Err(Refused::HostNameCharacter)
     }
 }
 
@@ -61,26 +61,18 @@ pub(super) fn node_name(text: &str) -> Result<(), Refused> {
         !byte.is_ascii_alphanumeric() && b"!#$%&()*+:;<>?@[]^{|}~, =\"'\\/\t\r\n".contains(&byte)
     };
     if text.bytes().any(|byte| forbidden(byte) || byte.is_ascii_control()) {
-        Err("Announced human node name contained invalid character".to_owned())
+        Err(Refused::NodeNameCharacter)
     } else {
         Ok(())
     }
 }
 
 pub(super) fn ipv4(text: &str) -> Result<(), Refused> {
-    if text.is_empty() || text.parse::<Ipv4Addr>().is_ok() {
-        Ok(())
-    } else {
-        Err("Invalid IPv4 address".to_owned())
-    }
+    if text.is_empty() || text.parse::<Ipv4Addr>().is_ok() { Ok(()) } else { Err(Refused::NotIpv4) }
 }
 
 pub(super) fn ipv6(text: &str) -> Result<(), Refused> {
-    if text.is_empty() || text.parse::<Ipv6Addr>().is_ok() {
-        Ok(())
-    } else {
-        Err("Invalid IPv6 address".to_owned())
-    }
+    if text.is_empty() || text.parse::<Ipv6Addr>().is_ok() { Ok(()) } else { Err(Refused::NotIpv6) }
 }
 
 /// The variables that `proc-title-template` may name.
@@ -88,7 +80,7 @@ const TITLE_VARIABLES: [&str; 6] =
     ["title", "listen-addr", "server-mode", "port", "tls-port", "unixsocket"];
 
 pub(super) fn process_title(text: &str) -> Result<(), Refused> {
-    let refused = || "template format is invalid or contains unknown variables".to_owned();
+    let refused = || Refused::Template;
     if text.is_empty() {
         return Err(refused());
     }
