@@ -8,6 +8,27 @@ use rustls::crypto::aws_lc_rs::{DEFAULT_KX_GROUPS, kx_group};
 use rustls::version::{TLS12, TLS13};
 use rustls::{CipherSuite, SupportedProtocolVersion};
 
+/// Why a choice of protocols, ciphers or key exchanges is refused.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "each variant's message says what it is")]
+pub enum ChoiceError {
+    #[error(
+        "Invalid tls-protocols specified: '{0}'. Use a combination of 'TLSv1.2' and 'TLSv1.3'."
+    )]
+    UnknownProtocol(String),
+    #[error(
+        "tls-protocols asks for {0} alone, which is not safe and not available. Use 'TLSv1.2' or \
+         'TLSv1.3'."
+    )]
+    OldProtocols(String),
+    #[error("Failed to configure ciphers: {text}: none of them is among {names}")]
+    Ciphers { text: String, names: String },
+    #[error("Failed to configure ciphersuites: {text}: '{first}' is none of {names}")]
+    Suites { text: String, first: String, names: String },
+    #[error("Failed to configure groups: {text}: '{name}' is none of {names}")]
+    Group { text: String, name: String, names: String },
+}
+
 /// A cipher of TLS 1.2, and the words of OpenSSL that mean it among others.
 struct Cipher {
     suite: CipherSuite,
@@ -94,7 +115,7 @@ impl Cipher {
 /// If a word names no protocol, or no protocol is left.
 pub(crate) fn protocols(
     text: &str,
-) -> Result<(Vec<&'static SupportedProtocolVersion>, Vec<String>), String> {
+) -> Result<(Vec<&'static SupportedProtocolVersion>, Vec<String>), ChoiceError> {
     if text.trim().is_empty() {
         return Ok((vec![&TLS13, &TLS12], Vec::new()));
     }
@@ -105,19 +126,12 @@ pub(crate) fn protocols(
             "tlsv1.2" => wanted.push(&TLS12),
             "tlsv1" | "tlsv1.1" => missing.push(word.to_owned()),
             _ => {
-                return Err(format!(
-                    "Invalid tls-protocols specified: '{word}'. Use a combination of 'TLSv1.2' and \
-                     'TLSv1.3'."
-                ));
+                return Err(ChoiceError::UnknownProtocol(word.to_owned()));
             }
         }
     }
     if wanted.is_empty() {
-        return Err(format!(
-            "tls-protocols asks for {} alone, which is not safe and not available. Use 'TLSv1.2' or \
-             'TLSv1.3'.",
-            missing.join(" and ")
-        ));
+        return Err(ChoiceError::OldProtocols(missing.join(" and ")));
     }
     Ok((wanted, missing))
 }
@@ -146,7 +160,7 @@ pub(crate) fn unavailable(ciphers: &str, suites: &str) -> Vec<String> {
 ///
 /// # Errors
 /// If no cipher is left.
-pub(crate) fn ciphers(text: &str) -> Result<Vec<CipherSuite>, String> {
+pub(crate) fn ciphers(text: &str) -> Result<Vec<CipherSuite>, ChoiceError> {
     let all = || CIPHERS.iter().collect::<Vec<_>>();
     if text.is_empty() {
         return Ok(all().into_iter().map(|cipher| cipher.suite).collect());
@@ -180,7 +194,7 @@ pub(crate) fn ciphers(text: &str) -> Result<Vec<CipherSuite>, String> {
     }
     if chosen.is_empty() {
         let names = CIPHERS.map(|cipher| cipher.name).join(", ");
-        return Err(format!("Failed to configure ciphers: {text}: none of them is among {names}"));
+        return Err(ChoiceError::Ciphers { text: text.to_owned(), names });
     }
     Ok(chosen.into_iter().map(|cipher| cipher.suite).collect())
 }
@@ -189,7 +203,7 @@ pub(crate) fn ciphers(text: &str) -> Result<Vec<CipherSuite>, String> {
 ///
 /// # Errors
 /// If no suite is left.
-pub(crate) fn suites(text: &str) -> Result<Vec<CipherSuite>, String> {
+pub(crate) fn suites(text: &str) -> Result<Vec<CipherSuite>, ChoiceError> {
     let Some(first) = suite_names(text).next() else {
         return Ok(SUITES.map(|(suite, _)| suite).to_vec());
     };
@@ -200,9 +214,7 @@ pub(crate) fn suites(text: &str) -> Result<Vec<CipherSuite>, String> {
     }
     if chosen.is_empty() {
         let names = SUITES.map(|(_, name)| name).join(", ");
-        return Err(format!(
-            "Failed to configure ciphersuites: {text}: '{first}' is none of {names}"
-        ));
+        return Err(ChoiceError::Suites { text: text.to_owned(), first: first.to_owned(), names });
     }
     Ok(chosen)
 }
@@ -211,13 +223,13 @@ pub(crate) fn suites(text: &str) -> Result<Vec<CipherSuite>, String> {
 ///
 /// # Errors
 /// The name that means none.
-pub(crate) fn groups(text: &str) -> Result<Vec<&'static dyn SupportedKxGroup>, String> {
+pub(crate) fn groups(text: &str) -> Result<Vec<&'static dyn SupportedKxGroup>, ChoiceError> {
     let mut chosen: Vec<&dyn SupportedKxGroup> = Vec::new();
     for name in text.split(':').filter(|name| !name.is_empty()) {
         let is_meant = |names: &[&str]| names.iter().any(|known| known.eq_ignore_ascii_case(name));
         let Some(&(group, _)) = GROUPS.iter().find(|(_, names)| is_meant(names)) else {
             let names = GROUPS.map(|(_, names)| names[0]).join(", ");
-            return Err(format!("Failed to configure groups: {text}: '{name}' is none of {names}"));
+            return Err(ChoiceError::Group { text: text.to_owned(), name: name.to_owned(), names });
         };
         if !chosen.iter().any(|old| old.name() == group.name()) {
             chosen.push(group);
@@ -267,7 +279,7 @@ mod tests {
             assert_eq!(chosen(text), wanted, "{text}");
         }
         for text in ["AES128-SHA256", "RC4", "DEFAULT:!ALL", "nonsense", "ünsinn"] {
-            let error = ciphers(text).expect_err("rustls has none of them");
+            let error = ciphers(text).expect_err("rustls has none of them").to_string();
             assert!(error.contains(text) && error.contains("ECDHE-RSA-AES128"), "{error}");
         }
     }
@@ -282,7 +294,10 @@ mod tests {
         assert_eq!(suites(mixed), Ok(vec![second]));
         assert_eq!(unavailable("ALL@SECLEVEL=3", mixed).len(), 2);
         assert!(
-            suites("TLS_AES_128_CCM_SHA256").expect_err("not there").contains("'TLS_AES_128_CCM")
+            suites("TLS_AES_128_CCM_SHA256")
+                .expect_err("not there")
+                .to_string()
+                .contains("'TLS_AES_128_CCM")
         );
     }
 
@@ -294,7 +309,12 @@ mod tests {
         };
         assert_eq!(names(&groups("prime256v1:x25519:P-256").expect("known")), [secp256r1, X25519]);
         assert_eq!(names(&groups("").expect("the usual")), names(&crate::provider().kx_groups));
-        assert!(groups("X25519:X448").expect_err("not there").contains("'X448' is none of X25519"));
+        assert!(
+            groups("X25519:X448")
+                .expect_err("not there")
+                .to_string()
+                .contains("'X448' is none of X25519")
+        );
     }
 
     #[test]
@@ -302,7 +322,7 @@ mod tests {
         let (wanted, missing) = protocols("TLSv1.1 tlsv1.2").expect("one is there");
         assert_eq!((wanted, missing), (vec![&TLS12], vec!["TLSv1.1".to_owned()]));
         assert_eq!(protocols("").expect("the usual ones").0.len(), 2);
-        assert!(protocols("TLSv1").expect_err("it is old").contains("not safe"));
-        assert!(protocols("SSLv3 TLSv1.2").expect_err("unknown").contains("'SSLv3'"));
+        assert!(protocols("TLSv1").expect_err("it is old").to_string().contains("not safe"));
+        assert!(protocols("SSLv3 TLSv1.2").expect_err("unknown").to_string().contains("'SSLv3'"));
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::authorities::Authorities;
 use crate::verify::Verifier;
-use crate::{Certificate, choice, keys};
+use crate::{Certificate, ChoiceError, FileError, choice, keys};
 use rustls::client::Resumption;
 use rustls::crypto::{CryptoProvider, GetRandomFailed};
 use rustls::server::{NoClientAuth, NoServerSessionStorage, ProducesTickets};
@@ -52,11 +52,14 @@ pub enum SetupError {
         /// The file.
         path: String,
         /// The reason why it cannot be used.
-        reason: String,
+        reason: FileError,
     },
     /// The value of a directive cannot be.
-    #[error("{0}")]
-    Choice(String),
+    #[error(transparent)]
+    Choice(#[from] ChoiceError),
+    /// rustls refuses what the directives ask for.
+    #[error("These TLS directives cannot be used together: {0}")]
+    Unusable(rustls::Error),
 }
 
 /// The TLS configurations for new connections.
@@ -99,7 +102,11 @@ impl Contexts {
         }
         let basis = basis(tls)?;
         // Seeding the generator takes a tenth of a second. The first handshake must not do that.
-        basis.provider.secure_random.fill(&mut [0]).map_err(|error| unusable(error.into()))?;
+        basis
+            .provider
+            .secure_random
+            .fill(&mut [0])
+            .map_err(|error| SetupError::Unusable(error.into()))?;
 
         let newest = authorities.as_ref().and_then(|found| found.first_to_expire());
         let mut warnings = basis.warnings.clone();
@@ -171,7 +178,7 @@ pub(crate) struct Basis {
 }
 
 pub(crate) fn basis(tls: &Tls) -> Result<Basis, SetupError> {
-    let (protocols, missing) = choice::protocols(&tls.protocols).map_err(SetupError::Choice)?;
+    let (protocols, missing) = choice::protocols(&tls.protocols)?;
     let old = "is not safe and not available; clients need a newer one";
     let mut warnings: Vec<_> =
         missing.iter().map(|name| format!("tls-protocols: {name} {old}")).collect();
@@ -188,7 +195,7 @@ impl Basis {
     ) -> Result<ServerConfig, SetupError> {
         let builder = ServerConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(&self.protocols)
-            .map_err(unusable)?;
+            .map_err(SetupError::Unusable)?;
         let builder = match verifier {
             Some(verifier) => builder.with_client_cert_verifier(verifier),
             None => builder.with_client_cert_verifier(Arc::new(NoClientAuth)),
@@ -201,7 +208,8 @@ impl Basis {
         match tls.session_caching {
             true => {
                 let lifetime = tls.session_cache_timeout.max(1);
-                let tickets = TicketRotator::new(lifetime, new_tickets).map_err(unusable)?;
+                let tickets =
+                    TicketRotator::new(lifetime, new_tickets).map_err(SetupError::Unusable)?;
                 config.ticketer = Arc::new(tickets);
                 config.send_tls13_tickets = 1;
             }
@@ -218,7 +226,7 @@ impl Basis {
         let identity = SingleCertAndKey::from(CertifiedKey::clone(identity));
         let mut config = ClientConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(&self.protocols)
-            .map_err(unusable)?
+            .map_err(SetupError::Unusable)?
             .dangerous()
             .with_custom_certificate_verifier(verifier)
             .with_client_cert_resolver(Arc::new(identity));
@@ -227,10 +235,6 @@ impl Basis {
         config.enable_sni = false;
         Ok(config)
     }
-}
-
-pub(crate) fn unusable(error: rustls::Error) -> SetupError {
-    SetupError::Choice(format!("These TLS directives cannot be used together: {error}"))
 }
 
 /// A ticketer with a new key.
@@ -262,10 +266,10 @@ fn new_tickets() -> Result<Box<dyn ProducesTickets>, GetRandomFailed> {
 
 /// The cryptography, with the ciphers and key exchanges that the directives choose.
 fn chosen_provider(tls: &Tls) -> Result<CryptoProvider, SetupError> {
-    let ciphers = choice::ciphers(&tls.ciphers).map_err(SetupError::Choice)?;
-    let suites = choice::suites(&tls.ciphersuites).map_err(SetupError::Choice)?;
+    let ciphers = choice::ciphers(&tls.ciphers)?;
+    let suites = choice::suites(&tls.ciphersuites)?;
     let mut provider = crate::provider();
-    provider.kx_groups = choice::groups(&tls.groups).map_err(SetupError::Choice)?;
+    provider.kx_groups = choice::groups(&tls.groups)?;
     let all = std::mem::take(&mut provider.cipher_suites);
     let chosen = suites.into_iter().chain(ciphers);
     provider.cipher_suites =
@@ -297,9 +301,9 @@ fn load<T>(
     files: &dyn Files,
     what: &'static str,
     path: &str,
-    read: impl FnOnce(&[u8]) -> Result<T, String>,
+    read: impl FnOnce(&[u8]) -> Result<T, FileError>,
 ) -> Result<T, SetupError> {
-    let text = files.read(path).map_err(|error| error.to_string());
+    let text = files.read(path).map_err(FileError::Io);
     text.and_then(|text| read(&text)).map_err(|reason| SetupError::File {
         what,
         // The content of a key file may have been given in the place of its path.
@@ -324,20 +328,24 @@ pub(crate) fn authorities(tls: &Tls, files: &dyn Files) -> Result<Option<Authori
     if !file.is_empty() {
         load(files, AUTHORITIES, file, |text| {
             keys::with_trust(text)?.into_iter().for_each(|(one, trust)| found.add(one, &trust));
-            if found.is_empty() { Err(found.warnings.join(". ")) } else { Ok(()) }
+            if found.is_empty() {
+                Err(FileError::NoUsableAuthority(found.warnings.clone()))
+            } else {
+                Ok(())
+            }
         })?;
     }
     if !directory.is_empty() {
         let failed =
             |reason| SetupError::File { what: AUTHORITIES, path: directory.clone(), reason };
-        let paths = files.list(directory).map_err(|error| failed(error.to_string()))?;
+        let paths = files.list(directory).map_err(|error| failed(error.into()))?;
         // Other files may be there, too.
         for text in paths.iter().filter_map(|path| files.read(path).ok()) {
             let all = keys::with_trust(&text).unwrap_or_default();
             all.into_iter().for_each(|(one, trust)| found.add(one, &trust));
         }
         if found.is_empty() {
-            return Err(failed("no file in it holds a certificate in PEM".to_owned()));
+            return Err(failed(FileError::NoCertificateInDirectory));
         }
     }
     Ok(Some(found))

@@ -23,7 +23,9 @@ mod tool;
 mod verify;
 
 pub use certificate::{Certificate, Names};
+pub use choice::ChoiceError;
 pub use contexts::{Contexts, Files, SetupError};
+pub use keys::FileError;
 pub use session::{Fault, Session};
 pub use tool::tool_config;
 

@@ -11,7 +11,7 @@ const ENCRYPTED_BEFORE: &str = "Proc-Type: 4,ENCRYPTED";
 
 /// Why a file is no PEM.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum PemError {
+pub enum PemError {
     #[error(transparent)]
     Text(#[from] TextError),
     #[error("it is DER and not PEM. 'openssl x509 -inform DER' or 'openssl pkey' converts it")]

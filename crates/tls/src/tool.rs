@@ -1,7 +1,7 @@
 //! TLS for tools: clients that may have no certificate of their own.
 
 use crate::SetupError;
-use crate::contexts::{Files, authorities, basis, identity, unusable};
+use crate::contexts::{Files, authorities, basis, identity};
 use crate::verify::Verifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -31,7 +31,7 @@ pub fn tool_config(
     let basis = basis(tls)?;
     let builder = ClientConfig::builder_with_provider(basis.provider)
         .with_protocol_versions(&basis.protocols)
-        .map_err(unusable)?
+        .map_err(SetupError::Unusable)?
         .dangerous()
         .with_custom_certificate_verifier(verifier);
     if tls.cert_file.is_empty() && tls.key_file.is_empty() {

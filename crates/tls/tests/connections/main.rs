@@ -212,7 +212,7 @@ fn a_key_is_opened_by_its_password() {
     authority.lock("locked", "secret", &mut files);
     let refusal = |tls: &Tls, files: &InMemory| match Contexts::new(tls, files) {
         Err(SetupError::File { what: "private key", path, reason }) if path == "locked.key" => {
-            reason
+            reason.to_string()
         }
         other => panic!("{other:?}"),
     };
