@@ -57,7 +57,8 @@ mod view;
 mod vote;
 
 pub use crate::core::{
-    CannotTake, Claims, Cluster, ClusterFigures, CommandContext, Keyspace, Member, Snapshot,
+    CannotTake, Claims, Cluster, ClusterFigures, CommandContext, CommandError, Keyspace, Member,
+    Snapshot,
 };
 pub use client_address::{ClientAddress, ClientWay};
 pub use config::{ClusterConfig, PreferredEndpoint};

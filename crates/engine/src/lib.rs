@@ -26,7 +26,7 @@ mod table;
 mod types;
 mod wait;
 
-pub use client::acl::Users;
+pub use client::acl::{Users, UsersError};
 pub use client::memory::{EvictedClients, client_memory_limit};
 pub use client::registry::{
     AckWait, ClientFilter, ClientInfo, ClientKind, ClientNames, Clients, UNBLOCKED,
@@ -42,16 +42,17 @@ pub use host::{
     AofStatus, BackgroundSave, CertificateStatus, ClusterHost, ConfigChange, CpuTime, DebugRequest,
     FailoverPhase, FailoverRequest, Health, Host, HostStatus, LoadStatus, MigrationHost,
     PersistenceHost, PersistenceStatus, PrimaryStatus, ProcessHost, Rates, ReplicaStatus,
-    Replication, ReplicationHost, SaveStatus, SettingsHost, ShutdownMode, ThreadHost,
+    Replication, ReplicationHost, SaveStatus, SettingsError, SettingsHost, ShutdownMode,
+    ThreadHost,
 };
 pub use keys::db::{Db, Key, deletion};
 pub use keys::evict::Room;
 pub use keys::expire::{ExpireCursor, Expired};
 pub use keys::typed::FoundAs;
 pub use migration::atomic::{
-    FilterError, Holder, ImportTask, Operation, Phase, SILENT, SlotFilter, SlotHold, SlotMigration,
-    SlotMigrations, SlotSource, SourceEnd, SourceEvent, SourceOrder, SourceView, Status,
-    TargetWord, may_lack,
+    FilterError, Holder, ImportTask, NoSource, Operation, Phase, SILENT, SlotFilter, SlotHold,
+    SlotMigration, SlotMigrations, SlotSource, SourceEnd, SourceEvent, SourceOrder, SourceView,
+    Status, TargetWord, may_lack,
 };
 pub use migration::by_key::{LargeParcel, Login, Migration, Packed, Parcel, Piece, Undelivered};
 pub use mode::Mode;

@@ -24,8 +24,8 @@ pub use link::{
 };
 pub use ping::PingSchedule;
 pub use session::{
-    Contents, Framing, OTHER_LOG, ReplicaSession, SessionEffect, SessionEvent, SessionFault,
-    SessionState, SessionStatus, Software, SyncPermission,
+    Contents, Framing, ReplicaSession, SessionEffect, SessionEvent, SessionFault, SessionState,
+    SessionStatus, Software, SyncPermission, TakeOverError,
 };
 
 /// The refusal of `REPLCONF primary-node-id` by a server that has another name.

@@ -22,6 +22,16 @@ pub struct FunctionInterpreter {
     loading: Function,
 }
 
+/// Why a library was not loaded, with Lua's message.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "each variant's message says what it is")]
+pub enum LoadError {
+    #[error("Error compiling function: {0}")]
+    Compiling(String),
+    #[error("Error registering functions: {0}")]
+    Registering(String),
+}
+
 /// A function that a library has registered.
 #[derive(Debug)]
 pub struct Registered {
@@ -76,14 +86,14 @@ impl FunctionInterpreter {
         &mut self,
         code: &[u8],
         caller: &mut dyn Caller,
-    ) -> Result<Vec<Registered>, String> {
+    ) -> Result<Vec<Registered>, LoadError> {
         self.show(true);
         let mut frame = self.state.frame();
         if frame.compile(code, c"@user_function").is_err() {
             let text = String::from_utf8_lossy(&message(&mut frame)).into_owned();
             self.state.clean_up();
             self.show(false);
-            return Err(format!("Error compiling function: {text}"));
+            return Err(LoadError::Compiling(text));
         }
         self.state.begin_registering();
         let loaded = self.state.run(caller, 0);
@@ -94,7 +104,7 @@ impl FunctionInterpreter {
                 registered.into_iter().for_each(|function| self.forget(function));
                 let text = coded_text(&mut self.state.frame()).0;
                 let text = String::from_utf8_lossy(&text).into_owned();
-                Err(format!("Error registering functions: {text}"))
+                Err(LoadError::Registering(text))
             }
         };
         self.state.clean_up();

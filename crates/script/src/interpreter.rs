@@ -18,6 +18,11 @@ pub struct Interpreter {
 #[derive(Debug)]
 pub struct Compiled(pub(crate) Function);
 
+/// Lua's message about a script that does not compile.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct CompileError(String);
+
 /// The error of a script.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ScriptError {
@@ -51,14 +56,14 @@ impl Interpreter {
     ///
     /// # Errors
     /// If the text does not compile.
-    pub fn compile(&mut self, source: &[u8]) -> Result<Compiled, String> {
+    pub fn compile(&mut self, source: &[u8]) -> Result<Compiled, CompileError> {
         let mut frame = self.state.frame();
         match frame.compile(source, c"@user_script") {
             Ok(()) => Ok(Compiled(self.state.keep())),
             Err(_) => {
                 let text = message(&mut frame);
                 self.state.clean_up();
-                Err(String::from_utf8_lossy(&text).into_owned())
+                Err(CompileError(String::from_utf8_lossy(&text).into_owned()))
             }
         }
     }

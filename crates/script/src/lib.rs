@@ -29,9 +29,9 @@ mod strings;
 
 pub use analysis::{Operand, calls_of, functions_calling};
 pub use api::hex_digest;
-pub use functions::{FunctionInterpreter, Registered, is_name};
-pub use interpreter::{Arguments, Compiled, Interpreter, ScriptError};
-pub use shebang::{ScriptFlags, Shebang, script_flags};
+pub use functions::{FunctionInterpreter, LoadError, Registered, is_name};
+pub use interpreter::{Arguments, CompileError, Compiled, Interpreter, ScriptError};
+pub use shebang::{ScriptFlags, Shebang, ShebangError, script_flags};
 
 use std::borrow::Cow;
 use tessera_resp::{Reply, Span};

@@ -84,35 +84,51 @@ fn shown(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
+/// Why a script's first line is invalid.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "each variant's message says what it is")]
+pub enum ShebangError {
+    #[error("Invalid script shebang")]
+    Unended,
+    #[error("Invalid engine in script shebang")]
+    InvalidEngine,
+    #[error("Unexpected engine in script shebang: {0}")]
+    UnknownEngine(String),
+    #[error("Unknown lua shebang option: {0}")]
+    UnknownOption(String),
+    #[error("Unexpected flag in script shebang: {0}")]
+    UnknownFlag(String),
+}
+
 /// The flags that a script's first line gives it, and the length of that line. `None`: it has no
 /// such line, and is judged by what it does.
 ///
 /// # Errors
 /// If the line is invalid.
-pub fn script_flags(body: &[u8]) -> Result<Option<(ScriptFlags, usize)>, String> {
+pub fn script_flags(body: &[u8]) -> Result<Option<(ScriptFlags, usize)>, ShebangError> {
     if !body.starts_with(b"#!") {
         return Ok(None);
     }
     if !body.contains(&b'\n') {
-        return Err("Invalid script shebang".to_owned());
+        return Err(ShebangError::Unended);
     }
     let Some(Shebang { words, len }) = Shebang::of(body) else {
-        return Err("Invalid engine in script shebang".to_owned());
+        return Err(ShebangError::InvalidEngine);
     };
     let Some((engine, options)) = words.split_first() else {
-        return Err("Invalid engine in script shebang".to_owned());
+        return Err(ShebangError::InvalidEngine);
     };
     if engine != b"#!lua" {
-        return Err(format!("Unexpected engine in script shebang: {}", shown(engine)));
+        return Err(ShebangError::UnknownEngine(shown(engine)));
     }
     let mut flags = ScriptFlags::default();
     for option in options {
         let Some(list) = option.strip_prefix(b"flags=") else {
-            return Err(format!("Unknown lua shebang option: {}", shown(option)));
+            return Err(ShebangError::UnknownOption(shown(option)));
         };
         for name in list.split(|&byte| byte == b',').filter(|_| !list.is_empty()) {
-            let flag = ScriptFlags::named(name)
-                .ok_or_else(|| format!("Unexpected flag in script shebang: {}", shown(name)))?;
+            let flag =
+                ScriptFlags::named(name).ok_or_else(|| ShebangError::UnknownFlag(shown(name)))?;
             flags |= flag;
         }
     }
@@ -125,7 +141,7 @@ mod tests {
 
     #[test]
     fn first_lines() {
-        let flags = |body: &str| script_flags(body.as_bytes());
+        let flags = |body: &str| script_flags(body.as_bytes()).map_err(|error| error.to_string());
         assert_eq!(flags("return 1"), Ok(None));
         assert_eq!(flags("#!lua\nreturn 1"), Ok(Some((ScriptFlags::default(), 5))));
         let both = ScriptFlags::NO_WRITES | ScriptFlags::ALLOW_STALE;

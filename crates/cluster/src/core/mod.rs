@@ -40,7 +40,7 @@ use crate::search::{self, Search};
 use crate::state::StateTracker;
 use crate::vote::{Voter, Voting};
 use crate::{Batch, ClusterConfig, Event, LogLevel, NodesConf, Now, PrimaryLink, SaveWay};
-pub use command::{CommandContext, Keyspace};
+pub use command::{CommandContext, CommandError, Keyspace};
 pub use cutover::CannotTake;
 pub use figures::ClusterFigures;
 pub use inspect::{Claims, Member, Snapshot};

@@ -21,7 +21,7 @@ pub use process::{
 pub use replication::{
     FailoverPhase, FailoverRequest, PrimaryStatus, ReplicaStatus, Replication, ReplicationHost,
 };
-pub use settings::{ConfigChange, SettingsHost};
+pub use settings::{ConfigChange, SettingsError, SettingsHost};
 pub use threads::ThreadHost;
 
 /// The server crate, as commands see it. Nothing here blocks for long, unless it says that it is

@@ -133,7 +133,7 @@ impl Scripts {
     ///
     /// # Errors
     /// If its shebang line is invalid.
-    pub(crate) fn new_script(body: &[u8]) -> Result<Script, String> {
+    pub(crate) fn new_script(body: &[u8]) -> Result<Script, tessera_script::ShebangError> {
         let (flags, shebang) = script_flags(body)?.unzip();
         let shebang = shebang.unwrap_or(0);
         Ok(Script {

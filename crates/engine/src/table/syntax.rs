@@ -7,6 +7,21 @@
 //! ...]` and `key...` are the same). A value's type follows from its name: `key` and `…key` are
 //! keys, `pattern`, `index`, `count`, `seconds` and such are what they are called.
 
+/// A mistake in the notation of a command's arguments.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SyntaxError {
+    #[error("unexpected '{token}' in '{syntax}'")]
+    Trailing { token: String, syntax: String },
+    #[error("unexpected '{0}'")]
+    Unexpected(String),
+    #[error("'{0}' is missing")]
+    Unclosed(String),
+    #[error("'...' repeats nothing")]
+    RepeatsNothing,
+    #[error("an alternative is empty")]
+    EmptyAlternative,
+}
+
 /// One argument of a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Argument {
@@ -29,11 +44,14 @@ pub(crate) struct Argument {
 ///
 /// # Errors
 /// Where brackets do not match, or nothing stands where something must.
-pub(crate) fn parse(syntax: &str) -> Result<Vec<Argument>, String> {
+pub(crate) fn parse(syntax: &str) -> Result<Vec<Argument>, SyntaxError> {
     let mut reader = Reader { tokens: tokens(syntax), at: 0 };
     let arguments = reader.sequence(None)?;
     if reader.at < reader.tokens.len() {
-        return Err(format!("unexpected '{}' in '{syntax}'", reader.tokens[reader.at]));
+        return Err(SyntaxError::Trailing {
+            token: reader.tokens[reader.at].to_string(),
+            syntax: syntax.to_owned(),
+        });
     }
     Ok(arguments)
 }
@@ -57,7 +75,7 @@ impl Reader {
     }
 
     /// Alternatives up to the closing mark: a `oneof` if there are several.
-    fn choice(&mut self, close: &str) -> Result<Argument, String> {
+    fn choice(&mut self, close: &str) -> Result<Argument, SyntaxError> {
         let mut alternatives = Vec::new();
         loop {
             let parts = self.sequence(Some(close))?;
@@ -68,7 +86,7 @@ impl Reader {
                     self.at += 1;
                     break;
                 }
-                _ => return Err(format!("'{close}' is missing")),
+                _ => return Err(SyntaxError::Unclosed(close.to_owned())),
             }
         }
         if alternatives.len() == 1 {
@@ -78,7 +96,7 @@ impl Reader {
         Ok(Argument { kind: "oneof", parts: alternatives, ..value(&name) })
     }
 
-    fn sequence(&mut self, close: Option<&str>) -> Result<Vec<Argument>, String> {
+    fn sequence(&mut self, close: Option<&str>) -> Result<Vec<Argument>, SyntaxError> {
         let mut arguments: Vec<Argument> = Vec::new();
         while let Some(token) = self.peek().map(str::to_owned) {
             if Some(token.as_str()) == close || token == "|" && close.is_some() {
@@ -104,21 +122,21 @@ impl Reader {
                     arguments.push(argument);
                 }
                 "..." => {
-                    arguments.last_mut().ok_or("'...' repeats nothing")?.multiple = true;
+                    arguments.last_mut().ok_or(SyntaxError::RepeatsNothing)?.multiple = true;
                     if arguments.len() > 1 && close.is_some() {
                         let mut block = single(std::mem::take(&mut arguments))?;
                         block.multiple = true;
                         arguments.push(block);
                     }
                 }
-                "]" | ">" | "|" => return Err(format!("unexpected '{token}'")),
+                "]" | ">" | "|" => return Err(SyntaxError::Unexpected(token.to_string())),
                 word => arguments.push(self.word(word)?),
             }
         }
         Ok(arguments)
     }
 
-    fn word(&mut self, word: &str) -> Result<Argument, String> {
+    fn word(&mut self, word: &str) -> Result<Argument, SyntaxError> {
         let is_token = |word: &str| {
             word.chars().any(|c| c.is_ascii_uppercase()) || !word.starts_with(char::is_alphabetic)
         };
@@ -148,9 +166,9 @@ fn same_names(a: &Argument, b: &Argument) -> bool {
 }
 
 /// One argument as it is, several as a block.
-fn single(mut parts: Vec<Argument>) -> Result<Argument, String> {
+fn single(mut parts: Vec<Argument>) -> Result<Argument, SyntaxError> {
     match parts.len() {
-        0 => Err("an alternative is empty".to_owned()),
+        0 => Err(SyntaxError::EmptyAlternative),
         1 => Ok(parts.remove(0)),
         _ => {
             let name = parts[0].name.clone();

@@ -135,6 +135,7 @@ impl Task {
             }
             Task::SetUser { name, rules } => {
                 let set = engine.set_user(thread, name, rules);
+                let set = set.map_err(|fault| fault.in_words("Error in ACL SETUSER modifier"));
                 set.map_err(|reason| Fail::text(format!("ERR {reason}")))?;
                 reply.ok();
             }

@@ -382,6 +382,7 @@ fn users_are_read_from_lines_and_written_back() {
 fn a_bad_file_of_users_names_all_its_faults() {
     let text = b"user a on\nuser a off\nmore\nuser b +nosuch\n";
     let faults = Users::of_file("x.acl", text, &Config::default()).expect_err("bad lines");
+    let faults = faults.to_string();
     for fault in [
         "x.acl:2: Duplicate user 'a' found.",
         "x.acl:3 should start with user keyword followed by the username.",

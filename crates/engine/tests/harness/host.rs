@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_cluster::{CannotTake, ClusterFigures, RoutingView};
 use tessera_config::special::{PrimaryAddress, ReplicaOf};
-use tessera_config::{Config, Directive};
+use tessera_config::{Config, Directive, SetError};
 use tessera_engine::*;
 use tessera_resp::Reply;
 use tessera_slot::{Millis, NodeId, Offset, SlotSet};
@@ -221,25 +221,28 @@ impl SettingsHost for FakeHost {
         &self,
         changed: &[&'static Directive],
         _: &mut Config,
-    ) -> Result<Box<dyn ConfigChange + '_>, (&'static str, String)> {
+    ) -> Result<Box<dyn ConfigChange + '_>, SetError> {
         let names: Vec<&str> = changed.iter().map(|directive| directive.name).collect();
         self.note(format!("prepare {names:?}"));
         match *self.stubborn.lock().unwrap() {
-            Some(name) if names.contains(&name) => Err((name, "it will not".to_owned())),
+            Some(name) if names.contains(&name) => {
+                Err(SetError::Refused { name: name.to_owned(), reason: "it will not".to_owned() })
+            }
             _ => Ok(Box::new(FakeChange(self))),
         }
     }
 
-    fn rewrite_config(&self) -> Result<(), String> {
-        Err("The server is running without a config file".to_owned())
+    fn rewrite_config(&self) -> Result<(), SettingsError> {
+        Err(SettingsError::NoConfigFile)
     }
 
-    fn load_users(&self) -> Result<Users, String> {
-        Err("there is no disk here".to_owned())
+    fn load_users(&self) -> Result<Users, SettingsError> {
+        let error = std::io::Error::other("there is no disk here");
+        Err(SettingsError::UsersNotLoaded(UsersError::Unreadable { path: String::new(), error }))
     }
 
-    fn save_users(&self, _: &[Vec<u8>]) -> Result<(), String> {
-        Err("there is no disk here".to_owned())
+    fn save_users(&self, _: &[Vec<u8>]) -> Result<(), SettingsError> {
+        Err(SettingsError::UsersNotSaved)
     }
 }
 

@@ -20,8 +20,19 @@ use tessera_slot::{Millis, NodeId, Offset};
 /// While a replica waits for its snapshot it gets a newline this often (milliseconds).
 const NEWLINE_PERIOD: u64 = 1000;
 
-/// The reply to PSYNC FAILOVER of a replication log that this node has not followed.
-pub const OTHER_LOG: &str = "PSYNC FAILOVER replid must match my replid.";
+/// Why PSYNC FAILOVER is refused. The text is the error reply, behind `ERR `.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "each variant's message says what it is")]
+pub enum TakeOverError {
+    #[error("PSYNC FAILOVER replid must match my replid.")]
+    OtherLog,
+    #[error("PSYNC FAILOVER not allowed in cluster mode.")]
+    ClusterMode,
+    #[error("PSYNC FAILOVER can't be sent to a master.")]
+    IsPrimary,
+    #[error("no thread for PSYNC FAILOVER")]
+    NoThread,
+}
 
 /// Whether this node can serve a resync at all.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -71,7 +82,7 @@ pub enum SessionEvent<'a> {
     /// [`SessionEffect::TryResume`] failed: the replica needs a full resync.
     NotResumable,
     /// [`SessionEffect::TakeOver`] is carried out, or is refused for this reason.
-    TookOver(Result<(), &'static str>),
+    TookOver(Result<(), TakeOverError>),
     /// The snapshot of this moment of the replication log has begun, and a reader stands there.
     SnapshotStarted {
         /// The replication log's name.
@@ -436,7 +447,7 @@ impl ReplicaSession {
                 self.handed_over = Some((id, Offset(applied)));
                 effects.push(SessionEffect::TakeOver { id });
             }
-            _ if fails_over => send(effects, wrong(OTHER_LOG)),
+            _ if fails_over => send(effects, wrong(TakeOverError::OtherLog)),
             (Ok(id), Some(applied)) => {
                 self.state = SessionState::Deciding;
                 effects.push(SessionEffect::TryResume { id, offset: Offset(applied) });
@@ -447,7 +458,7 @@ impl ReplicaSession {
 
     fn on_taken_over(
         &mut self,
-        outcome: Result<(), &'static str>,
+        outcome: Result<(), TakeOverError>,
         effects: &mut Vec<SessionEffect>,
     ) {
         let Some((id, offset)) = self.handed_over.take() else { return };
@@ -567,6 +578,6 @@ fn send(effects: &mut Vec<SessionEffect>, text: String) {
     effects.push(SessionEffect::Send(text.into_bytes()));
 }
 
-fn wrong(text: &str) -> String {
+fn wrong(text: impl std::fmt::Display) -> String {
     format!("-ERR {text}\r\n")
 }

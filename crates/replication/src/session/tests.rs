@@ -274,12 +274,12 @@ fn a_primary_that_hands_over_is_resumed_once_this_node_has_taken_over() {
     let psync = format!("{id} 8 FAILOVER");
     assert_eq!(trace.psync(&psync), [SessionEffect::TakeOver { id }]);
     // It is refused, and may ask again.
-    let refused = trace.on(SessionEvent::TookOver(Err("no")));
-    assert_eq!(reply(refused), "-ERR no");
+    let refused = trace.on(SessionEvent::TookOver(Err(TakeOverError::ClusterMode)));
+    assert_eq!(reply(refused), "-ERR PSYNC FAILOVER not allowed in cluster mode.");
     assert_eq!(trace.psync(&psync), [SessionEffect::TakeOver { id }]);
     let resumed = trace.on(SessionEvent::TookOver(Ok(())));
     assert_eq!(resumed, [SessionEffect::TryResume { id, offset: Offset(7) }]);
 
     let refused = Trace::new().psync("? -1 FAILOVER");
-    assert_eq!(reply(refused), format!("-ERR {OTHER_LOG}"));
+    assert_eq!(reply(refused), "-ERR PSYNC FAILOVER replid must match my replid.");
 }

@@ -358,7 +358,7 @@ impl ClusterHandle {
         engine: &Engine,
         client: &ClientInfo,
         argv: &[&[u8]],
-    ) -> Result<u64, String> {
+    ) -> Result<u64, tessera_cluster::CommandError> {
         let view = KeyspaceView::new(engine, &self.unsent);
         self.core.lock().check_set_slot(&context(&view, client), argv)
     }

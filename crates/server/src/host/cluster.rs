@@ -44,7 +44,8 @@ impl ClusterHost for ServerHost {
         let server = self.server();
         let Some(cluster) = &server.cluster else { return Ok(None) };
         let argv: Vec<&[u8]> = args.from(1).collect();
-        let timeout = cluster.check_set_slot(&server.engine, client, &argv).map_err(Fail::text)?;
+        let checked = cluster.check_set_slot(&server.engine, client, &argv);
+        let timeout = checked.map_err(|error| Fail::text(error.to_string()))?;
         let replicas = server.replicas.that_take_setslot();
         Ok((replicas > 0).then_some((replicas, timeout)))
     }

@@ -14,7 +14,7 @@ use crate::system::time;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::sync::Arc;
 use std::time::Duration;
-use tessera_engine::{ImportTask, Mode, Phase};
+use tessera_engine::{ImportTask, Mode, NoSource, Phase};
 use tessera_log::encode_command;
 use tessera_slot::NodeId;
 
@@ -43,7 +43,7 @@ fn run(server: &Server, task: &ImportTask) {
         if server.engine.mode().intersects(Mode::REPLICA) {
             server.engine.end_task(task, "slot migration not allowed on replica.");
         }
-        if !task.fail(&why) {
+        if !task.fail(&why.to_string()) {
             break;
         }
         tracing::warn!("Import task {} has failed, and tries again: {why}", task.id);
@@ -55,8 +55,27 @@ fn run(server: &Server, task: &ImportTask) {
     tracing::info!("Import task {} is over", task.id);
 }
 
+/// Why an attempt has failed.
+#[derive(Debug, thiserror::Error)]
+enum ImportError {
+    #[error(transparent)]
+    NoSource(#[from] NoSource),
+    #[error("no connection to node {node}: {error}")]
+    Unreachable { node: NodeId, error: io::Error },
+    #[error("node {node} refuses AUTH: {error}")]
+    Auth { node: NodeId, error: String },
+    #[error("node {0} does not send the slots: see its CLUSTER GETSLOTMIGRATIONS")]
+    NotSent(NodeId),
+    /// The owner's error reply.
+    #[error("{0}")]
+    Refused(String),
+    /// The message of the migration that has failed.
+    #[error("{0}")]
+    Failed(String),
+}
+
 /// Asks the owner, and waits until the slots are here.
-fn attempt(server: &Server, task: &ImportTask) -> Result<(), String> {
+fn attempt(server: &Server, task: &ImportTask) -> Result<(), ImportError> {
     let Some(source) = server.engine.source_of(&task.slots)? else {
         task.finish(time::unix());
         return Ok(());
@@ -72,16 +91,14 @@ fn attempt(server: &Server, task: &ImportTask) -> Result<(), String> {
         let Some(job) = task.migration() else {
             // Whoever comes for a task that was ended is still to be sent away.
             if time::monotonic().since(asked) > COMES_WITHIN {
-                return Err(format!(
-                    "node {source} does not send the slots: see its CLUSTER GETSLOTMIGRATIONS"
-                ));
+                return Err(ImportError::NotSent(source));
             }
             continue;
         };
         match job.phase() {
             Phase::Success => return Ok(()),
             Phase::Failed | Phase::Cancelled | Phase::OnPrimary => {
-                return Err(job.status().message);
+                return Err(ImportError::Failed(job.status().message));
             }
             _ => {}
         }
@@ -89,15 +106,15 @@ fn attempt(server: &Server, task: &ImportTask) -> Result<(), String> {
 }
 
 /// Has the owner begin. Gives the number of keys in the slots; 0: it does not say.
-fn ask(server: &Server, task: &ImportTask, source: NodeId) -> Result<u64, String> {
-    let unreachable = |error: io::Error| format!("no connection to node {source}: {error}");
+fn ask(server: &Server, task: &ImportTask, source: NodeId) -> Result<u64, ImportError> {
+    let unreachable = |error: io::Error| ImportError::Unreachable { node: source, error };
     let mut link = connect(server, source).map_err(unreachable)?;
     let replication = &server.engine.config().replication;
     if let Some(password) = replication.masterauth.reveal() {
         let user = Some(replication.masteruser.as_bytes()).filter(|user| !user.is_empty());
         let words: Vec<&[u8]> = [&b"AUTH"[..]].into_iter().chain(user).chain([password]).collect();
         let reply = say(&mut link, &words).map_err(unreachable)?;
-        reply.map_err(|error| format!("node {source} refuses AUTH: {error}"))?;
+        reply.map_err(|error| ImportError::Auth { node: source, error })?;
     }
     let view = server.cluster.as_ref().and_then(|cluster| cluster.routing());
     let me = view.map(|view| view.myself().id).unwrap_or_default().to_hex();
@@ -113,7 +130,7 @@ fn ask(server: &Server, task: &ImportTask, source: NodeId) -> Result<u64, String
         words.truncate(words.len() - 2);
         reply = say(&mut link, &words).map_err(unreachable)?;
     }
-    Ok(reply?.parse().unwrap_or(0))
+    Ok(reply.map_err(ImportError::Refused)?.parse().unwrap_or(0))
 }
 
 fn connect(server: &Server, source: NodeId) -> io::Result<BufReader<Link>> {

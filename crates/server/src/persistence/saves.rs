@@ -1,7 +1,7 @@
 //! Snapshots in files: when one is written, and what is known of those that were.
 
 use crate::persistence::disk::OsDisk;
-use crate::persistence::snapshots::{FileOwner, Moment, SnapshotFile};
+use crate::persistence::snapshots::{FileOwner, Moment, SaveError, SnapshotFile};
 use crate::server::Server;
 use crate::system::time;
 use parking_lot::{Condvar, Mutex};
@@ -327,7 +327,7 @@ impl Saves {
     }
 
     /// The snapshot under way has ended.
-    fn end(&self, server: &Arc<Server>, outcome: std::result::Result<(), String>) {
+    fn end(&self, server: &Arc<Server>, outcome: std::result::Result<(), SaveError>) {
         let mut state = self.state.lock();
         let Some(mut running) = state.running.take() else { return };
         let is_cancelled = running.cancelled.load(Relaxed);
@@ -442,7 +442,7 @@ impl FileOwner for RdbFile {
         file.finish(&self.name)
     }
 
-    fn ended(&mut self, outcome: std::result::Result<(), String>) {
+    fn ended(&mut self, outcome: std::result::Result<(), SaveError>) {
         if let Some(server) = self.server.upgrade() {
             server.persistence.saves.end(&server, outcome);
         }

@@ -85,7 +85,7 @@ fn wrong_users(checked: &Checked) -> Vec<ParseError> {
     let users = checked.config.users.iter().enumerate();
     let faults = users.filter_map(|(index, user)| {
         let fault = Users::normal_line(user, &checked.config).err()?;
-        Some(checked.refused_user(index, fault.trim()))
+        Some(checked.refused_user(index, fault.to_string().trim()))
     });
     faults.collect()
 }

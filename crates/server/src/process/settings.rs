@@ -23,11 +23,11 @@ use rustix::fs::{Mode as FileMode, OFlags, open, openat};
 use std::fs::File;
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt, fchown};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tessera_config::{Config, Directive, Effect, Source, check};
-use tessera_engine::{ConfigChange, Engine, Mode};
+use tessera_config::{Config, Directive, Effect, SetError, Source, check};
+use tessera_engine::{ConfigChange, Engine, Mode, SettingsError};
 use tessera_store::assert_unlocked;
 
 /// How long the thread that accepts may take to close a socket on which nobody listens any more.
@@ -40,8 +40,32 @@ const SCRIPTS_TIMEOUT: u64 = 1_000_000;
 const BOUND_LISTENERS: [ListenerKind; 4] =
     [ListenerKind::Tcp, ListenerKind::Tls, ListenerKind::Administration, ListenerKind::Monitoring];
 
-/// The directive that cannot take effect, and why.
-pub(crate) type Refusal = (&'static str, String);
+/// Why a directive cannot take effect.
+#[derive(Debug, thiserror::Error)]
+enum EffectError {
+    #[error("{}", words(.0))]
+    System(io::Error),
+    #[error("{0:#}")]
+    AdminSocket(anyhow::Error),
+    #[error("Two of port, tls-port, admin-port and metrics-port are the same.")]
+    SamePorts,
+    #[error("Unable to listen on this port. Check server logs.")]
+    Port,
+    #[error("Failed to bind to specified addresses.")]
+    Addresses,
+    #[error("Unable to update TLS configuration: {0}")]
+    Tls(tessera_tls::SetupError),
+    #[error("Failed to set current oom_score_adj. Check server logs.")]
+    OomScore,
+    #[error(
+        "The operating system is not able to handle the specified number of clients, try with {0}"
+    )]
+    TooManyClients(u32),
+    #[error("a slow script is running. Try again when it has ended")]
+    SlowScript,
+    #[error("the directory {} cannot be made: {}", dir.display(), words(error))]
+    AofDirectory { dir: PathBuf, error: io::Error },
+}
 
 /// A change of the configuration of which nothing can fail any more.
 pub(crate) struct Change {
@@ -79,7 +103,7 @@ pub(crate) fn prepare(
     server: Arc<Server>,
     changed: &[&'static Directive],
     config: &mut Config,
-) -> Result<Change, Refusal> {
+) -> Result<Change, SetError> {
     assert_unlocked("CONFIG SET");
     let mut change = Change {
         server,
@@ -100,13 +124,16 @@ pub(crate) fn prepare(
             Some(effect) => change.prepare(effect, config),
             None => Ok(()),
         };
-        prepared.map_err(|reason| (directive.name, reason))?;
+        prepared.map_err(|error| SetError::Refused {
+            name: directive.name.to_owned(),
+            reason: error.to_string(),
+        })?;
     }
     Ok(change)
 }
 
 impl Change {
-    fn prepare(&mut self, effect: Effect, config: &mut Config) -> Result<(), String> {
+    fn prepare(&mut self, effect: Effect, config: &mut Config) -> Result<(), EffectError> {
         match effect {
             Effect::Listen => self.prepare_listeners(ListenerKind::Tcp, config)?,
             Effect::ListenEncrypted => {
@@ -119,7 +146,7 @@ impl Change {
                 self.prepare_listeners(ListenerKind::Administration, config)?
             }
             Effect::AdministrationSocket => {
-                let bound = bind_admin_socket(config).map_err(|error| format!("{error:#}"))?;
+                let bound = bind_admin_socket(config).map_err(EffectError::AdminSocket)?;
                 self.listeners[3] = Some(bound.into_iter().collect());
             }
             Effect::Monitoring => self.prepare_listeners(ListenerKind::Monitoring, config)?,
@@ -147,20 +174,24 @@ impl Change {
     }
 
     /// Sets the process' score, once for both directives that ask for it.
-    fn prepare_oom_score(&mut self, config: &Config) -> Result<(), String> {
+    fn prepare_oom_score(&mut self, config: &Config) -> Result<(), EffectError> {
         if self.oom_score.is_some() {
             return Ok(());
         }
         let is_replica = self.server.engine.mode().intersects(Mode::REPLICA);
         self.oom_score = self.server.oom_score.adjust(config, is_replica).map_err(|error| {
             tracing::warn!("Unable to write oom_score_adj: {error}");
-            "Failed to set current oom_score_adj. Check server logs."
+            EffectError::OomScore
         })?;
         Ok(())
     }
 
     /// Binds the TCP sockets of a listener, once for all directives that ask for it.
-    fn prepare_listeners(&mut self, kind: ListenerKind, config: &Config) -> Result<(), String> {
+    fn prepare_listeners(
+        &mut self,
+        kind: ListenerKind,
+        config: &Config,
+    ) -> Result<(), EffectError> {
         let (port, is_done) = match kind {
             ListenerKind::Tcp => (config.network.port, self.listeners[0].is_some()),
             ListenerKind::Tls => (config.tls.port, self.listeners[1].is_some()),
@@ -189,35 +220,34 @@ impl Change {
             ListenerKind::AdministrationSocket => {}
             ListenerKind::Monitoring => {
                 let service = Service::start(&self.server, listeners);
-                self.monitoring = Some(service.map_err(|error| words(&error))?);
+                self.monitoring = Some(service.map_err(EffectError::System)?);
             }
         }
         Ok(())
     }
 
     /// Binds all ports on other addresses.
-    fn prepare_addresses(&mut self, config: &Config) -> Result<(), String> {
+    fn prepare_addresses(&mut self, config: &Config) -> Result<(), EffectError> {
         // Sockets that may share their ports would not notice it.
         let (network, tls, observe) = (&config.network, &config.tls, &config.observe);
         let ports = [network.port, tls.port, network.admin_port, observe.metrics_port];
         let is_twice = |at: usize| ports[at] != 0 && ports[at + 1..].contains(&ports[at]);
         if (0..ports.len()).any(is_twice) {
-            let names = "port, tls-port, admin-port and metrics-port";
-            return Err(format!("Two of {names} are the same."));
+            return Err(EffectError::SamePorts);
         }
         for kind in BOUND_LISTENERS {
             let bound = self.prepare_listeners(kind, config);
-            bound.map_err(|_| "Failed to bind to specified addresses.")?;
+            bound.map_err(|_| EffectError::Addresses)?;
         }
         Ok(())
     }
 
     /// Reads certificates and keys, once for all directives that ask for it.
-    fn prepare_encryption(&mut self, config: &Config) -> Result<(), String> {
+    fn prepare_encryption(&mut self, config: &Config) -> Result<(), EffectError> {
         if self.encryption.is_none() {
             self.encryption = crate::net::tls::prepare(config).map_err(|error| {
                 tracing::warn!("{error}");
-                format!("Unable to update TLS configuration: {error}")
+                EffectError::Tls(error)
             })?;
         }
         Ok(())
@@ -335,12 +365,12 @@ fn warn_of_low_limit(limit: u64, used: u64) {
 }
 
 /// Makes sure that there can be an append-only file.
-fn aof_directory(config: &Config) -> Result<(), String> {
+fn aof_directory(config: &Config) -> Result<(), EffectError> {
     let persistence = &config.persistence;
     let dir = Path::new(&config.general.dir).join(&persistence.appenddirname);
     match std::fs::create_dir(&dir) {
         Err(error) if error.kind() != ErrorKind::AlreadyExists => {
-            Err(format!("the directory {} cannot be made: {}", dir.display(), words(&error)))
+            Err(EffectError::AofDirectory { dir, error })
         }
         _ => Ok(()),
     }
@@ -348,11 +378,11 @@ fn aof_directory(config: &Config) -> Result<(), String> {
 
 /// Waits for the scripts that run now. One without an end would stop this thread in
 /// [`Change::commit`], and with it each later CONFIG SET and change of users.
-fn await_scripts(engine: &Engine) -> Result<(), String> {
+fn await_scripts(engine: &Engine) -> Result<(), EffectError> {
     let asked = engine.host().clock_us();
     while engine.slow_script_since().is_some_and(|begun| begun <= asked) {
         if engine.host().clock_us() - asked > SCRIPTS_TIMEOUT {
-            return Err("a slow script is running. Try again when it has ended".to_owned());
+            return Err(EffectError::SlowScript);
         }
         std::thread::sleep(Duration::from_millis(1));
     }
@@ -362,7 +392,7 @@ fn await_scripts(engine: &Engine) -> Result<(), String> {
 /// Binds sockets. A port that a CONFIG SET before this one has freed may be taken for a moment yet.
 fn bind_patiently(
     bind: impl Fn() -> anyhow::Result<Vec<Listener>>,
-) -> Result<Vec<Listener>, String> {
+) -> Result<Vec<Listener>, EffectError> {
     let deadline = Instant::now() + CLOSING;
     loop {
         match bind() {
@@ -372,7 +402,7 @@ fn bind_patiently(
             }
             Err(error) => {
                 tracing::warn!("{error:#}");
-                return Err("Unable to listen on this port. Check server logs.".to_owned());
+                return Err(EffectError::Port);
             }
         }
     }
@@ -384,26 +414,21 @@ fn is_taken(error: &anyhow::Error) -> bool {
 }
 
 /// Opens `dir`, and puts its absolute path into the configuration.
-fn open_directory(config: &mut Config) -> Result<OwnedFd, String> {
+fn open_directory(config: &mut Config) -> Result<OwnedFd, EffectError> {
     let dir = &mut config.general.dir;
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    let directory = open(dir.as_str(), flags, FileMode::empty()).map_err(reason)?;
+    let directory = open(dir.as_str(), flags, FileMode::empty()).map_err(system)?;
     // Nobody can work in a directory that they may not search.
-    openat(&directory, ".", flags, FileMode::empty()).map_err(reason)?;
-    let path = std::fs::canonicalize(&*dir).map_err(|error| words(&error))?;
+    openat(&directory, ".", flags, FileMode::empty()).map_err(system)?;
+    let path = std::fs::canonicalize(&*dir).map_err(EffectError::System)?;
     *dir = path.display().to_string();
     Ok(directory)
 }
 
-fn descriptors_for_clients(config: &Config) -> Result<Raised, String> {
+fn descriptors_for_clients(config: &Config) -> Result<Raised, EffectError> {
     let network = &config.network;
-    descriptors::make_room(network.maxclients, network.io_threads).map_err(|few| {
-        let clients = few.clients;
-        format!(
-            "The operating system is not able to handle the specified number of clients, try with \
-             {clients}"
-        )
-    })
+    descriptors::make_room(network.maxclients, network.io_threads)
+        .map_err(|few| EffectError::TooManyClients(few.clients))
 }
 
 /// CONFIG REWRITE: writes the configuration back to its file, as a whole. `says_defaults`: every
@@ -411,11 +436,11 @@ fn descriptors_for_clients(config: &Config) -> Result<Raised, String> {
 ///
 /// # Errors
 /// Why it could not be written; the old file is then still whole.
-pub(crate) fn rewrite(server: &Server, says_defaults: bool) -> Result<(), String> {
+pub(crate) fn rewrite(server: &Server, says_defaults: bool) -> Result<(), SettingsError> {
     assert_unlocked("CONFIG REWRITE");
     let path = server.paths.config_file.as_ref();
-    let path = Path::new(path.ok_or("The server is running without a config file")?);
-    let failed = |error: io::Error| format!("Rewriting config file: {}", words(&error));
+    let path = Path::new(path.ok_or(SettingsError::NoConfigFile)?);
+    let failed = |error: io::Error| SettingsError::NotRewritten(words(&error));
     let old = match read_text(path) {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
@@ -475,6 +500,6 @@ fn words(error: &io::Error) -> String {
     }
 }
 
-fn reason(error: rustix::io::Errno) -> String {
-    words(&error.into())
+fn system(error: rustix::io::Errno) -> EffectError {
+    EffectError::System(error.into())
 }

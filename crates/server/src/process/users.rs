@@ -5,7 +5,7 @@ use anyhow::{Context, Result};
 use std::collections::BTreeMap;
 use std::path::Path;
 use tessera_config::Config;
-use tessera_engine::Users;
+use tessera_engine::{SettingsError, Users, UsersError};
 use tessera_store::assert_unlocked;
 
 /// The users with whom a server begins.
@@ -14,8 +14,8 @@ use tessera_store::assert_unlocked;
 /// The file cannot be read, or a rule cannot be.
 pub(crate) fn at_start(config: &Config) -> Result<Users> {
     let users = match config.general.aclfile.is_empty() {
-        true => Users::of_config(config).map_err(anyhow::Error::msg),
-        false => read(config).map_err(anyhow::Error::msg),
+        true => Users::of_config(config),
+        false => read(config),
     };
     users.context("Aborting startup because of ACL errors")
 }
@@ -30,10 +30,10 @@ pub(crate) fn announce(users: &Users) {
     }
 }
 
-fn read(config: &Config) -> Result<Users, String> {
+fn read(config: &Config) -> Result<Users, UsersError> {
     let path = &config.general.aclfile;
     let text = crate::system::sources::read_text(path)
-        .map_err(|error| format!("Error loading ACLs, opening file '{path}': {error}"))?;
+        .map_err(|error| UsersError::Unreadable { path: path.clone(), error })?;
     Users::of_file(path, &text, config)
 }
 
@@ -41,13 +41,9 @@ fn read(config: &Config) -> Result<Users, String> {
 ///
 /// # Errors
 /// If the file cannot be read or is invalid.
-pub(crate) fn load(server: &Server) -> Result<Users, String> {
+pub(crate) fn load(server: &Server) -> Result<Users, SettingsError> {
     assert_unlocked("ACL LOAD");
-    read(&server.engine.config()).map_err(|errors| {
-        format!(
-            "{errors} WARNING: ACL errors detected, no change to the previously active ACL rules was performed"
-        )
-    })
+    read(&server.engine.config()).map_err(SettingsError::UsersNotLoaded)
 }
 
 /// The `user` lines that the configuration file needs beside those of the files that it includes.
@@ -69,7 +65,7 @@ pub(crate) fn lines_for_included(server: &Server, included: &[Vec<Vec<u8>>]) -> 
 ///
 /// # Errors
 /// If saving fails; the log says why. The old file is then still whole.
-pub(crate) fn save(server: &Server, lines: &[Vec<u8>]) -> Result<(), String> {
+pub(crate) fn save(server: &Server, lines: &[Vec<u8>]) -> Result<(), SettingsError> {
     assert_unlocked("ACL SAVE");
     let config = server.engine.config();
     let path = Path::new(&config.general.dir).join(&config.general.aclfile);
@@ -77,7 +73,6 @@ pub(crate) fn save(server: &Server, lines: &[Vec<u8>]) -> Result<(), String> {
     text.push(b'\n');
     crate::process::settings::replace(&path, &text).map_err(|error| {
         tracing::warn!("The ACL file {} cannot be written: {error}", path.display());
-        "There was an error trying to save the ACLs. Please check the server logs for more information"
-            .to_owned()
+        SettingsError::UsersNotSaved
     })
 }

@@ -7,7 +7,7 @@
 use crate::io::Conn;
 use crate::net::socket::ClientSocket;
 use crate::persistence::snapshots::{Pipe, PipeContent, versions_for};
-use crate::replication::stream::{Progress, Sent, Stream, StreamState};
+use crate::replication::stream::{Progress, SendError, Sent, Stream, StreamState};
 use crate::server::Server;
 use crate::system::logging::limited;
 use rustix::io::Errno;
@@ -18,7 +18,8 @@ use tessera_config::Config;
 use tessera_engine::{ClientInfo, ClientKind, Engine};
 use tessera_log::{CannotServe, Reader, ReplId};
 use tessera_replication::{
-    Framing, OTHER_LOG, ReplicaSession, SessionEffect, SessionEvent, SessionState, SyncPermission,
+    Framing, ReplicaSession, SessionEffect, SessionEvent, SessionState, SyncPermission,
+    TakeOverError,
 };
 use tessera_slot::{Millis, NodeId, Offset};
 
@@ -146,7 +147,7 @@ impl ReplicaSender {
         socket: &mut ClientSocket,
         held: Option<&mut StreamState>,
         now: Millis,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, SendError> {
         if !self.send_own(socket, now)? {
             return Ok(false);
         }
@@ -156,7 +157,7 @@ impl ReplicaSender {
     }
 
     /// As [`ReplicaSender::send`], but for a stream that others may send.
-    fn send_own(&mut self, socket: &mut ClientSocket, now: Millis) -> Result<bool, String> {
+    fn send_own(&mut self, socket: &mut ClientSocket, now: Millis) -> Result<bool, SendError> {
         let mut budget = ITERATION_BYTES;
         loop {
             let bytes = if self.outbox_sent < self.outbox.len() {
@@ -174,7 +175,7 @@ impl ReplicaSender {
                         return Ok(true);
                     }
                     Stage::Stream(reader) => {
-                        let bytes = reader.peek().map_err(|error| error.to_string())?;
+                        let bytes = reader.peek()?;
                         if bytes.is_empty() {
                             return Ok(true);
                         }
@@ -186,7 +187,7 @@ impl ReplicaSender {
                 return Ok(false);
             }
             let bytes = &bytes[..bytes.len().min(budget)];
-            let sent = socket.send(bytes).map_err(|error| error.to_string())?;
+            let sent = socket.send(bytes)?;
             let Some(count) = sent else { return Ok(false) };
             budget -= count;
             self.sent.add(count);
@@ -211,11 +212,11 @@ impl ReplicaSender {
     }
 
     /// Gets the payload's next chunk. False: it is not there yet.
-    fn next_chunk(&mut self, now: Millis) -> Result<bool, String> {
+    fn next_chunk(&mut self, now: Millis) -> Result<bool, SendError> {
         let Stage::Payload { pipe, chunk, sent, .. } = &mut self.stage else { return Ok(false) };
         match pipe.next() {
             PipeContent::Empty => Ok(false),
-            PipeContent::Failed => Err("the snapshot failed".to_owned()),
+            PipeContent::Failed => Err(SendError::Snapshot),
             PipeContent::Chunk(next) => {
                 (*chunk, *sent) = (next, 0);
                 let mut effects = Vec::new();
@@ -237,12 +238,12 @@ impl ReplicaSender {
     }
 
     /// Carries out effects that need nothing but the sender.
-    fn carry_out_simple(&mut self, effects: Vec<SessionEffect>) -> Result<(), String> {
+    fn carry_out_simple(&mut self, effects: Vec<SessionEffect>) -> Result<(), SendError> {
         for effect in effects {
             match effect {
                 SessionEffect::Send(bytes) => self.outbox.extend_from_slice(&bytes),
                 SessionEffect::StartStream => self.start_stream(),
-                SessionEffect::Close(fault) => return Err(fault.to_string()),
+                SessionEffect::Close(fault) => return Err(fault.into()),
                 other => unreachable!("no answer to the end of a payload: {other:?}"),
             }
         }
@@ -478,20 +479,20 @@ fn take_over(
     thread: usize,
     id: ReplId,
     from: &str,
-) -> Result<Arc<AtomicBool>, &'static str> {
+) -> Result<Arc<AtomicBool>, TakeOverError> {
     tracing::info!("Failover request received for replid {id}.");
     if server.cluster.is_some() {
-        return Err("PSYNC FAILOVER not allowed in cluster mode.");
+        return Err(TakeOverError::ClusterMode);
     }
     let identity = server.engine.log.identity();
     if server.receiver.shown().is_none() {
         // It has taken over already, and the reply was lost with the connection.
         let has_taken = identity.second.is_some_and(|second| second.id == id);
         let done = Arc::new(AtomicBool::new(true));
-        return has_taken.then_some(done).ok_or("PSYNC FAILOVER can't be sent to a master.");
+        return has_taken.then_some(done).ok_or(TakeOverError::IsPrimary);
     }
     if identity.id != id {
-        return Err(OTHER_LOG);
+        return Err(TakeOverError::OtherLog);
     }
     let done = Arc::new(AtomicBool::new(false));
     let (taking, has_taken, from) = (Arc::clone(server), Arc::clone(&done), from.to_owned());
@@ -502,7 +503,7 @@ fn take_over(
         has_taken.store(true, Release);
         taking.mailboxes[thread].wake();
     });
-    started.map(|_| done).map_err(|_| "no thread for PSYNC FAILOVER")
+    started.map(|_| done).map_err(|_| TakeOverError::NoThread)
 }
 
 /// From now on the connection is a replica's.

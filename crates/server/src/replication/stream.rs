@@ -20,7 +20,23 @@ use parking_lot::{Mutex, MutexGuard};
 use rustix::io::Errno;
 use std::sync::Arc;
 use tessera_engine::ClientInfo;
-use tessera_log::Reader;
+use tessera_log::{LogReplaced, Reader};
+use tessera_replication::SessionFault;
+
+/// Why a replica's connection is to be closed.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum SendError {
+    #[error(transparent)]
+    Socket(#[from] Errno),
+    #[error(transparent)]
+    Log(#[from] LogReplaced),
+    #[error(transparent)]
+    Session(#[from] SessionFault),
+    #[error("the history has got another name")]
+    LogRenamed,
+    #[error("the snapshot failed")]
+    Snapshot,
+}
 
 /// Bytes that a thread sends of a stream that belongs to another one, so that its own clients need
 /// not wait.
@@ -95,22 +111,22 @@ impl StreamState {
         &mut self,
         mut send: impl FnMut(&[u8]) -> Result<Option<usize>, Errno>,
         mut budget: usize,
-    ) -> Result<Progress, String> {
+    ) -> Result<Progress, SendError> {
         let progress = loop {
-            let found = self.reader.peek().map_err(|error| error.to_string())?.len();
+            let found = self.reader.peek()?.len();
             if found == 0 {
                 break Progress::All;
             }
             if self.reader.is_renamed() {
                 // The replica would count this to the old replication log, and could not resume.
-                return Err("the history has got another name".to_owned());
+                return Err(SendError::LogRenamed);
             }
-            let bytes = &self.reader.peek().map_err(|error| error.to_string())?[..found];
+            let bytes = &self.reader.peek()?[..found];
             if budget == 0 {
                 break Progress::Enough;
             }
             let bytes = &bytes[..bytes.len().min(budget)];
-            let sent = send(bytes).map_err(|error| error.to_string())?;
+            let sent = send(bytes)?;
             let Some(count) = sent else { break Progress::Full };
             budget -= count;
             self.sent.add(count);

@@ -11,12 +11,13 @@ use std::time::Duration;
 use tessera_cluster::ClusterFigures;
 use tessera_cluster::{CannotTake, Cluster, CommandContext, LinkId, Now, RoutingView};
 use tessera_config::special::ReplicaOf;
-use tessera_config::{Config, Directive};
+use tessera_config::{Config, Directive, SetError};
 use tessera_engine::{
     Args, BackgroundSave, ClientInfo, ClientKind, ClusterHost, ConfigChange, DebugRequest,
     Deferred, DelayedReply, Fail, FailoverRequest, Host, HostStatus, ImportTask, Migration,
     MigrationHost, Outcome, PersistenceHost, ProcessHost, Promise, ReplicaStatus, Replication,
-    ReplicationHost, SettingsHost, ShutdownMode, SlotMigration, ThreadHost, Users,
+    ReplicationHost, SettingsError, SettingsHost, ShutdownMode, SlotMigration, ThreadHost, Users,
+    UsersError,
 };
 use tessera_log::Log;
 use tessera_resp::Reply;
@@ -139,7 +140,8 @@ impl ClusterHost for SimHost {
     ) -> Result<Option<(usize, u64)>, Fail> {
         let argv: Vec<&[u8]> = args.from(1).collect();
         let checked = self.with_core(|core, _| core.check_set_slot(&self.context(client), &argv));
-        let timeout = checked.expect("the core is lent while commands run").map_err(Fail::text)?;
+        let checked = checked.expect("the core is lent while commands run");
+        let timeout = checked.map_err(|error| Fail::text(error.to_string()))?;
         let replicas = self.noted().acknowledged.len();
         Ok((replicas > 0).then_some((replicas, timeout)))
     }
@@ -336,21 +338,22 @@ impl SettingsHost for SimHost {
         &self,
         changed: &[&'static Directive],
         _: &mut Config,
-    ) -> Result<Box<dyn ConfigChange + '_>, (&'static str, String)> {
+    ) -> Result<Box<dyn ConfigChange + '_>, SetError> {
         let name = changed.first().map_or("", |directive| directive.name);
-        Err((name, "not here".to_owned()))
+        Err(SetError::Refused { name: name.to_owned(), reason: "not here".to_owned() })
     }
 
-    fn rewrite_config(&self) -> Result<(), String> {
-        Err("The server is running without a config file".to_owned())
+    fn rewrite_config(&self) -> Result<(), SettingsError> {
+        Err(SettingsError::NoConfigFile)
     }
 
-    fn load_users(&self) -> Result<Users, String> {
-        Err("there is no disk here".to_owned())
+    fn load_users(&self) -> Result<Users, SettingsError> {
+        let error = std::io::Error::other("there is no disk here");
+        Err(SettingsError::UsersNotLoaded(UsersError::Unreadable { path: String::new(), error }))
     }
 
-    fn save_users(&self, _: &[Vec<u8>]) -> Result<(), String> {
-        Err("there is no disk here".to_owned())
+    fn save_users(&self, _: &[Vec<u8>]) -> Result<(), SettingsError> {
+        Err(SettingsError::UsersNotSaved)
     }
 }
 

@@ -1,5 +1,6 @@
 //! The context that the subcommands share: the client and its data, arguments, replies.
 
+use super::error::CommandError;
 use crate::core::Cluster;
 use crate::{ClientWay, LinkId};
 use tessera_resp::Value;
@@ -35,17 +36,13 @@ pub struct CommandContext<'a> {
     pub client: &'a str,
 }
 
-/// A reply, or the text of an error with its code word.
-pub(super) type CommandResult = Result<Value, String>;
+/// The outcome of a subcommand.
+pub(super) type CommandResult = Result<Value, CommandError>;
 
 /// The node that an argument names.
 pub(super) fn node_named(cluster: &Cluster, name: &[u8]) -> Option<NodeId> {
     let id = NodeId::from_hex(name).ok()?;
     cluster.nodes.get(id).map(|node| node.id)
-}
-
-pub(super) fn arity(name: &str) -> String {
-    format!("ERR wrong number of arguments for 'cluster|{name}' command")
 }
 
 /// An argument in an error text: at most 128 bytes, one line.
@@ -61,15 +58,15 @@ pub(super) fn integer(argument: &[u8]) -> Option<i64> {
     (number.to_string() == text).then_some(number)
 }
 
-pub(super) fn slot(argument: &[u8]) -> Result<Slot, String> {
+pub(super) fn slot(argument: &[u8]) -> Result<Slot, CommandError> {
     let number = integer(argument).and_then(|number| u16::try_from(number).ok());
-    number.and_then(Slot::new).ok_or_else(|| "ERR Invalid or out of range slot".to_owned())
+    number.and_then(Slot::new).ok_or(CommandError::InvalidSlot)
 }
 
 pub(super) fn ok() -> CommandResult {
     Ok(Value::ok())
 }
 
-pub(super) fn unknown_node(name: &[u8]) -> String {
-    format!("ERR Unknown node {}", printable(name))
+pub(super) fn unknown_node(name: &[u8]) -> CommandError {
+    CommandError::UnknownNode(printable(name))
 }

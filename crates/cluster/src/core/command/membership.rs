@@ -3,6 +3,7 @@
 use super::context::{
     CommandContext, CommandResult, integer, node_named, ok, printable, unknown_node,
 };
+use super::error::CommandError;
 use crate::context::Step;
 use crate::core::Cluster;
 use crate::epochs::JUMP;
@@ -14,18 +15,16 @@ use tessera_resp::Value;
 use tessera_slot::{Epoch, NodeId};
 
 pub(super) fn meet(cluster: &mut Cluster, _: &CommandContext<'_>, argv: &[&[u8]]) -> CommandResult {
-    let port = integer(argv[1])
-        .ok_or_else(|| format!("ERR Invalid base port specified: {}", printable(argv[1])))?;
+    let port = integer(argv[1]).ok_or_else(|| CommandError::InvalidPort(printable(argv[1])))?;
     let bus_port = match argv.get(2) {
-        Some(text) => integer(text)
-            .ok_or_else(|| format!("ERR Invalid bus port specified: {}", printable(text)))?,
+        Some(text) => integer(text).ok_or_else(|| CommandError::InvalidBusPort(printable(text)))?,
         None => port.saturating_add(i64::from(ClusterConfig::BUS_PORT_OFFSET)),
     };
     let ip = std::str::from_utf8(argv[0]).ok().and_then(|text| text.parse::<IpAddr>().ok());
     let valid = |port: i64| u16::try_from(port).ok().filter(|port| *port != 0);
     let (Some(ip), Some(port), Some(bus_port)) = (ip, valid(port), valid(bus_port)) else {
         let (ip, port) = (printable(argv[0]), printable(argv[1]));
-        return Err(format!("ERR Invalid node address specified: {ip}:{port}"));
+        return Err(CommandError::InvalidAddress { ip, port });
     };
     let base_is_tls = cluster.context.config().base_port_is_tls();
     let address = Address::from_wire(Some(ip), (port, 0), bus_port, base_is_tls);
@@ -43,10 +42,10 @@ pub(super) fn forget(
         return if banned { ok() } else { Err(unknown_node(argv[0])) };
     };
     if id == cluster.id() {
-        return Err("ERR I tried hard but I can't forget myself...".to_owned());
+        return Err(CommandError::ForgetsItself);
     }
     if cluster.nodes.me().is_replica_of(id) {
-        return Err("ERR Can't forget my master!".to_owned());
+        return Err(CommandError::ForgetsItsPrimary);
     }
     let until = cluster.context.now().plus(cluster.context.config().blacklist_ttl);
     cluster.forgotten.ban(id, until);
@@ -70,7 +69,7 @@ pub(super) fn bump_epoch(
 ) -> CommandResult {
     if cluster.open.provisional.is_open() {
         // The claim could beat an election that this node has not heard of.
-        return Err("ERR A majority has yet to confirm slots of this node. Try again later".into());
+        return Err(CommandError::ProvisionalSlots);
     }
     let bumped = cluster.ownership().bump_epoch();
     if bumped {
@@ -86,19 +85,17 @@ pub(super) fn set_config_epoch(
     argv: &[&[u8]],
 ) -> CommandResult {
     let Some(number) = integer(argv[0]) else {
-        return Err("ERR value is not an integer or out of range".to_owned());
+        return Err(CommandError::NotInteger);
     };
     // Beyond that no other node would believe it.
     let Some(epoch) = u64::try_from(number).ok().filter(|epoch| *epoch <= JUMP) else {
-        return Err(format!("ERR Invalid config epoch specified: {number}"));
+        return Err(CommandError::InvalidEpoch(number));
     };
     if cluster.nodes.len() > 1 {
-        let text = "ERR The user can assign a config epoch only when the node does not know any \
-                    other node.";
-        return Err(text.to_owned());
+        return Err(CommandError::KnowsOtherNodes);
     }
     if cluster.nodes.me().config_epoch != Epoch(0) {
-        return Err("ERR Node config epoch is already non-zero".to_owned());
+        return Err(CommandError::HasEpoch);
     }
     cluster.ownership().set_epoch(Epoch(epoch));
     ok()
@@ -122,11 +119,10 @@ pub(super) fn reset(
     let hard = match argv.first().map(|word| word.to_ascii_lowercase()).as_deref() {
         Some(b"hard") => true,
         Some(b"soft") | None => false,
-        Some(_) => return Err("ERR syntax error".to_owned()),
+        Some(_) => return Err(CommandError::Syntax),
     };
     if cluster.nodes.me().is_primary() && !context.keyspace.is_empty() {
-        let text = "ERR CLUSTER RESET can't be called with master nodes containing keys";
-        return Err(text.to_owned());
+        return Err(CommandError::ResetWithKeys);
     }
     cluster.manual.reset(&mut cluster.context);
     cluster.voting = Voting::default();

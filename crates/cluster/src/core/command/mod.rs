@@ -2,6 +2,7 @@
 //! they ask the keyspace alone.
 
 mod context;
+mod error;
 mod help;
 mod membership;
 mod replication;
@@ -13,7 +14,8 @@ use crate::Now;
 use crate::context::Step;
 use crate::core::Cluster;
 pub use context::{CommandContext, Keyspace};
-use context::{CommandResult, arity, printable};
+use context::{CommandResult, printable};
+pub use error::CommandError;
 use tessera_resp::Value;
 
 type Handler = fn(&mut Cluster, &CommandContext<'_>, &[&[u8]]) -> CommandResult;
@@ -67,7 +69,7 @@ impl Cluster {
         self.context.set_now(now);
         let reply = self.dispatch(context, argv);
         self.settle();
-        reply.unwrap_or_else(Value::Error)
+        reply.unwrap_or_else(|error| Value::Error(error.to_string()))
     }
 
     /// As [`Cluster::command`], but its effects wait for [`Cluster::settle`]. So several
@@ -89,20 +91,20 @@ impl Cluster {
         if was_due {
             self.context.want(Step::Announce);
         }
-        reply.unwrap_or_else(Value::Error)
+        reply.unwrap_or_else(|error| Value::Error(error.to_string()))
     }
 
     fn dispatch(&mut self, context: &CommandContext<'_>, argv: &[&[u8]]) -> CommandResult {
         let Some((name, arguments)) = argv.split_first() else {
-            return Err("ERR wrong number of arguments for 'cluster' command".to_owned());
+            return Err(CommandError::NoSubcommand);
         };
         let named = |sub: &&Subcommand| name.eq_ignore_ascii_case(sub.name.as_bytes());
         let Some(sub) = SUBCOMMANDS.iter().find(named) else {
             let name = printable(name);
-            return Err(format!("ERR unknown subcommand '{name}'. Try CLUSTER HELP."));
+            return Err(CommandError::UnknownSubcommand(name));
         };
         if !(sub.least..=sub.most).contains(&arguments.len()) {
-            return Err(arity(sub.name));
+            return Err(CommandError::Arity(sub.name));
         }
         (sub.run)(self, context, arguments)
     }

@@ -1,6 +1,7 @@
 //! REPLICATE, REPLICAS, FAILOVER.
 
-use super::context::{CommandContext, CommandResult, arity, node_named, ok, unknown_node};
+use super::context::{CommandContext, CommandResult, node_named, ok, unknown_node};
+use super::error::CommandError;
 use crate::LogLevel;
 use crate::bus::Body;
 use crate::core::Cluster;
@@ -16,19 +17,22 @@ pub(super) fn replicate(
 ) -> CommandResult {
     if let [no, one] = argv {
         let is_no_one = no.eq_ignore_ascii_case(b"no") && one.eq_ignore_ascii_case(b"one");
-        return if is_no_one { leave_shard(cluster) } else { Err(arity("replicate")) };
+        return if is_no_one {
+            leave_shard(cluster)
+        } else {
+            Err(CommandError::Arity("replicate"))
+        };
     }
     let id = node_named(cluster, argv[0]).ok_or_else(|| unknown_node(argv[0]))?;
     if id == cluster.id() {
-        return Err("ERR Can't replicate myself".to_owned());
+        return Err(CommandError::ReplicatesItself);
     }
     if cluster.nodes.get(id).is_some_and(|node| node.is_replica()) {
-        return Err("ERR I can only replicate a master, not a replica.".to_owned());
+        return Err(CommandError::ReplicatesReplica);
     }
     let me = cluster.nodes.me();
     if me.is_primary() && (!me.slots.is_empty() || !context.keyspace.is_empty()) {
-        let text = "ERR To set a master the node must be empty and without assigned slots.";
-        return Err(text.to_owned());
+        return Err(CommandError::NotEmpty);
     }
     if !me.is_replica_of(id) {
         cluster.become_replica_of(id);
@@ -55,7 +59,7 @@ pub(super) fn replicas(
 ) -> CommandResult {
     let id = node_named(cluster, argv[0]).ok_or_else(|| unknown_node(argv[0]))?;
     if cluster.nodes.get(id).is_some_and(|node| node.is_replica()) {
-        return Err("ERR The specified node is not a master".to_owned());
+        return Err(CommandError::NotPrimary);
     }
     let reader = Reader::Client(context.way);
     let lines = cluster.nodes.replicas_of(id).map(|node| cluster.register().line(node, reader));
@@ -84,7 +88,7 @@ pub(super) fn failover(
         // Valkey 9.1 passes its own takeover on to its replicas if it ends an import.
         Some(b"takeover") if context.by_primary => return ok(),
         Some(b"takeover") => FailoverMode::Takeover,
-        Some(_) => return Err("ERR syntax error".to_owned()),
+        Some(_) => return Err(CommandError::Syntax),
     };
     // A primary that is about to end sends this to all of its replicas.
     let by = match argv.get(1..).unwrap_or_default() {
@@ -101,19 +105,18 @@ pub(super) fn failover(
             }
             "primary"
         }
-        _ => return Err("ERR syntax error".to_owned()),
+        _ => return Err(CommandError::Syntax),
     };
     if cluster.nodes.me().is_primary() {
-        return Err("ERR You should send CLUSTER FAILOVER to a replica".to_owned());
+        return Err(CommandError::FailoverOnPrimary);
     }
     let primary = cluster.nodes.me().primary().and_then(|id| cluster.nodes.get(id));
     let Some(primary) = primary.map(|node| (node.id, node.has_failed())) else {
-        return Err("ERR I'm a replica but my master is unknown to me".to_owned());
+        return Err(CommandError::UnknownPrimary);
     };
     let (id, failed) = primary;
     if mode == FailoverMode::Plain && (failed || cluster.link_to(id).is_none()) {
-        let text = "ERR Master is down or failed, please use CLUSTER FAILOVER FORCE";
-        return Err(text.to_owned());
+        return Err(CommandError::PrimaryDown);
     }
     let client = context.client;
     match mode {

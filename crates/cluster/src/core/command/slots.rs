@@ -1,16 +1,13 @@
 //! ADDSLOTS, DELSLOTS and their ranges, FLUSHSLOTS, SETSLOT.
 
 use super::context::{
-    CommandContext, CommandResult, arity, integer, node_named, ok, printable, slot, unknown_node,
+    CommandContext, CommandResult, integer, node_named, ok, printable, slot, unknown_node,
 };
+use super::error::CommandError;
 use crate::LogLevel;
 use crate::context::Step;
 use crate::core::Cluster;
 use tessera_slot::{NodeId, Slot, SlotSet};
-
-const NOT_CAUGHT_UP: &str = "ERR This node has not caught up with the majority of the primaries. \
-                             Try again in a moment. If primaries are gone for good, remove them \
-                             with CLUSTER FORGET.";
 
 /// The change that a command makes to the slots that it lists.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -47,20 +44,18 @@ pub(super) fn delete_ranges(
     edit(cluster, Edit::Delete, ranges(argv, "delslotsrange")?)
 }
 
-fn single(argv: &[&[u8]]) -> Result<Vec<(Slot, Slot)>, String> {
+fn single(argv: &[&[u8]]) -> Result<Vec<(Slot, Slot)>, CommandError> {
     argv.iter().map(|argument| slot(argument).map(|slot| (slot, slot))).collect()
 }
 
-fn ranges(argv: &[&[u8]], name: &str) -> Result<Vec<(Slot, Slot)>, String> {
+fn ranges(argv: &[&[u8]], name: &'static str) -> Result<Vec<(Slot, Slot)>, CommandError> {
     if !argv.len().is_multiple_of(2) {
-        return Err(arity(name));
+        return Err(CommandError::Arity(name));
     }
     let range = |pair: &[&[u8]]| {
         let (start, end) = (slot(pair[0])?, slot(pair[1])?);
         if start > end {
-            return Err(format!(
-                "ERR start slot number {start} is greater than end slot number {end}"
-            ));
+            return Err(CommandError::ReversedRange { start, end });
         }
         Ok((start, end))
     };
@@ -75,18 +70,18 @@ fn edit(cluster: &mut Cluster, edit: Edit, ranges: Vec<(Slot, Slot)>) -> Command
             let slot = Slot::from_low_bits(number);
             match (edit, assigned.contains(slot)) {
                 (Edit::Delete, false) => {
-                    return Err(format!("ERR Slot {slot} is already unassigned"));
+                    return Err(CommandError::SlotUnassigned(slot));
                 }
-                (Edit::Add, true) => return Err(format!("ERR Slot {slot} is already busy")),
+                (Edit::Add, true) => return Err(CommandError::SlotBusy(slot)),
                 _ => {}
             }
             if !listed.insert(slot) {
-                return Err(format!("ERR Slot {slot} specified multiple times"));
+                return Err(CommandError::SlotRepeated(slot));
             }
         }
     }
     if edit == Edit::Add && !cluster.nodes.me().is_primary() {
-        return Err("ERR A replica can't own slots".to_owned());
+        return Err(CommandError::SlotsOnReplica);
     }
     match edit {
         Edit::Add => cluster.ownership().add_slots(&listed),
@@ -103,7 +98,7 @@ pub(super) fn flush(
     _: &[&[u8]],
 ) -> CommandResult {
     if !context.keyspace.is_empty() {
-        return Err("ERR DB must be empty to perform CLUSTER FLUSHSLOTS.".to_owned());
+        return Err(CommandError::FlushWithKeys);
     }
     cluster.ownership().flush_slots();
     cluster.context.want(Step::Announce);
@@ -138,7 +133,7 @@ impl Cluster {
         &self,
         context: &CommandContext<'_>,
         argv: &[&[u8]],
-    ) -> Result<u64, String> {
+    ) -> Result<u64, CommandError> {
         parse(self, context, &argv[1..]).map(|wanted| wanted.timeout)
     }
 }
@@ -194,9 +189,9 @@ fn parse(
     cluster: &Cluster,
     context: &CommandContext<'_>,
     argv: &[&[u8]],
-) -> Result<SetSlot, String> {
+) -> Result<SetSlot, CommandError> {
     if cluster.nodes.me().is_replica() && !context.by_primary {
-        return Err("ERR Please use SETSLOT only with masters.".to_owned());
+        return Err(CommandError::SetSlotOnReplica);
     }
     let slot = slot(argv[0])?;
     let action = argv[1].to_ascii_lowercase();
@@ -206,49 +201,47 @@ fn parse(
         (b"stable", _) => (Order::Close, &argv[2..]),
         (b"node", Some(name)) => (owner(cluster, context, slot, name)?, &argv[3..]),
         _ => {
-            let text =
-                "ERR Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP";
-            return Err(text.to_owned());
+            return Err(CommandError::InvalidAction);
         }
     };
     Ok(SetSlot { slot, order, timeout: timeout(options)? })
 }
 
-fn timeout(options: &[&[u8]]) -> Result<u64, String> {
+fn timeout(options: &[&[u8]]) -> Result<u64, CommandError> {
     let timeout = options.iter().position(|option| option.eq_ignore_ascii_case(b"timeout"));
     let Some(position) = timeout else { return Ok(REPLICAS_TIMEOUT) };
     match options.get(position + 1).map(|value| integer(value)) {
-        None => Err("ERR Missing timeout value".to_owned()),
-        Some(None) => Err("ERR timeout is not an integer or out of range".to_owned()),
-        Some(Some(value)) => u64::try_from(value).map_err(|_| "ERR timeout is negative".to_owned()),
+        None => Err(CommandError::MissingTimeout),
+        Some(None) => Err(CommandError::InvalidTimeout),
+        Some(Some(value)) => u64::try_from(value).map_err(|_| CommandError::NegativeTimeout),
     }
 }
 
 /// A node that slots may move from or to.
-fn peer(cluster: &Cluster, name: &[u8]) -> Result<NodeId, String> {
+fn peer(cluster: &Cluster, name: &[u8]) -> Result<NodeId, CommandError> {
     let Some(id) = node_named(cluster, name) else {
-        return Err(format!("ERR I don't know about node {}", printable(name)));
+        return Err(CommandError::UnknownPeer(printable(name)));
     };
     primary(cluster, id)
 }
 
-fn primary(cluster: &Cluster, id: NodeId) -> Result<NodeId, String> {
+fn primary(cluster: &Cluster, id: NodeId) -> Result<NodeId, CommandError> {
     let Some(node) = cluster.nodes.get(id).filter(|node| node.is_replica()) else { return Ok(id) };
     // A replica may hear of a failover earlier or later than its primary, which has accepted the
     // order. It takes the node's shard for the one that is meant.
     let is_primary = |id: &NodeId| cluster.nodes.get(*id).is_some_and(|node| !node.is_replica());
     let meant = node.primary().filter(|id| cluster.nodes.me().is_replica() && is_primary(id));
-    meant.ok_or_else(|| "ERR Target node is not a master".to_owned())
+    meant.ok_or(CommandError::TargetNotPrimary)
 }
 
-fn target(cluster: &Cluster, slot: Slot, name: &[u8]) -> Result<Order, String> {
+fn target(cluster: &Cluster, slot: Slot, name: &[u8]) -> Result<Order, CommandError> {
     let me = cluster.nodes.me();
     if me.is_primary() && !me.slots.contains(slot) {
-        return Err(format!("ERR I'm not the owner of hash slot {slot}"));
+        return Err(CommandError::NotOwner(slot));
     }
     let to = peer(cluster, name)?;
     if to == me.id {
-        return Err("ERR Can't migrate a slot to myself".to_owned());
+        return Err(CommandError::MigratesToItself);
     }
     Ok(Order::Migrate(to))
 }
@@ -258,17 +251,15 @@ fn source(
     context: &CommandContext<'_>,
     slot: Slot,
     name: &[u8],
-) -> Result<Order, String> {
+) -> Result<Order, CommandError> {
     if cluster.nodes.me().slots.contains(slot) {
-        return Err(format!("ERR I'm already the owner of hash slot {slot}"));
+        return Err(CommandError::AlreadyOwner(slot));
     }
     let from = peer(cluster, name)?;
     let is_kept = cluster.nodes.me().is_primary() && cluster.open.kept.contains(slot);
     if is_kept && context.keyspace.keys_in_slot(slot) > 0 {
         // The keys that this node still has would count as imported.
-        return Err(format!(
-            "ERR Hash slot {slot} is being handed over. Try again when its owner has answered"
-        ));
+        return Err(CommandError::HandedOver(slot));
     }
     Ok(Order::Import(from))
 }
@@ -278,20 +269,17 @@ fn owner(
     context: &CommandContext<'_>,
     slot: Slot,
     name: &[u8],
-) -> Result<Order, String> {
+) -> Result<Order, CommandError> {
     let id = node_named(cluster, name).ok_or_else(|| unknown_node(name))?;
     let id = primary(cluster, id)?;
     let me = cluster.nodes.me();
     let may_not_claim = cluster.may_be_replaced() || cluster.open.provisional.is_open();
     if id == me.id && may_not_claim && cluster.open.importing().contains_key(&slot) {
         // It would claim the slot by an epoch that may be older than the present owner's.
-        return Err(NOT_CAUGHT_UP.to_owned());
+        return Err(CommandError::NotCaughtUp);
     }
     if me.slots.contains(slot) && id != me.id && context.keyspace.keys_in_slot(slot) != 0 {
-        return Err(format!(
-            "ERR Can't assign hashslot {slot} to a different node while I still hold keys for \
-             this hash slot."
-        ));
+        return Err(CommandError::HoldsKeys(slot));
     }
     Ok(Order::Give(id))
 }

@@ -10,6 +10,58 @@ use tessera_config::text::{LINE_BYTES_MAX, TextError, hidden_cause, shown};
 /// The most lines of an ACL file that an error names.
 const ERRORS_MAX: usize = 20;
 
+/// Why users cannot be read.
+#[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "each variant's message says what it is")]
+pub enum UsersError {
+    #[error("{}", declaration(name, fault, *cause))]
+    Declaration { name: String, fault: RuleFault, cause: Option<&'static str> },
+    #[error("Error loading ACLs, opening file '{path}': {error}")]
+    Unreadable { path: String, error: std::io::Error },
+    #[error("{}", lines.iter().map(|line| line.in_words(path)).collect::<Vec<_>>().join(" "))]
+    File { path: String, lines: Vec<BadLine> },
+}
+
+fn declaration(name: &str, fault: &RuleFault, cause: Option<&str>) -> String {
+    let text = fault.in_words(&format!("Error in user declaration '{name}', at rule"));
+    match cause {
+        Some(cause) => format!("{text}. {cause}"),
+        None => text,
+    }
+}
+
+/// A line of an ACL file that is refused.
+#[derive(Debug)]
+pub struct BadLine {
+    number: usize,
+    fault: LineFault,
+    /// A cause that the reader of the file may not see.
+    cause: Option<&'static str>,
+}
+
+impl BadLine {
+    fn in_words(&self, path: &str) -> String {
+        let text = format!("{path}:{}{}", self.number, self.fault);
+        match self.cause {
+            Some(cause) => format!("{}. {cause}.", text.trim_end_matches('.')),
+            None => text,
+        }
+    }
+}
+
+/// Why a line is refused. The text follows the line's number.
+#[derive(Debug, thiserror::Error)]
+enum LineFault {
+    #[error(": {}.", TextError::LineTooLong)]
+    TooLong,
+    #[error(" should start with user keyword followed by the username.")]
+    NoUser,
+    #[error(": Duplicate user '{0}' found.")]
+    Duplicate(String),
+    #[error("{}", .0.in_words(": Error in applying operation"))]
+    Rule(RuleFault),
+}
+
 /// Users that were read and are good.
 #[derive(Debug, Default)]
 pub struct Users(BTreeMap<Box<[u8]>, User>);
@@ -19,7 +71,7 @@ impl Users {
     ///
     /// # Errors
     /// The first rule that cannot be, and why.
-    pub fn of_config(config: &Config) -> Result<Users, String> {
+    pub fn of_config(config: &Config) -> Result<Users, UsersError> {
         let user = |line: &Vec<Vec<u8>>| Ok((line[0].as_slice().into(), declared(line, config)?));
         config.users.iter().map(user).collect::<Result<_, _>>().map(Users)
     }
@@ -28,7 +80,7 @@ impl Users {
     ///
     /// # Errors
     /// The first rule that cannot be, and why.
-    pub fn normal_line(line: &[Vec<u8>], config: &Config) -> Result<Vec<Vec<u8>>, String> {
+    pub fn normal_line(line: &[Vec<u8>], config: &Config) -> Result<Vec<Vec<u8>>, UsersError> {
         Ok(words(&line[0], &declared(line, config)?.describe()))
     }
 
@@ -36,37 +88,38 @@ impl Users {
     ///
     /// # Errors
     /// The first lines that cannot be, and why.
-    pub fn of_file(path: &str, text: &[u8], config: &Config) -> Result<Users, String> {
+    pub fn of_file(path: &str, text: &[u8], config: &Config) -> Result<Users, UsersError> {
         let mut users = Users::default();
         let lines = (1..).zip(text.split(|&byte| byte == b'\n'));
         let faults = lines.filter_map(|(number, line)| {
             let fault = users.add(line.trim_ascii(), config).err()?;
-            Some(match hidden_cause(line) {
-                Some(cause) => format!("{path}:{number}{}. {cause}.", fault.trim_end_matches('.')),
-                None => format!("{path}:{number}{fault}"),
-            })
+            Some(BadLine { number, fault, cause: hidden_cause(line) })
         });
-        let errors: Vec<String> = faults.take(ERRORS_MAX).collect();
-        if errors.is_empty() { Ok(users) } else { Err(errors.join(" ")) }
+        let lines: Vec<_> = faults.take(ERRORS_MAX).collect();
+        if lines.is_empty() {
+            Ok(users)
+        } else {
+            Err(UsersError::File { path: path.to_owned(), lines })
+        }
     }
 
-    /// Adds the user of a line of an ACL file. An error is to follow the line's number.
-    fn add(&mut self, line: &[u8], config: &Config) -> Result<(), String> {
+    /// Adds the user of a line of an ACL file.
+    fn add(&mut self, line: &[u8], config: &Config) -> Result<(), LineFault> {
         if line.is_empty() || line.starts_with(b"#") {
             return Ok(());
         }
         if line.len() > LINE_BYTES_MAX {
-            return Err(format!(": {}.", TextError::LineTooLong));
+            return Err(LineFault::TooLong);
         }
         let mut words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
         let (Some(b"user"), Some(name)) = (words.next(), words.next()) else {
-            return Err(" should start with user keyword followed by the username.".to_owned());
+            return Err(LineFault::NoUser);
         };
         if self.0.contains_key(name) {
-            return Err(format!(": Duplicate user '{}' found.", shown(name)));
+            return Err(LineFault::Duplicate(shown(name)));
         }
         let user = with_rules(&words.map(<[u8]>::to_vec).collect::<Vec<_>>(), config);
-        let user = user.map_err(|fault| fault.in_words(": Error in applying operation"))?;
+        let user = user.map_err(LineFault::Rule)?;
         self.0.insert(name.into(), user);
         Ok(())
     }
@@ -99,14 +152,10 @@ fn with_rules(rules: &[Vec<u8>], config: &Config) -> Result<User, RuleFault> {
 }
 
 /// The user of a `user` line of the configuration: the name, and the rules.
-fn declared(line: &[Vec<u8>], config: &Config) -> Result<User, String> {
+fn declared(line: &[Vec<u8>], config: &Config) -> Result<User, UsersError> {
     with_rules(&line[1..], config).map_err(|fault| {
-        let text =
-            fault.in_words(&format!("Error in user declaration '{}', at rule", shown(&line[0])));
-        match hidden_cause(&line[1..].join(&b' ')) {
-            Some(cause) => format!("{text}. {cause}"),
-            None => text,
-        }
+        let cause = hidden_cause(&line[1..].join(&b' '));
+        UsersError::Declaration { name: shown(&line[0]), fault, cause }
     })
 }
 

@@ -25,8 +25,8 @@ mod user;
 
 pub(crate) use access::{Denied, DeniedCall, may_read_all};
 pub(crate) use databases::Selected;
-pub use lines::Users;
 pub(crate) use lines::is_name;
+pub use lines::{Users, UsersError};
 pub(crate) use log::{Context, Log};
 pub(crate) use selector::Selector;
 pub(crate) use user::User;
@@ -242,7 +242,7 @@ impl Engine {
         thread: usize,
         name: &[u8],
         rules: &[Vec<u8>],
-    ) -> Result<(), String> {
+    ) -> Result<(), user::RuleFault> {
         let all_channels = has_all_channels(&self.config());
         let mut accounts = self.acl.accounts.lock();
         let account = accounts.get(name).cloned();
@@ -251,8 +251,7 @@ impl Engine {
             Some(user) => User::clone(user),
             None => User::new(all_channels),
         };
-        user.apply(rules, all_channels)
-            .map_err(|fault| fault.in_words("Error in ACL SETUSER modifier"))?;
+        user.apply(rules, all_channels)?;
         self.note_restrictions(&user);
         let Some(account) = account else {
             accounts.insert(name.into(), Arc::new(Account::new(name, user)));

@@ -12,7 +12,7 @@ use tessera_config::value::Secret;
 
 /// Why a rule cannot be. The texts are Redis' own, since programs match on them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub(crate) enum Fault {
+pub enum Fault {
     /// It is no rule.
     #[error("Syntax error")]
     Syntax,
@@ -49,7 +49,7 @@ pub(crate) enum Fault {
 
 /// The rule that cannot be.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum RuleFault {
+pub enum RuleFault {
     /// This rule, for this reason.
     Rule(Vec<u8>, Fault),
     /// A selector begins here and does not end.

@@ -5,7 +5,7 @@ use crate::table::command::{Command, Flags};
 use crate::table::container::{container, help};
 use crate::wait::deferred::Task;
 use crate::{Args, Cx, Db, Done, Engine, Fail, Mode};
-use tessera_config::{SetContext, SetError};
+use tessera_config::SetContext;
 use tessera_resp::Reply;
 
 const ADMIN: Flags = ALWAYS.union(Flags::ADMIN).union(Flags::NOSCRIPT);
@@ -127,9 +127,7 @@ pub(crate) fn change(
         return Ok(());
     }
     let prepared = engine.host().prepare_config(&changed, &mut config);
-    let change = prepared.map_err(|(name, reason)| {
-        Fail::text(SetError::Refused { name: name.to_owned(), reason }.to_string())
-    })?;
+    let change = prepared.map_err(|error| Fail::text(error.to_string()))?;
     engine.set_config(config);
     change.commit();
     Ok(())

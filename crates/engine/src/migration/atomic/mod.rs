@@ -29,7 +29,7 @@ pub use job::{Operation, Phase, SlotMigration, Status};
 pub use source::{
     Holder, SlotSource, SourceEnd, SourceEvent, SourceOrder, SourceView, TargetWord, may_lack,
 };
-pub use task::ImportTask;
+pub use task::{ImportTask, NoSource};
 
 use crate::Engine;
 use hold::HeldSlots;

@@ -253,24 +253,40 @@ fn percent(word: &str, done: u64, all: u64) -> u64 {
     }
 }
 
+/// Why slots cannot be imported, in the words of Redis.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "each variant's message says what it is")]
+pub enum NoSource {
+    #[error("the cluster is down")]
+    ClusterDown,
+    #[error("slot migration not allowed on replica.")]
+    Replica,
+    #[error("all slot states must be STABLE to start a slot migration task.")]
+    OpenSlots,
+    #[error("slot has no owner: {0}")]
+    Unassigned(tessera_slot::Slot),
+    #[error("slots belong to different source nodes")]
+    SeveralOwners,
+}
+
 impl Engine {
     /// The node that has all of these slots; `None`: it is this one.
     ///
     /// # Errors
     /// Why they cannot be got, in the words of Redis.
-    pub fn source_of(&self, slots: &SlotSet) -> Result<Option<NodeId>, String> {
-        let view = self.host().routing().ok_or("the cluster is down")?;
+    pub fn source_of(&self, slots: &SlotSet) -> Result<Option<NodeId>, NoSource> {
+        let view = self.host().routing().ok_or(NoSource::ClusterDown)?;
         if self.mode().intersects(Mode::REPLICA) {
-            return Err("slot migration not allowed on replica.".to_owned());
+            return Err(NoSource::Replica);
         }
         if self.host().open_slots().contains(['<', '>']) {
-            return Err("all slot states must be STABLE to start a slot migration task.".to_owned());
+            return Err(NoSource::OpenSlots);
         }
         let mut source = None;
         for slot in slots.iter() {
-            let owner = view.owner(slot).ok_or_else(|| format!("slot has no owner: {slot}"))?;
+            let owner = view.owner(slot).ok_or(NoSource::Unassigned(slot))?;
             if *source.get_or_insert(owner.id) != owner.id {
-                return Err("slots belong to different source nodes".to_owned());
+                return Err(NoSource::SeveralOwners);
             }
         }
         Ok(source.filter(|&source| source != view.myself().id))
@@ -281,7 +297,7 @@ impl Engine {
         let refusal = |why: String| Fail::text(format!("ERR {why}"));
         let source = self
             .source_of(&slots)
-            .map_err(refusal)?
+            .map_err(|why| refusal(why.to_string()))?
             .ok_or(Fail::text("ERR this node is already the owner of the slot range"))?;
         let migrations = &self.slot_migrations;
         let mut tasks = migrations.tasks.lock();

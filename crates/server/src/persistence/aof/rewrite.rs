@@ -2,7 +2,7 @@
 
 use super::{Order, directory};
 use crate::persistence::disk::OsDisk;
-use crate::persistence::snapshots::{FileOwner, Moment, SnapshotFile};
+use crate::persistence::snapshots::{FileOwner, Moment, SaveError, SnapshotFile};
 use crate::persistence::{NOT_WHOLE, temporary_name};
 use crate::server::Server;
 use crate::system::time;
@@ -57,7 +57,7 @@ struct Running {
     is_scheduled: bool,
     cancelled: Arc<AtomicBool>,
     /// Why it was cancelled, if a fault is the reason.
-    fault: Option<String>,
+    fault: Option<SaveError>,
 }
 
 impl Rewrites {
@@ -119,7 +119,7 @@ impl Rewrites {
     }
 
     /// Gives up the rewrite under way, which counts as a failure.
-    pub(super) fn fail(&self, fault: String) {
+    pub(super) fn fail(&self, fault: SaveError) {
         if let Some(running) = &mut self.state.lock().running {
             running.fault = Some(fault);
             running.cancelled.store(true, Relaxed);
@@ -175,7 +175,7 @@ impl Rewrites {
     }
 
     /// The rewrite is through, and the files have so many bytes now; or it has failed.
-    pub(super) fn end(&self, server: &Arc<Server>, size: std::result::Result<u64, String>) {
+    pub(super) fn end(&self, server: &Arc<Server>, size: std::result::Result<u64, SaveError>) {
         let mut state = self.state.lock();
         let Some(running) = state.running.take() else { return };
         let is_cancelled = running.cancelled.load(Relaxed) && running.fault.is_none();
@@ -280,7 +280,7 @@ impl BaseFile {
 
 impl Base {
     /// The base is on disk under its temporary name, or there is none, for this reason.
-    fn conclude(&self, written: std::result::Result<(), String>) {
+    fn conclude(&self, written: std::result::Result<(), SaveError>) {
         let Some(server) = self.server.upgrade() else { return };
         let aof = &server.persistence.aof;
         if self.is_alone {
@@ -300,15 +300,15 @@ impl Base {
     }
 
     /// Makes the base all that there is; gives its bytes.
-    fn put_in_place(&self, server: &Server) -> std::result::Result<u64, String> {
-        let size = self.disk.len(&self.temporary).map_err(|error| error.to_string())?;
-        let mut dir = directory(&server.engine.config()).map_err(|error| error.to_string())?;
-        let placed = dir.replace_by(&self.temporary, self.kind);
-        placed.map(|()| size).map_err(|fault| fault.to_string())
+    fn put_in_place(&self, server: &Server) -> std::result::Result<u64, SaveError> {
+        let size = self.disk.len(&self.temporary)?;
+        let mut dir = directory(&server.engine.config())?;
+        dir.replace_by(&self.temporary, self.kind)?;
+        Ok(size)
     }
 
     /// Writes the base anew: as commands, or as RDB with commands behind it.
-    fn translate(&mut self) -> std::result::Result<(), String> {
+    fn translate(&mut self) -> std::result::Result<(), SaveError> {
         let Some(server) = self.server.upgrade() else { return Ok(()) };
         let config = server.engine.config();
         let parts = [temporary_name("base.rdb"), temporary_name("hashes.rdb")];
@@ -316,7 +316,7 @@ impl Base {
         // A leftover file is removed at the next start.
         parts.iter().for_each(|name| drop(self.disk.remove(name)));
         self.kind = BaseKind::Aof;
-        written.map_err(|error| error.to_string())
+        written.map_err(SaveError::Translation)
     }
 
     fn write_commands(&self, config: &Config, [whole, hashes]: &[String; 2]) -> anyhow::Result<()> {
@@ -419,7 +419,7 @@ impl FileOwner for BaseFile {
         translating.spawn(translate).map(drop)
     }
 
-    fn ended(&mut self, outcome: std::result::Result<(), String>) {
+    fn ended(&mut self, outcome: std::result::Result<(), SaveError>) {
         if let Err(reason) = outcome {
             self.base.conclude(Err(reason));
         }

@@ -3,6 +3,7 @@
 use super::syncing::{Synced, Syncer};
 use super::{Beginning, MOST_BEHIND, MOST_KEPT, Order, directory};
 use crate::persistence::disk::OsDisk;
+use crate::persistence::snapshots::SaveError;
 use crate::server::Server;
 use crate::system::logging::limited;
 use crate::system::time;
@@ -229,7 +230,7 @@ impl Writing {
                     file.writer.start_over(mark);
                 } else if let Err(fault) = file.writer.rotate(mark) {
                     file.expects_base = false;
-                    self.server.persistence.aof.rewrites.fail(fault.to_string());
+                    self.server.persistence.aof.rewrites.fail(SaveError::from(&fault));
                     return Err(fault);
                 }
                 Ok(())
@@ -314,14 +315,14 @@ impl Writing {
             let _ = std::fs::remove_file(
                 OsDisk::at(&server.engine.config().general.dir).path(temporary),
             );
-            rewrites.end(&server, Err("the file has begun anew since".to_owned()));
+            rewrites.end(&server, Err(SaveError::Outdated));
             return Ok(());
         };
         file.expects_base = false;
         let installed = file.writer.install_base(temporary, kind);
         match &installed {
             Ok(()) => rewrites.end(&server, Ok(file.writer.total_size())),
-            Err(fault) => rewrites.end(&server, Err(fault.to_string())),
+            Err(fault) => rewrites.end(&server, Err(fault.into())),
         }
         if file.writer.has_lost_files() && !file.writer.is_without_base() {
             // They were removed during the rewrite, so nothing that is written is kept.

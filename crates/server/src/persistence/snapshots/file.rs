@@ -7,10 +7,42 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tessera_dataset::Versions;
 use tessera_engine::Engine;
-use tessera_persist::DataFile;
+use tessera_persist::{DataFile, Fault, OpenError};
 
 /// A file that is written by a snapshot.
 pub(crate) type SnapshotFile = DataFile<OsDisk>;
+
+/// Why a snapshot has not become a file that stays.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SaveError {
+    #[error("it was cancelled")]
+    Cancelled,
+    /// It did not begin, for this reason.
+    #[error("{0}")]
+    Refused(String),
+    #[error("the snapshot failed")]
+    Incomplete,
+    #[error(transparent)]
+    Io(#[from] std::io::Error),
+    #[error(transparent)]
+    Directory(#[from] OpenError),
+    /// The append-only file could not take it as its base.
+    #[error(transparent)]
+    Install(#[from] Fault),
+    /// It could not be written anew as commands.
+    #[error(transparent)]
+    Translation(anyhow::Error),
+    #[error("the file has begun anew since")]
+    Outdated,
+}
+
+/// For a fault that the writer of the append-only file needs too.
+impl From<&Fault> for SaveError {
+    fn from(Fault { action, file, error }: &Fault) -> SaveError {
+        let error = std::io::Error::new(error.kind(), error.to_string());
+        SaveError::Install(Fault { action: *action, file: file.clone(), error })
+    }
+}
 
 /// Whoever wants a snapshot in a file.
 pub(crate) trait FileOwner: Send {
@@ -37,7 +69,7 @@ pub(crate) trait FileOwner: Send {
     fn complete(&mut self, file: SnapshotFile) -> Result<()>;
 
     /// It is over: well, or for this reason.
-    fn ended(&mut self, outcome: std::result::Result<(), String>);
+    fn ended(&mut self, outcome: std::result::Result<(), SaveError>);
 }
 
 /// A file as a snapshot's sink.
@@ -45,7 +77,7 @@ pub(super) struct FileSink {
     owner: Box<dyn FileOwner>,
     /// `None`: it could not be written, or is complete.
     file: Option<SnapshotFile>,
-    fault: Option<String>,
+    fault: Option<SaveError>,
     cancelled: Arc<AtomicBool>,
 }
 
@@ -56,21 +88,18 @@ impl FileSink {
         cancelled: Arc<AtomicBool>,
     ) -> Option<FileSink> {
         if cancelled.load(Relaxed) {
-            owner.ended(Err(CANCELLED.to_owned()));
+            owner.ended(Err(SaveError::Cancelled));
             return None;
         }
         match owner.open() {
             Ok(file) => Some(FileSink { owner, file: Some(file), fault: None, cancelled }),
             Err(error) => {
-                owner.ended(Err(error.to_string()));
+                owner.ended(Err(error.into()));
                 None
             }
         }
     }
 }
-
-/// Why a snapshot ended that nobody wants any more.
-const CANCELLED: &str = "it was cancelled";
 
 impl Sink for FileSink {
     fn versions(&self) -> Versions {
@@ -78,7 +107,7 @@ impl Sink for FileSink {
     }
 
     fn refuse(&mut self, reason: &str) {
-        self.fault = Some(reason.to_owned());
+        self.fault = Some(SaveError::Refused(reason.to_owned()));
         self.end(false);
     }
 
@@ -100,7 +129,7 @@ impl Sink for FileSink {
             return false;
         }
         if let Err(error) = file.write(chunk) {
-            self.fault = Some(error.to_string());
+            self.fault = Some(error.into());
             self.file = None;
         }
         self.file.is_some()
@@ -108,9 +137,9 @@ impl Sink for FileSink {
 
     fn end(&mut self, complete: bool) {
         let outcome = match self.file.take() {
-            _ if self.cancelled.load(Relaxed) => Err(CANCELLED.to_owned()),
-            Some(file) if complete => self.owner.complete(file).map_err(|error| error.to_string()),
-            _ => Err(self.fault.take().unwrap_or_else(|| "the snapshot failed".to_owned())),
+            _ if self.cancelled.load(Relaxed) => Err(SaveError::Cancelled),
+            Some(file) if complete => self.owner.complete(file).map_err(SaveError::Io),
+            _ => Err(self.fault.take().unwrap_or(SaveError::Incomplete)),
         };
         self.owner.ended(outcome);
     }

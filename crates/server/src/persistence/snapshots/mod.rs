@@ -13,7 +13,7 @@ mod progress;
 mod sink;
 mod spool;
 
-pub(crate) use file::{FileOwner, SnapshotFile};
+pub(crate) use file::{FileOwner, SaveError, SnapshotFile};
 pub(crate) use pipe::{Pipe, PipeContent, versions_for};
 pub(crate) use progress::Progress;
 pub(crate) use sink::Moment;

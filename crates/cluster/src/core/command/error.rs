@@ -1,0 +1,103 @@
+//! The errors of the CLUSTER subcommands.
+
+use tessera_slot::Slot;
+
+/// Why a CLUSTER subcommand is refused. The text is the error reply, without its `-`.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "each variant's message says what it is")]
+pub enum CommandError {
+    #[error("ERR wrong number of arguments for 'cluster|{0}' command")]
+    Arity(&'static str),
+    #[error("ERR wrong number of arguments for 'cluster' command")]
+    NoSubcommand,
+    #[error("ERR unknown subcommand '{0}'. Try CLUSTER HELP.")]
+    UnknownSubcommand(String),
+    #[error("ERR syntax error")]
+    Syntax,
+    #[error("ERR value is not an integer or out of range")]
+    NotInteger,
+    #[error("ERR Unknown node {0}")]
+    UnknownNode(String),
+    #[error("ERR Invalid base port specified: {0}")]
+    InvalidPort(String),
+    #[error("ERR Invalid bus port specified: {0}")]
+    InvalidBusPort(String),
+    #[error("ERR Invalid node address specified: {ip}:{port}")]
+    InvalidAddress { ip: String, port: String },
+    #[error("ERR I tried hard but I can't forget myself...")]
+    ForgetsItself,
+    #[error("ERR Can't forget my master!")]
+    ForgetsItsPrimary,
+    #[error("ERR A majority has yet to confirm slots of this node. Try again later")]
+    ProvisionalSlots,
+    #[error("ERR Invalid config epoch specified: {0}")]
+    InvalidEpoch(i64),
+    #[error(
+        "ERR The user can assign a config epoch only when the node does not know any other node."
+    )]
+    KnowsOtherNodes,
+    #[error("ERR Node config epoch is already non-zero")]
+    HasEpoch,
+    #[error("ERR CLUSTER RESET can't be called with master nodes containing keys")]
+    ResetWithKeys,
+    #[error("ERR Can't replicate myself")]
+    ReplicatesItself,
+    #[error("ERR I can only replicate a master, not a replica.")]
+    ReplicatesReplica,
+    #[error("ERR To set a master the node must be empty and without assigned slots.")]
+    NotEmpty,
+    #[error("ERR The specified node is not a master")]
+    NotPrimary,
+    #[error("ERR You should send CLUSTER FAILOVER to a replica")]
+    FailoverOnPrimary,
+    #[error("ERR I'm a replica but my master is unknown to me")]
+    UnknownPrimary,
+    #[error("ERR Master is down or failed, please use CLUSTER FAILOVER FORCE")]
+    PrimaryDown,
+    #[error("ERR Invalid or out of range slot")]
+    InvalidSlot,
+    #[error("ERR start slot number {start} is greater than end slot number {end}")]
+    ReversedRange { start: Slot, end: Slot },
+    #[error("ERR Slot {0} is already unassigned")]
+    SlotUnassigned(Slot),
+    #[error("ERR Slot {0} is already busy")]
+    SlotBusy(Slot),
+    #[error("ERR Slot {0} specified multiple times")]
+    SlotRepeated(Slot),
+    #[error("ERR A replica can't own slots")]
+    SlotsOnReplica,
+    #[error("ERR DB must be empty to perform CLUSTER FLUSHSLOTS.")]
+    FlushWithKeys,
+    #[error("ERR Please use SETSLOT only with masters.")]
+    SetSlotOnReplica,
+    #[error("ERR Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP")]
+    InvalidAction,
+    #[error("ERR Missing timeout value")]
+    MissingTimeout,
+    #[error("ERR timeout is not an integer or out of range")]
+    InvalidTimeout,
+    #[error("ERR timeout is negative")]
+    NegativeTimeout,
+    #[error("ERR I don't know about node {0}")]
+    UnknownPeer(String),
+    #[error("ERR Target node is not a master")]
+    TargetNotPrimary,
+    #[error("ERR I'm not the owner of hash slot {0}")]
+    NotOwner(Slot),
+    #[error("ERR I'm already the owner of hash slot {0}")]
+    AlreadyOwner(Slot),
+    #[error("ERR Can't migrate a slot to myself")]
+    MigratesToItself,
+    #[error("ERR Hash slot {0} is being handed over. Try again when its owner has answered")]
+    HandedOver(Slot),
+    #[error(
+        "ERR This node has not caught up with the majority of the primaries. Try again in a \
+         moment. If primaries are gone for good, remove them with CLUSTER FORGET."
+    )]
+    NotCaughtUp,
+    #[error(
+        "ERR Can't assign hashslot {0} to a different node while I still hold keys for this hash \
+         slot."
+    )]
+    HoldsKeys(Slot),
+}
