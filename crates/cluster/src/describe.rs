@@ -40,8 +40,11 @@ impl Register<'_> {
         let primary = node.primary().map_or_else(|| "-".to_owned(), |id| id.to_string());
         let linked = is_me || self.links.to(node).is_some();
         push(&mut line, format_args!(" {} {primary}", node.flag_names(is_me)));
-        let (ping, pong) =
-            if is_me { (0, 0) } else { (shown(node.ping_sent), shown(node.pong_received)) };
+        let (ping, pong) = if is_me {
+            (0, 0)
+        } else {
+            (shown(node.heartbeat.ping_sent), shown(node.heartbeat.pong_received))
+        };
         push(&mut line, format_args!(" {ping} {pong} {}", self.nodes.epoch_of(node.id)));
         line.push_str(if linked { " connected" } else { " disconnected" });
         for range in node.slots.ranges() {
@@ -65,17 +68,17 @@ fn push(line: &mut String, text: std::fmt::Arguments<'_>) {
 }
 
 fn push_names(line: &mut String, node: &Node, reader: Reader) {
-    if !node.hostname.is_empty() || reader == Reader::File {
-        push(line, format_args!(",{}", node.hostname));
+    if !node.announced.hostname.is_empty() || reader == Reader::File {
+        push(line, format_args!(",{}", node.announced.hostname));
     }
     if reader != Reader::File {
         return;
     }
     push(line, format_args!(",tls-port={}", node.address.tls_port));
-    if !node.human_name.is_empty() {
-        push(line, format_args!(",nodename={}", node.human_name));
+    if !node.announced.human_name.is_empty() {
+        push(line, format_args!(",nodename={}", node.announced.human_name));
     }
-    let ClientAddress { ipv4, ipv6, port, tls_port } = &node.for_clients;
+    let ClientAddress { ipv4, ipv6, port, tls_port } = &node.announced.for_clients;
     for (name, ip) in [("client-ipv4", ipv4), ("client-ipv6", ipv6)] {
         if !ip.is_empty() {
             push(line, format_args!(",{name}={ip}"));

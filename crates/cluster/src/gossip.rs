@@ -30,20 +30,20 @@ pub(crate) fn extensions(
 ) -> Vec<Extension> {
     let mut extensions = Vec::new();
     if knows_clients {
-        let ClientAddress { ipv4, ipv6, port, tls_port } = me.for_clients.clone();
+        let ClientAddress { ipv4, ipv6, port, tls_port } = me.announced.for_clients.clone();
         extensions.extend((!ipv4.is_empty()).then_some(Extension::ClientIpv4(ipv4)));
         extensions.extend((!ipv6.is_empty()).then_some(Extension::ClientIpv6(ipv6)));
         extensions.extend((port != 0).then_some(Extension::ClientPort(port)));
         extensions.extend((tls_port != 0).then_some(Extension::ClientTlsPort(tls_port)));
-        if !me.zone.is_empty() {
-            extensions.push(Extension::AvailabilityZone(me.zone.clone()));
+        if !me.announced.zone.is_empty() {
+            extensions.push(Extension::AvailabilityZone(me.announced.zone.clone()));
         }
     }
-    if !me.hostname.is_empty() {
-        extensions.push(Extension::Hostname(me.hostname.clone()));
+    if !me.announced.hostname.is_empty() {
+        extensions.push(Extension::Hostname(me.announced.hostname.clone()));
     }
-    if !me.human_name.is_empty() {
-        extensions.push(Extension::HumanNodename(me.human_name.clone()));
+    if !me.announced.human_name.is_empty() {
+        extensions.push(Extension::HumanNodename(me.announced.human_name.clone()));
     }
     for (node, until) in forgotten.iter() {
         let ttl = until.since(now) / 1000;
@@ -65,7 +65,7 @@ pub(crate) fn section(
         !node.is_unproven()
             && (node.address.ip.is_some() || node.has_failed())
             && !node.is_suspected()
-            && (node.link.is_some() || !node.slots.is_empty())
+            && (node.links.outbound.is_some() || !node.slots.is_empty())
             && Some(node.id) != receiver
     };
     let wanted = (nodes.len() / GOSSIP_SHARE).max(MIN_GOSSIP);
@@ -125,8 +125,8 @@ fn entry(node: &Node, config: &ClusterConfig, now: Now) -> Gossip {
     let (port, secondary_port) = node.address.wire_ports(config.base_port_is_tls());
     Gossip {
         node: node.id,
-        ping_sent: seconds(node.ping_sent),
-        pong_received: seconds(node.pong_received),
+        ping_sent: seconds(node.heartbeat.ping_sent),
+        pong_received: seconds(node.heartbeat.pong_received),
         ip: node.address.ip,
         port,
         bus_port: node.address.bus_port,

@@ -86,19 +86,19 @@ impl Links {
 
     /// A node's own link, if it is up.
     pub(crate) fn to(&self, node: &Node) -> Option<LinkId> {
-        node.link.filter(|link| self.get(*link).is_some_and(|known| known.up))
+        node.links.outbound.filter(|link| self.get(*link).is_some_and(|known| known.up))
     }
 
     /// When the first node is to be tried again whose host refuses connections.
     pub(crate) fn next_retry(&self, nodes: &Nodes) -> Option<Millis> {
-        let waits = |node: &&Node| node.refusals.is_some() && node.link.is_none();
+        let waits = |node: &&Node| node.links.refusals.is_some() && node.links.outbound.is_none();
         let refused = self.refused.iter().filter_map(|id| nodes.get(*id)).filter(waits);
-        refused.map(|node| node.retry_at).min()
+        refused.map(|node| node.links.retry_at).min()
     }
 
     /// Forgets the nodes that do not refuse connections any more.
     pub(crate) fn forget_refusals(&mut self, nodes: &Nodes) {
-        self.refused.retain(|id| nodes.get(*id).is_some_and(|node| node.refusals.is_some()));
+        self.refused.retain(|id| nodes.get(*id).is_some_and(|node| node.links.refusals.is_some()));
     }
 
     pub(crate) fn reset_stats(&mut self) {
@@ -131,11 +131,11 @@ impl Links {
         let Some(addr) = node.address.bus() else { return };
         let link = LinkId::Outgoing(self.next);
         self.next += 1;
-        node.link = Some(link);
-        node.retry_at = now.plus(pause_before_retry(node, now, RETRY));
+        node.links.outbound = Some(link);
+        node.links.retry_at = now.plus(pause_before_retry(node, now, RETRY));
         if !node.in_handshake() {
             // A node that never answers its connect must time out like one that never replies.
-            node.ping_sent.get_or_insert(now);
+            node.heartbeat.ping_sent.get_or_insert(now);
         }
         let state = Link {
             node: Some(id),
@@ -162,7 +162,7 @@ impl Links {
     /// Closes both links of a node.
     pub(crate) fn close_of(&mut self, nodes: &mut Nodes, context: &mut Context, id: NodeId) {
         let Some(node) = nodes.get(id) else { return };
-        for link in [node.link, node.inbound].into_iter().flatten() {
+        for link in [node.links.outbound, node.links.inbound].into_iter().flatten() {
             self.close(nodes, context, link);
         }
     }
@@ -171,11 +171,11 @@ impl Links {
     fn detach(&mut self, nodes: &mut Nodes, link: LinkId) -> Option<Link> {
         let known = self.table.remove(&link)?;
         if let Some(node) = known.node.and_then(|id| nodes.get_mut(id)) {
-            if node.link == Some(link) {
-                node.link = None;
+            if node.links.outbound == Some(link) {
+                node.links.outbound = None;
             }
-            if node.inbound == Some(link) {
-                node.inbound = None;
+            if node.links.inbound == Some(link) {
+                node.links.inbound = None;
             }
         }
         Some(known)
@@ -191,14 +191,14 @@ impl Links {
     ) {
         let before = self.node_of(link);
         if let Some(node) = before.and_then(|before| nodes.get_mut(before))
-            && node.inbound == Some(link)
+            && node.links.inbound == Some(link)
         {
-            node.inbound = None;
+            node.links.inbound = None;
         }
         let Some(node) = nodes.get_mut(id) else { return };
-        let older = node.inbound.replace(link);
-        node.returned_at = node.met_at.take().map(|_| context.now());
-        node.hung_up = false;
+        let older = node.links.inbound.replace(link);
+        node.handshake.returned_at = node.handshake.met_at.take().map(|_| context.now());
+        node.links.hung_up = false;
         if let Some(known) = self.table.get_mut(&link) {
             known.node = Some(id);
         }
@@ -270,7 +270,7 @@ impl Links {
         let now = context.now();
         let fast = context.config().fast_failover;
         let Some(node) = nodes.get_mut(id) else { return End::Plain };
-        node.hung_up |= known.up && reason == LinkDownReason::Eof;
+        node.links.hung_up |= known.up && reason == LinkDownReason::Eof;
         let LinkId::Outgoing(_) = link else {
             note_lost_return(node, now, handshake_timeout(context.config()));
             return End::Plain;
@@ -279,24 +279,24 @@ impl Links {
         match reason {
             LinkDownReason::Eof | LinkDownReason::Reset if fast && was_up_for >= RETRY => {
                 // The process may be gone: its host knows, so ask it at once.
-                node.retry_at = now;
+                node.links.retry_at = now;
                 self.open(nodes, context, id);
                 End::Plain
             }
-            LinkDownReason::Refused if fast && !known.up && node.reached => {
-                let refusals = node.refusals.get_or_insert(Refusals { since: now, count: 0 });
+            LinkDownReason::Refused if fast && !known.up && node.links.reached => {
+                let refusals = node.links.refusals.get_or_insert(Refusals { since: now, count: 0 });
                 refusals.count = refusals.count.saturating_add(1);
                 let is_probed = refusals.count % PROBE_EVERY == 1;
-                node.retry_at = now.plus(RETRY);
+                node.links.retry_at = now.plus(RETRY);
                 self.refused.insert(id);
                 if node.is_gone(now) {
                     return End::Gone(id);
                 }
-                node.inbound.filter(|_| is_probed).map_or(End::Plain, End::Probe)
+                node.links.inbound.filter(|_| is_probed).map_or(End::Plain, End::Probe)
             }
             _ => {
-                node.refusals = None;
-                node.retry_at = node.retry_at.max(now.plus(RETRY));
+                node.links.refusals = None;
+                node.links.retry_at = node.links.retry_at.max(now.plus(RETRY));
                 End::Plain
             }
         }
@@ -314,9 +314,9 @@ impl Links {
         if node.address == address {
             return false;
         }
-        let old_link = node.link;
+        let old_link = node.links.outbound;
         node.address = address;
-        node.retry_at = Millis(0);
+        node.links.retry_at = Millis(0);
         let port = address.client_port(context.config().base_port_is_tls());
         let place = format!("now {}:{port}", node.ip_text());
         if let Some(link) = old_link {

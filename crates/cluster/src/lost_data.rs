@@ -57,12 +57,14 @@ pub(crate) enum Awaited {
 
 impl Awaited {
     fn find(nodes: &Nodes, have: Offset) -> Option<Awaited> {
-        let replies = |node: &&Node| node.data_received.is_some() && node.is_healthy();
+        let replies = |node: &&Node| node.heartbeat.data_received.is_some() && node.is_healthy();
         let replicas = || nodes.replicas_of(nodes.my_id()).filter(replies);
-        if let Some(node) = replicas().find(|node| node.is_loading) {
+        if let Some(node) = replicas().find(|node| node.reported.is_loading) {
             return Some(Awaited::Loading(node.id));
         }
-        let is_barred = |node: &&Node| node.no_failover && have == Offset(0) && node.offset > have;
+        let is_barred = |node: &&Node| {
+            node.failover.no_failover && have == Offset(0) && node.reported.offset > have
+        };
         replicas().find(is_barred).map(|node| Awaited::Barred(node.id))
     }
 
@@ -85,7 +87,7 @@ impl Awaited {
 
 /// Whether another node is still announcing its own failure.
 pub(crate) fn gives_way(node: &Node, now: Millis) -> bool {
-    node.gave_way_at.is_some_and(|at| now.since(at) <= 4 * ANNOUNCE_EVERY)
+    node.failover.gave_way_at.is_some_and(|at| now.since(at) <= 4 * ANNOUNCE_EVERY)
 }
 
 /// Whether the others are to hear that this node has failed, by its own word.
@@ -180,8 +182,10 @@ impl LostData {
             let until = now.plus(time_for_replicas(context));
             *self = LostData::Asking { until, have, awaited: None };
         } else if now >= until || no_replica_has_more(nodes, have) {
-            for replica in nodes.replicas_of(nodes.my_id()).filter(|node| node.offset > have) {
-                let (name, lost) = (nodes.name_of(replica.id), replica.offset.0 - have.0);
+            for replica in
+                nodes.replicas_of(nodes.my_id()).filter(|node| node.reported.offset > have)
+            {
+                let (name, lost) = (nodes.name_of(replica.id), replica.reported.offset.0 - have.0);
                 let text = format!(
                     "Replica {name} does not take over. It will lose the last {lost} bytes of \
                      writes, which I do not have."
@@ -218,28 +222,32 @@ fn time_for_replicas(context: &Context) -> u64 {
 
 /// Whether a majority of the voters, this one included, has spoken since this node started.
 fn has_heard_majority(nodes: &Nodes) -> bool {
-    let heard = nodes.others().filter(|node| node.is_voter() && node.data_received.is_some());
+    let heard =
+        nodes.others().filter(|node| node.is_voter() && node.heartbeat.data_received.is_some());
     heard.count() + 1 >= nodes.quorum()
 }
 
 /// Whether a replica is silent, and so is the majority.
 fn is_cut_off(nodes: &Nodes) -> bool {
-    let is_silent = |node: &Node| node.data_received.is_none();
+    let is_silent = |node: &Node| node.heartbeat.data_received.is_none();
     !has_heard_majority(nodes) && nodes.replicas_of(nodes.my_id()).any(is_silent)
 }
 
 /// A replica that has spoken since this node started, and has more than this.
 fn replica_with_more(nodes: &Nodes, have: Offset) -> Option<NodeId> {
-    let has_more =
-        |node: &&Node| node.data_received.is_some() && node.offset > have && !node.no_failover;
+    let has_more = |node: &&Node| {
+        node.heartbeat.data_received.is_some()
+            && node.reported.offset > have
+            && !node.failover.no_failover
+    };
     nodes.replicas_of(nodes.my_id()).find(has_more).map(|node| node.id)
 }
 
 /// Whether every replica has spoken, and has no more than this.
 fn no_replica_has_more(nodes: &Nodes, have: Offset) -> bool {
     let has_no_more = |node: &Node| {
-        let may_be_loading = node.no_failover && node.offset == Offset(0);
-        node.data_received.is_some() && node.offset <= have && !may_be_loading
+        let may_be_loading = node.failover.no_failover && node.reported.offset == Offset(0);
+        node.heartbeat.data_received.is_some() && node.reported.offset <= have && !may_be_loading
     };
     let mut replicas = nodes.replicas_of(nodes.my_id()).peekable();
     replicas.peek().is_some() && replicas.all(has_no_more)
@@ -284,9 +292,9 @@ mod tests {
         let (mut lost, mut nodes, mut context) = empty_primary();
         hear(&mut nodes, 4, 10, &context);
         hear(&mut nodes, 5, 0, &context);
-        crate::testing::node(&mut nodes, 5).is_loading = true;
+        crate::testing::node(&mut nodes, 5).reported.is_loading = true;
         assert_eq!(lost.tick(&nodes, &mut context), OwnFailure::Unannounced);
-        crate::testing::node(&mut nodes, 5).is_loading = false;
+        crate::testing::node(&mut nodes, 5).reported.is_loading = false;
         assert_eq!(lost.tick(&nodes, &mut context), OwnFailure::Announce);
     }
 
@@ -295,14 +303,14 @@ mod tests {
         let (mut lost, mut nodes, mut context) = empty_primary();
         hear(&mut nodes, 4, 0, &context);
         hear(&mut nodes, 5, 0, &context);
-        crate::testing::node(&mut nodes, 5).no_failover = true;
-        crate::testing::node(&mut nodes, 5).is_loading = true;
+        crate::testing::node(&mut nodes, 5).failover.no_failover = true;
+        crate::testing::node(&mut nodes, 5).reported.is_loading = true;
         pass(&mut context, 10 * MAX_ASKING);
         let _ = lost.tick(&nodes, &mut context);
         assert!(lost.withholds_data(&nodes), "however long it takes");
-        crate::testing::node(&mut nodes, 5).is_loading = false;
+        crate::testing::node(&mut nodes, 5).reported.is_loading = false;
         hear(&mut nodes, 5, 7, &context);
-        crate::testing::node(&mut nodes, 5).no_failover = false;
+        crate::testing::node(&mut nodes, 5).failover.no_failover = false;
         assert_eq!(lost.tick(&nodes, &mut context), OwnFailure::Announce);
     }
 

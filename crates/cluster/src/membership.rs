@@ -73,7 +73,7 @@ impl Membership<'_> {
     ) {
         let id = self.begin_handshake(address, Some(source));
         if let Some(node) = self.nodes.get_mut(id) {
-            node.extensions = header.message_flags.contains(MessageFlags::EXT_DATA);
+            node.dialect.extensions = header.message_flags.contains(MessageFlags::EXT_DATA);
         }
         self.links.bind(self.nodes, self.context, id, link);
         self.links.open(self.nodes, self.context, id);
@@ -82,9 +82,9 @@ impl Membership<'_> {
     fn begin_handshake(&mut self, address: Address, source: Option<Source>) -> NodeId {
         let (id, shard) = (self.context.rng().node_id(), ShardId(self.context.rng().node_id()));
         let mut node = Node::new(id, shard, self.context.now());
-        node.stage = Stage::Handshake;
-        node.source = source;
-        node.send_meet = source.is_none();
+        node.handshake.stage = Stage::Handshake;
+        node.handshake.source = source;
+        node.handshake.send_meet = source.is_none();
         node.address = address;
         // Neither clients nor the file learn of it before its name is known.
         self.nodes.insert(node);
@@ -94,7 +94,7 @@ impl Membership<'_> {
     /// A node that was met has spoken.
     pub(crate) fn handshake_done(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get_mut(id) else { return };
-        if std::mem::take(&mut node.send_meet) {
+        if std::mem::take(&mut node.handshake.send_meet) {
             let name = self.nodes.name_of(id);
             let text = format!("Successfully completed handshake with {name}");
             self.context.log_limited(LogTopic::Handshake, LogLevel::Notice, text);
@@ -118,10 +118,10 @@ impl Membership<'_> {
                 self.links.set_address(self.nodes, self.context, known, address);
                 return Responder::KnownAlready { handshake: id };
             }
-            if node.source == Some(Source::Search) {
+            if node.handshake.source == Some(Source::Search) {
                 return Responder::Stranger { handshake: id };
             }
-            let is_unverified = node.source.is_some();
+            let is_unverified = node.handshake.source.is_some();
             node.role = Role::from_flags(header.flags);
             self.forgotten.lift(header.sender);
             self.rename(id, header.sender);
@@ -158,7 +158,7 @@ impl Membership<'_> {
 
     /// A node that pings us from another address than we know has moved.
     pub(crate) fn take_address(&mut self, id: NodeId, link: LinkId, header: &Header) {
-        let own_link = self.nodes.get(id).and_then(|node| node.link);
+        let own_link = self.nodes.get(id).and_then(|node| node.links.outbound);
         if own_link != Some(link) {
             let address = self.address_in(link, header);
             self.links.set_address(self.nodes, self.context, id, address);
@@ -176,10 +176,10 @@ impl Membership<'_> {
     pub(crate) fn learn_own_ip(&mut self, link: LinkId, kind: PingKind) {
         let me = self.nodes.me();
         // The address of before a restart may be an old one.
-        let wanted = kind == PingKind::Meet || me.address.ip.is_none() || !me.reached;
+        let wanted = kind == PingKind::Meet || me.address.ip.is_none() || !me.links.reached;
         let announced = self.context.config().announce_ip.parse::<std::net::IpAddr>().is_ok();
         let local = self.links.get(link).and_then(|known| known.local);
-        self.nodes.me_mut().reached = true;
+        self.nodes.me_mut().links.reached = true;
         let me = self.nodes.me();
         if let Some(ip) = local
             && wanted
@@ -197,11 +197,11 @@ impl Membership<'_> {
     /// time `heard` at the latest.
     pub(crate) fn take_pong(&mut self, id: NodeId, heard: Millis) {
         if let Some(node) = self.nodes.get_mut(id) {
-            node.pong_received = Some(self.context.now());
+            node.heartbeat.pong_received = Some(self.context.now());
             node.heard(heard);
-            node.ping_sent = None;
-            node.reached = true;
-            node.hung_up = false;
+            node.heartbeat.ping_sent = None;
+            node.links.reached = true;
+            node.links.hung_up = false;
         }
         self.nodes.prove(id);
     }

@@ -141,43 +141,90 @@ pub(crate) struct Refusals {
 pub(crate) struct Node {
     pub(crate) id: NodeId,
     pub(crate) shard: ShardId,
+    pub(crate) handshake: Handshake,
+    pub(crate) role: Role,
+    pub(crate) health: Health,
+    pub(crate) address: Address,
+    pub(crate) announced: Announced,
+    pub(crate) config_epoch: Epoch,
+    pub(crate) failover: Failover,
+    pub(crate) slots: OwnedSlots,
+    pub(crate) reported: Reported,
+    pub(crate) dialect: Dialect,
+    pub(crate) links: Links,
+    pub(crate) heartbeat: Heartbeat,
+    /// The nodes that report it as unreachable, and when they did last.
+    pub(crate) reports: BTreeMap<NodeId, Millis>,
+}
+
+/// How this node came to know the member, and how far the handshake is.
+#[derive(Clone, Debug)]
+pub(crate) struct Handshake {
     pub(crate) stage: Stage,
     /// Its source, until it has replied; `None` too if that is the operator or the file.
     pub(crate) source: Option<Source>,
     /// Whether the link to it begins with MEET.
     pub(crate) send_meet: bool,
-    pub(crate) role: Role,
-    pub(crate) health: Health,
-    pub(crate) address: Address,
+    pub(crate) created: Millis,
+    /// When it last got a MEET, as long as it has not opened a link in return.
+    pub(crate) met_at: Option<Millis>,
+    /// When it opened that link, as long as it has sent only one packet over it. Its side of the
+    /// handshake may not have ended yet.
+    pub(crate) returned_at: Option<Millis>,
+}
+
+/// The names and addresses that the member announces for clients and operators.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Announced {
     pub(crate) for_clients: ClientAddress,
     pub(crate) hostname: String,
     pub(crate) human_name: String,
     /// Its `availability-zone`. Each ping tells it, so nodes.conf does not keep it.
     pub(crate) zone: String,
-    pub(crate) config_epoch: Epoch,
-    /// In this node's own record: the epoch of the last election that this process has won.
-    pub(crate) elected_in: Option<Epoch>,
-    pub(crate) slots: OwnedSlots,
-    pub(crate) no_failover: bool,
+}
+
+/// What the member last reported of its own state.
+#[derive(Clone, Debug)]
+pub(crate) struct Reported {
     /// Whether the node was loading its files when it sent its last ping or pong.
     pub(crate) is_loading: bool,
     /// Whether its claim was provisional when it sent its last ping or pong.
     pub(crate) is_provisional: bool,
     /// The current epoch in its last packet.
     pub(crate) current_epoch: Epoch,
-    /// When the node last announced its own failure, because it had lost data.
-    pub(crate) gave_way_at: Option<Millis>,
+    pub(crate) offset: Offset,
+}
+
+/// The parts of the bus protocol that the member speaks.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Dialect {
     pub(crate) extensions: bool,
     /// Whether the node understands light headers.
     pub(crate) light_headers: bool,
     /// The node's pings name no shard, as those of Redis 7.0. Every node then makes up an id of its
     /// own for that shard.
     pub(crate) names_no_shard: bool,
+}
+
+/// The member's part in failovers and in replica migration.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Failover {
+    /// In this node's own record: the epoch of the last election that this process has won.
+    pub(crate) elected_in: Option<Epoch>,
+    pub(crate) no_failover: bool,
+    /// When the node last announced its own failure, because it had lost data.
+    pub(crate) gave_way_at: Option<Millis>,
+    /// When this node has voted about it last, and its config epoch then.
+    pub(crate) voted: Option<(Millis, Epoch)>,
     /// Whether it has, or had, replicas as a primary.
     pub(crate) had_replicas: bool,
     pub(crate) orphaned_since: Option<Millis>,
+}
 
-    pub(crate) link: Option<LinkId>,
+/// The bus links to and from the member.
+#[derive(Clone, Debug)]
+pub(crate) struct Links {
+    pub(crate) outbound: Option<LinkId>,
     pub(crate) inbound: Option<LinkId>,
     /// When to try to connect again, while there is no link.
     pub(crate) retry_at: Millis,
@@ -189,22 +236,15 @@ pub(crate) struct Node {
     /// Whether it has answered a ping since this process began; of this node, whether somebody has
     /// reached it, and so shown its address.
     pub(crate) reached: bool,
+}
 
-    pub(crate) created: Millis,
-    /// When it last got a MEET, as long as it has not opened a link in return.
-    pub(crate) met_at: Option<Millis>,
-    /// When it opened that link, as long as it has sent only one packet over it. Its side of the
-    /// handshake may not have ended yet.
-    pub(crate) returned_at: Option<Millis>,
+/// When the member was last pinged and heard.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Heartbeat {
     /// When the oldest unanswered ping was sent.
     pub(crate) ping_sent: Option<Millis>,
     pub(crate) pong_received: Option<Millis>,
     pub(crate) data_received: Option<Millis>,
-    /// When this node has voted about it last, and its config epoch then.
-    pub(crate) voted: Option<(Millis, Epoch)>,
-    pub(crate) offset: Offset,
-    /// The nodes that report it as unreachable, and when they did last.
-    pub(crate) reports: BTreeMap<NodeId, Millis>,
 }
 
 impl Node {
@@ -212,50 +252,44 @@ impl Node {
         Node {
             id,
             shard,
-            stage: Stage::Known,
-            source: None,
-            send_meet: false,
+            handshake: Handshake {
+                stage: Stage::Known,
+                source: None,
+                send_meet: false,
+                created: now,
+                met_at: None,
+                returned_at: None,
+            },
             role: Role::Unknown,
             health: Health::Ok,
             address: Address::default(),
-            for_clients: ClientAddress::default(),
-            hostname: String::new(),
-            human_name: String::new(),
-            zone: String::new(),
+            announced: Announced::default(),
             config_epoch: Epoch(0),
-            elected_in: None,
+            failover: Failover::default(),
             slots: OwnedSlots::none(),
-            no_failover: false,
-            is_loading: false,
-            is_provisional: false,
-            current_epoch: Epoch(0),
-            gave_way_at: None,
-            extensions: false,
-            light_headers: false,
-            names_no_shard: false,
-            had_replicas: false,
-            orphaned_since: None,
-            link: None,
-            inbound: None,
-            retry_at: now,
-            refusals: None,
-            hung_up: false,
-            reached: false,
-            created: now,
-            met_at: None,
-            returned_at: None,
-            ping_sent: None,
-            pong_received: None,
-            data_received: None,
-            voted: None,
-            offset: Offset(0),
+            reported: Reported {
+                is_loading: false,
+                is_provisional: false,
+                current_epoch: Epoch(0),
+                offset: Offset(0),
+            },
+            dialect: Dialect::default(),
+            links: Links {
+                outbound: None,
+                inbound: None,
+                retry_at: now,
+                refusals: None,
+                hung_up: false,
+                reached: false,
+            },
+            heartbeat: Heartbeat::default(),
             reports: BTreeMap::new(),
         }
     }
 
     /// It has spoken, at this time.
     pub(crate) fn heard(&mut self, at: Millis) {
-        self.data_received = self.data_received.max(Some(at));
+        self.heartbeat.data_received = self.heartbeat.data_received.max(Some(at));
     }
 
     pub(crate) fn is_primary(&self) -> bool {
@@ -280,7 +314,7 @@ impl Node {
     /// Whether the node is known to tell its replicas of CLUSTER SETSLOT. Valkey began to do so in
     /// version 8, together with light headers. Redis has neither.
     pub(crate) fn replicates_open_slots(&self) -> bool {
-        self.light_headers
+        self.dialect.light_headers
     }
 
     /// A primary that serves slots: one of those whose majority decides.
@@ -289,12 +323,12 @@ impl Node {
     }
 
     pub(crate) fn in_handshake(&self) -> bool {
-        self.stage == Stage::Handshake
+        self.handshake.stage == Stage::Handshake
     }
 
     /// Whether it has not yet answered to the name by which it is known here.
     pub(crate) fn is_unproven(&self) -> bool {
-        self.in_handshake() || self.source.is_some()
+        self.in_handshake() || self.handshake.source.is_some()
     }
 
     pub(crate) fn has_failed(&self) -> bool {
@@ -324,10 +358,10 @@ impl Node {
     /// its own side's clients and may see nothing but silence. It is judged by the timeout, by
     /// which it judges itself too.
     pub(crate) fn is_gone(&self, now: Millis) -> bool {
-        let refused = self.refusals.is_some_and(|refusals| {
+        let refused = self.links.refusals.is_some_and(|refusals| {
             refusals.count >= GONE_REFUSALS && now.since(refusals.since) >= GONE_AFTER
         });
-        refused && self.hung_up && self.inbound.is_none()
+        refused && self.links.hung_up && self.links.inbound.is_none()
     }
 
     /// The flags as they stand in packets; `myself` for the node's own record.
@@ -341,11 +375,11 @@ impl Node {
             (myself, NodeFlags::MYSELF),
             (self.in_handshake(), NodeFlags::HANDSHAKE),
             (!myself && self.address.ip.is_none(), NodeFlags::NOADDR),
-            (self.send_meet, NodeFlags::MEET),
-            (self.is_primary() && self.had_replicas, NodeFlags::MIGRATE_TO),
-            (self.no_failover, NodeFlags::NOFAILOVER),
-            (self.extensions || myself, NodeFlags::EXTENSIONS),
-            (self.light_headers || myself, NodeFlags::LIGHT_HEADERS),
+            (self.handshake.send_meet, NodeFlags::MEET),
+            (self.is_primary() && self.failover.had_replicas, NodeFlags::MIGRATE_TO),
+            (self.failover.no_failover, NodeFlags::NOFAILOVER),
+            (self.dialect.extensions || myself, NodeFlags::EXTENSIONS),
+            (self.dialect.light_headers || myself, NodeFlags::LIGHT_HEADERS),
         ];
         for (set, flag) in table {
             if set {
@@ -371,20 +405,23 @@ impl Node {
         use crate::PreferredEndpoint;
         match config.preferred_endpoint {
             PreferredEndpoint::Ip => self.client_ip_text(way),
-            PreferredEndpoint::Hostname if self.hostname.is_empty() => "?".to_owned(),
-            PreferredEndpoint::Hostname => self.hostname.clone(),
+            PreferredEndpoint::Hostname if self.announced.hostname.is_empty() => "?".to_owned(),
+            PreferredEndpoint::Hostname => self.announced.hostname.clone(),
             PreferredEndpoint::Unknown => String::new(),
         }
     }
 
     /// The IP address that is announced to clients.
     pub(crate) fn client_ip_text(&self, way: ClientWay) -> String {
-        self.for_clients.ip(way).map_or_else(|| self.ip_text(), str::to_owned)
+        self.announced.for_clients.ip(way).map_or_else(|| self.ip_text(), str::to_owned)
     }
 
     /// The port that is announced to clients.
     pub(crate) fn client_port(&self, way: ClientWay) -> u16 {
-        self.for_clients.port(way.tls).unwrap_or_else(|| self.address.client_port(way.tls))
+        self.announced
+            .for_clients
+            .port(way.tls)
+            .unwrap_or_else(|| self.address.client_port(way.tls))
     }
 
     pub(crate) fn ip_text(&self) -> String {

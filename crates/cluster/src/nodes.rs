@@ -49,7 +49,7 @@ impl Nodes {
 
     /// The name of a node as log lines give it: the id, then the human name in brackets.
     pub(crate) fn name_of(&self, id: NodeId) -> String {
-        let human = self.get(id).map_or("", |node| node.human_name.as_str());
+        let human = self.get(id).map_or("", |node| node.announced.human_name.as_str());
         format!("{id} ({human})")
     }
 
@@ -111,8 +111,8 @@ impl Nodes {
         if self.unproven.remove(&id)
             && let Some(node) = self.table.get_mut(&id)
         {
-            node.stage = Stage::Known;
-            node.source = None;
+            node.handshake.stage = Stage::Known;
+            node.handshake.source = None;
         }
     }
 

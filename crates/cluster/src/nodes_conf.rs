@@ -42,7 +42,7 @@ impl Loaded {
     pub(crate) fn fresh(rng: &mut Rng, now: Millis) -> Loaded {
         let mut me = Node::new(rng.node_id(), ShardId(rng.node_id()), now);
         me.role = Role::Primary;
-        me.extensions = true;
+        me.dialect.extensions = true;
         let epochs = Epochs::new(now, Epoch(0), Epoch(0));
         let (open, voting, orphans) = Default::default();
         Loaded { nodes: Nodes::new(me), epochs, open, voting, orphans, fresh: true }
@@ -219,7 +219,7 @@ impl Parser<'_> {
         self.edit(id, |node| {
             node.address.ip = ip;
             node.address.bus_port = bus_port.unwrap_or(default_bus);
-            node.hostname = hostname;
+            node.announced.hostname = hostname;
         });
         let (mut tcp_given, mut tls_given) = (false, false);
         for part in parts {
@@ -246,7 +246,7 @@ impl Parser<'_> {
                 self.with_shard.insert(id);
                 self.edit(id, |node| node.shard = ShardId(shard));
             }
-            "nodename" => self.edit(id, |node| node.human_name = value.to_owned()),
+            "nodename" => self.edit(id, |node| node.announced.human_name = value.to_owned()),
             "tcp-port" => {
                 let port = number(value, "tcp-port")?;
                 self.edit(id, |node| node.address.port = port);
@@ -257,19 +257,19 @@ impl Parser<'_> {
             }
             "client-ipv4" => {
                 number::<Ipv4Addr>(value, name)?;
-                self.edit(id, |node| value.clone_into(&mut node.for_clients.ipv4));
+                self.edit(id, |node| value.clone_into(&mut node.announced.for_clients.ipv4));
             }
             "client-ipv6" => {
                 number::<Ipv6Addr>(value, name)?;
-                self.edit(id, |node| value.clone_into(&mut node.for_clients.ipv6));
+                self.edit(id, |node| value.clone_into(&mut node.announced.for_clients.ipv6));
             }
             "client-tcp-port" => {
                 let port = number(value, name)?;
-                self.edit(id, |node| node.for_clients.port = port);
+                self.edit(id, |node| node.announced.for_clients.port = port);
             }
             "client-tls-port" => {
                 let port = number(value, name)?;
-                self.edit(id, |node| node.for_clients.tls_port = port);
+                self.edit(id, |node| node.announced.for_clients.tls_port = port);
             }
             // Written by other versions; nothing here depends on them.
             _ => {}
@@ -292,7 +292,7 @@ impl Parser<'_> {
                 "fail" => self.edit(id, |node| {
                     node.health = Health::Failed { since: now, gone: false };
                 }),
-                "nofailover" => self.edit(id, |node| node.no_failover = true),
+                "nofailover" => self.edit(id, |node| node.failover.no_failover = true),
                 "noflags" => {}
                 known if FLAG_NAMES.iter().any(|(_, name)| *name == known) => {}
                 unknown => return Err(format!("unknown flag '{unknown}'")),
@@ -310,7 +310,7 @@ impl Parser<'_> {
             return Err("a node replicates itself".to_owned());
         }
         self.edit(id, |node| node.role = Role::Replica { of: Some(primary) });
-        self.edit(primary, |node| node.had_replicas = true);
+        self.edit(primary, |node| node.failover.had_replicas = true);
         Ok(())
     }
 
@@ -318,7 +318,7 @@ impl Parser<'_> {
         let waiting = number::<i64>(ping, "ping time")? != 0;
         let _: i64 = number(pong, "pong time")?;
         let now = self.now.mono;
-        self.edit(id, |node| node.ping_sent = waiting.then_some(now));
+        self.edit(id, |node| node.heartbeat.ping_sent = waiting.then_some(now));
         Ok(())
     }
 
@@ -378,8 +378,8 @@ impl Parser<'_> {
             me.role = Role::Primary;
         }
         me.health = Health::Ok;
-        me.extensions = true;
-        me.ping_sent = None;
+        me.dialect.extensions = true;
+        me.heartbeat.ping_sent = None;
         let mut nodes = Nodes::new(me);
         for node in self.nodes.into_values() {
             nodes.insert(node);

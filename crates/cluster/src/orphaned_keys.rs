@@ -100,8 +100,10 @@ impl OrphanedKeys {
             return SlotSet::EMPTY;
         }
         let mut found = SlotSet::EMPTY;
-        for node in nodes.others().filter(|node| node.slots.meets(left) && !node.is_provisional) {
-            if node.pong_received.is_some_and(|pong| pong > since.plus(SURE_AFTER)) {
+        for node in
+            nodes.others().filter(|node| node.slots.meets(left) && !node.reported.is_provisional)
+        {
+            if node.heartbeat.pong_received.is_some_and(|pong| pong > since.plus(SURE_AFTER)) {
                 found = union(&found, &common(node.slots.set(), left));
             }
         }
@@ -118,7 +120,9 @@ impl OrphanedKeys {
 /// The slots in which MIGRATE may bring keys to this shard.
 fn may_get_keys(nodes: &Nodes, open: &OpenSlots) -> SlotSet {
     match nodes.me().primary().and_then(|id| nodes.get(id)) {
-        Some(primary) if primary.data_received.is_some() && !primary.replicates_open_slots() => {
+        Some(primary)
+            if primary.heartbeat.data_received.is_some() && !primary.replicates_open_slots() =>
+        {
             SlotSet::FULL
         }
         _ => open.imported(),
@@ -138,7 +142,8 @@ mod tests {
         open.import(Slot::from_low_bits(6000), id(2));
         orphans.look(Millis(5000));
         let reply = |nodes: &mut Nodes, byte, at| {
-            nodes.get_mut(id(byte)).expect("it is there").pong_received = Some(Millis(at));
+            nodes.get_mut(id(byte)).expect("it is there").heartbeat.pong_received =
+                Some(Millis(at));
         };
 
         // When others answer questions that may be older, then nothing goes.
@@ -162,7 +167,7 @@ mod tests {
             let (mut nodes, mut orphans) = (three_shards(4), OrphanedKeys::default());
             let primary = nodes.get_mut(id(1)).expect("it is there");
             primary.heard(Millis(1));
-            primary.light_headers = !is_redis;
+            primary.dialect.light_headers = !is_redis;
             orphans.note_imports(&nodes, &OpenSlots::default());
             let others = minus(&SlotSet::FULL, &slots(SLOTS[0].clone()));
             assert_eq!(orphans.retained, if is_redis { others } else { SlotSet::EMPTY });

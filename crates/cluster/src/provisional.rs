@@ -46,7 +46,8 @@ pub(crate) fn epoch_to_reserve(nodes: &Nodes, current: Epoch) -> Epoch {
 
 /// Whether a majority of the voters has seen a higher epoch than this one.
 pub(crate) fn is_passed(nodes: &Nodes, epoch: Epoch) -> bool {
-    let others = nodes.others().filter(|node| node.is_voter() && node.current_epoch > epoch);
+    let others =
+        nodes.others().filter(|node| node.is_voter() && node.reported.current_epoch > epoch);
     others.count() + usize::from(nodes.me().is_voter()) >= nodes.quorum()
 }
 

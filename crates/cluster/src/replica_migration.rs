@@ -58,17 +58,19 @@ fn working_replicas(nodes: &Nodes) -> BTreeMap<NodeId, Vec<NodeId>> {
 fn track_orphans(nodes: &mut Nodes, replicas: &BTreeMap<NodeId, Vec<NodeId>>, now: Millis) {
     for node in nodes.iter_mut() {
         let orphaned = node.is_voter()
-            && node.had_replicas
+            && node.failover.had_replicas
             && !node.has_failed()
             && !replicas.contains_key(&node.id);
-        node.orphaned_since = orphaned.then(|| node.orphaned_since.unwrap_or(now));
+        node.failover.orphaned_since =
+            orphaned.then(|| node.failover.orphaned_since.unwrap_or(now));
     }
 }
 
 fn longest_orphan(nodes: &Nodes, now: Millis) -> Option<NodeId> {
-    let due =
-        |node: &&Node| node.orphaned_since.is_some_and(|since| now.since(since) > ORPHANED_FOR);
-    nodes.others().filter(due).min_by_key(|node| node.orphaned_since).map(|node| node.id)
+    let due = |node: &&Node| {
+        node.failover.orphaned_since.is_some_and(|since| now.since(since) > ORPHANED_FOR)
+    };
+    nodes.others().filter(due).min_by_key(|node| node.failover.orphaned_since).map(|node| node.id)
 }
 
 #[cfg(test)]
@@ -79,7 +81,7 @@ mod tests {
     /// Replica 4 or 5 of primary 1, which has both, beside primary 3, which has lost its own.
     fn spare(me: u8) -> (Nodes, Context) {
         let mut nodes = three_shards(me);
-        node(&mut nodes, 3).had_replicas = true;
+        node(&mut nodes, 3).failover.had_replicas = true;
         (nodes, context())
     }
 

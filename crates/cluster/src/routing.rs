@@ -158,9 +158,9 @@ fn build_view(
         ip: node.address.ip,
         port: node.address.port,
         tls_port: node.address.tls_port,
-        hostname: node.hostname.clone(),
+        hostname: node.announced.hostname.clone(),
         endpoints: [false, true].map(|ipv6| node.endpoint(config, ClientWay { tls: false, ipv6 })),
-        for_clients: node.for_clients.clone(),
+        for_clients: node.announced.for_clients.clone(),
         role: match node.role {
             Role::Replica { of } => ViewRole::Replica(of),
             Role::Primary | Role::Unknown => ViewRole::Primary,

@@ -34,7 +34,7 @@ impl Search {
     pub(crate) fn tick(&mut self, nodes: &Nodes, links: &Links, context: &mut Context) {
         let now = context.now();
         let is_lost = |node: &&Node| {
-            let is_silent = node.ping_sent.is_some_and(|at| now.since(at) >= LOST_AFTER);
+            let is_silent = node.heartbeat.ping_sent.is_some_and(|at| now.since(at) >= LOST_AFTER);
             (is_silent || node.address.ip.is_none()) && links.to(node).is_none()
         };
         let others = || nodes.others().filter(|node| !node.in_handshake());
@@ -44,8 +44,8 @@ impl Search {
             return;
         }
         self.last = Some(now);
-        let named = lost.iter().filter(|node| !node.hostname.is_empty());
-        let names = named.map(|node| (node.hostname.clone(), node.address.bus_port));
+        let named = lost.iter().filter(|node| !node.announced.hostname.is_empty());
+        let names = named.map(|node| (node.announced.hostname.clone(), node.address.bus_port));
         let mut places: Vec<(String, u16)> = names.chain(context.config().seeds.clone()).collect();
         places.sort_unstable();
         places.dedup();
@@ -59,7 +59,7 @@ impl Search {
 pub(crate) fn is_known(nodes: &Nodes, links: &Links, address: SocketAddr) -> bool {
     let is_there = |node: &Node| node.address.bus() == Some(address);
     // The own address is that of before the restart until another node has reached this one.
-    is_there(nodes.me()) && nodes.me().reached
+    is_there(nodes.me()) && nodes.me().links.reached
         || nodes.others().any(|node| is_there(node) && links.to(node).is_some())
 }
 
@@ -90,7 +90,7 @@ mod tests {
         let ids = nodes.other_ids();
         for &other in &ids {
             let node = nodes.get_mut(other).expect("it is one of them");
-            (node.ping_sent, node.address.ip) = (Some(now), Some([10, 0, 0, 1].into()));
+            (node.heartbeat.ping_sent, node.address.ip) = (Some(now), Some([10, 0, 0, 1].into()));
         }
         assert!(places(&mut search, &nodes, &mut context).is_empty(), "they have a second");
 
@@ -98,7 +98,7 @@ mod tests {
         for &other in &ids {
             nodes.get_mut(other).expect("it is one of them").address.ip = None;
         }
-        node(&mut nodes, 1).hostname = "one.example".to_owned();
+        node(&mut nodes, 1).announced.hostname = "one.example".to_owned();
         node(&mut nodes, 1).address.bus_port = 17_001;
         let wanted = ["one.example:17001", "seed:17000"].map(str::to_owned);
         assert_eq!(places(&mut search, &nodes, &mut context), BTreeSet::from(wanted));

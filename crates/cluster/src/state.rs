@@ -163,7 +163,7 @@ fn is_with_us(node: &Node, nodes: &Nodes, context: &Context, is_isolated: bool) 
         return true;
     }
     let (now, limit) = (context.now(), context.config().node_timeout.max(MIN_SILENCE));
-    let is_heard = node.data_received.is_some_and(|at| now.since(at) <= limit);
+    let is_heard = node.heartbeat.data_received.is_some_and(|at| now.since(at) <= limit);
     if nodes.me().is_replica() {
         // It takes no writes, and may have been asleep until now.
         return is_heard || node.is_healthy();
@@ -176,5 +176,5 @@ fn is_with_us(node: &Node, nodes: &Nodes, context: &Context, is_isolated: bool) 
 fn is_isolated(nodes: &Nodes, links: &Links) -> bool {
     let mut others = nodes.others().filter(|node| !node.in_handshake());
     nodes.replicas_of(nodes.my_id()).next().is_some()
-        && others.all(|node| links.to(node).is_none() && node.inbound.is_none())
+        && others.all(|node| links.to(node).is_none() && node.links.inbound.is_none())
 }

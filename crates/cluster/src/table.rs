@@ -100,14 +100,14 @@ mod tests {
             for (start, end, time) in steps {
                 let mut id = NodeId([start; 20]);
                 id.0[19] = end;
-                prop_assert_eq!(table.get(&id).map(|node| &node.created), model.get(&id));
+                prop_assert_eq!(table.get(&id).map(|node| &node.handshake.created), model.get(&id));
                 if time == 0 {
-                    prop_assert_eq!(table.remove(&id).map(|node| node.created), model.remove(&id));
+                    prop_assert_eq!(table.remove(&id).map(|node| node.handshake.created), model.remove(&id));
                 } else {
                     table.insert(Node::new(id, ShardId(id), Millis(time)));
                     model.insert(id, Millis(time));
                 }
-                prop_assert!(table.values().map(|node| (&node.id, &node.created)).eq(&model));
+                prop_assert!(table.values().map(|node| (&node.id, &node.handshake.created)).eq(&model));
             }
         }
     }

@@ -73,7 +73,7 @@ fn member(byte: u8) -> Node {
         node.role = Role::Replica { of: Some(id(1)) };
     } else {
         node.role = Role::Primary;
-        node.had_replicas = byte == 1;
+        node.failover.had_replicas = byte == 1;
         node.config_epoch = Epoch(u64::from(byte));
         node.slots.replace(slots(SLOTS[usize::from(byte) - 1].clone()));
     }
@@ -93,7 +93,7 @@ pub(crate) fn fail(nodes: &mut Nodes, byte: u8, context: &Context) {
 /// A node is heard now, with so much data.
 pub(crate) fn hear(nodes: &mut Nodes, byte: u8, offset: u64, context: &Context) {
     let node = node(nodes, byte);
-    node.offset = Offset(offset);
+    node.reported.offset = Offset(offset);
     node.heard(context.now());
 }
 
@@ -109,7 +109,7 @@ pub(crate) fn header(nodes: &Nodes, byte: u8) -> Header {
         sender: node.id,
         current_epoch: Epoch(5),
         config_epoch: speaks_for.config_epoch,
-        offset: node.offset,
+        offset: node.reported.offset,
         slots: speaks_for.slots.set().clone(),
         primary: node.primary(),
         ip: None,

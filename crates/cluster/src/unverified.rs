@@ -36,10 +36,12 @@ pub(crate) struct Place {
 pub(crate) fn place_for(nodes: &Nodes, source: Source, now: Millis, timeout: u64) -> Place {
     let (mut all, mut of_one, mut stale) = (0, 0, None);
     for node in nodes.unproven() {
-        let Some(other) = node.source.filter(|other| other.is_like(source)) else { continue };
+        let Some(other) = node.handshake.source.filter(|other| other.is_like(source)) else {
+            continue;
+        };
         all += 1;
         of_one += usize::from(other == source);
-        if !node.in_handshake() && now.since(node.created) > timeout {
+        if !node.in_handshake() && now.since(node.handshake.created) > timeout {
             stale = Some(node.id);
         }
     }
@@ -67,15 +69,15 @@ pub(crate) fn handshake_in_progress(nodes: &Nodes, address: &Address) -> bool {
 /// How long to wait before the next attempt to connect to a node: the longer, the longer an
 /// unproven one has not been there.
 pub(crate) fn pause_before_retry(node: &Node, now: Millis, shortest: u64) -> u64 {
-    let age = now.since(node.created);
+    let age = now.since(node.handshake.created);
     if node.is_unproven() { age.clamp(shortest, LONGEST_PAUSE) } else { shortest }
 }
 
 /// Whether a node that this one has met, but that has not opened a link in return, is due for
 /// another MEET: it has had no place for one more unverified node. It gets them later and later.
 pub(crate) fn is_due_for_meet(node: &Node, now: Millis, longest: u64) -> bool {
-    let pause = (now.since(node.created) / 2).clamp(FIRST_PAUSE, longest);
-    node.met_at.is_some_and(|at| now.since(at) >= pause)
+    let pause = (now.since(node.handshake.created) / 2).clamp(FIRST_PAUSE, longest);
+    node.handshake.met_at.is_some_and(|at| now.since(at) >= pause)
 }
 
 /// The link from a node has ended. If it had only one packet in about a handshake's `timeout`, that
@@ -83,8 +85,8 @@ pub(crate) fn is_due_for_meet(node: &Node, now: Millis, longest: u64) -> bool {
 /// knows this one pings it within half of that time. So only a CLUSTER FORGET before its first
 /// such ping can be mistaken for that.
 pub(crate) fn note_lost_return(node: &mut Node, now: Millis, timeout: u64) {
-    if node.returned_at.take().is_some_and(|at| now.since(at) >= timeout / 4 * 3) {
-        node.met_at = Some(now);
+    if node.handshake.returned_at.take().is_some_and(|at| now.since(at) >= timeout / 4 * 3) {
+        node.handshake.met_at = Some(now);
     }
 }
 
@@ -98,7 +100,7 @@ mod tests {
         let mut nodes = Nodes::new(Node::new(id(0), ShardId(id(0)), Millis(0)));
         for (index, source) in sources.enumerate() {
             let mut node = Node::new(id(index + 1), ShardId(id(0)), Millis(index as u64));
-            node.source = Some(source);
+            node.handshake.source = Some(source);
             nodes.insert(node);
         }
         nodes

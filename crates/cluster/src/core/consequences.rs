@@ -29,7 +29,7 @@ impl Cluster {
 
     pub(super) fn close_links(&mut self, id: NodeId, to: bool, from: bool) {
         let Some(node) = self.nodes.get(id) else { return };
-        let links = [node.link.filter(|_| to), node.inbound.filter(|_| from)];
+        let links = [node.links.outbound.filter(|_| to), node.links.inbound.filter(|_| from)];
         links.into_iter().flatten().for_each(|link| self.close_link(link));
     }
 
@@ -37,10 +37,10 @@ impl Cluster {
     pub(super) fn link_connected(&mut self, link: LinkId, local: SocketAddr) {
         let Some(id) = self.links.connected(link, local) else { return };
         let Some(node) = self.nodes.get_mut(id) else { return };
-        node.refusals = None;
-        let kind = if node.send_meet { PingKind::Meet } else { PingKind::Ping };
-        if node.send_meet {
-            node.met_at = Some(self.context.now());
+        node.links.refusals = None;
+        let kind = if node.handshake.send_meet { PingKind::Meet } else { PingKind::Ping };
+        if node.handshake.send_meet {
+            node.handshake.met_at = Some(self.context.now());
         }
         self.send_ping(link, kind);
     }
@@ -129,7 +129,7 @@ impl Cluster {
     pub(super) fn ask_former_owners(&mut self) {
         self.outbid_claimants();
         for id in self.open.former_owners() {
-            if self.nodes.get(id).is_some_and(|node| node.ping_sent.is_none()) {
+            if self.nodes.get(id).is_some_and(|node| node.heartbeat.ping_sent.is_none()) {
                 self.ping(id);
             }
         }
@@ -167,7 +167,8 @@ impl Cluster {
         self.open.resume_unclaimed(&self.nodes);
         // A primary that was never heard may be a Redis, whose imported keys would pass for
         // orphaned keys.
-        let is_known = |node: &Node| node.replicates_open_slots() || node.data_received.is_some();
+        let is_known =
+            |node: &Node| node.replicates_open_slots() || node.heartbeat.data_received.is_some();
         if self.nodes.get(former).is_some_and(is_known) {
             self.orphans.look(self.context.now());
         }

@@ -130,7 +130,7 @@ impl Cluster {
         }
         let sources = self.open.provisional.sources.ids();
         let is_asked = |node: &Node| node.is_voter() || sources.contains(&node.id);
-        self.ping_all(|node| is_asked(node) && node.ping_sent.is_none());
+        self.ping_all(|node| is_asked(node) && node.heartbeat.ping_sent.is_none());
         self.open.provisional.is_withdrawn |= self.ownership().is_beaten_by_claimant();
         let (claim, mine) = (&self.open.provisional, self.nodes.me().config_epoch);
         // An UPDATE about a node itself makes it claim the slots, by this epoch.
@@ -241,13 +241,14 @@ impl Cluster {
         }
         let own = self.nodes.me().is_voter().then_some(now.mono);
         let voters = self.nodes.others().filter(|node| node.is_voter());
-        let mut replies: Vec<_> = voters.filter_map(|node| node.pong_received).chain(own).collect();
+        let mut replies: Vec<_> =
+            voters.filter_map(|node| node.heartbeat.pong_received).chain(own).collect();
         replies.sort_unstable();
         replies.into_iter().nth_back(self.nodes.quorum() - 1)
     }
 
     /// When a node last answered a ping, by the monotonic clock; `None`: never.
     pub fn replied_at(&self, node: NodeId) -> Option<Millis> {
-        self.nodes.get(node)?.pong_received
+        self.nodes.get(node)?.heartbeat.pong_received
     }
 }

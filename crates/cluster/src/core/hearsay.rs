@@ -36,7 +36,7 @@ impl Cluster {
     /// Whether the sender of this entry may know better where the node is. After a restart the
     /// addresses of nodes.conf may be old ones, so a timeout is not waited for.
     fn is_lost(&self, node: &Node, entry: &Gossip) -> bool {
-        let was_never_reached = !node.reached && self.links.to(node).is_none();
+        let was_never_reached = !node.links.reached && self.links.to(node).is_none();
         let replies_to_sender = entry.ping_sent == 0 && entry.pong_received != 0;
         !node.is_healthy() || node.address.ip.is_none() || was_never_reached && replies_to_sender
     }
@@ -65,7 +65,7 @@ impl Cluster {
         }
         let shard = ShardId(self.context.rng().node_id());
         let mut node = Node::new(entry.node, shard, now);
-        node.source = Some(source);
+        node.handshake.source = Some(source);
         node.address = address_in(entry, self.context.config());
         node.role = Role::from_flags(entry.flags);
         if entry.flags.contains(NodeFlags::FAIL) {
@@ -96,13 +96,14 @@ impl Cluster {
         }
         let Some(node) = self.nodes.get_mut(sender) else { return };
         // Nodes with light headers leave the shard out of their first pings only.
-        node.names_no_shard = shard.is_none() && !node.light_headers;
+        node.dialect.names_no_shard = shard.is_none() && !node.dialect.light_headers;
         if has_extensions {
-            node.zone = zone;
+            node.announced.zone = zone;
         }
-        let known = (&node.hostname, &node.human_name, &node.for_clients);
+        let known =
+            (&node.announced.hostname, &node.announced.human_name, &node.announced.for_clients);
         if has_extensions && known != (&hostname, &human_name, &for_clients) {
-            (node.hostname, node.human_name, node.for_clients) =
+            (node.announced.hostname, node.announced.human_name, node.announced.for_clients) =
                 (hostname, human_name, for_clients);
             if !node.slots.is_empty() {
                 // Redirections must name the address that CLUSTER SLOTS shows from now on.
@@ -122,7 +123,8 @@ impl Cluster {
         let primary = self.nodes.get(sender).and_then(Node::primary);
         let primary = primary.and_then(|id| self.nodes.get(id));
         let may_name_none = |primary: &Node| {
-            primary.names_no_shard || primary.data_received.is_none() && !primary.is_unproven()
+            primary.dialect.names_no_shard
+                || primary.heartbeat.data_received.is_none() && !primary.is_unproven()
         };
         let named = named.filter(|_| !primary.is_some_and(may_name_none));
         if let Some(shard) = named.or(primary.map(|primary| primary.shard))

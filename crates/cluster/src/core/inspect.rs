@@ -120,7 +120,7 @@ impl Cluster {
 
     /// Whether a node takes over only on an operator's command (`cluster-replica-no-failover`).
     pub fn is_barred(&self, id: NodeId) -> bool {
-        self.nodes.get(id).is_some_and(|node| node.no_failover)
+        self.nodes.get(id).is_some_and(|node| node.failover.no_failover)
     }
 
     /// This node's replica whose clients' port is at this address.

@@ -264,17 +264,17 @@ impl Cluster {
         if let Ok(ip) = config.announce_ip.parse() {
             me.address.ip = Some(ip);
         }
-        me.for_clients = config.announce_client;
-        me.hostname = config.announce_hostname;
-        if me.hostname.is_empty() {
+        me.announced.for_clients = config.announce_client;
+        me.announced.hostname = config.announce_hostname;
+        if me.announced.hostname.is_empty() {
             crate::node::host_name(&config.announce_ip)
                 .unwrap_or_default()
-                .clone_into(&mut me.hostname);
+                .clone_into(&mut me.announced.hostname);
         }
-        me.human_name = config.announce_human_nodename;
-        me.zone = config.availability_zone;
+        me.announced.human_name = config.announce_human_nodename;
+        me.announced.zone = config.availability_zone;
         // Nobody is to wait for a replica of which it is not known yet what it has.
-        me.no_failover = config.replica_no_failover || self.lost_data.is_loading();
+        me.failover.no_failover = config.replica_no_failover || self.lost_data.is_loading();
     }
 
     /// A name stands for these addresses of the bus: nodes that are lost may be there.
@@ -355,7 +355,7 @@ impl Cluster {
         for node in self.nodes.iter() {
             assert!(node.slots.is_empty() || !node.is_replica(), "a replica owns slots: {node:?}");
             assert!(node.config_epoch <= self.epochs.current(), "an epoch beyond the current one");
-            for link in [node.link, node.inbound].into_iter().flatten() {
+            for link in [node.links.outbound, node.links.inbound].into_iter().flatten() {
                 let owner = self.links.node_of(link);
                 assert_eq!(owner, Some(node.id), "link {link:?} does not know its node");
             }

@@ -107,7 +107,7 @@ impl Cluster {
         let settled =
             bound.and_then(|id| self.nodes.get_mut(id)).filter(|node| !node.in_handshake());
         if let Some(node) = settled {
-            node.returned_at.take_if(|_| node.inbound == Some(link));
+            node.handshake.returned_at.take_if(|_| node.links.inbound == Some(link));
             // Another node may listen where it was.
             return (node.id == header.sender).then_some(node.id);
         }
@@ -202,12 +202,12 @@ impl Cluster {
         let heard = self.attention.hearing_time(self.context.now());
         let Some(node) = self.nodes.get_mut(sender) else { return };
         node.heard(heard);
-        node.extensions |= header.message_flags.contains(MessageFlags::EXT_DATA);
-        node.light_headers = header.flags.contains(NodeFlags::LIGHT_HEADERS);
+        node.dialect.extensions |= header.message_flags.contains(MessageFlags::EXT_DATA);
+        node.dialect.light_headers = header.flags.contains(NodeFlags::LIGHT_HEADERS);
         if node.in_handshake() {
             return;
         }
-        node.offset = header.offset;
+        node.reported.offset = header.offset;
         self.ownership().take_epochs(sender, header);
         if header.message_flags.contains(MessageFlags::PAUSED) {
             self.primary_has_paused(sender, header.offset);
@@ -251,10 +251,10 @@ impl Cluster {
         }
         if let Some(id) = sender {
             if let Some(node) = self.nodes.get_mut(id) {
-                node.no_failover = header.flags.contains(NodeFlags::NOFAILOVER);
-                node.is_provisional = is_provisional;
-                node.is_loading =
-                    node.no_failover && header.message_flags.contains(MessageFlags::LOADING);
+                node.failover.no_failover = header.flags.contains(NodeFlags::NOFAILOVER);
+                node.reported.is_provisional = is_provisional;
+                node.reported.is_loading =
+                    node.failover.no_failover && header.message_flags.contains(MessageFlags::LOADING);
             }
             if kind == PingKind::Ping {
                 self.membership().take_address(id, link, header);

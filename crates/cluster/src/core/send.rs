@@ -22,9 +22,14 @@ impl Cluster {
         let now = self.context.now();
         let node = self.links.node_of(link);
         let extensions = match node.and_then(|id| self.nodes.get(id)) {
-            Some(node) if node.extensions => {
+            Some(node) if node.dialect.extensions => {
                 // A node that supports light headers speaks Valkey's dialect.
-                gossip::extensions(self.nodes.me(), &self.forgotten, now, node.light_headers)
+                gossip::extensions(
+                    self.nodes.me(),
+                    &self.forgotten,
+                    now,
+                    node.dialect.light_headers,
+                )
             }
             _ => Vec::new(),
         };
@@ -56,7 +61,7 @@ impl Cluster {
             && let (LinkId::Outgoing(_), Some(node)) = (link, node)
             && let Some(node) = self.nodes.get_mut(node)
         {
-            node.ping_sent.get_or_insert(now);
+            node.heartbeat.ping_sent.get_or_insert(now);
         }
         // A stranger has no use for it: it does not believe a node that it does not know.
         let is_stranger = node.and_then(|id| self.nodes.get(id)).is_none_or(Node::in_handshake);
@@ -123,8 +128,8 @@ impl Cluster {
     pub(super) fn publish(&mut self, channel: Vec<u8>, message: Vec<u8>, sharded: bool) {
         let shard = self.nodes.me().shard;
         let is_wanted = |node: &Node| !sharded || node.shard == shard;
-        let light = self.targets(|node| is_wanted(node) && node.light_headers);
-        let full = self.targets(|node| is_wanted(node) && !node.light_headers);
+        let light = self.targets(|node| is_wanted(node) && node.dialect.light_headers);
+        let full = self.targets(|node| is_wanted(node) && !node.dialect.light_headers);
         let publish = Publish { sharded, channel, message };
         if !full.is_empty() {
             let packet = self.packet(Body::Publish(publish.clone()), MessageFlags::default());

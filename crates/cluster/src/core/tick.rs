@@ -51,7 +51,7 @@ impl Cluster {
 
     /// The nodes that may be due for a connection, or for the end of their handshake.
     fn unconnected(&self) -> Vec<NodeId> {
-        let is_due = |node: &&Node| node.link.is_none() || node.in_handshake();
+        let is_due = |node: &&Node| node.links.outbound.is_none() || node.in_handshake();
         self.nodes.others().filter(is_due).map(|node| node.id).collect()
     }
 
@@ -61,8 +61,8 @@ impl Cluster {
         let now = self.context.now();
         let shortest = self.context.config().node_timeout / 4;
         let is_due = |node: &&Node| {
-            let is_old = node.pong_received.is_none_or(|pong| now.since(pong) > shortest);
-            is_old || node.ping_sent.is_some() || node.met_at.is_some()
+            let is_old = node.heartbeat.pong_received.is_none_or(|pong| now.since(pong) > shortest);
+            is_old || node.heartbeat.ping_sent.is_some() || node.handshake.met_at.is_some()
         };
         self.nodes.others().filter(is_due).map(|node| node.id).collect()
     }
@@ -94,9 +94,9 @@ impl Cluster {
         let now = self.context.now();
         let Some(node) = self.nodes.get(id) else { return };
         let timeout = handshake_timeout(self.context.config());
-        if node.in_handshake() && now.since(node.created) > timeout {
+        if node.in_handshake() && now.since(node.handshake.created) > timeout {
             self.remove_node(id);
-        } else if node.link.is_none() && now >= node.retry_at {
+        } else if node.links.outbound.is_none() && now >= node.links.retry_at {
             self.open_link(id);
         }
     }
@@ -110,11 +110,14 @@ impl Cluster {
         for _ in 0..RANDOM_PING_CHOICE {
             let id = ids[self.context.rng().below(ids.len() as u64) as usize];
             let Some(node) = self.nodes.get(id) else { continue };
-            if node.in_handshake() || node.ping_sent.is_some() || self.links.to(node).is_none() {
+            if node.in_handshake()
+                || node.heartbeat.ping_sent.is_some()
+                || self.links.to(node).is_none()
+            {
                 continue;
             }
-            if oldest.is_none_or(|(pong, _)| node.pong_received < pong) {
-                oldest = Some((node.pong_received, id));
+            if oldest.is_none_or(|(pong, _)| node.heartbeat.pong_received < pong) {
+                oldest = Some((node.heartbeat.pong_received, id));
             }
         }
         if let Some((_, id)) = oldest {
@@ -141,24 +144,25 @@ impl Cluster {
         let (now, timeout) = (self.context.now(), self.context.config().node_timeout);
         if node.address.ip.is_none() {
             // Another node has its address, so it cannot be pinged. If it lives, it pings us.
-            let silent_for = now.since(node.data_received.unwrap_or(node.created));
+            let silent_for =
+                now.since(node.heartbeat.data_received.unwrap_or(node.handshake.created));
             if silent_for > timeout && self.attention.may_suspect(now) {
                 self.suspect(id, false);
             }
             return;
         }
-        let pong_age = node.pong_received.map_or(u64::MAX, |pong| now.since(pong));
-        if node.ping_sent.is_none() && pong_age > self.ping_interval(node) {
+        let pong_age = node.heartbeat.pong_received.map_or(u64::MAX, |pong| now.since(pong));
+        if node.heartbeat.ping_sent.is_none() && pong_age > self.ping_interval(node) {
             self.ping(id);
             return;
         }
         self.introduce_again(id);
         let Some(node) = self.nodes.get(id) else { return };
-        let link = node.link.and_then(|link| self.links.get(link));
+        let link = node.links.outbound.and_then(|link| self.links.get(link));
         match silence_of(node, link, &self.attention, (now, timeout)) {
             Silence::No => {}
             Silence::Reconnect => {
-                if let Some(link) = node.link {
+                if let Some(link) = node.links.outbound {
                     self.close_link(link);
                     self.open_link(id);
                 }
@@ -174,7 +178,7 @@ impl Cluster {
         let Some(link) = self.link_to(id) else { return };
         let Some(node) = self.nodes.get_mut(id) else { return };
         if is_due_for_meet(node, now, longest) {
-            node.met_at = Some(now);
+            node.handshake.met_at = Some(now);
             self.send_ping(link, PingKind::Meet);
         }
     }

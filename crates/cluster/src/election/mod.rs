@@ -152,7 +152,8 @@ impl Candidacy<'_> {
             return None;
         }
         // Old data is better than what a primary has that asks to be replaced.
-        let is_wanted = gives_way(node, self.context.now()) && self.progress.offset() > node.offset;
+        let is_wanted =
+            gives_way(node, self.context.now()) && self.progress.offset() > node.reported.offset;
         if self.data_is_too_old() && !is_wanted {
             self.complain(
                 "Disconnected from primary for longer than allowed. Please check the \
@@ -218,9 +219,9 @@ impl Candidacy<'_> {
         let mine = (std::cmp::Reverse(self.progress.offset()), me);
         let better = |node: &&Node| {
             node.id != me
-                && !node.no_failover
+                && !node.failover.no_failover
                 && !node.has_failed()
-                && (std::cmp::Reverse(node.offset), node.id) < mine
+                && (std::cmp::Reverse(node.reported.offset), node.id) < mine
         };
         self.nodes.replicas_of(primary).filter(better).count() as u64
     }
@@ -306,10 +307,10 @@ pub(crate) fn better_replica(
     let better = |node: &&Node| {
         node.id != candidate
             && node.id != nodes.my_id()
-            && node.offset > offset
+            && node.reported.offset > offset
             && node.is_healthy()
-            && !node.no_failover
-            && node.data_received.is_some_and(|heard| heard >= since)
+            && !node.failover.no_failover
+            && node.heartbeat.data_received.is_some_and(|heard| heard >= since)
     };
     nodes.replicas_of(primary).find(better).map(|node| node.id)
 }

@@ -75,7 +75,7 @@ fn the_delay_grows_with_the_rank() {
     let cases = [(100, 50, 150..300), (100, 100, 150..300), (100, 150, 550..700)];
     for (mine, theirs, expected) in cases {
         let mut replica = Replica::orphaned(mine);
-        node(&mut replica.nodes, 5).offset = Offset(theirs);
+        node(&mut replica.nodes, 5).reported.offset = Offset(theirs);
         assert_eq!(replica.proceed(), Move::NotifyReplicasOf(id(1)));
         let delay = replica.due_in();
         assert!(expected.contains(&delay), "{mine} beside {theirs}: {delay} ms");
@@ -101,10 +101,10 @@ fn a_competitor_that_turns_out_to_have_more_goes_first() {
     let mut replica = Replica::orphaned(100);
     let _ = replica.proceed();
     let before = replica.due_in();
-    node(&mut replica.nodes, 5).offset = Offset(101);
+    node(&mut replica.nodes, 5).reported.offset = Offset(101);
     assert_eq!(replica.proceed(), Move::Wait);
     assert_eq!(replica.due_in(), before + FAST_DELAY.per_rank);
-    node(&mut replica.nodes, 5).no_failover = true;
+    node(&mut replica.nodes, 5).failover.no_failover = true;
     assert_eq!(replica.proceed(), Move::Wait);
     assert_eq!(replica.due_in(), before);
 }
@@ -124,7 +124,7 @@ fn a_better_replica_that_lives_is_waited_for_but_not_for_ever() {
 
     // One that was not heard since the failure may be dead.
     let mut replica = Replica::orphaned(100);
-    node(&mut replica.nodes, 5).offset = Offset(200);
+    node(&mut replica.nodes, 5).reported.offset = Offset(200);
     let _ = replica.proceed();
     assert_eq!(replica.proceed_when_due(), Move::AskForVotes);
 }

@@ -129,14 +129,14 @@ impl FailureDetection<'_> {
         // A node that speaks of its own failure is not going to serve.
         let is_self_reported = sender == failing;
         if is_self_reported && let Some(node) = self.nodes.get_mut(failing) {
-            node.gave_way_at = Some(self.context.now());
+            node.failover.gave_way_at = Some(self.context.now());
         }
         let Some(node) = self.nodes.get(failing) else { return Finding::Nothing };
         if failing == self.nodes.my_id() || node.has_failed() {
             return Finding::Nothing;
         }
         let seen_gone = node.health == Health::Suspected { gone: true }
-            || (node.refusals.is_some() && node.hung_up);
+            || (node.links.refusals.is_some() && node.links.hung_up);
         let gone = is_self_reported || seen_gone;
         let (from, about) = (self.nodes.name_of(sender), self.nodes.name_of(failing));
         let text = format!("FAIL message received from {from} about {about}");
@@ -185,9 +185,9 @@ pub(crate) fn silence_of(
     attention: &Attention,
     (now, timeout): (Millis, u64),
 ) -> Silence {
-    let Some(pinged) = node.ping_sent else { return Silence::No };
+    let Some(pinged) = node.heartbeat.ping_sent else { return Silence::No };
     let ping_age = now.since(pinged);
-    let heard_age = node.data_received.map_or(ping_age, |heard| now.since(heard));
+    let heard_age = node.heartbeat.data_received.map_or(ping_age, |heard| now.since(heard));
     let silent_for = heard_age.min(ping_age);
     if silent_for > timeout && node.is_healthy() && attention.may_suspect(now) {
         return Silence::Suspect;

@@ -138,7 +138,7 @@ fn silence_counts_from_the_ping_that_waits() {
     for (pinged, heard, expected) in cases {
         let node = node(&mut nodes, 1);
         let ago = |age: Option<u64>| age.map(|age| Millis(now - age));
-        (node.ping_sent, node.data_received) = (ago(pinged), ago(heard));
+        (node.heartbeat.ping_sent, node.heartbeat.data_received) = (ago(pinged), ago(heard));
         let link = links.get(LinkId::Outgoing(0));
         let silence = silence_of(node, link, &attention, (Millis(now), TIMEOUT));
         assert_eq!(silence, expected, "pinged {pinged:?}, heard {heard:?}");

@@ -61,7 +61,7 @@ impl Ownership<'_> {
         // An election has one winner. The former primary may have taken the same epoch by itself.
         let me = self.nodes.me();
         let has_replaced_me =
-            node.is_replica_of(me.id) && me.elected_in != Some(header.config_epoch);
+            node.is_replica_of(me.id) && me.failover.elected_in != Some(header.config_epoch);
         match header.primary {
             None => self.make_primary(sender),
             Some(primary) => return self.take_replica_role(sender, primary, header.config_epoch),
@@ -109,7 +109,7 @@ impl Ownership<'_> {
         let Some(node) = self.nodes.get(sender) else { return Vec::new() };
         let is_newcomer = node.slots.is_empty()
             && node.primary().is_none()
-            && !node.had_replicas
+            && !node.failover.had_replicas
             && claimed != self.nodes.my_id();
         // A node that has not announced its role yet may have been given slots by a command.
         if !node.is_replica() {
@@ -246,7 +246,7 @@ impl Ownership<'_> {
     /// A node is a primary from now on. Its slots do not change.
     fn make_primary(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get_mut(id).filter(|node| !node.is_primary()) else { return };
-        node.had_replicas |= node.primary().is_some();
+        node.failover.had_replicas |= node.primary().is_some();
         let is_new = node.role == Role::Unknown && id != self.nodes.my_id();
         if let Some(node) = self.nodes.get_mut(id) {
             node.role = Role::Primary;
@@ -278,7 +278,7 @@ impl Ownership<'_> {
         let (name, of) = (self.nodes.name_of(replica), self.nodes.name_of(primary));
         self.context.log(LogLevel::Notice, format!("Node {name} is now a replica of node {of}"));
         if let Some(node) = self.nodes.get_mut(primary) {
-            node.had_replicas = true;
+            node.failover.had_replicas = true;
         }
         if let Some(shard) = self.nodes.get(primary).map(|node| node.shard) {
             self.nodes.set_shard(replica, shard);
@@ -315,7 +315,7 @@ impl Ownership<'_> {
             self.nodes.set_shard(me, shard);
         }
         if let Some(node) = self.nodes.get_mut(primary) {
-            node.had_replicas = true;
+            node.failover.had_replicas = true;
         }
         self.context.changed_durably();
         Outcome::NowReplica
@@ -326,7 +326,7 @@ impl Ownership<'_> {
     pub(crate) fn replace_primary(&mut self, elected_in: Option<Epoch>) -> Option<NodeId> {
         let me = self.nodes.me_mut();
         if let Some(epoch) = elected_in.filter(|epoch| me.config_epoch < *epoch) {
-            (me.config_epoch, me.elected_in) = (epoch, elected_in);
+            (me.config_epoch, me.failover.elected_in) = (epoch, elected_in);
             let text = format!("configEpoch set to {epoch} after successful failover");
             self.context.log(LogLevel::Notice, text);
         }
@@ -345,7 +345,7 @@ impl Ownership<'_> {
         let collides = self.nodes.get(sender).is_some_and(|node| node.is_primary())
             && me.is_primary()
             && epoch == me.config_epoch;
-        let may_be_replaced = self.is_behind && me.is_voter() && me.had_replicas;
+        let may_be_replaced = self.is_behind && me.is_voter() && me.failover.had_replicas;
         if !collides || sender <= me.id || may_be_replaced || self.open.provisional.is_open() {
             return;
         }
@@ -411,7 +411,7 @@ impl Ownership<'_> {
 
     fn become_empty_primary(&mut self) {
         let me = self.nodes.me_mut();
-        me.had_replicas = false;
+        me.failover.had_replicas = false;
         me.role = Role::Primary;
         self.context.push(Effect::DropAllKeys);
         *self.open = OpenSlots::default();
@@ -428,7 +428,7 @@ impl Ownership<'_> {
         let Some(node) = self.nodes.get_mut(sender) else { return };
         let is_claim = header.primary.is_none() && header.config_epoch > node.config_epoch;
         let is_newcomer = node.config_epoch == Epoch(0) && node.slots.is_empty();
-        node.current_epoch = header.current_epoch;
+        node.reported.current_epoch = header.current_epoch;
         if is_claim {
             node.config_epoch = header.config_epoch;
         }

@@ -459,7 +459,7 @@ fn an_old_packet_of_a_new_owner_does_not_release_its_slot() {
 fn a_node_that_may_have_been_replaced_lets_an_epoch_collision_wait() {
     for is_behind in [false, true] {
         let mut owner = Owner::new(1);
-        owner.nodes.me_mut().had_replicas = true;
+        owner.nodes.me_mut().failover.had_replicas = true;
         Ownership { is_behind, ..owner.borrow() }.resolve_epoch_collision(id(2), Epoch(1));
         assert_eq!(owner.nodes.me().config_epoch == Epoch(1), is_behind);
     }

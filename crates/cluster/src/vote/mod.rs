@@ -156,7 +156,7 @@ impl Voter<'_> {
         }
         self.epochs.vote();
         if let Some(node) = self.nodes.get_mut(primary) {
-            node.voted = Some((self.context.now(), node.config_epoch));
+            node.failover.voted = Some((self.context.now(), node.config_epoch));
         }
         self.note_vote(candidate, header);
         self.context.changed_durably();
@@ -241,7 +241,7 @@ impl Voter<'_> {
         let pause = self.context.config().node_timeout.saturating_mul(VOTE_PAUSE);
         // The pause gives the winner time to tell everybody. A primary whose epoch has grown since
         // has been replaced and was elected again, so the vote before is over.
-        let voted = primary.voted.filter(|(_, epoch)| primary.config_epoch <= *epoch);
+        let voted = primary.failover.voted.filter(|(_, epoch)| primary.config_epoch <= *epoch);
         let age = voted.map(|(at, _)| self.context.now().since(at));
         // A candidate that asks again has not won. Voters that took turns would never elect it.
         let mut voted_for = self.voting.cast.iter().rev().map(|vote| vote.candidate);

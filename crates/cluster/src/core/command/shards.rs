@@ -14,7 +14,7 @@ fn integer(number: impl Into<i64>) -> Value {
 
 impl Cluster {
     fn offset_of(&self, node: &Node) -> u64 {
-        if node.id == self.id() { self.progress.offset().0 } else { node.offset.0 }
+        if node.id == self.id() { self.progress.offset().0 } else { node.reported.offset.0 }
     }
 
     /// Whether a replica has data to read: it has applied something, or there was nothing to apply.
@@ -64,11 +64,11 @@ fn slots_node(cluster: &Cluster, node: &Node, context: &CommandContext<'_>) -> V
     if preferred != PreferredEndpoint::Ip {
         others.push((Value::bulk("ip"), Value::bulk(node.client_ip_text(context.way))));
     }
-    if preferred != PreferredEndpoint::Hostname && !node.hostname.is_empty() {
-        others.push((Value::bulk("hostname"), Value::bulk(node.hostname.as_str())));
+    if preferred != PreferredEndpoint::Hostname && !node.announced.hostname.is_empty() {
+        others.push((Value::bulk("hostname"), Value::bulk(node.announced.hostname.as_str())));
     }
-    if !node.zone.is_empty() {
-        others.push((Value::bulk("availability-zone"), Value::bulk(node.zone.as_str())));
+    if !node.announced.zone.is_empty() {
+        others.push((Value::bulk("availability-zone"), Value::bulk(node.announced.zone.as_str())));
     }
     Value::Array(vec![
         cluster.endpoint_value(node, context.way),
@@ -108,13 +108,13 @@ fn shards_node(cluster: &Cluster, node: &Node, way: ClientWay) -> Value {
     let Address { port, tls_port, .. } = node.address;
     for (name, port, tls) in [("port", port, false), ("tls-port", tls_port, true)] {
         if port != 0 {
-            field(name, integer(node.for_clients.port(tls).unwrap_or(port)));
+            field(name, integer(node.announced.for_clients.port(tls).unwrap_or(port)));
         }
     }
     field("ip", Value::bulk(node.client_ip_text(way)));
     field("endpoint", Value::bulk(node.endpoint(cluster.context.config(), way)));
-    if !node.hostname.is_empty() {
-        field("hostname", Value::bulk(node.hostname.as_str()));
+    if !node.announced.hostname.is_empty() {
+        field("hostname", Value::bulk(node.announced.hostname.as_str()));
     }
     field("role", Value::bulk(if node.is_replica() { "replica" } else { "master" }));
     let offset = i64::try_from(cluster.offset_of(node)).unwrap_or(i64::MAX);
@@ -127,8 +127,8 @@ fn shards_node(cluster: &Cluster, node: &Node, way: ClientWay) -> Value {
         "online"
     };
     field("health", Value::bulk(health));
-    if !node.zone.is_empty() {
-        field("availability-zone", Value::bulk(node.zone.as_str()));
+    if !node.announced.zone.is_empty() {
+        field("availability-zone", Value::bulk(node.announced.zone.as_str()));
     }
     Value::Map(fields)
 }
