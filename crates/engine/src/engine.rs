@@ -1,5 +1,11 @@
 //! The engine: everything that commands share.
 
+use crate::keys::KeyRemoval;
+use crate::migration::Migrations;
+use crate::observe::peak::MemoryMarks;
+use crate::push::Push;
+use crate::script::Scripting;
+use crate::wait::Waits;
 use crate::{Clients, Host, Mode, Stats};
 use arc_swap::ArcSwap;
 use sha2::{Digest, Sha256};
@@ -39,32 +45,18 @@ pub struct Engine {
     pub started: Millis,
     /// The name of this run of the server, as INFO shows it.
     pub run_id: ReplId,
-    /// Whether expired keys are looked for (DEBUG SET-ACTIVE-EXPIRE).
-    pub(crate) active_expiry: AtomicBool,
-    /// Bytes from which a list's element has a node for itself (DEBUG QUICKLIST-PACKED-THRESHOLD);
-    /// 0: as configured.
-    pub(crate) list_packed_threshold: AtomicUsize,
-    /// DEBUG SET-SKIP-CHECKSUM-VALIDATION: RESTORE takes payloads with wrong checksums.
-    pub(crate) skip_checksums: AtomicBool,
+    pub(crate) debug: DebugSwitches,
     /// The last snapshot that was loaded has come from Redis. So the data may go back there.
     pub is_of_redis: AtomicBool,
-    pub(crate) slot_offsets: crate::wait::durable::SlotOffsets,
-    pub(crate) pause: crate::wait::pause::Pause,
-    pub(crate) blocking: crate::wait::blocking::Blocking,
-    pub(crate) cleanups: crate::wait::cleanup::CleanupQueue,
-    pub(crate) events: crate::push::events::Sink,
-    /// The subscriptions, and the messages in flight.
-    pub pubsub: crate::PubSub,
-    pub(crate) tracking: crate::push::tracking::Tracking,
+    pub(crate) waits: Waits,
+    /// The sources of messages that clients get unasked.
+    pub push: Push,
     /// Stands in where no client is.
     pub(crate) nobody: Arc<crate::ClientInfo>,
-    pub(crate) replica_keys: crate::keys::replica_keys::ReplicaKeys,
-    pub(crate) held_keys: crate::migration::by_key::HeldKeys,
-    /// Slots that move as a whole.
-    pub slot_migrations: crate::SlotMigrations,
-    pub(crate) eviction: crate::keys::evict::Eviction,
-    pub(crate) scripts: crate::script::Scripts,
-    pub(crate) functions: crate::script::Functions,
+    pub(crate) keys: KeyRemoval,
+    /// The keys and slots that move between nodes.
+    pub migration: Migrations,
+    pub(crate) scripting: Scripting,
     pub(crate) acl: crate::client::acl::Acl,
     pub(crate) observed: crate::observe::Observed,
     /// The names of commands here; `None`: as in the table.
@@ -75,10 +67,18 @@ pub struct Engine {
     mode: AtomicU32,
     host: OnceLock<Arc<dyn Host>>,
     random: AtomicU64,
-    /// The time of the last look at it by any thread, Unix ms, and the peak of used memory.
-    pub(crate) peak_memory: AtomicU64,
-    /// Bytes in use when the engine was made, before there were clients and data.
-    pub(crate) startup_memory: u64,
+    pub(crate) memory: MemoryMarks,
+}
+
+/// The switches of DEBUG.
+pub(crate) struct DebugSwitches {
+    /// Whether expired keys are looked for (DEBUG SET-ACTIVE-EXPIRE).
+    pub(crate) active_expiry: AtomicBool,
+    /// Bytes from which a list's element has a node for itself (DEBUG QUICKLIST-PACKED-THRESHOLD);
+    /// 0: as configured.
+    pub(crate) list_packed_threshold: AtomicUsize,
+    /// DEBUG SET-SKIP-CHECKSUM-VALIDATION: RESTORE takes payloads with wrong checksums.
+    pub(crate) skip_checksums: AtomicBool,
 }
 
 impl Engine {
@@ -120,24 +120,30 @@ impl Engine {
             clients: Clients::default(),
             started: options.now,
             run_id: options.replication_id,
-            active_expiry: AtomicBool::new(true),
-            list_packed_threshold: AtomicUsize::new(0),
-            skip_checksums: AtomicBool::new(false),
+            debug: DebugSwitches {
+                active_expiry: AtomicBool::new(true),
+                list_packed_threshold: AtomicUsize::new(0),
+                skip_checksums: AtomicBool::new(false),
+            },
             is_of_redis: AtomicBool::new(false),
-            slot_offsets: crate::wait::durable::SlotOffsets::new(),
-            pause: Default::default(),
-            blocking: Default::default(),
-            cleanups: Default::default(),
-            events: Default::default(),
-            pubsub: crate::PubSub::new(options.threads),
-            tracking: Default::default(),
+            waits: Waits {
+                slot_offsets: crate::wait::durable::SlotOffsets::new(),
+                pause: Default::default(),
+                blocking: Default::default(),
+                cleanups: Default::default(),
+            },
+            push: Push {
+                events: Default::default(),
+                pubsub: crate::PubSub::new(options.threads),
+                tracking: Default::default(),
+            },
             nobody: Arc::new(crate::ClientInfo::new(0, String::new(), String::new(), -1, 0, 0)),
-            held_keys: Default::default(),
-            slot_migrations: Default::default(),
-            replica_keys: Default::default(),
-            eviction: crate::keys::evict::Eviction::new(options.threads),
-            scripts: Default::default(),
-            functions: Default::default(),
+            migration: Migrations::default(),
+            keys: KeyRemoval {
+                replica: Default::default(),
+                eviction: crate::keys::evict::Eviction::new(options.threads),
+            },
+            scripting: Scripting::default(),
             acl: crate::client::acl::Acl::new(&options.config),
             observed: Default::default(),
             renamed,
@@ -146,8 +152,10 @@ impl Engine {
             mode: AtomicU32::new(mode.bits()),
             host: OnceLock::new(),
             random: AtomicU64::new(options.seed | 1),
-            peak_memory: AtomicU64::new(0),
-            startup_memory: tessera_store::used_memory() as u64,
+            memory: MemoryMarks {
+                peak: AtomicU64::new(0),
+                startup: tessera_store::used_memory() as u64,
+            },
         }
     }
 
@@ -164,7 +172,7 @@ impl Engine {
     /// Chooses who is notified of keyspace notifications; once, before the first command. Without
     /// it nobody is.
     pub fn set_event_sink(&self, sink: Arc<dyn crate::EventSink>) {
-        assert!(self.events.set(sink).is_ok(), "the sink is set once");
+        assert!(self.push.events.set(sink).is_ok(), "the sink is set once");
     }
 
     /// The configuration.
@@ -229,7 +237,7 @@ impl Engine {
     /// Bytes in use, and the most there have been.
     pub fn memory(&self) -> (u64, u64) {
         let used = tessera_store::used_memory() as u64;
-        let peak = self.peak_memory.fetch_max(used, Relaxed).max(used);
+        let peak = self.memory.peak.fetch_max(used, Relaxed).max(used);
         (used, peak)
     }
 }

@@ -29,7 +29,8 @@ mod wait;
 pub use client::acl::{Users, UsersError};
 pub use client::memory::{EvictedClients, client_memory_limit};
 pub use client::registry::{
-    AckWait, ClientFilter, ClientInfo, ClientKind, ClientNames, Clients, UNBLOCKED,
+    AckWait, ClientActivity, ClientBuffers, ClientFilter, ClientInfo, ClientKind, ClientNames,
+    ClientOptions, ClientSocket, ClientTransaction, ClientWait, Clients, UNBLOCKED,
 };
 pub use client::session::{ReplyMode, Session};
 pub use commands::{WITHOUT_AOF, reply_to_wait};
@@ -49,6 +50,7 @@ pub use keys::db::{Db, Key, deletion};
 pub use keys::evict::Room;
 pub use keys::expire::{ExpireCursor, Expired};
 pub use keys::typed::FoundAs;
+pub use migration::Migrations;
 pub use migration::atomic::{
     FilterError, Holder, ImportTask, NoSource, Operation, Phase, SILENT, SlotFilter, SlotHold,
     SlotMigration, SlotMigrations, SlotSource, SourceEnd, SourceEvent, SourceOrder, SourceView,
@@ -61,6 +63,7 @@ pub use observe::peak::RecentPeak;
 pub use observe::slot_use::{Metered, SlotCall, SlotUse};
 pub use observe::stats::{CommandStats, Runs, Stats, ThreadStats};
 pub use observe::{FinishedCall, Limits, WaitingCall};
+pub use push::Push;
 pub use push::events::{Event, EventClass, EventSink};
 pub use push::pubsub::{Delivery, Fanout, Kept, Mail, PubSub, Subscriber};
 pub use script::StagedLibraries;

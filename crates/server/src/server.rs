@@ -316,7 +316,7 @@ impl Server {
         let timeout = u64::from(config.replication.repl_timeout) * 1000;
         self.engine.end_silent_imports(crate::system::time::unix(), timeout);
         let remembered = config.cluster.slot_migration_log_max_len;
-        self.engine.slot_migrations.trim(usize::try_from(remembered).unwrap_or(usize::MAX));
+        self.engine.migration.slots.trim(usize::try_from(remembered).unwrap_or(usize::MAX));
         self.count_good_replicas(&config);
         self.engine.log.trim();
         self.expire_log(
@@ -420,7 +420,7 @@ impl Replicas {
     pub(crate) fn update(&self, info: &ClientInfo, status: SessionStatus, online: bool) -> bool {
         let at = crate::system::time::monotonic();
         let mut replicas = self.0.lock();
-        let entry = ReplicaEntry { addr: info.addr.clone(), status, online, at };
+        let entry = ReplicaEntry { addr: info.socket.addr.clone(), status, online, at };
         let news = (entry.status.offset, entry.status.fsynced, online);
         let old = replicas.insert(info.id, entry);
         old.is_none_or(|old| (old.status.offset, old.status.fsynced, old.online) != news)

@@ -253,8 +253,8 @@ impl Cluster {
             if let Some(node) = self.nodes.get_mut(id) {
                 node.failover.no_failover = header.flags.contains(NodeFlags::NOFAILOVER);
                 node.reported.is_provisional = is_provisional;
-                node.reported.is_loading =
-                    node.failover.no_failover && header.message_flags.contains(MessageFlags::LOADING);
+                node.reported.is_loading = node.failover.no_failover
+                    && header.message_flags.contains(MessageFlags::LOADING);
             }
             if kind == PingKind::Ping {
                 self.membership().take_address(id, link, header);

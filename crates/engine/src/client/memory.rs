@@ -46,11 +46,11 @@ impl ClientInfo {
     /// for every client.
     pub fn memory(&self) -> usize {
         let buffers = [
-            &self.query_room,
-            &self.reply_room,
-            &self.multi_bytes,
-            &self.watching_bytes,
-            &self.subscribed_bytes,
+            &self.buffers.query_room,
+            &self.buffers.reply_room,
+            &self.transaction.queued_bytes,
+            &self.transaction.watching_bytes,
+            &self.subscriptions.bytes,
         ];
         let bytes: usize = buffers.iter().map(|bytes| bytes.load(Relaxed)).sum();
         bytes + size_of::<ClientInfo>() + size_of::<Session>()
@@ -64,14 +64,14 @@ impl ClientInfo {
 
     /// The client watches one more key, of so many bytes.
     pub(crate) fn note_watched(&self, key_bytes: usize) {
-        self.watching.fetch_add(1, Relaxed);
-        self.watching_bytes.fetch_add(size_of::<Watched>() + key_bytes, Relaxed);
+        self.transaction.watching.fetch_add(1, Relaxed);
+        self.transaction.watching_bytes.fetch_add(size_of::<Watched>() + key_bytes, Relaxed);
     }
 
     /// The client watches nothing any more.
     pub(crate) fn note_unwatched(&self) {
-        self.watching.store(0, Relaxed);
-        self.watching_bytes.store(0, Relaxed);
+        self.transaction.watching.store(0, Relaxed);
+        self.transaction.watching_bytes.store(0, Relaxed);
     }
 }
 
@@ -104,7 +104,7 @@ impl Clients {
         let counted = by_id.values().filter(|client| client.counts());
         let mut total: usize = counted.clone().map(|client| client.memory()).sum();
         let mut largest: Vec<(usize, Arc<ClientInfo>)> = counted
-            .filter(|client| total > limit && !client.no_evict.load(Relaxed))
+            .filter(|client| total > limit && !client.options.no_evict.load(Relaxed))
             .map(|client| (client.memory(), Arc::clone(client)))
             .collect();
         largest.sort_unstable_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
@@ -133,7 +133,7 @@ mod tests {
         let client = |&size: &usize| {
             let id = clients.next_id();
             let info = Arc::new(ClientInfo::new(id, String::new(), String::new(), 0, 0, 0));
-            info.query_room.store(size, Relaxed);
+            info.buffers.query_room.store(size, Relaxed);
             clients.add(Arc::clone(&info));
             clients.account(&info);
             info
@@ -171,7 +171,7 @@ mod tests {
     #[test]
     fn some_are_exempt() {
         let (clients, infos) = clients(&[900_000, 800_000, 700_000, 10]);
-        infos[0].no_evict.store(true, Relaxed);
+        infos[0].options.no_evict.store(true, Relaxed);
         infos[1].set_kind(ClientKind::Replica);
         infos[2].set_kind(ClientKind::Primary);
         infos.iter().for_each(|info| clients.account(info));

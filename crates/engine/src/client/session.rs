@@ -147,7 +147,7 @@ impl Session {
     pub fn may_change_thread(&self) -> bool {
         self.subscriptions.is_none()
             && self.tracking.is_none()
-            && !self.info.monitors.load(std::sync::atomic::Ordering::Relaxed)
+            && !self.info.options.monitors.load(std::sync::atomic::Ordering::Relaxed)
     }
 
     /// Whether the client is the source of a slot migration.

@@ -210,7 +210,7 @@ fn list(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 }
 
 fn kill(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
-    cx.engine.scripts.slow.kill(true)?;
+    cx.engine.scripting.scripts.slow.kill(true)?;
     cx.reply.ok();
     Ok(())
 }
@@ -218,7 +218,7 @@ fn kill(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
 fn stats(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
     cx.reply.map(2);
     cx.reply.bulk(b"running_script");
-    match cx.engine.scripts.slow.first().filter(|script| script.is_function) {
+    match cx.engine.scripting.scripts.slow.first().filter(|script| script.is_function) {
         Some(script) => {
             cx.reply.map(3);
             cx.reply.bulk(b"name");

@@ -297,14 +297,14 @@ fn channels(cx: &mut Cx<'_>, args: Args<'_>, space: Space) -> Done {
     }
     let pattern = args.get(2).map(|pattern| Glob::new(pattern, false));
     let fits = |name: &[u8]| pattern.as_ref().is_none_or(|pattern| pattern.matches(name));
-    let names = cx.engine.pubsub.of(space).names(fits);
+    let names = cx.engine.push.pubsub.of(space).names(fits);
     cx.reply.array(names.len());
     names.iter().for_each(|name| cx.reply.bulk(name));
     Ok(())
 }
 
 fn numsub(cx: &mut Cx<'_>, args: Args<'_>, space: Space) -> Done {
-    let channels = cx.engine.pubsub.of(space);
+    let channels = cx.engine.push.pubsub.of(space);
     cx.reply.array((args.len() - 2) * 2);
     for name in args.from(2) {
         cx.reply.bulk(name);
@@ -314,6 +314,6 @@ fn numsub(cx: &mut Cx<'_>, args: Args<'_>, space: Space) -> Done {
 }
 
 fn numpat(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
-    cx.reply.integer(cx.engine.pubsub.patterns.len() as i64);
+    cx.reply.integer(cx.engine.push.pubsub.patterns.len() as i64);
     Ok(())
 }

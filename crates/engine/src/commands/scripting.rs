@@ -189,7 +189,7 @@ fn debug(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 fn exists(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     cx.reply.array(args.len() - 2);
     for name in args.from(2) {
-        let script = digest_of(name).and_then(|digest| cx.engine.scripts.get(&digest));
+        let script = digest_of(name).and_then(|digest| cx.engine.scripting.scripts.get(&digest));
         cx.reply.integer(script.is_some().into());
     }
     Ok(())
@@ -199,14 +199,14 @@ fn flush(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     if args.len() > 3 || args.len() == 3 && !args.is(2, "sync") && !args.is(2, "async") {
         return Err(Fail::text("ERR SCRIPT FLUSH only support SYNC|ASYNC option"));
     }
-    cx.engine.scripts.flush();
+    cx.engine.scripting.scripts.flush();
     cx.engine.stats.forget_lua_memory();
     cx.reply.ok();
     Ok(())
 }
 
 fn kill(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
-    cx.engine.scripts.slow.kill(false)?;
+    cx.engine.scripting.scripts.slow.kill(false)?;
     cx.reply.ok();
     Ok(())
 }
@@ -218,7 +218,7 @@ fn load_script(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 }
 
 fn show(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    let script = digest_of(args.at(2)).and_then(|digest| cx.engine.scripts.get(&digest));
+    let script = digest_of(args.at(2)).and_then(|digest| cx.engine.scripting.scripts.get(&digest));
     let script = script.ok_or(Fail::text("NOSCRIPT No matching script. Please use EVAL."))?;
     cx.reply.bulk(&script.body);
     Ok(())

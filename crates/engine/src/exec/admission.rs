@@ -118,7 +118,7 @@ impl Engine {
             "NOREPLICAS Not enough good replicas to write."
         } else if mode.intersects(Mode::PAUSED)
             && session.info.kind() != ClientKind::Replica
-            && !session.info.admin
+            && !session.info.socket.admin
             && self.is_held_back(flags.intersects(PROPAGATED), iteration.now)
         {
             return Err(Refusal::Wait(Park::WritesPaused));

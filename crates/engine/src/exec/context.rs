@@ -181,7 +181,7 @@ impl Cx<'_> {
     #[inline]
     pub(crate) fn notify_in(&self, db: usize, class: EventClass, event: &'static str, key: &[u8]) {
         let asked = self.config.observe.notify_keyspace_events;
-        Notifier::new(asked, &self.engine.events).happened(db, class, event, key);
+        Notifier::new(asked, &self.engine.push.events).happened(db, class, event, key);
     }
 
     /// Says that the command has made a key that was not there (`new`). To be called before the
@@ -220,7 +220,7 @@ impl Cx<'_> {
         fields: impl IntoIterator<Item = &'f [u8]>,
     ) {
         let notifier =
-            Notifier::new(self.config.observe.notify_keyspace_events, &self.engine.events);
+            Notifier::new(self.config.observe.notify_keyspace_events, &self.engine.push.events);
         notifier.happened_to_fields(self.session.db, event, key, fields);
     }
 
@@ -229,7 +229,7 @@ impl Cx<'_> {
     /// removed is noticed without it.
     #[inline]
     pub fn ready(&mut self, key: Key<'_>) {
-        if self.engine.blocking.has_clients() {
+        if self.engine.waits.blocking.has_clients() {
             let ready = ReadyKey::of(self.session.db, key);
             self.after.get_or_insert_default().ready.push(ready);
         }

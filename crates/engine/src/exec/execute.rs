@@ -151,7 +151,7 @@ impl Engine {
                     self.refuse(session, reply, iteration, Some(prepared.index), fail)
                 }
                 Refusal::Wait(park) => {
-                    session.info.last_command.store(prepared.index as usize + 1, Relaxed);
+                    session.info.activity.last_command.store(prepared.index as usize + 1, Relaxed);
                     Outcome::Wait(park)
                 }
             };
@@ -277,7 +277,7 @@ impl Engine {
     pub(crate) fn runs_alone(&self, command: &Command, args: Args<'_>) -> bool {
         command.runs_alone(args, self.mode().intersects(Mode::CLUSTER))
             || command.role.is_script()
-                && self.scripts.has_walkers()
+                && self.scripting.scripts.has_walkers()
                 && self.script_reach(command, args) == Reach::Everything
     }
 
@@ -350,7 +350,7 @@ impl Engine {
         Observers {
             log: &self.log,
             stats,
-            notifier: Notifier::new(config.observe.notify_keyspace_events, &self.events),
+            notifier: Notifier::new(config.observe.notify_keyspace_events, &self.push.events),
             lazy_expire: config.memory.lazyfree_lazy_expire,
         }
     }
@@ -371,7 +371,7 @@ impl Engine {
         let CallContext { config, now, hooks, stats } = context;
         let start = reply.buf.len();
         // Before it runs: CLIENT LIST shows itself.
-        session.info.last_command.store(index as usize + 1, Relaxed);
+        session.info.activity.last_command.store(index as usize + 1, Relaxed);
         let mut cx = Cx {
             engine: self,
             session,
@@ -443,7 +443,7 @@ impl Engine {
         let has_news =
             db.has_news() || matches!(db.locks, Locks::All(_)) && self.hears_of_changes();
         if let Some(request) = after.as_mut().and_then(|after| after.request.take()) {
-            self.blocking.register(db, session, protocol, request);
+            self.waits.blocking.register(db, session, protocol, request);
         }
         if !has_news && after.is_none() && db.changed.is_empty() {
             return None;
@@ -458,7 +458,7 @@ impl Engine {
 
     /// Whether clients wait for changes of keys, or may have cached some.
     pub(crate) fn hears_of_changes(&self) -> bool {
-        self.blocking.has_clients() || self.tracking.is_on()
+        self.waits.blocking.has_clients() || self.push.tracking.is_on()
     }
 
     /// Locks what the command needs: the slots of its keys, or the global lock.
@@ -704,7 +704,7 @@ fn count_call(counters: &CommandStats, session: &Session, outcome: Outcome) {
         Outcome::Wait(_) => crate::observe::stats::bump(&counters.calls, 1),
         _ => {
             crate::observe::stats::bump(&counters.calls, 1);
-            crate::observe::stats::bump(&session.info.commands, 1);
+            crate::observe::stats::bump(&session.info.activity.commands, 1);
         }
     }
 }

@@ -73,12 +73,12 @@ impl Engine {
         let flags = flags();
         let Some(routing) = self.host().routing() else { return Some(Fail::text(DOWN)) };
         if calls.iter().all(|call| call.command.flags.contains(Flags::PUBSUB)) {
-            return self.redirect_channel(&routing, slot, session.info.way());
+            return self.redirect_channel(&routing, slot, session.info.socket.way());
         }
         if let Some(refusal) = routing.refusal(slot, flags.contains(Flags::WRITE)) {
             return Some(Fail::text(refusal));
         }
-        let moved = || routing.moved(slot, session.info.way()).map(Fail::text);
+        let moved = || routing.moved(slot, session.info.socket.way()).map(Fail::text);
         let is_open = matches!(state, SlotState::Migrating { .. } | SlotState::Importing { .. });
         if is_open && calls.iter().all(|call| call.command.role == Role::Migrate) {
             return None;
@@ -96,7 +96,7 @@ impl Engine {
         match state {
             SlotState::Served => None,
             SlotState::Migrating { to } => {
-                presence(db, calls).at_source(|| routing.ask(slot, to, session.info.way()))
+                presence(db, calls).at_source(|| routing.ask(slot, to, session.info.socket.way()))
             }
             SlotState::Importing { .. } => {
                 if !session.asking && !flags.contains(Flags::ASKING) {

@@ -14,7 +14,7 @@ impl Engine {
     /// The error for a command that is not in the table.
     #[cold]
     pub(crate) fn missing_error(&self, session: &Session, args: Args<'_>) -> Fail {
-        if session.info.admin
+        if session.info.socket.admin
             && let Some(fail) = self.not_on_admin_port(args)
         {
             return if session.authenticated { fail } else { not_authenticated() };

@@ -17,7 +17,7 @@ pub trait ThreadHost {
     /// it only leaves a message for the client's thread.
     fn send_reply(&self, client: &ClientInfo, reply: crate::DelayedReply);
     /// Has the thread of a client that waits for replicas answer it: its wait was cut
-    /// ([`ClientInfo::cut_ack_wait`]).
+    /// ([`ClientWait::cut_ack_wait`](crate::ClientWait::cut_ack_wait)).
     fn end_wait(&self, client: &ClientInfo);
     /// Takes away what is to be carried out when nothing is locked. The client gets the reply of
     /// [`Engine::carry_out`](crate::Engine::carry_out) as from [`Host::send_reply`]. Called with

@@ -68,7 +68,7 @@ impl Engine {
             let mode = self.mode();
             let keeps_keys = Mode::WRITES_PAUSED.union(Mode::KEEPS_EXPIRED);
             let is_paused = mode.intersects(keeps_keys) || self.pause_end(now).is_some();
-            if !self.active_expiry.load(Relaxed) || is_paused {
+            if !self.debug.active_expiry.load(Relaxed) || is_paused {
                 return Expired { removed, complete: true, any: true };
             }
             if mode.intersects(Mode::REPLICA) {
@@ -77,7 +77,7 @@ impl Engine {
                 removed += self.expire_replica_keys(thread, now);
                 return Expired { removed, complete: true, any: true };
             }
-            self.replica_keys.clear();
+            self.keys.replica.clear();
             // Whoever sends a hidden slot's keys deletes those whose time has come, too.
             let is_shown = !self.keyspace.is_hidden(Slot::from_low_bits(cursor.slot));
             while is_shown && let Some(count) = self.step(&mut global, thread, now, cursor) {

@@ -7,3 +7,9 @@ pub(crate) mod expire;
 pub(crate) mod fields;
 pub(crate) mod replica_keys;
 pub(crate) mod typed;
+
+/// The state of eviction, and of expiry on a writable replica.
+pub(crate) struct KeyRemoval {
+    pub(crate) replica: replica_keys::ReplicaKeys,
+    pub(crate) eviction: evict::Eviction,
+}

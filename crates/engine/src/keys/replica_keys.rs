@@ -43,37 +43,37 @@ impl Engine {
     /// Whether this node, as a replica, has changed its data by itself since that was last asked.
     /// The caller has the exclusive global lock.
     pub fn take_own_changes(&self) -> bool {
-        self.replica_keys.has_changes.swap(false, Relaxed)
+        self.keys.replica.has_changes.swap(false, Relaxed)
     }
 
     /// The same question, which may be asked again.
     pub fn has_own_changes(&self) -> bool {
-        self.replica_keys.has_changes.load(Relaxed)
+        self.keys.replica.has_changes.load(Relaxed)
     }
 
     /// Data was loaded that holds a replica's own changes.
     pub fn note_own_changes(&self) {
-        self.replica_keys.note_change();
+        self.keys.replica.note_change();
     }
 
     /// Notes that a client has run this command on a replica, and its keys where they have an
     /// expiry.
     #[cold]
     pub(crate) fn note_replica_keys(&self, db: &mut Db<'_, '_>, command: &Command, args: Args<'_>) {
-        self.replica_keys.note_change();
+        self.keys.replica.note_change();
         for (ordinal, at) in
             command.keys.positions(args).unwrap_or_default().into_iter().enumerate()
         {
             let key = db.key(args.at(at), ordinal);
             if db.peek(key).is_some_and(|found| found.expiry().is_some()) {
-                self.replica_keys.mortal.lock().insert((db.index, key.bytes.to_vec()));
+                self.keys.replica.mortal.lock().insert((db.index, key.bytes.to_vec()));
             }
         }
     }
 
     /// Removes those of the noted keys whose time has come; gives their number.
     pub(crate) fn expire_replica_keys(&self, thread: usize, now: Millis) -> u64 {
-        let noted: Vec<_> = self.replica_keys.mortal.lock().iter().cloned().collect();
+        let noted: Vec<_> = self.keys.replica.mortal.lock().iter().cloned().collect();
         let mut removed = 0;
         for (db, key) in noted {
             let hash = self.keyspace.locate(&key);
@@ -90,7 +90,7 @@ impl Engine {
                 removed += 1;
             }
             // Gone, or without an expiry any more.
-            self.replica_keys.mortal.lock().remove(&(db, key));
+            self.keys.replica.mortal.lock().remove(&(db, key));
         }
         removed
     }

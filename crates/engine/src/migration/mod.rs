@@ -2,3 +2,11 @@
 
 pub(crate) mod atomic;
 pub(crate) mod by_key;
+
+/// The keys and slots that move between nodes.
+#[derive(Default)]
+pub struct Migrations {
+    pub(crate) held_keys: by_key::HeldKeys,
+    /// Slots that move as a whole.
+    pub slots: atomic::SlotMigrations,
+}

@@ -209,7 +209,7 @@ impl Engine {
                 time: now.0 / 1000,
                 value,
                 args: command_log::shown(command, call.args, &config.observe),
-                addr: client.addr.clone(),
+                addr: client.socket.addr.clone(),
                 name: client.names.lock().name.clone(),
             };
             self.observed.log(about).add(about, &config.observe, entry);

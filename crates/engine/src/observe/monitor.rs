@@ -40,7 +40,7 @@ pub(crate) enum Origin {
 impl Engine {
     /// The client is sent all commands from now on.
     pub(crate) fn begin_monitoring(&self, session: &Session) {
-        if !session.info.monitors.swap(true, Relaxed) {
+        if !session.info.options.monitors.swap(true, Relaxed) {
             let mut listeners = self.observed.monitors.0.lock();
             listeners.clients.add(session.info.thread(), session.info.subscriber());
             self.set_mode(Mode::MONITORED, true);
@@ -49,7 +49,7 @@ impl Engine {
 
     /// The client is sent no more commands.
     pub(crate) fn end_monitoring(&self, session: &Session) {
-        if session.info.monitors.swap(false, Relaxed) {
+        if session.info.options.monitors.swap(false, Relaxed) {
             let mut listeners = self.observed.monitors.0.lock();
             listeners.clients.remove(session.info.thread(), session.info.id);
             self.set_mode(Mode::MONITORED, !listeners.clients.is_empty());
@@ -61,7 +61,7 @@ impl Engine {
     #[cold]
     pub(crate) fn monitor_script(&self, session: &mut Session, args: Args<'_>, now: Millis) {
         if !std::mem::replace(&mut session.is_shown_to_monitors, true)
-            && let Some(index) = session.info.last_command.load(Relaxed).checked_sub(1)
+            && let Some(index) = session.info.activity.last_command.load(Relaxed).checked_sub(1)
         {
             let command = crate::commands::entry(index as u32);
             self.show_to_monitors(session, command, args, (Origin::Client, now));
@@ -120,7 +120,7 @@ impl Engine {
         let _ = write!(line, "+{}.{:06}", micros / 1_000_000, micros % 1_000_000);
         write(line);
         for (thread, clients) in clients.iter() {
-            if self.pubsub.queue(thread).push_raw(Kind::Monitored, clients, line) {
+            if self.push.pubsub.queue(thread).push_raw(Kind::Monitored, clients, line) {
                 wake.push(thread);
             }
         }
@@ -143,10 +143,10 @@ fn write_call(
     let (info, db) = (&session.info, session.db);
     let client = match origin {
         Origin::Script => "lua".to_owned(),
-        Origin::Client if info.unix => {
-            format!("unix:{}", info.addr.strip_suffix(":0").unwrap_or(&info.addr))
+        Origin::Client if info.socket.unix => {
+            format!("unix:{}", info.socket.addr.strip_suffix(":0").unwrap_or(&info.socket.addr))
         }
-        Origin::Client => info.addr.clone(),
+        Origin::Client => info.socket.addr.clone(),
     };
     line.extend_from_slice(format!(" [{db} {client}]").as_bytes());
     for (at, arg) in args.from(0).enumerate() {

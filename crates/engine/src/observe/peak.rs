@@ -1,4 +1,4 @@
-//! The largest size of the last seconds, for buffers that are gone when somebody asks.
+//! Peaks of memory: of the whole process, and of buffers that are gone when somebody asks.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tessera_slot::Millis;
@@ -25,4 +25,12 @@ impl RecentPeak {
         let recent = words.filter(|word| (word >> 32).abs_diff(now.0 / 1000) < SECONDS);
         recent.map(|word| u64::from(word as u32)).max().unwrap_or(0)
     }
+}
+
+/// The memory in use at startup and at its peak.
+pub(crate) struct MemoryMarks {
+    /// The most bytes that have been in use.
+    pub(crate) peak: AtomicU64,
+    /// Bytes in use when the engine was made, before there were clients and data.
+    pub(crate) startup: u64,
 }

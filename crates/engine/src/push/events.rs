@@ -97,7 +97,7 @@ impl crate::Engine {
     /// Publishes an event to whoever listens on this node, under the key's name and under its own.
     pub fn publish_event(&self, event: &Event<'_>) {
         // Keys of a slot that is still being imported must stay invisible.
-        if self.pubsub.is_idle() || self.keyspace.is_hidden(Slot::of_key(event.key)) {
+        if self.push.pubsub.is_idle() || self.keyspace.is_hidden(Slot::of_key(event.key)) {
             return;
         }
         let Event { db, event: name, key, by_key, by_event, .. } = *event;

@@ -4,3 +4,11 @@ pub(crate) mod events;
 pub(crate) mod outbox;
 pub(crate) mod pubsub;
 pub(crate) mod tracking;
+
+/// The sources of messages that clients get unasked.
+pub struct Push {
+    pub(crate) events: events::Sink,
+    /// The subscriptions, and the messages in flight.
+    pub pubsub: pubsub::PubSub,
+    pub(crate) tracking: tracking::Tracking,
+}

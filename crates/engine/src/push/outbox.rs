@@ -86,7 +86,7 @@ pub(crate) fn send(engine: &Engine) {
                 engine.publish(&channel, &message, sharded);
             }
             Held::Event { event, key, fields } => {
-                if let Some(sink) = engine.events.get() {
+                if let Some(sink) = engine.push.events.get() {
                     sink.happened(&Event { key: &key, fields: &fields, ..event });
                 }
             }

@@ -34,7 +34,7 @@ impl Engine {
                 let (library, index) = libraries.find(name)?;
                 Some(library.functions[*index].flags)
             }
-            ScriptBy::Digest => self.scripts.get(&super::digest_of(name)?)?.flags,
+            ScriptBy::Digest => self.scripting.scripts.get(&super::digest_of(name)?)?.flags,
             // The command itself answers a faulty first line.
             ScriptBy::Text => script_flags(name).ok()?.map(|(flags, _)| flags),
         }

@@ -215,7 +215,7 @@ impl Engine {
     /// The libraries, as they are now.
     #[inline]
     pub(crate) fn libraries(&self) -> arc_swap::Guard<Arc<Libraries>> {
-        self.functions.all.load()
+        self.scripting.functions.all.load()
     }
 
     /// The code of all libraries, for snapshots.
@@ -258,12 +258,12 @@ impl Engine {
         &self,
         change: impl Fn(&mut Libraries) -> Result<(), Fail>,
     ) -> Result<(), Fail> {
-        let mut spare = self.functions.spare.lock();
+        let mut spare = self.scripting.functions.spare.lock();
         if let Err(fail) = change(Arc::make_mut(&mut spare)) {
-            *spare = self.functions.all.load_full();
+            *spare = self.scripting.functions.all.load_full();
             return Err(fail);
         }
-        *spare = self.functions.all.swap(Arc::clone(&spare));
+        *spare = self.scripting.functions.all.swap(Arc::clone(&spare));
         change(Arc::make_mut(&mut spare))
     }
 
@@ -290,9 +290,9 @@ impl Engine {
 
     /// Replaces all libraries at once.
     pub fn replace_libraries(&self, staged: StagedLibraries) {
-        let mut spare = self.functions.spare.lock();
+        let mut spare = self.scripting.functions.spare.lock();
         *spare = Arc::new(staged.0);
-        self.functions.all.store(Arc::clone(&spare));
+        self.scripting.functions.all.store(Arc::clone(&spare));
     }
 
     /// FUNCTION RESTORE.

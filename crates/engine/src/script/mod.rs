@@ -27,3 +27,10 @@ pub(crate) use functions::{Functions, RestorePolicy};
 pub(crate) use reach::{Reach, ReachingGuard};
 pub(crate) use run::{Mode, call, declared_keys, eval, load};
 pub(crate) use undo::UndoLog;
+
+/// The scripts and the function libraries.
+#[derive(Default)]
+pub(crate) struct Scripting {
+    pub(crate) scripts: Scripts,
+    pub(crate) functions: Functions,
+}

@@ -168,7 +168,7 @@ impl Engine {
         slot: Option<Slot>,
     ) -> Result<Option<ReachingGuard<'_>>, Busy> {
         if reach == Reach::Unknown && self.mode().intersects(Mode::CLUSTER) {
-            let held = slot.filter(|&slot| self.held_keys.may_be_in(slot));
+            let held = slot.filter(|&slot| self.migration.held_keys.may_be_in(slot));
             return held.map_or(Ok(None), |slot| Err(Busy::slot(slot)));
         }
         // The slow script that this thread has interrupted could never give up its slots.
@@ -180,7 +180,7 @@ impl Engine {
             return Err(self.busy_token(slot));
         }
         let write_token =
-            self.scripts.reaching.write_token().ok_or_else(|| self.busy_token(slot))?;
+            self.scripting.scripts.reaching.write_token().ok_or_else(|| self.busy_token(slot))?;
         if self.mode().intersects(Mode::HOLDS_KEYS) {
             return Err(Busy::slot(slot.unwrap_or(Slot::MIN)));
         }
@@ -204,7 +204,7 @@ impl Engine {
     #[cold]
     pub(crate) fn script_reach(&self, command: &Command, args: Args<'_>) -> Reach {
         if command.role != Role::Script(ScriptBy::Function) {
-            return self.scripts.reach_of(args.at(1));
+            return self.scripting.scripts.reach_of(args.at(1));
         }
         let libraries = self.libraries();
         libraries.find(args.at(1)).map_or(Reach::Unknown, |(library, index)| {

@@ -191,7 +191,7 @@ impl Engine {
     /// The slow script that keeps a thread from the write token. It has the write token, or the
     /// thread has interrupted it.
     pub(super) fn slow_obstacle(&self, thread: usize) -> Option<Arc<Slow>> {
-        let slow = &self.scripts.slow;
+        let slow = &self.scripting.scripts.slow;
         if slow.count.load(Relaxed) == 0 {
             return None;
         }
@@ -206,7 +206,7 @@ impl Engine {
     /// `busy-reply-threshold`.
     #[cold]
     pub(crate) fn busy_error(&self, what: Busy) -> Option<Fail> {
-        let slow = &self.scripts.slow;
+        let slow = &self.scripting.scripts.slow;
         if slow.count.load(Relaxed) == 0 {
             return None;
         }
@@ -226,7 +226,7 @@ impl Engine {
 
     /// When the oldest slow script began, in microseconds of the monotonic clock.
     pub fn slow_script_since(&self) -> Option<u64> {
-        self.scripts.slow.first().map(|script| script.begun)
+        self.scripting.scripts.slow.first().map(|script| script.begun)
     }
 
     /// Microseconds after which a script is an obstacle that others are notified of.
@@ -243,7 +243,7 @@ impl Engine {
     pub(crate) fn busy_health(&self) -> Option<Fail> {
         self.mode()
             .intersects(Mode::SCRIPT_BUSY)
-            .then(|| self.scripts.slow.first())?
+            .then(|| self.scripting.scripts.slow.first())?
             .map(|slow| slow.error())
     }
 }

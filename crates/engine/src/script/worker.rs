@@ -44,7 +44,7 @@ struct FunctionWorker {
 
 /// The origin of workers that are up to date.
 fn origin(engine: &Engine) -> (usize, u64) {
-    (engine.scripts.number, engine.scripts.generation.load(Relaxed))
+    (engine.scripting.scripts.number, engine.scripting.scripts.generation.load(Relaxed))
 }
 
 impl Engine {

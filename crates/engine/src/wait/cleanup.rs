@@ -43,9 +43,9 @@ impl Engine {
     /// Leaves something to do for an I/O thread.
     #[cold]
     pub(crate) fn defer_cleanup(&self, cleanup: Cleanup) {
-        let mut list = self.cleanups.list.lock();
+        let mut list = self.waits.cleanups.list.lock();
         list.push(cleanup);
-        let before = self.cleanups.count.swap(list.len(), Relaxed);
+        let before = self.waits.cleanups.count.swap(list.len(), Relaxed);
         drop(list);
         if before == 0 {
             self.host().wake_for_cleanup();
@@ -70,14 +70,14 @@ impl Engine {
     /// Whether something is left to do: [`Engine::run_cleanup`] is to be called soon, and again.
     #[inline]
     pub fn has_cleanup(&self) -> bool {
-        self.cleanups.count.load(Relaxed) != 0
+        self.waits.cleanups.count.load(Relaxed) != 0
     }
 
     /// Tries what is left to do. `thread` is the number of the calling thread, which is not under
     /// the global lock.
     #[cold]
     pub fn run_cleanup(&self, thread: usize, now: Millis) {
-        let cleanups = std::mem::take(&mut *self.cleanups.list.lock());
+        let cleanups = std::mem::take(&mut *self.waits.cleanups.list.lock());
         let (config, wait_budget) = (self.config(), WaitBudget::none());
         let (hashes, slots) = (&mut Vec::new(), &mut Vec::new());
         let iteration = Iteration::apart(thread, now, &config, &wait_budget, hashes, slots);
@@ -101,7 +101,7 @@ impl Engine {
             }
         }
         // Cleanup tasks that could not be done have been queued again meanwhile.
-        let list = self.cleanups.list.lock();
-        self.cleanups.count.store(list.len(), Relaxed);
+        let list = self.waits.cleanups.list.lock();
+        self.waits.cleanups.count.store(list.len(), Relaxed);
     }
 }

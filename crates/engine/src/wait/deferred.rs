@@ -189,7 +189,7 @@ fn disconnect_users<N: AsRef<[u8]>>(engine: &Engine, names: &[N], asking: u64) -
 impl Cx<'_> {
     /// Leaves a task for when nothing is locked. Its reply is this command's.
     pub(crate) fn defer(&mut self, task: Task) -> Done {
-        let index = self.session.info.last_command.load(Relaxed).saturating_sub(1);
+        let index = self.session.info.activity.last_command.load(Relaxed).saturating_sub(1);
         if !self.may_block && !self.session.is_primary {
             let gap = Gap { at: self.reply.buf.len(), index, task };
             self.after.get_or_insert_default().gaps.push(gap);

@@ -42,7 +42,7 @@ impl Engine {
         has_changed: bool,
     ) {
         // An administrator is told how things are, also if the disk takes nothing.
-        if self.mode().intersects(Mode::DURABLE) && !session.info.admin {
+        if self.mode().intersects(Mode::DURABLE) && !session.info.socket.admin {
             let offset = self.dependence(locks, flags, has_changed);
             session.depends = session.depends.max(offset);
         }
@@ -52,7 +52,7 @@ impl Engine {
     fn dependence(&self, locks: &mut Locks<'_, '_>, flags: Flags, has_changed: bool) -> Offset {
         let end = self.log.offset();
         let look_at = |slot: Slot| {
-            let offset = self.slot_offsets.of(slot);
+            let offset = self.waits.slot_offsets.of(slot);
             if has_changed {
                 offset.store(end.0, Relaxed);
             }

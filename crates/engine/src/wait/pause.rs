@@ -29,15 +29,15 @@ impl Engine {
     /// Pauses clients. If a pause is in effect, the later end and the stricter kind hold.
     pub fn pause_clients(&self, kind: PauseKind, until: Millis, now: Millis) {
         let present = self.pause_end(now);
-        let all = kind == PauseKind::All || present.is_some() && self.pause.all.load(Relaxed);
-        self.pause.all.store(all, Relaxed);
-        self.pause.until.store(until.0.max(present.map_or(0, |present| present.0)), Relaxed);
+        let all = kind == PauseKind::All || present.is_some() && self.waits.pause.all.load(Relaxed);
+        self.waits.pause.all.store(all, Relaxed);
+        self.waits.pause.until.store(until.0.max(present.map_or(0, |present| present.0)), Relaxed);
         self.set_mode(Mode::PAUSED, true);
     }
 
     /// Notes for INFO when a manual failover lets writes go on at the latest, in Unix ms.
     pub fn note_failover_end(&self, until: Millis) {
-        self.pause.failover_until.store(until.0, Relaxed);
+        self.waits.pause.failover_until.store(until.0, Relaxed);
     }
 
     /// Ends the pause that clients have asked for.
@@ -50,7 +50,7 @@ impl Engine {
         if !self.mode().intersects(Mode::PAUSED) {
             return None;
         }
-        Some(Millis(self.pause.until.load(Relaxed))).filter(|&until| until > now)
+        Some(Millis(self.waits.pause.until.load(Relaxed))).filter(|&until| until > now)
     }
 
     /// The pause as INFO shows it: the paused actions, the reason, and the milliseconds left (0 if
@@ -61,11 +61,11 @@ impl Engine {
         shutdown: Option<u64>,
     ) -> (&'static str, &'static str, u64) {
         if let Some(until) = self.pause_end(now) {
-            let what = if self.pause.all.load(Relaxed) { "all" } else { "write" };
+            let what = if self.waits.pause.all.load(Relaxed) { "all" } else { "write" };
             return ("client_pause", what, until.since(now));
         }
         let mode = self.mode();
-        let failover = Millis(self.pause.failover_until.load(Relaxed)).since(now);
+        let failover = Millis(self.waits.pause.failover_until.load(Relaxed)).since(now);
         match shutdown {
             Some(left) => ("shutdown_in_progress", "write", left),
             None if mode.intersects(Mode::WRITES_PAUSED) => {
@@ -92,6 +92,6 @@ impl Engine {
 
     /// Whether a command of a client has to wait for the end of a pause.
     pub(crate) fn is_held_back(&self, writes: bool, now: Millis) -> bool {
-        self.pause_end(now).is_some() && (writes || self.pause.all.load(Relaxed))
+        self.pause_end(now).is_some() && (writes || self.waits.pause.all.load(Relaxed))
     }
 }

@@ -255,16 +255,16 @@ fn a_blocked_call_counts_when_it_ends() {
 fn client_unblock_ends_waiting_for_replicas() {
     let (mut client, waiting) = (Client::new(), Client::new().session);
     let info = waiting.info;
-    assert!(!info.cut_ack_wait(AckWait::Fail), "it does not wait");
+    assert!(!info.wait.cut_ack_wait(AckWait::Fail), "it does not wait");
     let id = client.session.info.id;
     let own = std::sync::Arc::clone(&client.session.info);
-    own.begin_ack_wait();
+    own.wait.begin_ack_wait();
     // The first one who asks has it.
     assert_eq!(client.run(&format!("client unblock {id} ERROR")), ":1");
     assert_eq!(client.run(&format!("client unblock {id}")), ":0");
     let end = format!("end wait {id}");
     assert_eq!(*client.host.calls.lock().unwrap(), [end], "its thread answers it, once");
-    assert_eq!(own.end_ack_wait(), AckWait::Fail);
+    assert_eq!(own.wait.end_ack_wait(), AckWait::Fail);
     assert_eq!(client.run(&format!("client unblock {id}")), ":0");
 }
 

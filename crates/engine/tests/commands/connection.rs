@@ -124,7 +124,7 @@ fn lists_of_clients() {
     assert_eq!(ids(client.run("client list ID 3 9 2")), ["2", "3"]);
     assert_eq!(ids(client.run("client list TYPE normal")).len(), 4);
     client.now = START.plus(10_000);
-    others[0].session.info.last_active.store(START.plus(1).0, Relaxed);
+    others[0].session.info.activity.last_active.store(START.plus(1).0, Relaxed);
     assert_eq!(ids(client.run("client list IDLE 10 SKIPME yes")), ["3", "4"]);
     client.expect(&[
         ("client list TYPE replica", "$0|"),

@@ -7,7 +7,7 @@ use tessera_resp::{Protocol, Reply};
 /// Delivers what was published, as the clients' thread does; gives what each of them gets.
 fn deliver<const N: usize>(clients: [&mut Client; N]) -> [String; N] {
     let mut mail = Mail::default();
-    clients[0].engine.pubsub.queue(0).take(&mut mail);
+    clients[0].engine.push.pubsub.queue(0).take(&mut mail);
     clients.map(|client| {
         let mut reply = Reply::new(client.protocol);
         for delivery in mail.deliveries() {

@@ -398,7 +398,7 @@ fn shard_channels_belong_to_the_shard_of_their_slot() {
     client.engine.close_shard_channels();
     assert_eq!(other.run("pubsub shardchannels"), "*0");
     let mut mail = tessera_engine::Mail::default();
-    client.engine.pubsub.queue(0).take(&mut mail);
+    client.engine.push.pubsub.queue(0).take(&mut mail);
     let mut reply = tessera_resp::Reply::default();
     for delivery in mail.deliveries() {
         delivery.write(&mut client.session, &mut reply);

@@ -119,7 +119,7 @@ impl Client {
         let id = engine.clients.next_id();
         let addr = format!("127.0.0.1:{}", 50_000 + id);
         let mut info = ClientInfo::new(id, addr, "127.0.0.1:6379".into(), id as i32, 0, START.0);
-        info.local = true;
+        info.socket.local = true;
         let info = Arc::new(info);
         engine.clients.add(info.clone());
         Client {

@@ -109,7 +109,7 @@ impl Applier {
     fn takes_long(&self, task: &Task) -> bool {
         match task {
             Task::Effect(Effect::SetSlots(changes)) => {
-                let dropping = self.server.engine.slot_migrations.dropping();
+                let dropping = self.server.engine.migration.slots.dropping();
                 let taken = changes.iter().filter(|to| !matches!(to.1, SlotState::Remote { .. }));
                 taken.flat_map(|(range, _)| range.slots()).any(|slot| dropping.contains(slot))
             }
@@ -292,7 +292,7 @@ impl Applier {
     /// Looks whether it is known by now what became of imports that this primary has inherited.
     fn end_inherited_imports(&self, thread: usize, dropped: &SlotSet) {
         let engine = &self.server.engine;
-        if engine.slot_migrations.active(Operation::Import).is_empty() {
+        if engine.migration.slots.active(Operation::Import).is_empty() {
             return;
         }
         let Some(view) = self.cluster.routing() else { return };

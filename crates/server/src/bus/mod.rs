@@ -416,7 +416,7 @@ impl ClusterHandle {
         let left = self.queue_batches(&mut core);
         if !may_wait
             || left == PendingEffects::Nothing
-            || left == PendingEffects::Old && client.admin
+            || left == PendingEffects::Old && client.socket.admin
         {
             drop(core);
             reply.value(&value);
@@ -515,9 +515,9 @@ impl ClusterHandle {
 fn context<'a>(keyspace: &'a KeyspaceView<'_>, client: &'a ClientInfo) -> CommandContext<'a> {
     CommandContext {
         keyspace,
-        way: client.way(),
+        way: client.socket.way(),
         by_primary: client.kind() == ClientKind::Primary,
-        client: &client.addr,
+        client: &client.socket.addr,
     }
 }
 
@@ -533,7 +533,7 @@ struct KeyspaceView<'a> {
 
 impl KeyspaceView<'_> {
     fn new<'a>(engine: &'a Engine, unsent: &'a link::Unsent) -> KeyspaceView<'a> {
-        let migrations = &engine.slot_migrations;
+        let migrations = &engine.migration.slots;
         let (slot_migrations, dropping) = (migrations.active_count(), migrations.dropping());
         KeyspaceView { engine, unsent, slot_migrations, dropping }
     }

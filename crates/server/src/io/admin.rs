@@ -43,7 +43,7 @@ impl IoThread {
             && let Some(victim) = self.least_needed()
         {
             if let Some(conn) = self.conns.get_mut(victim) {
-                let addr = &conn.info().addr;
+                let addr = &conn.info().socket.addr;
                 limited!(warn, "Too many connections to the admin port: {addr} is disconnected");
             }
             self.close(victim);

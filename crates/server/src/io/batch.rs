@@ -67,7 +67,7 @@ impl Request {
                 warn,
                 "Possible SECURITY ATTACK detected. It looks like somebody is sending POST or Host: commands \
                  to this server, as a web page can have a browser do. Connection from {} is closed.",
-                conn.info().addr
+                conn.info().socket.addr
             );
         }
         conn.executed(self.end());

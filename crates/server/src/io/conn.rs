@@ -146,7 +146,7 @@ impl Conn {
     pub(crate) fn read(&mut self, spare: &mut Spare) -> Received {
         let received = self.input.read(&mut self.socket, spare);
         if let Received::Bytes(bytes) = received {
-            let total = &self.info().total_in;
+            let total = &self.info().activity.total_in;
             total.store(total.load(Relaxed) + bytes as u64, Relaxed);
         }
         received
@@ -164,7 +164,7 @@ impl Conn {
 
     /// Whether the client waits in a blocking command whose reply is on its way.
     pub(super) fn is_getting_reply(&self) -> bool {
-        matches!(self.state, State::Waiting(Park::Blocked { .. })) && !self.info().is_waiting()
+        matches!(self.state, State::Waiting(Park::Blocked { .. })) && !self.info().wait.is_waiting()
     }
 
     /// Whether the connection's commands may run now.
@@ -254,7 +254,7 @@ impl Conn {
             ProtocolError::ExpectedBulk(_) => ProtocolError::ExpectedBulk(b'?'),
             other => other,
         };
-        let ClientInfo { id, addr, .. } = &**self.info();
+        let (id, addr) = (self.info().id, &self.info().socket.addr);
         let shows = !config.general.hide_user_data_from_log;
         let excerpt =
             shows.then(|| super::malformed::excerpt(request, &config.renamed_commands)).flatten();
@@ -353,7 +353,11 @@ impl Conn {
                 Ok(true) => Flushed::All,
                 Ok(false) => Flushed::Part,
                 Err(reason) => {
-                    limited!(warn, "Connection with replica {} lost: {reason}", self.info().addr);
+                    limited!(
+                        warn,
+                        "Connection with replica {} lost: {reason}",
+                        self.info().socket.addr
+                    );
                     Flushed::End
                 }
             },
@@ -370,7 +374,7 @@ impl Conn {
         let Some(sender) = &mut self.sender else { return Ok(false) };
         let client = Arc::clone(&self.session.info);
         sender.share_stream(server, client, thread, &self.socket).inspect_err(|error| {
-            let addr = &self.session.info.addr;
+            let addr = &self.session.info.socket.addr;
             limited!(warn, "Replica {addr} is disconnected: its stream has no descriptor: {error}");
         })
     }
@@ -379,17 +383,17 @@ impl Conn {
     /// still lacks.
     pub(crate) fn note_sender(&mut self, spare: &mut Spare) {
         if let Some(sender) = &mut self.sender {
-            let (sent, total) = (sender.take_sent(), &self.session.info.total_out);
+            let (sent, total) = (sender.take_sent(), &self.session.info.activity.total_out);
             total.store(total.load(Relaxed) + sent.bytes, Relaxed);
             spare.sent.to_replicas = spare.sent.to_replicas.and(sent);
-            self.session.info.stream_bytes.store(sender.pending() as usize, Relaxed);
+            self.session.info.buffers.stream_bytes.store(sender.pending() as usize, Relaxed);
         }
     }
 
     /// The client has sent something just now, `now` by the Unix clock, `steady` by the other.
     pub(crate) fn note_active(&mut self, now: Millis, steady: Millis) {
         self.active_at = steady;
-        self.info().last_active.store(now.0, Relaxed);
+        self.info().activity.last_active.store(now.0, Relaxed);
     }
 
     /// As [`Conn::note_active`], if it has taken something: a client that gets a reply after a long
@@ -414,7 +418,7 @@ impl Conn {
             return false;
         }
         // A client in MONITOR gets messages as subscribers do.
-        let kind = match self.info().monitors.load(Relaxed) {
+        let kind = match self.info().options.monitors.load(Relaxed) {
             true => ClientKind::PubSub,
             false => self.info().kind(),
         };

@@ -40,7 +40,7 @@ impl IoThread {
             return;
         }
         let server = self.server.clone();
-        let queue = server.engine.pubsub.queue(self.index);
+        let queue = server.engine.push.pubsub.queue(self.index);
         let mut mail = std::mem::take(&mut self.inbox.published);
         queue.take(&mut mail);
         let mut written = 0;
@@ -121,7 +121,7 @@ impl IoThread {
     /// Whether messages have come since this iteration delivered some: then the next one must not
     /// wait.
     pub(super) fn has_more_mail(&self) -> bool {
-        self.server.engine.pubsub.queue(self.index).has_mail()
+        self.server.engine.push.pubsub.queue(self.index).has_mail()
     }
 }
 

@@ -57,7 +57,7 @@ impl IoThread {
     pub(super) fn refuse(&mut self, index: ConnId) {
         let Some(conn) = self.conns.get_mut(index) else { return };
         if let Some(fault) = conn.fault() {
-            let (addr, laddr) = (&conn.info().addr, &conn.info().laddr);
+            let (addr, laddr) = (&conn.info().socket.addr, &conn.info().socket.laddr);
             limited!(
                 warn,
                 "Error accepting a client connection: {fault} (addr={addr} laddr={laddr})"

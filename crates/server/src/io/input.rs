@@ -179,10 +179,10 @@ impl Input {
     /// Lets others see how much input waits.
     pub(super) fn note(&self, info: &ClientInfo) {
         let parsed = self.parser.parsed();
-        info.parsed_bytes.store(parsed, Relaxed);
+        info.buffers.parsed_bytes.store(parsed, Relaxed);
         let rest = self.buf.len().saturating_sub(self.parsed + parsed);
-        info.query_bytes.store(rest, Relaxed);
-        info.query_room.store(self.buf.capacity() + self.parser.memory(), Relaxed);
+        info.buffers.query_bytes.store(rest, Relaxed);
+        info.buffers.query_room.store(self.buf.capacity() + self.parser.memory(), Relaxed);
     }
 
     /// Whether so much input waits that it is looked at before it is run.
@@ -273,7 +273,7 @@ mod tests {
             input.end_iteration(&mut spare);
             input.note(&info);
             assert_eq!(input.pending() - input.parser.memory(), left * COMMAND.len());
-            assert_eq!(info.query_bytes.load(Relaxed), left * COMMAND.len());
+            assert_eq!(info.buffers.query_bytes.load(Relaxed), left * COMMAND.len());
             moves += usize::from(input.done == 0);
         }
         assert!(moves <= 14, "{moves}");

@@ -222,7 +222,9 @@ impl Output {
         self.gates.iter_mut().for_each(|gate| gate.before -= bytes);
         self.has_taken = true;
         // Only the connection's thread counts, so no atomic addition is needed.
-        info.total_out.store(info.total_out.load(Relaxed) + bytes as u64, Relaxed);
+        info.activity
+            .total_out
+            .store(info.activity.total_out.load(Relaxed) + bytes as u64, Relaxed);
         match info.kind() == ClientKind::Replica {
             true => spare.sent.to_replicas.add(bytes),
             false => spare.sent.to_clients.add(bytes),
@@ -246,8 +248,8 @@ impl Output {
 
     /// Lets others see how much output waits.
     fn note(&self, info: &ClientInfo) {
-        info.reply_bytes.store(self.pending(), Relaxed);
-        info.reply_room.store(self.queue_room + self.reply.buf.capacity(), Relaxed);
+        info.buffers.reply_bytes.store(self.pending(), Relaxed);
+        info.buffers.reply_room.store(self.queue_room + self.reply.buf.capacity(), Relaxed);
     }
 
     /// Whether the client has taken something since this was last asked.
@@ -372,7 +374,7 @@ mod tests {
         peer.write("wards");
         assert_eq!((peer.send(), peer.received().as_str()), (Sending::Held, ""));
         assert_eq!(peer.output.pending(), "afterwards".len());
-        assert_eq!(peer.info.reply_bytes.load(Relaxed), "afterwards".len());
+        assert_eq!(peer.info.buffers.reply_bytes.load(Relaxed), "afterwards".len());
 
         peer.output.open_gate();
         assert_eq!((peer.send(), peer.received().as_str()), (Sending::Done, "afterwards"));

@@ -605,11 +605,11 @@ impl IoThread {
         let (fd, thread) = (accepted.socket.number(), self.index);
         let mut info =
             ClientInfo::new(id, accepted.peer, accepted.local, fd, thread, self.clock.now.0);
-        info.local = accepted.is_local;
-        info.unix = accepted.transport == Transport::Unix;
-        info.tls = accepted.transport == Transport::Tls;
-        info.admin = self.is_admin();
-        info.no_evict = info.admin.into();
+        info.socket.local = accepted.is_local;
+        info.socket.unix = accepted.transport == Transport::Unix;
+        info.socket.tls = accepted.transport == Transport::Tls;
+        info.socket.admin = self.is_admin();
+        info.options.no_evict = info.socket.admin.into();
         let info = Arc::new(info);
         let session = Session::new(Arc::clone(&info), self.server.engine.admits_everybody());
         let conn = Conn::new(accepted.socket, accepted.place, session, self.clock.steady);
@@ -623,7 +623,7 @@ impl IoThread {
             return;
         }
         if crate::system::logging::is_verbose() {
-            limited!(debug, "Accepted {}", info.addr);
+            limited!(debug, "Accepted {}", info.socket.addr);
         }
         self.server.engine.clients.add(info);
         self.server.engine.stats.thread(self.index).bump(|stats| &stats.connections, 1);

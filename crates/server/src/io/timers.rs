@@ -55,14 +55,14 @@ impl IoThread {
             let Some(conn) = self.conns.get_mut(index) else { continue };
             let idle = self.clock.steady.since(conn.active_at);
             let is_client = conn.info().kind() == ClientKind::Normal
-                && !conn.info().monitors.load(Relaxed)
+                && !conn.info().options.monitors.load(Relaxed)
                 && !matches!(conn.state, State::Waiting(_));
             let handshake = if conn.awaits_hello() { BEFORE_HANDSHAKE } else { HANDSHAKE };
             if timeout > 0 && is_client && idle > timeout {
                 tracing::debug!("Closing idle client");
                 self.close(index);
             } else if conn.is_handshaking() && idle > handshake {
-                let addr = &conn.info().addr;
+                let addr = &conn.info().socket.addr;
                 limited!(warn, "Closing a client that has not ended its TLS handshake: {addr}");
                 self.close(index);
             } else if conn.is_over_limit(&self.settings.config, self.clock.steady) {
@@ -119,7 +119,7 @@ impl IoThread {
             let is_leaving = conn.state == State::Closing && !conn.wants_write;
             // Nor is a reply lost that is on its way to it: an element may be in it.
             let is_served = matches!(conn.state, State::Waiting(Park::Blocked { .. }))
-                && !conn.info().is_waiting();
+                && !conn.info().wait.is_waiting();
             if conn.info().is_killed() && !is_leaving && !is_served {
                 let _ = conn.send_replies(&mut self.spare);
                 self.close_in_order(index);

@@ -100,7 +100,7 @@ impl IoThread {
         let Some(conn) = self.conns.get_mut(index) else { return };
         conn.state = State::Waiting(park);
         if park == Park::WritesPaused {
-            conn.info().blocked.store(true, Relaxed);
+            conn.info().wait.blocked.store(true, Relaxed);
         }
         if let Some(deadline) = deadline(park) {
             self.waiting.deadlines.insert((deadline, index));
@@ -108,7 +108,7 @@ impl IoThread {
         match park {
             Park::Blocked { .. } => {}
             Park::Acknowledged { promise, .. } => {
-                conn.info().begin_ack_wait();
+                conn.info().wait.begin_ack_wait();
                 conn.output.close_gate();
                 self.waiting.gates.close(promise, index);
             }
@@ -142,7 +142,7 @@ impl IoThread {
         if let Park::Acknowledged { .. } = park {
             conn.output.open_gate();
         }
-        conn.info().end_ack_wait();
+        conn.info().wait.end_ack_wait();
         conn.output.take_buffer(&mut self.spare);
         let start = conn.output.reply.buf.len();
         write_reply(conn);
@@ -159,7 +159,7 @@ impl IoThread {
         let Some(conn) = self.conns.get_mut(index) else { return };
         if !park.runs_again() {
             conn.session.settle_reply(&mut conn.output.reply, start);
-            conn.info().commands.fetch_add(1, Relaxed);
+            conn.info().activity.commands.fetch_add(1, Relaxed);
         }
         let ignored_input = std::mem::take(&mut conn.ignores_input);
         self.unpark(park, index);
@@ -204,10 +204,10 @@ impl IoThread {
         let reached = self.server.replicas.reached(promise);
         let synced = self.server.persistence.aof.synced();
         let is_here = synced.is_some_and(|synced| synced >= promise.offset);
-        if !is_kept(reached, is_here) && conn.info().ack_wait() == AckWait::Waiting {
+        if !is_kept(reached, is_here) && conn.info().wait.ack_wait() == AckWait::Waiting {
             return;
         }
-        let end = conn.info().end_ack_wait();
+        let end = conn.info().wait.end_ack_wait();
         if runs_again {
             let is_confirmed = reached >= promise.replicas;
             return self
@@ -225,7 +225,7 @@ impl IoThread {
     /// anew, it goes on waiting.
     pub(super) fn end_cut_wait(&mut self, index: ConnId) {
         let Some(conn) = self.conns.get_mut(index) else { return };
-        if conn.info().ack_wait() != AckWait::Waiting {
+        if conn.info().wait.ack_wait() != AckWait::Waiting {
             self.end_wait(index);
         }
     }
@@ -238,7 +238,7 @@ impl IoThread {
             let unix = crate::system::time::unix();
             waits[2] = self.server.engine.pause_end(unix).map(|end| end.since(unix));
         }
-        let is_crowded = || self.server.engine.pubsub.is_crowded();
+        let is_crowded = || self.server.engine.push.pubsub.is_crowded();
         let conns = &mut self.conns;
         let retries =
             self.waiting.parked.iter().filter_map(|&index| match conns.get_mut(index)?.state {
@@ -312,7 +312,7 @@ impl IoThread {
                     !engine.mode().intersects(Mode::WRITES_PAUSED.union(Mode::DISK_BEHIND))
                         && engine.pause_end(self.clock.now).is_none()
                 }
-                Park::Crowded => !engine.pubsub.is_crowded(),
+                Park::Crowded => !engine.push.pubsub.is_crowded(),
                 // A client that waits behind a slow script goes on, to get a BUSY error.
                 Park::Locked(busy) if engine.is_busy(busy) => true,
                 Park::Locked(busy) => match busy.as_slot() {

@@ -379,7 +379,7 @@ fn carry_out(
     let mut next = Next::Stay;
     let mut effects = std::collections::VecDeque::from(effects);
     while let Some(effect) = effects.pop_front() {
-        let addr = conn.info().addr.clone();
+        let addr = conn.info().socket.addr.clone();
         let Some(sender) = &mut conn.sender else { return next };
         let mut more = Vec::new();
         match effect {

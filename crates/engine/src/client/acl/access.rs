@@ -160,7 +160,7 @@ impl Engine {
         now: Millis,
     ) -> Fail {
         // The log shows what the client tried.
-        session.info.last_command.store(index as usize + 1, Relaxed);
+        session.info.activity.last_command.store(index as usize + 1, Relaxed);
         let context = match session.transaction {
             Some(_) => Context::Multi,
             None => Context::Toplevel,
@@ -201,7 +201,7 @@ pub(crate) fn may_read_all(engine: &Engine, session: &Session, args: Args<'_>) -
         return true;
     }
     // The one that runs.
-    let index = session.info.last_command.load(Relaxed).saturating_sub(1) as u32;
+    let index = session.info.activity.last_command.load(Relaxed).saturating_sub(1) as u32;
     let entry = (crate::commands::entry(index), index);
     account.user.load().allows_with_all_keys(entry, args, engine.selected(session))
 }

@@ -31,7 +31,7 @@ impl Engine {
         if user.is_unrestricted() {
             return;
         }
-        if self.blocking.has_clients() {
+        if self.waits.blocking.has_clients() {
             self.end_where(thread, |_, waiter| {
                 let client = waiter.client();
                 if client.names.lock().user_name() != name {
@@ -44,7 +44,7 @@ impl Engine {
             });
         }
         self.revoke_monitors(name, user);
-        let pubsub = &self.pubsub;
+        let pubsub = &self.push.pubsub;
         if pubsub.is_idle() && pubsub.shard_channels.is_empty() {
             return;
         }
@@ -82,7 +82,7 @@ impl Engine {
             return;
         }
         let clients = self.clients_of(&[name]);
-        for client in clients.values().filter(|client| client.monitors.load(Relaxed)) {
+        for client in clients.values().filter(|client| client.options.monitors.load(Relaxed)) {
             if self.clients.kill(client) {
                 self.host().disconnect(client);
             }

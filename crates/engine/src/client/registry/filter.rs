@@ -39,25 +39,27 @@ impl Condition {
         match self {
             Condition::Ids(ids) => ids.contains(&client.id),
             Condition::Kind(kind) => client.kind() == *kind,
-            Condition::Address(address) => client.addr.as_bytes() == address,
-            Condition::LocalAddress(address) => client.laddr.as_bytes() == address,
+            Condition::Address(address) => client.socket.addr.as_bytes() == address,
+            Condition::LocalAddress(address) => client.socket.laddr.as_bytes() == address,
             Condition::Ip(ip) => {
-                let own = client.addr.rsplit_once(':');
+                let own = client.socket.addr.rsplit_once(':');
                 own.is_some_and(|(own, _)| own.trim_matches(['[', ']']).as_bytes() == ip)
             }
             Condition::User(user) => client.names.lock().user_name() == user,
             Condition::Name(name) => is_named(&client.names.lock().name, name),
             Condition::Library(name) => is_named(&client.names.lock().library, name),
             Condition::LibraryVersion(name) => is_named(&client.names.lock().library_version, name),
-            Condition::Database(index) => client.db.load(Relaxed) == *index,
-            Condition::Age(seconds) => seconds_since(client.created) >= *seconds,
-            Condition::Idle(seconds) => seconds_since(client.last_active.load(Relaxed)) >= *seconds,
+            Condition::Database(index) => client.options.db.load(Relaxed) == *index,
+            Condition::Age(seconds) => seconds_since(client.activity.created) >= *seconds,
+            Condition::Idle(seconds) => {
+                seconds_since(client.activity.last_active.load(Relaxed)) >= *seconds
+            }
             Condition::Flags(letters) => {
                 let own = client.flags().into_bytes();
                 letters.iter().all(|letter| own.contains(letter))
             }
             Condition::Capabilities(letters) => {
-                letters.is_empty() || client.takes_redirects.load(Relaxed)
+                letters.is_empty() || client.options.takes_redirects.load(Relaxed)
             }
         }
     }

@@ -61,7 +61,7 @@ fn check_open_slots(cx: &Cx<'_>) -> Done {
 
 /// The reply to SETSLOT while slots move as a whole.
 pub(super) fn check_no_migration(cx: &Cx<'_>) -> Done {
-    let is_active = |operation| !cx.engine.slot_migrations.active(operation).is_empty();
+    let is_active = |operation| !cx.engine.migration.slots.active(operation).is_empty();
     if is_active(Operation::Import) {
         return Err(Fail::text("ERR Slot import in progress"));
     }
@@ -109,7 +109,7 @@ pub(super) fn migrateslots(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) 
         orders.push((slots, target));
         at = end + 2;
     }
-    if let Some(slot) = cx.engine.slot_migrations.busy_slot(Operation::Export, &all) {
+    if let Some(slot) = cx.engine.migration.slots.busy_slot(Operation::Export, &all) {
         return Err(Fail::text(format!("ERR I am already migrating slot {slot}.")));
     }
     let me = view.myself().id;
@@ -175,7 +175,7 @@ fn target(view: &RoutingView, name: &[u8]) -> Result<NodeId, Fail> {
 
 pub(super) fn getslotmigrations(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
     check_enabled(cx)?;
-    let jobs = cx.engine.slot_migrations.all();
+    let jobs = cx.engine.migration.slots.all();
     cx.reply.array(jobs.len());
     for job in jobs {
         let status = job.status();
@@ -215,7 +215,7 @@ pub(super) fn getslotmigrations(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>
 
 pub(super) fn cancelslotmigrations(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
     check_enabled(cx)?;
-    let jobs = cx.engine.slot_migrations.active(Operation::Export);
+    let jobs = cx.engine.migration.slots.active(Operation::Export);
     if jobs.is_empty() {
         return Err(Fail::text("ERR No migrations ongoing"));
     }
@@ -324,7 +324,7 @@ fn awaits_replicas(cx: &mut Cx<'_>, timeout: u64) -> bool {
 /// lets them go on if this node does not.
 fn claim(cx: &mut Cx<'_>, job: &Arc<SlotMigration>) -> Done {
     let engine = cx.engine;
-    if engine.slot_migrations.prevents_failover.load(Relaxed) {
+    if engine.migration.slots.prevents_failover.load(Relaxed) {
         job.enter(Phase::Granted, cx.now);
     } else if cx.now.since(job.status().updated) >= GRANT_LASTS {
         engine.fail_import(job, SILENT);
@@ -381,7 +381,7 @@ fn establish(cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         return Err(Fail::text("ERR Target node does not agree about current slot ownership"));
     }
     check_open_slots(cx)?;
-    if cx.engine.slot_migrations.busy_slot(Operation::Import, &slots).is_some() {
+    if cx.engine.migration.slots.busy_slot(Operation::Import, &slots).is_some() {
         return Err(Fail::text(
             "ERR Slot is already being imported on the target by a different migration",
         ));
@@ -389,7 +389,7 @@ fn establish(cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     if cx.session.import.is_some() || cx.session.is_in_transaction() {
         return Err(Fail::Syntax);
     }
-    let dropping = cx.engine.slot_migrations.dropping();
+    let dropping = cx.engine.migration.slots.dropping();
     if cx.engine.host().is_dropping_keys() || slots.iter().any(|slot| dropping.contains(slot)) {
         // They may be old ones of these slots.
         return Err(Busy::GLOBAL.into());

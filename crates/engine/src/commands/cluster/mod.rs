@@ -303,7 +303,7 @@ fn asking(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
 /// not fail.
 fn set_readonly(cx: &mut Cx<'_>, on: bool) -> Done {
     cx.session.readonly = on;
-    cx.session.info.readonly.store(on, Relaxed);
+    cx.session.info.options.readonly.store(on, Relaxed);
     cx.reply.ok();
     Ok(())
 }

@@ -63,7 +63,7 @@ pub(super) fn trimslots(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) ->
 
 /// Deletes the keys of slots. Replicas are told so key by key: old ones know neither command.
 fn flush_slots(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, slots: &SlotSet) -> Done {
-    if let Some(slot) = slots.iter().find(|&slot| cx.engine.slot_migrations.held.has(slot)) {
+    if let Some(slot) = slots.iter().find(|&slot| cx.engine.migration.slots.held.has(slot)) {
         // The target would not hear of it any more.
         return Err(Busy::slot(slot).into());
     }

@@ -211,10 +211,15 @@ fn reset(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
     session.reply_mode = ReplyMode::On;
     session.no_touch = false;
     session.is_import_source = false;
-    session.info.db.store(0, Relaxed);
+    session.info.options.db.store(0, Relaxed);
     session.info.names.lock().name.clear();
     let info = &session.info;
-    for flag in [&info.readonly, &info.no_touch, &info.no_evict, &info.import_source] {
+    for flag in [
+        &info.options.readonly,
+        &info.options.no_touch,
+        &info.options.no_evict,
+        &info.options.import_source,
+    ] {
         flag.store(false, Relaxed);
     }
     cx.reply.simple("RESET");

@@ -254,13 +254,13 @@ fn switch(cx: &mut Cx<'_>, on: bool, flag: impl Fn(&crate::ClientInfo) -> &Atomi
 
 fn no_evict(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let on = on_or_off(args)?;
-    switch(cx, on, |client| &client.no_evict)
+    switch(cx, on, |client| &client.options.no_evict)
 }
 
 fn no_touch(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     cx.session.no_touch = on_or_off(args)?;
     let on = cx.session.no_touch;
-    switch(cx, on, |client| &client.no_touch)
+    switch(cx, on, |client| &client.options.no_touch)
 }
 
 fn import_source(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
@@ -269,7 +269,7 @@ fn import_source(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         return Err(Fail::text("ERR Server is not in import mode"));
     }
     cx.session.is_import_source = on;
-    switch(cx, on, |client| &client.import_source)
+    switch(cx, on, |client| &client.options.import_source)
 }
 
 fn reply(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {

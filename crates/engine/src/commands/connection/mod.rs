@@ -79,7 +79,7 @@ fn echo(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 fn select(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let index = database(cx, args.at(1))?;
     cx.session.db = index;
-    cx.session.info.db.store(index, Relaxed);
+    cx.session.info.options.db.store(index, Relaxed);
     cx.reply.ok();
     Ok(())
 }
@@ -94,5 +94,5 @@ fn quit(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
 pub(super) fn set_protocol(cx: &mut Cx<'_>, protocol: Protocol) {
     cx.reply.protocol = protocol;
     let version = if protocol == Protocol::Resp3 { 3 } else { 2 };
-    cx.session.info.resp.store(version, Relaxed);
+    cx.session.info.options.resp.store(version, Relaxed);
 }

@@ -197,7 +197,7 @@ pub(super) fn trackinginfo(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> 
                 (mode.choice == Choice::OptOut, "optout"),
                 (mode.choice == Choice::OptOut && mode.caching, "caching-no"),
                 (mode.noloop, "noloop"),
-                (cx.session.info.has_broken_redirect(), "broken_redirect"),
+                (cx.session.info.tracking.has_broken_redirect(), "broken_redirect"),
             ];
             shown.into_iter().filter(|(set, _)| *set).map(|(_, word)| word).collect()
         }
@@ -219,7 +219,7 @@ pub(super) fn trackinginfo(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> 
 pub(super) fn capa(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     // Capabilities that this server does not know are none of its business.
     cx.session.takes_redirects |= (2..args.len()).any(|at| args.is(at, "redirect"));
-    cx.session.info.takes_redirects.store(cx.session.takes_redirects, Relaxed);
+    cx.session.info.options.takes_redirects.store(cx.session.takes_redirects, Relaxed);
     cx.reply.ok();
     Ok(())
 }

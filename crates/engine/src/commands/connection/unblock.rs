@@ -18,12 +18,12 @@ pub(super) fn unblock(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Do
     };
     let id = integer(args.at(2))?;
     let client = u64::try_from(id).ok().and_then(|id| cx.engine.clients.get(id));
-    if let Some(client) = client.as_ref().filter(|client| client.cut_ack_wait(cut)) {
+    if let Some(client) = client.as_ref().filter(|client| client.wait.cut_ack_wait(cut)) {
         cx.engine.host().end_wait(client);
         cx.reply.integer(1);
         return Ok(());
     }
-    let waiter = client.and_then(|client| client.waiter.lock().clone());
+    let waiter = client.and_then(|client| client.wait.waiter.lock().clone());
     let reply = waiter.as_ref().and_then(|waiter| cx.engine.end_waiting(cx.stats, waiter, ending));
     cx.reply.integer(i64::from(reply.is_some()));
     if let (Some(waiter), Some(reply)) = (waiter, reply) {

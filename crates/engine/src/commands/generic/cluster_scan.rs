@@ -141,7 +141,7 @@ fn last_served(view: &RoutingView, session: &Session, first: Slot) -> Result<Slo
         return Err(Fail::text(refusal));
     }
     if !is_served(first) {
-        let moved = view.moved(first, session.info.way());
+        let moved = view.moved(first, session.info.socket.way());
         return Err(Fail::text(moved.unwrap_or_else(|| "CLUSTERDOWN".to_owned())));
     }
     let row = Slot::all().skip(first.index()).take_while(|&slot| is_served(slot));

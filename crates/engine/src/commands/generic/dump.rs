@@ -120,7 +120,7 @@ impl Options {
 /// A payload's value, and whether servers of any version of this decade read the payload.
 fn parse(cx: &Cx<'_>, payload: &[u8]) -> Result<(Value, bool), Fail> {
     let checksum =
-        if cx.engine.skip_checksums.load(Relaxed) { Checksum::Off } else { Checksum::On };
+        if cx.engine.debug.skip_checksums.load(Relaxed) { Checksum::Off } else { Checksum::On };
     let body = DumpBody::verify_with(payload, checksum, version_check(cx.config))
         .map_err(|_| Fail::text("ERR DUMP payload version or checksum are wrong"))?;
     let longest = cx.config.network.proto_max_bulk_len.0;

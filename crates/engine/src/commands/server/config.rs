@@ -111,7 +111,7 @@ fn set(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     cx.defer(Task::SetConfig {
         pairs: (2..args.len()).step_by(2).map(pair).collect(),
         loading: cx.engine.mode().intersects(Mode::LOADING.union(Mode::ASYNC_LOADING)),
-        local_client: cx.session.info.local,
+        local_client: cx.session.info.socket.local,
     })
 }
 

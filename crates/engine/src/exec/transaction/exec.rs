@@ -60,7 +60,7 @@ impl Engine {
         }
         let start = reply.buf.len();
         session.set_transaction(None);
-        session.info.last_command.store(index as usize + 1, Relaxed);
+        session.info.activity.last_command.store(index as usize + 1, Relaxed);
         let ran = match transaction.is_broken {
             true => {
                 self.fail_broken(iteration, index, reply);
@@ -74,7 +74,7 @@ impl Engine {
             self.unwatch_all(global, session);
         }
         // The queued commands have left their own names there.
-        session.info.last_command.store(index as usize + 1, Relaxed);
+        session.info.activity.last_command.store(index as usize + 1, Relaxed);
         let counters = &self.stats.thread(iteration.thread).by_command[index as usize];
         match ran {
             Ok(ran) => {
@@ -338,7 +338,7 @@ impl Engine {
         }
         let (command, args) = (queued.command, queued.args());
         self.check_access(session, (command, queued.index), args).map_err(|denied| {
-            session.info.last_command.store(own_name, Relaxed);
+            session.info.activity.last_command.store(own_name, Relaxed);
             let call = DeniedCall { command, args, context: Context::Multi, now: iteration.now };
             self.note_denied(session, self.stats.thread(iteration.thread), denied, call);
             denied.since_queued()
@@ -386,7 +386,7 @@ impl Engine {
         let (mut outcome, mut has_changed, mut all) = (Outcome::Next, false, After::default());
         db.batch = Some(Box::default());
         let is_heard = session.reply_mode == ReplyMode::On;
-        let own_name = session.info.last_command.load(Relaxed);
+        let own_name = session.info.activity.last_command.load(Relaxed);
         reply.array(plan.len());
         let mut before = (iteration.hooks.stopwatch.ticks)();
         let (count, mut plan) = (plan.len(), plan.into_iter());

@@ -37,8 +37,8 @@ impl Session {
     /// Lets others see how much is queued.
     fn note_queue(&self) {
         let queued = self.transaction.as_ref().map_or(-1, |queue| queue.queue.len() as i64);
-        self.info.multi.store(queued, Relaxed);
-        self.info.multi_bytes.store(self.queued_bytes(), Relaxed);
+        self.info.transaction.queued.store(queued, Relaxed);
+        self.info.transaction.queued_bytes.store(self.queued_bytes(), Relaxed);
     }
 }
 

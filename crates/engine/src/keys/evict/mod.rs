@@ -161,9 +161,9 @@ impl Engine {
         now: Millis,
         config: &Config,
     ) -> Room {
-        let own = self.eviction.thread(thread);
+        let own = self.keys.eviction.thread(thread);
         let (room, left) = match self.usage(limit) {
-            Usage::Within(left) => (Room::Enough, left / self.eviction.threads.len() as u64),
+            Usage::Within(left) => (Room::Enough, left / self.keys.eviction.threads.len() as u64),
             Usage::Over(_) if !self.may_evict(now, config) => (Room::Enough, u64::MAX),
             // Only the source of an import may delete keys, but the limit still holds.
             Usage::Over(_) if self.mode().intersects(Mode::IMPORTS) => (Room::None, 0),
@@ -175,7 +175,7 @@ impl Engine {
                 (room, 0)
             }
         };
-        self.eviction.note(room, now);
+        self.keys.eviction.note(room, now);
         let left = i64::try_from(left).unwrap_or(i64::MAX);
         own.ceiling.store(taken_by_thread().saturating_add(left), Relaxed);
         own.is_full.store(room == Room::None, Relaxed);
@@ -199,7 +199,7 @@ impl Engine {
         if !may_need_some || session.is_primary {
             return true;
         }
-        let own = self.eviction.thread(iteration.thread);
+        let own = self.keys.eviction.thread(iteration.thread);
         if !own.is_full.load(Relaxed) && taken_by_thread() <= own.ceiling.load(Relaxed) {
             return true;
         }
@@ -216,7 +216,8 @@ impl Engine {
         // between, it would seem to count, and keys would be evicted for it.
         let freed_later = self.keyspace.discards().pending_bytes().min(limit / FREED_LATER_PART);
         let clients = self.clients.memory().saturating_sub(client_memory_limit(&self.config()));
-        let (others, before) = ((self.pubsub.memory() + clients) as u64, self.uncounted_memory());
+        let (others, before) =
+            ((self.push.pubsub.memory() + clients) as u64, self.uncounted_memory());
         let used = used_memory() as u64;
         // It is also read afterwards, since a large buffer may have been allocated in between.
         let uncounted = others + before.max(self.uncounted_memory());
@@ -232,7 +233,7 @@ impl Engine {
     /// that were deleted, and are kept for a snapshot.
     pub(crate) fn uncounted_memory(&self) -> u64 {
         let behind = self.log.bytes_beyond_backlog();
-        let exported = self.slot_migrations.export_buffers.load(Relaxed);
+        let exported = self.migration.slots.export_buffers.load(Relaxed);
         behind + exported + self.keyspace.kept_for_snapshot()
     }
 
@@ -258,7 +259,7 @@ impl Engine {
         let limit = time_limit(config.memory.maxmemory_eviction_tenacity);
         let started = self.host().clock_us();
         let is_over = || self.host().clock_us().saturating_sub(started) > limit;
-        let mut pool = self.eviction.thread(thread).pool.lock();
+        let mut pool = self.keys.eviction.thread(thread).pool.lock();
         pool.begin(policy, now, self.keyspace.lfu());
         let (mut freed, mut evicted) = (0, 0u64);
         while freed < excess {
@@ -319,12 +320,12 @@ impl Engine {
         self.stats.thread(thread).bump(|stats| &stats.evicted, 1);
         // A replica's replication log is its primary's.
         if self.mode().intersects(Mode::REPLICA) {
-            self.replica_keys.note_change();
+            self.keys.replica.note_change();
         } else if self.log.is_active() {
             let command = [deletion(config.memory.lazyfree_lazy_eviction), &victim.key];
             self.log.append_command(victim.db as u32, &command);
         }
-        Notifier::new(config.observe.notify_keyspace_events, &self.events).happened(
+        Notifier::new(config.observe.notify_keyspace_events, &self.push.events).happened(
             victim.db,
             EventClass::Evicted,
             "evicted",

@@ -48,7 +48,7 @@ impl Drop for SlotHold {
 
 impl Engine {
     fn change_held(&self, change: impl FnOnce(&mut Vec<(NodeId, SlotSet)>)) {
-        let held = &self.slot_migrations.held;
+        let held = &self.migration.slots.held;
         let mut by_job = held.by_job.lock();
         change(&mut by_job);
         let all: SlotSet = by_job.iter().flat_map(|(_, slots)| slots.iter()).collect();

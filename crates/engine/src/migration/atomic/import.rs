@@ -49,9 +49,9 @@ impl Engine {
         job.is_of_task = self.task_awaiting(&job).is_some();
         let job = Arc::new(job);
         self.begin_task(&job)?;
-        self.slot_migrations.add(&job);
+        self.migration.slots.add(&job);
         self.hide_moving();
-        session.info.brings_slots.store(true, Relaxed);
+        session.info.options.brings_slots.store(true, Relaxed);
         session.import = Some(job);
         session.reply_mode = ReplyMode::Off;
         // The later parts of a value are no uses of its key.
@@ -125,7 +125,7 @@ impl Engine {
 
     /// A client has deleted the keys of these slots, so their imports would be incomplete.
     pub(crate) fn fail_flushed_imports(&self, slots: &SlotSet) {
-        for job in self.slot_migrations.active(Operation::Import) {
+        for job in self.migration.slots.active(Operation::Import) {
             if job.slots.iter().any(|slot| slots.contains(slot)) {
                 self.fail_import(&job, FLUSHED);
             }
@@ -135,13 +135,13 @@ impl Engine {
     /// The replication log has the beginning of an import of this node's primary.
     pub(crate) fn hear_import(&self, job: SlotMigration) {
         job.enter(Phase::OnPrimary, job.created);
-        self.slot_migrations.add(&Arc::new(job));
+        self.migration.slots.add(&Arc::new(job));
         self.hide_moving();
     }
 
     /// The replication log has the end of an import.
     pub(crate) fn hear_end(&self, name: &[u8], phase: Phase, now: Millis) {
-        for job in self.slot_migrations.active(Operation::Import) {
+        for job in self.migration.slots.active(Operation::Import) {
             if job.name.to_hex() == name {
                 job.enter(phase, now);
             }
@@ -151,7 +151,7 @@ impl Engine {
 
     /// This node is a replica from now on: its imports are its primary's to end.
     pub fn leave_imports_to_primary(&self) {
-        for job in self.slot_migrations.active(Operation::Import) {
+        for job in self.migration.slots.active(Operation::Import) {
             let was_driven_here = job.is_driven_here();
             job.enter_with(Phase::OnPrimary, DEMOTED, self.host().now());
             if let Some(client) = job.client.as_ref().filter(|_| was_driven_here)
@@ -165,7 +165,7 @@ impl Engine {
     /// The slots, of some that this node does not serve, whose keys are to be deleted: not those
     /// whose data is coming.
     pub fn without_coming(&self, slots: &SlotSet) -> SlotSet {
-        let mut coming = self.slot_migrations.all();
+        let mut coming = self.migration.slots.all();
         coming.retain(|job| job.brings_keys());
         let is_coming = |slot: &Slot| coming.iter().any(|job| job.slots.contains(*slot));
         slots.iter().filter(|slot| !is_coming(slot)).collect()
@@ -173,7 +173,7 @@ impl Engine {
 
     /// Tells whether a slot is surely empty, or was when its import as a whole began.
     pub fn lacks_older_keys(&self) -> impl Fn(Slot) -> bool {
-        let imports = self.slot_migrations.active(Operation::Import);
+        let imports = self.migration.slots.active(Operation::Import);
         move |slot| imports.iter().any(|job| job.slots.contains(slot)) || self.is_surely_empty(slot)
     }
 
@@ -191,7 +191,7 @@ impl Engine {
         if self.mode().intersects(Mode::REPLICA) {
             return;
         }
-        for job in self.slot_migrations.active(Operation::Import) {
+        for job in self.migration.slots.active(Operation::Import) {
             if job.phase() != Phase::OnPrimary {
                 continue;
             }
@@ -220,7 +220,7 @@ impl Engine {
     /// The imports under way, for a replica that gets this node's data.
     pub fn imports_field(&self) -> String {
         let mut field = String::new();
-        let active = self.slot_migrations.active(Operation::Import);
+        let active = self.migration.slots.active(Operation::Import);
         active.iter().for_each(|job| job.write_to(&mut field));
         field
     }
@@ -228,7 +228,7 @@ impl Engine {
     /// This node has the data of its primary, whose imports are these ([`Engine::imports_field`]).
     pub fn adopt_imports(&self, field: &str) {
         let now = self.host().now();
-        for job in self.slot_migrations.active(Operation::Import) {
+        for job in self.migration.slots.active(Operation::Import) {
             job.enter(Phase::Failed, now);
         }
         let jobs = field.split_terminator(';').filter_map(|job| SlotMigration::read_from(job, now));

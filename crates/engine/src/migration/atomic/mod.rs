@@ -115,28 +115,28 @@ fn keep_newest<T>(all: &mut VecDeque<T>, count: usize, is_over: impl Fn(&T) -> b
 impl Engine {
     /// Adds a migration to another node, which the caller carries out.
     pub(crate) fn add_export(&self, job: &Arc<SlotMigration>) {
-        self.slot_migrations.add(job);
+        self.migration.slots.add(job);
     }
 
     /// Ends the imports whose claims a new view decides. The host must already route by that view.
     pub fn settle_claims(&self, view: &RoutingView) {
         let now = self.host().now();
-        self.slot_migrations.all().iter().for_each(|job| job.settle(view, now));
+        self.migration.slots.all().iter().for_each(|job| job.settle(view, now));
         self.hide_moving();
     }
 
     /// The host is deleting the keys of these slots, and of no others.
     pub fn note_dropping(&self, slots: &SlotSet) {
-        self.slot_migrations.dropping.lock().clone_from(slots);
+        self.migration.slots.dropping.lock().clone_from(slots);
         self.hide_moving();
     }
 
     /// Hides the slots whose data is still coming, and those that have left. Shows all others.
     fn hide_moving(&self) {
         // The mutex keeps an older set of hidden slots from replacing a newer one.
-        let dropping = self.slot_migrations.dropping.lock();
+        let dropping = self.migration.slots.dropping.lock();
         let (view, imports) =
-            (self.host().routing(), self.slot_migrations.active(Operation::Import));
+            (self.host().routing(), self.migration.slots.active(Operation::Import));
         let kept = view
             .iter()
             .flat_map(|view| view.provisional.iter().filter(|&slot| !view.is_mine(slot)));
@@ -146,7 +146,7 @@ impl Engine {
 
     /// Once a second: ends imports whose source has been silent for `timeout` milliseconds.
     pub fn end_silent_imports(&self, now: Millis, timeout: u64) {
-        for job in self.slot_migrations.active(Operation::Import) {
+        for job in self.migration.slots.active(Operation::Import) {
             if job.is_driven_here() && now.since(job.status().acknowledged) > timeout {
                 self.fail_import(&job, SILENT);
             }

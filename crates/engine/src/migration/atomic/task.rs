@@ -299,7 +299,7 @@ impl Engine {
             .source_of(&slots)
             .map_err(|why| refusal(why.to_string()))?
             .ok_or(Fail::text("ERR this node is already the owner of the slot range"))?;
-        let migrations = &self.slot_migrations;
+        let migrations = &self.migration.slots;
         let mut tasks = migrations.tasks.lock();
         let is_taken = |range: &SlotRange| {
             let has = |set: &SlotSet| range.slots().any(|slot| set.contains(slot));
@@ -322,7 +322,7 @@ impl Engine {
 
     /// The task that waits for this migration, if one does.
     pub(super) fn task_awaiting(&self, job: &SlotMigration) -> Option<Arc<ImportTask>> {
-        self.slot_migrations.tasks.lock().iter().find(|task| task.awaits(job)).cloned()
+        self.migration.slots.tasks.lock().iter().find(|task| task.awaits(job)).cloned()
     }
 
     /// A source comes with the slots of a migration.
@@ -354,10 +354,10 @@ impl Engine {
     /// Ends the tasks and migrations with this name, or all. Gives how many there were.
     pub(crate) fn cancel_migrations(&self, id: Option<&[u8]>, now: Millis) -> usize {
         let is_meant = |name: NodeId| id.is_none_or(|id| name.to_hex() == id);
-        let tasks: Vec<_> = self.slot_migrations.tasks.lock().iter().cloned().collect();
+        let tasks: Vec<_> = self.migration.slots.tasks.lock().iter().cloned().collect();
         let ended = |task: &&Arc<ImportTask>| is_meant(task.id) && self.end_task(task, CANCELLED);
         let mut count = tasks.iter().filter(ended).count();
-        for job in self.slot_migrations.all() {
+        for job in self.migration.slots.all() {
             if !is_meant(job.name) || !job.phase().is_active() || job.phase() == Phase::CleaningUp {
                 continue;
             }
@@ -376,12 +376,12 @@ impl Engine {
             slots.iter().map(|slot| self.keyspace.peek_len(slot) as u64).sum::<u64>()
         };
         let me = self.host().routing().map_or(NodeId::default(), |view| view.myself().id);
-        let tasks: Vec<_> = self.slot_migrations.tasks.lock().iter().cloned().collect();
+        let tasks: Vec<_> = self.migration.slots.tasks.lock().iter().cloned().collect();
         let mut all: Vec<Shown> = tasks
             .iter()
             .map(|task| task.show(me, if task.is_over() { 0 } else { keys_in(&task.slots) }))
             .collect();
-        let jobs = self.slot_migrations.all();
+        let jobs = self.migration.slots.all();
         all.extend(jobs.iter().filter(|job| !job.is_of_task).map(|job| {
             let status = job.status();
             let state = word(status.phase);

@@ -134,7 +134,7 @@ impl Parcel<'_> {
 
 impl Drop for Parcel<'_> {
     fn drop(&mut self) {
-        let held = &self.engine.held_keys;
+        let held = &self.engine.migration.held_keys;
         let mut keys = held.keys.lock();
         keys.remove(&self.key);
         if keys.is_empty() {
@@ -165,7 +165,8 @@ impl Engine {
         let mut global = self.keyspace.enter(thread);
         let mut guard = global.lock_within(hash.slot(), &wait_budget)?;
         // No script that may use the key is running: it would have the slot, or the write token.
-        let write_token = self.scripts.reaching.write_token().ok_or(Busy::slot(hash.slot()))?;
+        let write_token =
+            self.scripting.scripts.reaching.write_token().ok_or(Busy::slot(hash.slot()))?;
         let mut parcel = self.hold(migration.db, key, hash);
         drop(write_token);
         let entry = guard.entry(migration.db, key, hash);
@@ -198,9 +199,9 @@ impl Engine {
     }
 
     fn hold(&self, db: usize, key: &[u8], hash: KeyHash) -> Parcel<'_> {
-        let mut keys = self.held_keys.keys.lock();
+        let mut keys = self.migration.held_keys.keys.lock();
         keys.insert(key.to_vec());
-        self.held_keys.slots.fetch_or(bit(hash.slot()), Relaxed);
+        self.migration.held_keys.slots.fetch_or(bit(hash.slot()), Relaxed);
         self.set_mode(Mode::HOLDS_KEYS, true);
         Parcel { engine: self, db, key: key.to_vec(), is_aging: false }
     }
@@ -266,13 +267,14 @@ impl Engine {
         if flags.intersects(Flags::READONLY.union(Flags::PUBSUB)) {
             return None;
         }
-        let held_slots = &self.slot_migrations.held;
+        let held_slots = &self.migration.slots.held;
         let is_held = |slot| Some(slot) != admitted && held_slots.has(slot);
         if let Some(hash) = hashes.iter().find(|hash| is_held(hash.slot())) {
             return Some(Busy::slot(hash.slot()));
         }
         let keys = command.keys.positions(args).unwrap_or_default();
-        let held = |&(at, &hash): &(usize, &KeyHash)| self.held_keys.has(args.at(at), hash);
+        let held =
+            |&(at, &hash): &(usize, &KeyHash)| self.migration.held_keys.has(args.at(at), hash);
         let (_, hash) = keys.into_iter().zip(hashes).find(held)?;
         Some(Busy::slot(hash.slot()))
     }

@@ -293,7 +293,7 @@ fn migrations(engine: &Engine, out: &mut Exposition) {
     let name = "redis_slot_migration_remaining_bytes";
     let mut family = out.family(name, GAUGES, "Bytes of writes that the target still lacks.");
     for operation in [Operation::Export, Operation::Import] {
-        for job in engine.slot_migrations.active(operation) {
+        for job in engine.migration.slots.active(operation) {
             let status = job.status();
             let labels = [
                 ("name", &*job.name.to_string()),

@@ -157,9 +157,9 @@ impl<'a> Source<'a> {
         *self.overhead.get_or_init(|| {
             let engine = self.engine;
             let buffers = (engine.clients.memory() + self.status.cluster_links.1) as u64;
-            let code = engine.scripts.size().1 as u64 + engine.libraries().bytes();
+            let code = engine.scripting.scripts.size().1 as u64 + engine.libraries().bytes();
             let keys = engine.observed.key_overhead.bytes();
-            let all = engine.startup_memory + engine.log.bytes() + buffers + code + keys;
+            let all = engine.memory.startup + engine.log.bytes() + buffers + code + keys;
             all.min(engine.memory().0)
         })
     }
@@ -179,9 +179,9 @@ impl<'a> Source<'a> {
             };
             for client in self.engine.clients.matching(&Default::default(), self.now.0) {
                 let kind = client.kind();
-                let watched = client.watching.load(Relaxed) as u64;
-                let query = client.query_bytes.load(Relaxed) as u64;
-                let reply = client.reply_bytes.load(Relaxed) as u64;
+                let watched = client.transaction.watching.load(Relaxed) as u64;
+                let query = client.buffers.query_bytes.load(Relaxed) as u64;
+                let reply = client.buffers.reply_bytes.load(Relaxed) as u64;
                 sums.connected +=
                     u64::from(matches!(kind, ClientKind::Normal | ClientKind::PubSub));
                 sums.subscribers += u64::from(kind == ClientKind::PubSub);
@@ -323,9 +323,9 @@ impl Engine {
     pub(crate) fn reset_stats(&self) {
         self.stats.reset();
         tessera_slot::Slot::all().for_each(|slot| self.reset_slot_usage(slot));
-        self.eviction.reset();
+        self.keys.eviction.reset();
         self.keyspace.discards().reset_freed();
-        self.scripts.evicted.store(0, Relaxed);
+        self.scripting.scripts.evicted.store(0, Relaxed);
         self.host().reset_stats();
     }
 }

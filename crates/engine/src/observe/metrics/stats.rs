@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// The sum of a figure over the migrations from this node that are under way.
 fn of_exports(source: &Source<'_>, figure: fn(&Status) -> u64) -> MetricValue {
-    let exports = source.engine.slot_migrations.active(Operation::Export);
+    let exports = source.engine.migration.slots.active(Operation::Export);
     Whole(exports.iter().map(|job| figure(&job.status())).sum())
 }
 
@@ -125,20 +125,20 @@ pub(crate) const STATS: Metrics = &[
     })
     .exported("evicted_clients_total"),
     Metric::counter("evicted_scripts", "Scripts of EVAL forgotten for others.", |source| {
-        Whole(source.engine.scripts.evicted.load(Relaxed))
+        Whole(source.engine.scripting.scripts.evicted.load(Relaxed))
     })
     .exported("evicted_scripts_total"),
     Metric::counter(
         "total_eviction_exceeded_time",
         "Time for which more memory was used than maxmemory.",
-        |source| Whole(source.engine.eviction.exceeded_ms(source.now).0),
+        |source| Whole(source.engine.keys.eviction.exceeded_ms(source.now).0),
     )
     .unit(Milliseconds)
     .exported("eviction_exceeded_time_ms_total"),
     Metric::gauge(
         "current_eviction_exceeded_time",
         "Time since which more memory is used than maxmemory.",
-        |source| Whole(source.engine.eviction.exceeded_ms(source.now).1),
+        |source| Whole(source.engine.keys.eviction.exceeded_ms(source.now).1),
     )
     .unit(Milliseconds)
     .exported("current_eviction_exceeded_time_ms"),
@@ -151,13 +151,13 @@ pub(crate) const STATS: Metrics = &[
     })
     .exported("keyspace_misses_total"),
     Metric::gauge("pubsub_channels", "Channels with subscribers.", |source| {
-        Whole(source.engine.pubsub.channels.len() as u64)
+        Whole(source.engine.push.pubsub.channels.len() as u64)
     }),
     Metric::gauge("pubsub_patterns", "Patterns with subscribers.", |source| {
-        Whole(source.engine.pubsub.patterns.len() as u64)
+        Whole(source.engine.push.pubsub.patterns.len() as u64)
     }),
     Metric::gauge("pubsubshard_channels", "Shard channels with subscribers.", |source| {
-        Whole(source.engine.pubsub.shard_channels.len() as u64)
+        Whole(source.engine.push.pubsub.shard_channels.len() as u64)
     }),
     Metric::absent("latest_fork_usec", "Time that the last fork took.").unit(Microseconds),
     Metric::absent("total_forks", "Forks: this server does not fork."),
@@ -166,7 +166,7 @@ pub(crate) const STATS: Metrics = &[
     })
     .exported("migrate_cached_sockets_total"),
     Metric::gauge("slot_migration_imports", "Migrations of slots to this node.", |source| {
-        Whole(source.engine.slot_migrations.active(Operation::Import).len() as u64)
+        Whole(source.engine.migration.slots.active(Operation::Import).len() as u64)
     }),
     Metric::gauge("slot_migration_exports", "Migrations of slots from this node.", |source| {
         of_exports(source, |_| 1)
@@ -190,18 +190,18 @@ pub(crate) const STATS: Metrics = &[
     Metric::gauge(
         "slave_expires_tracked_keys",
         "Keys with an expiry that clients have written on this replica.",
-        |source| Whole(source.engine.replica_keys.len() as u64),
+        |source| Whole(source.engine.keys.replica.len() as u64),
     ),
     Metric::gauge("tracking_total_keys", "Keys that clients may have cached.", |source| {
-        Whole(source.engine.tracking.keys() as u64)
+        Whole(source.engine.push.tracking.keys() as u64)
     }),
     Metric::gauge(
         "tracking_total_items",
         "Keys that clients may have cached, once for each client.",
-        |source| Whole(source.engine.tracking.items() as u64),
+        |source| Whole(source.engine.push.tracking.items() as u64),
     ),
     Metric::gauge("tracking_total_prefixes", "Prefixes that clients cache by.", |source| {
-        Whole(source.engine.tracking.prefixes() as u64)
+        Whole(source.engine.push.tracking.prefixes() as u64)
     }),
     Metric::counter(
         "unexpected_error_replies",

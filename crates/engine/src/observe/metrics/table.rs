@@ -50,7 +50,7 @@ pub(crate) const CLIENTS: Metrics = &[
         Whole((source.engine.blocked_clients() + source.status.waiting_clients) as u64)
     }),
     Metric::gauge("tracking_clients", "Clients with client-side caching.", |source| {
-        Whole(source.engine.tracking.clients() as u64)
+        Whole(source.engine.push.tracking.clients() as u64)
     }),
     Metric::gauge("pubsub_clients", "Clients with subscriptions.", |source| {
         Whole(source.clients().subscribers)
@@ -105,7 +105,7 @@ pub(crate) const MEMORY: Metrics = &[
     })
     .exported("memory_used_overhead_bytes"),
     Metric::bytes("used_memory_startup", "Bytes that were in use at the start.", |source| {
-        Whole(source.engine.startup_memory)
+        Whole(source.engine.memory.startup)
     })
     .exported("memory_used_startup_bytes"),
     Metric::bytes("used_memory_dataset", "Bytes of clients' data.", |source| {
@@ -127,7 +127,7 @@ pub(crate) const MEMORY: Metrics = &[
     .exported("memory_used_lua_bytes")
     .for_people(),
     Metric::bytes("used_memory_scripts", "Bytes of scripts that are kept.", |source| {
-        Whole(source.engine.scripts.size().1 as u64)
+        Whole(source.engine.scripting.scripts.size().1 as u64)
     })
     .exported("memory_used_scripts_bytes")
     .for_people(),
@@ -136,11 +136,11 @@ pub(crate) const MEMORY: Metrics = &[
     })
     .exported("memory_used_vm_eval_bytes"),
     Metric::bytes("used_memory_scripts_eval", "Bytes of the scripts of EVAL.", |source| {
-        Whole(source.engine.scripts.size().1 as u64)
+        Whole(source.engine.scripting.scripts.size().1 as u64)
     })
     .exported("memory_used_scripts_eval_bytes"),
     Metric::gauge("number_of_cached_scripts", "Scripts of EVAL that are kept.", |source| {
-        Whole(source.engine.scripts.size().0 as u64)
+        Whole(source.engine.scripting.scripts.size().0 as u64)
     }),
     Metric::gauge("number_of_functions", "Functions of all libraries.", |source| {
         Whole(source.engine.libraries().function_count() as u64)

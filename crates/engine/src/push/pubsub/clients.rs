@@ -13,7 +13,7 @@ use tessera_resp::Reply;
 /// replies from messages.
 #[cold]
 pub(crate) fn check_mode(session: &Session, command: &'static Command) -> Result<(), Fail> {
-    if session.info.resp.load(Relaxed) > 2 {
+    if session.info.options.resp.load(Relaxed) > 2 {
         return Ok(());
     }
     let name = crate::commands::full_name(command);
@@ -33,7 +33,8 @@ impl Session {
     /// Whether the client gets messages or invalidations among its own replies.
     #[inline]
     pub fn takes_pushes(&self) -> bool {
-        self.subscriptions.is_some() || self.has_tracking() && self.info.resp.load(Relaxed) > 2
+        self.subscriptions.is_some()
+            || self.has_tracking() && self.info.options.resp.load(Relaxed) > 2
     }
 
     /// The number that the client is reported with a name that it subscribes to.
@@ -46,7 +47,7 @@ impl Session {
         if self.subscriptions.as_ref().is_some_and(|subscriptions| subscriptions.is_empty()) {
             self.subscriptions = None;
         }
-        for (space, shown) in Space::ALL.into_iter().zip(&self.info.subscribed) {
+        for (space, shown) in Space::ALL.into_iter().zip(&self.info.subscriptions.counts) {
             let names = self.subscriptions.as_ref().map(|subscriptions| subscriptions.of(space));
             shown.store(names.map_or(0, |names| names.len()), Relaxed);
         }
@@ -73,7 +74,7 @@ impl Engine {
     pub(crate) fn publish_or_hold(&self, channel: &[u8], message: &[u8], sharded: bool) -> usize {
         let held = || Held::Message { channel: channel.into(), message: message.into(), sharded };
         match outbox::hold(held) {
-            true => self.pubsub.receivers(channel, sharded),
+            true => self.push.pubsub.receivers(channel, sharded),
             false => self.publish(channel, message, sharded),
         }
     }
@@ -102,7 +103,7 @@ impl Engine {
     }
 
     fn send(&self, published: Published<'_>, may_wait: bool) -> Result<usize, Crowded> {
-        let sent = self.pubsub.publish(published, may_wait)?;
+        let sent = self.push.pubsub.publish(published, may_wait)?;
         sent.wake.into_iter().for_each(|thread| self.host().wake(thread));
         Ok(sent.receivers)
     }
@@ -114,11 +115,11 @@ impl Engine {
         }
         let (thread, subscriber) = (session.info.thread(), session.info.subscriber());
         match space {
-            Space::Channels => self.pubsub.channels.add(name, thread, subscriber),
-            Space::Patterns => self.pubsub.patterns.add(name, thread, subscriber),
-            Space::ShardChannels => self.pubsub.shard_channels.add(name, thread, subscriber),
+            Space::Channels => self.push.pubsub.channels.add(name, thread, subscriber),
+            Space::Patterns => self.push.pubsub.patterns.add(name, thread, subscriber),
+            Space::ShardChannels => self.push.pubsub.shard_channels.add(name, thread, subscriber),
         }
-        session.info.subscribed_bytes.fetch_add(name_memory(name), Relaxed);
+        session.info.subscriptions.bytes.fetch_add(name_memory(name), Relaxed);
         session.note_subscriptions();
     }
 
@@ -130,18 +131,18 @@ impl Engine {
         }
         let (thread, client) = (session.info.thread(), session.info.id);
         match space {
-            Space::Channels => self.pubsub.channels.remove(name, thread, client),
-            Space::Patterns => self.pubsub.patterns.remove(name, thread, client),
-            Space::ShardChannels => self.pubsub.shard_channels.remove(name, thread, client),
+            Space::Channels => self.push.pubsub.channels.remove(name, thread, client),
+            Space::Patterns => self.push.pubsub.patterns.remove(name, thread, client),
+            Space::ShardChannels => self.push.pubsub.shard_channels.remove(name, thread, client),
         }
-        session.info.subscribed_bytes.fetch_sub(name_memory(name), Relaxed);
+        session.info.subscriptions.bytes.fetch_sub(name_memory(name), Relaxed);
         session.note_subscriptions();
     }
 
     /// Ends the subscriptions to the shard channels whose slots are not of this shard any more. To
     /// be called after the routing has changed.
     pub fn close_shard_channels(&self) {
-        let channels = &self.pubsub.shard_channels;
+        let channels = &self.push.pubsub.shard_channels;
         if channels.is_empty() {
             return;
         }
@@ -149,7 +150,7 @@ impl Engine {
             let mut wake = Vec::new();
             channels.close(&channel, |subscribers| {
                 for (thread, clients) in subscribers.iter() {
-                    if self.pubsub.queue(thread).push_raw(Kind::Closed, clients, &channel) {
+                    if self.push.pubsub.queue(thread).push_raw(Kind::Closed, clients, &channel) {
                         wake.push(thread);
                     }
                 }
@@ -185,7 +186,7 @@ impl Engine {
     /// Writes the messages that a client was sent before among its replies: what follows there
     /// comes after them.
     pub(crate) fn catch_up(&self, session: &mut Session, reply: &mut Reply) {
-        self.pubsub.queue(session.info.thread()).catch_up(session, reply);
+        self.push.pubsub.queue(session.info.thread()).catch_up(session, reply);
     }
 }
 
@@ -196,7 +197,7 @@ impl Session {
     pub(super) fn lose_shard_channel(&mut self, channel: &[u8], reply: &mut Reply) {
         let Some(subscriptions) = &mut self.subscriptions else { return };
         if subscriptions.remove(Space::ShardChannels, channel) {
-            self.info.subscribed_bytes.fetch_sub(name_memory(channel), Relaxed);
+            self.info.subscriptions.bytes.fetch_sub(name_memory(channel), Relaxed);
             let count = self.subscription_count(Space::ShardChannels);
             confirm(reply, b"sunsubscribe", Some(channel), count);
             self.note_subscriptions();

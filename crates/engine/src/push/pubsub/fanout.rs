@@ -163,7 +163,7 @@ impl Delivery<'_> {
     #[inline]
     pub fn write(&self, session: &mut Session, reply: &mut Reply) {
         let is_deaf = match self.kind {
-            Kind::Monitored => !session.info.monitors.load(Relaxed),
+            Kind::Monitored => !session.info.options.monitors.load(Relaxed),
             // A RESP2 client without subscriptions would take a message for a reply.
             _ => session.subscriptions.is_none() && reply.protocol == Protocol::Resp2,
         };

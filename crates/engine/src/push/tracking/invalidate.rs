@@ -31,8 +31,8 @@ impl Engine {
     /// them.
     #[cold]
     pub(crate) fn invalidate_changed(&self, by: Option<u64>, changed: &[ChangedKey]) {
-        self.tracking.forget(changed);
-        let trackers = self.tracking.trackers.read();
+        self.push.tracking.forget(changed);
+        let trackers = self.push.tracking.trackers.read();
         for ChangedKey { key, readers } in changed {
             let trackers = readers.iter().filter_map(|reader| trackers.get(reader));
             // One that has turned to BCAST since is notified of its prefixes.
@@ -40,7 +40,7 @@ impl Engine {
                 trackers.filter(|tracker| !tracker.broadcast && !tracker.knows_of_changes(by));
             self.invalidate(recipients, Invalidated::Keys(&[key]));
         }
-        let prefixes = self.tracking.prefixes.read();
+        let prefixes = self.push.tracking.prefixes.read();
         // A transaction may have changed a key several times.
         let mut by_prefix = BTreeMap::<&[u8], BTreeSet<&[u8]>>::new();
         for ChangedKey { key, .. } in changed {
@@ -59,13 +59,13 @@ impl Engine {
     /// All keys are gone, or all of a database, which is the same to caches: whoever tracks is
     /// asked to forget everything.
     pub fn invalidate_all(&self, global: &mut ExclusiveGuard<'_>) {
-        if self.tracking.keys() > 0 {
+        if self.push.tracking.keys() > 0 {
             let mut forgotten = Vec::new();
             Slot::all().for_each(|slot| global.lock(slot).untrack(usize::MAX, &mut forgotten));
-            self.tracking.forget(&forgotten);
+            self.push.tracking.forget(&forgotten);
         }
-        if self.tracking.is_on() {
-            self.invalidate(self.tracking.trackers.read().values(), Invalidated::All);
+        if self.push.tracking.is_on() {
+            self.invalidate(self.push.tracking.trackers.read().values(), Invalidated::All);
         }
     }
 
@@ -73,7 +73,7 @@ impl Engine {
     /// Nobody knows what BCAST clients have read, so they forget everything if `had_keys`.
     /// `thread` is the number of the calling thread, which is not under the global lock.
     pub fn invalidate_moved(&self, thread: usize, slots: &SlotSet, had_keys: bool) {
-        for slot in slots.iter().take_while(|_| self.tracking.keys() > 0) {
+        for slot in slots.iter().take_while(|_| self.push.tracking.keys() > 0) {
             let mut read = Vec::new();
             self.keyspace.enter(thread).lock(slot).untrack(usize::MAX, &mut read);
             if !read.is_empty() {
@@ -81,7 +81,7 @@ impl Engine {
             }
         }
         if had_keys {
-            let trackers = self.tracking.trackers.read();
+            let trackers = self.push.tracking.trackers.read();
             self.invalidate(
                 trackers.values().filter(|tracker| tracker.broadcast),
                 Invalidated::All,
@@ -95,10 +95,10 @@ impl Engine {
     #[cold]
     pub fn limit_tracked_keys(&self, thread: usize) {
         let most = self.config().observe.tracking_table_max_keys as usize;
-        let Some(mut cursor) = self.tracking.cursor.try_lock() else { return };
+        let Some(mut cursor) = self.push.tracking.cursor.try_lock() else { return };
         let mut given_up = Vec::new();
         for _ in 0..SLOT_COUNT {
-            let over = self.tracking.keys().saturating_sub(most + given_up.len());
+            let over = self.push.tracking.keys().saturating_sub(most + given_up.len());
             if most == 0 || over == 0 || given_up.len() >= GIVEN_UP {
                 break;
             }
@@ -116,7 +116,7 @@ impl Engine {
     /// Whether [`Engine::limit_tracked_keys`] has something to do.
     #[inline]
     pub fn tracks_too_many_keys(&self, most: u64) -> bool {
-        most > 0 && self.tracking.keys() as u64 > most
+        most > 0 && self.push.tracking.keys() as u64 > most
     }
 
     /// Sends all trackers the same invalidation, which is encoded once for those of one thread.
@@ -142,7 +142,7 @@ impl Engine {
                 // Clients may redirect to the same one, which is told for each of them.
                 self.send_to(target.thread(), kind(true), vec![subscriber(&target)], &bytes);
             } else {
-                tracker.info.note_broken_redirect();
+                tracker.info.tracking.note_broken_redirect();
                 let (info, id) = (&tracker.info, tracker.redirect.to_string());
                 let to = vec![subscriber(info)];
                 self.send_to(info.thread(), Kind::RedirectBroken, to, id.as_bytes());
@@ -157,7 +157,7 @@ impl Engine {
 
     /// Queues a message for clients of one thread, in the order of their ids.
     fn send_to(&self, thread: usize, kind: Kind, to: Vec<Subscriber>, bytes: &[u8]) {
-        if self.pubsub.queue(thread).push_raw(kind, &Arc::new(to), bytes) {
+        if self.push.pubsub.queue(thread).push_raw(kind, &Arc::new(to), bytes) {
             self.host().wake(thread);
         }
     }

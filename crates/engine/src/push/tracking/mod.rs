@@ -166,10 +166,10 @@ impl Engine {
         let id = session.info.id;
         if let Some(prefixes) = &mut mode.prefixes {
             let old = session.tracking.take().and_then(|old| old.prefixes);
-            let mut all = self.tracking.prefixes.write();
+            let mut all = self.push.tracking.prefixes.write();
             for prefix in std::mem::replace(prefixes, old.unwrap_or_default()) {
                 if all.entry(prefix.clone()).or_default().insert(id) {
-                    session.info.subscribed_bytes.fetch_add(name_memory(&prefix), Relaxed);
+                    session.info.subscriptions.bytes.fetch_add(name_memory(&prefix), Relaxed);
                 }
                 prefixes.insert(prefix);
             }
@@ -181,11 +181,11 @@ impl Engine {
             noloop: mode.noloop,
             broadcast: mode.prefixes.is_some(),
         };
-        let mut trackers = self.tracking.trackers.write();
+        let mut trackers = self.push.tracking.trackers.write();
         trackers.insert(id, tracker);
-        self.tracking.clients.store(trackers.len(), Relaxed);
+        self.push.tracking.clients.store(trackers.len(), Relaxed);
         drop(trackers);
-        session.info.note_tracking(Some(&mode));
+        session.info.tracking.note(Some(&mode));
         session.tracking = Some(Box::new(mode));
     }
 
@@ -194,9 +194,9 @@ impl Engine {
         let Some(mode) = session.tracking.take() else { return };
         let id = session.info.id;
         if let Some(prefixes) = &mode.prefixes {
-            let mut all = self.tracking.prefixes.write();
+            let mut all = self.push.tracking.prefixes.write();
             for prefix in prefixes {
-                session.info.subscribed_bytes.fetch_sub(name_memory(prefix), Relaxed);
+                session.info.subscriptions.bytes.fetch_sub(name_memory(prefix), Relaxed);
                 if let Some(clients) = all.get_mut(prefix) {
                     clients.remove(&id);
                     if clients.is_empty() {
@@ -206,11 +206,11 @@ impl Engine {
             }
             self.keyspace.hear_all_changes(!all.is_empty());
         }
-        let mut trackers = self.tracking.trackers.write();
+        let mut trackers = self.push.tracking.trackers.write();
         trackers.remove(&id);
-        self.tracking.clients.store(trackers.len(), Relaxed);
+        self.push.tracking.clients.store(trackers.len(), Relaxed);
         drop(trackers);
-        session.info.note_tracking(None);
+        session.info.tracking.note(None);
     }
 
     /// A client with tracking has run a command, whose slots are still locked: it may have cached
@@ -261,7 +261,7 @@ impl Engine {
         if may_have_changed {
             guard.settle_tracked(true, &mut db.changed);
         }
-        self.tracking.note_read(guard, key, client);
+        self.push.tracking.note_read(guard, key, client);
     }
 }
 

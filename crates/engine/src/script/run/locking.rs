@@ -31,7 +31,7 @@ pub(super) fn admit_early<'c>(
         return Ok(None);
     }
     if reach == Reach::Everything {
-        cx.engine.scripts.has_walkers.store(true, Relaxed);
+        cx.engine.scripting.scripts.has_walkers.store(true, Relaxed);
         return Err(Busy::GLOBAL);
     }
     if read_only || cx.engine.mode().intersects(Mode::REPLICA) {
@@ -91,7 +91,7 @@ impl Run<'_, '_, '_, '_> {
     /// Takes the write token if it is free, or begins an undo log, or ends the run.
     fn need_token_or_undo(&mut self) -> Result<(), Refusal> {
         let engine = self.cx.engine;
-        if engine.scripts.reaching.is_taken() && self.begin_undo() {
+        if engine.scripting.scripts.reaching.is_taken() && self.begin_undo() {
             return Ok(());
         }
         let Err(busy) = self.take_token() else { return Ok(()) };
@@ -144,7 +144,7 @@ impl Run<'_, '_, '_, '_> {
     pub(super) fn need_everything(&mut self) -> Result<(), Refusal> {
         if !matches!(self.db.locks, Locks::All(_)) {
             Reach::Everything.note(self.about.reach);
-            self.cx.engine.scripts.has_walkers.store(true, Relaxed);
+            self.cx.engine.scripting.scripts.has_walkers.store(true, Relaxed);
         }
         if self.undo.is_some() {
             self.take_token().map_err(|busy| self.give_up(busy))?;
@@ -179,7 +179,7 @@ impl Run<'_, '_, '_, '_> {
         let (engine, mut begun) = (self.cx.engine, None);
         while let Err(busy) = lock(self.db) {
             let now = engine.host().clock_us();
-            let has_token = engine.scripts.reaching.is_mine()
+            let has_token = engine.scripting.scripts.reaching.is_mine()
                 && !engine.keyspace.is_interrupted(self.db.thread);
             let is_late = now.saturating_sub(*begun.get_or_insert(now)) > LONGEST_WAIT;
             // A host without a clock says 0.

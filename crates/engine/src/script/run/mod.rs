@@ -158,7 +158,7 @@ fn eval_with(
     mode: Mode,
     keys: usize,
 ) -> Done {
-    let scripts = &cx.engine.scripts;
+    let scripts = &cx.engine.scripting.scripts;
     let missing = || Fail::text("NOSCRIPT No matching script. Please use EVAL.");
     let digest = if mode.by_digest {
         let digest = digest_of(args.at(1)).ok_or_else(missing)?;
@@ -259,7 +259,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             Reach::Declared | Reach::Unknown => None,
             reach => locking::admit_early(reach, db, cx, rights.read_only)?,
         };
-        let own_name = cx.session.info.last_command.load(Relaxed);
+        let own_name = cx.session.info.activity.last_command.load(Relaxed);
         let begins_batch = db.batch.is_none();
         if begins_batch {
             db.batch = Some(spare.batch.take().unwrap_or_default());
@@ -305,7 +305,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         }
         let Run { db, cx, .. } = self;
         if let Some(slow) = &self.slow
-            && cx.engine.scripts.slow.remove(slow)
+            && cx.engine.scripting.scripts.slow.remove(slow)
         {
             cx.engine.set_mode(Obstacles::SCRIPT_BUSY, false);
         }
@@ -417,7 +417,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             all.ready.extend(after.ready);
             all.leaving.extend(after.leaving);
         }
-        if !engine.blocking.has_clients() {
+        if !engine.waits.blocking.has_clients() {
             return;
         }
         let slots: Vec<Slot> = self.db.hashes.iter().map(|hash| hash.slot()).collect();
@@ -449,7 +449,8 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         if !command.takes(args.len()) {
             return Err("Wrong number of args calling command from script".into());
         }
-        if command.flags.contains(Flags::NOSCRIPT) && !self.cx.engine.scripts.allows_all() {
+        if command.flags.contains(Flags::NOSCRIPT) && !self.cx.engine.scripting.scripts.allows_all()
+        {
             return Err("This Redis command is not allowed from script".into());
         }
         let mode = self.cx.engine.mode();
@@ -477,7 +478,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
     ) -> Result<(), Cow<'static, str>> {
         let (engine, session) = (self.cx.engine, &*self.cx.session);
         let Err(denied) = engine.check_access(session, entry, args) else { return Ok(()) };
-        session.info.last_command.store(self.own_name, Relaxed);
+        session.info.activity.last_command.store(self.own_name, Relaxed);
         let call = DeniedCall { command, args, context: Context::Lua, now: self.cx.now };
         engine.note_denied(session, self.cx.stats, denied, call);
         let user = &engine.acl.of(session).name;
@@ -555,11 +556,11 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
                 has_written: self.has_written,
                 thread: self.db.thread,
             }));
-            engine.scripts.slow.add(Arc::clone(&slow));
+            engine.scripting.scripts.slow.add(Arc::clone(&slow));
             slow
         });
         slow.update(&mut self.db.locks);
-        if engine.scripts.reaching.is_mine() {
+        if engine.scripting.scripts.reaching.is_mine() {
             slow.note_token();
         }
         if now.saturating_sub(slow.begun) >= engine.busy_limit()
@@ -713,7 +714,7 @@ impl Caller for Run<'_, '_, '_, '_> {
 /// SCRIPT LOAD.
 pub(crate) fn load(cx: &mut Cx<'_>, body: &[u8]) -> Result<Digest, Fail> {
     let mut worker = Worker::take(cx.engine);
-    let digest = worker.load(&cx.engine.scripts, body, true);
+    let digest = worker.load(&cx.engine.scripting.scripts, body, true);
     worker.give_back();
     digest
 }

@@ -53,7 +53,7 @@ pub(crate) const COMMANDS: &[Command] = &[
 pub(crate) fn limits(cx: &Cx<'_>) -> ListLimits {
     let data = &cx.config.data;
     let limits = ListLimits::new(data.list_max_listpack_size, data.list_compress_depth);
-    limits.with_packed_threshold(cx.engine.list_packed_threshold.load(Relaxed))
+    limits.with_packed_threshold(cx.engine.debug.list_packed_threshold.load(Relaxed))
 }
 
 /// `LEFT` or `RIGHT`.

@@ -44,24 +44,24 @@ impl Waiter {
 
     /// The index of the command that waits. It is the client's last one.
     pub(crate) fn entry(&self) -> Option<u32> {
-        self.info.last_command.load(Relaxed).checked_sub(1).map(|index| index as u32)
+        self.info.activity.last_command.load(Relaxed).checked_sub(1).map(|index| index as u32)
     }
 }
 
 impl Engine {
     /// How many clients wait for keys.
     pub fn blocked_clients(&self) -> usize {
-        self.blocking.clients()
+        self.waits.blocking.clients()
     }
 
     /// How many keys clients wait for.
     pub fn blocking_keys(&self) -> usize {
-        self.blocking.keys()
+        self.waits.blocking.keys()
     }
 
     /// How many keys have a waiter that wants to hear of their deletion.
     pub fn blocking_keys_for_deletion(&self) -> usize {
-        self.blocking.keys_for_deletion()
+        self.waits.blocking.keys_for_deletion()
     }
 
     /// Takes the right to answer a waiter. It still has to leave its queues. `stats`: of the
@@ -73,7 +73,7 @@ impl Engine {
         ending: Ending,
     ) -> Option<DelayedReply> {
         let operation = waiter.operation.lock().take()?;
-        self.blocking.forget(waiter);
+        self.waits.blocking.forget(waiter);
         let mut reply = Reply::new(waiter.protocol);
         let close = matches!(ending, Ending::Closed(_));
         match &ending {
@@ -104,7 +104,7 @@ impl Engine {
     /// that answer. `thread` is the number of the calling thread, which is not under the global
     /// lock.
     pub fn time_out(&self, thread: usize, client: &ClientInfo) -> Option<DelayedReply> {
-        let waiter = client.waiter.lock().clone()?;
+        let waiter = client.wait.waiter.lock().clone()?;
         let reply = self.end_waiting(self.stats.thread(thread), &waiter, Ending::TimedOut)?;
         self.leave(&mut self.keyspace.enter(thread), &waiter);
         Some(reply)
@@ -113,11 +113,11 @@ impl Engine {
     /// Forgets what a client that is gone waited for and watched. `thread` is the number of the
     /// calling thread, which is not under the global lock.
     pub fn forget(&self, thread: usize, session: &mut Session) {
-        let waiter = session.info.waiter.lock().clone();
+        let waiter = session.info.wait.waiter.lock().clone();
         if let Some(waiter) = waiter
             && waiter.operation.lock().take().is_some()
         {
-            self.blocking.forget(&waiter);
+            self.waits.blocking.forget(&waiter);
             self.leave(&mut self.keyspace.enter(thread), &waiter);
         }
         session.set_transaction(None);
@@ -163,7 +163,9 @@ impl Engine {
             }
             let unserved = "CLUSTERDOWN Hash slot not served";
             Some(Ending::Failed(Fail::text(
-                routing.moved(slot, waiter.info.way()).unwrap_or_else(|| unserved.to_owned()),
+                routing
+                    .moved(slot, waiter.info.socket.way())
+                    .unwrap_or_else(|| unserved.to_owned()),
             )))
         });
         if is_left.get() {
@@ -177,10 +179,10 @@ impl Engine {
         thread: usize,
         choose: impl Fn(&mut SharedGuard<'_>, &Waiter) -> Option<Ending>,
     ) {
-        if !self.blocking.has_clients() {
+        if !self.waits.blocking.has_clients() {
             return;
         }
-        let all: Vec<Arc<Waiter>> = self.blocking.all();
+        let all: Vec<Arc<Waiter>> = self.waits.blocking.all();
         for waiter in all {
             let mut global = self.keyspace.enter(thread);
             let Some(ending) = choose(&mut global, &waiter) else { continue };

@@ -328,8 +328,8 @@ impl Blocking {
             is_timed: operation.waits_for_time(),
             operation: Mutex::new(Some(operation)),
         });
-        session.info.blocked.store(true, Relaxed);
-        *session.info.waiter.lock() = Some(Arc::clone(&waiter));
+        session.info.wait.blocked.store(true, Relaxed);
+        *session.info.wait.waiter.lock() = Some(Arc::clone(&waiter));
         if waiter.is_timed {
             self.timed.lock().insert(id, Arc::clone(&waiter));
         }
@@ -343,7 +343,7 @@ impl Blocking {
             self.timed.lock().remove(&waiter.id);
         }
         self.clients.fetch_sub(1, Relaxed);
-        let mut own = waiter.info.waiter.lock();
+        let mut own = waiter.info.wait.waiter.lock();
         if own.as_ref().is_some_and(|own| own.id == waiter.id) {
             *own = None;
         }

@@ -160,7 +160,7 @@ impl Engine {
         if left.refused.contains(&id) {
             return Attempt::Waits;
         }
-        let Some(waiter) = self.blocking.get(id) else { return Attempt::Through };
+        let Some(waiter) = self.waits.blocking.get(id) else { return Attempt::Through };
         if waiter.also.is_some_and(|slot| !db.locks.covers(slot)) {
             return Attempt::Later(waiter);
         }
@@ -178,7 +178,7 @@ impl Engine {
         left.refused.clear();
         *operation = None;
         drop(operation);
-        self.blocking.forget(&waiter);
+        self.waits.blocking.forget(&waiter);
         if self.leave_locked(db, &waiter) {
             left.leaving.push(Arc::clone(&waiter));
         }
@@ -236,7 +236,7 @@ impl Engine {
             Ok(Served::Yes) => {}
             Ok(Served::No) => return None,
             Err(fail) => {
-                let fail = self.redirect_woken(db, &keys, waiter.info.way()).unwrap_or(fail);
+                let fail = self.redirect_woken(db, &keys, waiter.info.socket.way()).unwrap_or(fail);
                 reply.buf.clear();
                 self.fail_waiter(db.observers.stats, &fail, &mut reply);
             }
@@ -262,9 +262,9 @@ impl Engine {
     /// Takes a waiter out of one queue. Its reply counts as a read of the key: the change that has
     /// served it has ended the tracking from before the wait.
     fn leave_key(&self, guard: &mut SlotGuard<'_>, key: &ReadyKey, waiter: &Waiter) {
-        self.blocking.leave_key(guard, key, waiter.id);
+        self.waits.blocking.leave_key(guard, key, waiter.id);
         if waiter.is_tracked {
-            self.tracking.note_read(guard, key.key(), waiter.info.id);
+            self.push.tracking.note_read(guard, key.key(), waiter.info.id);
         }
     }
 
@@ -333,7 +333,8 @@ impl Engine {
     /// Asks the operations that wait for time again. Whether there were any. `thread` is the number
     /// of the calling thread, which is not under the global lock.
     pub fn serve_timed(&self, thread: usize, now: Millis) -> bool {
-        let waiters: Vec<Arc<Waiter>> = self.blocking.timed.lock().values().cloned().collect();
+        let waiters: Vec<Arc<Waiter>> =
+            self.waits.blocking.timed.lock().values().cloned().collect();
         let keys = waiters.iter().flat_map(|waiter| &waiter.keys);
         let keys: BTreeSet<(usize, &[u8])> = keys.map(|key| (key.db, &*key.bytes)).collect();
         for (db, key) in keys {
@@ -351,7 +352,7 @@ impl Engine {
     pub(crate) fn may_write_unasked(&self, slot: Slot, now: Millis) -> bool {
         !self.mode().intersects(Mode::WRITES_PAUSED.union(Mode::REPLICA))
             && self.pause_end(now).is_none()
-            && !self.slot_migrations.held.has(slot)
+            && !self.migration.slots.held.has(slot)
     }
 
     /// Serves those who wait for keys that have vanished or come without a command.

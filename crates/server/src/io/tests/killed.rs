@@ -129,7 +129,7 @@ fn who_takes_too_much_on_another_thread_is_in_no_list() {
     let clients = &thread.server.engine.clients;
     let large =
         Arc::new(ClientInfo::new(clients.next_id(), "large".into(), "here".into(), 0, 1, 0));
-    large.reply_room.store(2 << 20, Relaxed);
+    large.buffers.reply_room.store(2 << 20, Relaxed);
     clients.add(Arc::clone(&large));
     clients.account(&large);
 

@@ -62,7 +62,7 @@ struct Over;
 /// # Errors
 /// If there can be none.
 pub(crate) fn start(server: &Arc<Server>, job: &Arc<SlotMigration>) -> io::Result<()> {
-    if server.engine.slot_migrations.active(Operation::Export).len() > MOST {
+    if server.engine.migration.slots.active(Operation::Export).len() > MOST {
         return Err(io::Error::other("too many slot migrations at a time"));
     }
     let (server, job) = (Arc::clone(server), Arc::clone(job));
@@ -210,7 +210,7 @@ impl<'a> Export<'a> {
             brake: Some(Brake::new(&server.engine, job)),
             hold: None,
             drains_to: None,
-            uncounted: Uncounted::new(&server.engine.slot_migrations.export_buffers),
+            uncounted: Uncounted::new(&server.engine.migration.slots.export_buffers),
         }
     }
 
@@ -311,7 +311,7 @@ impl<'a> Export<'a> {
             holder: routing.map_or(Holder::Here, |view| self.job.holder(&view)),
             is_cancelled: self.job.is_cancelled(),
             lag: self.lag(),
-            may_pause: !server.engine.slot_migrations.prevents_pause.load(Relaxed),
+            may_pause: !server.engine.migration.slots.prevents_pause.load(Relaxed),
             replied: in_doubt.and_then(|cluster| cluster.replied_at(self.job.target)),
             majority_replied: asking.and_then(|cluster| cluster.majority_replied_at()),
             silence: u64::from(config.replication.repl_timeout) * 1000,

@@ -235,7 +235,7 @@ impl Receiver {
             Ok(count) => {
                 let stats = self.server.engine.stats.thread(self.thread);
                 stats.bump(|stats| &stats.net_repl_in, count as u64);
-                self.session.info.total_in.fetch_add(count as u64, Relaxed);
+                self.session.info.activity.total_in.fetch_add(count as u64, Relaxed);
                 self.received(&buffer[..count]);
             }
             Err(error)
@@ -312,7 +312,7 @@ impl Receiver {
             LinkEffect::Send(bytes) => {
                 // A failed write shows in the next read.
                 if self.socket.as_mut().is_some_and(|socket| socket.write_all(&bytes).is_ok()) {
-                    self.session.info.total_out.fetch_add(bytes.len() as u64, Relaxed);
+                    self.session.info.activity.total_out.fetch_add(bytes.len() as u64, Relaxed);
                 }
             }
             LinkEffect::BeginFullSync { id, offset, .. } => {

@@ -16,7 +16,7 @@ pub(super) fn packed_threshold(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'
     let bytes = bytes.map_err(|_| {
         Fail::text("ERR argument must be a memory value bigger than 1 and smaller than 4gb")
     })?;
-    cx.engine.list_packed_threshold.store(bytes.as_usize(), Relaxed);
+    cx.engine.debug.list_packed_threshold.store(bytes.as_usize(), Relaxed);
     cx.reply.ok();
     Ok(())
 }

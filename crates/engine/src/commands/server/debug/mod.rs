@@ -292,7 +292,7 @@ pub(super) const DEBUG: Command = Command::new("debug", -2, container)
 fn check_allowed(cx: &Cx<'_>) -> Done {
     match cx.config.general.enable_debug_command {
         ProtectedAction::Yes => Ok(()),
-        ProtectedAction::Local if cx.session.info.local => Ok(()),
+        ProtectedAction::Local if cx.session.info.socket.local => Ok(()),
         _ => Err(Fail::text(
             "ERR DEBUG command not allowed. If the enable-debug-command option is set to \"local\", you can run it \
              from a local connection, otherwise you need to set this option in the configuration file, and then \
@@ -407,7 +407,7 @@ fn load_aof(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
 
 fn slot_migration(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     check_allowed(cx)?;
-    let migrations = &cx.engine.slot_migrations;
+    let migrations = &cx.engine.migration.slots;
     let flag = match () {
         () if args.is(2, "prevent-pause") => &migrations.prevents_pause,
         () if args.is(2, "prevent-failover") => &migrations.prevents_failover,
@@ -494,14 +494,14 @@ fn jmap(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
 
 fn allow_all_in_scripts(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     check_allowed(cx)?;
-    cx.engine.scripts.allows_all.store(args.at(2) != b"0", Relaxed);
+    cx.engine.scripting.scripts.allows_all.store(args.at(2) != b"0", Relaxed);
     cx.reply.ok();
     Ok(())
 }
 
 fn set_active_expire(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     check_allowed(cx)?;
-    cx.engine.active_expiry.store(args.at(2) != b"0", Relaxed);
+    cx.engine.debug.active_expiry.store(args.at(2) != b"0", Relaxed);
     cx.reply.ok();
     Ok(())
 }

@@ -146,7 +146,7 @@ pub(super) fn dict_resizing(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) ->
 
 pub(super) fn skip_checksums(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     check_allowed(cx)?;
-    cx.engine.skip_checksums.store(args.at(2) != b"0", Relaxed);
+    cx.engine.debug.skip_checksums.store(args.at(2) != b"0", Relaxed);
     cx.reply.ok();
     Ok(())
 }

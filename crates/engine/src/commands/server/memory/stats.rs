@@ -38,13 +38,13 @@ impl Overhead {
         Overhead {
             peak,
             used,
-            startup: cx.engine.startup_memory.min(used),
+            startup: cx.engine.memory.startup.min(used),
             resident: status.resident.unwrap_or(used),
             backlog: log_bytes - replicas,
             replicas,
             clients: cx.engine.clients.memory() as u64,
             links: status.cluster_links.1 as u64,
-            scripts: cx.engine.scripts.size().1 as u64,
+            scripts: cx.engine.scripting.scripts.size().1 as u64,
             functions: cx.engine.libraries().bytes(),
             databases: databases(db.global(), count, wait_budget),
         }
