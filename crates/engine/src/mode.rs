@@ -1,7 +1,8 @@
 //! The state of the node, as far as it restricts commands.
 
 bitflags::bitflags! {
-    /// The state of the node, as far as commands depend on it. One load tells that nothing hinders any.
+    /// The state of the node, as far as commands depend on it. One load tells that nothing hinders
+    /// any.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     pub struct Mode: u32 {
         /// A replica that refuses writes of clients.
@@ -42,11 +43,11 @@ bitflags::bitflags! {
         const HOLDS_SLOTS = 1 << 16;
         /// Clients in MONITOR are sent each command.
         const MONITORED = 1 << 17;
-        /// Data comes from another server, which knows when keys expire (`import-mode`): here nothing
-        /// is removed for its age or for want of memory.
+        /// Data comes from another server, which knows when keys expire (`import-mode`): here
+        /// nothing is removed for its age or for want of memory.
         const IMPORTS = 1 << 18;
-        /// This node waits for news of its cluster, and removes no keys meanwhile. The deletions would
-        /// raise its offset, and hide that a replica has more data.
+        /// This node waits for news of its cluster, and removes no keys meanwhile. The deletions
+        /// would raise its offset, and hide that a replica has more data.
         const SETTLING = 1 << 19;
     }
 }
