@@ -14,6 +14,7 @@ mod comments;
 mod documents;
 mod layers;
 mod public_items;
+mod timing_tests;
 
 /// Lines of a file: past this it is two ideas.
 const FILE_LINES_MAX: usize = 800;
