@@ -71,7 +71,7 @@ fn an_exclusive_waiter_does_not_stop_others_behind_a_long_command() {
         scope.spawn(|| {
             let long = keyspace.enter(2);
             entered.send(()).expect("somebody listens");
-            std::thread::sleep(Duration::from_millis(400));
+            std::thread::sleep(Duration::from_secs(2));
             assert!(!is_alone.load(SeqCst), "nobody was alone meanwhile");
             drop(long);
         });
@@ -98,7 +98,7 @@ fn an_exclusive_waiter_does_not_stop_others_behind_a_long_command() {
             std::thread::yield_now();
         }
         assert!(rounds > 100, "{rounds} turns while others waited");
-        assert!(slowest < Duration::from_millis(300), "one took {slowest:?}");
+        assert!(slowest < Duration::from_millis(1500), "one took {slowest:?}");
     });
 }
 

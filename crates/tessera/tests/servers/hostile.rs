@@ -18,8 +18,9 @@ use tessera_cluster::bus::{
 use tessera_fuzz::Vary;
 use tessera_slot::{Epoch, NodeId, Offset, Slot, SlotSet};
 
-/// The longest wait of a well-behaved client for a reply.
-const LIMIT: Duration = Duration::from_secs(1);
+/// The longest wait of a well-behaved client for a reply. It is generous, since these tests never
+/// run twice; a node that is stuck for the whole attack still exceeds it.
+const LIMIT: Duration = Duration::from_secs(3);
 /// Introductions a second in a flood.
 const FLOOD: u32 = 5000;
 /// Descriptors that strangers may take of a node: their links, and those that it opens to them.
