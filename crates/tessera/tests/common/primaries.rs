@@ -64,6 +64,26 @@ pub(crate) fn await_well(nodes: &[&Server]) {
     }
 }
 
+/// Waits until a node serves as a primary and has then run several ticks of its cluster timer, each
+/// of which deletes the keys that it takes for orphaned. The timer's pings show the ticks.
+#[track_caller]
+pub(crate) fn await_orphan_check(node: &Server) {
+    let info = |field| field_of(&node.say("CLUSTER INFO").text(), field);
+    let pings = || info("cluster_stats_messages_ping_sent").parse::<u64>().expect("a number");
+    node.await_info("role", "master");
+    eventually("it serves", || {
+        let state = info("cluster_state");
+        if state == "ok" { Ok(()) } else { Err(state) }
+    });
+    // One tick pings each other node once at most.
+    let others = info("cluster_known_nodes").parse::<u64>().expect("a number") - 1;
+    let enough = pings() + 2 * others + 1;
+    eventually("its timer runs", || {
+        let sent = pings();
+        if sent >= enough { Ok(()) } else { Err(format!("{sent} of {enough} pings")) }
+    });
+}
+
 /// How many slots a node serves, by its own word.
 #[track_caller]
 pub(crate) fn slots_of(server: &Server) -> usize {

@@ -5,7 +5,6 @@ use crate::common::primaries::{await_well, join};
 use crate::common::server::Server;
 use crate::common::wire::field_of;
 use crate::common::{eventually, installed};
-use std::time::Duration;
 
 const CLUSTER: [&str; 4] = ["--cluster-enabled", "yes", "--cluster-node-timeout", "3000"];
 const SECRET: &str = "c2f2e0a1d7604d7c9a55";
@@ -40,8 +39,11 @@ fn who_does_not_know_the_secret_stays_outside() {
             if is_there { Ok(()) } else { Err(text) }
         });
 
-        // Then nobody hears of it.
-        std::thread::sleep(Duration::from_secs(1));
+        // Then both give up their handshakes, and nobody has heard of it.
+        eventually("the handshakes are given up", || {
+            let known = [&stranger, &nodes[1]].map(known_nodes);
+            if known == ["1", "3"] { Ok(()) } else { Err(format!("{known:?}")) }
+        });
         assert_eq!([&nodes[0], &nodes[2]].map(known_nodes), ["3", "3"]);
         assert_eq!(field_of(&stranger.say("CLUSTER INFO").text(), "cluster_size"), "0");
     }

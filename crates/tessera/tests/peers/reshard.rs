@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use crate::common::cluster::tag_in;
-use crate::common::primaries::{Counters, await_well, contents, id, join, slots_of};
+use crate::common::primaries::{
+    Counters, await_orphan_check, await_well, contents, id, join, slots_of,
+};
 use crate::common::server::Server;
 use crate::common::values::fill;
 use crate::common::wire::{Reply, field_of};
@@ -448,13 +450,9 @@ fn keeps_moved_keys_over_a_failover(redis: Option<&Path>) {
         assert_eq!(target.say("CLUSTER SETSLOT 2 STABLE").text(), "OK");
     }
 
-    // When the replica has taken over, and has had the time to delete orphaned keys.
+    // When the replica has taken over, and has looked for orphaned keys.
     assert_eq!(replica.say("CLUSTER FAILOVER").text(), "OK");
-    eventually("the replica takes over", || {
-        let role = replica.wire().info("replication", "role");
-        if role == "master" { Ok(()) } else { Err(role) }
-    });
-    std::thread::sleep(std::time::Duration::from_secs(4));
+    await_orphan_check(&replica);
 
     // Then it still has the only copy.
     assert_eq!(replica.say("CLUSTER COUNTKEYSINSLOT 2").integer(), 1);

@@ -22,6 +22,27 @@ fn await_count(node: &Server, word: &str, count: usize) {
     });
 }
 
+/// The time at a node, in Unix milliseconds.
+fn clock(node: &Server) -> u64 {
+    let micros = node.wire().info("server", "server_time_usec");
+    micros.parse::<u64>().expect("a number") / 1000
+}
+
+/// Waits until each node has a pong of every other that is later than `time`, in Unix milliseconds.
+#[track_caller]
+fn await_pongs_after(nodes: &[Server], time: u64) {
+    let is_later = |line: &str| {
+        let pong = line.split(' ').nth(5).and_then(|pong| pong.parse::<u64>().ok());
+        line.contains("myself") || pong > Some(time)
+    };
+    for node in nodes {
+        eventually("all others have answered", || {
+            let table = node.say("CLUSTER NODES").text();
+            if table.lines().all(is_later) { Ok(()) } else { Err(table) }
+        });
+    }
+}
+
 #[test]
 fn a_node_that_is_no_longer_trusted_loses_its_links() {
     let temp = tempfile::tempdir().expect("a directory");
@@ -56,13 +77,14 @@ fn a_secret_is_introduced_and_changed_without_a_failover() {
         await_count(primary, "disconnected", 3);
         std::thread::sleep(Duration::from_secs(4));
         assert_eq!(primary.say("SET b 1").text(), "OK");
+        let shared_at = clock(primary);
         set(&nodes[1..], "cluster-bus-secret", secret);
         nodes.iter().for_each(|node| await_count(node, "disconnected", 0));
-        std::thread::sleep(Duration::from_secs(1));
+        await_pongs_after(&nodes, shared_at);
         set(&nodes, "cluster-node-timeout", "3000");
 
         // Then it is still the primary when that timeout has passed again.
-        std::thread::sleep(Duration::from_secs(4));
+        await_pongs_after(&nodes, clock(primary) + 3000);
         await_well(&nodes.each_ref());
         assert_eq!(primary.say("SET b 2").text(), "OK");
     }

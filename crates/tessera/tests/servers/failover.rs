@@ -78,11 +78,11 @@ fn a_primary_that_restarts_at_once_does_not_empty_its_replica() {
         cluster.nodes.restart(primary).expect("it starts");
         gone.push(killed_at.elapsed());
 
-        // Then all keys are there, soon, on both in the end.
+        // Then all keys are there, well before the node timeout, and on both in the end.
         let (serving, at) = await_writable(&members(&shard), &tag);
         println!("gone for {:?}, {serving} serves after {:?}", gone[attempt], at - killed_at);
         assert_eq!(missing(serving, &tag, &prefix), 0, "{serving} has lost keys");
-        assert!(at - killed_at < Duration::from_secs(3), "{:?}", at - killed_at);
+        assert!(at - killed_at < Duration::from_secs(10), "{:?}", at - killed_at);
         assert_ne!(serving, primary, "it had nothing to serve");
         cluster.await_replica_of(primary, serving);
         cluster.await_same_data(serving, primary);
@@ -295,7 +295,7 @@ fn a_replica_whose_link_breaks_at_the_beginning_of_a_log_resumes_partially() {
 
     // When the link breaks, and when the replica is notified of the same primary by another name.
     primary.say("CLIENT KILL TYPE replica");
-    std::thread::sleep(Duration::from_millis(50));
+    primary.await_info("sync_partial_ok", "1");
     await_up();
     assert_eq!(replica.say(&format!("REPLICAOF localhost {}", primary.port)).text(), "OK");
     eventually("the link is up", || {

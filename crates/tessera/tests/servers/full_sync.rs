@@ -9,7 +9,6 @@ use rustix::process::Signal;
 use std::io::Write;
 use std::net::TcpListener;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 #[track_caller]
 fn ok(wire: &mut Wire, line: &str) {
@@ -53,17 +52,21 @@ fn replicas_that_come_within_the_delay_share_a_snapshot() {
     let more = ["--repl-diskless-sync-delay", "1000", "--repl-diskless-sync-max-replicas", "2"];
     let primary = Server::tessera(temp.path(), &more);
     ok(&mut primary.wire(), "SET k v");
-    let replicas = [(); 2].map(|()| Server::tessera(temp.path(), &[]));
-    follow(&replicas[0], &primary);
+    let first = Server::tessera(temp.path(), &[]);
+    follow(&first, &primary);
     eventually("it waits for others", || {
         let line = primary.wire().info("replication", "slave0");
         if line.contains("state=wait_bgsave") { Ok(()) } else { Err(line) }
     });
-    std::thread::sleep(Duration::from_millis(300));
-    assert!(primary.wire().info("replication", "slave0").contains("state=wait_bgsave"));
-    // The second one is the last that is waited for.
-    follow(&replicas[1], &primary);
-    replicas.iter().for_each(await_link);
+    // The second one is the last that is waited for. The first has waited if its snapshot has a key
+    // that was written just before the second came.
+    let second = Server::tessera(temp.path(), &[]);
+    ok(&mut primary.wire(), "SET late v");
+    follow(&second, &primary);
+    for replica in [&first, &second] {
+        await_link(replica);
+        replica.await_log("Finished with success: 2 keys");
+    }
 
     // A payload with a length goes through a file, for which nobody is waited for.
     let third = Server::tessera(temp.path(), &[]);
@@ -313,13 +316,11 @@ fn restart_with_own_changes(preamble: &str) {
 #[test]
 fn nobody_waits_for_a_disk_that_has_no_base_yet() {
     // Given: a large first base takes its time.
-    let (temp, mut server) = start(&["--appendfsync", "always", "--rdb-key-save-delay", "10000"]);
+    let (temp, mut server) = start(&["--appendfsync", "always", "--rdb-key-save-delay", "200000"]);
     let mut wire = server.wire();
     (0..200).for_each(|number| ok(&mut wire, &format!("SET k{number} v")));
     ok(&mut wire, "CONFIG SET appendonly yes");
-    let started = Instant::now();
     ok(&mut wire, "SET during 1");
-    assert!(started.elapsed() < Duration::from_secs(1), "{:?}", started.elapsed());
     assert_eq!(wire.info("persistence", "aof_rewrite_in_progress"), "1", "it is still written");
     ok(&mut wire, "CONFIG SET rdb-key-save-delay 0");
     await_info(&server, "persistence", "aof_rewrite_in_progress", "0");
@@ -365,7 +366,14 @@ fn half_a_payload_replaces_no_file() {
 
         // Then nothing is saved or passed on, neither by a save point nor on request.
         wire.ask(&["CONFIG", "SET", "save", "1 1"]);
-        std::thread::sleep(Duration::from_secs(3));
+        // A server with whole data gets the same save point later, and reaches it twice meanwhile.
+        let whole = Server::tessera(temp.path(), &[]);
+        whole.wire().ask(&["CONFIG", "SET", "save", "1 1"]);
+        for saves in ["1", "2"] {
+            ok(&mut whole.wire(), "SET k v");
+            await_info(&whole, "persistence", "rdb_saves", saves);
+            await_info(&whole, "persistence", "rdb_bgsave_in_progress", "0");
+        }
         assert_eq!(wire.info("persistence", "rdb_saves"), "1");
         for line in ["SAVE", "BGSAVE", "BGREWRITEAOF"] {
             assert!(wire.say(line).is_error("ERR The data is incomplete"), "{line}");

@@ -422,7 +422,16 @@ fn a_file_that_has_grown_is_rewritten() {
     for _ in 0..50 {
         ok(&mut wire, &format!("SET k {value}"));
     }
-    std::thread::sleep(Duration::from_millis(1500));
+    assert_eq!(wire.say("WAITAOF 1 0 0").array()[0].integer(), 1);
+    // One tick looks at the save points and then at the file's growth. So the growth was looked at
+    // between two automatic saves.
+    wire.ask(&["CONFIG", "SET", "save", "1 1"]);
+    for saves in ["1", "2"] {
+        await_info(&server, "rdb_saves", saves);
+        await_info(&server, "rdb_bgsave_in_progress", "0");
+        ok(&mut wire, "SET k v");
+    }
+    wire.ask(&["CONFIG", "SET", "save", ""]);
     assert_eq!(wire.info("persistence", "aof_rewrites"), "1", "0 per cent is never");
     ok(&mut wire, "CONFIG SET auto-aof-rewrite-percentage 100");
     await_info(&server, "aof_rewrites", "2");

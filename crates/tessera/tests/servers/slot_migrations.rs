@@ -2,7 +2,7 @@
 //! Valkey and back. `slot_faults.rs` has nodes that fail in the middle.
 
 use crate::common::cluster::tag_in;
-use crate::common::primaries::{Counters, await_well, contents, id, join};
+use crate::common::primaries::{Counters, await_orphan_check, await_well, contents, id, join};
 use crate::common::server::Server;
 use crate::common::values::fill;
 use crate::common::wire::{Reply, Wire, field_of};
@@ -108,19 +108,16 @@ fn the_only_copy_of_a_moved_key_stays_until_an_operator_moves_it_back() {
         assert_eq!(node.say(&line).text(), "OK", "{line}");
     }
 
-    // When the target restarts, and a new replica replaces it. Each has time to delete orphaned
-    // keys.
-    let await_orphans = || std::thread::sleep(std::time::Duration::from_secs(4));
+    // When the target restarts, and a new replica replaces it. Each looks for orphaned keys.
     target.kill();
     target.restart();
     source.say(&format!("CLUSTER MEET 127.0.0.1 {}", replica.port));
     await_well(&[&source, &target, &replica]);
-    await_orphans();
+    await_orphan_check(&target);
     assert_eq!(keys_in(target.port, 7), 1);
     replicate(&replica, &target);
     assert_eq!(replica.say("CLUSTER FAILOVER").text(), "OK");
-    await_orphans();
-    assert_eq!(replica.wire().info("replication", "role"), "master");
+    await_orphan_check(&replica);
 
     // Then the key is there, and the slot does not come as a whole before the key is back.
     let order = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 9 NODE {}", id(&replica));

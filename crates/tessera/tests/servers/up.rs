@@ -348,8 +348,14 @@ fn after_a_kill_of_all_processes_the_cluster_forms_again_with_its_data() {
     for number in 0..KEYS {
         set_somewhere(&ports[..3], &format!("key:{number}"));
     }
-    // With appendfsync everysec, only writes older than a second are sure to be on disk.
-    std::thread::sleep(std::time::Duration::from_millis(1100));
+    // WAITAOF waits for its own client's last write, and so for all before it, on both nodes.
+    for &port in &ports[..3] {
+        let mut wire = Wire::connect(port).expect("it runs");
+        let key = wire.say("RANDOMKEY").text();
+        assert_eq!(wire.ask(&["SET", &key, "v"]).text(), "OK");
+        let synced = wire.say("WAITAOF 1 1 0");
+        assert_eq!([0, 1].map(|at| synced.array()[at].integer()), [1, 1]);
+    }
     let mut pids = vec![up.child.id().to_string()];
     for &port in &ports {
         let info = Wire::connect(port).expect("it runs").info("server", "process_id");

@@ -1,5 +1,4 @@
 use super::*;
-use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::{Acquire, Release};
 use tessera_cluster::Cluster;
 use tessera_dataset::{EntryFormat, PreservedEntries};
@@ -257,14 +256,18 @@ fn what_must_be_on_disk_first_waits_for_the_disk() {
     let (file, dir) = file_in_a_missing_dir(temp.path());
     let mut control = control();
     control.file = Some(file);
-    let is_saved = AtomicBool::new(false);
+    let thread = std::sync::OnceLock::new();
     std::thread::scope(|scope| {
         let save = scope.spawn(|| {
+            thread.get_or_init(|| std::fs::canonicalize("/proc/thread-self").expect("it is Linux"));
             assert!(control.save(conf(true)));
-            is_saved.store(true, Release);
         });
-        std::thread::sleep(Duration::from_millis(20));
-        assert!(!is_saved.load(Acquire), "there is no disk");
+        // The thread sleeps only between two attempts, so the first one has failed by then.
+        let stat = || std::fs::read_to_string(thread.get()?.join("stat")).ok();
+        while !stat().is_some_and(|stat| stat.contains(") S ")) {
+            assert!(!save.is_finished(), "there is no disk");
+            std::thread::yield_now();
+        }
         std::fs::create_dir(&dir).expect("a directory");
         save.join().expect("it ends");
     });
