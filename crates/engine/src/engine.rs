@@ -48,17 +48,22 @@ pub struct Engine {
     pub(crate) debug: DebugSwitches,
     /// The last snapshot that was loaded has come from Redis. So the data may go back there.
     pub is_of_redis: AtomicBool,
-    pub(crate) waits: Waits,
+    /// The clients that wait, and the work that is deferred.
+    pub waits: Waits,
     /// The sources of messages that clients get unasked.
     pub push: Push,
     /// Stands in where no client is.
     pub(crate) nobody: Arc<crate::ClientInfo>,
-    pub(crate) keys: KeyRemoval,
+    /// The state of eviction, and of expiry on a writable replica.
+    pub keys: KeyRemoval,
     /// The keys and slots that move between nodes.
     pub migration: Migrations,
-    pub(crate) scripting: Scripting,
-    pub(crate) acl: crate::client::acl::Acl,
-    pub(crate) observed: crate::observe::Observed,
+    /// The scripts and the function libraries.
+    pub scripting: Scripting,
+    /// The users and their rights.
+    pub acl: crate::client::acl::Acl,
+    /// Slow calls, delays, hot keys and the clients in MONITOR.
+    pub observed: crate::observe::Observed,
     /// The names of commands here; `None`: as in the table.
     pub(crate) renamed: Option<crate::commands::Renamed>,
     config: ArcSwap<Config>,
@@ -191,12 +196,12 @@ impl Engine {
         self.config_version.load(Relaxed)
     }
 
-    /// Has threads look anew at which calls stand out ([`Engine::limits`]).
+    /// Has threads look anew at which calls stand out ([`crate::Observed::limits`]).
     pub(crate) fn renew_limits(&self) {
         self.config_version.fetch_add(1, Relaxed);
     }
 
-    /// Replaces the configuration. One thread does so ([`Engine::carry_out`]), or whoever is alone:
+    /// Replaces the configuration. One thread does so ([`crate::carry_out`]), or whoever is alone:
     /// a change that another one made meanwhile would be lost.
     pub fn set_config(&self, config: Config) {
         self.keyspace.set_lfu(crate::keys::evict::lfu(&config));

@@ -26,7 +26,9 @@ mod table;
 mod types;
 mod wait;
 
-pub use client::acl::{Users, UsersError};
+pub use client::acl::certificate::log_in_by_certificate;
+pub use client::acl::lines::config_users;
+pub use client::acl::{Acl, Users, UsersError};
 pub use client::memory::{EvictedClients, client_memory_limit};
 pub use client::registry::{
     AckWait, ClientActivity, ClientBuffers, ClientFilter, ClientInfo, ClientKind, ClientNames,
@@ -46,11 +48,14 @@ pub use host::{
     Replication, ReplicationHost, SaveStatus, SettingsError, SettingsHost, ShutdownMode,
     ThreadHost,
 };
+pub use keys::KeyRemoval;
 pub use keys::db::{Db, Key, deletion};
-pub use keys::evict::Room;
-pub use keys::expire::{ExpireCursor, Expired};
+pub use keys::evict::{Room, make_room};
+pub use keys::expire::{ExpireCursor, Expired, expire_cycle};
+pub use keys::replica_keys::ReplicaKeys;
 pub use keys::typed::FoundAs;
 pub use migration::Migrations;
+pub use migration::atomic::task::{end_task, source_of};
 pub use migration::atomic::{
     FilterError, Holder, ImportTask, NoSource, Operation, Phase, SILENT, SlotFilter, SlotHold,
     SlotMigration, SlotMigrations, SlotSource, SourceEnd, SourceEvent, SourceOrder, SourceView,
@@ -58,22 +63,29 @@ pub use migration::atomic::{
 };
 pub use migration::by_key::{LargeParcel, Login, Migration, Packed, Parcel, Piece, Undelivered};
 pub use mode::Mode;
-pub use observe::metrics::{Exposition, Metric, MetricKind, MetricValue, Metrics, Unit};
+pub use observe::metrics::families::expose;
+pub use observe::metrics::{Exposition, Metric, MetricKind, MetricValue, Metrics, Unit, metrics};
 pub use observe::peak::RecentPeak;
 pub use observe::slot_use::{Metered, SlotCall, SlotUse};
 pub use observe::stats::{CommandStats, Runs, Stats, ThreadStats};
-pub use observe::{FinishedCall, Limits, WaitingCall};
+pub use observe::{FinishedCall, Limits, Observed, WaitingCall};
 pub use push::Push;
-pub use push::events::{Event, EventClass, EventSink};
+pub use push::events::{Event, EventClass, EventSink, publish_event};
 pub use push::pubsub::{Delivery, Fanout, Kept, Mail, PubSub, Subscriber};
-pub use script::StagedLibraries;
+pub use push::tracking::Tracking;
+pub use script::functions::{load_library, stage_library};
+pub use script::slow::is_busy;
+pub use script::worker::free_outdated_interpreters;
+pub use script::{Functions, Scripting, Scripts, StagedLibraries};
 pub use table::COMPATIBLE_VERSION;
 pub use table::args::Args;
 pub use table::categories::{Categories, KeyUse};
 pub use table::command::{Command, Flags, Group, Handler, KeyPlace, Keys, Role};
 pub use table::error::{Done, Fail};
 pub use types::hll;
+pub use wait::Waits;
 pub(crate) use wait::blocking::deadline_in_ms;
-pub use wait::blocking::{Blocked, DelayedReply, Served, Waiter, deadline_in_seconds};
-pub use wait::deferred::Deferred;
-pub use wait::pause::PauseKind;
+pub use wait::blocking::{Blocked, Blocking, DelayedReply, Served, Waiter, deadline_in_seconds};
+pub use wait::cleanup::CleanupQueue;
+pub use wait::deferred::{Deferred, carry_out};
+pub use wait::pause::{Pause, PauseKind};

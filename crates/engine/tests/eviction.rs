@@ -266,7 +266,8 @@ fn a_replica_leaves_eviction_to_its_primary() {
     let make_room = |mode| {
         engine.set_mode(mode, true);
         let config = engine.config();
-        let room = engine.make_room(&mut engine.keyspace.enter(0), 0, now, &config);
+        let room =
+            tessera_engine::make_room(&engine, &mut engine.keyspace.enter(0), 0, now, &config);
         engine.set_mode(mode, false);
         room
     };

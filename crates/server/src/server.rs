@@ -151,7 +151,7 @@ impl Server {
     /// Notes for LATENCY how long some work took, if that was long.
     pub(crate) fn note_delay(&self, event: &'static str, took: Duration) {
         let config = self.engine.config();
-        self.engine.note_delay(
+        self.engine.observed.note_delay(
             event,
             took.as_micros() as u64,
             &config,

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use common::server::start;
 use common::{eventually, free_ports, http};
-use tessera_engine::{Engine, commands};
+use tessera_engine::commands;
 
 const UPDATE: &str = "UPDATE_DOCS=1 cargo test --workspace --test references";
 
@@ -78,7 +78,7 @@ fn the_page_of_metrics_is_up_to_date() {
                     Fields that INFO keeps only for compatibility are left out.\n"
             .to_owned();
     let mut last = "";
-    for (section, metrics) in Engine::metrics() {
+    for (section, metrics) in tessera_engine::metrics() {
         if std::mem::replace(&mut last, section) != *section {
             body += &format!("\n## {section}\n| INFO | Prometheus | type | meaning |\n");
             body += &row(&["---"; 4]);

@@ -5,10 +5,9 @@
 //! serve replicas, subscribers or clients in MONITOR, of whose messages there can be any number.
 
 use super::index::ALL;
-use super::{full_name, joined_name};
+use super::joined_name;
 use crate::exec::execute::Prepared;
 use crate::table::command::{Command, Flags};
-use crate::{Args, Engine, Fail};
 use std::sync::LazyLock;
 
 /// Commands with all of their subcommands, and single subcommands.
@@ -70,18 +69,6 @@ impl Prepared {
             Some(false) => Prepared { command: None, index: u32::MAX, first: None, member: None },
             Some(true) | None => self,
         }
-    }
-}
-
-impl Engine {
-    /// The error for a command that does not run on the admin port, but on others; `None`: it runs
-    /// nowhere.
-    pub(crate) fn not_on_admin_port(&self, args: Args<'_>) -> Option<Fail> {
-        let name = full_name(self.find(args)?.0).to_ascii_uppercase().replace('|', " ");
-        Some(Fail::text(format!(
-            "ERR {name} does not run on the admin port, which takes commands of administration \
-             only, such as INFO, CLIENT and CONFIG"
-        )))
     }
 }
 

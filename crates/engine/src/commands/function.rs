@@ -1,6 +1,6 @@
 //! Functions: FUNCTION, and the calls of functions. How one runs: `script/`.
 
-use crate::script::RestorePolicy;
+use crate::script::{RestorePolicy, functions};
 use crate::table::command::{Command, Flags, Group};
 use crate::table::container::{container, help};
 use crate::{Args, Cx, Db, Done, Fail};
@@ -93,14 +93,14 @@ fn load(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         }
         may_replace = true;
     }
-    let name = cx.engine.load_library(args.at(args.len() - 1), may_replace)?;
+    let name = functions::load_library(cx.engine, args.at(args.len() - 1), may_replace)?;
     cx.changed(1);
     cx.reply.bulk(&name);
     Ok(())
 }
 
 fn delete(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    cx.engine.delete_library(args.at(2))?;
+    cx.engine.scripting.functions.delete_library(args.at(2))?;
     cx.changed(1);
     cx.reply.ok();
     Ok(())
@@ -113,7 +113,7 @@ fn flush(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     if args.len() == 3 && !args.is(2, "sync") && !args.is(2, "async") {
         return Err(Fail::text("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"));
     }
-    cx.engine.flush_libraries();
+    cx.engine.scripting.functions.flush_libraries();
     cx.changed(1);
     cx.reply.ok();
     Ok(())
@@ -126,7 +126,7 @@ fn wrong_arguments(subcommand: &str) -> Fail {
 }
 
 fn dump(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
-    cx.reply.bulk(&dump_functions(&cx.engine.function_codes()));
+    cx.reply.bulk(&dump_functions(&cx.engine.scripting.functions.codes()));
     Ok(())
 }
 
@@ -148,7 +148,7 @@ fn restore(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let codes = body
         .parse_functions(Limits::default())
         .map_err(|error| Fail::text(format!("ERR {error}")))?;
-    cx.engine.restore_libraries(&codes, policy)?;
+    functions::restore_libraries(cx.engine, &codes, policy)?;
     // Replicas and the append-only file get a version that they read without being told to.
     cx.propagate_instead(|| {
         let mut command: Vec<Vec<u8>> = args.from(0).map(<[u8]>::to_vec).collect();
@@ -176,7 +176,7 @@ fn list(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         }
         at += 1;
     }
-    let libraries = cx.engine.libraries();
+    let libraries = cx.engine.scripting.functions.libraries();
     let fits = |name: &[u8]| pattern.as_ref().is_none_or(|pattern| pattern.matches(name));
     let shown: Vec<_> = libraries.by_name.values().filter(|library| fits(&library.name)).collect();
     cx.reply.array(shown.len());
@@ -232,7 +232,7 @@ fn stats(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
         }
         None => cx.reply.null(),
     }
-    let libraries = cx.engine.libraries();
+    let libraries = cx.engine.scripting.functions.libraries();
     cx.reply.bulk(b"engines");
     cx.reply.map(1);
     cx.reply.bulk(b"LUA");

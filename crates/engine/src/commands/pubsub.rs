@@ -227,12 +227,12 @@ fn subscribe(cx: &mut Cx<'_>, args: Args<'_>, space: Space) -> Done {
         return Err(Fail::text("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client"));
     }
     for name in args.from(1) {
-        cx.engine.subscribe(cx.session, space, name);
+        cx.engine.push.pubsub.subscribe(cx.session, space, name);
         confirm(cx.reply, words(space).0, Some(name), cx.session.subscription_count(space));
         // The routing may have changed since it was looked at. Whoever closes the channels of the
         // slots that have left has seen this subscription, or this sees the new routing.
         if space == Space::ShardChannels && !cx.session.asking && cx.engine.is_foreign(name) {
-            cx.engine.unsubscribe(cx.session, space, name);
+            cx.engine.push.pubsub.unsubscribe(cx.session, space, name);
             confirm(cx.reply, words(space).1, Some(name), cx.session.subscription_count(space));
         }
     }
@@ -247,11 +247,11 @@ fn unsubscribe(cx: &mut Cx<'_>, args: Args<'_>, space: Space) -> Done {
     // The client hears of all that was published before, and then that it was the last.
     let mut counts = Vec::new();
     for name in names() {
-        cx.engine.unsubscribe(cx.session, space, name);
+        cx.engine.push.pubsub.unsubscribe(cx.session, space, name);
         counts.push(cx.session.subscription_count(space));
     }
     if cx.may_block {
-        cx.engine.catch_up(cx.session, cx.reply);
+        cx.engine.push.pubsub.catch_up(cx.session, cx.reply);
     }
     for (name, &count) in names().zip(&counts) {
         confirm(cx.reply, words(space).1, Some(name), count);

@@ -3,9 +3,11 @@
 //!
 //! Not here: memory (`evict`), and whether this node serves the slot (`redirect.rs`).
 
-use crate::client::acl::Denied;
+use super::to_primary;
+use crate::client::acl::{Denied, access};
 use crate::commands::index;
 use crate::exec::execute::{PROPAGATED, Refusal};
+use crate::script::slow;
 use crate::table::command::{Command, Flags, Keys, Role};
 use crate::{Args, ClientKind, Engine, Fail, Iteration, Mode, Park, Session};
 use tessera_store::Busy;
@@ -14,117 +16,115 @@ use tessera_store::Busy;
 /// that whoever watches the server hears of it.
 const REFUSED_WITHOUT_DISK: Flags = Flags::WRITE.union(Flags::SAYS_HEALTH);
 
-impl Engine {
-    /// The checks before a command may run, apart from that of its slot.
-    #[inline]
-    pub(crate) fn check(
-        &self,
-        session: &Session,
-        entry @ (command, _): (&'static Command, u32),
-        args: Args<'_>,
-        iteration: &Iteration<'_>,
-    ) -> Result<(), Refusal> {
-        if !command.takes(args.len()) {
-            return Err(Fail::Arity(index::full_name(command).into()).into());
+/// The checks before a command may run, apart from that of its slot.
+#[inline]
+pub(crate) fn check(
+    engine: &Engine,
+    session: &Session,
+    entry @ (command, _): (&'static Command, u32),
+    args: Args<'_>,
+    iteration: &Iteration<'_>,
+) -> Result<(), Refusal> {
+    if !command.takes(args.len()) {
+        return Err(Fail::Arity(index::full_name(command).into()).into());
+    }
+    if !session.authenticated
+        && !command.flags.contains(Flags::NO_AUTH)
+        // It may have been opened since the client connected.
+        && !engine.acl.admits_everybody()
+    {
+        return Err(crate::exec::unknown::not_authenticated().into());
+    }
+    let mode = engine.mode();
+    if mode.intersects(Mode::RESTRICTED)
+        && let Err(denied) = access::check_access(engine, session, entry, args)
+        // A source may write, but need not have @dangerous, to which RESTORE belongs.
+        && !(session.brings_slots() && command.name == "restore" && denied == Denied::Command)
+    {
+        let stats = engine.stats.thread(iteration.thread);
+        return Err(access::deny(engine, session, stats, denied, entry, args, iteration.now).into());
+    }
+    if session.subscriptions.is_some() && !command.flags.contains(Flags::IN_PUBSUB) {
+        crate::push::pubsub::check_mode(session, command)?;
+    }
+    if mode.is_plain() || session.is_primary {
+        return Ok(());
+    }
+    match &session.transaction {
+        Some(transaction) if command.role == Role::Exec => {
+            check_mode(engine, command.keys, transaction.flags(), true, mode, iteration, session)
         }
-        if !session.authenticated
-            && !command.flags.contains(Flags::NO_AUTH)
-            // It may have been opened since the client connected.
-            && !self.admits_everybody()
-        {
-            return Err(crate::exec::unknown::not_authenticated().into());
-        }
-        let mode = self.mode();
-        if mode.intersects(Mode::RESTRICTED)
-            && let Err(denied) = self.check_access(session, entry, args)
-            // A source may write, but need not have @dangerous, to which RESTORE belongs.
-            && !(session.brings_slots() && command.name == "restore" && denied == Denied::Command)
-        {
-            let stats = self.stats.thread(iteration.thread);
-            return Err(self.deny(session, stats, denied, entry, args, iteration.now).into());
-        }
-        if session.subscriptions.is_some() && !command.flags.contains(Flags::IN_PUBSUB) {
-            crate::push::pubsub::check_mode(session, command)?;
-        }
-        if mode.is_plain() || session.is_primary {
-            return Ok(());
-        }
-        match &session.transaction {
-            Some(transaction) if command.role == Role::Exec => {
-                self.check_mode(command.keys, transaction.flags(), true, mode, iteration, session)
-            }
-            _ => {
-                let flags = self.flags_of(command, args);
-                self.check_mode(command.keys, flags, false, mode, iteration, session)
-            }
+        _ => {
+            let flags = engine.flags_of(command, args);
+            check_mode(engine, command.keys, flags, false, mode, iteration, session)
         }
     }
+}
 
-    /// The part of [`Engine::check`] that depends on the mode of the node. For EXEC, `flags` are
-    /// those of its commands.
-    #[cold]
-    pub(crate) fn check_mode(
-        &self,
-        keys: Keys,
-        flags: Flags,
-        is_exec: bool,
-        mode: Mode,
-        iteration: &Iteration<'_>,
-        session: &Session,
-    ) -> Result<(), Refusal> {
-        if flags.contains(Flags::SAYS_HEALTH)
-            && let Some(fail) = self.busy_health()
-        {
-            return Err(fail.into());
-        }
-        if session.takes_redirects
-            && mode.intersects(Mode::REPLICA)
-            && let Some(refusal) = self.redirect_to_primary(flags, mode, session)
-        {
-            return Err(refusal);
-        }
-        // A load may wait for the end of a script, so the commands that kill one must run.
-        let text = if mode.intersects(Mode::LOADING)
-            && !flags.intersects(Flags::LOADING.union(Flags::ALLOW_BUSY))
-            || mode.intersects(Mode::ASYNC_LOADING) && flags.contains(Flags::NO_ASYNC_LOADING)
-        {
-            if self.host().is_load_brief() {
-                return Err(Refusal::Wait(Park::Locked(Busy::GLOBAL)));
-            }
-            "LOADING Redis is loading the dataset in memory"
-        } else if mode.intersects(Mode::STALE)
-            && !iteration.config.replication.replica_serve_stale_data
-            && !flags.contains(Flags::STALE)
-        {
-            "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'."
-        } else if mode.intersects(Mode::DISK_ERROR) && flags.intersects(REFUSED_WITHOUT_DISK) {
-            return Err(Fail::text(self.host().disk_error()).into());
-        } else if flags.intersects(PROPAGATED)
-            && mode.intersects(Mode::WRITES_PAUSED.union(Mode::DISK_BEHIND))
-        {
-            return Err(Refusal::Wait(Park::WritesPaused));
-        } else if flags.contains(Flags::WRITE)
-            && mode.intersects(Mode::READ_ONLY)
-            && (!mode.intersects(Mode::CLUSTER) || matches!(keys, Keys::None) && !is_exec)
-        {
-            // In a cluster a command with keys is redirected to the primary instead.
-            "READONLY You can't write against a read only replica."
-        } else if flags.contains(Flags::WRITE)
-            && mode.intersects(Mode::FEW_REPLICAS)
-            && !mode.intersects(Mode::REPLICA)
-            // The source of a slot migration has accepted these writes already.
-            && !session.brings_slots()
-        {
-            "NOREPLICAS Not enough good replicas to write."
-        } else if mode.intersects(Mode::PAUSED)
-            && session.info.kind() != ClientKind::Replica
-            && !session.info.socket.admin
-            && self.is_held_back(flags.intersects(PROPAGATED), iteration.now)
-        {
-            return Err(Refusal::Wait(Park::WritesPaused));
-        } else {
-            return Ok(());
-        };
-        Err(Fail::text(text).into())
+/// The part of [`check`] that depends on the mode of the node. For EXEC, `flags` are
+/// those of its commands.
+#[cold]
+pub(crate) fn check_mode(
+    engine: &Engine,
+    keys: Keys,
+    flags: Flags,
+    is_exec: bool,
+    mode: Mode,
+    iteration: &Iteration<'_>,
+    session: &Session,
+) -> Result<(), Refusal> {
+    if flags.contains(Flags::SAYS_HEALTH)
+        && let Some(fail) = slow::busy_health(engine)
+    {
+        return Err(fail.into());
     }
+    if session.takes_redirects
+        && mode.intersects(Mode::REPLICA)
+        && let Some(refusal) = to_primary::redirect_to_primary(engine, flags, mode, session)
+    {
+        return Err(refusal);
+    }
+    // A load may wait for the end of a script, so the commands that kill one must run.
+    let text = if mode.intersects(Mode::LOADING)
+        && !flags.intersects(Flags::LOADING.union(Flags::ALLOW_BUSY))
+        || mode.intersects(Mode::ASYNC_LOADING) && flags.contains(Flags::NO_ASYNC_LOADING)
+    {
+        if engine.host().is_load_brief() {
+            return Err(Refusal::Wait(Park::Locked(Busy::GLOBAL)));
+        }
+        "LOADING Redis is loading the dataset in memory"
+    } else if mode.intersects(Mode::STALE)
+        && !iteration.config.replication.replica_serve_stale_data
+        && !flags.contains(Flags::STALE)
+    {
+        "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'."
+    } else if mode.intersects(Mode::DISK_ERROR) && flags.intersects(REFUSED_WITHOUT_DISK) {
+        return Err(Fail::text(engine.host().disk_error()).into());
+    } else if flags.intersects(PROPAGATED)
+        && mode.intersects(Mode::WRITES_PAUSED.union(Mode::DISK_BEHIND))
+    {
+        return Err(Refusal::Wait(Park::WritesPaused));
+    } else if flags.contains(Flags::WRITE)
+        && mode.intersects(Mode::READ_ONLY)
+        && (!mode.intersects(Mode::CLUSTER) || matches!(keys, Keys::None) && !is_exec)
+    {
+        // In a cluster a command with keys is redirected to the primary instead.
+        "READONLY You can't write against a read only replica."
+    } else if flags.contains(Flags::WRITE)
+        && mode.intersects(Mode::FEW_REPLICAS)
+        && !mode.intersects(Mode::REPLICA)
+        // The source of a slot migration has accepted these writes already.
+        && !session.brings_slots()
+    {
+        "NOREPLICAS Not enough good replicas to write."
+    } else if mode.intersects(Mode::PAUSED)
+        && session.info.kind() != ClientKind::Replica
+        && !session.info.socket.admin
+        && engine.is_held_back(flags.intersects(PROPAGATED), iteration.now)
+    {
+        return Err(Refusal::Wait(Park::WritesPaused));
+    } else {
+        return Ok(());
+    };
+    Err(Fail::text(text).into())
 }

@@ -1,16 +1,21 @@
 //! From a request to its reply: what is common to all commands.
 
+use super::{admission, unknown};
 use crate::commands::index;
 use crate::exec::context::{Cx, Outcome, Park, Propagate};
 use crate::exec::iteration::{CallContext, Iteration};
 use crate::exec::redirect::{GUARDED, Holds, cross_slot};
+use crate::exec::transaction::queue;
 use crate::keys::atomic_batch::AtomicBatch;
 use crate::keys::db::{Db, ExpiredKeys, Hashes, Locks, Observers};
+use crate::keys::evict;
+use crate::observe::slot_use;
 use crate::observe::stats::CommandStats;
 use crate::push::events::Notifier;
-use crate::script::Reach;
+use crate::script::{Reach, reach, slow};
 use crate::table::command::{Command, Flags, Keys, Role, Touches, range_end};
 use crate::wait::blocking::{After, Unserved};
+use crate::wait::durable;
 use crate::{Args, Engine, Fail, Mode, ReplyMode, Session, ThreadStats};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
@@ -98,7 +103,7 @@ impl Engine {
         let start = reply.buf.len();
         let mut outcome = self.dispatch(global, iteration, session, prepared, args, reply);
         if let (Outcome::Wait(Park::Locked(busy)), Some(command)) = (outcome, prepared.command)
-            && let Some(fail) = self.busy_error(busy)
+            && let Some(fail) = slow::busy_error(self, busy)
         {
             outcome = match self.give_up_exec(global, iteration, session, command, fail.into()) {
                 Refusal::Fail(fail) => {
@@ -140,9 +145,12 @@ impl Engine {
             if crate::exec::http::is_http(args) {
                 return Outcome::Foreign;
             }
-            return self.refuse(session, reply, iteration, None, self.missing_error(session, args));
+            let fail = unknown::missing_error(self, session, args);
+            return self.refuse(session, reply, iteration, None, fail);
         };
-        if let Err(refusal) = self.check(session, (command, prepared.index), args, iteration) {
+        if let Err(refusal) =
+            admission::check(self, session, (command, prepared.index), args, iteration)
+        {
             if !command.takes(args.len()) && crate::exec::http::is_http(args) {
                 return Outcome::Foreign;
             }
@@ -157,13 +165,15 @@ impl Engine {
             };
         }
         if iteration.config.memory.maxmemory.0 != 0
-            && !self.may_take_memory(global, iteration, session, command)
+            && !evict::may_take_memory(self, global, iteration, session, command)
             && !self.leave_to_script(session, command)
         {
             return self.deny_memory(global, iteration, session, prepared, command, args, reply);
         }
         if session.transaction.is_some() && command.role != Role::AtOnce {
-            return self.in_transaction(global, iteration, session, prepared, command, args, reply);
+            return queue::in_transaction(
+                self, global, iteration, session, prepared, command, args, reply,
+            );
         }
         let outcome = self.run(global, iteration, session, prepared, command, args, reply);
         if outcome == Outcome::Wait(Park::Locked(Busy::GLOBAL)) && command.role.is_script() {
@@ -211,7 +221,7 @@ impl Engine {
         let called =
             self.call(&mut db, context, session, (command, prepared.index), args, reply, may_block);
         if called.has_changed && mode.intersects(Mode::REPLICA) && !session.is_primary {
-            self.note_replica_keys(&mut db, command, args);
+            self.keys.replica.note_write(&mut db, command, args);
         }
         let left = self.serve_after(
             &mut db,
@@ -228,7 +238,7 @@ impl Engine {
         self.note_dependence(&mut db.locks, session, command.flags, called.has_changed);
         if iteration.config.cluster.slot_stats_enabled.is_on() {
             let lens = (args.wire_len(), reply.buf.len().saturating_sub(start));
-            self.meter(&db, session, lens, called.outcome);
+            slot_use::meter(self, &db, session, lens, called.outcome);
         }
         if let Some(alone) = db.unlock() {
             // No other thread has it alone before the next steps, such as the log of a replica, are
@@ -278,7 +288,7 @@ impl Engine {
         command.runs_alone(args, self.mode().intersects(Mode::CLUSTER))
             || command.role.is_script()
                 && self.scripting.scripts.has_walkers()
-                && self.script_reach(command, args) == Reach::Everything
+                && reach::script_reach(self, command, args) == Reach::Everything
     }
 
     /// The exclusive global lock, if a command with these keys and flags may still run then; the
@@ -296,7 +306,7 @@ impl Engine {
         // The role may have changed while this command waited to be alone.
         if !session.is_primary
             && let Err(refusal) =
-                self.check_mode(keys, flags, is_exec, self.mode(), iteration, session)
+                admission::check_mode(self, keys, flags, is_exec, self.mode(), iteration, session)
         {
             *global = Some(alone.share(iteration.thread));
             return Err(refusal);
@@ -408,7 +418,7 @@ impl Engine {
             self.monitor_call(db, session, command, args, (outcome, now));
         }
         if session.has_tracking()
-            && self.note_reads(db, session, (command, args), has_changed)
+            && self.push.tracking.note_reads(db, session, (command, args), has_changed)
             && let Some(request) = after.as_mut().and_then(|after| after.request.as_mut())
         {
             request.is_tracked = true;
@@ -494,7 +504,7 @@ impl Engine {
         if cx.session.is_primary || self.mode().intersects(Mode::REPLICA) {
             return;
         }
-        self.charge_replicas(cx, db, args);
+        slot_use::charge_replicas(self, cx, db, args);
         let index = db.index;
         if db.batch.is_none() {
             // It is not moved: the processor would wait for the stores that have just made it.
@@ -626,7 +636,7 @@ impl Engine {
         let mut fail = Fail::text("OOM command not allowed when used memory > 'maxmemory'.");
         if self.mode().intersects(Mode::CLUSTER)
             && let Err(other) =
-                self.check_slots(global, iteration, session, prepared, command, args)
+                queue::check_slots(self, global, iteration, session, prepared, command, args)
         {
             fail = other;
         }
@@ -691,6 +701,23 @@ impl Engine {
             transaction.spoil();
         }
         Outcome::Next
+    }
+
+    /// Notes what the reply of a command, or a transaction, with these flags depends on. Its slots
+    /// are locked still.
+    #[inline]
+    pub(crate) fn note_dependence(
+        &self,
+        locks: &mut Locks<'_, '_>,
+        session: &mut Session,
+        flags: Flags,
+        has_changed: bool,
+    ) {
+        // An administrator is told how things are, also if the disk takes nothing.
+        if self.mode().intersects(Mode::DURABLE) && !session.info.socket.admin {
+            let offset = durable::dependence(self, locks, flags, has_changed);
+            session.depends = session.depends.max(offset);
+        }
     }
 }
 

@@ -111,9 +111,7 @@ impl Engine {
             SlotState::Remote { .. } => moved(),
         }
     }
-}
 
-impl Engine {
     /// The wait of the first command whose keys or slot a migration holds.
     fn first_held(&self, calls: &[Call<'_>]) -> Option<Busy> {
         let mut awaiting = calls.iter().filter(|call| call.holds == Holds::Await);
@@ -128,6 +126,21 @@ impl Engine {
             None if routing.is_of_my_shard(slot) => None,
             None => routing.moved(slot, way).map(Fail::text),
         }
+    }
+
+    /// The redirection of a blocked client whose keys have gone to the target of their slot.
+    #[cold]
+    pub(crate) fn redirect_woken(
+        &self,
+        db: &mut Db<'_, '_>,
+        keys: &[Key<'_>],
+        way: ClientWay,
+    ) -> Option<Fail> {
+        let slot = keys.first()?.hash.slot();
+        let SlotState::Migrating { to } = db.locks.guard(slot).state() else { return None };
+        let found = keys.iter().filter(|key| db.peek(**key).is_some()).count();
+        let presence = Presence { found, missing: keys.len() - found, are_several: keys.len() > 1 };
+        presence.at_source(|| self.host().routing()?.ask(slot, to, way))
     }
 }
 
@@ -173,23 +186,6 @@ impl Presence {
             Presence { found: 0, .. } => ask().map(Fail::text),
             _ => Some(try_again()),
         }
-    }
-}
-
-impl Engine {
-    /// The redirection of a blocked client whose keys have gone to the target of their slot.
-    #[cold]
-    pub(crate) fn redirect_woken(
-        &self,
-        db: &mut Db<'_, '_>,
-        keys: &[Key<'_>],
-        way: ClientWay,
-    ) -> Option<Fail> {
-        let slot = keys.first()?.hash.slot();
-        let SlotState::Migrating { to } = db.locks.guard(slot).state() else { return None };
-        let found = keys.iter().filter(|key| db.peek(**key).is_some()).count();
-        let presence = Presence { found, missing: keys.len() - found, are_several: keys.len() > 1 };
-        presence.at_source(|| self.host().routing()?.ask(slot, to, way))
     }
 }
 

@@ -9,25 +9,23 @@ use crate::{Engine, Fail, Mode, Session};
 /// The code word of such a reply.
 pub(crate) const REDIRECT: &str = "REDIRECT";
 
-impl Engine {
-    /// Where a client of a replica is sent for the keys of a command with these flags. It waits
-    /// while this node fails over: that may still fail.
-    #[cold]
-    pub(crate) fn redirect_to_primary(
-        &self,
-        flags: Flags,
-        mode: Mode,
-        session: &Session,
-    ) -> Option<Refusal> {
-        let is_data =
-            flags.contains(Flags::WRITE) || flags.contains(Flags::READONLY) && !session.readonly;
-        if mode.intersects(Mode::CLUSTER) || !is_data {
-            return None;
-        }
-        let primary = self.host().followed().0?;
-        if mode.intersects(Mode::WRITES_PAUSED) {
-            return Some(Refusal::Wait(Park::WritesPaused));
-        }
-        Some(Fail::text(format!("{REDIRECT} {}:{}", primary.host, primary.port)).into())
+/// Where a client of a replica is sent for the keys of a command with these flags. It waits
+/// while this node fails over: that may still fail.
+#[cold]
+pub(crate) fn redirect_to_primary(
+    engine: &Engine,
+    flags: Flags,
+    mode: Mode,
+    session: &Session,
+) -> Option<Refusal> {
+    let is_data =
+        flags.contains(Flags::WRITE) || flags.contains(Flags::READONLY) && !session.readonly;
+    if mode.intersects(Mode::CLUSTER) || !is_data {
+        return None;
     }
+    let primary = engine.host().followed().0?;
+    if mode.intersects(Mode::WRITES_PAUSED) {
+        return Some(Refusal::Wait(Park::WritesPaused));
+    }
+    Some(Fail::text(format!("{REDIRECT} {}:{}", primary.host, primary.port)).into())
 }

@@ -1,6 +1,6 @@
 //! The errors for commands that are not in the table, and for clients that may run none.
 
-use crate::client::acl::Denied;
+use crate::client::acl::{Denied, access};
 use crate::commands::index;
 use crate::table::command::Command;
 use crate::{Args, Engine, Fail, Mode, Session};
@@ -10,37 +10,45 @@ fn shown(bytes: &[u8], limit: usize) -> String {
     String::from_utf8_lossy(&bytes[..bytes.len().min(limit)]).into_owned()
 }
 
-impl Engine {
-    /// The error for a command that is not in the table.
-    #[cold]
-    pub(crate) fn missing_error(&self, session: &Session, args: Args<'_>) -> Fail {
-        if session.info.socket.admin
-            && let Some(fail) = self.not_on_admin_port(args)
-        {
-            return if session.authenticated { fail } else { not_authenticated() };
-        }
-        match self.parent_of_missing(args) {
-            None => unknown(args),
-            Some(parent) if self.is_denied(session, parent, args) => {
-                let user = &self.acl.of(session).name;
-                Fail::text(format!("NOPERM {}", Denied::Command.in_words(user, parent)))
-            }
-            Some(parent) => Fail::text(format!(
-                "ERR unknown subcommand '{}'. Try {} HELP.",
-                shown(args.get(1).unwrap_or_default(), 128),
-                parent.name.to_ascii_uppercase()
-            )),
-        }
+/// The error for a command that is not in the table.
+#[cold]
+pub(crate) fn missing_error(engine: &Engine, session: &Session, args: Args<'_>) -> Fail {
+    if session.info.socket.admin
+        && let Some(fail) = not_on_admin_port(engine, args)
+    {
+        return if session.authenticated { fail } else { not_authenticated() };
     }
+    match engine.parent_of_missing(args) {
+        None => unknown(args),
+        Some(parent) if is_denied(engine, session, parent, args) => {
+            let user = &engine.acl.of(session).name;
+            Fail::text(format!("NOPERM {}", Denied::Command.in_words(user, parent)))
+        }
+        Some(parent) => Fail::text(format!(
+            "ERR unknown subcommand '{}'. Try {} HELP.",
+            shown(args.get(1).unwrap_or_default(), 128),
+            parent.name.to_ascii_uppercase()
+        )),
+    }
+}
 
-    /// Whether the client may not run a command whatever its subcommand is.
-    fn is_denied(&self, session: &Session, parent: &'static Command, args: Args<'_>) -> bool {
-        let entry = index::entry_named(parent.name);
-        self.mode().intersects(Mode::RESTRICTED)
-            && entry.is_some_and(|(index, parent)| {
-                self.check_access(session, (parent, index), args).is_err()
-            })
-    }
+/// The error for a command that does not run on the admin port, but on others; `None`: it runs
+/// nowhere.
+fn not_on_admin_port(engine: &Engine, args: Args<'_>) -> Option<Fail> {
+    let name = index::full_name(engine.find(args)?.0).to_ascii_uppercase().replace('|', " ");
+    Some(Fail::text(format!(
+        "ERR {name} does not run on the admin port, which takes commands of administration \
+         only, such as INFO, CLIENT and CONFIG"
+    )))
+}
+
+/// Whether the client may not run a command whatever its subcommand is.
+fn is_denied(engine: &Engine, session: &Session, parent: &'static Command, args: Args<'_>) -> bool {
+    let entry = index::entry_named(parent.name);
+    engine.mode().intersects(Mode::RESTRICTED)
+        && entry.is_some_and(|(index, parent)| {
+            access::check_access(engine, session, (parent, index), args).is_err()
+        })
 }
 
 pub(crate) fn not_authenticated() -> Fail {

@@ -8,7 +8,7 @@ use tessera_store::Flushed;
 pub trait ThreadHost {
     /// Has the thread of this client, whose `killed` flag is set, disconnect it.
     fn disconnect(&self, client: &ClientInfo);
-    /// There are messages for clients of this thread ([`Engine::pubsub`](crate::Engine::pubsub)).
+    /// There are messages for clients of this thread ([`Push::pubsub`](crate::Push::pubsub)).
     /// Called with slots locked.
     fn wake(&self, thread: usize);
     /// Something was left to do: an I/O thread is to call [`crate::Engine::run_cleanup`] soon.
@@ -20,7 +20,7 @@ pub trait ThreadHost {
     /// ([`ClientWait::cut_ack_wait`](crate::ClientWait::cut_ack_wait)).
     fn end_wait(&self, client: &ClientInfo);
     /// Takes away what is to be carried out when nothing is locked. The client gets the reply of
-    /// [`Engine::carry_out`](crate::Engine::carry_out) as from [`Host::send_reply`]. Called with
+    /// [`carry_out`](crate::carry_out) as from [`Host::send_reply`]. Called with
     /// locks held, so it only leaves a message for another thread. A host without such a thread
     /// gives it back, and the caller carries it out itself.
     fn defer(&self, client: &Arc<ClientInfo>, deferred: Deferred) -> Option<Deferred>;

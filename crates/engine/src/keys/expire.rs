@@ -4,6 +4,7 @@
 //! The caller owns the place where the walk stands, and decides how long it goes on. Each step
 //! locks one slot for a few buckets, so that no command waits for long.
 
+use super::{fields, replica_keys};
 use crate::observe::ttl::TtlSum;
 use crate::{Engine, Mode};
 use std::sync::atomic::Ordering::Relaxed;
@@ -34,7 +35,7 @@ impl ExpireCursor {
     }
 }
 
-/// The outcome of a call of [`Engine::expire_cycle`].
+/// The outcome of a call of [`expire_cycle`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Expired {
     /// Keys, and fields of hashes, removed.
@@ -45,131 +46,133 @@ pub struct Expired {
     pub any: bool,
 }
 
-impl Engine {
-    /// Walks on from `cursor`, removing the keys whose time has come, until all slots were seen or
-    /// `time_left` says no; it is asked after each step of a few buckets. A replica removes only
-    /// what clients have written to it: of all else its primary tells it what to. While clients are
-    /// paused, or data comes from elsewhere (`import-mode`), nothing is removed.
-    ///
-    /// `thread` is the number of the calling thread, whose counters are used; it must not be under
-    /// the global lock.
-    pub fn expire_cycle(
-        &self,
-        thread: usize,
-        now: Millis,
-        cursor: &mut ExpireCursor,
-        mut time_left: impl FnMut() -> bool,
-    ) -> Expired {
-        let (mut removed, mut any) = (0, false);
-        loop {
-            // Entered anew for each slot, since whoever wants the exclusive global lock must not
-            // wait for a whole round.
-            let mut global = self.keyspace.enter(thread);
-            let mode = self.mode();
-            let keeps_keys = Mode::WRITES_PAUSED.union(Mode::KEEPS_EXPIRED);
-            let is_paused = mode.intersects(keeps_keys) || self.pause_end(now).is_some();
-            if !self.debug.active_expiry.load(Relaxed) || is_paused {
-                return Expired { removed, complete: true, any: true };
-            }
-            if mode.intersects(Mode::REPLICA) {
-                drop(global);
-                self.observed.ttls.end_round();
-                removed += self.expire_replica_keys(thread, now);
-                return Expired { removed, complete: true, any: true };
-            }
-            self.keys.replica.clear();
-            // Whoever sends a hidden slot's keys deletes those whose time has come, too.
-            let is_shown = !self.keyspace.is_hidden(Slot::from_low_bits(cursor.slot));
-            while is_shown && let Some(count) = self.step(&mut global, thread, now, cursor) {
-                removed += count;
-                any = true;
-                if !time_left() {
-                    return Expired { removed, complete: false, any };
-                }
-            }
-            if cursor.next_slot() {
-                self.observed.ttls.end_round();
-                return Expired { removed, complete: true, any };
-            }
-            if cursor.slot.is_multiple_of(SLOTS_UNASKED) && !time_left() {
+/// Walks on from `cursor`, removing the keys whose time has come, until all slots were seen or
+/// `time_left` says no; it is asked after each step of a few buckets. A replica removes only
+/// what clients have written to it: of all else its primary tells it what to. While clients are
+/// paused, or data comes from elsewhere (`import-mode`), nothing is removed.
+///
+/// `thread` is the number of the calling thread, whose counters are used; it must not be under
+/// the global lock.
+pub fn expire_cycle(
+    engine: &Engine,
+    thread: usize,
+    now: Millis,
+    cursor: &mut ExpireCursor,
+    mut time_left: impl FnMut() -> bool,
+) -> Expired {
+    let (mut removed, mut any) = (0, false);
+    loop {
+        // Entered anew for each slot, since whoever wants the exclusive global lock must not
+        // wait for a whole round.
+        let mut global = engine.keyspace.enter(thread);
+        let mode = engine.mode();
+        let keeps_keys = Mode::WRITES_PAUSED.union(Mode::KEEPS_EXPIRED);
+        let is_paused = mode.intersects(keeps_keys) || engine.pause_end(now).is_some();
+        if !engine.debug.active_expiry.load(Relaxed) || is_paused {
+            return Expired { removed, complete: true, any: true };
+        }
+        if mode.intersects(Mode::REPLICA) {
+            drop(global);
+            engine.observed.ttls.end_round();
+            removed += replica_keys::expire_replica_keys(engine, thread, now);
+            return Expired { removed, complete: true, any: true };
+        }
+        engine.keys.replica.clear();
+        // Whoever sends a hidden slot's keys deletes those whose time has come, too.
+        let is_shown = !engine.keyspace.is_hidden(Slot::from_low_bits(cursor.slot));
+        while is_shown && let Some(count) = step(engine, &mut global, thread, now, cursor) {
+            removed += count;
+            any = true;
+            if !time_left() {
                 return Expired { removed, complete: false, any };
             }
         }
-    }
-
-    /// One step in the cursor's slot, whose keys come first, and then the fields of its hashes.
-    fn step(
-        &self,
-        global: &mut SharedGuard<'_>,
-        thread: usize,
-        now: Millis,
-        cursor: &mut ExpireCursor,
-    ) -> Option<u64> {
-        if !cursor.fields {
-            if let Some(count) = self.expire_step(global, thread, now, cursor) {
-                return Some(count);
-            }
-            *cursor = ExpireCursor { slot: cursor.slot, fields: true, ..ExpireCursor::default() };
+        if cursor.next_slot() {
+            engine.observed.ttls.end_round();
+            return Expired { removed, complete: true, any };
         }
-        self.sweep_step(global, thread, now, cursor)
-    }
-
-    /// One step in the cursor's slot: a few buckets of one database. Gives the number of keys
-    /// removed, `None` if the slot has nothing left to look at.
-    fn expire_step(
-        &self,
-        global: &mut SharedGuard<'_>,
-        thread: usize,
-        now: Millis,
-        cursor: &mut ExpireCursor,
-    ) -> Option<u64> {
-        // The next round comes to a slot that somebody has locked.
-        let mut guard = global.try_lock(Slot::from_low_bits(cursor.slot))?;
-        let mut databases = cursor.db..self.keyspace.databases();
-        let db = databases.find(|&db| guard.expiring(db) > 0)?;
-        let from = if db == cursor.db { cursor.bucket } else { 0 };
-        let mut due: Vec<Vec<u8>> = Vec::new();
-        let mut living = TtlSum::default();
-        let next = guard.expiring_keys(db, from, BUCKETS, |entry| match entry.expiry() {
-            Some(at) if at <= now => due.push(entry.key().to_vec()),
-            Some(at) => living.add(at.since(now)),
-            None => {}
-        });
-        due.retain(|key| self.remove_expired(&mut guard, thread, db, key));
-        let mut news = Vec::new();
-        self.settle_apart(&mut guard, &mut news);
-        drop(guard);
-        self.observed.ttls.note(db, living);
-        self.serve_news(global, thread, now, news);
-        (cursor.db, cursor.bucket) = if next == 0 { (db + 1, 0) } else { (db, next) };
-        Some(due.len() as u64)
-    }
-
-    /// Ends a change that no command has made. `news` gets the keys that clients wait for.
-    pub(crate) fn settle_apart(&self, guard: &mut SlotGuard<'_>, news: &mut Vec<(usize, Vec<u8>)>) {
-        let mut changed = Vec::new();
-        guard.settle(true, &mut changed, |db, key| news.push((db, key.to_vec())));
-        if !changed.is_empty() {
-            self.invalidate_changed(None, &changed);
+        if cursor.slot.is_multiple_of(SLOTS_UNASKED) && !time_left() {
+            return Expired { removed, complete: false, any };
         }
     }
+}
 
-    fn remove_expired(
-        &self,
-        guard: &mut SlotGuard<'_>,
-        thread: usize,
-        db: usize,
-        key: &[u8],
-    ) -> bool {
-        let hash = self.keyspace.locate(key);
-        let config = self.config();
-        match guard.lookup(db, key, hash) {
-            Lookup::Found(found) => {
-                self.observers(self.stats.thread(thread), &config).expired(None, db, key);
-                found.delete();
-                true
-            }
-            Lookup::Vacant(_) => false,
+/// One step in the cursor's slot, whose keys come first, and then the fields of its hashes.
+fn step(
+    engine: &Engine,
+    global: &mut SharedGuard<'_>,
+    thread: usize,
+    now: Millis,
+    cursor: &mut ExpireCursor,
+) -> Option<u64> {
+    if !cursor.fields {
+        if let Some(count) = expire_step(engine, global, thread, now, cursor) {
+            return Some(count);
         }
+        *cursor = ExpireCursor { slot: cursor.slot, fields: true, ..ExpireCursor::default() };
+    }
+    fields::sweep_step(engine, global, thread, now, cursor)
+}
+
+/// One step in the cursor's slot: a few buckets of one database. Gives the number of keys
+/// removed, `None` if the slot has nothing left to look at.
+fn expire_step(
+    engine: &Engine,
+    global: &mut SharedGuard<'_>,
+    thread: usize,
+    now: Millis,
+    cursor: &mut ExpireCursor,
+) -> Option<u64> {
+    // The next round comes to a slot that somebody has locked.
+    let mut guard = global.try_lock(Slot::from_low_bits(cursor.slot))?;
+    let mut databases = cursor.db..engine.keyspace.databases();
+    let db = databases.find(|&db| guard.expiring(db) > 0)?;
+    let from = if db == cursor.db { cursor.bucket } else { 0 };
+    let mut due: Vec<Vec<u8>> = Vec::new();
+    let mut living = TtlSum::default();
+    let next = guard.expiring_keys(db, from, BUCKETS, |entry| match entry.expiry() {
+        Some(at) if at <= now => due.push(entry.key().to_vec()),
+        Some(at) => living.add(at.since(now)),
+        None => {}
+    });
+    due.retain(|key| remove_expired(engine, &mut guard, thread, db, key));
+    let mut news = Vec::new();
+    settle_apart(engine, &mut guard, &mut news);
+    drop(guard);
+    engine.observed.ttls.note(db, living);
+    engine.serve_news(global, thread, now, news);
+    (cursor.db, cursor.bucket) = if next == 0 { (db + 1, 0) } else { (db, next) };
+    Some(due.len() as u64)
+}
+
+/// Ends a change that no command has made. `news` gets the keys that clients wait for.
+pub(crate) fn settle_apart(
+    engine: &Engine,
+    guard: &mut SlotGuard<'_>,
+    news: &mut Vec<(usize, Vec<u8>)>,
+) {
+    let mut changed = Vec::new();
+    guard.settle(true, &mut changed, |db, key| news.push((db, key.to_vec())));
+    if !changed.is_empty() {
+        engine.invalidate_changed(None, &changed);
+    }
+}
+
+fn remove_expired(
+    engine: &Engine,
+    guard: &mut SlotGuard<'_>,
+    thread: usize,
+    db: usize,
+    key: &[u8],
+) -> bool {
+    let hash = engine.keyspace.locate(key);
+    let config = engine.config();
+    match guard.lookup(db, key, hash) {
+        Lookup::Found(found) => {
+            engine.observers(engine.stats.thread(thread), &config).expired(None, db, key);
+            found.delete();
+            true
+        }
+        Lookup::Vacant(_) => false,
     }
 }

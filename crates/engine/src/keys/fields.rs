@@ -4,6 +4,7 @@
 //! removes them before a command writes to them, and in steps of active expiry (`expire.rs`), and
 //! tells its replicas with HDEL. A replica waits for that.
 
+use super::expire;
 use crate::Engine;
 use crate::keys::atomic_batch::AtomicBatch;
 use crate::keys::db::Observers;
@@ -77,65 +78,63 @@ impl Observers<'_> {
     }
 }
 
-impl Engine {
-    /// One step of active expiry of fields in the cursor's slot. Gives the number of fields
-    /// removed, `None` if the slot has nothing left to look at.
-    pub(crate) fn sweep_step(
-        &self,
-        global: &mut SharedGuard<'_>,
-        thread: usize,
-        now: Millis,
-        cursor: &mut ExpireCursor,
-    ) -> Option<u64> {
-        let mut guard = global.try_lock(Slot::from_low_bits(cursor.slot))?;
-        let mut databases = cursor.db..self.keyspace.databases();
-        let db = databases.find(|&db| guard.aging(db) > 0)?;
-        let from = if db == cursor.db { cursor.bucket } else { 0 };
-        let mut due: Vec<Vec<u8>> = Vec::new();
-        let next = guard.aging_keys(db, from, KEY_BUCKETS, |entry| {
-            if entry.collection::<Hash>().is_some_and(|hash| hash.may_be_due(now.0)) {
-                due.push(entry.key().to_vec());
-            }
-        });
-        // Fields that this step does not come to are left for the next one.
-        let mut is_done = due.len() <= HASHES;
-        let mut removed = 0;
-        for key in due.iter().take(HASHES) {
-            if let Some(swept) = self.sweep_hash(&mut guard, thread, now, db, key) {
-                removed += swept.fields.len() as u64;
-                is_done &= !swept.more;
-            }
+/// One step of active expiry of fields in the cursor's slot. Gives the number of fields
+/// removed, `None` if the slot has nothing left to look at.
+pub(crate) fn sweep_step(
+    engine: &Engine,
+    global: &mut SharedGuard<'_>,
+    thread: usize,
+    now: Millis,
+    cursor: &mut ExpireCursor,
+) -> Option<u64> {
+    let mut guard = global.try_lock(Slot::from_low_bits(cursor.slot))?;
+    let mut databases = cursor.db..engine.keyspace.databases();
+    let db = databases.find(|&db| guard.aging(db) > 0)?;
+    let from = if db == cursor.db { cursor.bucket } else { 0 };
+    let mut due: Vec<Vec<u8>> = Vec::new();
+    let next = guard.aging_keys(db, from, KEY_BUCKETS, |entry| {
+        if entry.collection::<Hash>().is_some_and(|hash| hash.may_be_due(now.0)) {
+            due.push(entry.key().to_vec());
         }
-        let mut news = Vec::new();
-        self.settle_apart(&mut guard, &mut news);
-        drop(guard);
-        self.serve_news(global, thread, now, news);
-        (cursor.db, cursor.bucket) = match (is_done, next) {
-            (false, _) => (db, from),
-            (true, 0) => (db + 1, 0),
-            (true, next) => (db, next),
-        };
-        Some(removed)
+    });
+    // Fields that this step does not come to are left for the next one.
+    let mut is_done = due.len() <= HASHES;
+    let mut removed = 0;
+    for key in due.iter().take(HASHES) {
+        if let Some(swept) = sweep_hash(engine, &mut guard, thread, now, db, key) {
+            removed += swept.fields.len() as u64;
+            is_done &= !swept.more;
+        }
     }
+    let mut news = Vec::new();
+    expire::settle_apart(engine, &mut guard, &mut news);
+    drop(guard);
+    engine.serve_news(global, thread, now, news);
+    (cursor.db, cursor.bucket) = match (is_done, next) {
+        (false, _) => (db, from),
+        (true, 0) => (db + 1, 0),
+        (true, next) => (db, next),
+    };
+    Some(removed)
+}
 
-    fn sweep_hash(
-        &self,
-        guard: &mut SlotGuard<'_>,
-        thread: usize,
-        now: Millis,
-        db: usize,
-        key: &[u8],
-    ) -> Option<Swept> {
-        let Lookup::Found(found) = guard.lookup(db, key, self.keyspace.locate(key)) else {
-            return None;
-        };
-        let swept = sweep(found, now.0)?;
-        if !swept.fields.is_empty() {
-            let observers = self.observers(self.stats.thread(thread), &self.config());
-            observers.fields_expired(None, db, key, &swept.fields, swept.deleted);
-        }
-        Some(swept)
+fn sweep_hash(
+    engine: &Engine,
+    guard: &mut SlotGuard<'_>,
+    thread: usize,
+    now: Millis,
+    db: usize,
+    key: &[u8],
+) -> Option<Swept> {
+    let Lookup::Found(found) = guard.lookup(db, key, engine.keyspace.locate(key)) else {
+        return None;
+    };
+    let swept = sweep(found, now.0)?;
+    if !swept.fields.is_empty() {
+        let observers = engine.observers(engine.stats.thread(thread), &engine.config());
+        observers.fields_expired(None, db, key, &swept.fields, swept.deleted);
     }
+    Some(swept)
 }
 
 impl Db<'_, '_> {

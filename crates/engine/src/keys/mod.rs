@@ -9,7 +9,8 @@ pub(crate) mod replica_keys;
 pub(crate) mod typed;
 
 /// The state of eviction, and of expiry on a writable replica.
-pub(crate) struct KeyRemoval {
-    pub(crate) replica: replica_keys::ReplicaKeys,
+pub struct KeyRemoval {
+    /// A replica's local changes.
+    pub replica: replica_keys::ReplicaKeys,
     pub(crate) eviction: evict::Eviction,
 }

@@ -1,6 +1,6 @@
 //! A replica's local changes: writes by clients (`replica-read-only no`), and evictions. They are
 //! not in the primary's replication log, so no other reader of that log has the same data. This
-//! matters when the replica becomes a primary ([`Engine::take_own_changes`]).
+//! matters when the replica becomes a primary ([`ReplicaKeys::take_own_changes`]).
 //!
 //! The replica records the keys that its clients wrote with an expiry, and expires them itself. All
 //! other keys stay until the primary deletes them.
@@ -16,7 +16,7 @@ use tessera_store::Lookup;
 
 /// A replica's local changes.
 #[derive(Debug, Default)]
-pub(crate) struct ReplicaKeys {
+pub struct ReplicaKeys {
     /// Database and key of those that expire.
     mortal: Mutex<BTreeSet<(usize, Vec<u8>)>>,
     has_changes: AtomicBool,
@@ -29,7 +29,7 @@ impl ReplicaKeys {
     }
 
     /// This replica has changed its data by itself.
-    pub(crate) fn note_change(&self) {
+    pub fn note_change(&self) {
         self.has_changes.store(true, Relaxed);
     }
 
@@ -37,61 +37,54 @@ impl ReplicaKeys {
     pub(crate) fn clear(&self) {
         self.mortal.lock().clear();
     }
-}
 
-impl Engine {
     /// Whether this node, as a replica, has changed its data by itself since that was last asked.
     /// The caller has the exclusive global lock.
     pub fn take_own_changes(&self) -> bool {
-        self.keys.replica.has_changes.swap(false, Relaxed)
+        self.has_changes.swap(false, Relaxed)
     }
 
     /// The same question, which may be asked again.
     pub fn has_own_changes(&self) -> bool {
-        self.keys.replica.has_changes.load(Relaxed)
-    }
-
-    /// Data was loaded that holds a replica's own changes.
-    pub fn note_own_changes(&self) {
-        self.keys.replica.note_change();
+        self.has_changes.load(Relaxed)
     }
 
     /// Notes that a client has run this command on a replica, and its keys where they have an
     /// expiry.
     #[cold]
-    pub(crate) fn note_replica_keys(&self, db: &mut Db<'_, '_>, command: &Command, args: Args<'_>) {
-        self.keys.replica.note_change();
+    pub(crate) fn note_write(&self, db: &mut Db<'_, '_>, command: &Command, args: Args<'_>) {
+        self.note_change();
         for (ordinal, at) in
             command.keys.positions(args).unwrap_or_default().into_iter().enumerate()
         {
             let key = db.key(args.at(at), ordinal);
             if db.peek(key).is_some_and(|found| found.expiry().is_some()) {
-                self.keys.replica.mortal.lock().insert((db.index, key.bytes.to_vec()));
+                self.mortal.lock().insert((db.index, key.bytes.to_vec()));
             }
         }
     }
+}
 
-    /// Removes those of the noted keys whose time has come; gives their number.
-    pub(crate) fn expire_replica_keys(&self, thread: usize, now: Millis) -> u64 {
-        let noted: Vec<_> = self.keys.replica.mortal.lock().iter().cloned().collect();
-        let mut removed = 0;
-        for (db, key) in noted {
-            let hash = self.keyspace.locate(&key);
-            let mut global = self.keyspace.enter(thread);
-            let Some(mut guard) = global.lock_or_yield(hash.slot()) else { continue };
-            if let Lookup::Found(found) = guard.lookup(db, &key, hash)
-                && let Some(at) = found.expiry()
-            {
-                if at > now {
-                    continue;
-                }
-                found.delete();
-                self.stats.thread(thread).bump(|stats| &stats.expired, 1);
-                removed += 1;
+/// Removes those of the noted keys whose time has come; gives their number.
+pub(crate) fn expire_replica_keys(engine: &Engine, thread: usize, now: Millis) -> u64 {
+    let noted: Vec<_> = engine.keys.replica.mortal.lock().iter().cloned().collect();
+    let mut removed = 0;
+    for (db, key) in noted {
+        let hash = engine.keyspace.locate(&key);
+        let mut global = engine.keyspace.enter(thread);
+        let Some(mut guard) = global.lock_or_yield(hash.slot()) else { continue };
+        if let Lookup::Found(found) = guard.lookup(db, &key, hash)
+            && let Some(at) = found.expiry()
+        {
+            if at > now {
+                continue;
             }
-            // Gone, or without an expiry any more.
-            self.keys.replica.mortal.lock().remove(&(db, key));
+            found.delete();
+            engine.stats.thread(thread).bump(|stats| &stats.expired, 1);
+            removed += 1;
         }
-        removed
+        // Gone, or without an expiry any more.
+        engine.keys.replica.mortal.lock().remove(&(db, key));
     }
+    removed
 }

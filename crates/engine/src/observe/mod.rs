@@ -40,7 +40,7 @@ pub(crate) const REDACTED: &[u8] = b"(redacted)";
 
 /// All that was noted.
 #[derive(Default)]
-pub(crate) struct Observed {
+pub struct Observed {
     logs: [CommandLog; About::ALL.len()],
     pub(crate) latency: Latency,
     pub(crate) hot_keys: HotKeys,
@@ -52,6 +52,25 @@ pub(crate) struct Observed {
 impl Observed {
     pub(crate) fn log(&self, about: About) -> &CommandLog {
         &self.logs[about as usize]
+    }
+
+    /// From where on calls stand out now: all do while somebody looks for hot keys.
+    pub fn limits(&self, config: &Config) -> Limits {
+        let limits = Limits::of(config);
+        match self.hot_keys.is_timing() {
+            true => Limits { request: 0, ..limits },
+            false => limits,
+        }
+    }
+
+    /// Notes for LATENCY that some work took so many microseconds, if that is as long as
+    /// `latency-monitor-threshold` says.
+    pub fn note_delay(&self, event: &'static str, micros: u64, config: &Config, now: Millis) {
+        let threshold = config.observe.latency_monitor_threshold;
+        let took = micros / 1000;
+        if threshold > 0 && took >= threshold {
+            self.latency.add(event, Sample { time: now.0 / 1000, took });
+        }
     }
 }
 
@@ -152,15 +171,6 @@ impl WaitingCall {
 }
 
 impl Engine {
-    /// From where on calls stand out now: all do while somebody looks for hot keys.
-    pub fn limits(&self, config: &Config) -> Limits {
-        let limits = Limits::of(config);
-        match self.observed.hot_keys.is_timing() {
-            true => Limits { request: 0, ..limits },
-            false => limits,
-        }
-    }
-
     /// Counts how long a call took, and logs it if it stands out.
     pub(crate) fn note_call(
         &self,
@@ -191,7 +201,7 @@ impl Engine {
         }
         let micros = call.nanos / 1000;
         let event = if command.flags.contains(Flags::FAST) { "fast-command" } else { "command" };
-        self.note_delay(event, micros, config, now);
+        self.observed.note_delay(event, micros, config, now);
         if command.flags.contains(Flags::SKIP_SLOWLOG) {
             return;
         }
@@ -213,16 +223,6 @@ impl Engine {
                 name: client.names.lock().name.clone(),
             };
             self.observed.log(about).add(about, &config.observe, entry);
-        }
-    }
-
-    /// Notes for LATENCY that some work took so many microseconds, if that is as long as
-    /// `latency-monitor-threshold` says.
-    pub fn note_delay(&self, event: &'static str, micros: u64, config: &Config, now: Millis) {
-        let threshold = config.observe.latency_monitor_threshold;
-        let took = micros / 1000;
-        if threshold > 0 && took >= threshold {
-            self.observed.latency.add(event, Sample { time: now.0 / 1000, took });
         }
     }
 }

@@ -65,19 +65,17 @@ impl KeyOverhead {
     }
 }
 
-impl Engine {
-    /// Renews the [`KeyOverhead`], unless it is fresh.
-    pub(crate) fn survey_overhead(
-        &self,
-        global: &mut SharedGuard<'_>,
-        wait_budget: &WaitBudget,
-        now: Millis,
-    ) {
-        let KeyOverhead { bytes, surveyed } = &self.observed.key_overhead;
-        if surveyed.load(Relaxed).abs_diff(now.0) >= FRESH {
-            surveyed.store(now.0, Relaxed);
-            let all = databases(global, self.keyspace.databases(), wait_budget);
-            bytes.store(all.iter().map(|db| db.main + db.expires).sum(), Relaxed);
-        }
+/// Renews the [`KeyOverhead`], unless it is fresh.
+pub(crate) fn survey_overhead(
+    engine: &Engine,
+    global: &mut SharedGuard<'_>,
+    wait_budget: &WaitBudget,
+    now: Millis,
+) {
+    let KeyOverhead { bytes, surveyed } = &engine.observed.key_overhead;
+    if surveyed.load(Relaxed).abs_diff(now.0) >= FRESH {
+        surveyed.store(now.0, Relaxed);
+        let all = databases(global, engine.keyspace.databases(), wait_budget);
+        bytes.store(all.iter().map(|db| db.main + db.expires).sum(), Relaxed);
     }
 }

@@ -175,80 +175,78 @@ pub(crate) fn encoded_len<'a>(args: impl ExactSizeIterator<Item = &'a [u8]>) -> 
     head + args.map(|arg| 5 + digits(arg.len()) + arg.len()).sum::<usize>()
 }
 
-impl Engine {
-    /// Charges a command's slot for the bytes of its request and reply. In unusual cases that is
-    /// left to the server, by [`Metered::slot`].
-    #[inline]
-    pub(crate) fn meter(
-        &self,
-        db: &Db<'_, '_>,
-        session: &mut Session,
-        (request, reply): (usize, usize),
-        outcome: Outcome,
-    ) {
-        let Locks::One(guard) = &db.locks else { return };
-        let is_usual = matches!(outcome, Outcome::Next)
-            && session.reply_mode == ReplyMode::On
-            && !session.is_primary
-            && session.transaction.is_none();
-        if !is_usual {
-            session.metered.slot = Some(guard.slot());
-            return;
-        }
-        let (uses, slot) = (&db.observers.stats.slots, guard.slot());
-        uses.join_row(slot);
-        if !guard.add_traffic(request, reply) {
-            self.carry_traffic(uses, &SlotCall { slot, nanos: 0, request, reply });
-        }
+/// Charges a command's slot for the bytes of its request and reply. In unusual cases that is
+/// left to the server, by [`Metered::slot`].
+#[inline]
+pub(crate) fn meter(
+    engine: &Engine,
+    db: &Db<'_, '_>,
+    session: &mut Session,
+    (request, reply): (usize, usize),
+    outcome: Outcome,
+) {
+    let Locks::One(guard) = &db.locks else { return };
+    let is_usual = matches!(outcome, Outcome::Next)
+        && session.reply_mode == ReplyMode::On
+        && !session.is_primary
+        && session.transaction.is_none();
+    if !is_usual {
+        session.metered.slot = Some(guard.slot());
+        return;
     }
+    let (uses, slot) = (&db.observers.stats.slots, guard.slot());
+    uses.join_row(slot);
+    if !guard.add_traffic(request, reply) {
+        carry_traffic(engine, uses, &SlotCall { slot, nanos: 0, request, reply });
+    }
+}
 
-    /// Moves the counts of a locked slot to a thread's table, with a call that did not fit them.
-    #[cold]
-    fn carry_traffic(&self, uses: &SlotUse, call: &SlotCall) {
-        let _carrying = self.stats.carrying.lock();
-        let [request, reply] = self.keyspace.take_traffic(call.slot).map(|bytes| bytes as usize);
-        uses.add(&SlotCall { request, reply, ..*call });
-        uses.add(call);
-    }
+/// Moves the counts of a locked slot to a thread's table, with a call that did not fit them.
+#[cold]
+fn carry_traffic(engine: &Engine, uses: &SlotUse, call: &SlotCall) {
+    let _carrying = engine.stats.carrying.lock();
+    let [request, reply] = engine.keyspace.take_traffic(call.slot).map(|bytes| bytes as usize);
+    uses.add(&SlotCall { request, reply, ..*call });
+    uses.add(call);
+}
 
-    /// A slot's usage: nanoseconds, bytes received, bytes sent.
-    pub(crate) fn slot_usage(&self, slot: Slot) -> [u64; 3] {
-        let _carrying = self.stats.carrying.lock();
-        let [received, sent] = self.keyspace.traffic(slot);
-        sum(self.stats.of_slot(slot), [0, received, sent])
-    }
+/// A slot's usage: nanoseconds, bytes received, bytes sent.
+pub(crate) fn slot_usage(engine: &Engine, slot: Slot) -> [u64; 3] {
+    let _carrying = engine.stats.carrying.lock();
+    let [received, sent] = engine.keyspace.traffic(slot);
+    sum(engine.stats.of_slot(slot), [0, received, sent])
+}
 
-    /// Has a slot's usage begin anew.
-    pub(crate) fn reset_slot_usage(&self, slot: Slot) {
-        let _carrying = self.stats.carrying.lock();
-        self.stats.reset_slot(slot);
-        // The slot is not locked, so a command could overwrite a change of its counters.
-        let [received, sent] = self.keyspace.traffic(slot);
-        self.stats.thread(0).slots.subtract(slot, [0, received, sent]);
-    }
+/// Has a slot's usage begin anew.
+pub(crate) fn reset_slot_usage(engine: &Engine, slot: Slot) {
+    let _carrying = engine.stats.carrying.lock();
+    engine.stats.reset_slot(slot);
+    // The slot is not locked, so a command could overwrite a change of its counters.
+    let [received, sent] = engine.keyspace.traffic(slot);
+    engine.stats.thread(0).slots.subtract(slot, [0, received, sent]);
+}
 
-    /// Charges a slot for what replicas are sent of a write, if that is counted.
-    #[inline]
-    pub(crate) fn charge_replicas(&self, cx: &Cx<'_>, db: &Db<'_, '_>, args: Args<'_>) {
-        if cx.config.cluster.slot_stats_enabled.is_on() {
-            self.count_propagated(cx, db, args);
-        }
+/// Charges a slot for what replicas are sent of a write, if that is counted.
+#[inline]
+pub(crate) fn charge_replicas(engine: &Engine, cx: &Cx<'_>, db: &Db<'_, '_>, args: Args<'_>) {
+    if cx.config.cluster.slot_stats_enabled.is_on() {
+        count_propagated(engine, cx, db, args);
     }
+}
 
-    #[cold]
-    fn count_propagated(&self, cx: &Cx<'_>, db: &Db<'_, '_>, args: Args<'_>) {
-        let Some(slot) = db.hashes.first().map(|hash| hash.slot()) else { return };
-        let len_of = |command: &Vec<Vec<u8>>| encoded_len(command.iter().map(Vec::as_slice));
-        let bytes = match &cx.propagate {
-            Propagate::Done => 0,
-            Propagate::AsIs => encoded_len(args.from(0)),
-            Propagate::Instead(command) => len_of(command),
-            Propagate::Many(commands) => commands.iter().map(len_of).sum(),
-            Propagate::InDatabases(batch) => batch.commands().map(len_of).sum(),
-        };
-        let reply = bytes * self.host().replica_count();
-        cx.stats.slots.add(&SlotCall { slot, nanos: 0, request: 0, reply });
-    }
+#[cold]
+fn count_propagated(engine: &Engine, cx: &Cx<'_>, db: &Db<'_, '_>, args: Args<'_>) {
+    let Some(slot) = db.hashes.first().map(|hash| hash.slot()) else { return };
+    let len_of = |command: &Vec<Vec<u8>>| encoded_len(command.iter().map(Vec::as_slice));
+    let bytes = match &cx.propagate {
+        Propagate::Done => 0,
+        Propagate::AsIs => encoded_len(args.from(0)),
+        Propagate::Instead(command) => len_of(command),
+        Propagate::Many(commands) => commands.iter().map(len_of).sum(),
+        Propagate::InDatabases(batch) => batch.commands().map(len_of).sum(),
+    };
+    let reply = bytes * engine.host().replica_count();
+    cx.stats.slots.add(&SlotCall { slot, nanos: 0, request: 0, reply });
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 //! engine's [`EventSink`], under the lock of the key's slot. The event of a command that may still
 //! be undone waits in the [`outbox`] first.
 
+use crate::Engine;
 use crate::push::outbox;
 use crate::push::outbox::Held;
 use std::sync::{Arc, OnceLock};
@@ -93,56 +94,53 @@ pub trait EventSink: Send + Sync {
     fn happened(&self, event: &Event<'_>);
 }
 
-impl crate::Engine {
-    /// Publishes an event to whoever listens on this node, under the key's name and under its own.
-    pub fn publish_event(&self, event: &Event<'_>) {
-        // Keys of a slot that is still being imported must stay invisible.
-        if self.push.pubsub.is_idle() || self.keyspace.is_hidden(Slot::of_key(event.key)) {
-            return;
-        }
-        let Event { db, event: name, key, by_key, by_event, .. } = *event;
-        let channel = |kind: &str, of: &[u8]| {
-            let mut channel = format!("__{kind}@{db}__:").into_bytes();
-            channel.extend_from_slice(of);
-            channel
-        };
-        if by_key {
-            self.publish_here(&channel("keyspace", key), name.as_bytes(), false);
-        }
-        if by_event {
-            self.publish_here(&channel("keyevent", name.as_bytes()), key, false);
-        }
-        if !event.fields.is_empty() {
-            self.publish_fields(event, channel);
+/// Publishes an event to whoever listens on this node, under the key's name and under its own.
+pub fn publish_event(engine: &Engine, event: &Event<'_>) {
+    // Keys of a slot that is still being imported must stay invisible.
+    if engine.push.pubsub.is_idle() || engine.keyspace.is_hidden(Slot::of_key(event.key)) {
+        return;
+    }
+    let Event { db, event: name, key, by_key, by_event, .. } = *event;
+    let channel = |kind: &str, of: &[u8]| {
+        let mut channel = format!("__{kind}@{db}__:").into_bytes();
+        channel.extend_from_slice(of);
+        channel
+    };
+    if by_key {
+        engine.publish_here(&channel("keyspace", key), name.as_bytes(), false);
+    }
+    if by_event {
+        engine.publish_here(&channel("keyevent", name.as_bytes()), key, false);
+    }
+    if !event.fields.is_empty() {
+        publish_fields(engine, event, channel);
+    }
+}
+
+/// Publishes an event with its fields, in the four forms of Redis 8.8. Names that may hold any
+/// byte have their length before them: `5:field`.
+fn publish_fields(engine: &Engine, event: &Event<'_>, channel: impl Fn(&str, &[u8]) -> Vec<u8>) {
+    let asked = engine.config().observe.notify_keyspace_events;
+    let (name, key) = (event.event.as_bytes(), event.key);
+    let counted = |text: &[u8]| [text.len().to_string().as_bytes(), b":", text].concat();
+    let fields = event.fields.iter().map(|field| counted(field)).collect::<Vec<_>>().join(&b',');
+    let publish = |kind: &str, of: &[&[u8]], message: &[&[u8]]| {
+        engine.publish_here(&channel(kind, &of.concat()), &message.concat(), false);
+    };
+    if asked.contains(KeyspaceEvents::FIELDS_BY_KEY) {
+        publish("subkeyspace", &[key], &[name, b"|", &fields]);
+    }
+    if asked.contains(KeyspaceEvents::FIELDS_BY_EVENT) {
+        publish("subkeyevent", &[name], &[&counted(key), b"|", &fields]);
+    }
+    // A line feed parts the key from the field, so a key that has one would be ambiguous.
+    if asked.contains(KeyspaceEvents::BY_FIELD) && !key.contains(&b'\n') {
+        for field in event.fields {
+            publish("subkeyspaceitem", &[key, b"\n", field], &[name]);
         }
     }
-
-    /// Publishes an event with its fields, in the four forms of Redis 8.8. Names that may hold any
-    /// byte have their length before them: `5:field`.
-    fn publish_fields(&self, event: &Event<'_>, channel: impl Fn(&str, &[u8]) -> Vec<u8>) {
-        let asked = self.config().observe.notify_keyspace_events;
-        let (name, key) = (event.event.as_bytes(), event.key);
-        let counted = |text: &[u8]| [text.len().to_string().as_bytes(), b":", text].concat();
-        let fields =
-            event.fields.iter().map(|field| counted(field)).collect::<Vec<_>>().join(&b',');
-        let publish = |kind: &str, of: &[&[u8]], message: &[&[u8]]| {
-            self.publish_here(&channel(kind, &of.concat()), &message.concat(), false);
-        };
-        if asked.contains(KeyspaceEvents::FIELDS_BY_KEY) {
-            publish("subkeyspace", &[key], &[name, b"|", &fields]);
-        }
-        if asked.contains(KeyspaceEvents::FIELDS_BY_EVENT) {
-            publish("subkeyevent", &[name], &[&counted(key), b"|", &fields]);
-        }
-        // A line feed parts the key from the field, so a key that has one would be ambiguous.
-        if asked.contains(KeyspaceEvents::BY_FIELD) && !key.contains(&b'\n') {
-            for field in event.fields {
-                publish("subkeyspaceitem", &[key, b"\n", field], &[name]);
-            }
-        }
-        if asked.contains(KeyspaceEvents::FIELDS_BY_EVENT_AND_KEY) {
-            publish("subkeyspaceevent", &[name, b"|", key], &[&fields]);
-        }
+    if asked.contains(KeyspaceEvents::FIELDS_BY_EVENT_AND_KEY) {
+        publish("subkeyspaceevent", &[name, b"|", key], &[&fields]);
     }
 }
 

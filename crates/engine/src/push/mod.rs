@@ -10,5 +10,6 @@ pub struct Push {
     pub(crate) events: events::Sink,
     /// The subscriptions, and the messages in flight.
     pub pubsub: pubsub::PubSub,
-    pub(crate) tracking: tracking::Tracking,
+    /// The keys and prefixes of client-side caching.
+    pub tracking: tracking::Tracking,
 }

@@ -66,7 +66,7 @@ struct Known {
 }
 
 /// The scripts of a server.
-pub(crate) struct Scripts {
+pub struct Scripts {
     pub(super) number: usize,
     known: Mutex<Known>,
     /// Counts uses of scripts that may be forgotten.

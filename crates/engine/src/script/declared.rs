@@ -30,7 +30,7 @@ impl Engine {
         let name = args.get(1)?;
         match by {
             ScriptBy::Function => {
-                let libraries = self.libraries();
+                let libraries = self.scripting.functions.libraries();
                 let (library, index) = libraries.find(name)?;
                 Some(library.functions[*index].flags)
             }

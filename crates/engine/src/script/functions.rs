@@ -111,7 +111,7 @@ pub struct StagedLibraries(Libraries);
 
 /// The libraries of a server.
 #[derive(Default)]
-pub(crate) struct Functions {
+pub struct Functions {
     all: ArcSwap<Libraries>,
     /// A second copy, which is changed while threads read the first. Locked during a change.
     spare: Mutex<Arc<Libraries>>,
@@ -211,45 +211,87 @@ fn read_shebang(code: &[u8]) -> Result<(Vec<u8>, usize), Fail> {
     Ok((name.to_vec(), shebang.len))
 }
 
-impl Engine {
+/// Checks a library's code and finds out its functions.
+fn read_library(engine: &Engine, code: &[u8], limit: u64) -> Result<Arc<Library>, Fail> {
+    let (name, shebang) = read_shebang(code)?;
+    let mut interpreter = FunctionInterpreter::new(engine.random());
+    let registered = load_into(engine, &mut interpreter, &code[shebang..], limit)?;
+    if registered.is_empty() {
+        return Err(Fail::text("ERR No functions registered"));
+    }
+    let reach_of = Reach::of_functions(&code[shebang..]);
+    let functions = registered.into_iter().map(|function| Function {
+        reach: AtomicU8::new(reach_of(&function.name).with(Some(function.flags)) as u8),
+        name: function.name,
+        description: function.description,
+        flags: function.flags,
+    });
+    Ok(Arc::new(Library { name, code: code.to_vec(), functions: functions.collect(), shebang }))
+}
+
+/// FUNCTION LOAD and DEBUG RELOAD. Gives the library's name.
+///
+/// # Errors
+/// Why it was not loaded.
+pub fn load_library(engine: &Engine, code: &[u8], may_replace: bool) -> Result<Vec<u8>, Fail> {
+    let library = read_library(engine, code, LOAD_TIME)?;
+    let name = library.name.clone();
+    engine
+        .scripting
+        .functions
+        .change_libraries(|libraries| libraries.add(Arc::clone(&library), may_replace))?;
+    Ok(name)
+}
+
+/// Checks a library of a snapshot, and adds it to `staged`.
+///
+/// # Errors
+/// Why it cannot be loaded.
+pub fn stage_library(
+    engine: &Engine,
+    staged: &mut StagedLibraries,
+    code: &[u8],
+) -> Result<(), Fail> {
+    staged.0.add(read_library(engine, code, STAGE_TIME)?, true)
+}
+
+/// FUNCTION RESTORE.
+pub(crate) fn restore_libraries(
+    engine: &Engine,
+    codes: &[Vec<u8>],
+    policy: RestorePolicy,
+) -> Result<(), Fail> {
+    let mut restored = Libraries::default();
+    for code in codes {
+        restored.add(read_library(engine, code, LOAD_TIME)?, false)?;
+    }
+    engine.scripting.functions.change_libraries(|libraries| {
+        if policy == RestorePolicy::Flush {
+            *libraries = Libraries::default();
+        }
+        for library in restored.by_name.values() {
+            if libraries.by_name.contains_key(&library.name) {
+                if policy != RestorePolicy::Replace {
+                    let name = String::from_utf8_lossy(&library.name);
+                    return Err(Fail::text(format!("ERR Library {name} already exists")));
+                }
+                libraries.remove(&library.name);
+            }
+        }
+        restored.by_name.values().cloned().try_for_each(|library| libraries.add(library, false))
+    })
+}
+
+impl Functions {
     /// The libraries, as they are now.
     #[inline]
     pub(crate) fn libraries(&self) -> arc_swap::Guard<Arc<Libraries>> {
-        self.scripting.functions.all.load()
+        self.all.load()
     }
 
     /// The code of all libraries, for snapshots.
-    pub fn function_codes(&self) -> Vec<Vec<u8>> {
+    pub fn codes(&self) -> Vec<Vec<u8>> {
         self.libraries().by_name.values().map(|library| library.code.clone()).collect()
-    }
-
-    /// Checks a library's code and finds out its functions.
-    fn read_library(&self, code: &[u8], limit: u64) -> Result<Arc<Library>, Fail> {
-        let (name, shebang) = read_shebang(code)?;
-        let mut interpreter = FunctionInterpreter::new(self.random());
-        let registered = load_into(self, &mut interpreter, &code[shebang..], limit)?;
-        if registered.is_empty() {
-            return Err(Fail::text("ERR No functions registered"));
-        }
-        let reach_of = Reach::of_functions(&code[shebang..]);
-        let functions = registered.into_iter().map(|function| Function {
-            reach: AtomicU8::new(reach_of(&function.name).with(Some(function.flags)) as u8),
-            name: function.name,
-            description: function.description,
-            flags: function.flags,
-        });
-        Ok(Arc::new(Library { name, code: code.to_vec(), functions: functions.collect(), shebang }))
-    }
-
-    /// FUNCTION LOAD and DEBUG RELOAD. Gives the library's name.
-    ///
-    /// # Errors
-    /// Why it was not loaded.
-    pub fn load_library(&self, code: &[u8], may_replace: bool) -> Result<Vec<u8>, Fail> {
-        let library = self.read_library(code, LOAD_TIME)?;
-        let name = library.name.clone();
-        self.change_libraries(|libraries| libraries.add(Arc::clone(&library), may_replace))?;
-        Ok(name)
     }
 
     /// Changes the spare copy, exchanges the two, and changes the other. Copying all libraries for
@@ -258,12 +300,12 @@ impl Engine {
         &self,
         change: impl Fn(&mut Libraries) -> Result<(), Fail>,
     ) -> Result<(), Fail> {
-        let mut spare = self.scripting.functions.spare.lock();
+        let mut spare = self.spare.lock();
         if let Err(fail) = change(Arc::make_mut(&mut spare)) {
-            *spare = self.scripting.functions.all.load_full();
+            *spare = self.all.load_full();
             return Err(fail);
         }
-        *spare = self.scripting.functions.all.swap(Arc::clone(&spare));
+        *spare = self.all.swap(Arc::clone(&spare));
         change(Arc::make_mut(&mut spare))
     }
 
@@ -280,45 +322,10 @@ impl Engine {
         self.replace_libraries(StagedLibraries::default());
     }
 
-    /// Checks a library of a snapshot, and adds it to `staged`.
-    ///
-    /// # Errors
-    /// Why it cannot be loaded.
-    pub fn stage_library(&self, staged: &mut StagedLibraries, code: &[u8]) -> Result<(), Fail> {
-        staged.0.add(self.read_library(code, STAGE_TIME)?, true)
-    }
-
     /// Replaces all libraries at once.
     pub fn replace_libraries(&self, staged: StagedLibraries) {
-        let mut spare = self.scripting.functions.spare.lock();
+        let mut spare = self.spare.lock();
         *spare = Arc::new(staged.0);
-        self.scripting.functions.all.store(Arc::clone(&spare));
-    }
-
-    /// FUNCTION RESTORE.
-    pub(crate) fn restore_libraries(
-        &self,
-        codes: &[Vec<u8>],
-        policy: RestorePolicy,
-    ) -> Result<(), Fail> {
-        let mut restored = Libraries::default();
-        for code in codes {
-            restored.add(self.read_library(code, LOAD_TIME)?, false)?;
-        }
-        self.change_libraries(|libraries| {
-            if policy == RestorePolicy::Flush {
-                *libraries = Libraries::default();
-            }
-            for library in restored.by_name.values() {
-                if libraries.by_name.contains_key(&library.name) {
-                    if policy != RestorePolicy::Replace {
-                        let name = String::from_utf8_lossy(&library.name);
-                        return Err(Fail::text(format!("ERR Library {name} already exists")));
-                    }
-                    libraries.remove(&library.name);
-                }
-            }
-            restored.by_name.values().cloned().try_for_each(|library| libraries.add(library, false))
-        })
+        self.all.store(Arc::clone(&spare));
     }
 }

@@ -13,24 +13,27 @@
 
 mod cache;
 mod declared;
-mod functions;
-mod reach;
+pub(crate) mod functions;
+pub(crate) mod reach;
 mod run;
-mod slow;
+pub(crate) mod slow;
 mod undo;
-mod worker;
+pub(crate) mod worker;
 
+pub use cache::Scripts;
+pub(crate) use cache::digest_of;
 use cache::{Digest, Script};
-pub(crate) use cache::{Scripts, digest_of};
-pub use functions::StagedLibraries;
-pub(crate) use functions::{Functions, RestorePolicy};
+pub(crate) use functions::RestorePolicy;
+pub use functions::{Functions, StagedLibraries};
 pub(crate) use reach::{Reach, ReachingGuard};
 pub(crate) use run::{Mode, call, declared_keys, eval, load};
 pub(crate) use undo::UndoLog;
 
 /// The scripts and the function libraries.
 #[derive(Default)]
-pub(crate) struct Scripting {
-    pub(crate) scripts: Scripts,
-    pub(crate) functions: Functions,
+pub struct Scripting {
+    /// The scripts of EVAL, and those that run slowly.
+    pub scripts: Scripts,
+    /// The libraries of FUNCTION.
+    pub functions: Functions,
 }

@@ -20,6 +20,7 @@
 //! the flag `allow-cross-slot-keys`, or has used another slot before. A run that waits without the
 //! write token fails after some seconds, and says so.
 
+use super::slow;
 use crate::commands::index;
 use crate::table::command::{Command, Flags, Keys, Role, ScriptBy};
 use crate::{Args, Db, Engine, Mode};
@@ -154,63 +155,61 @@ fn has_declared_keys(command: &Command, args: Args<'_>, operands: &[Operand<'_>]
     }
 }
 
-impl Engine {
-    /// Prepares a script or a transaction for its first effect. Gives the write token if it needs
-    /// that. `slot`: the slot of its keys so far.
-    ///
-    /// # Errors
-    /// The obstacle. The caller runs again later.
-    #[cold]
-    pub(crate) fn admit_reach(
-        &self,
-        reach: Reach,
-        db: &mut Db<'_, '_>,
-        slot: Option<Slot>,
-    ) -> Result<Option<ReachingGuard<'_>>, Busy> {
-        if reach == Reach::Unknown && self.mode().intersects(Mode::CLUSTER) {
-            let held = slot.filter(|&slot| self.migration.held_keys.may_be_in(slot));
-            return held.map_or(Ok(None), |slot| Err(Busy::slot(slot)));
-        }
-        // The slow script that this thread has interrupted could never give up its slots.
-        if self.keyspace.is_interrupted(db.thread) {
-            return Err(Busy::GLOBAL);
-        }
-        // A transaction that can use an undo log does not wait in vain for a slow script.
-        if reach == Reach::Unknown && self.slow_obstacle(db.thread).is_some() {
-            return Err(self.busy_token(slot));
-        }
-        let write_token =
-            self.scripting.scripts.reaching.write_token().ok_or_else(|| self.busy_token(slot))?;
-        if self.mode().intersects(Mode::HOLDS_KEYS) {
-            return Err(Busy::slot(slot.unwrap_or(Slot::MIN)));
-        }
-        // The thread that applies a primary's stream keeps its slots while it waits for more.
-        if self.mode().intersects(Mode::REPLICA) {
-            db.locks.upgrade(db.keyspace, db.thread)?;
-        }
-        Ok(Some(write_token))
+/// Prepares a script or a transaction for its first effect. Gives the write token if it needs
+/// that. `slot`: the slot of its keys so far.
+///
+/// # Errors
+/// The obstacle. The caller runs again later.
+#[cold]
+pub(crate) fn admit_reach<'e>(
+    engine: &'e Engine,
+    reach: Reach,
+    db: &mut Db<'_, '_>,
+    slot: Option<Slot>,
+) -> Result<Option<ReachingGuard<'e>>, Busy> {
+    if reach == Reach::Unknown && engine.mode().intersects(Mode::CLUSTER) {
+        let held = slot.filter(|&slot| engine.migration.held_keys.may_be_in(slot));
+        return held.map_or(Ok(None), |slot| Err(Busy::slot(slot)));
     }
+    // The slow script that this thread has interrupted could never give up its slots.
+    if engine.keyspace.is_interrupted(db.thread) {
+        return Err(Busy::GLOBAL);
+    }
+    // A transaction that can use an undo log does not wait in vain for a slow script.
+    if reach == Reach::Unknown && slow::slow_obstacle(engine, db.thread).is_some() {
+        return Err(busy_token(engine, slot));
+    }
+    let write_token =
+        engine.scripting.scripts.reaching.write_token().ok_or_else(|| busy_token(engine, slot))?;
+    if engine.mode().intersects(Mode::HOLDS_KEYS) {
+        return Err(Busy::slot(slot.unwrap_or(Slot::MIN)));
+    }
+    // The thread that applies a primary's stream keeps its slots while it waits for more.
+    if engine.mode().intersects(Mode::REPLICA) {
+        db.locks.upgrade(db.keyspace, db.thread)?;
+    }
+    Ok(Some(write_token))
+}
 
-    /// The obstacle of a command that waits for the write token. `slot`: a slot of its own.
-    pub(crate) fn busy_token(&self, slot: Option<Slot>) -> Busy {
-        // A client that waits for the global lock hears BUSY from a slow script.
-        match self.mode().intersects(Mode::SCRIPT_BUSY) {
-            true => Busy::GLOBAL,
-            false => Busy::slot(slot.unwrap_or(Slot::MIN)),
-        }
+/// The obstacle of a command that waits for the write token. `slot`: a slot of its own.
+pub(crate) fn busy_token(engine: &Engine, slot: Option<Slot>) -> Busy {
+    // A client that waits for the global lock hears BUSY from a slow script.
+    match engine.mode().intersects(Mode::SCRIPT_BUSY) {
+        true => Busy::GLOBAL,
+        false => Busy::slot(slot.unwrap_or(Slot::MIN)),
     }
+}
 
-    /// The reach of the script or function that a command runs, as far as it is known.
-    #[cold]
-    pub(crate) fn script_reach(&self, command: &Command, args: Args<'_>) -> Reach {
-        if command.role != Role::Script(ScriptBy::Function) {
-            return self.scripting.scripts.reach_of(args.at(1));
-        }
-        let libraries = self.libraries();
-        libraries.find(args.at(1)).map_or(Reach::Unknown, |(library, index)| {
-            Reach::known(&library.functions[*index].reach)
-        })
+/// The reach of the script or function that a command runs, as far as it is known.
+#[cold]
+pub(crate) fn script_reach(engine: &Engine, command: &Command, args: Args<'_>) -> Reach {
+    if command.role != Role::Script(ScriptBy::Function) {
+        return engine.scripting.scripts.reach_of(args.at(1));
     }
+    let libraries = engine.scripting.functions.libraries();
+    libraries
+        .find(args.at(1))
+        .map_or(Reach::Unknown, |(library, index)| Reach::known(&library.functions[*index].reach))
 }
 
 #[cfg(test)]

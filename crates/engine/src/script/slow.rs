@@ -3,6 +3,7 @@
 //! A script is noted here once it has let others run for the first time, after a millisecond or so.
 //! Quick ones cost nothing.
 
+use super::Scripts;
 use crate::keys::db::Locks;
 use crate::{Engine, Fail, Mode};
 use parking_lot::Mutex;
@@ -187,63 +188,64 @@ impl SlowScripts {
     }
 }
 
-impl Engine {
-    /// The slow script that keeps a thread from the write token. It has the write token, or the
-    /// thread has interrupted it.
-    pub(super) fn slow_obstacle(&self, thread: usize) -> Option<Arc<Slow>> {
-        let slow = &self.scripting.scripts.slow;
-        if slow.count.load(Relaxed) == 0 {
-            return None;
-        }
-        let is_obstacle = |script: &&Arc<Slow>| match script.thread == thread {
-            true => self.keyspace.is_interrupted(thread),
-            false => script.has_token.load(Relaxed),
-        };
-        slow.running.lock().iter().find(is_obstacle).cloned()
+/// The slow script that keeps a thread from the write token. It has the write token, or the
+/// thread has interrupted it.
+pub(super) fn slow_obstacle(engine: &Engine, thread: usize) -> Option<Arc<Slow>> {
+    let slow = &engine.scripting.scripts.slow;
+    if slow.count.load(Relaxed) == 0 {
+        return None;
     }
+    let is_obstacle = |script: &&Arc<Slow>| match script.thread == thread {
+        true => engine.keyspace.is_interrupted(thread),
+        false => script.has_token.load(Relaxed),
+    };
+    slow.running.lock().iter().find(is_obstacle).cloned()
+}
 
-    /// The reply to whoever needs this, if a script has held it for longer than
-    /// `busy-reply-threshold`.
-    #[cold]
-    pub(crate) fn busy_error(&self, what: Busy) -> Option<Fail> {
-        let slow = &self.scripting.scripts.slow;
-        if slow.count.load(Relaxed) == 0 {
-            return None;
-        }
-        let limit = self.busy_limit();
-        let now = self.host().clock_us();
-        let running = slow.running.lock();
-        let holder = running
-            .iter()
-            .find(|script| now.saturating_sub(script.begun) >= limit && script.holds(what));
-        holder.map(|script| script.error())
+/// The reply to whoever needs this, if a script has held it for longer than
+/// `busy-reply-threshold`.
+#[cold]
+pub(crate) fn busy_error(engine: &Engine, what: Busy) -> Option<Fail> {
+    let slow = &engine.scripting.scripts.slow;
+    if slow.count.load(Relaxed) == 0 {
+        return None;
     }
+    let limit = busy_limit(engine);
+    let now = engine.host().clock_us();
+    let running = slow.running.lock();
+    let holder = running
+        .iter()
+        .find(|script| now.saturating_sub(script.begun) >= limit && script.holds(what));
+    holder.map(|script| script.error())
+}
 
-    /// Whether a client that waits for this is to be told that a script holds it.
-    pub fn is_busy(&self, what: Busy) -> bool {
-        self.busy_error(what).is_some()
+/// Whether a client that waits for this is to be told that a script holds it.
+pub fn is_busy(engine: &Engine, what: Busy) -> bool {
+    busy_error(engine, what).is_some()
+}
+
+/// Microseconds after which a script is an obstacle that others are notified of.
+pub(super) fn busy_limit(engine: &Engine) -> u64 {
+    match engine.config().general.busy_reply_threshold {
+        // Nobody is told.
+        0 => u64::MAX,
+        milliseconds => milliseconds.saturating_mul(1000),
     }
+}
 
+/// The reply to those who ask whether the server is well, while a script is such an obstacle.
+#[cold]
+pub(crate) fn busy_health(engine: &Engine) -> Option<Fail> {
+    engine
+        .mode()
+        .intersects(Mode::SCRIPT_BUSY)
+        .then(|| engine.scripting.scripts.slow.first())?
+        .map(|slow| slow.error())
+}
+
+impl Scripts {
     /// When the oldest slow script began, in microseconds of the monotonic clock.
     pub fn slow_script_since(&self) -> Option<u64> {
-        self.scripting.scripts.slow.first().map(|script| script.begun)
-    }
-
-    /// Microseconds after which a script is an obstacle that others are notified of.
-    pub(super) fn busy_limit(&self) -> u64 {
-        match self.config().general.busy_reply_threshold {
-            // Nobody is told.
-            0 => u64::MAX,
-            milliseconds => milliseconds.saturating_mul(1000),
-        }
-    }
-
-    /// The reply to those who ask whether the server is well, while a script is such an obstacle.
-    #[cold]
-    pub(crate) fn busy_health(&self) -> Option<Fail> {
-        self.mode()
-            .intersects(Mode::SCRIPT_BUSY)
-            .then(|| self.scripting.scripts.slow.first())?
-            .map(|slow| slow.error())
+        self.slow.first().map(|script| script.begun)
     }
 }

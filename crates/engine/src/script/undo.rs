@@ -11,6 +11,7 @@
 //! (`slow.rs`). A command that outgrows its log is rolled back. Its session remembers the size, so
 //! it copies nothing again before it can have that much.
 
+use super::slow;
 use crate::commands::destination;
 use crate::exec::execute::PROPAGATED;
 use crate::keys::db::{Key, Locks, store};
@@ -179,7 +180,7 @@ impl UndoLog {
             let would_evict = most != 0 && (used_memory() + more) as u64 > most;
             let now = engine.host().clock_us();
             if would_evict
-                || !engine.slow_obstacle(thread).is_some_and(|slow| slow.grant(more, now))
+                || !slow::slow_obstacle(engine, thread).is_some_and(|slow| slow.grant(more, now))
             {
                 return false;
             }

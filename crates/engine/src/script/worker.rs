@@ -47,23 +47,21 @@ fn origin(engine: &Engine) -> (usize, u64) {
     (engine.scripting.scripts.number, engine.scripting.scripts.generation.load(Relaxed))
 }
 
-impl Engine {
-    /// Frees the calling thread's idle interpreters whose scripts or libraries are all gone.
-    /// `thread` is its number.
-    pub fn free_outdated_interpreters(&self, thread: usize) {
-        let (stats, libraries) = (self.stats.thread(thread), self.libraries());
-        let is_outdated = |functions: &mut FunctionWorker| {
-            !functions.loaded.values().any(|(library, _)| libraries.has(library))
-        };
-        IDLE.with_borrow_mut(|idle| {
-            idle.retain(|worker| worker.origin == origin(self));
-            for worker in idle {
-                if worker.functions.take_if(is_outdated).is_some() {
-                    worker.note_memory(stats);
-                }
+/// Frees the calling thread's idle interpreters whose scripts or libraries are all gone.
+/// `thread` is its number.
+pub fn free_outdated_interpreters(engine: &Engine, thread: usize) {
+    let (stats, libraries) = (engine.stats.thread(thread), engine.scripting.functions.libraries());
+    let is_outdated = |functions: &mut FunctionWorker| {
+        !functions.loaded.values().any(|(library, _)| libraries.has(library))
+    };
+    IDLE.with_borrow_mut(|idle| {
+        idle.retain(|worker| worker.origin == origin(engine));
+        for worker in idle {
+            if worker.functions.take_if(is_outdated).is_some() {
+                worker.note_memory(stats);
             }
-        });
-    }
+        }
+    });
 }
 
 impl Worker {

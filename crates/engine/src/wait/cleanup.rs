@@ -7,6 +7,7 @@
 //!
 //! Not here: commands. Their clients are parked ([`crate::Park::Locked`]), and they run again.
 
+use crate::observe::slot_use;
 use crate::wait::blocking::{ReadyKey, Unserved, Waiter};
 use crate::{Engine, Iteration};
 use parking_lot::Mutex;
@@ -33,10 +34,18 @@ pub(crate) enum Cleanup {
 
 /// All deferred cleanup. The mutex is a leaf.
 #[derive(Default)]
-pub(crate) struct CleanupQueue {
+pub struct CleanupQueue {
     /// How many there are, as good as zero or not.
     count: AtomicUsize,
     list: Mutex<Vec<Cleanup>>,
+}
+
+impl CleanupQueue {
+    /// Whether something is left to do: [`Engine::run_cleanup`] is to be called soon, and again.
+    #[inline]
+    pub fn is_pending(&self) -> bool {
+        self.count.load(Relaxed) != 0
+    }
 }
 
 impl Engine {
@@ -58,19 +67,13 @@ impl Engine {
         let mut is_left = false;
         for (slot, state) in slots {
             if matches!(state, SlotState::Served | SlotState::Remote { .. }) {
-                self.reset_slot_usage(slot);
+                slot_use::reset_slot_usage(self, slot);
             }
             is_left |= !self.keyspace.set_state_soon(slot, state);
         }
         if is_left {
             self.defer_cleanup(Cleanup::States);
         }
-    }
-
-    /// Whether something is left to do: [`Engine::run_cleanup`] is to be called soon, and again.
-    #[inline]
-    pub fn has_cleanup(&self) -> bool {
-        self.waits.cleanups.count.load(Relaxed) != 0
     }
 
     /// Tries what is left to do. `thread` is the number of the calling thread, which is not under

@@ -2,7 +2,7 @@
 //! and write files, open sockets, resolve names, or write into the log.
 //!
 //! A handler leaves such a command as a [`Task`] with [`Cx::defer`]. [`Host::defer`] takes it away,
-//! and the client waits. Another thread calls [`Engine::carry_out`], which gives the client's whole
+//! and the client waits. Another thread calls [`carry_out`], which gives the client's whole
 //! reply. A transaction waits as a whole: its reply has a gap for each task, and the tasks are
 //! carried out in their order, after all of its other commands.
 //!
@@ -140,7 +140,7 @@ impl Task {
                 reply.ok();
             }
             Task::DeleteUsers { names, client } => {
-                reply.integer(engine.delete_users(names) as i64);
+                reply.integer(engine.acl.delete_users(names) as i64);
                 return Ok(disconnect_users(engine, names, *client));
             }
             Task::LoadUsers { client } => {
@@ -154,7 +154,7 @@ impl Task {
                 query.send_reply(engine, call.args(), *db, reply)?
             }
             Task::SaveUsers => {
-                let saved = engine.host().save_users(&engine.user_lines());
+                let saved = engine.host().save_users(&engine.acl.user_lines());
                 saved.map_err(|reason| Fail::text(format!("ERR {reason}")))?;
                 reply.ok();
             }
@@ -176,7 +176,7 @@ impl Task {
 fn disconnect_users<N: AsRef<[u8]>>(engine: &Engine, names: &[N], asking: u64) -> Outcome {
     let names: Vec<&[u8]> = names.iter().map(AsRef::as_ref).collect();
     let mut outcome = Outcome::Next;
-    for (id, client) in engine.clients_of(&names) {
+    for (id, client) in engine.clients.of_users(&names) {
         if id == asking {
             outcome = Outcome::Close;
         } else if engine.clients.kill(&client) {
@@ -219,33 +219,31 @@ impl Cx<'_> {
     }
 }
 
-impl Engine {
-    /// Carries out what commands have left for when nothing is locked, and gives the whole reply.
-    /// `thread` is the calling thread's number, for counters.
-    ///
-    /// Tasks are carried out one at a time: a host has one thread do it. Another one may have those
-    /// that [are lengthy](Deferred::is_lengthy).
-    pub fn carry_out(&self, thread: usize, deferred: Deferred) -> DelayedReply {
-        let Deferred { mut delayed, protocol, gaps, .. } = deferred;
-        let mut reply = Reply::new(protocol);
-        let mut copied = 0;
-        for Gap { at, index, task } in gaps {
-            reply.buf.extend_from_slice(&delayed.bytes[copied..at]);
-            copied = at;
-            let start = reply.buf.len();
-            delayed.close |= task.send_reply(self, thread, &mut reply) == Outcome::Close;
-            if matches!(task, Task::Migrate(_)) {
-                // The keys were deleted since the client's command ran.
-                delayed.offset = self.log.offset();
-            }
-            if reply.buf.get(start) == Some(&b'-') {
-                let stats = self.stats.thread(thread);
-                self.stats.note_error(stats, &reply.buf[start + 1..]);
-                crate::observe::stats::bump(&stats.by_command[index].failed, 1);
-            }
+/// Carries out what commands have left for when nothing is locked, and gives the whole reply.
+/// `thread` is the calling thread's number, for counters.
+///
+/// Tasks are carried out one at a time: a host has one thread do it. Another one may have those
+/// that [are lengthy](Deferred::is_lengthy).
+pub fn carry_out(engine: &Engine, thread: usize, deferred: Deferred) -> DelayedReply {
+    let Deferred { mut delayed, protocol, gaps, .. } = deferred;
+    let mut reply = Reply::new(protocol);
+    let mut copied = 0;
+    for Gap { at, index, task } in gaps {
+        reply.buf.extend_from_slice(&delayed.bytes[copied..at]);
+        copied = at;
+        let start = reply.buf.len();
+        delayed.close |= task.send_reply(engine, thread, &mut reply) == Outcome::Close;
+        if matches!(task, Task::Migrate(_)) {
+            // The keys were deleted since the client's command ran.
+            delayed.offset = engine.log.offset();
         }
-        reply.buf.extend_from_slice(&delayed.bytes[copied..]);
-        delayed.bytes = reply.buf;
-        delayed
+        if reply.buf.get(start) == Some(&b'-') {
+            let stats = engine.stats.thread(thread);
+            engine.stats.note_error(stats, &reply.buf[start + 1..]);
+            crate::observe::stats::bump(&stats.by_command[index].failed, 1);
+        }
     }
+    reply.buf.extend_from_slice(&delayed.bytes[copied..]);
+    delayed.bytes = reply.buf;
+    delayed
 }

@@ -5,11 +5,11 @@
 //! has looked at, by whomever: so it waits only if one of them is not on disk yet. What looks at
 //! the whole keyspace depends on all of the replication log.
 //!
-//! Not here: the waiting itself, which the server does ([`Session::depends`]).
+//! Not here: the waiting itself, which the server does ([`crate::Session::depends`]).
 
+use crate::Engine;
 use crate::keys::db::Locks;
 use crate::table::command::Flags;
-use crate::{Engine, Mode, Session};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tessera_slot::{Offset, SLOT_COUNT, Slot};
 
@@ -30,45 +30,31 @@ impl SlotOffsets {
     }
 }
 
-impl Engine {
-    /// Notes what the reply of a command, or a transaction, with these flags depends on. Its slots
-    /// are locked still.
-    #[inline]
-    pub(crate) fn note_dependence(
-        &self,
-        locks: &mut Locks<'_, '_>,
-        session: &mut Session,
-        flags: Flags,
-        has_changed: bool,
-    ) {
-        // An administrator is told how things are, also if the disk takes nothing.
-        if self.mode().intersects(Mode::DURABLE) && !session.info.socket.admin {
-            let offset = self.dependence(locks, flags, has_changed);
-            session.depends = session.depends.max(offset);
+#[cold]
+pub(crate) fn dependence(
+    engine: &Engine,
+    locks: &mut Locks<'_, '_>,
+    flags: Flags,
+    has_changed: bool,
+) -> Offset {
+    let end = engine.log.offset();
+    let look_at = |slot: Slot| {
+        let offset = engine.waits.slot_offsets.of(slot);
+        if has_changed {
+            offset.store(end.0, Relaxed);
         }
-    }
-
-    #[cold]
-    fn dependence(&self, locks: &mut Locks<'_, '_>, flags: Flags, has_changed: bool) -> Offset {
-        let end = self.log.offset();
-        let look_at = |slot: Slot| {
-            let offset = self.waits.slot_offsets.of(slot);
-            if has_changed {
-                offset.store(end.0, Relaxed);
-            }
-            offset.load(Relaxed)
-        };
-        let highest = match locks {
-            Locks::One(guard) => look_at(guard.slot()),
-            Locks::Many(guards) => {
-                guards.iter_mut().map(|guard| look_at(guard.slot())).max().unwrap_or(0)
-            }
-            Locks::All(_) if has_changed => Slot::all().map(look_at).max().unwrap_or(0),
-            Locks::All(_) => end.0,
-            Locks::SharedGuard(_) if has_changed || flags.intersects(LOOKS) => end.0,
-            Locks::SharedGuard(_) => 0,
-        };
-        // An offset past the end comes from a replication log that was replaced by a shorter one.
-        Offset(highest.min(end.0))
-    }
+        offset.load(Relaxed)
+    };
+    let highest = match locks {
+        Locks::One(guard) => look_at(guard.slot()),
+        Locks::Many(guards) => {
+            guards.iter_mut().map(|guard| look_at(guard.slot())).max().unwrap_or(0)
+        }
+        Locks::All(_) if has_changed => Slot::all().map(look_at).max().unwrap_or(0),
+        Locks::All(_) => end.0,
+        Locks::SharedGuard(_) if has_changed || flags.intersects(LOOKS) => end.0,
+        Locks::SharedGuard(_) => 0,
+    };
+    // An offset past the end comes from a replication log that was replaced by a shorter one.
+    Offset(highest.min(end.0))
 }

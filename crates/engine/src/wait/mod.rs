@@ -7,9 +7,12 @@ pub(crate) mod durable;
 pub(crate) mod pause;
 
 /// The clients that wait, and the work that is deferred.
-pub(crate) struct Waits {
+pub struct Waits {
     pub(crate) slot_offsets: durable::SlotOffsets,
-    pub(crate) pause: pause::Pause,
-    pub(crate) blocking: blocking::Blocking,
-    pub(crate) cleanups: cleanup::CleanupQueue,
+    /// The pause of CLIENT PAUSE or of a manual failover.
+    pub pause: pause::Pause,
+    /// The clients that wait for keys.
+    pub blocking: blocking::Blocking,
+    /// The work that is left for an I/O thread.
+    pub cleanups: cleanup::CleanupQueue,
 }

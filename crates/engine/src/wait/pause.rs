@@ -17,12 +17,19 @@ pub enum PauseKind {
 
 /// The pause that clients have asked for. [`Mode::PAUSED`] says whether there may be one.
 #[derive(Debug, Default)]
-pub(crate) struct Pause {
+pub struct Pause {
     /// The end of the pause, in Unix ms.
     until: AtomicU64,
     all: AtomicBool,
     /// When the last pause for a manual failover ends at the latest, Unix ms. Only INFO reads it.
     failover_until: AtomicU64,
+}
+
+impl Pause {
+    /// Notes for INFO when a manual failover lets writes go on at the latest, in Unix ms.
+    pub fn note_failover_end(&self, until: Millis) {
+        self.failover_until.store(until.0, Relaxed);
+    }
 }
 
 impl Engine {
@@ -33,11 +40,6 @@ impl Engine {
         self.waits.pause.all.store(all, Relaxed);
         self.waits.pause.until.store(until.0.max(present.map_or(0, |present| present.0)), Relaxed);
         self.set_mode(Mode::PAUSED, true);
-    }
-
-    /// Notes for INFO when a manual failover lets writes go on at the latest, in Unix ms.
-    pub fn note_failover_end(&self, until: Millis) {
-        self.waits.pause.failover_until.store(until.0, Relaxed);
     }
 
     /// Ends the pause that clients have asked for.

@@ -347,11 +347,11 @@ fn the_default_user_can_be_closed() {
     let mut boss = login(&mut admin, "boss", "~* &* +@all");
     boss.expect(&[("acl setuser default off", "+OK")]);
     let mut stranger = admin.another();
-    stranger.session.authenticated = stranger.engine.admits_everybody();
+    stranger.session.authenticated = stranger.engine.acl.admits_everybody();
     stranger.expect(&[("get k", "-NOAUTH Authentication required."), ("auth boss p", "+OK")]);
     boss.expect(&[("acl setuser default on", "+OK"), ("config set requirepass secret", "+OK")]);
     let mut another = admin.another();
-    another.session.authenticated = another.engine.admits_everybody();
+    another.session.authenticated = another.engine.acl.admits_everybody();
     another.expect(&[("get k", "-NOAUTH Authentication required."), ("auth secret", "+OK")]);
 }
 
@@ -366,11 +366,11 @@ fn users_are_read_from_lines_and_written_back() {
     client.expect(&[("auth boss p", "+OK"), ("acl users", "*3|$3|app|$4|boss|$7|default")]);
 
     // Reading the written lines gives the same users.
-    let lines = client.engine.user_lines();
+    let lines = client.engine.acl.user_lines();
     let file = lines.join(&b'\n');
     let again = Users::of_file("users.acl", &file, &client.engine.config()).expect("good rules");
     assert!(client.engine.put_users(0, again).is_empty());
-    assert_eq!(client.engine.user_lines(), lines);
+    assert_eq!(client.engine.acl.user_lines(), lines);
 
     // A user that is no longer in the file is removed.
     let fewer = Users::of_file("users.acl", b"\n user boss on >p +@all\r\n", &Config::default());

@@ -126,7 +126,10 @@ fn first_come_first_served() {
     pusher.run("set j 2");
     assert_eq!(replies(&pusher), [(second, "*2|$1|j|$1|2|".to_owned())]);
     pusher.expect(&[("set k 3", "+OK"), ("get k", "$1|3")]);
-    assert_eq!((pusher.engine.blocked_clients(), pusher.engine.blocking_keys()), (0, 0));
+    assert_eq!(
+        (pusher.engine.waits.blocking.clients(), pusher.engine.waits.blocking.keys()),
+        (0, 0)
+    );
 }
 
 #[test]
@@ -148,7 +151,7 @@ fn whatever_makes_a_key_serves() {
         let id = waits(&mut client, &BTAKE, "btake k 0");
         pusher.run(feed);
         assert_eq!(replies(&pusher), [(id, "*2|$1|k|$1|v|".to_owned())], "{feed}");
-        assert_eq!(pusher.engine.blocking_keys(), 0, "{feed}");
+        assert_eq!(pusher.engine.waits.blocking.keys(), 0, "{feed}");
     }
 }
 
@@ -193,7 +196,10 @@ fn time_is_up() {
     let reply = client.engine.time_out(1, &client.session.info).expect("nobody served it");
     assert_eq!(reply.bytes, b"*-1\r\n");
     assert!(client.engine.time_out(1, &client.session.info).is_none());
-    assert_eq!((pusher.engine.blocked_clients(), pusher.engine.blocking_keys()), (0, 0));
+    assert_eq!(
+        (pusher.engine.waits.blocking.clients(), pusher.engine.waits.blocking.keys()),
+        (0, 0)
+    );
 }
 
 #[test]
@@ -220,7 +226,7 @@ fn client_unblock_ends_waiting() {
     assert!(stats.contains("errorstat_UNBLOCKED:count=2|"), "{stats}");
     let waited = stats.split('|').find(|line| line.starts_with("cmdstat_blpop:"));
     assert!(waited.is_some_and(|line| line.ends_with("=1,failed_calls=0")), "{stats}");
-    assert_eq!((other.engine.blocked_clients(), other.engine.blocking_keys()), (0, 0));
+    assert_eq!((other.engine.waits.blocking.clients(), other.engine.waits.blocking.keys()), (0, 0));
 }
 
 #[test]
@@ -276,7 +282,10 @@ fn who_is_gone_gets_nothing() {
     client.engine.forget(1, &mut client.session);
     pusher.expect(&[("set a v", "+OK"), ("get a", "$1|v")]);
     assert_eq!(replies(&pusher), []);
-    assert_eq!((pusher.engine.blocked_clients(), pusher.engine.blocking_keys()), (0, 0));
+    assert_eq!(
+        (pusher.engine.waits.blocking.clients(), pusher.engine.waits.blocking.keys()),
+        (0, 0)
+    );
 }
 
 #[test]
@@ -322,7 +331,7 @@ fn waits_again_and_again(
             if is_late && client.engine.time_out(client.thread, &client.session.info).is_some() {
                 break;
             }
-            if client.engine.has_cleanup() {
+            if client.engine.waits.cleanups.is_pending() {
                 client.engine.run_cleanup(client.thread, client.now);
             }
             std::thread::yield_now();
@@ -383,7 +392,11 @@ fn many_threads(seed: u64) {
         .collect();
     fed.sort();
     assert_eq!(values, fed, "seed {seed}");
-    assert_eq!((main.engine.blocked_clients(), main.engine.blocking_keys()), (0, 0), "seed {seed}");
+    assert_eq!(
+        (main.engine.waits.blocking.clients(), main.engine.waits.blocking.keys()),
+        (0, 0),
+        "seed {seed}"
+    );
 }
 
 #[test]
@@ -437,7 +450,10 @@ fn who_waits_for_several_streams_gets_all_that_a_transaction_has_fed() {
     let text = String::from_utf8_lossy(reader.peek().expect("it goes on")).into_owned();
     assert_eq!(text.matches("XCLAIM").count(), 3, "{text}");
     reader.advance(1);
-    assert_eq!((pusher.engine.blocked_clients(), pusher.engine.blocking_keys()), (0, 0));
+    assert_eq!(
+        (pusher.engine.waits.blocking.clients(), pusher.engine.waits.blocking.keys()),
+        (0, 0)
+    );
 }
 
 #[test]
@@ -475,7 +491,7 @@ fn a_client_may_wait_for_very_many_keys() {
         // Each key comes twice and is waited for once.
         let twice = [command(&["blpop"], "{k}0"), command(&[], "0")].concat();
         assert_eq!(taking.command(&twice), b"");
-        assert_eq!(pusher.engine.blocking_keys(), KEYS);
+        assert_eq!(pusher.engine.waits.blocking.keys(), KEYS);
         let mut streams = command(&["xread", "block", "0", "streams"], "$");
         streams.resize(4 + 2 * KEYS, "$".to_owned());
         assert_eq!(reading.command(&streams), b"");
@@ -483,7 +499,7 @@ fn a_client_may_wait_for_very_many_keys() {
         let last = &keys[KEYS - 1];
         pusher.expect(&[(&format!("xadd {last} 1-1 f 1"), "$3|1-1")]);
         pusher.expect(&[(&format!("rpush {} x", keys[0]), ":1")]);
-        assert_eq!(pusher.engine.blocking_keys(), 0);
+        assert_eq!(pusher.engine.waits.blocking.keys(), 0);
         done.send(replies(&pusher)).expect("somebody waits for it");
     });
     let replies = is_done.recv_timeout(std::time::Duration::from_secs(60));

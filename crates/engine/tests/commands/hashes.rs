@@ -368,7 +368,13 @@ fn counting_keeps_an_expiry_and_setting_forgets_it() {
 
 /// Lets active expiry come to its end.
 fn expire_all(client: &Client) -> u64 {
-    let expired = client.engine.expire_cycle(1, client.now, &mut ExpireCursor::default(), || true);
+    let expired = tessera_engine::expire_cycle(
+        &client.engine,
+        1,
+        client.now,
+        &mut ExpireCursor::default(),
+        || true,
+    );
     assert!(expired.complete);
     expired.removed
 }

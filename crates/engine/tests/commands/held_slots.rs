@@ -123,7 +123,7 @@ fn who_waits_at_a_held_slot_leaves_it_later() {
     late.run("BLPOP q 1");
     gone.run("BLPOP q 0");
     watcher.expect(&[("WATCH q", "+OK")]);
-    assert_eq!(client.engine.blocked_clients(), 2);
+    assert_eq!(client.engine.waits.blocking.clients(), 2);
     let engine = client.engine.clone();
     let slot = slot_of(&client, "q");
     let mut global = engine.keyspace.enter(HOLDER);
@@ -132,16 +132,16 @@ fn who_waits_at_a_held_slot_leaves_it_later() {
     assert_eq!(reply.bytes, b"*-1\r\n");
     engine.forget(0, &mut gone.session);
     watcher.expect(&[("UNWATCH", "+OK")]);
-    assert_eq!(engine.blocked_clients(), 0);
-    assert!(engine.has_cleanup());
+    assert_eq!(engine.waits.blocking.clients(), 0);
+    assert!(engine.waits.cleanups.is_pending());
     // While it is held, trying changes nothing.
     engine.run_cleanup(0, client.now);
-    assert!(engine.has_cleanup() && engine.blocking_keys() > 0);
+    assert!(engine.waits.cleanups.is_pending() && engine.waits.blocking.keys() > 0);
     drop(held);
     drop(global);
     engine.run_cleanup(0, client.now);
-    assert!(!engine.has_cleanup());
-    assert_eq!(engine.blocking_keys(), 0);
+    assert!(!engine.waits.cleanups.is_pending());
+    assert_eq!(engine.waits.blocking.keys(), 0);
     client.expect(&[("RPUSH q x", ":1"), ("LLEN q", ":1")]);
 }
 
@@ -152,10 +152,10 @@ fn a_waiter_whose_destination_is_held_is_served_when_it_is_free() {
     waiter.run("BLMOVE q d LEFT LEFT 0");
     assert_eq!(run_held(&mut client, "d", "RPUSH q x"), (":1".to_owned(), Outcome::Next));
     let engine = client.engine.clone();
-    assert!(client.host.replies.lock().unwrap().is_empty() && engine.has_cleanup());
+    assert!(client.host.replies.lock().unwrap().is_empty() && engine.waits.cleanups.is_pending());
     // Nobody has taken the element, and nobody overtakes.
     engine.run_cleanup(0, client.now);
-    assert!(!engine.has_cleanup());
+    assert!(!engine.waits.cleanups.is_pending());
     let id = waiter.session.info.id;
     assert_eq!(*client.host.replies.lock().unwrap(), [(id, b"$1\r\nx\r\n".to_vec())]);
     client.expect(&[("LRANGE d 0 -1", "*1|$1|x"), ("EXISTS q", ":0")]);
@@ -172,10 +172,10 @@ fn keys_of_a_held_slot_neither_expire_nor_are_evicted_and_the_walk_goes_on() {
     let mut global = engine.keyspace.enter(HOLDER);
     let held = global.lock(slot);
     let mut cursor = Default::default();
-    let expired = engine.expire_cycle(0, client.now, &mut cursor, || true);
+    let expired = tessera_engine::expire_cycle(&engine, 0, client.now, &mut cursor, || true);
     assert!(expired.complete && expired.removed == 1, "{expired:?}");
     drop(held);
     drop(global);
-    let expired = engine.expire_cycle(0, client.now, &mut cursor, || true);
+    let expired = tessera_engine::expire_cycle(&engine, 0, client.now, &mut cursor, || true);
     assert!(expired.complete && expired.removed == 1, "{expired:?}");
 }

@@ -25,7 +25,7 @@ fn an_import_source_sees_what_has_expired() {
     }
     // Nobody removes it for its age.
     let (now, mut cursor) = (source.now, ExpireCursor::default());
-    let walk = source.engine.expire_cycle(1, now, &mut cursor, || true);
+    let walk = tessera_engine::expire_cycle(&source.engine, 1, now, &mut cursor, || true);
     assert_eq!(walk.removed, 0);
     other.expect(&[("get k", "$-1"), ("exists k", ":0"), ("hget h f", "$-1"), ("dbsize", ":3")]);
     source.expect(&[

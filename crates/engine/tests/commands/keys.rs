@@ -192,7 +192,7 @@ fn expired_keys_are_found_without_being_asked_for() {
     let mut removed = 0;
     // With so little time in each call that many are needed.
     for call in 0.. {
-        let expired = engine.expire_cycle(1, later, &mut cursor, || false);
+        let expired = tessera_engine::expire_cycle(&engine, 1, later, &mut cursor, || false);
         removed += expired.removed;
         if expired.complete {
             assert!(call > 100, "{call} calls");
@@ -201,14 +201,17 @@ fn expired_keys_are_found_without_being_asked_for() {
     }
     assert_eq!(removed, 251);
     assert_eq!(engine.stats.sum(|thread| &thread.expired), 251);
-    assert_eq!(engine.expire_cycle(1, later, &mut cursor, || true).removed, 0);
+    assert_eq!(tessera_engine::expire_cycle(&engine, 1, later, &mut cursor, || true).removed, 0);
     client.expect(&[("dbsize", ":0"), ("select 0", "+OK"), ("dbsize", ":750")]);
     let log = String::from_utf8_lossy(reader.peek().expect("it goes on")).into_owned();
     assert_eq!(log.matches("UNLINK").count(), 251);
     // A replica waits for its primary.
     engine.set_mode(Mode::REPLICA, true);
     let much_later = START.plus(1_000_000);
-    assert_eq!(engine.expire_cycle(1, much_later, &mut cursor, || true).removed, 0);
+    assert_eq!(
+        tessera_engine::expire_cycle(&engine, 1, much_later, &mut cursor, || true).removed,
+        0
+    );
 }
 
 #[test]

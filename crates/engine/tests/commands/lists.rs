@@ -374,5 +374,5 @@ fn what_expires_while_a_transaction_sleeps_feeds_nobody() {
         ("exec", "*3|:1|:1|+OK"),
     ]);
     assert_eq!(replies(&pusher), []);
-    assert_eq!(pusher.engine.blocked_clients(), 1);
+    assert_eq!(pusher.engine.waits.blocking.clients(), 1);
 }

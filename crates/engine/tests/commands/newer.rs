@@ -114,7 +114,7 @@ fn a_reader_that_claims_is_woken_by_a_release_and_by_time_but_not_in_a_pause() {
     client.run("xnack s g FAIL IDS 1 3");
     let waiting_at = |client: &Client, ms| {
         client.engine.serve_timed(client.thread, START.plus(ms));
-        client.engine.blocked_clients()
+        client.engine.waits.blocking.clients()
     };
     assert_eq!(waiting_at(&client, 49), 1);
     client.run("client pause 1000 WRITE");

@@ -116,6 +116,6 @@ fn values_that_are_replaced_are_told_of() {
 fn keys_that_nobody_asks_for_are_told_of_too() {
     let (client, notes) = client("KEA");
     let cursor = &mut tessera_engine::ExpireCursor::default();
-    client.engine.expire_cycle(0, client.now, cursor, || true);
+    tessera_engine::expire_cycle(&client.engine, 0, client.now, cursor, || true);
     assert_eq!(*notes.0.lock().unwrap(), ["0 x expired old"]);
 }

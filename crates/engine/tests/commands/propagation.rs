@@ -222,7 +222,7 @@ fn a_writable_replica_removes_what_its_clients_let_expire() {
     client.run("set kept x PX 50");
     let cursor = &mut tessera_engine::ExpireCursor::default();
     let now = START.plus(5);
-    let expired = client.engine.expire_cycle(0, now, cursor, || true);
+    let expired = tessera_engine::expire_cycle(&client.engine, 0, now, cursor, || true);
     assert_eq!((expired.removed, expired.complete), (1, true));
     client.now = now;
     client.expect(&[("dbsize", ":2"), ("exists own", ":0"), ("exists kept", ":1")]);

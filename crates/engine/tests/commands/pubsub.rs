@@ -177,8 +177,8 @@ fn events_of_keys_are_published_under_two_names() {
         by_key: true,
         by_event: true,
     };
-    other.engine.publish_event(&event);
-    other.engine.publish_event(&tessera_engine::Event { by_key: false, ..event });
+    tessera_engine::publish_event(&other.engine, &event);
+    tessera_engine::publish_event(&other.engine, &tessera_engine::Event { by_key: false, ..event });
     let by_key = "*4|$8|pmessage|$1|*|$16|__keyspace@3__:k|$3|del|";
     let by_event = "*4|$8|pmessage|$1|*|$18|__keyevent@3__:del|$1|k|";
     assert_eq!(deliver([&mut client]), [format!("{by_key}{by_event}{by_event}")]);

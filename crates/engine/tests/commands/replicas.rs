@@ -79,7 +79,13 @@ impl Chain {
     /// Removes what has expired as the primary does by itself.
     fn expire(&mut self) {
         let now = self.primary.now;
-        let removed = self.primary.engine.expire_cycle(1, now, &mut Default::default(), || true);
+        let removed = tessera_engine::expire_cycle(
+            &self.primary.engine,
+            1,
+            now,
+            &mut Default::default(),
+            || true,
+        );
         assert!(removed.complete);
         self.story.push(format!("{} (active expiry)", now.0 - START.0));
         self.follow();
@@ -88,11 +94,14 @@ impl Chain {
     /// Compares the digests that clients see, once everything that has expired was removed.
     fn compare_digests(&mut self) {
         self.pass(1_000);
-        while self
-            .primary
-            .engine
-            .expire_cycle(1, self.primary.now, &mut Default::default(), || true)
-            .removed
+        while tessera_engine::expire_cycle(
+            &self.primary.engine,
+            1,
+            self.primary.now,
+            &mut Default::default(),
+            || true,
+        )
+        .removed
             > 0
         {}
         self.follow();

@@ -71,7 +71,10 @@ fn nothing_expires_while_writes_are_paused() {
 
     // Neither by being asked for, nor by the walk.
     let cycle = |client: &Client| {
-        client.engine.expire_cycle(1, client.now, &mut Default::default(), || true).removed
+        tessera_engine::expire_cycle(&client.engine, 1, client.now, &mut Default::default(), || {
+            true
+        })
+        .removed
     };
     client.expect(&[("get read", "$-1"), ("exists read", ":0"), ("dbsize", ":2")]);
     assert_eq!(cycle(&client), 0);

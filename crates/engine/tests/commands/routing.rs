@@ -341,7 +341,7 @@ fn clients_that_wait_for_a_slot_go_with_it() {
     set_state(&client, slot, SlotState::Remote { owner: Some(id(2)) });
     // The routing still names this node, so there is no address to send the client to.
     client.engine.redirect_blocked(1);
-    assert_eq!(client.engine.blocked_clients(), 2);
+    assert_eq!(client.engine.waits.blocking.clients(), 2);
     // With the routing of node 2 both slots are another node's. The slot's own state counts.
     *client.host.routing.lock().unwrap() = Some(view(2, SETTLED));
     client.engine.redirect_blocked(1);
@@ -350,7 +350,7 @@ fn clients_that_wait_for_a_slot_go_with_it() {
     assert_eq!(ids, [first.session.info.id]);
     let text = String::from_utf8_lossy(&replies[0].1).into_owned();
     assert!(text.starts_with(&format!("-MOVED {slot} ")), "{text}");
-    assert_eq!(client.engine.blocked_clients(), 1);
+    assert_eq!(client.engine.waits.blocking.clients(), 1);
 }
 
 #[test]

@@ -3,9 +3,7 @@
 use crate::harness::{Client, START};
 use std::collections::HashSet;
 use std::sync::atomic::Ordering::Relaxed;
-use tessera_engine::{
-    Engine, Exposition, Mode, Outcome, Park, PrimaryStatus, ReplicaStatus, Replication,
-};
+use tessera_engine::{Exposition, Mode, Outcome, Park, PrimaryStatus, ReplicaStatus, Replication};
 use tessera_replication::{LinkPhase, LinkStatus};
 use tessera_slot::Offset;
 
@@ -63,7 +61,7 @@ fn a_client_waits_for_what_is_done_when_nothing_is_locked() {
     assert_eq!(client.outcome, Outcome::Wait(Park::Elsewhere));
     assert_eq!(client.engine.config().network.timeout, 0, "nothing has been done yet");
     let deferred = client.host.deferred.lock().unwrap().pop().expect("it was left");
-    let reply = client.engine.carry_out(1, deferred);
+    let reply = tessera_engine::carry_out(&client.engine, 1, deferred);
     assert_eq!(reply.bytes, b"+OK\r\n");
     assert_eq!(client.engine.config().network.timeout, 5);
 }
@@ -85,7 +83,7 @@ fn a_transaction_is_answered_with_what_is_done_when_nothing_is_locked() {
     assert_eq!(client.outcome, Outcome::Wait(Park::Elsewhere));
     let deferred = client.host.deferred.lock().unwrap().pop().expect("it was left");
     assert!(!deferred.concerns_cluster());
-    let reply = client.engine.carry_out(1, deferred);
+    let reply = tessera_engine::carry_out(&client.engine, 1, deferred);
     let reply = String::from_utf8(reply.bytes).expect("text").replace("\r\n", "|");
     let expected = "*6|+OK|+OK|*2|$7|timeout|$1|5|-ERR CONFIG SET failed (possibly related to argument \
                     'timeout') - argument couldn't be parsed into an integer|-ERR The server is running without \
@@ -252,7 +250,7 @@ fn a_standstill_is_shown_with_its_reason() {
     assert_eq!(shown(&mut client), ["none", "none", "0"]);
     client.engine.set_mode(Mode::WRITES_PAUSED, true);
     assert_eq!(shown(&mut client), ["failover_in_progress", "write", "0"]);
-    client.engine.note_failover_end(START.plus(1700));
+    client.engine.waits.pause.note_failover_end(START.plus(1700));
     assert_eq!(shown(&mut client), ["failover_in_progress", "write", "700"]);
 }
 
@@ -305,14 +303,14 @@ fn every_metric_is_there_for_prometheus_and_has_its_value_of_info() {
     client.run("get k");
     client.run("nosuch \"command\"");
     let mut all = Exposition::default();
-    client.engine.expose(0, client.now, &mut all);
+    tessera_engine::expose(&client.engine, 0, client.now, &mut all);
     let text = all.into_text();
     let value = |name: &str| -> Option<f64> {
         let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
         value.map(|value| value.parse().expect("a number"))
     };
     let info = client.run("info everything");
-    for (section, metrics) in Engine::metrics() {
+    for (section, metrics) in tessera_engine::metrics() {
         for metric in metrics.iter().filter(|metric| metric.has_subject) {
             let shown = info.split('|').find_map(|line| {
                 line.strip_prefix(metric.name)?.strip_prefix(':').map(str::to_owned)
@@ -436,7 +434,14 @@ fn debugging_must_be_allowed() {
     assert_eq!(client.run("debug set-active-expire 0"), "+OK");
     client.run("set k v PX 1");
     let cycle = |client: &Client| {
-        client.engine.expire_cycle(1, START.plus(1), &mut Default::default(), || true).removed
+        tessera_engine::expire_cycle(
+            &client.engine,
+            1,
+            START.plus(1),
+            &mut Default::default(),
+            || true,
+        )
+        .removed
     };
     assert_eq!(cycle(&client), 0);
     assert_eq!(client.run("debug set-active-expire 1"), "+OK");

@@ -386,7 +386,7 @@ fn every_reader_that_waits_is_served() {
     assert_eq!(replies(&client), []);
     client.run("xadd s 10-1 f v");
     assert_eq!(replies(&client).iter().map(|(id, _)| *id).collect::<Vec<_>>(), [third]);
-    assert_eq!(client.engine.blocking_keys(), 0);
+    assert_eq!(client.engine.waits.blocking.keys(), 0);
 }
 
 #[test]
@@ -417,10 +417,10 @@ fn consumers_do_not_wait_for_what_is_gone() {
     for (command, reply) in [("del s", gone), ("flushall", gone), ("set s x", &wrong)] {
         let mut client = with_group(0);
         let id = waits(&client, "xreadgroup GROUP g a BLOCK 0 STREAMS s >");
-        assert_eq!(client.engine.blocking_keys_for_deletion(), 1);
+        assert_eq!(client.engine.waits.blocking.keys_for_deletion(), 1);
         client.run(command);
         assert_eq!(replies(&client), [(id, reply.to_owned())], "{command}");
-        assert_eq!(client.engine.blocking_keys_for_deletion(), 0);
+        assert_eq!(client.engine.waits.blocking.keys_for_deletion(), 0);
     }
 }
 

@@ -78,7 +78,7 @@ fn expiry_eviction_and_flushing_are_changes() {
     other.run("set k v PX 5");
     client.run("get k");
     let later = START.plus(10);
-    other.engine.expire_cycle(0, later, &mut Default::default(), || true);
+    tessera_engine::expire_cycle(&other.engine, 0, later, &mut Default::default(), || true);
     assert_eq!(pushes([&mut client]), ["!*1|$1|k|"]);
     client.run("get k");
     other.run("flushdb");
@@ -87,11 +87,11 @@ fn expiry_eviction_and_flushing_are_changes() {
     client.run("get a");
     client.run("get b");
     other.run("config set tracking-table-max-keys 1");
-    assert!(other.engine.tracks_too_many_keys(1));
+    assert!(other.engine.push.tracking.has_too_many_keys(1));
     other.engine.limit_tracked_keys(0);
     let [given_up] = pushes([&mut client]);
     assert!(given_up == "!*1|$1|a|" || given_up == "!*1|$1|b|", "{given_up}");
-    assert!(!other.engine.tracks_too_many_keys(1));
+    assert!(!other.engine.push.tracking.has_too_many_keys(1));
 }
 
 #[test]

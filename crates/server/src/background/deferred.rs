@@ -82,7 +82,7 @@ pub(crate) fn run(server: &Server, queue: &DeferredQueue, thread: usize) {
         };
         // An administrator does not wait for a node that has halted.
         let concerns_cluster = deferred.concerns_cluster() && !client.socket.admin;
-        let reply = server.engine.carry_out(thread, deferred);
+        let reply = tessera_engine::carry_out(&server.engine, thread, deferred);
         let reply = match concerns_cluster {
             true => server.engine.host().after_cluster(&client, reply),
             false => Some(reply),

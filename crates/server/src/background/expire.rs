@@ -93,9 +93,13 @@ pub(crate) fn run(server: &Server, thread: usize) {
         let expired = if rounds.expect_nothing(is_news, started) {
             Expired { complete: true, ..Expired::default() }
         } else {
-            let expired = server
-                .engine
-                .expire_cycle(thread, time::unix(), &mut cursor, || started.elapsed() < pace.walk);
+            let expired = tessera_engine::expire_cycle(
+                &server.engine,
+                thread,
+                time::unix(),
+                &mut cursor,
+                || started.elapsed() < pace.walk,
+            );
             server.note_delay("expire-cycle", started.elapsed());
             rounds.note(&expired, started);
             let cut_short = u64::from(!expired.complete);
@@ -127,7 +131,7 @@ fn make_room(server: &Server, thread: usize, time_left: impl Fn() -> bool) -> bo
     loop {
         // Entered anew each time, since whoever wants the exclusive global lock must not wait.
         let mut global = engine.keyspace.enter(thread);
-        let room = engine.make_room(&mut global, thread, time::unix(), &config);
+        let room = tessera_engine::make_room(engine, &mut global, thread, time::unix(), &config);
         if room != Room::Running || !time_left() {
             return evicted() != before;
         }

@@ -149,7 +149,7 @@ impl Applier {
         let engine = &self.server.engine;
         match task {
             Task::Effect(Effect::DropKeys(slots)) => {
-                self.delete(thread, deletion, &engine.without_coming(&slots), None);
+                self.delete(thread, deletion, &engine.migration.slots.without_coming(&slots), None);
             }
             // The new primary has inherited the import, and ends it.
             Task::CleanUp(_) if engine.mode().intersects(Mode::REPLICA) => {}
@@ -255,7 +255,10 @@ impl Applier {
                 self.server.wake_waiting();
             }
             Effect::PauseWrites { until } => {
-                engine.note_failover_end(time::unix().plus(until.since(time::monotonic())));
+                engine
+                    .waits
+                    .pause
+                    .note_failover_end(time::unix().plus(until.since(time::monotonic())));
                 engine.set_mode(Mode::WRITES_PAUSED, true);
                 self.server.log_closed.store(true, Release);
                 // Taking the global lock exclusively waits for every write that is under way.

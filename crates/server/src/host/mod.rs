@@ -28,7 +28,7 @@ impl ServerHost {
 impl EventSink for ServerHost {
     fn happened(&self, event: &Event<'_>) {
         let server = self.server();
-        server.engine.publish_event(event);
+        tessera_engine::publish_event(&server.engine, event);
     }
 }
 

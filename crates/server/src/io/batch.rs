@@ -283,7 +283,7 @@ impl IoThread {
             let may_run = |conn: &&mut Conn| conn.may_run() && !conn.info().killed.load(Relaxed);
             let Some(conn) = self.conns.get_mut(request.conn).filter(may_run) else { continue };
             conn.output.take_buffer(&mut self.spare);
-            engine.write_pushes(&mut conn.session, &mut conn.output.reply);
+            engine.push.pubsub.write_pushes(&mut conn.session, &mut conn.output.reply);
             if request.prepared.yields() && conn.session.runs_now(&request.prepared) {
                 run += 1;
                 if self.run_long(server, &mut global, at - 1, &stopwatch) {

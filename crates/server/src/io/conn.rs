@@ -408,7 +408,7 @@ impl Conn {
     /// `client-output-buffer-limit` does not stop that, since it has no limit by default.
     pub(crate) fn is_deaf_stranger(&self, engine: &Engine) -> bool {
         const MOST_UNSENT: usize = 64 << 10;
-        self.output.pending() > MOST_UNSENT && engine.is_stranger(&self.session)
+        self.output.pending() > MOST_UNSENT && engine.acl.is_stranger(&self.session)
     }
 
     /// Whether the client has let too much output pile up, by `client-output-buffer-limit`.

@@ -93,9 +93,9 @@ impl IoThread {
     pub(super) fn limit_tracked_keys(&mut self) {
         let most = self.settings.config.observe.tracking_table_max_keys;
         let engine = &self.server.engine;
-        if engine.tracks_too_many_keys(most) {
+        if engine.push.tracking.has_too_many_keys(most) {
             engine.limit_tracked_keys(self.index);
-            if engine.tracks_too_many_keys(most) {
+            if engine.push.tracking.has_too_many_keys(most) {
                 self.wake_itself();
             }
             self.deliver();
@@ -108,7 +108,8 @@ impl IoThread {
         let config = &self.settings.config;
         if config.memory.maxmemory.0 != 0 && !self.is_admin() {
             let engine = &self.server.engine;
-            engine.make_room(
+            tessera_engine::make_room(
+                engine,
                 &mut engine.keyspace.enter(self.index),
                 self.index,
                 self.clock.now,

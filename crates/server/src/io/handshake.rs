@@ -44,7 +44,7 @@ impl Conn {
         let Some(names) = names else { return };
         let engine = &server.engine;
         let stats = engine.stats.thread(thread);
-        if engine.log_in_by_certificate(&mut self.session, &names, stats, now) {
+        if tessera_engine::log_in_by_certificate(engine, &mut self.session, &names, stats, now) {
             let user = String::from_utf8_lossy(&names[0]);
             tracing::debug!("TLS: Auto-authenticated client as {user}");
         }

@@ -111,7 +111,7 @@ impl Settings {
     fn of(server: &Server) -> Settings {
         let config = server.engine.config();
         let client_memory_limit = client_memory_limit(&config);
-        let (lent, limits) = (Some(Arc::clone(&config)), server.engine.limits(&config));
+        let (lent, limits) = (Some(Arc::clone(&config)), server.engine.observed.limits(&config));
         let version = server.engine.config_version();
         Settings { config, lent, version, client_memory_limit, limits }
     }
@@ -326,7 +326,7 @@ impl IoThread {
         }
         let before = self.server.engine.log.offset();
         self.wake_resting();
-        if self.server.engine.has_cleanup() {
+        if self.server.engine.waits.cleanups.is_pending() {
             self.server.engine.run_cleanup(self.index, self.clock.now);
         }
         if self.accepting.resume_at.is_some_and(|at| self.clock.steady >= at) {
@@ -611,7 +611,7 @@ impl IoThread {
         info.socket.admin = self.is_admin();
         info.options.no_evict = info.socket.admin.into();
         let info = Arc::new(info);
-        let session = Session::new(Arc::clone(&info), self.server.engine.admits_everybody());
+        let session = Session::new(Arc::clone(&info), self.server.engine.acl.admits_everybody());
         let conn = Conn::new(accepted.socket, accepted.place, session, self.clock.steady);
         let index = self.conns.add(conn);
         info.place.store(index.place(), Relaxed);

@@ -37,7 +37,7 @@ impl IoThread {
         if !self.lists.senders.is_empty() {
             wait = wait.min(PARKED_WAIT);
         }
-        if self.server.engine.has_cleanup() {
+        if self.server.engine.waits.cleanups.is_pending() {
             wait = wait.min(RETRY);
         }
         wait
@@ -47,7 +47,7 @@ impl IoThread {
     /// part.
     pub(super) fn scan(&mut self) {
         self.pace.next_scan = self.clock.steady.plus(SCAN_PERIOD);
-        self.server.engine.free_outdated_interpreters(self.index);
+        tessera_engine::free_outdated_interpreters(&self.server.engine, self.index);
         self.server.purge.take_part(&mut self.pace.purged);
         self.clock.rate.learn();
         let timeout = u64::from(self.settings.config.network.timeout) * 1000;

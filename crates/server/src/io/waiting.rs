@@ -314,7 +314,7 @@ impl IoThread {
                 }
                 Park::Crowded => !engine.push.pubsub.is_crowded(),
                 // A client that waits behind a slow script goes on, to get a BUSY error.
-                Park::Locked(busy) if engine.is_busy(busy) => true,
+                Park::Locked(busy) if tessera_engine::is_busy(engine, busy) => true,
                 Park::Locked(busy) => match busy.as_slot() {
                     Some(slot) => engine.keyspace.is_free(slot),
                     None => {

@@ -41,7 +41,11 @@ fn run(server: &Server, task: &ImportTask) {
     tracing::info!("Import task {} begins", task.id);
     while let Err(why) = attempt(server, task) {
         if server.engine.mode().intersects(Mode::REPLICA) {
-            server.engine.end_task(task, "slot migration not allowed on replica.");
+            tessera_engine::end_task(
+                &server.engine,
+                task,
+                "slot migration not allowed on replica.",
+            );
         }
         if !task.fail(&why.to_string()) {
             break;
@@ -76,7 +80,7 @@ enum ImportError {
 
 /// Asks the owner, and waits until the slots are here.
 fn attempt(server: &Server, task: &ImportTask) -> Result<(), ImportError> {
-    let Some(source) = server.engine.source_of(&task.slots)? else {
+    let Some(source) = tessera_engine::source_of(&server.engine, &task.slots)? else {
         task.finish(time::unix());
         return Ok(());
     };

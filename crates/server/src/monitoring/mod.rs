@@ -216,7 +216,7 @@ impl Site {
         let mut all = Exposition::default();
         // It shares the shard of the global lock that the I/O threads leave free.
         let thread = self.server.mailboxes.len();
-        self.server.engine.expose(thread, time::unix(), &mut all);
+        tessera_engine::expose(&self.server.engine, thread, time::unix(), &mut all);
         process::expose(&self.server, &mut all);
         let text = all.into_text();
         *kept = Some((now, text.clone()));

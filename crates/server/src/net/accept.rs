@@ -397,7 +397,7 @@ fn welcome(
     let peer = socket.peer_addr().ok()?.as_socket()?;
     let local = socket.local_addr().ok()?.as_socket()?;
     let is_local = peer.ip().to_canonical().is_loopback();
-    let is_open = config.network.protected_mode && server.engine.admits_everybody();
+    let is_open = config.network.protected_mode && server.engine.acl.admits_everybody();
     if is_open && !is_local {
         refuse(socket, PROTECTED);
         return None;

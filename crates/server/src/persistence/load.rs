@@ -141,7 +141,7 @@ pub(crate) fn reload_snapshot(
     if flush {
         let flushed = engine.keyspace.enter_exclusive().flush(None);
         engine.keyspace.discards().flushed(flushed);
-        engine.flush_libraries();
+        engine.scripting.functions.flush_libraries();
     }
     let existing = if merge { Existing::Replace } else { Existing::Refuse };
     let options = LoadOptions { existing, ..options(server) };
@@ -176,7 +176,7 @@ impl Watch for Reloading<'_> {
     }
 
     fn function(&mut self, code: &[u8]) -> Result<(), Fail> {
-        self.server.engine.load_library(code, self.merge).map(drop)
+        tessera_engine::load_library(&self.server.engine, code, self.merge).map(drop)
     }
 }
 
@@ -205,7 +205,7 @@ fn resume_log(server: &Server, identity: Identity, offset: Offset, db: u32) {
     let is_replica = is_replica(server);
     let global = server.engine.keyspace.enter_exclusive();
     log.resume(identity, offset, db);
-    if !is_replica && server.engine.take_own_changes() {
+    if !is_replica && server.engine.keys.replica.take_own_changes() {
         log.adopt(random_id(), offset, db);
     } else if !is_replica {
         log.shift_replication_id(random_id());
@@ -249,7 +249,7 @@ impl<'a> AtStart<'a> {
         options: &LoadOptions,
     ) -> Result<Loaded> {
         let loaded = fill(file, into, options, &mut self)?;
-        self.server.engine.replace_libraries(self.libraries);
+        self.server.engine.scripting.functions.replace_libraries(self.libraries);
         note_loaded(self.server, &loaded);
         Ok(loaded)
     }
@@ -281,7 +281,7 @@ impl Watch for AtStart<'_> {
     }
 
     fn function(&mut self, code: &[u8]) -> Result<(), Fail> {
-        self.server.engine.stage_library(&mut self.libraries, code)
+        tessera_engine::stage_library(&self.server.engine, &mut self.libraries, code)
     }
 }
 
@@ -303,7 +303,13 @@ fn load_snapshot(server: &Arc<Server>, disk: &OsDisk, name: &str, thread: usize)
             // Before replicas go on: so they see all of it deleted, or synchronise in full.
             // A node of a cluster deletes nothing yet: a replica may have more data.
             let now = crate::system::time::unix();
-            server.engine.expire_cycle(thread, now, &mut ExpireCursor::default(), || true);
+            tessera_engine::expire_cycle(
+                &server.engine,
+                thread,
+                now,
+                &mut ExpireCursor::default(),
+                || true,
+            );
         }
     }
     tracing::info!("DB loaded from disk: {:.3} seconds", started.elapsed().as_secs_f64());
@@ -327,7 +333,7 @@ fn note_loaded(server: &Server, loaded: &Loaded) {
     }
     server.engine.is_of_redis.store(origin.is_of_redis(), Relaxed);
     if origin.own_changes {
-        server.engine.note_own_changes();
+        server.engine.keys.replica.note_change();
     }
     if let Some(memory) = origin.used_memory {
         tracing::info!(

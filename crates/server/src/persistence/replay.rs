@@ -185,7 +185,7 @@ impl<'a> Replay<'a> {
         let mut looked = self.commands;
         while let Some(event) = reader.next(BATCH).map_err(Fault::Read)? {
             if let Event::OwnChanges = event {
-                self.server.engine.note_own_changes();
+                self.server.engine.keys.replica.note_change();
             } else if let Event::Commands(batch) = event {
                 let before = self.commands;
                 self.batch(batch)?;
@@ -232,7 +232,7 @@ impl<'a> Replay<'a> {
         let is_tolerated = match failure.cause {
             Cause::Harmless => true,
             // Clients had written to this replica, so the command has failed before too.
-            Cause::State if self.server.engine.has_own_changes() => true,
+            Cause::State if self.server.engine.keys.replica.has_own_changes() => true,
             // Bases of version 0.1.0 set a stream's counters twice, and the first time may fail.
             Cause::State if failure.error.contains("entries_added specified in XSETID") => true,
             _ => self.config.general.propagation_error_behavior == PropagationErrorBehavior::Ignore,

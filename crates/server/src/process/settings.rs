@@ -380,7 +380,7 @@ fn aof_directory(config: &Config) -> Result<(), EffectError> {
 /// [`Change::commit`], and with it each later CONFIG SET and change of users.
 fn await_scripts(engine: &Engine) -> Result<(), EffectError> {
     let asked = engine.host().clock_us();
-    while engine.slow_script_since().is_some_and(|begun| begun <= asked) {
+    while engine.scripting.scripts.slow_script_since().is_some_and(|begun| begun <= asked) {
         if engine.host().clock_us() - asked > SCRIPTS_TIMEOUT {
             return Err(EffectError::SlowScript);
         }

@@ -168,7 +168,7 @@ pub(crate) fn await_end(server: &Arc<Server>) -> Ending {
 fn prepare(server: &Arc<Server>) -> Option<Ending> {
     tracing::warn!("User requested shutdown...");
     let engine = &server.engine;
-    let is_busy = engine.slow_script_since().is_some();
+    let is_busy = engine.scripting.scripts.slow_script_since().is_some();
     let fails_over =
         |request: ShutdownMode| request.failover && !(is_busy && request.save == Some(false));
     if server.stop.current().is_some_and(fails_over) && server.cluster.is_none() {
@@ -207,7 +207,7 @@ fn await_commands(server: &Server) -> Option<Ending> {
     while engine.keyspace.enter_exclusive_within(&WaitBudget::for_iteration()).is_err() {
         if server.stop.current()?.save == Some(false)
             && time::monotonic().since(since) >= SCRIPT_TIMEOUT
-            && engine.slow_script_since().is_some()
+            && engine.scripting.scripts.slow_script_since().is_some()
         {
             tracing::warn!("A script is still running. None of its writes will be kept.");
             return Some(Ending::DuringScript);

@@ -54,7 +54,7 @@ pub(crate) fn lines_for_included(server: &Server, included: &[Vec<Vec<u8>>]) -> 
         .iter()
         .map(|line| (&line[0][..], Users::normal_line(line, &config).ok()))
         .collect();
-    let mut lines = server.engine.config_users();
+    let mut lines = tessera_engine::config_users(&server.engine);
     lines.retain(|line| included.remove(&line[0][..]).flatten().as_ref() != Some(line));
     let deleted = included.into_keys().filter(|name| *name != b"default");
     lines.extend(deleted.map(|name| vec![name.to_vec(), b"reset".to_vec()]));

@@ -18,7 +18,7 @@ pub(crate) fn set_primary(server: &Server, primary: Option<Primary>) {
         server.receiver.set_incomplete(false);
         let mut global = engine.keyspace.enter_exclusive();
         let aof = &server.persistence.aof;
-        if engine.take_own_changes() && engine.log.is_active() {
+        if engine.keys.replica.take_own_changes() && engine.log.is_active() {
             // The replication log does not tell of what was changed here: whoever has read it has
             // other data.
             engine.log.adopt(random_id(), engine.log.offset(), 0);

@@ -270,7 +270,7 @@ impl Node {
             }
             Effect::Promote => self.promote(ctx),
             Effect::DropKeys(slots) => {
-                let slots = self.engine.without_coming(slots);
+                let slots = self.engine.migration.slots.without_coming(slots);
                 self.drop_keys(&slots, ctx);
                 self.end_inherited_imports(&slots, ctx);
             }

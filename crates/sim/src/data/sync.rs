@@ -98,7 +98,7 @@ impl Node {
         drop(global);
         let mut writer = Writer::new(Vec::new(), version, Checksum::On).expect("memory takes all");
         writer.aux(b"repl-stream-db", stream_db.to_string().as_bytes()).expect("memory takes all");
-        let imports = engine.imports_field();
+        let imports = engine.migration.slots.imports_field();
         writer.aux(b"cluster-slot-imports", imports.as_bytes()).expect("memory takes all");
         let open = engine.host().open_slots();
         writer.aux(b"cluster-slot-states", open.as_bytes()).expect("memory takes all");

@@ -10,13 +10,13 @@ use crate::common::server::{Server, start};
 use crate::common::wire::{Wire, command, field_of};
 use crate::common::{await_halted, eventually, free_ports};
 use rustix::process::Signal;
-use tessera_engine::{Engine, MetricKind};
+use tessera_engine::MetricKind;
 
 /// Counters of a server, by their names.
 type Counters = BTreeMap<&'static str, f64>;
 
 fn counters() -> impl Iterator<Item = (&'static str, bool)> {
-    let all = Engine::metrics().iter().flat_map(|(_, metrics)| metrics.iter());
+    let all = tessera_engine::metrics().iter().flat_map(|(_, metrics)| metrics.iter());
     let counters = all.filter(|metric| metric.kind == MetricKind::Counter && metric.has_subject);
     counters.map(|metric| (metric.name, metric.resets))
 }

@@ -93,105 +93,103 @@ pub(crate) struct DeniedCall<'a> {
     pub(crate) now: Millis,
 }
 
-impl Engine {
-    /// Whether the client's user may run a call. To be asked only while somebody is restricted.
-    ///
-    /// # Errors
-    /// The obstacle.
-    #[inline]
-    pub(crate) fn check_access(
-        &self,
-        session: &Session,
-        entry: (&'static Command, u32),
-        args: Args<'_>,
-    ) -> Result<(), Denied> {
-        let account = self.acl.of(session);
-        if session.is_primary || account.is_unrestricted.load(Relaxed) {
-            return Ok(());
-        }
-        session.user.with(account, |user| user.check(entry, args, self.selected(session)))
+/// Whether the client's user may run a call. To be asked only while somebody is restricted.
+///
+/// # Errors
+/// The obstacle.
+#[inline]
+pub(crate) fn check_access(
+    engine: &Engine,
+    session: &Session,
+    entry: (&'static Command, u32),
+    args: Args<'_>,
+) -> Result<(), Denied> {
+    let account = engine.acl.of(session);
+    if session.is_primary || account.is_unrestricted.load(Relaxed) {
+        return Ok(());
     }
+    session.user.with(account, |user| user.check(entry, args, selected(engine, session)))
+}
 
-    /// The database of the client's next call. In a transaction that may follow a queued SELECT.
-    #[inline]
-    pub(crate) fn selected(&self, session: &Session) -> Selected {
-        let queued = session.transaction.as_ref().and_then(|transaction| transaction.selected);
-        Selected { index: queued.unwrap_or(session.db), count: self.keyspace.databases() }
-    }
+/// The database of the client's next call. In a transaction that may follow a queued SELECT.
+#[inline]
+pub(crate) fn selected(engine: &Engine, session: &Session) -> Selected {
+    let queued = session.transaction.as_ref().and_then(|transaction| transaction.selected);
+    Selected { index: queued.unwrap_or(session.db), count: engine.keyspace.databases() }
+}
 
-    /// Counts and logs a denied call.
-    #[cold]
-    pub(crate) fn note_denied(
-        &self,
-        session: &Session,
-        stats: &ThreadStats,
-        denied: Denied,
-        call: DeniedCall<'_>,
-    ) {
-        let DeniedCall { command, args, context, now } = call;
-        stats.bump(
-            |stats| match denied {
-                Denied::Database(_) => &stats.denied_databases,
-                Denied::Command => &stats.denied_commands,
-                Denied::Key(_) => &stats.denied_keys,
-                Denied::Channel(_) => &stats.denied_channels,
-            },
-            1,
-        );
-        let entry = Entry {
-            reason: denied.reason(),
-            context,
-            object: denied.object(command, args),
-            user: self.acl.of(session).name.to_vec(),
-            client: session.info.line(now.0),
-        };
-        self.acl.log.add(entry, now, self.config().general.acllog_max_len);
-    }
+/// Counts and logs a denied call.
+#[cold]
+pub(crate) fn note_denied(
+    engine: &Engine,
+    session: &Session,
+    stats: &ThreadStats,
+    denied: Denied,
+    call: DeniedCall<'_>,
+) {
+    let DeniedCall { command, args, context, now } = call;
+    stats.bump(
+        |stats| match denied {
+            Denied::Database(_) => &stats.denied_databases,
+            Denied::Command => &stats.denied_commands,
+            Denied::Key(_) => &stats.denied_keys,
+            Denied::Channel(_) => &stats.denied_channels,
+        },
+        1,
+    );
+    let entry = Entry {
+        reason: denied.reason(),
+        context,
+        object: denied.object(command, args),
+        user: engine.acl.of(session).name.to_vec(),
+        client: session.info.line(now.0),
+    };
+    engine.acl.log.add(entry, now, engine.config().general.acllog_max_len);
+}
 
-    /// The reply to a call that comes from a client and is denied, which is counted and logged.
-    #[cold]
-    pub(crate) fn deny(
-        &self,
-        session: &Session,
-        stats: &ThreadStats,
-        denied: Denied,
-        (command, index): (&'static Command, u32),
-        args: Args<'_>,
-        now: Millis,
-    ) -> Fail {
-        // The log shows what the client tried.
-        session.info.activity.last_command.store(index as usize + 1, Relaxed);
-        let context = match session.transaction {
+/// The reply to a call that comes from a client and is denied, which is counted and logged.
+#[cold]
+pub(crate) fn deny(
+    engine: &Engine,
+    session: &Session,
+    stats: &ThreadStats,
+    denied: Denied,
+    (command, index): (&'static Command, u32),
+    args: Args<'_>,
+    now: Millis,
+) -> Fail {
+    // The log shows what the client tried.
+    session.info.activity.last_command.store(index as usize + 1, Relaxed);
+    let context = match session.transaction {
+        Some(_) => Context::Multi,
+        None => Context::Toplevel,
+    };
+    note_denied(engine, session, stats, denied, DeniedCall { command, args, context, now });
+    let user = &engine.acl.of(session).name;
+    Fail::text(format!("NOPERM {}", denied.in_words(user, command)))
+}
+
+/// Counts and logs a name and password that were refused.
+#[cold]
+pub(crate) fn note_failed_login(
+    engine: &Engine,
+    session: &Session,
+    stats: &ThreadStats,
+    (command, user): (&[u8], &[u8]),
+    now: Millis,
+) {
+    stats.bump(|stats| &stats.denied_logins, 1);
+    let entry = Entry {
+        reason: Reason::Auth,
+        context: match session.transaction {
             Some(_) => Context::Multi,
             None => Context::Toplevel,
-        };
-        self.note_denied(session, stats, denied, DeniedCall { command, args, context, now });
-        let user = &self.acl.of(session).name;
-        Fail::text(format!("NOPERM {}", denied.in_words(user, command)))
-    }
-
-    /// Counts and logs a name and password that were refused.
-    #[cold]
-    pub(crate) fn note_failed_login(
-        &self,
-        session: &Session,
-        stats: &ThreadStats,
-        (command, user): (&[u8], &[u8]),
-        now: Millis,
-    ) {
-        stats.bump(|stats| &stats.denied_logins, 1);
-        let entry = Entry {
-            reason: Reason::Auth,
-            context: match session.transaction {
-                Some(_) => Context::Multi,
-                None => Context::Toplevel,
-            },
-            object: command.to_vec(),
-            user: user.to_vec(),
-            client: session.info.line(now.0),
-        };
-        self.acl.log.add(entry, now, self.config().general.acllog_max_len);
-    }
+        },
+        object: command.to_vec(),
+        user: user.to_vec(),
+        client: session.info.line(now.0),
+    };
+    engine.acl.log.add(entry, now, engine.config().general.acllog_max_len);
 }
 
 /// Whether the client may read any key in this call, beside those that it names.
@@ -203,5 +201,5 @@ pub(crate) fn may_read_all(engine: &Engine, session: &Session, args: Args<'_>) -
     // The one that runs.
     let index = session.info.activity.last_command.load(Relaxed).saturating_sub(1) as u32;
     let entry = (crate::commands::entry(index), index);
-    account.user.load().allows_with_all_keys(entry, args, engine.selected(session))
+    account.user.load().allows_with_all_keys(entry, args, selected(engine, session))
 }

@@ -1,5 +1,6 @@
 //! Users as text: `user` lines of the configuration and of the ACL file.
 
+use super::Acl;
 use super::user::{RuleFault, User};
 use super::{DEFAULT, has_all_channels, selector::has_spaces};
 use crate::Engine;
@@ -76,7 +77,7 @@ impl Users {
         config.users.iter().map(user).collect::<Result<_, _>>().map(Users)
     }
 
-    /// A `user` line of the configuration in the words of [`Engine::config_users`].
+    /// A `user` line of the configuration in the words of [`config_users`].
     ///
     /// # Errors
     /// The first rule that cannot be, and why.
@@ -172,25 +173,25 @@ pub(crate) fn is_name(name: &[u8]) -> bool {
     !has_spaces(name)
 }
 
-impl Engine {
+/// The users as `user` lines of the configuration: the name, and the rules. The default user
+/// is among them if it had a line before, or if `requirepass` does not say all about it.
+pub fn config_users(engine: &Engine) -> Vec<Vec<Vec<u8>>> {
+    let config = engine.config();
+    let usual = User::unrestricted(&config.general.requirepass).describe();
+    let has_line = config.users.iter().any(|line| line[0] == DEFAULT);
+    let mut users = Vec::new();
+    for account in engine.acl.all() {
+        let rules = account.user().describe();
+        if *account.name != *DEFAULT || has_line || rules != usual {
+            users.push(words(&account.name, &rules));
+        }
+    }
+    users
+}
+
+impl Acl {
     /// The lines of an ACL file, or of ACL LIST: `user name rule …`.
     pub fn user_lines(&self) -> Vec<Vec<u8>> {
-        self.acl.all().iter().map(|account| line(&account.name, &account.user())).collect()
-    }
-
-    /// The users as `user` lines of the configuration: the name, and the rules. The default user
-    /// is among them if it had a line before, or if `requirepass` does not say all about it.
-    pub fn config_users(&self) -> Vec<Vec<Vec<u8>>> {
-        let config = self.config();
-        let usual = User::unrestricted(&config.general.requirepass).describe();
-        let has_line = config.users.iter().any(|line| line[0] == DEFAULT);
-        let mut users = Vec::new();
-        for account in self.acl.all() {
-            let rules = account.user().describe();
-            if *account.name != *DEFAULT || has_line || rules != usual {
-                users.push(words(&account.name, &rules));
-            }
-        }
-        users
+        self.all().iter().map(|account| line(&account.name, &account.user())).collect()
     }
 }

@@ -12,11 +12,11 @@
 //! commands (`commands/server/acl.rs`).
 
 mod absent;
-mod access;
-mod certificate;
+pub(crate) mod access;
+pub(crate) mod certificate;
 mod commands;
 mod databases;
-mod lines;
+pub(crate) mod lines;
 mod log;
 mod ordered;
 mod revoke;
@@ -102,7 +102,7 @@ impl CachedUser {
 type Accounts = BTreeMap<Box<[u8]>, Arc<Account>>;
 
 /// All accounts, and what was denied.
-pub(crate) struct Acl {
+pub struct Acl {
     /// By name. Whoever changes a user holds this mutex, which is a leaf.
     accounts: Mutex<Accounts>,
     default: Arc<Account>,
@@ -163,22 +163,10 @@ impl Acl {
         user.set_only_password(password);
         self.default.set(user);
     }
-}
 
-/// The reply to a login that is refused.
-pub(crate) fn wrong_password() -> Fail {
-    Fail::text("WRONGPASS invalid username-password pair or user is disabled.")
-}
-
-/// Whether new users may use all channels.
-pub(crate) fn has_all_channels(config: &Config) -> bool {
-    config.general.acl_pubsub_default == AclPubsubDefault::AllChannels
-}
-
-impl Engine {
     /// Whether a client need not authenticate: the default user wants no password.
     pub fn admits_everybody(&self) -> bool {
-        let user = self.acl.default.user.load();
+        let user = self.default.user.load();
         user.is_on && user.takes_any_password
     }
 
@@ -192,7 +180,7 @@ impl Engine {
         name: &[u8],
         password: &[u8],
     ) -> Result<(), Fail> {
-        let Some(account) = self.acl.get(name) else {
+        let Some(account) = self.get(name) else {
             // It takes as long as with a name that exists.
             User::unrestricted(&Secret::default()).accepts(password);
             return Err(wrong_password());
@@ -205,7 +193,7 @@ impl Engine {
 
     /// Begins to act for this account. False: its user has just been deleted.
     fn act_for(&self, session: &mut Session, account: Arc<Account>) -> bool {
-        let is_default = Arc::ptr_eq(&account, &self.acl.default);
+        let is_default = Arc::ptr_eq(&account, &self.default);
         // Whoever deletes the user says so first, and then looks for clients with this name.
         session.info.names.lock().user =
             if is_default { Vec::new() } else { account.name.to_vec() };
@@ -233,6 +221,37 @@ impl Engine {
         session.authenticated = self.admits_everybody();
     }
 
+    /// Deletes users, and gives how many there were. Their clients are to be disconnected by the
+    /// caller.
+    pub(crate) fn delete_users(&self, names: &[Vec<u8>]) -> usize {
+        let mut accounts = self.accounts.lock();
+        let mut deleted = 0;
+        for name in names {
+            if let Some(account) = accounts.remove(name.as_slice()) {
+                account.is_gone.store(true, Relaxed);
+                deleted += 1;
+            }
+        }
+        deleted
+    }
+
+    /// Whether the default user takes any password.
+    pub(crate) fn has_no_password(&self) -> bool {
+        self.default.user.load().takes_any_password
+    }
+}
+
+/// The reply to a login that is refused.
+pub(crate) fn wrong_password() -> Fail {
+    Fail::text("WRONGPASS invalid username-password pair or user is disabled.")
+}
+
+/// Whether new users may use all channels.
+pub(crate) fn has_all_channels(config: &Config) -> bool {
+    config.general.acl_pubsub_default == AclPubsubDefault::AllChannels
+}
+
+impl Engine {
     /// Creates or changes a user: all rules hold, or none.
     ///
     /// # Errors
@@ -259,22 +278,8 @@ impl Engine {
         };
         account.set(user);
         drop(accounts);
-        self.revoke(thread, name, &account.user());
+        revoke::revoke(self, thread, name, &account.user());
         Ok(())
-    }
-
-    /// Deletes users, and gives how many there were. Their clients are to be disconnected by the
-    /// caller.
-    pub(crate) fn delete_users(&self, names: &[Vec<u8>]) -> usize {
-        let mut accounts = self.acl.accounts.lock();
-        let mut deleted = 0;
-        for name in names {
-            if let Some(account) = accounts.remove(name.as_slice()) {
-                account.is_gone.store(true, Relaxed);
-                deleted += 1;
-            }
-        }
-        deleted
     }
 
     /// Puts these users in the place of all that there are, and gives the names of those that are
@@ -299,16 +304,11 @@ impl Engine {
             accounts.insert(name, account);
         }
         drop(accounts);
-        let connected = self.connected_users();
+        let connected = self.clients.connected_users();
         for account in kept.iter().filter(|account| connected.contains(&*account.name)) {
-            self.revoke(thread, &account.name, &account.user());
+            revoke::revoke(self, thread, &account.name, &account.user());
         }
         gone
-    }
-
-    /// Whether the default user takes any password.
-    pub(crate) fn has_no_password(&self) -> bool {
-        self.acl.default.user.load().takes_any_password
     }
 
     /// The mode is never taken back: a client of a deleted user may still run a script or a batch.

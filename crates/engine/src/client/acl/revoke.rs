@@ -6,86 +6,66 @@ use super::access::Denied;
 use crate::push::pubsub::{Space, Subscribers};
 use crate::table::command::KeyUse;
 use crate::wait::blocking::Ending;
-use crate::{ClientInfo, Engine, Fail, Waiter};
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use crate::{Engine, Fail, Waiter};
 use std::sync::atomic::Ordering::Relaxed;
 
-impl Engine {
-    /// The clients that have authenticated as one of these, by id.
-    pub(crate) fn clients_of(&self, names: &[&[u8]]) -> BTreeMap<u64, Arc<ClientInfo>> {
-        let names: BTreeSet<&[u8]> = names.iter().copied().collect();
-        let is_of = |client: &ClientInfo| names.contains(client.names.lock().user_name());
-        let clients = self.clients.by_id.lock();
-        clients.iter().filter(|(_, client)| is_of(client)).map(|(id, c)| (*id, c.clone())).collect()
+/// Takes from the clients of a user what the user, as it is now, does not allow.
+pub(super) fn revoke(engine: &Engine, thread: usize, name: &[u8], user: &User) {
+    if user.is_unrestricted() {
+        return;
     }
-
-    /// The names of the users that have clients.
-    pub(super) fn connected_users(&self) -> BTreeSet<Vec<u8>> {
-        let clients = self.clients.by_id.lock();
-        clients.values().map(|client| client.names.lock().user_name().to_vec()).collect()
-    }
-
-    /// Takes from the clients of a user what the user, as it is now, does not allow.
-    pub(super) fn revoke(&self, thread: usize, name: &[u8], user: &User) {
-        if user.is_unrestricted() {
-            return;
-        }
-        if self.waits.blocking.has_clients() {
-            self.end_where(thread, |_, waiter| {
-                let client = waiter.client();
-                if client.names.lock().user_name() != name {
-                    return None;
-                }
-                let denied = denied_wait(user, waiter)?;
-                let command = crate::commands::entry(waiter.entry()?);
-                let text = format!("NOPERM {}", denied.in_words(name, command));
-                Some(Ending::Denied(Fail::text(text)))
-            });
-        }
-        self.revoke_monitors(name, user);
-        let pubsub = &self.push.pubsub;
-        if pubsub.is_idle() && pubsub.shard_channels.is_empty() {
-            return;
-        }
-        let clients = self.clients_of(&[name]);
-        let mut denied = Vec::new();
-        let mut note = |subscribers: &Subscribers| {
-            let all = subscribers.iter().flat_map(|(_, clients)| clients.iter());
-            denied.extend(all.filter_map(|subscriber| clients.get(&subscriber.client)).cloned());
-        };
-        pubsub.patterns.each(|text, subscribers| {
-            if !user.allows_channel(text, true) {
-                note(subscribers);
+    if engine.waits.blocking.has_clients() {
+        engine.end_where(thread, |_, waiter| {
+            let client = waiter.client();
+            if client.names.lock().user_name() != name {
+                return None;
             }
+            let denied = denied_wait(user, waiter)?;
+            let command = crate::commands::entry(waiter.entry()?);
+            let text = format!("NOPERM {}", denied.in_words(name, command));
+            Some(Ending::Denied(Fail::text(text)))
         });
-        for space in [Space::Channels, Space::ShardChannels] {
-            let channels = pubsub.of(space);
-            for channel in channels.names(|channel| !user.allows_channel(channel, false)) {
-                channels.with(&channel, |subscribers| subscribers.into_iter().for_each(&mut note));
-            }
+    }
+    revoke_monitors(engine, name, user);
+    let pubsub = &engine.push.pubsub;
+    if pubsub.is_idle() && pubsub.shard_channels.is_empty() {
+        return;
+    }
+    let clients = engine.clients.of_users(&[name]);
+    let mut denied = Vec::new();
+    let mut note = |subscribers: &Subscribers| {
+        let all = subscribers.iter().flat_map(|(_, clients)| clients.iter());
+        denied.extend(all.filter_map(|subscriber| clients.get(&subscriber.client)).cloned());
+    };
+    pubsub.patterns.each(|text, subscribers| {
+        if !user.allows_channel(text, true) {
+            note(subscribers);
         }
-        for client in denied {
-            if self.clients.kill(&client) {
-                self.host().disconnect(&client);
-            }
+    });
+    for space in [Space::Channels, Space::ShardChannels] {
+        let channels = pubsub.of(space);
+        for channel in channels.names(|channel| !user.allows_channel(channel, false)) {
+            channels.with(&channel, |subscribers| subscribers.into_iter().for_each(&mut note));
+        }
+    }
+    for client in denied {
+        if engine.clients.kill(&client) {
+            engine.host().disconnect(&client);
         }
     }
 }
 
-impl Engine {
-    /// Disconnects clients in MONITOR whose user may not call that any more.
-    fn revoke_monitors(&self, name: &[u8], user: &User) {
-        let Some((index, _)) = crate::commands::entry_named("monitor") else { return };
-        let no_args = crate::Args::new(&[], &[]);
-        if user.selectors.iter().any(|selector| selector.commands.allow(index, no_args)) {
-            return;
-        }
-        let clients = self.clients_of(&[name]);
-        for client in clients.values().filter(|client| client.options.monitors.load(Relaxed)) {
-            if self.clients.kill(client) {
-                self.host().disconnect(client);
-            }
+/// Disconnects clients in MONITOR whose user may not call that any more.
+fn revoke_monitors(engine: &Engine, name: &[u8], user: &User) {
+    let Some((index, _)) = crate::commands::entry_named("monitor") else { return };
+    let no_args = crate::Args::new(&[], &[]);
+    if user.selectors.iter().any(|selector| selector.commands.allow(index, no_args)) {
+        return;
+    }
+    let clients = engine.clients.of_users(&[name]);
+    for client in clients.values().filter(|client| client.options.monitors.load(Relaxed)) {
+        if engine.clients.kill(client) {
+            engine.host().disconnect(client);
         }
     }
 }

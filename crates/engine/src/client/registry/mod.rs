@@ -13,7 +13,7 @@ use parts::{ClientSubscriptions, ClientTracking, TRACKING_LETTERS};
 
 use crate::RecentPeak;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{
     AtomicBool, AtomicI64, AtomicU8, AtomicU64, AtomicUsize,
@@ -314,5 +314,19 @@ impl Clients {
     /// The clients that a filter means, by id.
     pub fn matching(&self, filter: &ClientFilter, now: u64) -> Vec<Arc<ClientInfo>> {
         self.by_id.lock().values().filter(|client| filter.matches(client, now)).cloned().collect()
+    }
+
+    /// The clients that have authenticated as one of these, by id.
+    pub(crate) fn of_users(&self, names: &[&[u8]]) -> BTreeMap<u64, Arc<ClientInfo>> {
+        let names: BTreeSet<&[u8]> = names.iter().copied().collect();
+        let is_of = |client: &ClientInfo| names.contains(client.names.lock().user_name());
+        let clients = self.by_id.lock();
+        clients.iter().filter(|(_, client)| is_of(client)).map(|(id, c)| (*id, c.clone())).collect()
+    }
+
+    /// The names of the users that have clients.
+    pub(super) fn connected_users(&self) -> BTreeSet<Vec<u8>> {
+        let clients = self.by_id.lock();
+        clients.values().map(|client| client.names.lock().user_name().to_vec()).collect()
     }
 }

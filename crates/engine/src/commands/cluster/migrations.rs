@@ -139,7 +139,7 @@ fn begin_export(
     let keys = slots.iter().map(|slot| cx.engine.keyspace.peek_len(slot) as u64).sum();
     let job = Arc::new(SlotMigration::new(name, Operation::Export, slots, nodes, cx.now));
     job.set_keys(0, keys);
-    cx.engine.add_export(&job);
+    cx.engine.migration.slots.add(&job);
     if let Err(fail) = cx.engine.host().export_slots(&job) {
         job.enter_with(Phase::Failed, &fail.to_string(), cx.now);
         return Err(fail);

@@ -4,6 +4,7 @@ use super::{check_enabled, integer};
 use crate::exec::context::Propagate;
 use crate::keys::atomic_batch::AtomicBatch;
 use crate::keys::db::deletion;
+use crate::observe::slot_use;
 use crate::push::events::EventClass;
 use crate::{Args, Cx, Db, Done, Fail, Mode};
 use std::cmp::Reverse;
@@ -125,7 +126,7 @@ fn counted(cx: &Cx<'_>, slots: impl Iterator<Item = Slot>) -> Vec<Figures> {
     let Some(routing) = cx.engine.host().routing() else { return Vec::new() };
     let keyspace = &cx.engine.keyspace;
     let figures = |slot: Slot| {
-        let [nanos, received, sent] = cx.engine.slot_usage(slot);
+        let [nanos, received, sent] = slot_use::slot_usage(cx.engine, slot);
         (slot, [keyspace.peek_len(slot) as u64, nanos / 1000, received, sent])
     };
     slots.filter(|&slot| routing.is_of_my_shard(slot)).map(figures).collect()

@@ -1,7 +1,7 @@
 //! CLUSTER MIGRATION: whole slots, as Redis 8.4 moves them. The node that is to get them is told.
 
 use super::{check_enabled, slots::slot};
-use crate::migration::atomic::Operation;
+use crate::migration::atomic::{Operation, task};
 use crate::{Args, Cx, Db, Done, Fail};
 use tessera_slot::{SlotRange, SlotSet};
 
@@ -17,12 +17,12 @@ pub(super) fn migration(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> 
     check_enabled(cx)?;
     if args.is(2, "import") {
         let slots = slots(args)?;
-        let id = cx.engine.import_slots(slots, cx.now)?;
+        let id = task::import_slots(cx.engine, slots, cx.now)?;
         cx.reply.bulk(&id.to_hex());
     } else if args.is(2, "status") {
         status(cx, wanted(args)?);
     } else if args.is(2, "cancel") {
-        let count = cx.engine.cancel_migrations(wanted(args)?, cx.now);
+        let count = task::cancel_migrations(cx.engine, wanted(args)?, cx.now);
         cx.reply.integer(count as i64);
     } else {
         return Err(unknown());
@@ -63,7 +63,7 @@ fn wanted(args: Args<'_>) -> Result<Option<&[u8]>, Fail> {
 
 /// Times are in Unix milliseconds.
 fn status(cx: &mut Cx<'_>, id: Option<&[u8]>) {
-    let mut all = cx.engine.migrations_shown();
+    let mut all = task::migrations_shown(cx.engine);
     if let Some(id) = id {
         // The newest of them: a source may have begun several times.
         all.retain(|shown| shown.id.to_hex() == id);

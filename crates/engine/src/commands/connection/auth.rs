@@ -1,9 +1,10 @@
 //! The client's identity and protocol: AUTH, HELLO, RESET.
 
 use super::{ALWAYS, set_protocol};
-use crate::client::acl::{DEFAULT, LATEST_REFUSAL, wrong_password};
+use crate::client::acl::{DEFAULT, LATEST_REFUSAL, access, wrong_password};
 use crate::commands::server;
 use crate::keys::db::Key;
+use crate::push::tracking;
 use crate::table::command::{Command, Flags, Group, Role};
 use crate::table::values::integer;
 use crate::{Args, Blocked, Cx, Db, Done, Fail, Mode, ReplyMode, Served};
@@ -51,10 +52,10 @@ fn is_login(args: Args<'_>, at: usize) -> bool {
 fn authenticate(cx: &mut Cx<'_>, command: &[u8], user: &[u8], password: &[u8]) -> Done {
     let outcome = match !cx.may_block && cx.now < cx.session.barred_until {
         true => Err(wrong_password()),
-        false => cx.engine.authenticate(cx.session, user, password),
+        false => cx.engine.acl.authenticate(cx.session, user, password),
     };
     outcome.inspect_err(|_| {
-        cx.engine.note_failed_login(cx.session, cx.stats, (command, user), cx.now);
+        access::note_failed_login(cx.engine, cx.session, cx.stats, (command, user), cx.now);
     })
 }
 
@@ -89,7 +90,7 @@ fn refuse(cx: &mut Cx<'_>, fail: Fail) -> Done {
 
 fn auth(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let (user, password) = match args.len() {
-        2 if cx.engine.has_no_password() => {
+        2 if cx.engine.acl.has_no_password() => {
             return Err(Fail::text(
                 "ERR AUTH <password> called without any password configured for the default user. \
                  Are you sure your configuration is correct?",
@@ -151,7 +152,7 @@ fn hello(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     {
         return refuse(cx, fail);
     }
-    if !cx.session.authenticated && !cx.engine.admits_everybody() {
+    if !cx.session.authenticated && !cx.engine.acl.admits_everybody() {
         return Err(Fail::text(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> \
              <pass> option can be used to authenticate the client and select the RESP protocol version at the same time",
@@ -198,12 +199,12 @@ fn reset(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
     cx.session.set_transaction(None);
     cx.engine.unwatch_all(db.global(), cx.session);
     // Messages published earlier must not be mistaken for replies to later commands.
-    cx.engine.unsubscribe_all(cx.session);
-    cx.engine.untrack(cx.session);
+    cx.engine.push.pubsub.unsubscribe_all(cx.session);
+    tracking::untrack(cx.engine, cx.session);
     cx.engine.end_monitoring(cx.session);
-    cx.engine.catch_up(cx.session, cx.reply);
+    cx.engine.push.pubsub.catch_up(cx.session, cx.reply);
     set_protocol(cx, Protocol::Resp2);
-    cx.engine.be_nobody(cx.session);
+    cx.engine.acl.be_nobody(cx.session);
     let session = &mut *cx.session;
     session.db = 0;
     session.readonly = false;

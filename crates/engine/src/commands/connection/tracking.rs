@@ -1,5 +1,6 @@
 //! CLIENT TRACKING, CACHING, GETREDIR, TRACKINGINFO: client-side caching.
 
+use crate::push::tracking;
 use crate::push::tracking::{Choice, Mode};
 use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, Fail};
@@ -132,12 +133,12 @@ pub(super) fn tracking(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> 
     let options = Options::parse(cx, args)?;
     if args.is(2, "on") {
         options.check(cx.session.tracking.as_deref())?;
-        cx.engine.track(cx.session, options.mode());
+        tracking::track(cx.engine, cx.session, options.mode());
         if options.bcast {
             db.hear_all_changes();
         }
     } else if args.is(2, "off") {
-        cx.engine.untrack(cx.session);
+        tracking::untrack(cx.engine, cx.session);
     } else {
         return Err(Fail::Syntax);
     }

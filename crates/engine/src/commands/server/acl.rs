@@ -1,7 +1,7 @@
 //! ACL: users, what they may do, and what was denied.
 
 use super::{ALWAYS, SERVER};
-use crate::client::acl::{Selected, Selector};
+use crate::client::acl::{Selected, Selector, access};
 use crate::commands;
 use crate::table::args::OwnedArgs;
 use crate::table::command::{Categories, Command, Flags};
@@ -240,7 +240,7 @@ pub(crate) enum UserQuery {
 
 impl UserQuery {
     fn ask(self, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-        let selected = cx.engine.selected(cx.session);
+        let selected = access::selected(cx.engine, cx.session);
         if cx.may_block || cx.session.is_primary {
             return self.send_reply(cx.engine, args, selected, cx.reply);
         }
@@ -272,7 +272,7 @@ fn users(engine: &Engine, reply: &mut Reply) -> Done {
 }
 
 fn list(engine: &Engine, reply: &mut Reply) -> Done {
-    let lines = engine.user_lines();
+    let lines = engine.acl.user_lines();
     reply.array(lines.len());
     lines.iter().for_each(|line| reply.bulk(line));
     Ok(())

@@ -1,6 +1,7 @@
 //! CONFIG: the directives of redis.conf at run time.
 
 use super::{ALWAYS, SERVER};
+use crate::observe::metrics;
 use crate::table::command::{Command, Flags};
 use crate::table::container::{container, help};
 use crate::wait::deferred::Task;
@@ -138,7 +139,7 @@ fn rewrite(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
 }
 
 fn resetstat(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
-    cx.engine.reset_stats();
+    metrics::reset_stats(cx.engine);
     cx.reply.ok();
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! Primary and replica: who is what, and the commands of which replication is made.
 
 use super::{ALWAYS, ALWAYS_FAST, SERVER};
+use crate::script::slow;
 use crate::table::command::{Categories, Command, Flags, Role};
 use crate::table::values::integer;
 use crate::wait::deferred::Task;
@@ -85,7 +86,7 @@ fn replicaof(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     if cx.config.cluster.enabled {
         return Err(Fail::text("ERR REPLICAOF not allowed in cluster mode."));
     }
-    if let Some(busy) = cx.engine.busy_health() {
+    if let Some(busy) = slow::busy_health(cx.engine) {
         // The change of role would wait for the script.
         return Err(busy);
     }

@@ -3,14 +3,15 @@
 use super::broadcasts::Broadcasts;
 use super::scripts::Savepoint;
 use super::slot_edits::SlotEdits;
-use super::{Queued, Transaction};
-use crate::client::acl::{Context, DeniedCall};
+use super::{Queued, Transaction, scripts};
+use crate::client::acl::{Context, DeniedCall, access};
 use crate::exec::execute::{Called, Refusal};
 use crate::exec::redirect::{Call, GUARDED, Holds};
 use crate::keys::db::{Db, Hashes, Locks};
 use crate::table::args::OwnedArgs;
 use crate::table::command::{Command, Flags, Group, Keys};
 use crate::wait::blocking::After;
+use crate::wait::deferred;
 use crate::wait::deferred::{Deferred, Gap, Task};
 use crate::{
     DelayedReply, Engine, Fail, FinishedCall, Iteration, Mode, Outcome, Park, ReplyMode, Session,
@@ -43,405 +44,403 @@ enum Reach {
     Everything,
 }
 
-impl Engine {
-    /// Runs the client's transaction.
-    pub(crate) fn exec<'k>(
-        &'k self,
-        global: &mut Option<SharedGuard<'k>>,
-        iteration: &mut Iteration<'_>,
-        session: &mut Session,
-        index: u32,
-        reply: &mut Reply,
-    ) -> Outcome {
-        let Some(transaction) = session.transaction.take() else { return Outcome::Next };
-        if session.subscriptions.is_some() {
-            // No message can stand among the replies of the transaction.
-            self.catch_up(session, reply);
+/// Runs the client's transaction.
+pub(crate) fn exec<'k>(
+    engine: &'k Engine,
+    global: &mut Option<SharedGuard<'k>>,
+    iteration: &mut Iteration<'_>,
+    session: &mut Session,
+    index: u32,
+    reply: &mut Reply,
+) -> Outcome {
+    let Some(transaction) = session.transaction.take() else { return Outcome::Next };
+    if session.subscriptions.is_some() {
+        // No message can stand among the replies of the transaction.
+        engine.push.pubsub.catch_up(session, reply);
+    }
+    let start = reply.buf.len();
+    session.set_transaction(None);
+    session.info.activity.last_command.store(index as usize + 1, Relaxed);
+    let ran = match transaction.is_broken {
+        true => {
+            fail_broken(engine, iteration, index, reply);
+            Ok(Ran::default())
         }
-        let start = reply.buf.len();
-        session.set_transaction(None);
-        session.info.activity.last_command.store(index as usize + 1, Relaxed);
-        let ran = match transaction.is_broken {
-            true => {
-                self.fail_broken(iteration, index, reply);
-                Ok(Ran::default())
-            }
-            false => self.try_exec(global, iteration, session, &transaction, reply),
-        };
-        let is_over = !matches!(ran, Err(Refusal::Wait(_)));
-        if is_over && !session.watched.is_empty() {
-            let global = global.get_or_insert_with(|| self.keyspace.enter(iteration.thread));
-            self.unwatch_all(global, session);
+        false => try_exec(engine, global, iteration, session, &transaction, reply),
+    };
+    let is_over = !matches!(ran, Err(Refusal::Wait(_)));
+    if is_over && !session.watched.is_empty() {
+        let global = global.get_or_insert_with(|| engine.keyspace.enter(iteration.thread));
+        engine.unwatch_all(global, session);
+    }
+    // The queued commands have left their own names there.
+    session.info.activity.last_command.store(index as usize + 1, Relaxed);
+    let counters = &engine.stats.thread(iteration.thread).by_command[index as usize];
+    match ran {
+        Ok(ran) => {
+            session.undo_needs = 0;
+            crate::observe::stats::bump(&counters.calls, 1);
+            let concerns_cluster = transaction.concerns_cluster() && !session.is_primary;
+            reply_to_exec(engine, iteration, session, reply, start, ran, concerns_cluster)
         }
-        // The queued commands have left their own names there.
-        session.info.activity.last_command.store(index as usize + 1, Relaxed);
-        let counters = &self.stats.thread(iteration.thread).by_command[index as usize];
-        match ran {
-            Ok(ran) => {
-                session.undo_needs = 0;
-                crate::observe::stats::bump(&counters.calls, 1);
-                let concerns_cluster = transaction.concerns_cluster() && !session.is_primary;
-                self.reply_to_exec(iteration, session, reply, start, ran, concerns_cluster)
-            }
-            Err(Refusal::Fail(fail)) => self.refuse(session, reply, iteration, Some(index), fail),
-            Err(Refusal::Wait(park)) => {
-                session.set_transaction(Some(transaction));
-                Outcome::Wait(park)
-            }
+        Err(Refusal::Fail(fail)) => engine.refuse(session, reply, iteration, Some(index), fail),
+        Err(Refusal::Wait(park)) => {
+            session.set_transaction(Some(transaction));
+            Outcome::Wait(park)
         }
     }
+}
 
-    /// Answers EXEC, if all that its commands want is done by now. A change of slots or epochs is
-    /// told to its client when it is on disk, as outside of transactions; and what its commands
-    /// have left for when nothing is locked is still to be carried out.
-    fn reply_to_exec(
-        &self,
-        iteration: &Iteration<'_>,
-        session: &mut Session,
-        reply: &mut Reply,
-        start: usize,
-        Ran { outcome, gaps }: Ran,
-        concerns_cluster: bool,
-    ) -> Outcome {
-        if gaps.is_empty() && !concerns_cluster {
-            return outcome;
-        }
-        let response = DelayedReply {
-            bytes: reply.buf.split_off(start),
-            offset: session.last_write,
-            close: outcome == Outcome::Close,
-        };
-        let response = if gaps.is_empty() {
-            self.host().after_cluster(&session.info, response)
-        } else {
-            let gaps = gaps.into_iter().map(|gap| Gap { at: gap.at - start, ..gap }).collect();
-            let mut deferred = Deferred::new(response, reply.protocol, gaps);
-            deferred.concerns_cluster = concerns_cluster;
-            let given_back = self.host().defer(&session.info, deferred);
-            given_back.map(|deferred| self.carry_out(iteration.thread, deferred))
-        };
-        let Some(response) = response else {
-            session.keep_whole_reply();
-            return Outcome::Wait(Park::Elsewhere);
-        };
-        reply.buf.extend_from_slice(&response.bytes);
-        outcome
+/// Answers EXEC, if all that its commands want is done by now. A change of slots or epochs is
+/// told to its client when it is on disk, as outside of transactions; and what its commands
+/// have left for when nothing is locked is still to be carried out.
+fn reply_to_exec(
+    engine: &Engine,
+    iteration: &Iteration<'_>,
+    session: &mut Session,
+    reply: &mut Reply,
+    start: usize,
+    Ran { outcome, gaps }: Ran,
+    concerns_cluster: bool,
+) -> Outcome {
+    if gaps.is_empty() && !concerns_cluster {
+        return outcome;
     }
+    let response = DelayedReply {
+        bytes: reply.buf.split_off(start),
+        offset: session.last_write,
+        close: outcome == Outcome::Close,
+    };
+    let response = if gaps.is_empty() {
+        engine.host().after_cluster(&session.info, response)
+    } else {
+        let gaps = gaps.into_iter().map(|gap| Gap { at: gap.at - start, ..gap }).collect();
+        let mut deferred = Deferred::new(response, reply.protocol, gaps);
+        deferred.concerns_cluster = concerns_cluster;
+        let given_back = engine.host().defer(&session.info, deferred);
+        given_back.map(|deferred| deferred::carry_out(engine, iteration.thread, deferred))
+    };
+    let Some(response) = response else {
+        session.keep_whole_reply();
+        return Outcome::Wait(Park::Elsewhere);
+    };
+    reply.buf.extend_from_slice(&response.bytes);
+    outcome
+}
 
-    /// EXEC of a transaction with a command that was refused: it has run, and failed.
-    fn fail_broken(&self, iteration: &Iteration<'_>, index: u32, reply: &mut Reply) {
-        let text = "EXECABORT Transaction discarded because of previous errors.";
-        self.stats.count_error(iteration.thread, text.as_bytes());
-        crate::observe::stats::bump(
-            &self.stats.thread(iteration.thread).by_command[index as usize].failed,
-            1,
-        );
-        reply.error(text);
+/// EXEC of a transaction with a command that was refused: it has run, and failed.
+fn fail_broken(engine: &Engine, iteration: &Iteration<'_>, index: u32, reply: &mut Reply) {
+    let text = "EXECABORT Transaction discarded because of previous errors.";
+    engine.stats.count_error(iteration.thread, text.as_bytes());
+    crate::observe::stats::bump(
+        &engine.stats.thread(iteration.thread).by_command[index as usize].failed,
+        1,
+    );
+    reply.error(text);
+}
+
+fn try_exec<'k>(
+    engine: &'k Engine,
+    global: &mut Option<SharedGuard<'k>>,
+    iteration: &mut Iteration<'_>,
+    session: &mut Session,
+    transaction: &Transaction,
+    reply: &mut Reply,
+) -> Result<Ran, Refusal> {
+    let (plan, reach) = plan(engine, iteration.hashes, &transaction.queue);
+    let is_cluster = engine.mode().intersects(Mode::CLUSTER) && !session.is_primary;
+    if is_cluster && iteration.hashes.windows(2).any(|pair| pair[0].slot() != pair[1].slot()) {
+        return Err(crate::exec::redirect::cross_slot().into());
     }
-
-    fn try_exec<'k>(
-        &'k self,
-        global: &mut Option<SharedGuard<'k>>,
-        iteration: &mut Iteration<'_>,
-        session: &mut Session,
-        transaction: &Transaction,
-        reply: &mut Reply,
-    ) -> Result<Ran, Refusal> {
-        let (plan, reach) = self.plan(iteration.hashes, &transaction.queue);
-        let is_cluster = self.mode().intersects(Mode::CLUSTER) && !session.is_primary;
-        if is_cluster && iteration.hashes.windows(2).any(|pair| pair[0].slot() != pair[1].slot()) {
-            return Err(crate::exec::redirect::cross_slot().into());
-        }
-        self.keyspace.prefetch_keys(iteration.hashes);
-        let locks = if reach == Reach::Everything {
-            let needs = (Keys::None, transaction.flags(), true);
-            let alone = self.be_alone(global, iteration, session, needs).map_err(aborted)?;
-            Locks::All(AllSlots::new(alone))
-        } else {
-            let global = global.get_or_insert_with(|| self.keyspace.enter(iteration.thread));
-            lock_slots(global, iteration, session)?
-        };
-        let mode = self.mode();
-        let mut db = self.db(iteration, session, mode, locks, transaction.flags());
-        if mode.intersects(GUARDED)
-            && !session.is_primary
-            && let Some(fail) = self.redirect_plan(&mut db, iteration, session, transaction, &plan)
-        {
-            return Err(fail.into());
-        }
-        if db.has_watched_change(session) {
-            db.unwatch_all(session);
-            reply.null_array();
-            *global = give_back(db, iteration).or(global.take());
-            return Ok(Ran::default());
-        }
-        let _iteration = self.admit_scripts(&mut db, session, transaction).map_err(Fail::from)?;
-        let (outcome, has_changed, mut after) =
-            self.run_whole(&mut db, iteration, session, plan, reply, mode);
-        db.index = session.db;
-        let gaps = std::mem::take(&mut after.gaps);
-        let left = self.serve_after(
-            &mut db,
-            iteration,
-            session,
-            reply.protocol,
-            has_changed,
-            Some(Box::new(after)),
-        );
-        if self.log.is_active() {
-            session.last_write = self.log.offset();
-        }
-        self.note_dependence(&mut db.locks, session, transaction.flags(), has_changed);
-        if iteration.config.cluster.slot_stats_enabled.is_on() {
-            // In a cluster all keys are in one slot.
-            session.metered.slot = iteration.hashes.first().map(|hash| hash.slot());
-        }
-        if let Some(alone) = db.unlock() {
-            *global = Some(alone.share(iteration.thread));
-        }
-        if let Some(left) = left {
-            let global = global.get_or_insert_with(|| self.keyspace.enter(iteration.thread));
-            self.serve_left(global, iteration, left);
-        }
-        Ok(Ran { outcome: outcome.map_err(Fail::from)?, gaps })
+    engine.keyspace.prefetch_keys(iteration.hashes);
+    let locks = if reach == Reach::Everything {
+        let needs = (Keys::None, transaction.flags(), true);
+        let alone = engine.be_alone(global, iteration, session, needs).map_err(aborted)?;
+        Locks::All(AllSlots::new(alone))
+    } else {
+        let global = global.get_or_insert_with(|| engine.keyspace.enter(iteration.thread));
+        lock_slots(global, iteration, session)?
+    };
+    let mode = engine.mode();
+    let mut db = engine.db(iteration, session, mode, locks, transaction.flags());
+    if mode.intersects(GUARDED)
+        && !session.is_primary
+        && let Some(fail) = redirect_plan(engine, &mut db, iteration, session, transaction, &plan)
+    {
+        return Err(fail.into());
     }
-
-    /// Runs the commands, and appends their writes to the log. An obstacle rolls them back instead.
-    fn run_whole<'w>(
-        &self,
-        db: &mut Db<'w, '_>,
-        iteration: &'w Iteration<'_>,
-        session: &mut Session,
-        plan: Vec<Planned<'_>>,
-        reply: &mut Reply,
-        mode: Mode,
-    ) -> (Result<Outcome, Busy>, bool, After) {
-        let (start, savepoint) = (reply.buf.len(), Savepoint::of(session));
-        if session.undo.is_none() {
-            db.unwatch_all(session);
-        }
-        let (outcome, has_changed, mut after) =
-            self.run_plan(db, iteration, session, plan, reply, mode);
-        if outcome.is_err() {
-            reply.buf.truncate(start);
-            self.roll_back(db, session, savepoint, &mut after);
-        } else if let Some(undo) = session.undo.take() {
-            undo.commit(self);
-            db.unwatch_all(session);
-        }
-        if let Some(mut batch) = db.batch.take() {
-            batch.append_to(&self.log);
-        }
-        (outcome, has_changed, after)
+    if db.has_watched_change(session) {
+        db.unwatch_all(session);
+        reply.null_array();
+        *global = give_back(db, iteration).or(global.take());
+        return Ok(Ran::default());
     }
-
-    /// In cluster mode: the redirection or refusal of a transaction whose slot is not served here.
-    fn redirect_plan(
-        &self,
-        db: &mut Db<'_, '_>,
-        iteration: &Iteration<'_>,
-        session: &Session,
-        transaction: &Transaction,
-        plan: &[Planned<'_>],
-    ) -> Option<Fail> {
-        let calls: Vec<Call<'_>> = plan
-            .iter()
-            .map(|(queued, keys)| Call {
-                command: queued.command,
-                args: queued.args(),
-                hashes: keys.clone().map_or(&[], |keys| &iteration.hashes[keys]),
-                holds: Holds::Await,
-            })
-            .collect();
-        self.redirect_all(db, session, || transaction.flags(), &calls)
+    let _iteration =
+        scripts::admit_scripts(engine, &mut db, session, transaction).map_err(Fail::from)?;
+    let (outcome, has_changed, mut after) =
+        run_whole(engine, &mut db, iteration, session, plan, reply, mode);
+    db.index = session.db;
+    let gaps = std::mem::take(&mut after.gaps);
+    let left = engine.serve_after(
+        &mut db,
+        iteration,
+        session,
+        reply.protocol,
+        has_changed,
+        Some(Box::new(after)),
+    );
+    if engine.log.is_active() {
+        session.last_write = engine.log.offset();
     }
-
-    /// Finds the places of all keys, and what has to be locked for all commands together.
-    fn plan<'q>(
-        &self,
-        hashes: &mut Vec<KeyHash>,
-        queue: &'q [Queued],
-    ) -> (Vec<Planned<'q>>, Reach) {
-        hashes.clear();
-        let mut reach = Reach::Keys;
-        let plan = queue
-            .iter()
-            .map(|queued| {
-                let args = queued.args();
-                let start = hashes.len();
-                let found = match (queued.command.keys, queued.first) {
-                    (Keys::Range { first, last, .. }, Some(hash))
-                        if usize::try_from(last) == Ok(first) =>
-                    {
-                        hashes.push(hash);
-                        Ok(())
-                    }
-                    (keys, _) => keys.positions(args).map(|positions| {
-                        let locate = |at| self.keyspace.locate(args.at(at));
-                        hashes.extend(positions.into_iter().map(locate));
-                    }),
-                };
-                let keys = found.map(|()| start..hashes.len());
-                let is_keyless = keys.as_ref().is_ok_and(Range::is_empty);
-                if self.needs_global(queued, is_keyless) {
-                    reach = Reach::Everything;
-                }
-                (queued, keys)
-            })
-            .collect();
-        (plan, reach)
+    engine.note_dependence(&mut db.locks, session, transaction.flags(), has_changed);
+    if iteration.config.cluster.slot_stats_enabled.is_on() {
+        // In a cluster all keys are in one slot.
+        session.metered.slot = iteration.hashes.first().map(|hash| hash.slot());
     }
-
-    /// Whether a command may lock any slot.
-    fn needs_global(&self, queued: &Queued, is_keyless: bool) -> bool {
-        self.runs_alone(queued.command, queued.args())
-            || is_keyless && !matches!(queued.command.group, Group::Connection | Group::PubSub)
+    if let Some(alone) = db.unlock() {
+        *global = Some(alone.share(iteration.thread));
     }
-
-    /// Unlocks the slots for a command that may lock any. Gives `keys` back.
-    ///
-    /// # Errors
-    /// If a slow script before this command has let other threads in, and one of them stays.
-    fn open_global(
-        &self,
-        db: &mut Db<'_, '_>,
-        queued: &Queued,
-        keys: Range<usize>,
-    ) -> Result<Range<usize>, Fail> {
-        let Locks::All(slots) = &mut db.locks else { return Ok(keys) };
-        let needs_global = || {
-            self.needs_global(queued, keys.is_empty())
-                || queued.command.flags.contains(Flags::WALKS)
-        };
-        if !queued.command.role.is_script() && needs_global() {
-            if !(0..TRIES_TO_BE_ALONE).any(|_| slots.be_alone_again(db.thread).is_ok()) {
-                return Err(Fail::text(
-                    "BUSY Another script has begun during this transaction's slow script",
-                ));
-            }
-            slots.global();
-        }
-        Ok(keys)
+    if let Some(left) = left {
+        let global = global.get_or_insert_with(|| engine.keyspace.enter(iteration.thread));
+        engine.serve_left(global, iteration, left);
     }
+    Ok(Ran { outcome: outcome.map_err(Fail::from)?, gaps })
+}
 
-    /// Whether the client's user may still run a command that was allowed when it was queued.
-    /// `own_name` is that of EXEC, as the client's last command.
-    fn check_queued(
-        &self,
-        session: &Session,
-        iteration: &Iteration<'_>,
-        queued: &Queued,
-        own_name: usize,
-    ) -> Result<(), Fail> {
-        if !self.mode().intersects(Mode::RESTRICTED) {
-            return Ok(());
-        }
-        let (command, args) = (queued.command, queued.args());
-        self.check_access(session, (command, queued.index), args).map_err(|denied| {
-            session.info.activity.last_command.store(own_name, Relaxed);
-            let call = DeniedCall { command, args, context: Context::Multi, now: iteration.now };
-            self.note_denied(session, self.stats.thread(iteration.thread), denied, call);
-            denied.since_queued()
+/// Runs the commands, and appends their writes to the log. An obstacle rolls them back instead.
+fn run_whole<'w>(
+    engine: &Engine,
+    db: &mut Db<'w, '_>,
+    iteration: &'w Iteration<'_>,
+    session: &mut Session,
+    plan: Vec<Planned<'_>>,
+    reply: &mut Reply,
+    mode: Mode,
+) -> (Result<Outcome, Busy>, bool, After) {
+    let (start, savepoint) = (reply.buf.len(), Savepoint::of(session));
+    if session.undo.is_none() {
+        db.unwatch_all(session);
+    }
+    let (outcome, has_changed, mut after) =
+        run_plan(engine, db, iteration, session, plan, reply, mode);
+    if outcome.is_err() {
+        reply.buf.truncate(start);
+        scripts::roll_back(engine, db, session, savepoint, &mut after);
+    } else if let Some(undo) = session.undo.take() {
+        undo.commit(engine);
+        db.unwatch_all(session);
+    }
+    if let Some(mut batch) = db.batch.take() {
+        batch.append_to(&engine.log);
+    }
+    (outcome, has_changed, after)
+}
+
+/// In cluster mode: the redirection or refusal of a transaction whose slot is not served here.
+fn redirect_plan(
+    engine: &Engine,
+    db: &mut Db<'_, '_>,
+    iteration: &Iteration<'_>,
+    session: &Session,
+    transaction: &Transaction,
+    plan: &[Planned<'_>],
+) -> Option<Fail> {
+    let calls: Vec<Call<'_>> = plan
+        .iter()
+        .map(|(queued, keys)| Call {
+            command: queued.command,
+            args: queued.args(),
+            hashes: keys.clone().map_or(&[], |keys| &iteration.hashes[keys]),
+            holds: Holds::Await,
         })
-    }
+        .collect();
+    engine.redirect_all(db, session, || transaction.flags(), &calls)
+}
 
-    /// Notes how long a command has taken, since the counter was at `before`; gives where it is
-    /// now. `reply`: bytes of the reply.
-    fn time_queued(
-        &self,
-        iteration: &Iteration<'_>,
-        session: &Session,
-        queued: &Queued,
-        before: u64,
-        reply: usize,
-    ) -> u64 {
-        let now = (iteration.hooks.stopwatch.ticks)();
-        if !iteration.hooks.stopwatch.is_running() {
-            return now;
-        }
-        let (index, args) = (queued.index, queued.args());
-        let call = FinishedCall {
-            index,
-            args,
-            nanos: iteration.hooks.stopwatch.nanos(before, now),
-            request: args.bytes(),
-            reply,
-            is_nested: false,
-        };
-        self.note_call(&session.info, iteration.context(self), &call);
-        now
-    }
-
-    /// Runs the commands one after another under the locks of all of them. Only commands under an
-    /// undo log stop at an obstacle.
-    fn run_plan<'w>(
-        &self,
-        db: &mut Db<'w, '_>,
-        iteration: &'w Iteration<'_>,
-        session: &mut Session,
-        plan: Vec<Planned<'_>>,
-        reply: &mut Reply,
-        mode: Mode,
-    ) -> (Result<Outcome, Busy>, bool, After) {
-        let (mut outcome, mut has_changed, mut all) = (Outcome::Next, false, After::default());
-        db.batch = Some(Box::default());
-        let is_heard = session.reply_mode == ReplyMode::On;
-        let own_name = session.info.activity.last_command.load(Relaxed);
-        reply.array(plan.len());
-        let mut before = (iteration.hooks.stopwatch.ticks)();
-        let (count, mut plan) = (plan.len(), plan.into_iter());
-        let (mut edits, mut broadcasts) = (None, None);
-        while let Some((queued, keys)) = plan.next() {
-            let (start, position) = (reply.buf.len(), count - plan.len() - 1);
-            let allowed = self.check_queued(session, iteration, queued, own_name);
-            let keys = match allowed.and(keys).and_then(|keys| self.open_global(db, queued, keys)) {
-                Ok(keys) => keys,
-                Err(fail) => {
-                    self.stats.count_error(iteration.thread, fail.to_string().as_bytes());
-                    reply.error(fail.to_string());
-                    session.note_exec_reply(position, queued.args(), &reply.buf[start..]);
-                    continue;
+/// Finds the places of all keys, and what has to be locked for all commands together.
+fn plan<'q>(
+    engine: &Engine,
+    hashes: &mut Vec<KeyHash>,
+    queue: &'q [Queued],
+) -> (Vec<Planned<'q>>, Reach) {
+    hashes.clear();
+    let mut reach = Reach::Keys;
+    let plan = queue
+        .iter()
+        .map(|queued| {
+            let args = queued.args();
+            let start = hashes.len();
+            let found = match (queued.command.keys, queued.first) {
+                (Keys::Range { first, last, .. }, Some(hash))
+                    if usize::try_from(last) == Ok(first) =>
+                {
+                    hashes.push(hash);
+                    Ok(())
                 }
+                (keys, _) => keys.positions(args).map(|positions| {
+                    let locate = |at| engine.keyspace.locate(args.at(at));
+                    hashes.extend(positions.into_iter().map(locate));
+                }),
             };
-            SlotEdits::before(&mut edits, self.host(), queued.command);
-            Broadcasts::before(&mut broadcasts, self, queued.command);
-            let entry = (queued.command, queued.index);
-            let hashes = &iteration.hashes[keys];
-            db.hashes = Hashes::Found(hashes);
-            (db.index, db.touch) = (session.db, !session.no_touch);
-            let may_wait = match self.cover_queued(db, session, queued) {
-                Ok(may_wait) => may_wait,
-                Err(busy) => return (Err(busy), false, all),
-            };
-            let context = iteration.context(self);
-            let called = self.call(db, context, session, entry, queued.args(), reply, may_wait);
-            before = self.time_queued(iteration, session, queued, before, reply.buf.len() - start);
-            match called.outcome {
-                Outcome::Close => outcome = Outcome::Close,
-                Outcome::Wait(Park::Locked(busy)) if may_wait => return (Err(busy), false, all),
-                Outcome::Wait(_) | Outcome::Replication | Outcome::Next => {}
-                Outcome::Foreign => unreachable!("no such command is queued"),
+            let keys = found.map(|()| start..hashes.len());
+            let is_keyless = keys.as_ref().is_ok_and(Range::is_empty);
+            if needs_global(engine, queued, is_keyless) {
+                reach = Reach::Everything;
             }
-            session.note_exec_reply(position, queued.args(), &reply.buf[start..]);
-            ensure_reply(&called, reply, start);
-            if !all.gaps.is_empty() {
-                describe_later(&mut all.gaps, session, (queued, plan.as_slice()), reply, start);
-            }
-            if called.has_changed && mode.intersects(Mode::REPLICA) && !session.is_primary {
-                self.note_replica_keys(db, queued.command, queued.args());
-            }
-            has_changed |= called.has_changed;
-            called.after.into_iter().for_each(|after| all.add(*after));
-            for hash in hashes {
-                self.settle_slot(db, hash.slot(), called.has_changed, &mut all.ready);
-            }
+            (queued, keys)
+        })
+        .collect();
+    (plan, reach)
+}
+
+/// Whether a command may lock any slot.
+fn needs_global(engine: &Engine, queued: &Queued, is_keyless: bool) -> bool {
+    engine.runs_alone(queued.command, queued.args())
+        || is_keyless && !matches!(queued.command.group, Group::Connection | Group::PubSub)
+}
+
+/// Unlocks the slots for a command that may lock any. Gives `keys` back.
+///
+/// # Errors
+/// If a slow script before this command has let other threads in, and one of them stays.
+fn open_global(
+    engine: &Engine,
+    db: &mut Db<'_, '_>,
+    queued: &Queued,
+    keys: Range<usize>,
+) -> Result<Range<usize>, Fail> {
+    let Locks::All(slots) = &mut db.locks else { return Ok(keys) };
+    let needs_global = || {
+        needs_global(engine, queued, keys.is_empty()) || queued.command.flags.contains(Flags::WALKS)
+    };
+    if !queued.command.role.is_script() && needs_global() {
+        if !(0..TRIES_TO_BE_ALONE).any(|_| slots.be_alone_again(db.thread).is_ok()) {
+            return Err(Fail::text(
+                "BUSY Another script has begun during this transaction's slow script",
+            ));
         }
-        if is_heard {
-            // CLIENT REPLY OFF or SKIP holds for what follows EXEC.
-            session.keep_reply(reply);
-        }
-        (Ok(outcome), has_changed, all)
+        slots.global();
     }
+    Ok(keys)
+}
+
+/// Whether the client's user may still run a command that was allowed when it was queued.
+/// `own_name` is that of EXEC, as the client's last command.
+fn check_queued(
+    engine: &Engine,
+    session: &Session,
+    iteration: &Iteration<'_>,
+    queued: &Queued,
+    own_name: usize,
+) -> Result<(), Fail> {
+    if !engine.mode().intersects(Mode::RESTRICTED) {
+        return Ok(());
+    }
+    let (command, args) = (queued.command, queued.args());
+    access::check_access(engine, session, (command, queued.index), args).map_err(|denied| {
+        session.info.activity.last_command.store(own_name, Relaxed);
+        let call = DeniedCall { command, args, context: Context::Multi, now: iteration.now };
+        access::note_denied(engine, session, engine.stats.thread(iteration.thread), denied, call);
+        denied.since_queued()
+    })
+}
+
+/// Notes how long a command has taken, since the counter was at `before`; gives where it is
+/// now. `reply`: bytes of the reply.
+fn time_queued(
+    engine: &Engine,
+    iteration: &Iteration<'_>,
+    session: &Session,
+    queued: &Queued,
+    before: u64,
+    reply: usize,
+) -> u64 {
+    let now = (iteration.hooks.stopwatch.ticks)();
+    if !iteration.hooks.stopwatch.is_running() {
+        return now;
+    }
+    let (index, args) = (queued.index, queued.args());
+    let call = FinishedCall {
+        index,
+        args,
+        nanos: iteration.hooks.stopwatch.nanos(before, now),
+        request: args.bytes(),
+        reply,
+        is_nested: false,
+    };
+    engine.note_call(&session.info, iteration.context(engine), &call);
+    now
+}
+
+/// Runs the commands one after another under the locks of all of them. Only commands under an
+/// undo log stop at an obstacle.
+fn run_plan<'w>(
+    engine: &Engine,
+    db: &mut Db<'w, '_>,
+    iteration: &'w Iteration<'_>,
+    session: &mut Session,
+    plan: Vec<Planned<'_>>,
+    reply: &mut Reply,
+    mode: Mode,
+) -> (Result<Outcome, Busy>, bool, After) {
+    let (mut outcome, mut has_changed, mut all) = (Outcome::Next, false, After::default());
+    db.batch = Some(Box::default());
+    let is_heard = session.reply_mode == ReplyMode::On;
+    let own_name = session.info.activity.last_command.load(Relaxed);
+    reply.array(plan.len());
+    let mut before = (iteration.hooks.stopwatch.ticks)();
+    let (count, mut plan) = (plan.len(), plan.into_iter());
+    let (mut edits, mut broadcasts) = (None, None);
+    while let Some((queued, keys)) = plan.next() {
+        let (start, position) = (reply.buf.len(), count - plan.len() - 1);
+        let allowed = check_queued(engine, session, iteration, queued, own_name);
+        let keys = match allowed.and(keys).and_then(|keys| open_global(engine, db, queued, keys)) {
+            Ok(keys) => keys,
+            Err(fail) => {
+                engine.stats.count_error(iteration.thread, fail.to_string().as_bytes());
+                reply.error(fail.to_string());
+                session.note_exec_reply(position, queued.args(), &reply.buf[start..]);
+                continue;
+            }
+        };
+        SlotEdits::before(&mut edits, engine.host(), queued.command);
+        Broadcasts::before(&mut broadcasts, engine, queued.command);
+        let entry = (queued.command, queued.index);
+        let hashes = &iteration.hashes[keys];
+        db.hashes = Hashes::Found(hashes);
+        (db.index, db.touch) = (session.db, !session.no_touch);
+        let may_wait = match scripts::cover_queued(engine, db, session, queued) {
+            Ok(may_wait) => may_wait,
+            Err(busy) => return (Err(busy), false, all),
+        };
+        let context = iteration.context(engine);
+        let called = engine.call(db, context, session, entry, queued.args(), reply, may_wait);
+        before = time_queued(engine, iteration, session, queued, before, reply.buf.len() - start);
+        match called.outcome {
+            Outcome::Close => outcome = Outcome::Close,
+            Outcome::Wait(Park::Locked(busy)) if may_wait => return (Err(busy), false, all),
+            Outcome::Wait(_) | Outcome::Replication | Outcome::Next => {}
+            Outcome::Foreign => unreachable!("no such command is queued"),
+        }
+        session.note_exec_reply(position, queued.args(), &reply.buf[start..]);
+        ensure_reply(&called, reply, start);
+        if !all.gaps.is_empty() {
+            describe_later(&mut all.gaps, session, (queued, plan.as_slice()), reply, start);
+        }
+        if called.has_changed && mode.intersects(Mode::REPLICA) && !session.is_primary {
+            engine.keys.replica.note_write(db, queued.command, queued.args());
+        }
+        has_changed |= called.has_changed;
+        called.after.into_iter().for_each(|after| all.add(*after));
+        for hash in hashes {
+            engine.settle_slot(db, hash.slot(), called.has_changed, &mut all.ready);
+        }
+    }
+    if is_heard {
+        // CLIENT REPLY OFF or SKIP holds for what follows EXEC.
+        session.keep_reply(reply);
+    }
+    (Ok(outcome), has_changed, all)
 }
 
 /// EXEC has announced a reply to each command. One that gives none goes on elsewhere with nobody

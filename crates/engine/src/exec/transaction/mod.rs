@@ -14,7 +14,7 @@
 
 mod broadcasts;
 mod exec;
-mod queue;
+pub(crate) mod queue;
 mod scripts;
 mod slot_edits;
 mod watch;

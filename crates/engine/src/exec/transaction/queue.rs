@@ -1,6 +1,7 @@
 //! Between MULTI and EXEC: commands are checked and kept.
 
-use super::Transaction;
+use super::{Transaction, exec};
+use crate::client::acl::access;
 use crate::exec::execute::{Prepared, Refusal};
 use crate::exec::redirect::Holds;
 use crate::observe::monitor::Origin;
@@ -42,92 +43,90 @@ impl Session {
     }
 }
 
-impl Engine {
-    /// A command between MULTI and EXEC, EXEC and DISCARD included.
-    #[cold]
-    // the pieces of one iteration, all borrowed from different owners
-    #[allow(clippy::too_many_arguments)]
-    pub(crate) fn in_transaction<'k>(
-        &'k self,
-        global: &mut Option<SharedGuard<'k>>,
-        iteration: &mut Iteration<'_>,
-        session: &mut Session,
-        prepared: Prepared,
-        command: &'static Command,
-        args: Args<'_>,
-        reply: &mut Reply,
-    ) -> Outcome {
-        let index = Some(prepared.index);
-        match command.role {
-            Role::Exec => {
-                let outcome = self.exec(global, iteration, session, prepared.index, reply);
-                if self.mode().intersects(Mode::MONITORED) && session.transaction.is_none() {
-                    self.show_to_monitors(session, command, args, (Origin::Client, iteration.now));
-                }
-                return outcome;
+/// A command between MULTI and EXEC, EXEC and DISCARD included.
+#[cold]
+// the pieces of one iteration, all borrowed from different owners
+#[allow(clippy::too_many_arguments)]
+pub(crate) fn in_transaction<'k>(
+    engine: &'k Engine,
+    global: &mut Option<SharedGuard<'k>>,
+    iteration: &mut Iteration<'_>,
+    session: &mut Session,
+    prepared: Prepared,
+    command: &'static Command,
+    args: Args<'_>,
+    reply: &mut Reply,
+) -> Outcome {
+    let index = Some(prepared.index);
+    match command.role {
+        Role::Exec => {
+            let outcome = exec::exec(engine, global, iteration, session, prepared.index, reply);
+            if engine.mode().intersects(Mode::MONITORED) && session.transaction.is_none() {
+                engine.show_to_monitors(session, command, args, (Origin::Client, iteration.now));
             }
-            Role::Discard => {
-                session.set_transaction(None);
-                self.unwatch_all(
-                    global.get_or_insert_with(|| self.keyspace.enter(iteration.thread)),
-                    session,
-                );
-                reply.ok();
-                if self.mode().intersects(Mode::MONITORED) {
-                    self.show_to_monitors(session, command, args, (Origin::Client, iteration.now));
-                }
-                return Outcome::Next;
+            return outcome;
+        }
+        Role::Discard => {
+            session.set_transaction(None);
+            engine.unwatch_all(
+                global.get_or_insert_with(|| engine.keyspace.enter(iteration.thread)),
+                session,
+            );
+            reply.ok();
+            if engine.mode().intersects(Mode::MONITORED) {
+                engine.show_to_monitors(session, command, args, (Origin::Client, iteration.now));
             }
-            _ if is_barred(command) => {
-                let fail = Fail::text("ERR Command not allowed inside a transaction");
-                return self.refuse(session, reply, iteration, index, fail);
-            }
-            _ => {}
+            return Outcome::Next;
         }
-        if self.mode().intersects(Mode::CLUSTER)
-            && let Err(fail) = self.check_slots(global, iteration, session, prepared, command, args)
-        {
-            return match fail.into() {
-                Refusal::Wait(park) => Outcome::Wait(park),
-                Refusal::Fail(fail) => self.refuse(session, reply, iteration, index, fail),
-            };
+        _ if is_barred(command) => {
+            let fail = Fail::text("ERR Command not allowed inside a transaction");
+            return engine.refuse(session, reply, iteration, index, fail);
         }
-        let flags = self.flags_of(command, args);
-        let selected =
-            (command.role == Role::Select).then(|| self.selected(session).named(args.at(1)));
-        if let Some(transaction) = &mut session.transaction {
-            transaction.selected = selected.flatten().or(transaction.selected);
-            transaction.push(command, prepared, args, flags);
-        }
-        session.note_queue();
-        reply.simple("QUEUED");
-        Outcome::Next
+        _ => {}
     }
+    if engine.mode().intersects(Mode::CLUSTER)
+        && let Err(fail) = check_slots(engine, global, iteration, session, prepared, command, args)
+    {
+        return match fail.into() {
+            Refusal::Wait(park) => Outcome::Wait(park),
+            Refusal::Fail(fail) => engine.refuse(session, reply, iteration, index, fail),
+        };
+    }
+    let flags = engine.flags_of(command, args);
+    let selected =
+        (command.role == Role::Select).then(|| access::selected(engine, session).named(args.at(1)));
+    if let Some(transaction) = &mut session.transaction {
+        transaction.selected = selected.flatten().or(transaction.selected);
+        transaction.push(command, prepared, args, flags);
+    }
+    session.note_queue();
+    reply.simple("QUEUED");
+    Outcome::Next
+}
 
-    /// In cluster mode: fails if the command's keys are not served here just now. EXEC looks again.
-    pub(crate) fn check_slots<'k>(
-        &'k self,
-        global: &mut Option<SharedGuard<'k>>,
-        iteration: &mut Iteration<'_>,
-        session: &Session,
-        prepared: Prepared,
-        command: &'static Command,
-        args: Args<'_>,
-    ) -> Result<(), Fail> {
-        if command.keys.positions(args).is_err() {
-            // The error itself belongs to the command's own reply.
-            return Ok(());
-        }
-        let locks = self.lock(global, iteration, session, prepared.first, command, args)?;
-        let mut db = self.db(iteration, session, self.mode(), locks, command.flags);
-        // Behind a SELECT only EXEC can tell whether the keys of a slot on the move are here.
-        if session.transaction.as_ref().is_some_and(|transaction| transaction.selected.is_some())
-            && let Some(slot) = db.hashes.first().map(|hash| hash.slot())
-            && let SlotState::Migrating { .. } | SlotState::Importing { .. } =
-                db.locks.guard(slot).state()
-        {
-            return Ok(());
-        }
-        self.redirect(&mut db, session, command, args, Holds::Await).map_or(Ok(()), Err)
+/// In cluster mode: fails if the command's keys are not served here just now. EXEC looks again.
+pub(crate) fn check_slots<'k>(
+    engine: &'k Engine,
+    global: &mut Option<SharedGuard<'k>>,
+    iteration: &mut Iteration<'_>,
+    session: &Session,
+    prepared: Prepared,
+    command: &'static Command,
+    args: Args<'_>,
+) -> Result<(), Fail> {
+    if command.keys.positions(args).is_err() {
+        // The error itself belongs to the command's own reply.
+        return Ok(());
     }
+    let locks = engine.lock(global, iteration, session, prepared.first, command, args)?;
+    let mut db = engine.db(iteration, session, engine.mode(), locks, command.flags);
+    // Behind a SELECT only EXEC can tell whether the keys of a slot on the move are here.
+    if session.transaction.as_ref().is_some_and(|transaction| transaction.selected.is_some())
+        && let Some(slot) = db.hashes.first().map(|hash| hash.slot())
+        && let SlotState::Migrating { .. } | SlotState::Importing { .. } =
+            db.locks.guard(slot).state()
+    {
+        return Ok(());
+    }
+    engine.redirect(&mut db, session, command, args, Holds::Await).map_or(Ok(()), Err)
 }

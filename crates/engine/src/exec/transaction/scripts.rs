@@ -6,7 +6,7 @@
 
 use super::{Queued, Transaction};
 use crate::keys::db::Locks;
-use crate::script::{Reach, ReachingGuard, UndoLog};
+use crate::script::{Reach, ReachingGuard, UndoLog, reach};
 use crate::table::command::{ChannelUse, Flags, Group, Keys, Role};
 use crate::wait::blocking::After;
 use crate::{Db, Engine, Session};
@@ -41,73 +41,71 @@ impl Queued {
     }
 }
 
-impl Engine {
-    /// Takes the write token, or gives the session an undo log, if a script of the transaction
-    /// needs that.
-    ///
-    /// # Errors
-    /// The obstacle. EXEC runs again later.
-    pub(super) fn admit_scripts(
-        &self,
-        db: &mut Db<'_, '_>,
-        session: &mut Session,
-        transaction: &Transaction,
-    ) -> Result<Option<ReachingGuard<'_>>, Busy> {
-        let scripts = transaction.queue.iter().filter(|queued| queued.command.role.is_script());
-        let reach_of = |queued: &Queued| match db.locks {
-            Locks::All(_) => Reach::Everything,
-            _ => self.script_reach(queued.command, queued.args()),
-        };
-        let reach = scripts.map(reach_of).max().unwrap_or(Reach::Declared);
-        if reach == Reach::Declared || session.is_primary {
-            return Ok(None);
-        }
-        let slot = db.hashes.first().map(|hash| hash.slot());
-        self.admit_reach(reach, db, slot).or_else(|busy| {
-            if reach != Reach::Unknown || !transaction.queue.iter().all(Queued::can_be_undone) {
-                return Err(busy);
-            }
-            session.undo = Some(UndoLog::begin(self, db, session).ok_or(busy)?);
-            Ok(None)
-        })
+/// Takes the write token, or gives the session an undo log, if a script of the transaction
+/// needs that.
+///
+/// # Errors
+/// The obstacle. EXEC runs again later.
+pub(super) fn admit_scripts<'e>(
+    engine: &'e Engine,
+    db: &mut Db<'_, '_>,
+    session: &mut Session,
+    transaction: &Transaction,
+) -> Result<Option<ReachingGuard<'e>>, Busy> {
+    let scripts = transaction.queue.iter().filter(|queued| queued.command.role.is_script());
+    let reach_of = |queued: &Queued| match db.locks {
+        Locks::All(_) => Reach::Everything,
+        _ => reach::script_reach(engine, queued.command, queued.args()),
+    };
+    let reach = scripts.map(reach_of).max().unwrap_or(Reach::Declared);
+    if reach == Reach::Declared || session.is_primary {
+        return Ok(None);
     }
-
-    /// Prepares the undo log for a command, if there is one. True: the command may ask to wait.
-    ///
-    /// # Errors
-    /// The obstacle. The transaction must be rolled back.
-    #[inline]
-    pub(super) fn cover_queued(
-        &self,
-        db: &mut Db<'_, '_>,
-        session: &mut Session,
-        queued: &Queued,
-    ) -> Result<bool, Busy> {
-        let Some(undo) = &mut session.undo else { return Ok(false) };
-        // A script covers its commands one by one.
-        let is_script = queued.command.role.is_script();
-        if is_script || undo.cover(self, db, queued.command, queued.args()) {
-            return Ok(is_script);
+    let slot = db.hashes.first().map(|hash| hash.slot());
+    reach::admit_reach(engine, reach, db, slot).or_else(|busy| {
+        if reach != Reach::Unknown || !transaction.queue.iter().all(Queued::can_be_undone) {
+            return Err(busy);
         }
-        Err(self.busy_token(db.hashes.first().map(|hash| hash.slot())))
+        session.undo = Some(UndoLog::begin(engine, db, session).ok_or(busy)?);
+        Ok(None)
+    })
+}
+
+/// Prepares the undo log for a command, if there is one. True: the command may ask to wait.
+///
+/// # Errors
+/// The obstacle. The transaction must be rolled back.
+#[inline]
+pub(super) fn cover_queued(
+    engine: &Engine,
+    db: &mut Db<'_, '_>,
+    session: &mut Session,
+    queued: &Queued,
+) -> Result<bool, Busy> {
+    let Some(undo) = &mut session.undo else { return Ok(false) };
+    // A script covers its commands one by one.
+    let is_script = queued.command.role.is_script();
+    if is_script || undo.cover(engine, db, queued.command, queued.args()) {
+        return Ok(is_script);
     }
+    Err(reach::busy_token(engine, db.hashes.first().map(|hash| hash.slot())))
+}
 
-    /// Undoes the commands that have run. The client still watches its keys.
-    #[cold]
-    pub(super) fn roll_back(
-        &self,
-        db: &mut Db<'_, '_>,
-        session: &mut Session,
-        savepoint: Savepoint,
-        after: &mut After,
-    ) {
-        let undo = session.undo.take().expect("only commands under an undo log are stopped");
-        undo.roll_back(db, session);
-        (session.db, session.lacks_memory) = (savepoint.db, savepoint.lacks_memory);
-        session.is_shown_to_monitors = false;
-        for (key, watched) in &mut session.watched {
-            self.settle_slot(db, key.hash.slot(), false, &mut after.ready);
-            *watched = watched.renewed(db.locks.guard(key.hash.slot()), key, db.now);
-        }
+/// Undoes the commands that have run. The client still watches its keys.
+#[cold]
+pub(super) fn roll_back(
+    engine: &Engine,
+    db: &mut Db<'_, '_>,
+    session: &mut Session,
+    savepoint: Savepoint,
+    after: &mut After,
+) {
+    let undo = session.undo.take().expect("only commands under an undo log are stopped");
+    undo.roll_back(db, session);
+    (session.db, session.lacks_memory) = (savepoint.db, savepoint.lacks_memory);
+    session.is_shown_to_monitors = false;
+    for (key, watched) in &mut session.watched {
+        engine.settle_slot(db, key.hash.slot(), false, &mut after.ready);
+        *watched = watched.renewed(db.locks.guard(key.hash.slot()), key, db.now);
     }
 }

@@ -1,6 +1,6 @@
 //! `maxmemory`: eviction when memory is short.
 //!
-//! Each thread asks once for a batch of commands how much memory is used ([`Engine::make_room`]),
+//! Each thread asks once for a batch of commands how much memory is used ([`make_room`]),
 //! and notes how much it may take itself before it has to ask again: its share of what is left. So
 //! a command that may need memory costs one look at the thread's own counter. When too much is
 //! used, keys are evicted then and there, before a slot is locked for the command, until enough is
@@ -18,6 +18,7 @@
 
 mod pool;
 
+use super::expire;
 use crate::client::memory::client_memory_limit;
 use crate::keys::db::deletion;
 use crate::push::events::{EventClass, Notifier};
@@ -135,215 +136,213 @@ enum Usage {
     Over(u64),
 }
 
-impl Engine {
-    /// Sees to it that no more memory is used than `maxmemory`. To be called before a batch of
-    /// commands, and from time to time when there are none; without a limit it does nothing.
-    /// `thread` is the number of the calling thread, no slot is locked.
-    #[inline]
-    pub fn make_room(
-        &self,
-        global: &mut SharedGuard<'_>,
-        thread: usize,
-        now: Millis,
-        config: &Config,
-    ) -> Room {
-        match config.memory.maxmemory.0 {
-            0 => Room::Enough,
-            limit => self.make_room_below(limit, global, thread, now, config),
+/// Sees to it that no more memory is used than `maxmemory`. To be called before a batch of
+/// commands, and from time to time when there are none; without a limit it does nothing.
+/// `thread` is the number of the calling thread, no slot is locked.
+#[inline]
+pub fn make_room(
+    engine: &Engine,
+    global: &mut SharedGuard<'_>,
+    thread: usize,
+    now: Millis,
+    config: &Config,
+) -> Room {
+    match config.memory.maxmemory.0 {
+        0 => Room::Enough,
+        limit => make_room_below(engine, limit, global, thread, now, config),
+    }
+}
+
+fn make_room_below(
+    engine: &Engine,
+    limit: u64,
+    global: &mut SharedGuard<'_>,
+    thread: usize,
+    now: Millis,
+    config: &Config,
+) -> Room {
+    let own = engine.keys.eviction.thread(thread);
+    let (room, left) = match usage(engine, limit) {
+        Usage::Within(left) => (Room::Enough, left / engine.keys.eviction.threads.len() as u64),
+        Usage::Over(_) if !may_evict(engine, now, config) => (Room::Enough, u64::MAX),
+        // Only the source of an import may delete keys, but the limit still holds.
+        Usage::Over(_) if engine.mode().intersects(Mode::IMPORTS) => (Room::None, 0),
+        Usage::Over(excess) => {
+            let started = engine.host().clock_us();
+            let room = evict(engine, global, thread, now, config, excess);
+            let took = engine.host().clock_us().saturating_sub(started);
+            engine.observed.note_delay("eviction-cycle", took, config, now);
+            (room, 0)
         }
-    }
+    };
+    engine.keys.eviction.note(room, now);
+    let left = i64::try_from(left).unwrap_or(i64::MAX);
+    own.ceiling.store(taken_by_thread().saturating_add(left), Relaxed);
+    own.is_full.store(room == Room::None, Relaxed);
+    room
+}
 
-    fn make_room_below(
-        &self,
-        limit: u64,
-        global: &mut SharedGuard<'_>,
-        thread: usize,
-        now: Millis,
-        config: &Config,
-    ) -> Room {
-        let own = self.keys.eviction.thread(thread);
-        let (room, left) = match self.usage(limit) {
-            Usage::Within(left) => (Room::Enough, left / self.keys.eviction.threads.len() as u64),
-            Usage::Over(_) if !self.may_evict(now, config) => (Room::Enough, u64::MAX),
-            // Only the source of an import may delete keys, but the limit still holds.
-            Usage::Over(_) if self.mode().intersects(Mode::IMPORTS) => (Room::None, 0),
-            Usage::Over(excess) => {
-                let started = self.host().clock_us();
-                let room = self.evict(global, thread, now, config, excess);
-                let took = self.host().clock_us().saturating_sub(started);
-                self.note_delay("eviction-cycle", took, config, now);
-                (room, 0)
-            }
-        };
-        self.keys.eviction.note(room, now);
-        let left = i64::try_from(left).unwrap_or(i64::MAX);
-        own.ceiling.store(taken_by_thread().saturating_add(left), Relaxed);
-        own.is_full.store(room == Room::None, Relaxed);
-        room
+/// Whether a command may take memory, for which room is made if need be. For EXEC its commands
+/// decide.
+pub(crate) fn may_take_memory<'k>(
+    engine: &'k Engine,
+    global: &mut Option<SharedGuard<'k>>,
+    iteration: &Iteration<'_>,
+    session: &Session,
+    command: &Command,
+) -> bool {
+    let flags = match &session.transaction {
+        Some(transaction) if command.role == Role::Exec => transaction.flags(),
+        _ => command.flags,
+    };
+    let may_need_some = flags.contains(Flags::DENYOOM) || command.role.is_script();
+    if !may_need_some || session.is_primary {
+        return true;
     }
-
-    /// Whether a command may take memory, for which room is made if need be. For EXEC its commands
-    /// decide.
-    pub(crate) fn may_take_memory<'k>(
-        &'k self,
-        global: &mut Option<SharedGuard<'k>>,
-        iteration: &Iteration<'_>,
-        session: &Session,
-        command: &Command,
-    ) -> bool {
-        let flags = match &session.transaction {
-            Some(transaction) if command.role == Role::Exec => transaction.flags(),
-            _ => command.flags,
-        };
-        let may_need_some = flags.contains(Flags::DENYOOM) || command.role.is_script();
-        if !may_need_some || session.is_primary {
-            return true;
-        }
-        let own = self.keys.eviction.thread(iteration.thread);
-        if !own.is_full.load(Relaxed) && taken_by_thread() <= own.ceiling.load(Relaxed) {
-            return true;
-        }
-        let global = global.get_or_insert_with(|| self.keyspace.enter(iteration.thread));
-        self.make_room(global, iteration.thread, iteration.now, iteration.config) != Room::None
+    let own = engine.keys.eviction.thread(iteration.thread);
+    if !own.is_full.load(Relaxed) && taken_by_thread() <= own.ceiling.load(Relaxed) {
+        return true;
     }
+    let global = global.get_or_insert_with(|| engine.keyspace.enter(iteration.thread));
+    make_room(engine, global, iteration.thread, iteration.now, iteration.config) != Room::None
+}
 
-    fn usage(&self, limit: u64) -> Usage {
-        let used = used_memory() as u64;
-        if used <= limit {
-            return Usage::Within(limit - used);
-        }
-        // The memory that does not count is read before the memory in use: if it were freed in
-        // between, it would seem to count, and keys would be evicted for it.
-        let freed_later = self.keyspace.discards().pending_bytes().min(limit / FREED_LATER_PART);
-        let clients = self.clients.memory().saturating_sub(client_memory_limit(&self.config()));
-        let (others, before) =
-            ((self.push.pubsub.memory() + clients) as u64, self.uncounted_memory());
-        let used = used_memory() as u64;
-        // It is also read afterwards, since a large buffer may have been allocated in between.
-        let uncounted = others + before.max(self.uncounted_memory());
-        let counted = used.saturating_sub(freed_later + uncounted);
-        match counted.checked_sub(limit) {
-            None | Some(0) => Usage::Within(limit.saturating_sub(counted)),
-            Some(excess) => Usage::Over(excess),
-        }
+fn usage(engine: &Engine, limit: u64) -> Usage {
+    let used = used_memory() as u64;
+    if used <= limit {
+        return Usage::Within(limit - used);
     }
-
-    /// Bytes that `maxmemory` does not count: what the log keeps for the append-only file and for
-    /// replicas that are behind, what waits for the targets of slot migrations, and large values
-    /// that were deleted, and are kept for a snapshot.
-    pub(crate) fn uncounted_memory(&self) -> u64 {
-        let behind = self.log.bytes_beyond_backlog();
-        let exported = self.migration.slots.export_buffers.load(Relaxed);
-        behind + exported + self.keyspace.kept_for_snapshot()
+    // The memory that does not count is read before the memory in use: if it were freed in
+    // between, it would seem to count, and keys would be evicted for it.
+    let freed_later = engine.keyspace.discards().pending_bytes().min(limit / FREED_LATER_PART);
+    let clients = engine.clients.memory().saturating_sub(client_memory_limit(&engine.config()));
+    let (others, before) =
+        ((engine.push.pubsub.memory() + clients) as u64, uncounted_memory(engine));
+    let used = used_memory() as u64;
+    // It is also read afterwards, since a large buffer may have been allocated in between.
+    let uncounted = others + before.max(uncounted_memory(engine));
+    let counted = used.saturating_sub(freed_later + uncounted);
+    match counted.checked_sub(limit) {
+        None | Some(0) => Usage::Within(limit.saturating_sub(counted)),
+        Some(excess) => Usage::Over(excess),
     }
+}
 
-    /// Whether keys may be evicted now, or the matter is not this node's, or not this moment's.
-    fn may_evict(&self, now: Millis, config: &Config) -> bool {
-        let mode = self.mode();
-        let is_left_to_primary =
-            mode.intersects(Mode::REPLICA) && config.replication.replica_ignore_maxmemory;
-        let is_paused = mode.intersects(Mode::WRITES_PAUSED) || self.pause_end(now).is_some();
-        !(mode.intersects(Mode::LOADING.union(Mode::SETTLING)) || is_left_to_primary || is_paused)
-    }
+/// Bytes that `maxmemory` does not count: what the log keeps for the append-only file and for
+/// replicas that are behind, what waits for the targets of slot migrations, and large values
+/// that were deleted, and are kept for a snapshot.
+pub(crate) fn uncounted_memory(engine: &Engine) -> u64 {
+    let behind = engine.log.bytes_beyond_backlog();
+    let exported = engine.migration.slots.export_buffers.load(Relaxed);
+    behind + exported + engine.keyspace.kept_for_snapshot()
+}
 
-    /// Evicts keys until so many bytes are free.
-    fn evict(
-        &self,
-        global: &mut SharedGuard<'_>,
-        thread: usize,
-        now: Millis,
-        config: &Config,
-        excess: u64,
-    ) -> Room {
-        let Some(policy) = pool::Policy::of(&config.memory) else { return Room::None };
-        let limit = time_limit(config.memory.maxmemory_eviction_tenacity);
-        let started = self.host().clock_us();
-        let is_over = || self.host().clock_us().saturating_sub(started) > limit;
-        let mut pool = self.keys.eviction.thread(thread).pool.lock();
-        pool.begin(policy, now, self.keyspace.lfu());
-        let (mut freed, mut evicted) = (0, 0u64);
-        while freed < excess {
-            match pool.choose(global, || self.random()) {
-                Choice::Nothing => return self.await_frees(config, is_over),
-                Choice::Later => return Room::Running,
-                Choice::Key(victim) => {
-                    let Some(bytes) =
-                        self.evict_key(global, thread, now, config, &mut pool, &victim)
-                    else {
-                        continue;
-                    };
-                    freed += bytes;
-                }
-            }
-            evicted += 1;
-            if evicted.is_multiple_of(BETWEEN_LOOKS) {
-                if matches!(self.usage(config.memory.maxmemory.0), Usage::Within(_)) {
-                    break;
-                }
-                if is_over() {
-                    return Room::Running;
-                }
+/// Whether keys may be evicted now, or the matter is not this node's, or not this moment's.
+fn may_evict(engine: &Engine, now: Millis, config: &Config) -> bool {
+    let mode = engine.mode();
+    let is_left_to_primary =
+        mode.intersects(Mode::REPLICA) && config.replication.replica_ignore_maxmemory;
+    let is_paused = mode.intersects(Mode::WRITES_PAUSED) || engine.pause_end(now).is_some();
+    !(mode.intersects(Mode::LOADING.union(Mode::SETTLING)) || is_left_to_primary || is_paused)
+}
+
+/// Evicts keys until so many bytes are free.
+fn evict(
+    engine: &Engine,
+    global: &mut SharedGuard<'_>,
+    thread: usize,
+    now: Millis,
+    config: &Config,
+    excess: u64,
+) -> Room {
+    let Some(policy) = pool::Policy::of(&config.memory) else { return Room::None };
+    let limit = time_limit(config.memory.maxmemory_eviction_tenacity);
+    let started = engine.host().clock_us();
+    let is_over = || engine.host().clock_us().saturating_sub(started) > limit;
+    let mut pool = engine.keys.eviction.thread(thread).pool.lock();
+    pool.begin(policy, now, engine.keyspace.lfu());
+    let (mut freed, mut evicted) = (0, 0u64);
+    while freed < excess {
+        match pool.choose(global, || engine.random()) {
+            Choice::Nothing => return await_frees(engine, config, is_over),
+            Choice::Later => return Room::Running,
+            Choice::Key(victim) => {
+                let Some(bytes) =
+                    evict_key(engine, global, thread, now, config, &mut pool, &victim)
+                else {
+                    continue;
+                };
+                freed += bytes;
             }
         }
-        Room::Enough
-    }
-
-    /// Evicts a key, if it is still as good a choice as it was. Gives the bytes that are free by
-    /// that.
-    fn evict_key(
-        &self,
-        global: &mut SharedGuard<'_>,
-        thread: usize,
-        now: Millis,
-        config: &Config,
-        pool: &mut Pool,
-        victim: &Victim,
-    ) -> Option<u64> {
-        let hash = self.keyspace.locate(&victim.key);
-        let mut guard = global.try_lock(hash.slot())?;
-        let Lookup::Found(found) = guard.lookup(victim.db, &victim.key, hash) else { return None };
-        if !pool.still_wants(victim, &found.entry()) {
-            return None;
-        }
-        let bytes = found.evict() as u64;
-        self.notify_evicted(thread, config, victim);
-        let mut news = Vec::new();
-        self.settle_apart(&mut guard, &mut news);
-        drop(guard);
-        self.serve_news(global, thread, now, news);
-        Some(bytes)
-    }
-
-    /// Counts an evicted key, and tells replicas and those who listen of it; its slot is still
-    /// locked.
-    fn notify_evicted(&self, thread: usize, config: &Config, victim: &Victim) {
-        self.stats.thread(thread).bump(|stats| &stats.evicted, 1);
-        // A replica's replication log is its primary's.
-        if self.mode().intersects(Mode::REPLICA) {
-            self.keys.replica.note_change();
-        } else if self.log.is_active() {
-            let command = [deletion(config.memory.lazyfree_lazy_eviction), &victim.key];
-            self.log.append_command(victim.db as u32, &command);
-        }
-        Notifier::new(config.observe.notify_keyspace_events, &self.push.events).happened(
-            victim.db,
-            EventClass::Evicted,
-            "evicted",
-            &victim.key,
-        );
-    }
-
-    /// There is nothing to evict; what is being freed in the background may be enough, so it is
-    /// given a moment.
-    fn await_frees(&self, config: &Config, is_over: impl Fn() -> bool) -> Room {
-        while self.keyspace.discards().pending() > 0 && !is_over() {
-            if matches!(self.usage(config.memory.maxmemory.0), Usage::Within(_)) {
-                return Room::Enough;
+        evicted += 1;
+        if evicted.is_multiple_of(BETWEEN_LOOKS) {
+            if matches!(usage(engine, config.memory.maxmemory.0), Usage::Within(_)) {
+                break;
             }
-            std::thread::yield_now();
+            if is_over() {
+                return Room::Running;
+            }
         }
-        Room::None
     }
+    Room::Enough
+}
+
+/// Evicts a key, if it is still as good a choice as it was. Gives the bytes that are free by
+/// that.
+fn evict_key(
+    engine: &Engine,
+    global: &mut SharedGuard<'_>,
+    thread: usize,
+    now: Millis,
+    config: &Config,
+    pool: &mut Pool,
+    victim: &Victim,
+) -> Option<u64> {
+    let hash = engine.keyspace.locate(&victim.key);
+    let mut guard = global.try_lock(hash.slot())?;
+    let Lookup::Found(found) = guard.lookup(victim.db, &victim.key, hash) else { return None };
+    if !pool.still_wants(victim, &found.entry()) {
+        return None;
+    }
+    let bytes = found.evict() as u64;
+    notify_evicted(engine, thread, config, victim);
+    let mut news = Vec::new();
+    expire::settle_apart(engine, &mut guard, &mut news);
+    drop(guard);
+    engine.serve_news(global, thread, now, news);
+    Some(bytes)
+}
+
+/// Counts an evicted key, and tells replicas and those who listen of it; its slot is still
+/// locked.
+fn notify_evicted(engine: &Engine, thread: usize, config: &Config, victim: &Victim) {
+    engine.stats.thread(thread).bump(|stats| &stats.evicted, 1);
+    // A replica's replication log is its primary's.
+    if engine.mode().intersects(Mode::REPLICA) {
+        engine.keys.replica.note_change();
+    } else if engine.log.is_active() {
+        let command = [deletion(config.memory.lazyfree_lazy_eviction), &victim.key];
+        engine.log.append_command(victim.db as u32, &command);
+    }
+    Notifier::new(config.observe.notify_keyspace_events, &engine.push.events).happened(
+        victim.db,
+        EventClass::Evicted,
+        "evicted",
+        &victim.key,
+    );
+}
+
+/// There is nothing to evict; what is being freed in the background may be enough, so it is
+/// given a moment.
+fn await_frees(engine: &Engine, config: &Config, is_over: impl Fn() -> bool) -> Room {
+    while engine.keyspace.discards().pending() > 0 && !is_over() {
+        if matches!(usage(engine, config.memory.maxmemory.0), Usage::Within(_)) {
+            return Room::Enough;
+        }
+        std::thread::yield_now();
+    }
+    Room::None
 }
 
 /// The time that one attempt may take, microseconds, by `maxmemory-eviction-tenacity` (0 to 100):

@@ -35,24 +35,22 @@ impl SlotHold {
     /// Holds writes to these slots back, for the migration of this name. Some may still be under
     /// way: they are through when somebody has had the exclusive global lock.
     pub fn new(engine: &Arc<Engine>, job: NodeId, slots: &SlotSet) -> SlotHold {
-        engine.change_held(|by_job| by_job.push((job, slots.clone())));
+        change_held(engine, |by_job| by_job.push((job, slots.clone())));
         SlotHold { engine: Arc::clone(engine), job }
     }
 }
 
 impl Drop for SlotHold {
     fn drop(&mut self) {
-        self.engine.change_held(|by_job| by_job.retain(|(job, _)| *job != self.job));
+        change_held(&self.engine, |by_job| by_job.retain(|(job, _)| *job != self.job));
     }
 }
 
-impl Engine {
-    fn change_held(&self, change: impl FnOnce(&mut Vec<(NodeId, SlotSet)>)) {
-        let held = &self.migration.slots.held;
-        let mut by_job = held.by_job.lock();
-        change(&mut by_job);
-        let all: SlotSet = by_job.iter().flat_map(|(_, slots)| slots.iter()).collect();
-        held.all.store(Arc::new(all));
-        self.set_mode(Mode::HOLDS_SLOTS, !by_job.is_empty());
-    }
+fn change_held(engine: &Engine, change: impl FnOnce(&mut Vec<(NodeId, SlotSet)>)) {
+    let held = &engine.migration.slots.held;
+    let mut by_job = held.by_job.lock();
+    change(&mut by_job);
+    let all: SlotSet = by_job.iter().flat_map(|(_, slots)| slots.iter()).collect();
+    held.all.store(Arc::new(all));
+    engine.set_mode(Mode::HOLDS_SLOTS, !by_job.is_empty());
 }

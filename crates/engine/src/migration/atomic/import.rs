@@ -4,12 +4,12 @@
 //! But they are for slots that are not served here yet, expired keys are theirs to delete, and
 //! nothing gets a reply. The first error ends the migration.
 
-use super::{Operation, Phase, SlotMigration};
+use super::{Operation, Phase, SILENT, SlotMigration, SlotMigrations};
 use crate::{Engine, Fail, Mode, ReplyMode, Session};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tessera_cluster::CannotTake;
+use tessera_cluster::{CannotTake, RoutingView};
 use tessera_resp::Reply;
 use tessera_slot::{Millis, Slot, SlotSet};
 
@@ -34,6 +34,25 @@ impl SlotMigration {
     }
 }
 
+impl SlotMigrations {
+    /// The slots, of some that this node does not serve, whose keys are to be deleted: not those
+    /// whose data is coming.
+    pub fn without_coming(&self, slots: &SlotSet) -> SlotSet {
+        let mut coming = self.all();
+        coming.retain(|job| job.brings_keys());
+        let is_coming = |slot: &Slot| coming.iter().any(|job| job.slots.contains(*slot));
+        slots.iter().filter(|slot| !is_coming(slot)).collect()
+    }
+
+    /// The imports under way, for a replica that gets this node's data.
+    pub fn imports_field(&self) -> String {
+        let mut field = String::new();
+        let active = self.active(Operation::Import);
+        active.iter().for_each(|job| job.write_to(&mut field));
+        field
+    }
+}
+
 impl Engine {
     /// Begins an import, whose data this client brings from now on.
     ///
@@ -46,9 +65,9 @@ impl Engine {
     ) -> Result<(), Fail> {
         job.client = Some(Arc::clone(&session.info));
         job.replicas = self.host().replica_count();
-        job.is_of_task = self.task_awaiting(&job).is_some();
+        job.is_of_task = self.migration.slots.task_awaiting(&job).is_some();
         let job = Arc::new(job);
-        self.begin_task(&job)?;
+        self.migration.slots.begin_task(&job)?;
         self.migration.slots.add(&job);
         self.hide_moving();
         session.info.options.brings_slots.store(true, Relaxed);
@@ -162,15 +181,6 @@ impl Engine {
         }
     }
 
-    /// The slots, of some that this node does not serve, whose keys are to be deleted: not those
-    /// whose data is coming.
-    pub fn without_coming(&self, slots: &SlotSet) -> SlotSet {
-        let mut coming = self.migration.slots.all();
-        coming.retain(|job| job.brings_keys());
-        let is_coming = |slot: &Slot| coming.iter().any(|job| job.slots.contains(*slot));
-        slots.iter().filter(|slot| !is_coming(slot)).collect()
-    }
-
     /// Tells whether a slot is surely empty, or was when its import as a whole began.
     pub fn lacks_older_keys(&self) -> impl Fn(Slot) -> bool {
         let imports = self.migration.slots.active(Operation::Import);
@@ -217,15 +227,8 @@ impl Engine {
         }
     }
 
-    /// The imports under way, for a replica that gets this node's data.
-    pub fn imports_field(&self) -> String {
-        let mut field = String::new();
-        let active = self.migration.slots.active(Operation::Import);
-        active.iter().for_each(|job| job.write_to(&mut field));
-        field
-    }
-
-    /// This node has the data of its primary, whose imports are these ([`Engine::imports_field`]).
+    /// This node has the data of its primary, whose imports are these
+    /// ([`SlotMigrations::imports_field`]).
     pub fn adopt_imports(&self, field: &str) {
         let now = self.host().now();
         for job in self.migration.slots.active(Operation::Import) {
@@ -234,5 +237,40 @@ impl Engine {
         let jobs = field.split_terminator(';').filter_map(|job| SlotMigration::read_from(job, now));
         jobs.for_each(|job| self.hear_import(job));
         self.hide_moving();
+    }
+
+    /// Ends the imports whose claims a new view decides. The host must already route by that view.
+    pub fn settle_claims(&self, view: &RoutingView) {
+        let now = self.host().now();
+        self.migration.slots.all().iter().for_each(|job| job.settle(view, now));
+        self.hide_moving();
+    }
+
+    /// The host is deleting the keys of these slots, and of no others.
+    pub fn note_dropping(&self, slots: &SlotSet) {
+        self.migration.slots.dropping.lock().clone_from(slots);
+        self.hide_moving();
+    }
+
+    /// Hides the slots whose data is still coming, and those that have left. Shows all others.
+    pub(super) fn hide_moving(&self) {
+        // The mutex keeps an older set of hidden slots from replacing a newer one.
+        let dropping = self.migration.slots.dropping.lock();
+        let (view, imports) =
+            (self.host().routing(), self.migration.slots.active(Operation::Import));
+        let kept = view
+            .iter()
+            .flat_map(|view| view.provisional.iter().filter(|&slot| !view.is_mine(slot)));
+        let coming = imports.iter().flat_map(|job| job.slots.iter());
+        self.keyspace.hide_only(&dropping.iter().chain(kept).chain(coming).collect());
+    }
+
+    /// Once a second: ends imports whose source has been silent for `timeout` milliseconds.
+    pub fn end_silent_imports(&self, now: Millis, timeout: u64) {
+        for job in self.migration.slots.active(Operation::Import) {
+            if job.is_driven_here() && now.since(job.status().acknowledged) > timeout {
+                self.fail_import(&job, SILENT);
+            }
+        }
     }
 }

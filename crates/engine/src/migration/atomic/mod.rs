@@ -20,7 +20,7 @@ mod hold;
 mod import;
 mod job;
 mod source;
-mod task;
+pub(crate) mod task;
 
 pub(crate) use catch_up::CatchUp;
 pub use filter::{FilterError, SlotFilter};
@@ -31,14 +31,12 @@ pub use source::{
 };
 pub use task::{ImportTask, NoSource};
 
-use crate::Engine;
 use hold::HeldSlots;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use tessera_cluster::RoutingView;
-use tessera_slot::{Millis, Slot, SlotSet};
+use tessera_slot::{Slot, SlotSet};
 
 /// This node's migrations, and what tests want of them.
 #[derive(Default)]
@@ -90,7 +88,7 @@ impl SlotMigrations {
         slots.iter().find(|&slot| active.iter().any(|job| job.slots.contains(slot)))
     }
 
-    fn add(&self, job: &Arc<SlotMigration>) {
+    pub(crate) fn add(&self, job: &Arc<SlotMigration>) {
         self.jobs.lock().push_front(Arc::clone(job));
     }
 
@@ -112,48 +110,6 @@ fn keep_newest<T>(all: &mut VecDeque<T>, count: usize, is_over: impl Fn(&T) -> b
     });
 }
 
-impl Engine {
-    /// Adds a migration to another node, which the caller carries out.
-    pub(crate) fn add_export(&self, job: &Arc<SlotMigration>) {
-        self.migration.slots.add(job);
-    }
-
-    /// Ends the imports whose claims a new view decides. The host must already route by that view.
-    pub fn settle_claims(&self, view: &RoutingView) {
-        let now = self.host().now();
-        self.migration.slots.all().iter().for_each(|job| job.settle(view, now));
-        self.hide_moving();
-    }
-
-    /// The host is deleting the keys of these slots, and of no others.
-    pub fn note_dropping(&self, slots: &SlotSet) {
-        self.migration.slots.dropping.lock().clone_from(slots);
-        self.hide_moving();
-    }
-
-    /// Hides the slots whose data is still coming, and those that have left. Shows all others.
-    fn hide_moving(&self) {
-        // The mutex keeps an older set of hidden slots from replacing a newer one.
-        let dropping = self.migration.slots.dropping.lock();
-        let (view, imports) =
-            (self.host().routing(), self.migration.slots.active(Operation::Import));
-        let kept = view
-            .iter()
-            .flat_map(|view| view.provisional.iter().filter(|&slot| !view.is_mine(slot)));
-        let coming = imports.iter().flat_map(|job| job.slots.iter());
-        self.keyspace.hide_only(&dropping.iter().chain(kept).chain(coming).collect());
-    }
-
-    /// Once a second: ends imports whose source has been silent for `timeout` milliseconds.
-    pub fn end_silent_imports(&self, now: Millis, timeout: u64) {
-        for job in self.migration.slots.active(Operation::Import) {
-            if job.is_driven_here() && now.since(job.status().acknowledged) > timeout {
-                self.fail_import(&job, SILENT);
-            }
-        }
-    }
-}
-
 /// How long after its request the target may still claim the slots, in milliseconds.
 pub(crate) const GRANT_LASTS: u64 = 1000;
 
@@ -163,6 +119,7 @@ pub const SILENT: &str = "Timed out after too long with no interaction";
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tessera_slot::Millis;
     use tessera_slot::NodeId;
 
     fn job(phase: Phase, slot: u16) -> Arc<SlotMigration> {

@@ -8,7 +8,7 @@
 //! [`Host::import_slots`]: crate::Host::import_slots
 
 use super::job::ranges;
-use super::{Operation, Phase, SlotMigration};
+use super::{Operation, Phase, SlotMigration, SlotMigrations};
 use crate::{Engine, Fail, Mode};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -269,60 +269,129 @@ pub enum NoSource {
     SeveralOwners,
 }
 
-impl Engine {
-    /// The node that has all of these slots; `None`: it is this one.
-    ///
-    /// # Errors
-    /// Why they cannot be got, in the words of Redis.
-    pub fn source_of(&self, slots: &SlotSet) -> Result<Option<NodeId>, NoSource> {
-        let view = self.host().routing().ok_or(NoSource::ClusterDown)?;
-        if self.mode().intersects(Mode::REPLICA) {
-            return Err(NoSource::Replica);
-        }
-        if self.host().open_slots().contains(['<', '>']) {
-            return Err(NoSource::OpenSlots);
-        }
-        let mut source = None;
-        for slot in slots.iter() {
-            let owner = view.owner(slot).ok_or(NoSource::Unassigned(slot))?;
-            if *source.get_or_insert(owner.id) != owner.id {
-                return Err(NoSource::SeveralOwners);
-            }
-        }
-        Ok(source.filter(|&source| source != view.myself().id))
+/// The node that has all of these slots; `None`: it is this one.
+///
+/// # Errors
+/// Why they cannot be got, in the words of Redis.
+pub fn source_of(engine: &Engine, slots: &SlotSet) -> Result<Option<NodeId>, NoSource> {
+    let view = engine.host().routing().ok_or(NoSource::ClusterDown)?;
+    if engine.mode().intersects(Mode::REPLICA) {
+        return Err(NoSource::Replica);
     }
-
-    /// Begins a task. Gives its name.
-    pub(crate) fn import_slots(&self, slots: SlotSet, now: Millis) -> Result<NodeId, Fail> {
-        let refusal = |why: String| Fail::text(format!("ERR {why}"));
-        let source = self
-            .source_of(&slots)
-            .map_err(|why| refusal(why.to_string()))?
-            .ok_or(Fail::text("ERR this node is already the owner of the slot range"))?;
-        let migrations = &self.migration.slots;
-        let mut tasks = migrations.tasks.lock();
-        let is_taken = |range: &SlotRange| {
-            let has = |set: &SlotSet| range.slots().any(|slot| set.contains(slot));
-            tasks.iter().any(|task: &Arc<ImportTask>| !task.is_over() && has(&task.slots))
-                || migrations.active(Operation::Import).iter().any(|job| has(&job.slots))
-        };
-        if let Some(range) = slots.ranges().find(is_taken) {
-            return Err(refusal(format!(
-                "overlapping import exists for slot range: {}-{}",
-                range.start, range.end
-            )));
-        }
-        let mut id = NodeId::default();
-        self.host().fill_random(&mut id.0)?;
-        let task = Arc::new(ImportTask::new(id, slots, source, now));
-        self.host().import_slots(&task)?;
-        tasks.push_front(task);
-        Ok(id)
+    if engine.host().open_slots().contains(['<', '>']) {
+        return Err(NoSource::OpenSlots);
     }
+    let mut source = None;
+    for slot in slots.iter() {
+        let owner = view.owner(slot).ok_or(NoSource::Unassigned(slot))?;
+        if *source.get_or_insert(owner.id) != owner.id {
+            return Err(NoSource::SeveralOwners);
+        }
+    }
+    Ok(source.filter(|&source| source != view.myself().id))
+}
 
+/// Begins a task. Gives its name.
+pub(crate) fn import_slots(engine: &Engine, slots: SlotSet, now: Millis) -> Result<NodeId, Fail> {
+    let refusal = |why: String| Fail::text(format!("ERR {why}"));
+    let source = source_of(engine, &slots)
+        .map_err(|why| refusal(why.to_string()))?
+        .ok_or(Fail::text("ERR this node is already the owner of the slot range"))?;
+    let migrations = &engine.migration.slots;
+    let mut tasks = migrations.tasks.lock();
+    let is_taken = |range: &SlotRange| {
+        let has = |set: &SlotSet| range.slots().any(|slot| set.contains(slot));
+        tasks.iter().any(|task: &Arc<ImportTask>| !task.is_over() && has(&task.slots))
+            || migrations.active(Operation::Import).iter().any(|job| has(&job.slots))
+    };
+    if let Some(range) = slots.ranges().find(is_taken) {
+        return Err(refusal(format!(
+            "overlapping import exists for slot range: {}-{}",
+            range.start, range.end
+        )));
+    }
+    let mut id = NodeId::default();
+    engine.host().fill_random(&mut id.0)?;
+    let task = Arc::new(ImportTask::new(id, slots, source, now));
+    engine.host().import_slots(&task)?;
+    tasks.push_front(task);
+    Ok(id)
+}
+
+/// Ends a task, and its migration with it. False: it was over.
+pub fn end_task(engine: &Engine, task: &ImportTask, why: &str) -> bool {
+    if task.is_over() {
+        return false;
+    }
+    let Some(job) = task.cancel(why, engine.host().now()) else { return true };
+    engine.fail_import(&job, why);
+    if matches!(job.phase(), Phase::Claimed | Phase::Success) {
+        // The slots were claimed just before.
+        task.state.lock().stage = Stage::Coming(job);
+        return false;
+    }
+    true
+}
+
+/// Ends the tasks and migrations with this name, or all. Gives how many there were.
+pub(crate) fn cancel_migrations(engine: &Engine, id: Option<&[u8]>, now: Millis) -> usize {
+    let is_meant = |name: NodeId| id.is_none_or(|id| name.to_hex() == id);
+    let tasks: Vec<_> = engine.migration.slots.tasks.lock().iter().cloned().collect();
+    let ended = |task: &&Arc<ImportTask>| is_meant(task.id) && end_task(engine, task, CANCELLED);
+    let mut count = tasks.iter().filter(ended).count();
+    for job in engine.migration.slots.all() {
+        if !is_meant(job.name) || !job.phase().is_active() || job.phase() == Phase::CleaningUp {
+            continue;
+        }
+        match job.operation {
+            Operation::Export => job.cancel_export(CANCELLED, now),
+            Operation::Import => engine.fail_import(&job, CANCELLED),
+        }
+        count += 1;
+    }
+    count
+}
+
+/// All tasks and migrations, the newest first. Those of a task are not shown beside it.
+pub(crate) fn migrations_shown(engine: &Engine) -> Vec<Shown> {
+    let keys_in = |slots: &SlotSet| {
+        slots.iter().map(|slot| engine.keyspace.peek_len(slot) as u64).sum::<u64>()
+    };
+    let me = engine.host().routing().map_or(NodeId::default(), |view| view.myself().id);
+    let tasks: Vec<_> = engine.migration.slots.tasks.lock().iter().cloned().collect();
+    let mut all: Vec<Shown> = tasks
+        .iter()
+        .map(|task| task.show(me, if task.is_over() { 0 } else { keys_in(&task.slots) }))
+        .collect();
+    let jobs = engine.migration.slots.all();
+    all.extend(jobs.iter().filter(|job| !job.is_of_task).map(|job| {
+        let status = job.status();
+        let state = word(status.phase);
+        Shown {
+            id: job.name,
+            slots: ranges(&job.slots),
+            nodes: (job.source, job.target),
+            operation: job.operation,
+            state,
+            error: status.message,
+            retries: 0,
+            created: job.created,
+            started: job.created,
+            ended: if status.phase.is_over() { status.updated } else { Millis(0) },
+            paused: status.paused,
+            progress: percent(state, status.keys.0, status.keys.1),
+            keys: status.keys,
+            bytes: (status.sent, status.remaining),
+        }
+    }));
+    all.sort_by_key(|shown| std::cmp::Reverse(shown.created));
+    all
+}
+
+impl SlotMigrations {
     /// The task that waits for this migration, if one does.
     pub(super) fn task_awaiting(&self, job: &SlotMigration) -> Option<Arc<ImportTask>> {
-        self.migration.slots.tasks.lock().iter().find(|task| task.awaits(job)).cloned()
+        self.tasks.lock().iter().find(|task| task.awaits(job)).cloned()
     }
 
     /// A source comes with the slots of a migration.
@@ -334,76 +403,6 @@ impl Engine {
             Some(task) if !task.take(job) => Err(Fail::text(format!("ERR {CANCELLED}"))),
             _ => Ok(()),
         }
-    }
-
-    /// Ends a task, and its migration with it. False: it was over.
-    pub fn end_task(&self, task: &ImportTask, why: &str) -> bool {
-        if task.is_over() {
-            return false;
-        }
-        let Some(job) = task.cancel(why, self.host().now()) else { return true };
-        self.fail_import(&job, why);
-        if matches!(job.phase(), Phase::Claimed | Phase::Success) {
-            // The slots were claimed just before.
-            task.state.lock().stage = Stage::Coming(job);
-            return false;
-        }
-        true
-    }
-
-    /// Ends the tasks and migrations with this name, or all. Gives how many there were.
-    pub(crate) fn cancel_migrations(&self, id: Option<&[u8]>, now: Millis) -> usize {
-        let is_meant = |name: NodeId| id.is_none_or(|id| name.to_hex() == id);
-        let tasks: Vec<_> = self.migration.slots.tasks.lock().iter().cloned().collect();
-        let ended = |task: &&Arc<ImportTask>| is_meant(task.id) && self.end_task(task, CANCELLED);
-        let mut count = tasks.iter().filter(ended).count();
-        for job in self.migration.slots.all() {
-            if !is_meant(job.name) || !job.phase().is_active() || job.phase() == Phase::CleaningUp {
-                continue;
-            }
-            match job.operation {
-                Operation::Export => job.cancel_export(CANCELLED, now),
-                Operation::Import => self.fail_import(&job, CANCELLED),
-            }
-            count += 1;
-        }
-        count
-    }
-
-    /// All tasks and migrations, the newest first. Those of a task are not shown beside it.
-    pub(crate) fn migrations_shown(&self) -> Vec<Shown> {
-        let keys_in = |slots: &SlotSet| {
-            slots.iter().map(|slot| self.keyspace.peek_len(slot) as u64).sum::<u64>()
-        };
-        let me = self.host().routing().map_or(NodeId::default(), |view| view.myself().id);
-        let tasks: Vec<_> = self.migration.slots.tasks.lock().iter().cloned().collect();
-        let mut all: Vec<Shown> = tasks
-            .iter()
-            .map(|task| task.show(me, if task.is_over() { 0 } else { keys_in(&task.slots) }))
-            .collect();
-        let jobs = self.migration.slots.all();
-        all.extend(jobs.iter().filter(|job| !job.is_of_task).map(|job| {
-            let status = job.status();
-            let state = word(status.phase);
-            Shown {
-                id: job.name,
-                slots: ranges(&job.slots),
-                nodes: (job.source, job.target),
-                operation: job.operation,
-                state,
-                error: status.message,
-                retries: 0,
-                created: job.created,
-                started: job.created,
-                ended: if status.phase.is_over() { status.updated } else { Millis(0) },
-                paused: status.paused,
-                progress: percent(state, status.keys.0, status.keys.1),
-                keys: status.keys,
-                bytes: (status.sent, status.remaining),
-            }
-        }));
-        all.sort_by_key(|shown| std::cmp::Reverse(shown.created));
-        all
     }
 }
 

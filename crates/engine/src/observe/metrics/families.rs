@@ -6,6 +6,7 @@ use super::{MetricKind, SECTIONS, Source};
 use crate::observe::command_log::About;
 use crate::observe::histogram::Distribution;
 use crate::observe::stats::CommandSums;
+use crate::observe::{overhead, slot_use};
 use crate::{Engine, FailoverPhase, MetricValue, Operation};
 use MetricKind::{Counter, Gauge};
 use tessera_cluster::ClusterState;
@@ -15,28 +16,31 @@ use tessera_store::WaitBudget;
 const COUNTERS: Shape = Shape::Single(Counter);
 const GAUGES: Shape = Shape::Single(Gauge);
 
-impl Engine {
-    /// Adds all metrics. `thread` is the caller's shard of the global lock, which it may share with
-    /// another thread. Called with nothing locked, by a thread that serves no clients.
-    pub fn expose(&self, thread: usize, now: Millis, out: &mut Exposition) {
-        let (status, config) = (self.host().status(), self.config());
-        self.survey_overhead(&mut self.keyspace.enter(thread), &WaitBudget::for_iteration(), now);
-        let source = Source::new(self, &status, &config, now);
-        out.single("redis_up", Gauge, "The server answers.", 1);
-        instance(&source, out);
-        table(&source, out);
-        let called = called(self);
-        commands(&called, out);
-        times(&called, &config.observe.latency_tracking_info_percentiles.0, out);
-        errors(self, out);
-        databases(self, thread, out);
-        replicas(&source, out);
-        primary(&source, out);
-        cluster(self, out);
-        slots(self, out);
-        migrations(self, out);
-        delays(self, out);
-    }
+/// Adds all metrics. `thread` is the caller's shard of the global lock, which it may share with
+/// another thread. Called with nothing locked, by a thread that serves no clients.
+pub fn expose(engine: &Engine, thread: usize, now: Millis, out: &mut Exposition) {
+    let (status, config) = (engine.host().status(), engine.config());
+    overhead::survey_overhead(
+        engine,
+        &mut engine.keyspace.enter(thread),
+        &WaitBudget::for_iteration(),
+        now,
+    );
+    let source = Source::new(engine, &status, &config, now);
+    out.single("redis_up", Gauge, "The server answers.", 1);
+    instance(&source, out);
+    table(&source, out);
+    let called = called(engine);
+    commands(&called, out);
+    times(&called, &config.observe.latency_tracking_info_percentiles.0, out);
+    errors(engine, out);
+    databases(engine, thread, out);
+    replicas(&source, out);
+    primary(&source, out);
+    cluster(engine, out);
+    slots(engine, out);
+    migrations(engine, out);
+    delays(engine, out);
 }
 
 /// Describes the node with labels.
@@ -266,7 +270,7 @@ fn slots(engine: &Engine, out: &mut Exposition) {
         return;
     };
     let figures = |slot: Slot| {
-        let [nanos, received, sent] = engine.slot_usage(slot);
+        let [nanos, received, sent] = slot_use::slot_usage(engine, slot);
         let keys = engine.keyspace.peek_len(slot);
         (slot.number().to_string(), [keys as f64, nanos as f64 / 1e9, received as f64, sent as f64])
     };

@@ -8,10 +8,11 @@
 //! (`metrics/families.rs`), and what INFO says in words.
 
 mod exposition;
-mod families;
+pub(crate) mod families;
 mod stats;
 mod table;
 
+use super::slot_use;
 use crate::client::registry::ClientKind;
 use crate::observe::stats::ThreadStats;
 use crate::{Engine, Health, HostStatus, Replication};
@@ -152,12 +153,13 @@ impl<'a> Source<'a> {
     }
 
     /// Bytes that are no data of clients: `overhead.total` of MEMORY STATS, with the keys' part
-    /// from the last [`Engine::survey_overhead`].
+    /// from the last `survey_overhead`.
     pub(crate) fn overhead(&self) -> u64 {
         *self.overhead.get_or_init(|| {
             let engine = self.engine;
             let buffers = (engine.clients.memory() + self.status.cluster_links.1) as u64;
-            let code = engine.scripting.scripts.size().1 as u64 + engine.libraries().bytes();
+            let code = engine.scripting.scripts.size().1 as u64
+                + engine.scripting.functions.libraries().bytes();
             let keys = engine.observed.key_overhead.bytes();
             let all = engine.memory.startup + engine.log.bytes() + buffers + code + keys;
             all.min(engine.memory().0)
@@ -313,21 +315,19 @@ pub(crate) const SECTIONS: &[(&str, Metrics)] = &[
     ("cpu", CPU),
 ];
 
-impl Engine {
-    /// All metrics, by the name of their section of INFO.
-    pub fn metrics() -> &'static [(&'static str, Metrics)] {
-        SECTIONS
-    }
+/// All metrics, by the name of their section of INFO.
+pub fn metrics() -> &'static [(&'static str, Metrics)] {
+    SECTIONS
+}
 
-    /// CONFIG RESETSTAT.
-    pub(crate) fn reset_stats(&self) {
-        self.stats.reset();
-        tessera_slot::Slot::all().for_each(|slot| self.reset_slot_usage(slot));
-        self.keys.eviction.reset();
-        self.keyspace.discards().reset_freed();
-        self.scripting.scripts.evicted.store(0, Relaxed);
-        self.host().reset_stats();
-    }
+/// CONFIG RESETSTAT.
+pub(crate) fn reset_stats(engine: &Engine) {
+    engine.stats.reset();
+    tessera_slot::Slot::all().for_each(|slot| slot_use::reset_slot_usage(engine, slot));
+    engine.keys.eviction.reset();
+    engine.keyspace.discards().reset_freed();
+    engine.scripting.scripts.evicted.store(0, Relaxed);
+    engine.host().reset_stats();
 }
 
 #[cfg(test)]

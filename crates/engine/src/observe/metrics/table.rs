@@ -1,6 +1,7 @@
 //! The sections of INFO but `stats`: the metrics of each, in order.
 
 use super::{Metric, MetricValue, Metrics, Source, Unit};
+use crate::keys::evict;
 use crate::{Mode, PersistenceStatus};
 use MetricValue::{Nothing, Part, Signed, Time, Whole};
 use Unit::{Bytes, Seconds};
@@ -47,7 +48,7 @@ pub(crate) const CLIENTS: Metrics = &[
     )
     .exported("client_recent_max_output_buffer_bytes"),
     Metric::gauge("blocked_clients", "Clients that wait for something.", |source| {
-        Whole((source.engine.blocked_clients() + source.status.waiting_clients) as u64)
+        Whole((source.engine.waits.blocking.clients() + source.status.waiting_clients) as u64)
     }),
     Metric::gauge("tracking_clients", "Clients with client-side caching.", |source| {
         Whole(source.engine.push.tracking.clients() as u64)
@@ -63,10 +64,10 @@ pub(crate) const CLIENTS: Metrics = &[
         Whole(source.clients().watched_keys)
     }),
     Metric::gauge("total_blocking_keys", "Keys that clients wait for.", |source| {
-        Whole(source.engine.blocking_keys() as u64)
+        Whole(source.engine.waits.blocking.keys() as u64)
     }),
     Metric::gauge("total_blocking_keys_on_nokey", "Keys whose end clients wait for.", |source| {
-        Whole(source.engine.blocking_keys_for_deletion() as u64)
+        Whole(source.engine.waits.blocking.keys_for_deletion() as u64)
     }),
 ];
 
@@ -143,10 +144,10 @@ pub(crate) const MEMORY: Metrics = &[
         Whole(source.engine.scripting.scripts.size().0 as u64)
     }),
     Metric::gauge("number_of_functions", "Functions of all libraries.", |source| {
-        Whole(source.engine.libraries().function_count() as u64)
+        Whole(source.engine.scripting.functions.libraries().function_count() as u64)
     }),
     Metric::gauge("number_of_libraries", "Libraries of functions.", |source| {
-        Whole(source.engine.libraries().by_name.len() as u64)
+        Whole(source.engine.scripting.functions.libraries().by_name.len() as u64)
     }),
     Metric::bytes("used_memory_vm_functions", "Bytes of functions' interpreters.", |source| {
         Whole(source.sum(|stats| &stats.function_memory))
@@ -158,7 +159,7 @@ pub(crate) const MEMORY: Metrics = &[
     .exported("memory_used_vm_total")
     .for_people(),
     Metric::bytes("used_memory_functions", "Bytes of the code of libraries.", |source| {
-        Whole(source.engine.libraries().bytes())
+        Whole(source.engine.scripting.functions.libraries().bytes())
     })
     .exported("memory_used_functions_bytes"),
     Metric::bytes("maxmemory", "The directive maxmemory; 0: no limit.", |source| {
@@ -176,7 +177,7 @@ pub(crate) const MEMORY: Metrics = &[
     Metric::bytes(
         "mem_not_counted_for_evict",
         "Bytes for replicas, snapshots and slot migrations, for which no keys are evicted.",
-        |source| Whole(source.engine.uncounted_memory()),
+        |source| Whole(evict::uncounted_memory(source.engine)),
     )
     .exported("mem_not_counted_for_eviction_bytes"),
     Metric::bytes("mem_replication_backlog", "Bytes of history kept for replicas.", |source| {

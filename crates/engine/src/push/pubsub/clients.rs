@@ -1,6 +1,6 @@
 //! Subscribing and publishing, as commands and the server do it.
 
-use super::{Crowded, Kind, Published, Space, Subscriber};
+use super::{Crowded, Kind, PubSub, Published, Space, Subscriber};
 use crate::commands::confirm;
 use crate::push::outbox;
 use crate::push::outbox::Held;
@@ -61,6 +61,63 @@ impl Session {
     }
 }
 
+impl PubSub {
+    /// The client gets what is published under this name from now on.
+    pub(crate) fn subscribe(&self, session: &mut Session, space: Space, name: &[u8]) {
+        if !session.subscriptions.get_or_insert_default().add(space, name) {
+            return;
+        }
+        let (thread, subscriber) = (session.info.thread(), session.info.subscriber());
+        match space {
+            Space::Channels => self.channels.add(name, thread, subscriber),
+            Space::Patterns => self.patterns.add(name, thread, subscriber),
+            Space::ShardChannels => self.shard_channels.add(name, thread, subscriber),
+        }
+        session.info.subscriptions.bytes.fetch_add(name_memory(name), Relaxed);
+        session.note_subscriptions();
+    }
+
+    /// The client gets nothing more under this name.
+    pub(crate) fn unsubscribe(&self, session: &mut Session, space: Space, name: &[u8]) {
+        let Some(subscriptions) = &mut session.subscriptions else { return };
+        if !subscriptions.remove(space, name) {
+            return;
+        }
+        let (thread, client) = (session.info.thread(), session.info.id);
+        match space {
+            Space::Channels => self.channels.remove(name, thread, client),
+            Space::Patterns => self.patterns.remove(name, thread, client),
+            Space::ShardChannels => self.shard_channels.remove(name, thread, client),
+        }
+        session.info.subscriptions.bytes.fetch_sub(name_memory(name), Relaxed);
+        session.note_subscriptions();
+    }
+
+    /// The client gets nothing more at all.
+    pub(crate) fn unsubscribe_all(&self, session: &mut Session) {
+        for space in Space::ALL {
+            for name in session.subscribed_names(space) {
+                self.unsubscribe(session, space, &name);
+            }
+        }
+    }
+
+    /// Writes a client's queued messages and invalidations, so that they come before its next
+    /// reply. Its own thread calls this before each of its commands.
+    #[inline]
+    pub fn write_pushes(&self, session: &mut Session, reply: &mut Reply) {
+        if session.takes_pushes() {
+            self.catch_up(session, reply);
+        }
+    }
+
+    /// Writes the messages that a client was sent before among its replies: what follows there
+    /// comes after them.
+    pub(crate) fn catch_up(&self, session: &mut Session, reply: &mut Reply) {
+        self.queue(session.info.thread()).catch_up(session, reply);
+    }
+}
+
 impl Engine {
     /// Publishes a message to this node's subscribers, and to those of the cluster; gives how many
     /// there are here. `sharded`: to a shard channel.
@@ -108,37 +165,6 @@ impl Engine {
         Ok(sent.receivers)
     }
 
-    /// The client gets what is published under this name from now on.
-    pub(crate) fn subscribe(&self, session: &mut Session, space: Space, name: &[u8]) {
-        if !session.subscriptions.get_or_insert_default().add(space, name) {
-            return;
-        }
-        let (thread, subscriber) = (session.info.thread(), session.info.subscriber());
-        match space {
-            Space::Channels => self.push.pubsub.channels.add(name, thread, subscriber),
-            Space::Patterns => self.push.pubsub.patterns.add(name, thread, subscriber),
-            Space::ShardChannels => self.push.pubsub.shard_channels.add(name, thread, subscriber),
-        }
-        session.info.subscriptions.bytes.fetch_add(name_memory(name), Relaxed);
-        session.note_subscriptions();
-    }
-
-    /// The client gets nothing more under this name.
-    pub(crate) fn unsubscribe(&self, session: &mut Session, space: Space, name: &[u8]) {
-        let Some(subscriptions) = &mut session.subscriptions else { return };
-        if !subscriptions.remove(space, name) {
-            return;
-        }
-        let (thread, client) = (session.info.thread(), session.info.id);
-        match space {
-            Space::Channels => self.push.pubsub.channels.remove(name, thread, client),
-            Space::Patterns => self.push.pubsub.patterns.remove(name, thread, client),
-            Space::ShardChannels => self.push.pubsub.shard_channels.remove(name, thread, client),
-        }
-        session.info.subscriptions.bytes.fetch_sub(name_memory(name), Relaxed);
-        session.note_subscriptions();
-    }
-
     /// Ends the subscriptions to the shard channels whose slots are not of this shard any more. To
     /// be called after the routing has changed.
     pub fn close_shard_channels(&self) {
@@ -163,30 +189,6 @@ impl Engine {
     pub(crate) fn is_foreign(&self, channel: &[u8]) -> bool {
         let Some(routing) = self.host().routing() else { return false };
         !routing.is_of_my_shard(self.keyspace.locate(channel).slot())
-    }
-
-    /// The client gets nothing more at all.
-    pub(crate) fn unsubscribe_all(&self, session: &mut Session) {
-        for space in Space::ALL {
-            for name in session.subscribed_names(space) {
-                self.unsubscribe(session, space, &name);
-            }
-        }
-    }
-
-    /// Writes a client's queued messages and invalidations, so that they come before its next
-    /// reply. Its own thread calls this before each of its commands.
-    #[inline]
-    pub fn write_pushes(&self, session: &mut Session, reply: &mut Reply) {
-        if session.takes_pushes() {
-            self.catch_up(session, reply);
-        }
-    }
-
-    /// Writes the messages that a client was sent before among its replies: what follows there
-    /// comes after them.
-    pub(crate) fn catch_up(&self, session: &mut Session, reply: &mut Reply) {
-        self.push.pubsub.queue(session.info.thread()).catch_up(session, reply);
     }
 }
 

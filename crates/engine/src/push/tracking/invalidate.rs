@@ -1,6 +1,6 @@
 //! Telling clients what they should forget.
 
-use super::{Tracker, prefixes_of};
+use super::{Tracker, Tracking, prefixes_of};
 use crate::push::pubsub::{Kind, Subscriber};
 use crate::{ClientInfo, Db, Engine};
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +11,14 @@ use tessera_store::{ChangedKey, ExclusiveGuard};
 
 /// The number of keys invalidated at once when too many are tracked.
 const GIVEN_UP: usize = 100;
+
+impl Tracking {
+    /// Whether [`Engine::limit_tracked_keys`] has something to do.
+    #[inline]
+    pub fn has_too_many_keys(&self, most: u64) -> bool {
+        most > 0 && self.keys() as u64 > most
+    }
+}
 
 impl Engine {
     /// Notifies the clients that may have cached what a client's command has changed.
@@ -111,12 +119,6 @@ impl Engine {
         if !given_up.is_empty() {
             self.invalidate_changed(None, &given_up);
         }
-    }
-
-    /// Whether [`Engine::limit_tracked_keys`] has something to do.
-    #[inline]
-    pub fn tracks_too_many_keys(&self, most: u64) -> bool {
-        most > 0 && self.push.tracking.keys() as u64 > most
     }
 
     /// Sends all trackers the same invalidation, which is encoded once for those of one thread.

@@ -69,7 +69,7 @@ impl Tracker {
 
 /// The clients with tracking, and how much is tracked.
 #[derive(Default)]
-pub(crate) struct Tracking {
+pub struct Tracking {
     trackers: RwLock<HashMap<u64, Tracker>>,
     /// The clients in BCAST mode by prefix.
     prefixes: RwLock<BTreeMap<Box<[u8]>, BTreeSet<u64>>>,
@@ -125,6 +125,57 @@ impl Tracking {
         self.keys.fetch_sub(keys, Relaxed);
         self.items.fetch_sub(items, Relaxed);
     }
+
+    /// A client with tracking has run a command, whose slots are still locked: it may have cached
+    /// what it read. Gives whether the command's keys are tracked.
+    #[cold]
+    pub(crate) fn note_reads(
+        &self,
+        db: &mut Db<'_, '_>,
+        session: &Session,
+        (command, args): (&'static Command, Args<'_>),
+        has_changed: bool,
+    ) -> bool {
+        // A script's reads are tracked by the commands that it calls.
+        let is_read = command.flags.contains(Flags::READONLY)
+            && !command.flags.contains(Flags::PUBSUB)
+            && !command.role.is_script();
+        if !is_read || !session.tracks_reads() {
+            return false;
+        }
+        let mut note = |ordinal: usize, at: usize| {
+            let key = match db.hashes.get(ordinal) {
+                Some(&hash) => Key { bytes: args.at(at), hash },
+                // A command under the global lock has not hashed its keys.
+                None => db.place(args.at(at)),
+            };
+            self.note_client_read(db, key, session.info.id, has_changed);
+        };
+        if command.keys.is_one() {
+            note(0, command.keys.first().unwrap_or_default());
+        } else {
+            let positions = command.keys.positions(args).unwrap_or_default();
+            positions.into_iter().enumerate().for_each(|(ordinal, at)| note(ordinal, at));
+        }
+        true
+    }
+
+    /// Tracks one key that a command has read. `has_changed`: the command has changed something.
+    pub(crate) fn note_client_read(
+        &self,
+        db: &mut Db<'_, '_>,
+        key: Key<'_>,
+        client: u64,
+        has_changed: bool,
+    ) {
+        // An earlier change, by the script or by PFCOUNT itself, must not end this tracking.
+        let may_have_changed = has_changed || db.is_in_script();
+        let guard = db.locks.guard(key.hash.slot());
+        if may_have_changed {
+            guard.settle_tracked(true, &mut db.changed);
+        }
+        self.note_read(guard, key, client);
+    }
 }
 
 impl Session {
@@ -160,109 +211,56 @@ impl Session {
     }
 }
 
-impl Engine {
-    /// Begins or changes a client's tracking. With BCAST the prefixes come to those it has.
-    pub(crate) fn track(&self, session: &mut Session, mut mode: Mode) {
-        let id = session.info.id;
-        if let Some(prefixes) = &mut mode.prefixes {
-            let old = session.tracking.take().and_then(|old| old.prefixes);
-            let mut all = self.push.tracking.prefixes.write();
-            for prefix in std::mem::replace(prefixes, old.unwrap_or_default()) {
-                if all.entry(prefix.clone()).or_default().insert(id) {
-                    session.info.subscriptions.bytes.fetch_add(name_memory(&prefix), Relaxed);
-                }
-                prefixes.insert(prefix);
+/// Begins or changes a client's tracking. With BCAST the prefixes come to those it has.
+pub(crate) fn track(engine: &Engine, session: &mut Session, mut mode: Mode) {
+    let id = session.info.id;
+    if let Some(prefixes) = &mut mode.prefixes {
+        let old = session.tracking.take().and_then(|old| old.prefixes);
+        let mut all = engine.push.tracking.prefixes.write();
+        for prefix in std::mem::replace(prefixes, old.unwrap_or_default()) {
+            if all.entry(prefix.clone()).or_default().insert(id) {
+                session.info.subscriptions.bytes.fetch_add(name_memory(&prefix), Relaxed);
             }
-            self.keyspace.hear_all_changes(true);
+            prefixes.insert(prefix);
         }
-        let tracker = Tracker {
-            info: Arc::clone(&session.info),
-            redirect: mode.redirect,
-            noloop: mode.noloop,
-            broadcast: mode.prefixes.is_some(),
-        };
-        let mut trackers = self.push.tracking.trackers.write();
-        trackers.insert(id, tracker);
-        self.push.tracking.clients.store(trackers.len(), Relaxed);
-        drop(trackers);
-        session.info.tracking.note(Some(&mode));
-        session.tracking = Some(Box::new(mode));
+        engine.keyspace.hear_all_changes(true);
     }
+    let tracker = Tracker {
+        info: Arc::clone(&session.info),
+        redirect: mode.redirect,
+        noloop: mode.noloop,
+        broadcast: mode.prefixes.is_some(),
+    };
+    let mut trackers = engine.push.tracking.trackers.write();
+    trackers.insert(id, tracker);
+    engine.push.tracking.clients.store(trackers.len(), Relaxed);
+    drop(trackers);
+    session.info.tracking.note(Some(&mode));
+    session.tracking = Some(Box::new(mode));
+}
 
-    /// Ends a client's tracking. The keys that it has read are forgotten when they change.
-    pub(crate) fn untrack(&self, session: &mut Session) {
-        let Some(mode) = session.tracking.take() else { return };
-        let id = session.info.id;
-        if let Some(prefixes) = &mode.prefixes {
-            let mut all = self.push.tracking.prefixes.write();
-            for prefix in prefixes {
-                session.info.subscriptions.bytes.fetch_sub(name_memory(prefix), Relaxed);
-                if let Some(clients) = all.get_mut(prefix) {
-                    clients.remove(&id);
-                    if clients.is_empty() {
-                        all.remove(prefix);
-                    }
+/// Ends a client's tracking. The keys that it has read are forgotten when they change.
+pub(crate) fn untrack(engine: &Engine, session: &mut Session) {
+    let Some(mode) = session.tracking.take() else { return };
+    let id = session.info.id;
+    if let Some(prefixes) = &mode.prefixes {
+        let mut all = engine.push.tracking.prefixes.write();
+        for prefix in prefixes {
+            session.info.subscriptions.bytes.fetch_sub(name_memory(prefix), Relaxed);
+            if let Some(clients) = all.get_mut(prefix) {
+                clients.remove(&id);
+                if clients.is_empty() {
+                    all.remove(prefix);
                 }
             }
-            self.keyspace.hear_all_changes(!all.is_empty());
         }
-        let mut trackers = self.push.tracking.trackers.write();
-        trackers.remove(&id);
-        self.push.tracking.clients.store(trackers.len(), Relaxed);
-        drop(trackers);
-        session.info.tracking.note(None);
+        engine.keyspace.hear_all_changes(!all.is_empty());
     }
-
-    /// A client with tracking has run a command, whose slots are still locked: it may have cached
-    /// what it read. Gives whether the command's keys are tracked.
-    #[cold]
-    pub(crate) fn note_reads(
-        &self,
-        db: &mut Db<'_, '_>,
-        session: &Session,
-        (command, args): (&'static Command, Args<'_>),
-        has_changed: bool,
-    ) -> bool {
-        // A script's reads are tracked by the commands that it calls.
-        let is_read = command.flags.contains(Flags::READONLY)
-            && !command.flags.contains(Flags::PUBSUB)
-            && !command.role.is_script();
-        if !is_read || !session.tracks_reads() {
-            return false;
-        }
-        let mut note = |ordinal: usize, at: usize| {
-            let key = match db.hashes.get(ordinal) {
-                Some(&hash) => Key { bytes: args.at(at), hash },
-                // A command under the global lock has not hashed its keys.
-                None => db.place(args.at(at)),
-            };
-            self.note_read(db, key, session.info.id, has_changed);
-        };
-        if command.keys.is_one() {
-            note(0, command.keys.first().unwrap_or_default());
-        } else {
-            let positions = command.keys.positions(args).unwrap_or_default();
-            positions.into_iter().enumerate().for_each(|(ordinal, at)| note(ordinal, at));
-        }
-        true
-    }
-
-    /// Tracks one key that a command has read. `has_changed`: the command has changed something.
-    pub(crate) fn note_read(
-        &self,
-        db: &mut Db<'_, '_>,
-        key: Key<'_>,
-        client: u64,
-        has_changed: bool,
-    ) {
-        // An earlier change, by the script or by PFCOUNT itself, must not end this tracking.
-        let may_have_changed = has_changed || db.is_in_script();
-        let guard = db.locks.guard(key.hash.slot());
-        if may_have_changed {
-            guard.settle_tracked(true, &mut db.changed);
-        }
-        self.push.tracking.note_read(guard, key, client);
-    }
+    let mut trackers = engine.push.tracking.trackers.write();
+    trackers.remove(&id);
+    engine.push.tracking.clients.store(trackers.len(), Relaxed);
+    drop(trackers);
+    session.info.tracking.note(None);
 }
 
 /// The `prefixes` that `key` begins with, the longest first.

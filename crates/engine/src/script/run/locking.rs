@@ -3,8 +3,8 @@
 use super::{ENDED, Run};
 use crate::exec::execute::PROPAGATED;
 use crate::keys::db::Locks;
-use crate::script::UndoLog;
 use crate::script::reach::{Reach, ReachingGuard};
+use crate::script::{UndoLog, reach};
 use crate::table::command::Command;
 use crate::{Args, Cx, Db, Fail, Mode};
 use std::sync::atomic::Ordering::Relaxed;
@@ -38,7 +38,7 @@ pub(super) fn admit_early<'c>(
         return Ok(None);
     }
     let slot = db.hashes.first().map(|hash| hash.slot());
-    cx.engine.admit_reach(reach, db, slot)
+    reach::admit_reach(cx.engine, reach, db, slot)
 }
 
 impl Run<'_, '_, '_, '_> {
@@ -131,9 +131,9 @@ impl Run<'_, '_, '_, '_> {
         if !self.begins_batch {
             // The write token would end with this script, but the rest of the transaction needs it
             // too.
-            return Err(engine.busy_token(slot));
+            return Err(reach::busy_token(engine, slot));
         }
-        self.reaching = engine.admit_reach(Reach::known(self.about.reach), self.db, slot)?;
+        self.reaching = reach::admit_reach(engine, Reach::known(self.about.reach), self.db, slot)?;
         if let Some(undo) = self.undo.take() {
             undo.commit(engine);
         }

@@ -5,8 +5,8 @@ mod locking;
 use super::reach::{Reach, ReachingGuard};
 use super::slow::{Description, Slow};
 use super::worker::Worker;
-use super::{Digest, UndoLog, digest_of};
-use crate::client::acl::{Context, DeniedCall};
+use super::{Digest, UndoLog, digest_of, slow};
+use crate::client::acl::{Context, DeniedCall, access};
 use crate::exec::context::Propagate;
 use crate::exec::execute::{Called, PROPAGATED};
 use crate::exec::redirect::Holds;
@@ -214,7 +214,7 @@ fn run<'w, 'k>(
 /// arguments.
 pub(crate) fn call(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, read_only: bool) -> Done {
     let engine = cx.engine;
-    let libraries = engine.libraries();
+    let libraries = engine.scripting.functions.libraries();
     let (library, index) =
         libraries.find(args.at(1)).ok_or(Fail::text("ERR Function not found"))?;
     let keys = keys_of(args).map_err(|fail| match fail {
@@ -392,7 +392,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
                 batch.truncate(written);
             }
             if engine.mode().intersects(Obstacles::REPLICA) && !self.cx.session.is_primary {
-                engine.note_replica_keys(self.db, command, args);
+                engine.keys.replica.note_write(self.db, command, args);
             }
         }
         self.settle(called);
@@ -477,10 +477,10 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         args: Args<'_>,
     ) -> Result<(), Cow<'static, str>> {
         let (engine, session) = (self.cx.engine, &*self.cx.session);
-        let Err(denied) = engine.check_access(session, entry, args) else { return Ok(()) };
+        let Err(denied) = access::check_access(engine, session, entry, args) else { return Ok(()) };
         session.info.activity.last_command.store(self.own_name, Relaxed);
         let call = DeniedCall { command, args, context: Context::Lua, now: self.cx.now };
-        engine.note_denied(session, self.cx.stats, denied, call);
+        access::note_denied(engine, session, self.cx.stats, denied, call);
         let user = &engine.acl.of(session).name;
         Err(format!("ACL failure in script: {}", denied.in_words(user, command)).into())
     }
@@ -563,7 +563,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         if engine.scripting.scripts.reaching.is_mine() {
             slow.note_token();
         }
-        if now.saturating_sub(slow.begun) >= engine.busy_limit()
+        if now.saturating_sub(slow.begun) >= slow::busy_limit(engine)
             && !engine.mode().intersects(Obstacles::SCRIPT_BUSY)
         {
             engine.set_mode(Obstacles::SCRIPT_BUSY, true);
@@ -678,7 +678,9 @@ impl Caller for Run<'_, '_, '_, '_> {
             self.others_ran = now;
         }
         let share = match self.db.locks {
-            Locks::All(_) if self.slow.is_none() => SHARE_ALONE.min(self.cx.engine.busy_limit()),
+            Locks::All(_) if self.slow.is_none() => {
+                SHARE_ALONE.min(slow::busy_limit(self.cx.engine))
+            }
             _ => SHARE,
         };
         if now.saturating_sub(self.others_ran) < share {
@@ -707,7 +709,7 @@ impl Caller for Run<'_, '_, '_, '_> {
         if !command.takes(args.len()) {
             return Err(BadCommand::WrongArity);
         }
-        Ok(self.cx.engine.check_access(self.cx.session, entry, args).is_ok())
+        Ok(access::check_access(self.cx.engine, self.cx.session, entry, args).is_ok())
     }
 }
 

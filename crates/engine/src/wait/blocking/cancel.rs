@@ -5,6 +5,7 @@
 
 use super::{DelayedReply, Waiter};
 use crate::observe::stats::bump;
+use crate::push::tracking;
 use crate::table::command::Flags;
 use crate::wait::cleanup::Cleanup;
 use crate::{ClientInfo, Engine, Fail, Session, ThreadStats};
@@ -49,21 +50,6 @@ impl Waiter {
 }
 
 impl Engine {
-    /// How many clients wait for keys.
-    pub fn blocked_clients(&self) -> usize {
-        self.waits.blocking.clients()
-    }
-
-    /// How many keys clients wait for.
-    pub fn blocking_keys(&self) -> usize {
-        self.waits.blocking.keys()
-    }
-
-    /// How many keys have a waiter that wants to hear of their deletion.
-    pub fn blocking_keys_for_deletion(&self) -> usize {
-        self.waits.blocking.keys_for_deletion()
-    }
-
     /// Takes the right to answer a waiter. It still has to leave its queues. `stats`: of the
     /// calling thread.
     pub(crate) fn end_waiting(
@@ -121,9 +107,9 @@ impl Engine {
             self.leave(&mut self.keyspace.enter(thread), &waiter);
         }
         session.set_transaction(None);
-        self.unsubscribe_all(session);
+        self.push.pubsub.unsubscribe_all(session);
         self.lose_source(session);
-        self.untrack(session);
+        tracking::untrack(self, session);
         self.end_monitoring(session);
         if !session.watched.is_empty() {
             self.unwatch_all(&mut self.keyspace.enter(thread), session);

@@ -218,7 +218,7 @@ const SHARDS: usize = 16;
 
 /// All clients that wait for keys.
 #[derive(Default)]
-pub(crate) struct Blocking {
+pub struct Blocking {
     clients: AtomicUsize,
     keys: AtomicUsize,
     /// Keys with a waiter that wants to hear of their deletion.
@@ -253,17 +253,17 @@ impl Blocking {
     }
 
     /// How many clients wait.
-    pub(crate) fn clients(&self) -> usize {
+    pub fn clients(&self) -> usize {
         self.clients.load(Relaxed)
     }
 
     /// How many keys are waited for.
-    pub(crate) fn keys(&self) -> usize {
+    pub fn keys(&self) -> usize {
         self.keys.load(Relaxed)
     }
 
     /// How many keys are waited for by somebody who wants to know when they are deleted.
-    pub(crate) fn keys_for_deletion(&self) -> usize {
+    pub fn keys_for_deletion(&self) -> usize {
         self.deletions.load(Relaxed)
     }
 

@@ -63,7 +63,7 @@ fn waiting(command: &str) -> (IoThread, UnixStream, UnixStream) {
     ask(&mut thread, &mut other, &["XGROUP CREATE s g $ MKSTREAM"]);
     (&far).write_all(format!("{command}\r\n").as_bytes()).expect("there is room");
     replies(&mut thread, &mut other);
-    assert_eq!(thread.server.engine.blocked_clients(), 1, "{command}");
+    assert_eq!(thread.server.engine.waits.blocking.clients(), 1, "{command}");
     (thread, far, other)
 }
 
@@ -80,7 +80,7 @@ fn who_is_killed_while_it_waits_is_given_nothing() {
                 ask(&mut thread, &mut other, lines);
                 let reply = ask(&mut thread, &mut other, &[question]);
                 assert_eq!(reply, nothing_lost, "{wait}, {lines:?}");
-                assert_eq!(thread.server.engine.blocked_clients(), 0, "{wait}, {lines:?}");
+                assert_eq!(thread.server.engine.waits.blocking.clients(), 0, "{wait}, {lines:?}");
                 assert_eq!(received(&mut far), None, "its connection is closed: {lines:?}");
             }
             // By a command of its own, before the thread has closed the connection.

@@ -45,7 +45,7 @@ pub(super) fn moment(engine: &Engine, has_aging: bool) -> Moment {
         // A replica that follows a replica cannot know otherwise: SELECT may have come long ago.
         stream_db: log.stream_db(),
         dirty: engine.stats.sum(|thread| &thread.dirty),
-        has_own_changes: engine.has_own_changes(),
+        has_own_changes: engine.keys.replica.has_own_changes(),
         has_aging,
     }
 }
@@ -76,7 +76,8 @@ pub(super) fn begin_payload(
         fields.push(("repl-id", identity.id.to_string()));
         fields.push(("repl-offset", offset.to_string()));
         // For replicas: a file says nothing that its reader would believe.
-        let (open_slots, imports) = (engine.host().open_slots(), engine.imports_field());
+        let (open_slots, imports) =
+            (engine.host().open_slots(), engine.migration.slots.imports_field());
         fields.extend((!open_slots.is_empty()).then_some(("cluster-slot-states", open_slots)));
         fields.extend((!imports.is_empty()).then_some(("cluster-slot-imports", imports)));
         let claimants = engine.host().stale_claimants();
@@ -158,7 +159,7 @@ impl Job {
             drop(global);
             return refuse(sinks, UNDER_WAY, UNDER_WAY);
         };
-        let functions = if is_whole { engine.function_codes() } else { Vec::new() };
+        let functions = if is_whole { engine.scripting.functions.codes() } else { Vec::new() };
         let moment = moment(engine, has_aging);
         sinks.iter_mut().for_each(|sink| sink.begin(engine, &moment));
         drop(global);

@@ -231,7 +231,7 @@ fn send_without_keys(engine: &Engine, pipe: Arc<Pipe>) {
         let moment = job::moment(engine, false);
         sink.begin(engine, &moment);
         drop(global);
-        let head = begin_payload(engine, version, &moment, &engine.function_codes());
+        let head = begin_payload(engine, version, &moment, &engine.scripting.functions.codes());
         let payload = head.and_then(|writer| writer.finish().ok());
         let stall_limit = StallLimit { stall: STALL, others_wait: &|| true };
         let is_sent = payload.is_some_and(|bytes| sink.push(&Arc::new(bytes), &stall_limit));

@@ -49,7 +49,7 @@ impl Applying {
     fn new(engine: &Engine, rate: &Rate) -> Applying {
         let config = engine.config();
         Applying {
-            stopwatch: rate.stopwatch(engine.limits(&config), &config),
+            stopwatch: rate.stopwatch(engine.observed.limits(&config), &config),
             config,
             now: time::unix(),
             reply: Reply::default(),

@@ -34,7 +34,7 @@ impl Verdict {
         match failure.cause {
             Cause::Harmless => Verdict::Keep,
             // Clients have written to this replica. The file lacks their writes, and so the cause.
-            Cause::State if engine.has_own_changes() => Verdict::Keep,
+            Cause::State if engine.keys.replica.has_own_changes() => Verdict::Keep,
             _ if config.general.propagation_error_behavior == Behavior::Ignore => Verdict::Skip,
             _ => Verdict::Halt,
         }

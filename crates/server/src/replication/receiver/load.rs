@@ -157,7 +157,7 @@ impl Watch for Taking {
     }
 
     fn function(&mut self, code: &[u8]) -> Result<(), Fail> {
-        self.server.engine.stage_library(&mut self.libraries, code)
+        tessera_engine::stage_library(&self.server.engine, &mut self.libraries, code)
     }
 }
 
@@ -257,7 +257,7 @@ impl Receiver {
         };
         let event = match self.while_wanted(loaded) {
             Ok(loaded) => {
-                engine.replace_libraries(taking.libraries);
+                engine.scripting.functions.replace_libraries(taking.libraries);
                 let ((), needs_base) = adopt(&server, grant, loaded.stream_db, base, |_| ());
                 self.end_well(&loaded, started, needs_base);
                 LinkEvent::Loaded
@@ -302,7 +302,7 @@ impl Receiver {
                 server.persistence.saves.cancel();
                 let replace = |global: &mut ExclusiveGuard<'_>| {
                     engine.invalidate_all(global);
-                    engine.replace_libraries(taking.libraries);
+                    engine.scripting.functions.replace_libraries(taking.libraries);
                     global.replace_by(&mut staging)
                 };
                 let (old, needs_base) = adopt(&server, grant, loaded.stream_db, base, replace);
@@ -364,7 +364,7 @@ impl Receiver {
         );
         self.server.engine.is_of_redis.store(loaded.origin.is_of_redis(), Relaxed);
         if loaded.origin.own_changes {
-            self.server.engine.note_own_changes();
+            self.server.engine.keys.replica.note_change();
         }
         if let Some(cluster) = &self.server.cluster {
             let open_slots = loaded.origin.open_slots.clone().unwrap_or_default();
@@ -427,7 +427,7 @@ fn drop_data(server: &Server) {
     let mut global = engine.keyspace.enter_exclusive();
     let flushed = global.flush(None);
     engine.invalidate_all(&mut global);
-    engine.flush_libraries();
+    engine.scripting.functions.flush_libraries();
     engine.log.adopt(random_id(), Offset(0), 0);
     drop(global);
     engine.keyspace.discards().flushed(flushed);
@@ -449,7 +449,7 @@ fn adopt<T>(
     let mut global = engine.keyspace.enter_exclusive();
     let replaced = replace(&mut global);
     // They were changes of the old data.
-    engine.take_own_changes();
+    engine.keys.replica.take_own_changes();
     engine.log.adopt(grant.id, grant.offset, stream_db as u32);
     (replaced, server.persistence.aof.note_replaced(server, &mut global, base))
 }

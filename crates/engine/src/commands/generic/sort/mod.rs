@@ -216,7 +216,7 @@ fn sort_and_reply(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, may_stor
 /// Tracks the keys that a pattern has named.
 fn track(db: &mut Db<'_, '_>, cx: &Cx<'_>, rows: &[Row], pattern: &Pattern<'_>) {
     for key in rows.iter().filter_map(|row| pattern.key_of(&row.element)) {
-        cx.engine.note_read(db, db.place(&key), cx.session.info.id, false);
+        cx.engine.push.tracking.note_client_read(db, db.place(&key), cx.session.info.id, false);
     }
 }
 

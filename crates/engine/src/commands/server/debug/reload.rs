@@ -37,7 +37,7 @@ pub(super) fn reload(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Do
     if flush {
         let flushed = global.flush(None);
         cx.engine.host().free_later(flushed);
-    } else if !merge && !cx.engine.function_codes().is_empty() {
+    } else if !merge && !cx.engine.scripting.functions.codes().is_empty() {
         // Libraries stay as they are, also where keys are dropped.
         return Err(Fail::text(format!("{FAILED}: a library of functions is there already")));
     }

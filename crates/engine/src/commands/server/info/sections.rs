@@ -1,9 +1,9 @@
 //! The contents of each section of INFO.
 
 use super::{Lines, Section};
-use crate::observe::metrics;
 use crate::observe::metrics::Source;
 use crate::observe::stats::CommandSums;
+use crate::observe::{metrics, overhead};
 use crate::{Args, CertificateStatus, Db, PrimaryStatus};
 use std::time::Duration;
 use tessera_resp::{Protocol, Reply, Span};
@@ -108,7 +108,7 @@ pub(super) fn human(bytes: u64) -> String {
 fn memory(db: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     let (used, peak) = source.engine.memory();
     let wait_budget = db.wait_budget;
-    source.engine.survey_overhead(db.global(), wait_budget, source.now);
+    overhead::survey_overhead(source.engine, db.global(), wait_budget, source.now);
     let data = used.saturating_sub(source.overhead());
     let since_startup = used.saturating_sub(source.engine.memory.startup);
     let share = |part: u64, all: u64| format!("{:.2}%", part as f64 * 100.0 / all.max(1) as f64);

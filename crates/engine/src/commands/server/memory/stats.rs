@@ -45,7 +45,7 @@ impl Overhead {
             clients: cx.engine.clients.memory() as u64,
             links: status.cluster_links.1 as u64,
             scripts: cx.engine.scripting.scripts.size().1 as u64,
-            functions: cx.engine.libraries().bytes(),
+            functions: cx.engine.scripting.functions.libraries().bytes(),
             databases: databases(db.global(), count, wait_budget),
         }
     }
