@@ -14,3 +14,9 @@ pub struct KeyRemoval {
     pub replica: replica_keys::ReplicaKeys,
     pub(crate) eviction: evict::Eviction,
 }
+
+impl KeyRemoval {
+    pub(crate) fn new(threads: usize) -> KeyRemoval {
+        KeyRemoval { replica: Default::default(), eviction: evict::Eviction::new(threads) }
+    }
+}

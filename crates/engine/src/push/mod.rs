@@ -13,3 +13,13 @@ pub struct Push {
     /// The keys and prefixes of client-side caching.
     pub tracking: tracking::Tracking,
 }
+
+impl Push {
+    pub(crate) fn new(threads: usize) -> Push {
+        Push {
+            events: Default::default(),
+            pubsub: pubsub::PubSub::new(threads),
+            tracking: Default::default(),
+        }
+    }
+}

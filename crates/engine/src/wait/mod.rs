@@ -16,3 +16,14 @@ pub struct Waits {
     /// The work that is left for an I/O thread.
     pub cleanups: cleanup::CleanupQueue,
 }
+
+impl Waits {
+    pub(crate) fn new() -> Waits {
+        Waits {
+            slot_offsets: durable::SlotOffsets::new(),
+            pause: Default::default(),
+            blocking: Default::default(),
+            cleanups: Default::default(),
+        }
+    }
+}
