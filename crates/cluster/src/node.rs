@@ -183,7 +183,7 @@ pub(crate) struct Announced {
     pub(crate) zone: String,
 }
 
-/// What the member last reported of its own state.
+/// The member's own state, as it last reported it.
 #[derive(Clone, Debug)]
 pub(crate) struct Reported {
     /// Whether the node was loading its files when it sent its last ping or pong.

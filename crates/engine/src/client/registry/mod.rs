@@ -67,13 +67,13 @@ pub struct ClientInfo {
     thread: AtomicUsize,
     /// The number that this thread has given the connection.
     pub place: AtomicUsize,
-    /// What the client has done, and when.
+    /// The times and totals of the client's activity.
     pub activity: ClientActivity,
     /// The options that the client has chosen.
     pub options: ClientOptions,
     /// The sizes of the client's buffers.
     pub buffers: ClientBuffers,
-    /// What the client waits for.
+    /// The client's wait for keys, for replicas or for the end of a pause.
     pub wait: ClientWait,
     /// The size of the client's transaction.
     pub transaction: ClientTransaction,

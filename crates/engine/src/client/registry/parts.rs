@@ -34,7 +34,7 @@ impl ClientSocket {
     }
 }
 
-/// What the client has done, and when.
+/// The times and totals of the client's activity.
 #[derive(Debug, Default)]
 pub struct ClientActivity {
     /// When it connected, Unix ms.
@@ -107,7 +107,7 @@ pub enum AckWait {
 
 const ACK_WAITS: [AckWait; 4] = [AckWait::None, AckWait::Waiting, AckWait::TimeOut, AckWait::Fail];
 
-/// What the client waits for.
+/// The client's wait for keys, for replicas or for the end of a pause.
 #[derive(Debug, Default)]
 pub struct ClientWait {
     /// Waiting in a blocking command, for replicas, or for the end of a pause.
