@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Error, Result, bail};
+use anyhow::{Result, bail};
 use tessera_cli::load::{self, Greeting, Load, Order, Table, Template, ratio, thousands};
 
 use crate::compare::{self, Sample};
@@ -311,7 +311,7 @@ fn measure(plan: &Plan, scenario: &Scenario, pipeline: usize, round: u64) -> Res
     let templates = scenario.commands.iter().map(|command| Template::parse(command));
     let load = Load {
         greeting: Greeting::new(scenario.greeting),
-        templates: templates.collect::<Result<_, _>>().map_err(Error::msg)?,
+        templates: templates.collect::<Result<_, _>>()?,
         connections: plan.connections,
         // Commands that belong together are sent together.
         pipeline: pipeline.next_multiple_of(scenario.commands.len()),
@@ -326,7 +326,7 @@ fn measure(plan: &Plan, scenario: &Scenario, pipeline: usize, round: u64) -> Res
 /// order.
 fn fill(server: &Server, count: u64, command: &str) -> Result<()> {
     let load = Load {
-        templates: vec![Template::parse(command).map_err(Error::msg)?],
+        templates: vec![Template::parse(command)?],
         pipeline: 64,
         order: Order::Once { space: count },
         ..Load::default()

@@ -12,4 +12,5 @@ pub mod check;
 pub mod console;
 pub mod health;
 pub mod load;
+mod table;
 pub mod up;

@@ -10,8 +10,9 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use tessera_admin::watch::{Event, NodeState, Watcher};
 use tessera_cli::up::command::run;
-use tessera_cli::up::watch::{self, Event, NodeState, Watcher};
+use tessera_cli::up::watch;
 use tessera_cli::up::{self, Options, RunningCluster, UpError};
 use tessera_client::Client;
 

@@ -141,11 +141,25 @@ fn places(wanted: &Wanted) -> Places {
     Places { numbers: wanted.space.is_some(), tags: wanted.in_cluster }
 }
 
+/// Why the commands of the command line make no test.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CommandError {
+    #[error("There is no command.")]
+    None,
+    #[error("These are too many commands.")]
+    TooMany,
+    #[error(
+        "The key '{0}' belongs to one node. Put {{tag}} into it, or __rand_int__ with -r, so that \
+         all nodes get a part of the load."
+    )]
+    FixedKey(String),
+}
+
 /// The number before a command, and the command.
 type Counted<'a> = (u32, &'a [Vec<u8>]);
 
 /// The commands of the command line.
-fn split(words: &[Vec<u8>]) -> Result<Vec<Counted<'_>>, String> {
+fn split(words: &[Vec<u8>]) -> Result<Vec<Counted<'_>>, CommandError> {
     let commands = words.split(|word| word == b";").filter(|command| !command.is_empty());
     let commands: Vec<_> = commands
         .map(|command| match text(&command[0]).parse() {
@@ -154,9 +168,9 @@ fn split(words: &[Vec<u8>]) -> Result<Vec<Counted<'_>>, String> {
         })
         .collect();
     match commands.iter().map(|(count, _)| u64::from(*count)).sum::<u64>() {
-        0 => Err("There is no command.".to_owned()),
+        0 => Err(CommandError::None),
         1..=10_000 => Ok(commands),
-        _ => Err("These are too many commands.".to_owned()),
+        _ => Err(CommandError::TooMany),
     }
 }
 
@@ -165,7 +179,7 @@ fn split(words: &[Vec<u8>]) -> Result<Vec<Counted<'_>>, String> {
 ///
 /// # Errors
 /// If there is no command, or one that cannot be sent to every node.
-pub(crate) fn by_words<E: From<String>>(
+pub(crate) fn by_words<E: From<CommandError>>(
     wanted: &Wanted,
     mut key_of: impl FnMut(&[Vec<u8>]) -> Result<Option<usize>, E>,
 ) -> Result<Test, E> {
@@ -176,13 +190,8 @@ pub(crate) fn by_words<E: From<String>>(
         if wanted.in_cluster
             && let Some(key) = key_of(words)?
         {
-            template = template.with_key(key).ok_or_else(|| {
-                let key = text(&words[key]);
-                format!(
-                    "The key '{key}' belongs to one node. Put {{tag}} into it, or __rand_int__ \
-                     with -r, so that all nodes get a part of the load."
-                )
-            })?;
+            template =
+                template.with_key(key).ok_or_else(|| CommandError::FixedKey(text(&words[key])))?;
         }
         if wanted.is_mixed {
             test.templates.push(template);
@@ -223,7 +232,7 @@ mod tests {
 
     #[test]
     fn commands_of_the_command_line_are_repeated_or_weighed() {
-        let key = |_: &[Vec<u8>]| Ok::<_, String>(Some(1));
+        let key = |_: &[Vec<u8>]| Ok::<_, CommandError>(Some(1));
         let test = by_words(&wanted("MULTI ; 3 SET a b ; EXEC ;"), key).expect("a test");
         assert_eq!((test.title.as_str(), test.templates.len()), ("MULTI ; 3 SET a b ; EXEC ;", 5));
         let mixed = Wanted { is_mixed: true, ..wanted("9 GET a ; SET a b") };
@@ -235,9 +244,14 @@ mod tests {
 
     #[test]
     fn a_key_of_one_node_is_refused_in_a_cluster() {
-        let key = |_: &[Vec<u8>]| Ok::<_, String>(Some(1));
+        let key = |_: &[Vec<u8>]| Ok::<_, CommandError>(Some(1));
         let test = |words| by_words(&Wanted { in_cluster: true, ..wanted(words) }, key);
         assert!(test("GET a{tag}").is_ok());
-        assert!(test("GET a").expect_err("one node").starts_with("The key 'a' belongs to one"));
+        assert!(
+            test("GET a")
+                .expect_err("one node")
+                .to_string()
+                .starts_with("The key 'a' belongs to one")
+        );
     }
 }

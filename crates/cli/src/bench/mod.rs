@@ -25,7 +25,7 @@ use report::Measured;
 
 use tessera_client::{Fault, Reply, resolve};
 
-use crate::console::options::text;
+use crate::console::options::{UsageError, text};
 use crate::console::session::{Failure, Session};
 use crate::console::stop::Stop;
 use crate::console::{Names, find_password, screen};
@@ -43,9 +43,15 @@ impl From<LoadError> for Failure {
     }
 }
 
-impl From<String> for Failure {
-    fn from(text: String) -> Failure {
-        Failure::Said(text)
+impl From<UsageError> for Failure {
+    fn from(error: UsageError) -> Failure {
+        Failure::Said(error.to_string())
+    }
+}
+
+impl From<commands::CommandError> for Failure {
+    fn from(error: commands::CommandError) -> Failure {
+        Failure::Said(error.to_string())
     }
 }
 
@@ -213,8 +219,7 @@ impl Target {
     fn find(wanted: &Wanted, place: Option<&str>) -> Result<Target, Failure> {
         let mut options = wanted.server.clone();
         if let Some(place) = place {
-            let (host, port) =
-                place.rsplit_once(':').ok_or_else(|| "--compare needs host:port".to_owned())?;
+            let (host, port) = place.rsplit_once(':').ok_or(UsageError::CompareAddress)?;
             options.host = host.to_owned();
             options.set_port(port.as_bytes())?;
             options.socket = None;

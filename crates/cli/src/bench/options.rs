@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::console::Names;
 use crate::console::help::{explain, explain_choice};
-use crate::console::options::{Choice, Options, decimal, number, path, seconds, text};
+use crate::console::options::{Choice, Options, UsageError, decimal, number, path, seconds, text};
 use crate::console::table::{CONNECTION, ENCRYPTION, flag, set, value};
 use crate::load::nodes::Roles;
 
@@ -128,10 +128,7 @@ impl Wanted {
     }
 
     /// Reads the command line.
-    ///
-    /// # Errors
-    /// A message that says why the command line is invalid.
-    pub(crate) fn parse(mut self, args: &[Vec<u8>]) -> Result<Parsed, String> {
+    pub(crate) fn parse(mut self, args: &[Vec<u8>]) -> Result<Parsed, UsageError> {
         let mut words = args.iter().enumerate();
         while let Some((at, word)) = words.next() {
             match word.as_slice() {
@@ -149,7 +146,7 @@ impl Wanted {
             }
             let missing = || {
                 let word = crate::console::secrets::option_name(word);
-                format!("Invalid option \"{word}\" or option argument missing")
+                UsageError::UnrecognizedByBench(word.to_string())
             };
             let own = find(OWN.iter().flat_map(|(_, choices)| *choices), word);
             let shared = find(CONNECTION.iter().chain(ENCRYPTION), word);
@@ -168,16 +165,16 @@ impl Wanted {
         Ok(Parsed::Run(Box::new(self)))
     }
 
-    fn check(&mut self) -> Result<(), String> {
+    fn check(&mut self) -> Result<(), UsageError> {
         match (self.requests, self.duration) {
             (Some(_), Some(_)) => {
-                return Err("Options -n and --duration are mutually exclusive.".to_owned());
+                return Err(UsageError::Exclusive("-n and --duration"));
             }
             (None, None) => self.requests = Some(REQUESTS),
             _ => {}
         }
         if self.is_open_loop && self.rate.is_none() {
-            return Err("--open-loop needs a rate: --rps <requests>.".to_owned());
+            return Err(UsageError::NoRate);
         }
         if self.other.is_some() && matches!(self.form, Form::Text | Form::Quiet) {
             self.form = Form::Table;
@@ -185,7 +182,7 @@ impl Wanted {
         Ok(())
     }
 
-    fn set_sizes(&mut self, value: &[u8]) -> Result<(), String> {
+    fn set_sizes(&mut self, value: &[u8]) -> Result<(), UsageError> {
         let sizes = text(value);
         let (least, most) = sizes.split_once('-').unwrap_or((&sizes, &sizes));
         let size = |text: &str| number(text.as_bytes()).clamp(0, 1 << 30) as usize;
@@ -193,17 +190,17 @@ impl Wanted {
         Ok(())
     }
 
-    fn set_roles(&mut self, value: &[u8]) -> Result<(), String> {
+    fn set_roles(&mut self, value: &[u8]) -> Result<(), UsageError> {
         self.roles = match value {
             b"no" => Roles::Primaries,
             b"yes" => Roles::Replicas,
             b"all" => Roles::All,
-            _ => return Err("--rfr is one of: no, yes, all".to_owned()),
+            _ => return Err(UsageError::NotOneOf { option: "--rfr", values: "no, yes, all" }),
         };
         Ok(())
     }
 
-    fn set_spread(&mut self, value: &[u8]) -> Result<(), String> {
+    fn set_spread(&mut self, value: &[u8]) -> Result<(), UsageError> {
         let value = text(value);
         let (name, amount) = value.split_once(':').unwrap_or((&value, ""));
         let or = |usual: f64| if amount.is_empty() { usual } else { decimal(amount.as_bytes()) };
@@ -211,12 +208,17 @@ impl Wanted {
             "uniform" => Spread::Uniform,
             "zipf" => Spread::Zipf(or(1.0)),
             "hot" => Spread::Hot(or(0.5)),
-            _ => return Err("--distribution is one of: uniform, zipf, hot".to_owned()),
+            _ => {
+                return Err(UsageError::NotOneOf {
+                    option: "--distribution",
+                    values: "uniform, zipf, hot",
+                });
+            }
         };
         Ok(())
     }
 
-    fn set_tests(&mut self, value: &[u8]) -> Result<(), String> {
+    fn set_tests(&mut self, value: &[u8]) -> Result<(), UsageError> {
         self.tests = Some(text(value).to_lowercase().split(',').map(str::to_owned).collect());
         Ok(())
     }
@@ -450,7 +452,7 @@ mod tests {
 
     fn parse(line: &str) -> Result<Wanted, String> {
         let words: Vec<Vec<u8>> = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
-        match Wanted::new(NAMES).parse(&words)? {
+        match Wanted::new(NAMES).parse(&words).map_err(|error| error.to_string())? {
             Parsed::Run(wanted) => Ok(*wanted),
             other => Err(format!("{other:?}")),
         }

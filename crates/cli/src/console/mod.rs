@@ -10,7 +10,6 @@
 //! not here: the debugger for Lua scripts.
 
 pub(crate) mod cluster;
-pub(crate) mod columns;
 mod docs;
 mod editor;
 mod format;

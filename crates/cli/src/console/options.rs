@@ -84,7 +84,7 @@ pub(crate) struct Options {
     pub(crate) protocol: Option<u8>,
     pub(crate) tls: bool,
     pub(crate) tls_files: Tls,
-    /// The name that the server is told it has.
+    /// The server name for TLS (SNI).
     pub(crate) server_name: Option<ServerName<'static>>,
     /// Trust any server.
     pub(crate) trusts_all: bool,
@@ -135,7 +135,42 @@ pub(crate) struct Choice<O = Options> {
     pub(crate) value: &'static str,
     pub(crate) help: &'static str,
     /// Takes the value, or says what is wrong with it.
-    pub(crate) set: fn(&mut O, &[u8]) -> Result<(), String>,
+    pub(crate) set: fn(&mut O, &[u8]) -> Result<(), UsageError>,
+}
+
+/// Why a command line of the console or the benchmark is invalid.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum UsageError {
+    #[error("Unrecognized option or bad number of args for: '{0}'")]
+    Unrecognized(String),
+    /// The same mistake, in redis-benchmark's words.
+    #[error("Invalid option \"{0}\" or option argument missing")]
+    UnrecognizedByBench(String),
+    #[error("Options {0} are mutually exclusive.")]
+    Exclusive(&'static str),
+    #[error("Option --functions-rdb and --rdb are mutually exclusive.")]
+    TwoSnapshots,
+    #[error("Invalid {0}.")]
+    Invalid(&'static str),
+    #[error("{option} is one of: {values}")]
+    NotOneOf { option: &'static str, values: &'static str },
+    #[error("--cluster-by takes slots, keys, bytes or load.")]
+    UnknownShare,
+    #[error("--open-loop needs a rate: --rps <requests>.")]
+    NoRate,
+    #[error("--compare needs host:port")]
+    CompareAddress,
+    #[error(
+        "--ldb: the script debugger is not available. Run the script with --eval alone, and let it \
+         say what it does by redis.log()."
+    )]
+    NoDebugger,
+    #[error("Invalid URI scheme")]
+    UriScheme,
+    #[error("Incomplete URI encoding")]
+    UriIncomplete,
+    #[error("Illegal character in URI encoding")]
+    UriCharacter,
 }
 
 /// The result of parsing the command line.
@@ -195,10 +230,7 @@ impl Options {
     }
 
     /// Reads the command line.
-    ///
-    /// # Errors
-    /// A message that says why the command line is invalid.
-    pub(crate) fn parse(mut self, args: &[Vec<u8>]) -> Result<Parsed, String> {
+    pub(crate) fn parse(mut self, args: &[Vec<u8>]) -> Result<Parsed, UsageError> {
         let mut at = 0;
         while let Some(word) = args.get(at) {
             at += 1;
@@ -226,7 +258,7 @@ impl Options {
                 }
                 _ if word.starts_with(b"-") => {
                     let word = super::secrets::option_name(word);
-                    return Err(format!("Unrecognized option or bad number of args for: '{word}'"));
+                    return Err(UsageError::Unrecognized(word.to_string()));
                 }
                 _ if self.cluster.is_some() => self.take_cluster_word(word),
                 _ => {
@@ -249,13 +281,13 @@ impl Options {
     }
 
     /// Options that exclude each other.
-    fn check(&self) -> Result<(), String> {
+    fn check(&self) -> Result<(), UsageError> {
         let excluded = [
             (self.socket.is_some() && self.follows, "-c and -s"),
             (self.appends_input && self.input_tag.is_some(), "-x and -X"),
         ];
         match excluded.iter().find(|(both, _)| *both) {
-            Some((_, names)) => Err(format!("Options {names} are mutually exclusive.")),
+            Some((_, names)) => Err(UsageError::Exclusive(names)),
             None => Ok(()),
         }
     }
@@ -273,45 +305,41 @@ impl Options {
         &mut self,
         file: &[u8],
         functions_only: bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), UsageError> {
         let wanted = Mode::Snapshot { file: path(file), functions_only };
         if let Some(Mode::Snapshot { functions_only: other, .. }) = &self.mode
             && *other != functions_only
         {
-            return Err("Option --functions-rdb and --rdb are mutually exclusive.".to_owned());
+            return Err(UsageError::TwoSnapshots);
         }
         self.choose(wanted);
         Ok(())
     }
 
     /// Chooses the protocol's version.
-    pub(crate) fn choose_protocol(&mut self, version: u8) -> Result<(), String> {
+    pub(crate) fn choose_protocol(&mut self, version: u8) -> Result<(), UsageError> {
         match self.protocol.replace(version) {
-            Some(old) if old != version => {
-                Err("Options -2 and -3 are mutually exclusive.".to_owned())
-            }
+            Some(old) if old != version => Err(UsageError::Exclusive("-2 and -3")),
             _ => Ok(()),
         }
     }
 
     /// Chooses the kind of address.
-    pub(crate) fn choose_family(&mut self, family: u8) -> Result<(), String> {
+    pub(crate) fn choose_family(&mut self, family: u8) -> Result<(), UsageError> {
         match self.family.replace(family) {
-            Some(old) if old != family => {
-                Err("Options -4 and -6 are mutually exclusive.".to_owned())
-            }
+            Some(old) if old != family => Err(UsageError::Exclusive("-4 and -6")),
             _ => Ok(()),
         }
     }
 
-    /// Sets the port.
-    pub(crate) fn set_port(&mut self, value: &[u8]) -> Result<(), String> {
+    /// Takes the value of `-p`.
+    pub(crate) fn set_port(&mut self, value: &[u8]) -> Result<(), UsageError> {
         self.port = port(value)?;
         Ok(())
     }
 
     /// Takes all that a URI says.
-    pub(crate) fn set_uri(&mut self, value: &[u8]) -> Result<(), String> {
+    pub(crate) fn set_uri(&mut self, value: &[u8]) -> Result<(), UsageError> {
         let uri = uri::parse(value)?;
         self.tls |= uri.tls;
         self.host = uri.host.unwrap_or(std::mem::take(&mut self.host));
@@ -323,31 +351,31 @@ impl Options {
     }
 
     /// Takes an address for connecting, by name or number.
-    pub(crate) fn set_server_name(&mut self, value: &[u8]) -> Result<(), String> {
+    pub(crate) fn set_server_name(&mut self, value: &[u8]) -> Result<(), UsageError> {
         let name = ServerName::try_from(text(value));
-        self.server_name = Some(name.map_err(|_| "Invalid name for --sni.".to_owned())?);
+        self.server_name = Some(name.map_err(|_| UsageError::Invalid("name for --sni"))?);
         Ok(())
     }
 
     /// How long connecting may take, in seconds; 0: as long as the system allows.
-    pub(crate) fn set_connect_limit(&mut self, value: &[u8]) -> Result<(), String> {
+    pub(crate) fn set_connect_limit(&mut self, value: &[u8]) -> Result<(), UsageError> {
         let seconds = text(value).parse().ok().map(Duration::try_from_secs_f64);
         let Some(Ok(limit)) = seconds else {
-            return Err("Invalid connection timeout for -t.".to_owned());
+            return Err(UsageError::Invalid("connection timeout for -t"));
         };
         self.connect_limit = Some(limit).filter(|limit| !limit.is_zero());
         Ok(())
     }
 
     /// A pattern in quotes.
-    pub(crate) fn set_quoted_pattern(&mut self, value: &[u8]) -> Result<(), String> {
-        let wrong = || "Invalid quoted string specified for --quoted-pattern.".to_owned();
+    pub(crate) fn set_quoted_pattern(&mut self, value: &[u8]) -> Result<(), UsageError> {
+        let wrong = || UsageError::Invalid("quoted string specified for --quoted-pattern");
         self.pattern = Some(unquote(value).ok_or_else(wrong)?);
         Ok(())
     }
 
     /// Whether messages are shown that answer no command: `yes` or `no`.
-    pub(crate) fn set_shows_pushes(&mut self, value: &[u8]) -> Result<(), String> {
+    pub(crate) fn set_shows_pushes(&mut self, value: &[u8]) -> Result<(), UsageError> {
         match value.first().map(u8::to_ascii_lowercase) {
             Some(b'y') => self.shows_pushes = true,
             Some(b'n') => self.shows_pushes = false,
@@ -382,9 +410,9 @@ pub(crate) fn path(value: &[u8]) -> PathBuf {
     PathBuf::from(std::ffi::OsStr::from_bytes(value))
 }
 
-/// A port.
-pub(crate) fn port(value: &[u8]) -> Result<u16, String> {
-    u16::try_from(number(value)).map_err(|_| "Invalid server port.".to_owned())
+/// Reads a port, as leniently as [`number`].
+pub(crate) fn port(value: &[u8]) -> Result<u16, UsageError> {
+    u16::try_from(number(value)).map_err(|_| UsageError::Invalid("server port"))
 }
 
 /// The integer that a text begins with, as C's `atoi` reads it; 0 if there is none.
@@ -423,7 +451,7 @@ mod tests {
     fn parse(line: &str) -> Result<Options, String> {
         let words: Vec<Vec<u8>> = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
         let names = Names { program: "redis-cli", product: "Redis" };
-        match Options::new(names, false).parse(&words)? {
+        match Options::new(names, false).parse(&words).map_err(|error| error.to_string())? {
             Parsed::Run(options) => Ok(*options),
             other => Err(format!("{other:?}")),
         }

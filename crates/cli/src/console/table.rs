@@ -2,13 +2,13 @@
 
 use super::cluster::options::CLUSTER;
 use super::format::Format;
-use super::options::{Choice, Mode, Options, number, path, seconds, text};
+use super::options::{Choice, Mode, Options, UsageError, number, path, seconds, text};
 
 /// An option without value.
 pub(crate) const fn flag<O>(
     names: &'static [&'static str],
     help: &'static str,
-    set: fn(&mut O, &[u8]) -> Result<(), String>,
+    set: fn(&mut O, &[u8]) -> Result<(), UsageError>,
 ) -> Choice<O> {
     Choice { names, value: "", help, set }
 }
@@ -18,7 +18,7 @@ pub(crate) const fn value<O>(
     names: &'static [&'static str],
     value: &'static str,
     help: &'static str,
-    set: fn(&mut O, &[u8]) -> Result<(), String>,
+    set: fn(&mut O, &[u8]) -> Result<(), UsageError>,
 ) -> Choice<O> {
     Choice { names, value, help, set }
 }
@@ -214,11 +214,7 @@ static COMMAND: &[Choice] = &[
     flag(
         &["--ldb", "--ldb-sync-mode"],
         "Not available: the server has no script debugger",
-        |_, _| {
-            Err("--ldb: the script debugger is not available. Run the script with --eval alone, and \
-             let it say what it does by redis.log()."
-            .to_owned())
-        },
+        |_, _| Err(UsageError::NoDebugger),
     ),
 ];
 

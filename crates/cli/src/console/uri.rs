@@ -2,7 +2,7 @@
 //!
 //! The scheme may be `redis` or `valkey`, with an `s` for TLS. What is left out stays as it was.
 
-use super::options::{number, port};
+use super::options::{UsageError, number, port};
 
 /// The parts of a URI.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -16,16 +16,13 @@ pub(crate) struct Uri {
 }
 
 /// Reads a URI.
-///
-/// # Errors
-/// A message that says why the URI is invalid.
-pub(crate) fn parse(uri: &[u8]) -> Result<Uri, String> {
+pub(crate) fn parse(uri: &[u8]) -> Result<Uri, UsageError> {
     let uri = String::from_utf8_lossy(uri);
-    let (scheme, rest) = uri.split_once("://").ok_or("Invalid URI scheme")?;
+    let (scheme, rest) = uri.split_once("://").ok_or(UsageError::UriScheme)?;
     let tls = match scheme.to_ascii_lowercase().as_str() {
         "redis" | "valkey" => false,
         "rediss" | "valkeys" => true,
-        _ => return Err("Invalid URI scheme".to_owned()),
+        _ => return Err(UsageError::UriScheme),
     };
     let mut found = Uri { tls, ..Uri::default() };
     let mut rest = rest;
@@ -55,7 +52,7 @@ pub(crate) fn parse(uri: &[u8]) -> Result<Uri, String> {
 }
 
 /// Undoes the escapes `%XX`.
-fn decode(text: &str) -> Result<Vec<u8>, String> {
+fn decode(text: &str) -> Result<Vec<u8>, UsageError> {
     let mut decoded = Vec::new();
     let mut bytes = text.bytes();
     while let Some(byte) = bytes.next() {
@@ -64,11 +61,11 @@ fn decode(text: &str) -> Result<Vec<u8>, String> {
             continue;
         }
         let (Some(high), Some(low)) = (bytes.next(), bytes.next()) else {
-            return Err("Incomplete URI encoding".to_owned());
+            return Err(UsageError::UriIncomplete);
         };
         let digit = |byte: u8| char::from(byte).to_digit(16);
         let (Some(high), Some(low)) = (digit(high), digit(low)) else {
-            return Err("Illegal character in URI encoding".to_owned());
+            return Err(UsageError::UriCharacter);
         };
         decoded.push((high * 16 + low) as u8);
     }

@@ -17,7 +17,6 @@ pub(crate) mod keys;
 pub(crate) mod nodes;
 pub(crate) mod replies;
 pub(crate) mod requests;
-mod table;
 mod wire;
 
 use std::io;
@@ -33,8 +32,9 @@ use tessera_client::{encode, reason};
 pub use keys::{Order, Random, Zipf};
 pub use nodes::{Node, cluster, single};
 pub use replies::{NotResp, ReplyCounter};
-pub use requests::Template;
-pub use table::{Table, ratio, thousands};
+pub use requests::{Template, TemplateError};
+
+pub use crate::table::{Table, ratio, thousands};
 
 use follow::Map;
 use generator::Part;

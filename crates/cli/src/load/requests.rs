@@ -81,7 +81,7 @@ impl Template {
     ///
     /// # Errors
     /// If a place is none of these, or not at the end of its word.
-    pub fn parse(text: &str) -> Result<Template, String> {
+    pub fn parse(text: &str) -> Result<Template, TemplateError> {
         let words: Vec<_> = text.split(' ').map(parse_word).collect::<Result<_, _>>()?;
         let key = Some(1).filter(|&key| key < words.len());
         Ok(Template { words, key, is_line: false })
@@ -115,14 +115,28 @@ impl Template {
     }
 }
 
-fn parse_word(word: &str) -> Result<Vec<Piece>, String> {
+/// Why a word of a template is invalid. Each variant has the word.
+#[derive(Debug, thiserror::Error)]
+pub enum TemplateError {
+    /// The word has a `{`, but does not end in `}`.
+    #[error("{0}: a place ends its word")]
+    Unclosed(String),
+    /// The divisor or the range of a number is invalid.
+    #[error("{0}: not a count above 0")]
+    NotPositive(String),
+    /// The length of a filling is invalid.
+    #[error("{0}: not a count")]
+    NotACount(String),
+}
+
+fn parse_word(word: &str) -> Result<Vec<Piece>, TemplateError> {
     let Some((text, place)) = word.split_once('{') else {
         return Ok(vec![Piece::Text(word.into())]);
     };
-    let place = place.strip_suffix('}').ok_or_else(|| format!("{word}: a place ends its word"))?;
+    let place = place.strip_suffix('}').ok_or_else(|| TemplateError::Unclosed(word.to_owned()))?;
     let count = |digits: &str| match digits.parse::<u64>() {
         Ok(count) if count > 0 => Ok(count),
-        _ => Err(format!("{word}: not a count above 0")),
+        _ => Err(TemplateError::NotPositive(word.to_owned())),
     };
     let number = match place {
         "n" => Number::Own { over: 1, below: u64::MAX },
@@ -131,7 +145,8 @@ fn parse_word(word: &str) -> Result<Vec<Piece>, String> {
             ("n%", below) => Number::Own { over: 1, below: count(below)? },
             _ => match place.strip_prefix('x') {
                 Some(fill) => {
-                    let fill = fill.parse().map_err(|_| format!("{word}: not a count"))?;
+                    let fill =
+                        fill.parse().map_err(|_| TemplateError::NotACount(word.to_owned()))?;
                     return Ok(vec![Piece::Text([text.as_bytes(), &vec![b'x'; fill]].concat())]);
                 }
                 None => Number::Random(count(place)?),

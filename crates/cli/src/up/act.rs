@@ -14,7 +14,7 @@ use super::directory::Visited;
 use super::form::Formation;
 use super::process::Node;
 use super::{PATIENCE, UpError, listed, stop_in_order, watch};
-use crate::console::columns::columns;
+use crate::table::columns;
 
 /// How often it is checked whether the other `up` has ended.
 const LOOK_EVERY: Duration = Duration::from_millis(20);

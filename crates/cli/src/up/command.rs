@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+use tessera_admin::watch::{Event, Watcher};
 use tessera_config::quote;
 
 use super::directory::Visited;
 use super::process::shell_word;
-use super::view::show_shards;
-use super::watch::{self, Event, Watcher};
+use super::watch;
+use super::watch::show_shards;
 use super::{Changes, Options, RunningCluster, UpError};
 
 /// How often the nodes are looked at.

@@ -1,19 +1,18 @@
 //! From separate nodes to a cluster, by the protocol.
 //!
-//! Slots and config epochs are given while the nodes do not know each other yet, so that no two
-//! claim the same; then the first node meets the others; once all know all, replicas are told whom
-//! to follow.
+//! A new cluster is formed by [`create::form`].
 //!
 //! Nodes that join later ([`Formation::settle`]) are primaries as long as some are missing, and
 //! replicas otherwise.
 
 use std::time::{Duration, Instant};
 
+use tessera_admin::create::{self, NewNodes, Stage};
+use tessera_admin::view::{self, SeenNode, Shard};
 use tessera_client::{ClientError, Reply, info_field, restore_functions};
 
 use super::plan::Plan;
 use super::process::Node;
-use super::view::{self, SeenNode, Shard};
 use super::{PATIENCE, UpError};
 
 /// How often nodes are asked whether something has come about.
@@ -31,7 +30,7 @@ pub struct Formation<'a> {
     nodes: &'a mut [Node],
     deadline: Instant,
     interrupted: &'a dyn Fn() -> bool,
-    /// Is told what a long wait is for.
+    /// Is called with what a long wait is for.
     progress: Option<&'a mut dyn FnMut(&str)>,
 }
 
@@ -45,7 +44,7 @@ impl<'a> Formation<'a> {
         Formation { nodes, deadline: Instant::now() + patience, interrupted, progress: None }
     }
 
-    /// Has `progress` told what is waited for, where that takes long.
+    /// Reports long waits to `progress`.
     pub(crate) fn telling(self, progress: &'a mut dyn FnMut(&str)) -> Formation<'a> {
         Formation { progress: Some(progress), ..self }
     }
@@ -63,27 +62,7 @@ impl<'a> Formation<'a> {
 
     /// Makes them the cluster of the plan.
     pub fn form(&mut self, plan: &Plan) -> Result<(), UpError> {
-        for index in 0..plan.node_count() {
-            if plan.primary_of(index).is_none() {
-                let (first, last) = plan.slots(index);
-                self.tell(
-                    index,
-                    &["CLUSTER", "ADDSLOTSRANGE", &first.to_string(), &last.to_string()],
-                )?;
-            }
-            self.tell(index, &["CLUSTER", "SET-CONFIG-EPOCH", &(index + 1).to_string()])?;
-        }
-        for port in plan.ports().skip(1) {
-            self.tell(0, &["CLUSTER", "MEET", "127.0.0.1", &port.to_string()])?;
-        }
-        self.await_acquaintance(plan)?;
-        for index in 0..plan.node_count() {
-            if let Some(primary) = plan.primary_of(index) {
-                let id = self.tell(primary, &["CLUSTER", "MYID"])?;
-                self.tell(index, &["CLUSTER", "REPLICATE", &id])?;
-            }
-        }
-        Ok(())
+        create::form(self, &plan.layout().steps())
     }
 
     /// Whether a node knows nobody, or is a primary without slots.
@@ -100,9 +79,9 @@ impl<'a> Formation<'a> {
         for index in (0..plan.node_count()).filter(|at| views[usize::from(*at)].len() == 1) {
             self.copy_functions(known, index)?;
             let port = self.nodes[usize::from(index)].port.to_string();
-            self.tell(known, &["CLUSTER", "MEET", "127.0.0.1", &port])?;
+            self.command(known, &["CLUSTER", "MEET", "127.0.0.1", &port])?;
         }
-        self.await_acquaintance(plan)?;
+        self.await_acquaintance(plan.node_count().into())?;
         let views = self.views()?;
         let members: Vec<&SeenNode> = views.iter().filter_map(|view| own(view)).collect();
         for (replica, primary) in share_replicas(&members, plan) {
@@ -146,7 +125,7 @@ impl<'a> Formation<'a> {
     /// Has a replica take over from its primary, without any loss, and waits until it has.
     pub(super) fn hand_over(&mut self, port: u16) -> Result<(), UpError> {
         let index = self.nodes.iter().position(|node| node.port == port);
-        self.tell(index.ok_or(UpError::NoSuchNode(port))? as u16, &["CLUSTER", "FAILOVER"])?;
+        self.command(index.ok_or(UpError::NoSuchNode(port))? as u16, &["CLUSTER", "FAILOVER"])?;
         self.until("the replica has taken over", |node| {
             Ok((node.port == port && node.is_replica()).then(|| "it follows still".to_owned()))
         })
@@ -209,7 +188,7 @@ impl<'a> Formation<'a> {
         })
     }
 
-    fn tell(&mut self, index: u16, args: &[&str]) -> Result<String, UpError> {
+    fn command(&mut self, index: u16, args: &[&str]) -> Result<String, UpError> {
         let node = &mut self.nodes[usize::from(index)];
         let port = node.port;
         let answer = node.ask(args).map_err(|source| UpError::Node { port, source })?;
@@ -217,8 +196,7 @@ impl<'a> Formation<'a> {
     }
 
     /// Waits until every node knows every other by name and address.
-    fn await_acquaintance(&mut self, plan: &Plan) -> Result<(), UpError> {
-        let count = usize::from(plan.node_count());
+    fn await_acquaintance(&mut self, count: usize) -> Result<(), UpError> {
         self.until("all nodes know each other", |node| {
             let seen = node.cluster_nodes()?;
             let known = seen.iter().filter(|node| !node.handshake && node.linked).count();
@@ -262,7 +240,7 @@ impl<'a> Formation<'a> {
         missing: impl Fn(&mut Node) -> Result<Option<String>, ClientError>,
     ) -> Result<(), UpError> {
         let started = Instant::now();
-        let mut tell_at = started + FIRST_WORD;
+        let mut report_at = started + FIRST_WORD;
         for node in self.nodes.iter_mut() {
             loop {
                 if (self.interrupted)() {
@@ -283,7 +261,7 @@ impl<'a> Formation<'a> {
                     return Err(UpError::NodeEnded { port: node.port, status, last_line, log });
                 }
                 let now = Instant::now();
-                if now >= tell_at
+                if now >= report_at
                     && let Some(progress) = &mut self.progress
                 {
                     let waited = now.duration_since(started).as_secs();
@@ -291,7 +269,7 @@ impl<'a> Formation<'a> {
                         "Waiting until {what}: node {}: {lacking} ({waited} s)",
                         node.port
                     ));
-                    tell_at = now + NEXT_WORD;
+                    report_at = now + NEXT_WORD;
                 }
                 if now > self.deadline {
                     let what = format!("waiting until {what}; node {}: {lacking}", node.port);
@@ -302,6 +280,38 @@ impl<'a> Formation<'a> {
         }
         Ok(())
     }
+}
+
+impl NewNodes for Formation<'_> {
+    type Error = UpError;
+
+    fn count(&self) -> usize {
+        self.nodes.len()
+    }
+
+    fn id(&mut self, node: usize) -> Result<String, UpError> {
+        self.command(node as u16, &["CLUSTER", "MYID"])
+    }
+
+    fn run(&mut self, node: usize, words: &[&str]) -> Result<(), UpError> {
+        self.command(node as u16, words).map(drop)
+    }
+
+    /// These nodes were just started, so none has a reason to refuse.
+    fn try_run(&mut self, node: usize, words: &[&str]) -> Result<(), UpError> {
+        self.run(node, words)
+    }
+
+    fn meet(&mut self, node: usize) -> Result<(), UpError> {
+        let port = self.nodes[node].port.to_string();
+        self.run(0, &["CLUSTER", "MEET", "127.0.0.1", &port])
+    }
+
+    fn await_join(&mut self) -> Result<(), UpError> {
+        self.await_acquaintance(self.nodes.len())
+    }
+
+    fn begin(&mut self, _: Stage) {}
 }
 
 /// A node's own entry in its view.

@@ -19,19 +19,18 @@ mod persistence;
 pub mod plan;
 pub mod process;
 mod scale;
-pub mod view;
 pub mod watch;
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use tessera_admin::view::{self, Shard};
 use tessera_client::{ClientError, Reply};
 
 use directory::{Directory, Found};
 use plan::Plan;
 use process::{End, Node};
-use view::Shard;
 
 /// How long nodes may take to come up, form, or find each other again.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -4,7 +4,8 @@ use std::fmt;
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpListener};
 
-use tessera_slot::SLOT_COUNT;
+use tessera_admin::plan::Layout;
+use tessera_slot::{SLOT_COUNT, Slot};
 
 use super::{Options, UpError};
 
@@ -20,7 +21,7 @@ const MASTERS_MIN: u16 = 3;
 /// Primaries, then replicas, on consecutive ports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
-    /// Primaries.
+    /// The number of primaries.
     pub masters: u16,
     /// Replicas of each primary.
     pub replicas: u16,
@@ -92,6 +93,19 @@ impl Plan {
         (node >= self.masters).then(|| node % self.masters)
     }
 
+    /// The slots of the primaries, and the primaries of the replicas.
+    pub(super) fn layout(&self) -> Layout {
+        let primary = |node: u16| {
+            let (first, last) = self.slots(node);
+            (node.into(), (first..=last).filter_map(Slot::new).collect())
+        };
+        let replica = |node: u16| Some((node.into(), self.primary_of(node)?.into()));
+        Layout {
+            primaries: (0..self.masters).map(primary).collect(),
+            replicas: (0..self.node_count()).filter_map(replica).collect(),
+        }
+    }
+
     /// Whether every port and bus port can be listened on, but for nodes that are there already.
     pub(crate) fn check_ports(&self, there: &[u16]) -> Result<(), UpError> {
         for port in self.ports().filter(|port| !there.contains(port)) {
@@ -151,7 +165,7 @@ mod tests {
             }
             assert_eq!(usize::from(next), SLOT_COUNT);
         }
-        // These are the slots that redis-cli --cluster create gives.
+        // Bounds are rounded down; `--cluster create` rounds to the nearest slot.
         assert_eq!(plan(3, 1, 7000).slots(0), (0, 5460));
         assert_eq!(plan(3, 1, 7000).slots(1), (5461, 10921));
     }

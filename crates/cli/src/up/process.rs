@@ -12,12 +12,12 @@ use std::time::{Duration, Instant};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, PidfdFlags, Signal, kill_process, pidfd_open, pidfd_send_signal};
 use rustls::ClientConfig;
+use tessera_admin::view::{self, SeenNode};
 use tessera_client::{Client, ClientError, ConnectOptions, Reply};
 
 use tessera_config::split_args;
 
 use super::directory::{NodeFiles, is_directive, read_text};
-use super::view::{self, SeenNode};
 use super::{Options, UpError};
 
 /// How long a node may take to answer a question. A halted node costs this much each time.

@@ -9,12 +9,14 @@
 
 use std::io::Write;
 
+use tessera_admin::view::Shard;
+
 use super::command::say;
 use super::directory::Shared;
 use super::form::Formation;
 use super::plan::Plan;
 use super::process::{self, Node};
-use super::view::{Shard, show_shards};
+use super::watch::show_shards;
 use super::{Options, PATIENCE, UpError};
 use crate::console::{self, Names};
 

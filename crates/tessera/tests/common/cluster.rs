@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
-use tessera_cli::up::view::{SeenNode, Shard, parse_nodes};
+use tessera_admin::view::{SeenNode, Shard, parse_nodes};
 use tessera_cli::up::{self, Options, RunningCluster};
 use tessera_slot::Slot;
 
@@ -117,7 +117,7 @@ impl Cluster {
             for port in ports {
                 let seen = seen_by(*port)?;
                 assert_one_owner_each(&seen);
-                let mut shards = up::view::shards(&seen);
+                let mut shards = tessera_admin::view::shards(&seen);
                 shards.iter_mut().for_each(|shard| shard.replicas.clear());
                 views.push(shards);
             }

@@ -7,12 +7,13 @@ use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use tessera_admin::view::{SeenNode, Shard, shards};
+
 use crate::await_same_offset;
 use crate::common::cluster::{assert_one_owner_each, seen_by, tag_in};
 use crate::common::server::Server;
 use crate::common::wire::{Reply, Wire, field_of};
 use crate::common::{eventually, installed, valkey_server};
-use tessera_cli::up::view::{SeenNode, Shard, shards};
 
 /// Slots of three shards, as `redis-cli --cluster create` deals them.
 const THIRDS: [(u16, u16); 3] = [(0, 5460), (5461, 10_922), (10_923, 16_383)];

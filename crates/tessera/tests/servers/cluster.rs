@@ -2,12 +2,13 @@
 
 use std::time::{Duration, Instant};
 
+use tessera_admin::view::Shard;
+
 use crate::common::cluster::{Cluster, assert_one_owner_each, seen_by, tag_in};
 use crate::common::load::{Writer, acknowledged, assert_holds};
 use crate::common::wire::{Reply, Wire, command};
 use crate::common::{TEST_TIMEOUT, await_halted, eventually};
 use redis::cluster::{ClusterClient, ClusterConnection};
-use tessera_cli::up::view::Shard;
 
 /// The longest time to the first write after `kill -9` of a primary, with default settings.
 const KILLED_LIMIT: Duration = Duration::from_millis(1500);

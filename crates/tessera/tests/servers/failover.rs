@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use tessera_admin::view::{SeenNode, Shard};
+
 use crate::common::cluster::{Cluster, seen_by, tag_in};
 use crate::common::wire::{Reply, Wire};
 use crate::common::{TESSERA, eventually, installed};
-use tessera_cli::up::view::{SeenNode, Shard};
 
 /// Gone for less than the time in which the others are certain of it.
 const QUICK: Duration = Duration::from_millis(200);

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::common::cluster::{Cluster, seen_by, tag_in};
 use crate::common::wire::{Wire, command};
-use tessera_cli::up::view::Shard;
+use tessera_admin::view::Shard;
 use tessera_cluster::bus::{
     Body, Extension, Gossip, Header, MessageFlags, NodeFlags, Packet, PingKind, Publish, encode,
 };

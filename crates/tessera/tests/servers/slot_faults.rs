@@ -3,6 +3,8 @@
 //!
 //! `TESSERA_CRASH_ROUNDS=50` is the night form.
 
+use tessera_admin::view::Shard;
+
 use crate::common::chance::{Chance, rounds};
 use crate::common::cluster::{Cluster, tag_in};
 use crate::common::eventually;
@@ -10,7 +12,6 @@ use crate::common::load::{Write, Writer, acknowledged, assert_holds};
 use crate::common::wire::{Reply, Wire};
 use crate::slot_migrations::{await_keys, field};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-use tessera_cli::up::view::Shard;
 
 /// `cluster-node-timeout`, in milliseconds.
 const NODE_TIMEOUT: u64 = 1000;

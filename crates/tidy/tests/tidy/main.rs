@@ -103,7 +103,8 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     ("client", &["resp"]),
-    ("cli", &["slot", "resp", "config", "tls", "rdb", "persist", "client"]),
+    ("admin", &["slot", "client"]),
+    ("cli", &["slot", "resp", "config", "tls", "rdb", "persist", "client", "admin"]),
     ("tessera", &["server", "cli", "config", "store"]),
     ("bench", &["cli", "client", "slot"]),
     (

@@ -1,9 +1,10 @@
 //! `backup`: fetches a snapshot from each primary, and describes the nodes in `nodes.json`.
 
+use tessera_admin::view::show_slots;
 use tessera_client::reason;
 
 use super::check::check;
-use super::nodes::{Node, show};
+use super::nodes::Node;
 use super::{Manager, Tone};
 use crate::console::options::path;
 use crate::console::session::Failure;
@@ -52,7 +53,7 @@ fn describe(node: &Node, problems: usize) -> String {
     let quoted = |text: &str| format!("\"{text}\"");
     let replicates = node.primary.as_ref().map_or("null".to_owned(), |id| quoted(id));
     // A range is a list of its ends.
-    let slots = show(&node.slots).replace('-', ",");
+    let slots = show_slots(&node.slots).replace('-', ",");
     let mut fields = vec![
         ("name", quoted(&node.id)),
         ("host", quoted(&node.host)),

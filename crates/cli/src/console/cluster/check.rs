@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use tessera_admin::view::parse_nodes;
 use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
 use super::nodes::{Cluster, Node};
 use super::{Manager, Tone};
 use crate::console::session::Failure;
-use crate::up::view::parse_nodes;
 
 /// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,23 +1,20 @@
 //! `create`: makes a cluster of new nodes.
-//!
-//! Primaries and replicas are spread over the hosts, so that the loss of one takes no shard with it
-//! as far as that is possible.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use tessera_admin::create::{self, NewNodes, Stage};
+use tessera_admin::plan::{Layout, SAME_HOST, Step, cost};
+use tessera_admin::view::{parse_nodes, show_slots};
 use tessera_client::{info_field, without_login};
-use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
 use super::check::check;
-use super::nodes::{Cluster, Node, show};
+use super::nodes::{Cluster, Node};
+use super::plan::ended_by;
 use super::{Manager, Tone, read_place};
 use crate::console::options::text;
 use crate::console::session::Failure;
-use crate::up::view::parse_nodes;
-
-/// The penalty for a replica on its primary's host. Replicas that share a host cost 1.
-const SAME_HOST: usize = 10_000;
+use crate::console::stop::Stop;
 
 /// How often the nodes are asked whether they know each other.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -25,16 +22,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// After how long the user hears what may be wrong.
 const WARN_AFTER: Duration = Duration::from_secs(20);
 
-/// The slots of each primary, and the primary of each replica. Nodes are given by index.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Plan {
-    /// The primaries with their slots.
-    pub(super) primaries: Vec<(usize, SlotSet)>,
-    /// The replicas with their primaries.
-    pub(super) replicas: Vec<(usize, usize)>,
-}
-
-/// Makes the cluster.
+/// Shows the layout, asks for consent, creates the cluster and checks it.
 pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failure> {
     let mut cluster = Cluster { nodes: Vec::new(), missing: Vec::new() };
     for word in words {
@@ -69,12 +57,12 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
     }
     manager.step(&format!("Performing hash slots allocation on {count} node(s)..."));
     let hosts: Vec<&str> = cluster.nodes.iter().map(|node| node.host.as_str()).collect();
-    let plan = plan(&hosts, primaries);
+    let plan = Layout::spread(&hosts, primaries);
     show_plan(manager, &cluster, &plan);
     if !manager.confirm("Can I set the above configuration?", false)? {
         return Ok(());
     }
-    carry_out(manager, &mut cluster, &plan)?;
+    form(manager, &mut cluster, &plan.steps(), None)?;
     let first = &cluster.nodes[0];
     let mut cluster = Cluster::load(manager, &first.host, first.port)?;
     check(manager, &mut cluster, false, false)?;
@@ -95,64 +83,7 @@ pub(super) fn expect_empty(manager: &Manager, node: &mut Node) -> Result<(), Fai
     ))
 }
 
-/// Deals the slots and the replicas, with so many primaries on these hosts.
-pub(super) fn plan(hosts: &[&str], count: usize) -> Plan {
-    // One node of each host after the other.
-    let mut order: Vec<usize> = (0..hosts.len()).collect();
-    order.sort_by_key(|&at| hosts[..at].iter().filter(|host| **host == hosts[at]).count());
-    let (primaries, others) = order.split_at(count.min(order.len()));
-    let share = SLOT_COUNT as f64 / count as f64;
-    let edge = |number: usize| (share * number as f64).round() as usize;
-    let slots = |number: usize| {
-        Slot::all().skip(edge(number)).take(edge(number + 1) - edge(number)).collect()
-    };
-    let mut replicas: Vec<(usize, usize)> = others
-        .iter()
-        .enumerate()
-        .map(|(number, &replica)| (replica, primaries[number % primaries.len()]))
-        .collect();
-    improve(hosts, &mut replicas);
-    Plan {
-        primaries: primaries.iter().enumerate().map(|(at, &node)| (node, slots(at))).collect(),
-        replicas,
-    }
-}
-
-/// How bad it is if a host fails; 0: no shard loses two nodes.
-fn cost(hosts: &[&str], replicas: &[(usize, usize)]) -> usize {
-    let mut cost = 0;
-    for (at, &(replica, primary)) in replicas.iter().enumerate() {
-        cost += SAME_HOST * usize::from(hosts[replica] == hosts[primary]);
-        let before = replicas[..at].iter();
-        let shares =
-            |other: &&(usize, usize)| other.1 == primary && hosts[other.0] == hosts[replica];
-        cost += before.filter(shares).count();
-    }
-    cost
-}
-
-/// Exchanges the primaries of two replicas as long as that helps.
-fn improve(hosts: &[&str], replicas: &mut [(usize, usize)]) {
-    let mut best = cost(hosts, replicas);
-    let mut has_changed = true;
-    while has_changed && best > 0 {
-        has_changed = false;
-        for first in 0..replicas.len() {
-            for second in first + 1..replicas.len() {
-                let before = (replicas[first].1, replicas[second].1);
-                (replicas[first].1, replicas[second].1) = (before.1, before.0);
-                let now = cost(hosts, replicas);
-                if now < best {
-                    (best, has_changed) = (now, true);
-                } else {
-                    (replicas[first].1, replicas[second].1) = before;
-                }
-            }
-        }
-    }
-}
-
-fn show_plan(manager: &Manager, cluster: &Cluster, plan: &Plan) {
+fn show_plan(manager: &Manager, cluster: &Cluster, plan: &Layout) {
     let mut word = manager.names.primary().to_owned();
     word[..1].make_ascii_uppercase();
     let place = |at: usize| cluster.nodes[at].place();
@@ -186,7 +117,7 @@ fn show_plan(manager: &Manager, cluster: &Cluster, plan: &Plan) {
         let own = plan.primaries.iter().find(|(primary, _)| *primary == at);
         let follows = plan.replicas.iter().find(|(replica, _)| *replica == at);
         if let Some((_, slots)) = own {
-            let (ranges, count, flags) = (show(slots), slots.len(), node.flags());
+            let (ranges, count, flags) = (show_slots(slots), slots.len(), node.flags());
             lines
                 .push_str(&format!("M: {id} {place}\n   slots:{ranges} ({count} slots) {flags}\n"));
         } else if let Some((_, primary)) = follows {
@@ -197,38 +128,68 @@ fn show_plan(manager: &Manager, cluster: &Cluster, plan: &Plan) {
     manager.print(lines);
 }
 
-fn carry_out(manager: &Manager, cluster: &mut Cluster, plan: &Plan) -> Result<(), Failure> {
-    for (at, slots) in &plan.primaries {
-        serve(&mut cluster.nodes[*at], slots)?;
-    }
-    manager.step("Nodes configuration updated");
-    manager.step("Assign a different config epoch to each node");
-    for (at, node) in cluster.nodes.iter_mut().enumerate() {
-        set_epoch(node, at + 1)?;
-    }
-    manager.step("Sending CLUSTER MEET messages to join the cluster");
-    let meet = meet(manager, &cluster.nodes[0])?;
-    for node in &mut cluster.nodes[1..] {
-        node.ask(&meet)?;
-    }
-    await_join(manager, cluster)?;
-    for &(replica, primary) in &plan.replicas {
-        let id = cluster.nodes[primary].id.clone();
-        cluster.nodes[replica].follow(&id)?;
-    }
-    Ok(())
+/// Creates the cluster. `apply` passes its `stop`; `create` has none, and prints redis-cli's texts.
+pub(super) fn form(
+    manager: &Manager,
+    cluster: &mut Cluster,
+    steps: &[Step],
+    stop: Option<&Stop>,
+) -> Result<(), Failure> {
+    create::form(&mut Creation { manager, cluster, stop, has_joined: false }, steps)
 }
 
-/// Gives a node slots that nobody has.
-pub(super) fn serve(node: &mut Node, slots: &SlotSet) -> Result<(), Failure> {
-    let mut words = vec!["CLUSTER".to_owned(), "ADDSLOTS".to_owned()];
-    words.extend(slots.iter().map(|slot| slot.to_string()));
-    node.ask(&words).map(|_| ())
+struct Creation<'a> {
+    manager: &'a Manager,
+    cluster: &'a mut Cluster,
+    stop: Option<&'a Stop>,
+    has_joined: bool,
 }
 
-/// Gives a new node an epoch of its own, unless it has one.
-pub(super) fn set_epoch(node: &mut Node, epoch: usize) -> Result<(), Failure> {
-    node.try_ask(&["CLUSTER", "SET-CONFIG-EPOCH", &epoch.to_string()]).map(|_| ())
+impl NewNodes for Creation<'_> {
+    type Error = Failure;
+
+    fn count(&self) -> usize {
+        self.cluster.nodes.len()
+    }
+
+    fn id(&mut self, node: usize) -> Result<String, Failure> {
+        Ok(self.cluster.nodes[node].id.clone())
+    }
+
+    fn run(&mut self, node: usize, words: &[&str]) -> Result<(), Failure> {
+        self.stop.map_or(Ok(()), ended_by)?;
+        self.cluster.nodes[node].ask(words).map(drop)
+    }
+
+    fn try_run(&mut self, node: usize, words: &[&str]) -> Result<(), Failure> {
+        self.cluster.nodes[node].try_ask(words).map(drop)
+    }
+
+    fn meet(&mut self, node: usize) -> Result<(), Failure> {
+        self.has_joined = true;
+        let words = meet(self.manager, &self.cluster.nodes[0])?;
+        self.run(node, &words.iter().map(String::as_str).collect::<Vec<_>>())
+    }
+
+    fn await_join(&mut self) -> Result<(), Failure> {
+        let Some(stop) = self.stop else { return await_join(self.manager, self.cluster) };
+        if self.has_joined {
+            self.manager.step("Waiting until all nodes know each other");
+            await_agreement(self.manager, self.cluster, &mut || ended_by(stop))?;
+        }
+        Ok(())
+    }
+
+    fn begin(&mut self, stage: Stage) {
+        match stage {
+            _ if self.stop.is_some() => {}
+            Stage::Epochs => {
+                self.manager.step("Nodes configuration updated");
+                self.manager.step("Assign a different config epoch to each node");
+            }
+            Stage::Meet => self.manager.step("Sending CLUSTER MEET messages to join the cluster"),
+        }
+    }
 }
 
 /// The command that makes others meet a node. It takes addresses only, no names.
@@ -266,7 +227,7 @@ pub(super) fn await_agreement(
     let mut has_dots = false;
     let mut start = Instant::now();
     let mut dots = Instant::now();
-    while let Some((place, unknown)) = strangers(cluster)? {
+    while let Some((place, unknown)) = first_unknown(cluster)? {
         goes_on()?;
         if dots.elapsed() > Duration::from_secs(1) {
             manager.print(".");
@@ -293,7 +254,7 @@ pub(super) fn await_agreement(
 }
 
 /// A node, and another that it does not know yet; `None`: all know each other and agree.
-fn strangers(cluster: &mut Cluster) -> Result<Option<(String, String)>, Failure> {
+fn first_unknown(cluster: &mut Cluster) -> Result<Option<(String, String)>, Failure> {
     let all: Vec<(String, String)> =
         cluster.nodes.iter().map(|node| (node.id.clone(), node.place())).collect();
     for node in &mut cluster.nodes {
@@ -310,30 +271,4 @@ fn strangers(cluster: &mut Cluster) -> Result<Option<(String, String)>, Failure>
         return Ok(None);
     }
     Ok(Some((all[0].1.clone(), "all others".to_owned())))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn slots_are_dealt_as_scripts_expect() {
-        let plan = plan(&["a"; 6], 3);
-        let slots: Vec<String> = plan.primaries.iter().map(|(_, slots)| show(slots)).collect();
-        assert_eq!(slots, ["[0-5460]", "[5461-10922]", "[10923-16383]"]);
-        assert_eq!(plan.replicas, [(3, 0), (4, 1), (5, 2)]);
-    }
-
-    #[test]
-    fn no_host_takes_a_shard_with_it() {
-        for (hosts, count) in [
-            (vec!["a", "a", "b", "b", "c", "c"], 3),
-            (vec!["a", "b", "c", "a", "b", "c", "a", "b", "c"], 3),
-            (vec!["a", "a", "a", "b", "b", "b"], 3),
-        ] {
-            let plan = plan(&hosts, count);
-            assert!(cost(&hosts, &plan.replicas) < SAME_HOST, "{hosts:?}: {plan:?}");
-            assert_eq!(plan.primaries.len() + plan.replicas.len(), hosts.len());
-        }
-    }
 }

@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use tessera_admin::view::show_slots;
 use tessera_slot::{Slot, SlotSet};
 
 use super::moving::{MoveMode, move_slot};
-use super::nodes::{Cluster, show};
+use super::nodes::Cluster;
 use super::{Manager, Tone, owners};
 use crate::console::session::Failure;
 
@@ -228,7 +229,7 @@ pub(super) fn cover(
     let mut fixed = 0;
     if !none.is_empty() {
         let text = "The following uncovered slots have no keys across the cluster:";
-        manager.print(format!("{text}\n{}\n", show(&none)));
+        manager.print(format!("{text}\n{}\n", show_slots(&none)));
         if manager.confirm("Fix these slots by covering with a random node?", true)? {
             for slot in none.iter() {
                 let primaries = cluster.primaries().into_iter();
@@ -238,7 +239,7 @@ pub(super) fn cover(
         }
     }
     if !one.is_empty() {
-        let slots = show(&one.keys().copied().collect());
+        let slots = show_slots(&one.keys().copied().collect());
         let text = "The following uncovered slots have keys in just one node:";
         manager.print(format!("{text}\n{slots}\n"));
         if manager.confirm("Fix these slots by covering with those nodes?", true)? {
@@ -248,7 +249,7 @@ pub(super) fn cover(
         }
     }
     if !several.is_empty() {
-        let slots = show(&several.keys().copied().collect());
+        let slots = show_slots(&several.keys().copied().collect());
         let text = "The following uncovered slots have keys in multiple nodes:";
         manager.print(format!("{text}\n{slots}\n"));
         if manager.confirm("Fix these slots by moving keys into a single node?", true)? {

@@ -24,7 +24,6 @@ mod rebalance;
 mod report;
 mod reshard;
 mod status;
-mod survey;
 pub(crate) mod watch;
 mod whole;
 
@@ -36,11 +35,14 @@ use nodes::Cluster;
 use options::{Call, ClusterOptions};
 use report::Report;
 
+use tessera_admin::{Query, Refusal};
+use tessera_client::Reply;
+
 use super::options::{Options, number, text};
 use super::session::{Failure, Session};
 use super::{Names, arguments, help, input, password, screen};
 
-/// A subcommand.
+/// A subcommand with its arity and its help.
 struct Subcommand {
     name: &'static str,
     /// How many words it takes; negative: at least so many.
@@ -312,12 +314,7 @@ struct Manager {
 impl Manager {
     /// A session with a node.
     fn connect(&self, host: &str, port: u16) -> Result<Session, Failure> {
-        let mut options = self.connecting.clone();
-        (options.socket, options.database, options.protocol) = (None, 0, Some(2));
-        let mut session = Session::new(options)?;
-        session.move_to(host.to_owned(), port);
-        session.connect()?;
-        Ok(session)
+        connect(&self.connecting, host, port)
     }
 
     /// All nodes of the cluster that a node belongs to.
@@ -412,6 +409,30 @@ impl Manager {
     fn ask(&self, question: &str) -> Result<Option<String>, Failure> {
         self.print(question);
         Ok(input::answer()?.map(|line| text(&line).trim().to_owned()))
+    }
+}
+
+/// A session with a node, in RESP2 and database 0.
+fn connect(connecting: &Options, host: &str, port: u16) -> Result<Session, Failure> {
+    let mut options = connecting.clone();
+    (options.socket, options.database, options.protocol) = (None, 0, Some(2));
+    let mut session = Session::new(options)?;
+    session.move_to(host.to_owned(), port);
+    session.connect()?;
+    Ok(session)
+}
+
+impl Query for Session {
+    type Error = Failure;
+
+    fn ask(&mut self, words: &[&str]) -> Result<Reply, Failure> {
+        Session::ask(self, words)
+    }
+}
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Failure {
+        Failure::Said(refusal.to_string())
     }
 }
 

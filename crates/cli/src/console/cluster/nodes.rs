@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use tessera_admin::Refusal;
+use tessera_admin::survey::{self, Missing, Survey};
+use tessera_admin::view::{SeenNode, parse_nodes, show_slots};
 use tessera_client::{Reply, info_field};
 use tessera_slot::{Slot, SlotSet};
 
 use super::{Manager, Tone};
 use crate::console::options::text;
 use crate::console::session::{Failure, Session};
-use crate::up::view::{SeenNode, parse_nodes};
 
 /// Flags of nodes that take no part.
 const ABSENT: [&str; 3] = ["noaddr", "disconnected", "fail"];
@@ -96,7 +98,7 @@ impl Node {
         Ok(())
     }
 
-    /// Where it is.
+    /// Its address as `host:port`.
     pub(super) fn place(&self) -> String {
         format!("{}:{}", self.host, self.port)
     }
@@ -120,7 +122,7 @@ impl Node {
 
     /// The failure that an error as answer is.
     pub(super) fn refusal(&self, why: &[u8]) -> Failure {
-        Failure::Said(format!("Node {} replied with error:\n{}", self.place(), text(why)))
+        Refusal::new(self.place(), why).into()
     }
 
     /// The session with it.
@@ -160,7 +162,7 @@ impl Node {
     /// Some lines about it. `replicas`: how many follow it.
     pub(super) fn describe(&self, indent: &str, replicas: usize) -> String {
         let mark = if self.is_primary() { 'M' } else { 'S' };
-        let (id, place, slots) = (&self.id, self.place(), show(&self.slots));
+        let (id, place, slots) = (&self.id, self.place(), show_slots(&self.slots));
         let (count, flags) = (self.slots.len(), self.flags.join(","));
         let mut lines = format!(
             "{indent}{mark}: {id} {place}\n{indent}   slots:{slots} ({count} slots) {flags}"
@@ -178,23 +180,6 @@ impl Node {
     pub(super) fn flags(&self) -> String {
         self.flags.join(",")
     }
-}
-
-/// Slots as redis-cli shows them.
-pub(super) fn show(slots: &SlotSet) -> String {
-    slots.ranges().map(|range| format!("[{range}]")).collect::<Vec<_>>().join(",")
-}
-
-/// A node that cannot be reached.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Missing {
-    pub(super) place: String,
-    pub(super) host: String,
-    pub(super) id: String,
-    /// The primary that it followed, as others say.
-    pub(super) primary: Option<String>,
-    /// The slots that others hold to be its own.
-    pub(super) slots: SlotSet,
 }
 
 /// The nodes of a cluster that can be reached.
@@ -251,6 +236,20 @@ impl Cluster {
     /// Asks all nodes about themselves again.
     pub(super) fn look_again(&mut self) -> Result<(), Failure> {
         self.nodes.iter_mut().try_for_each(Node::look_again)
+    }
+
+    /// Asks each node for its status.
+    pub(super) fn survey(&mut self) -> Result<Survey, Failure> {
+        let agrees = super::check::agree(self)?;
+        let mut nodes = Vec::new();
+        for Node { session, host, port, .. } in &mut self.nodes {
+            let mut status = survey::ask(session, host, *port)?.0;
+            if !status.slots.is_empty() {
+                status.refusal = survey::write_refusal(session)?;
+            }
+            nodes.push(status);
+        }
+        Ok(Survey::of(nodes, self.missing.clone(), agrees))
     }
 
     /// How many primaries cannot be reached.

@@ -1,6 +1,6 @@
 //! The options of `--cluster`.
 
-use super::super::options::{Choice, decimal, number, text};
+use super::super::options::{Choice, UsageError, decimal, number, text};
 use super::super::table::{flag, set, value};
 
 /// A command about a whole cluster.
@@ -167,7 +167,7 @@ pub(crate) static CLUSTER: &[Choice] = &[
                 b"keys" => Share::Keys,
                 b"bytes" => Share::Bytes,
                 b"load" => Share::Load,
-                _ => return Err("--cluster-by takes slots, keys, bytes or load.".to_owned()),
+                _ => return Err(UsageError::UnknownShare),
             };
             Ok(())
         },

@@ -1,10 +1,10 @@
 //! `--json` for the subcommands that redis-cli has too: one object, printed at their end.
 
 use serde_json::{Map, Value, json};
+use tessera_admin::survey::nodes_json;
 use tessera_client::Reply;
 
-use super::survey::Survey;
-use super::{Manager, read_place, status};
+use super::{Manager, read_place};
 use crate::console::options::text;
 use crate::console::screen;
 use crate::console::session::Failure;
@@ -67,5 +67,5 @@ pub(super) fn print(
 fn nodes(manager: &mut Manager, words: &[Vec<u8>]) -> Option<Value> {
     let address = if read_place(words.first()?).is_some() { &words[..1] } else { words };
     let mut cluster = manager.load_or_default(address).ok()?;
-    Some(status::nodes_json(&Survey::make(&mut cluster).ok()?))
+    Some(nodes_json(&cluster.survey().ok()?))
 }

@@ -1,12 +1,13 @@
 //! `reshard`: moves a number of slots from some nodes to another.
 
+use tessera_admin::size::{Size, sum};
 use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
 use super::check::check;
 use super::evictions::Evictions;
 use super::moving::{MoveMode, move_slot};
 use super::nodes::Cluster;
-use super::plan::measure::{self, Size, sum};
+use super::plan::measure;
 use super::plan::progress::Progress;
 use super::whole::move_slots;
 use super::{Manager, Tone};

@@ -1,13 +1,14 @@
 //! `status`: a cluster at a glance.
 
+use tessera_admin::doctor::{examine, json as findings_json};
+use tessera_admin::survey::{Facts, Survey, lag, nodes_json};
 use tessera_slot::{SLOT_COUNT, Slot};
 
 use super::Manager;
-use super::doctor::{examine, json as findings_json, show_findings};
-use super::survey::{Facts, Survey};
-use crate::console::columns::{columns, human};
+use super::doctor::show_findings;
 use crate::console::screen;
 use crate::console::session::Failure;
+use crate::table::{columns, human};
 
 /// How many characters the picture of the slots has.
 const PICTURE: usize = 64;
@@ -15,10 +16,10 @@ const PICTURE: usize = 64;
 /// The marks of shards in the picture, again and again.
 const MARKS: &[u8] = b"123456789abcdefghijklmnopqrstuvwxyz";
 
-/// Shows it.
+/// Shows the slots, the nodes and the findings of `doctor`.
 pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failure> {
     let mut cluster = manager.load_or_default(words)?;
-    let survey = Survey::make(&mut cluster)?;
+    let survey = cluster.survey()?;
     let findings = examine(&survey);
     if manager.wants_json() {
         let nodes = nodes_json(&survey);
@@ -49,12 +50,6 @@ pub(super) fn picture(survey: &Survey) -> String {
         });
     }
     format!("  slots  0 [{line}] {}\n", SLOT_COUNT - 1)
-}
-
-/// How many bytes a replica lacks; `None`: it is a primary.
-fn lag(survey: &Survey, node: &Facts) -> Option<i64> {
-    let primary = survey.nodes.iter().find(|one| Some(&one.id) == node.follows.as_ref())?;
-    Some((primary.offset - node.offset).max(0))
 }
 
 fn table(survey: &Survey) -> String {
@@ -95,29 +90,6 @@ pub(super) fn rows(
         }
     }
     rows
-}
-
-/// All nodes, for programs.
-pub(super) fn nodes_json(survey: &Survey) -> serde_json::Value {
-    survey.nodes.iter().map(|node| json(survey, node)).collect()
-}
-
-fn json(survey: &Survey, node: &Facts) -> serde_json::Value {
-    let ranges: Vec<String> = node.slots.ranges().map(|range| range.to_string()).collect();
-    serde_json::json!({
-        "id": node.id,
-        "address": node.place,
-        "follows": node.follows,
-        "slots": ranges,
-        "keys": node.keys,
-        "memory": node.memory,
-        "memory_limit": node.memory_limit,
-        "commands_per_second": node.rate,
-        "lag": lag(survey, node),
-        "linked": node.follows.as_ref().map(|_| node.is_linked),
-        "version": node.version,
-        "zone": node.zone,
-    })
 }
 
 #[cfg(test)]

@@ -6,12 +6,12 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use tessera_client::Reply;
+use tessera_admin::migration::{exports, imports, percent};
 use tessera_slot::{Slot, SlotSet};
 
 use super::Manager;
 use super::nodes::{Cluster, Node};
-use crate::console::session::{Failure, Session};
+use crate::console::session::Failure;
 
 /// How often a node is asked how far it is.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -21,51 +21,6 @@ const CLEANUP: Duration = Duration::from_secs(30);
 
 /// The beginning of the message about a failed move.
 const STAYED: &str = "[ERR] The slots stay where they were: ";
-
-/// Slots that a node gives away, or has given away.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Export {
-    pub(super) name: String,
-    pub(super) slots: SlotSet,
-    /// The id of the node that gets them.
-    pub(super) target: String,
-    /// How far it is, in the node's words.
-    pub(super) state: String,
-    /// Why it has ended.
-    message: String,
-}
-
-impl Export {
-    /// Whether it is still under way.
-    pub(super) fn is_active(&self) -> bool {
-        !["success", "failed", "cancelled"].contains(&self.state.as_str())
-    }
-}
-
-/// A node's slot exports, newest first; `None`: it does not support atomic slot migration.
-pub(super) fn exports(session: &mut Session) -> Result<Option<Vec<Export>>, Failure> {
-    migrations(session, "EXPORT")
-}
-
-/// The same for either `operation`: `EXPORT` or `IMPORT`.
-fn migrations(session: &mut Session, operation: &str) -> Result<Option<Vec<Export>>, Failure> {
-    let answer = session.ask(&["CLUSTER", "GETSLOTMIGRATIONS"])?;
-    let Some(all) = answer.array() else { return Ok(None) };
-    let read = |one: &Reply| {
-        let field = |name: &str| one.field(name).and_then(Reply::text).unwrap_or_default();
-        Export {
-            name: field("name"),
-            slots: read_slots(&field("slot_ranges")),
-            target: field("target_node"),
-            state: field("state"),
-            message: field("message"),
-        }
-    };
-    let is_wanted = |one: &&Reply| {
-        one.field("operation").and_then(Reply::text).is_some_and(|own| own == operation)
-    };
-    Ok(Some(all.iter().filter(is_wanted).map(read).collect()))
-}
 
 /// The reason of a failed move, if it is that the source cannot reach the target, log in or write
 /// there. The source uses the settings of a replica for that: `masterauth`, `masteruser` and
@@ -81,7 +36,7 @@ pub(super) fn refused_access(
     let Failure::Said(said) = failure else { return Ok(None) };
     let begun = Instant::now();
     let import = loop {
-        let imports = migrations(target.session(), "IMPORT")?.unwrap_or_default();
+        let imports = imports(target.session())?.unwrap_or_default();
         match imports.into_iter().find(|import| import.slots == *slots) {
             Some(import) if import.is_active() && begun.elapsed() < CLEANUP => sleep(LOOK_EVERY),
             import => break import,
@@ -90,23 +45,6 @@ pub(super) fn refused_access(
     let reasons = [said.trim_start_matches(STAYED).to_owned()].into_iter();
     let mut reasons = reasons.chain(import.map(|import| import.message));
     Ok(reasons.find(|reason| SIGNS.iter().any(|sign| reason.contains(sign))))
-}
-
-/// How many percent of the keys have been sent; `None`: the node does not tell.
-pub(super) fn percent(session: &mut Session, name: &str) -> Result<Option<u8>, Failure> {
-    let answer = session.ask(&["CLUSTER", "MIGRATION", "STATUS", "ID", name])?;
-    let status = answer.array().and_then(|all| all.first());
-    let progress = status.and_then(|one| one.field("progress")).and_then(Reply::integer);
-    Ok(progress.and_then(|percent| u8::try_from(percent).ok()))
-}
-
-/// Slots as nodes write them: `0-10 20`.
-fn read_slots(ranges: &str) -> SlotSet {
-    let range = |text: &str| {
-        let (first, last) = text.split_once('-').unwrap_or((text, text));
-        Some(first.parse::<u16>().ok()?..=last.parse().ok()?)
-    };
-    ranges.split(' ').filter_map(range).flatten().filter_map(Slot::new).collect()
 }
 
 /// Moves slots, each from the node at its place, to the one at `target`. `tell` hears which slots
@@ -178,20 +116,5 @@ pub(super) fn await_end(
         } else {
             return stayed(&last.message);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn slots_are_read_as_nodes_write_them() {
-        let slots = read_slots("0-2 7 16383-16383");
-        assert_eq!(
-            slots.ranges().map(|range| range.to_string()).collect::<Vec<_>>(),
-            ["0-2", "7", "16383"]
-        );
-        assert_eq!(read_slots(""), SlotSet::EMPTY);
     }
 }

@@ -4,13 +4,13 @@ use std::thread::sleep;
 
 use hdrhistogram::Histogram;
 
-use super::super::columns::{columns, human};
 use super::super::options::quoted;
 use super::super::session::{Failure, Session};
 use super::super::stop::Stop;
 use super::super::{scan, screen};
 use super::keys::{Survey, begin};
 use super::percent;
+use crate::table::{columns, human};
 
 /// The shares of all keys whose size is shown, in per cent.
 const SHARES: [f64; 6] = [50.0, 75.0, 90.0, 99.0, 99.9, 100.0];

@@ -6,27 +6,28 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use tessera_admin::plan::Step;
+use tessera_admin::size::{Size, sum};
+use tessera_admin::{migration, survey};
 use tessera_client::{Reply, info_field};
 use tessera_slot::{Slot, SlotSet};
 
-use super::measure::{Size, sum};
 use super::progress::Progress;
-use super::steps::Step;
 use super::{Moving, total};
 use crate::console::cluster::evictions::Evictions;
 use crate::console::cluster::moving::{MoveMode, move_slot};
 use crate::console::cluster::nodes::{Cluster, Node};
-use crate::console::cluster::{Manager, create, fix, members, survey, whole};
+use crate::console::cluster::{Manager, create, fix, members, whole};
 use crate::console::session::Failure;
 use crate::console::stop::Stop;
 
 /// How often a node is asked whether it has come so far.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// How long a replica may take to become the primary after it was told to. Servers give up sooner.
+/// How long a replica may take to become the primary after CLUSTER FAILOVER. Servers give up sooner.
 const TAKEOVER: Duration = Duration::from_secs(10);
 
-/// How often it is told to.
+/// How often CLUSTER FAILOVER is sent.
 const ATTEMPTS: usize = 3;
 
 /// How long a small replica takes at most to get its data.
@@ -108,12 +109,15 @@ impl<'a> Work<'a> {
     }
 
     fn take_all(&mut self, steps: &[Step]) -> Result<(), Failure> {
+        if matches!(steps.first(), Some(Step::Serve { .. })) {
+            return create::form(self.manager, &mut self.cluster, steps, Some(self.stop));
+        }
         for step in steps {
             ended_by(self.stop)?;
             if !matches!(step, Step::Move { .. }) {
                 self.progress.end_line(self.manager);
             }
-            if !matches!(step, Step::Serve { .. } | Step::Join { .. }) {
+            if !matches!(step, Step::Join { .. }) {
                 self.settle()?;
             }
             self.take(step)?;
@@ -123,11 +127,7 @@ impl<'a> Work<'a> {
 
     fn take(&mut self, step: &Step) -> Result<(), Failure> {
         match step {
-            Step::Serve { node, slots } => {
-                let at = self.find(*node)?;
-                create::set_epoch(&mut self.cluster.nodes[at], at + 1)?;
-                create::serve(&mut self.cluster.nodes[at], slots)
-            }
+            Step::Serve { .. } => unreachable!("only the plan of a new cluster has this step"),
             Step::Join { node, learns } => self.join(*node, *learns),
             Step::Follow { node, primary } => {
                 let (at, id) = (self.find(*node)?, self.ids[*primary].clone());
@@ -184,7 +184,7 @@ impl<'a> Work<'a> {
         }
         self.progress.begin();
         let mut knows = |at: usize| {
-            whole::exports(self.cluster.nodes[at].session()).map(|exports| exports.is_some())
+            migration::exports(self.cluster.nodes[at].session()).map(|exports| exports.is_some())
         };
         if knows(ends.0)? && knows(ends.1)? {
             let Some(why) = self.move_whole(ends, slots)? else { return Ok(()) };
@@ -305,7 +305,7 @@ impl<'a> Work<'a> {
 }
 
 /// Fails if the user wants the end.
-fn ended_by(stop: &Stop) -> Result<(), Failure> {
+pub(in super::super) fn ended_by(stop: &Stop) -> Result<(), Failure> {
     match stop.is_wanted() {
         true => Err(Failure::Said("Interrupted. The same command goes on from here.".to_owned())),
         false => Ok(()),

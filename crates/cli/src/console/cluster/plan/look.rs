@@ -4,16 +4,17 @@ use std::collections::BTreeMap;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use tessera_admin::migration;
+use tessera_admin::plan::Member;
+use tessera_admin::view::SeenNode;
 use tessera_client::without_login;
 use tessera_slot::SlotSet;
 
 use super::Moving;
-use super::steps::Member;
 use crate::console::cluster::nodes::{Cluster, Node};
-use crate::console::cluster::{Manager, check, create, read_place, whole};
+use crate::console::cluster::{Manager, check, create, read_place};
 use crate::console::options::text;
 use crate::console::session::Failure;
-use crate::up::view::SeenNode;
 
 /// How long nodes may disagree after the last change.
 const SETTLES: Duration = Duration::from_secs(5);
@@ -164,7 +165,7 @@ pub(super) fn unfinished(
     let mut all = Vec::new();
     for at in cluster.primaries() {
         let node = &mut cluster.nodes[at];
-        for export in whole::exports(node.session())?.unwrap_or_default() {
+        for export in migration::exports(node.session())?.unwrap_or_default() {
             if let Some(to) = find(&export.target).filter(|_| export.is_active()) {
                 all.push(Moving { from: at, to, slots: export.slots, is_whole: true });
             }

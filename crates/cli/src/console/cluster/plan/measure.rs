@@ -1,14 +1,14 @@
 //! Measures the size of each slot and the processor time of its commands.
 
-use std::ops::{Add, AddAssign};
 use std::thread::sleep;
 use std::time::Duration;
 
+use tessera_admin::size::{Size, slot_times};
 use tessera_client::{Reply, encode};
 use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
 use super::super::nodes::{Cluster, Node};
-use crate::console::session::{Failure, Session};
+use crate::console::session::Failure;
 
 /// How many requests are on their way at once.
 const AT_ONCE: usize = 1000;
@@ -18,33 +18,6 @@ const SAMPLE: usize = 4;
 
 /// How long the load is measured.
 const MEASURED: Duration = Duration::from_secs(3);
-
-/// Slots with what is in them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in super::super) struct Size {
-    pub(in super::super) slots: u64,
-    pub(in super::super) keys: u64,
-    /// About how much memory the keys take.
-    pub(in super::super) bytes: u64,
-}
-
-impl Add for Size {
-    type Output = Size;
-
-    fn add(self, other: Size) -> Size {
-        Size {
-            slots: self.slots + other.slots,
-            keys: self.keys + other.keys,
-            bytes: self.bytes + other.bytes,
-        }
-    }
-}
-
-impl AddAssign for Size {
-    fn add_assign(&mut self, other: Size) {
-        *self = *self + other;
-    }
-}
 
 /// Sends many commands; gives their answers in this order. An error as answer is a failure.
 fn ask_all(node: &mut Node, requests: &[Vec<Vec<u8>>]) -> Result<Vec<Reply>, Failure> {
@@ -67,11 +40,6 @@ fn ask_all(node: &mut Node, requests: &[Vec<Vec<u8>>]) -> Result<Vec<Reply>, Fai
 
 fn request(words: &[&str]) -> Vec<Vec<u8>> {
     words.iter().map(|word| word.as_bytes().to_vec()).collect()
-}
-
-/// The total size of these slots.
-pub(in super::super) fn sum(slots: &SlotSet, sizes: &[Size]) -> Size {
-    slots.iter().map(|slot| sizes[slot.index()]).fold(Size::default(), |sum, size| sum + size)
 }
 
 /// The size of each slot. Only those in `wanted` are measured.
@@ -115,22 +83,6 @@ fn key_sizes(node: &mut Node, slots: &[(Slot, u64)]) -> Result<Vec<f64>, Failure
         own.iter().sum::<i64>() as f64 / own.len().max(1) as f64
     };
     Ok(keys.into_iter().map(mean).collect())
-}
-
-/// How much processor time, in microseconds, the commands on a node's slots have taken: of so many
-/// slots, those with most first. `None`: the node does not measure it.
-pub(in super::super) fn slot_times(
-    session: &mut Session,
-    count: usize,
-) -> Result<Option<Vec<(Slot, u64)>>, Failure> {
-    let words = ["CLUSTER", "SLOT-STATS", "ORDERBY", "cpu-usec", "LIMIT", &count.to_string()];
-    let answer = session.ask(&words)?;
-    let time = |entry: &Reply| {
-        let [slot, figures] = entry.array()? else { return None };
-        let slot = Slot::new(u16::try_from(slot.integer()?).ok()?)?;
-        Some((slot, u64::try_from(figures.field("cpu-usec")?.integer()?).ok()?))
-    };
-    Ok(answer.array().map(|entries| entries.iter().filter_map(time).collect()))
 }
 
 /// The current load of each slot, in microseconds of processor time.

@@ -1,21 +1,21 @@
 //! `plan` and `apply`: a cluster becomes larger, smaller or more even.
 //!
 //! Both look at the nodes, measure what is in the slots (`measure.rs`), and make the same plan
-//! (`steps.rs`, `balance.rs`); `apply` also does it (`carry_out.rs`). Nothing is remembered between
+//! ([`tessera_admin::plan`]); `apply` also does it (`carry_out.rs`). Nothing is remembered between
 //! two calls: a plan is always made of what the nodes have now. So the same command goes on where
 //! it was interrupted.
 
-mod balance;
 mod carry_out;
 mod look;
 pub(super) mod measure;
 pub(super) mod progress;
 mod risks;
 mod show;
-mod steps;
 
 use std::time::Duration;
 
+use tessera_admin::plan::{self, Member, Step, Wish};
+use tessera_admin::size::{Size, sum};
 use tessera_slot::SlotSet;
 
 use super::nodes::Cluster;
@@ -25,8 +25,7 @@ use crate::console::screen;
 use crate::console::session::Failure;
 use crate::console::stop::Stop;
 use carry_out::Work;
-use measure::{Size, sum};
-use steps::{Member, Step, Wish};
+pub(super) use carry_out::ended_by;
 
 /// The help text of `plan`, with its actions.
 pub(super) const HELP: &str = "Show what apply would do, and change nothing. The actions: \
@@ -209,7 +208,7 @@ impl Plan {
                 members[*to].slots.insert(slot);
             }
         }
-        if let Some(why) = steps::uncovered(&members).filter(|_| action != Action::Create) {
+        if let Some(why) = plan::uncovered(&members).filter(|_| action != Action::Create) {
             return manager.fail(&format!("[ERR] {why}."));
         }
         let wish = action.wish(manager, (&cluster, &members), words)?;
@@ -236,11 +235,11 @@ impl Plan {
             _ => vec![1.0; self.sizes.len()],
         };
         if let Wish::Rebalance(parts) = wish
-            && steps::imbalance(&self.members, parts, &weights) <= manager.options.threshold
+            && plan::imbalance(&self.members, parts, &weights) <= manager.options.threshold
         {
             return Ok(Vec::new());
         }
-        steps::plan(&self.members, wish, &weights)
+        plan::plan(&self.members, wish, &weights)
             .or_else(|why| manager.fail(&format!("[ERR] {why}.")))
     }
 

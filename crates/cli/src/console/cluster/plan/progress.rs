@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use tessera_admin::size::Size;
+
 use super::super::Manager;
-use super::measure::Size;
-use crate::console::columns::human;
+use crate::table::human;
 
 /// How wide the bar is.
 const BAR: usize = 20;

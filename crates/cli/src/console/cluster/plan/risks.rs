@@ -1,13 +1,13 @@
 //! Looks for the harm that a plan may do to the nodes that get slots.
 
+use tessera_admin::plan::after;
+use tessera_admin::size::sum;
+use tessera_admin::survey;
 use tessera_slot::SlotSet;
 
 use super::Plan;
-use super::measure::sum;
-use super::steps::after;
-use crate::console::cluster::survey;
-use crate::console::columns::human;
 use crate::console::session::Failure;
+use crate::table::human;
 
 /// The part of `maxmemory` that keys may fill without a warning. Their size is an estimate, and
 /// tables and buffers grow with them.

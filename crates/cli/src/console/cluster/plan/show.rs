@@ -1,14 +1,13 @@
 //! A plan for people and for programs.
 
 use serde_json::{Value, json};
+use tessera_admin::plan::{Step, after, weigh};
+use tessera_admin::size::{Size, sum};
 use tessera_slot::SlotSet;
 
-use super::balance::weigh;
-use super::measure::{Size, sum};
-use super::steps::{Step, after};
 use super::{Moving, Plan};
 use crate::console::cluster::{Manager, Tone};
-use crate::console::columns::{columns, human};
+use crate::table::{columns, human};
 
 impl Plan {
     /// A step for people.

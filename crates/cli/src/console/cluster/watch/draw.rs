@@ -7,10 +7,10 @@ use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Style, Stylize as _};
 use ratatui::text::Line;
 use ratatui::widgets::Paragraph;
+use tessera_admin::watch::{Hot, Moving, Scene};
 
 use super::super::status::{picture, rows};
-use super::scene::Scene;
-use crate::console::columns::columns;
+use crate::table::columns;
 
 /// How many lines slots on their way have at most.
 const MOVING: usize = 5;
@@ -90,9 +90,7 @@ fn moving(scene: &Scene) -> Vec<Line<'static>> {
     if scene.moving.is_empty() {
         return Vec::new();
     }
-    let line = |one: &super::scene::Moving| {
-        format!("  {} -> {}, {}: {}", one.from, one.to, one.state, one.slots)
-    };
+    let line = |one: &Moving| format!("  {} -> {}, {}: {}", one.from, one.to, one.state, one.slots);
     let lines = scene.moving.iter().take(MOVING).map(line).collect();
     part("  slots on their way".to_owned(), lines)
 }
@@ -105,7 +103,7 @@ fn hot(scene: &Scene) -> Vec<Line<'static>> {
         }
         Some(hot) if hot.is_empty() => Vec::new(),
         Some(hot) => {
-            let line = |one: &super::scene::Hot| {
+            let line = |one: &Hot| {
                 let (slot, place) = (one.slot, &one.place);
                 let (share, processor) = (one.share, one.processor);
                 format!(
@@ -143,11 +141,32 @@ mod tests {
 
     use ratatui::Terminal;
     use ratatui::backend::TestBackend;
-    use tessera_slot::Slot;
+    use tessera_admin::survey::{Facts, Survey};
+    use tessera_slot::{Slot, SlotSet};
 
-    use super::super::super::survey::Survey;
-    use super::super::scene::{Hot, Moving, tests::facts};
     use super::*;
+
+    /// Three shards of two nodes, `a` to `f`; the last three are the replicas.
+    fn facts() -> Vec<Facts> {
+        let node = |at: usize| {
+            let id = |at: usize| char::from(b'a' + at as u8).to_string();
+            let slots =
+                |third: usize| Slot::all().skip(third * 5461).take(5461 + third / 2).collect();
+            Facts {
+                id: id(at),
+                place: format!("10.0.0.{}:7000", at + 1),
+                host: format!("10.0.0.{}", at + 1),
+                follows: (at > 2).then(|| id(at - 3)),
+                slots: if at > 2 { SlotSet::EMPTY } else { slots(at) },
+                keys: 100,
+                memory: 3 << 20,
+                rate: 7,
+                is_linked: true,
+                ..Facts::default()
+            }
+        };
+        (0..6).map(node).collect()
+    }
 
     /// The lines on a screen of this size, and the number of hidden nodes.
     fn shown(scene: &Scene, (width, height): (u16, u16), top: usize) -> (Vec<String>, usize) {

@@ -1,11 +1,9 @@
 //! `watch`: a live view of a cluster on the whole screen.
 //!
-//! A thread asks the nodes ([`look`]), so that one which does not answer stops nobody. What they
-//! say becomes a [`scene`], with what has changed since, and [`draw`] puts it on the screen.
+//! A thread polls the nodes, so a node that does not reply cannot freeze the screen. Each poll
+//! becomes a [`Scene`], which [`draw`] puts on the screen.
 
 mod draw;
-mod look;
-mod scene;
 
 use std::io::{self, IsTerminal as _};
 use std::net::SocketAddr;
@@ -20,14 +18,13 @@ use ratatui::crossterm::event::{self, Event, KeyCode, KeyEvent, KeyEventKind, Ke
 use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::io::Errno;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+use tessera_admin::watch::{Past, Poller, Scene};
 use tessera_client::{reason, resolve};
 
 use super::Manager;
 use crate::console::options::Options;
 use crate::console::screen;
-use crate::console::session::Failure;
-use look::{Look, Nodes};
-use scene::{Past, Scene};
+use crate::console::session::{Failure, Session};
 
 /// The time between two looks.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -37,6 +34,29 @@ const KEY_WITHIN: Duration = Duration::from_millis(100);
 
 /// How many nodes a page has.
 const PAGE: usize = 10;
+
+/// How long a node may take to connect, and for each reply.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+type Look = tessera_admin::watch::Look<Failure>;
+
+/// The nodes, and how to connect to them.
+struct Nodes {
+    poller: Poller<Session>,
+    connecting: Options,
+}
+
+impl Nodes {
+    fn new(seeds: &[SocketAddr], connecting: &Options) -> Nodes {
+        let mut connecting = connecting.clone();
+        (connecting.connect_limit, connecting.answer_limit) = (Some(TIMEOUT), Some(TIMEOUT));
+        Nodes { poller: Poller::new(seeds), connecting }
+    }
+
+    fn look(&mut self) -> Look {
+        self.poller.look(&|host, port| super::connect(&self.connecting, host, port))
+    }
+}
 
 /// Shows the cluster that a node belongs to.
 pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failure> {
@@ -75,6 +95,7 @@ fn first_look(nodes: &mut Nodes) -> Result<Look, Failure> {
     let first = nodes.look();
     if first.words.iter().all(|word| word.answer.is_err()) {
         let why = first.words.into_iter().find_map(|word| word.answer.err());
+        let why = why.map(|failure| failure.to_string());
         return Err(Failure::Said(why.unwrap_or_else(|| "[ERR] No node is known".to_owned())));
     }
     Ok(first)

@@ -13,7 +13,7 @@ pub struct SeenNode {
     pub port: u16,
     /// Its port for other nodes; 0 if that is not said.
     pub bus_port: u16,
-    /// All its flags.
+    /// Its flags, such as `master` and `fail?`.
     pub flags: Vec<String>,
     /// Whether it is the node that was asked.
     pub myself: bool,
@@ -37,7 +37,7 @@ pub struct SeenNode {
 
 impl SeenNode {
     /// The slots that it serves.
-    pub(crate) fn slots(&self) -> SlotSet {
+    pub fn slots(&self) -> SlotSet {
         let slots = self.ranges.iter().flat_map(|&(first, last)| first..=last);
         slots.filter_map(Slot::new).collect()
     }
@@ -121,28 +121,16 @@ fn shard(primary: &SeenNode, nodes: &[SeenNode]) -> Shard {
 }
 
 /// Ranges as people write them.
-pub(crate) fn show_ranges(ranges: &[(u16, u16)]) -> String {
+pub fn show_ranges(ranges: &[(u16, u16)]) -> String {
     let show = |&(first, last): &(u16, u16)| {
         if first == last { first.to_string() } else { format!("{first}-{last}") }
     };
     ranges.iter().map(show).collect::<Vec<_>>().join(", ")
 }
 
-/// The shards as a table, indented by two.
-pub(crate) fn show_shards(shards: &[Shard]) -> String {
-    let mut text = String::new();
-    let ports = |ports: &[u16]| ports.iter().map(u16::to_string).collect::<Vec<_>>().join(", ");
-    let slots: Vec<String> = shards.iter().map(|shard| show_ranges(&shard.ranges)).collect();
-    let width = slots.iter().map(String::len).max().unwrap_or(0).max("slots".len());
-    text.push_str(&format!("  shard  {:<width$}  primary  replicas\n", "slots"));
-    for (at, (shard, slots)) in shards.iter().zip(&slots).enumerate() {
-        let (number, primary) = (at + 1, shard.primary);
-        let replicas = ports(&shard.replicas);
-        let line = format!("  {number:<5}  {slots:<width$}  {primary:<7}  {replicas}");
-        text.push_str(line.trim_end());
-        text.push('\n');
-    }
-    text
+/// Slots as redis-cli shows them: `[0-10],[20]`.
+pub fn show_slots(slots: &SlotSet) -> String {
+    slots.ranges().map(|range| format!("[{range}]")).collect::<Vec<_>>().join(",")
 }
 
 #[cfg(test)]
@@ -167,13 +155,9 @@ eee :0@0 master,noaddr,fail - 0 0 3 disconnected
         assert_eq!(nodes[0].migrating, [(93, "bbb".to_owned())]);
         assert_eq!((nodes[0].epoch, nodes[0].importing.len()), (2, 0));
         assert!(nodes[3].failing && !nodes[3].linked);
-        let shards = shards(&nodes);
-        assert_eq!(
-            show_shards(&shards),
-            "  shard  slots         primary  replicas\n\
-             \x20 1      0-5459, 5460  7000     7003\n\
-             \x20 2      5461-10922    7001     7004\n"
-        );
+        let shard = |ranges, primary, replica| Shard { ranges, primary, replicas: vec![replica] };
+        let first = shard(vec![(0, 5459), (5460, 5460)], 7000, 7003);
+        assert_eq!(shards(&nodes), [first, shard(vec![(5461, 10_922)], 7001, 7004)]);
         assert_eq!(parse_nodes("nonsense"), None);
         assert_eq!(parse_nodes(""), Some(vec![]));
     }

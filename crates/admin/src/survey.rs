@@ -1,4 +1,4 @@
-//! Collects each node's report about itself, for `status` and `doctor`.
+//! Collects each node's report about itself, for `status`, `doctor` and `watch`.
 
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -6,73 +6,79 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use tessera_client::{Reply, info_field};
 use tessera_slot::SlotSet;
 
-use super::nodes::{Cluster, Missing};
-use crate::console::options::text;
-use crate::console::session::{Failure, Session};
-use crate::up::view::{SeenNode, parse_nodes};
+use crate::view::{SeenNode, parse_nodes};
+use crate::{Query, Refusal};
 
-/// One node's report about itself.
+/// One node's report about itself, from INFO and CLUSTER NODES.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Facts {
-    pub(super) place: String,
-    pub(super) host: String,
-    pub(super) id: String,
+pub struct Facts {
+    /// Its address as `host:port`.
+    pub place: String,
+    /// The host of that address.
+    pub host: String,
+    /// Its node id.
+    pub id: String,
     /// Its primary's id; `None`: it is one.
-    pub(super) follows: Option<String>,
-    pub(super) slots: SlotSet,
+    pub follows: Option<String>,
+    /// The slots that it serves.
+    pub slots: SlotSet,
     /// Whether slots are on their way from it or to it.
-    pub(super) has_open_slots: bool,
-    pub(super) keys: i64,
-    /// Bytes.
-    pub(super) memory: i64,
-    /// Bytes; 0: no limit.
-    pub(super) memory_limit: i64,
+    pub has_open_slots: bool,
+    /// The number of keys in database 0.
+    pub keys: i64,
+    /// Its `used_memory`, in bytes.
+    pub memory: i64,
+    /// Its `maxmemory`, in bytes; 0: no limit.
+    pub memory_limit: i64,
     /// The eviction policy that applies at that limit.
-    pub(super) policy: String,
+    pub policy: String,
     /// Commands a second.
-    pub(super) rate: i64,
-    /// How much of the history it has, in bytes.
-    pub(super) offset: i64,
+    pub rate: i64,
+    /// Its replication offset, in bytes.
+    pub offset: i64,
     /// A replica: whether it is connected to its primary.
-    pub(super) is_linked: bool,
+    pub is_linked: bool,
     /// Such as `tessera 0.1.0`.
-    pub(super) version: String,
+    pub version: String,
     /// How far its clock is before that of this machine, in milliseconds.
-    pub(super) clock: i64,
-    /// Where it is, in its own words; empty: it does not say.
-    pub(super) zone: String,
+    pub clock: i64,
+    /// Its availability zone; empty: it does not say.
+    pub zone: String,
     /// The nodes that it does not reach, by their addresses.
-    pub(super) unreached: Vec<String>,
+    pub unreached: Vec<String>,
     /// Why it refuses writes; `None`: it takes them. Only `status` and `doctor` ask.
-    pub(super) refusal: Option<String>,
+    pub refusal: Option<String>,
 }
 
-/// A whole cluster.
+/// A node that cannot be reached.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Missing {
+    /// Its address as `host:port`.
+    pub place: String,
+    /// The host of that address.
+    pub host: String,
+    /// Its node id.
+    pub id: String,
+    /// The primary that it followed, as others say.
+    pub primary: Option<String>,
+    /// The slots that others hold to be its own.
+    pub slots: SlotSet,
+}
+
+/// The status of all nodes of a cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Survey {
+pub struct Survey {
     /// Shard by shard: the primary, then its replicas.
-    pub(super) nodes: Vec<Facts>,
+    pub nodes: Vec<Facts>,
     /// The nodes that cannot be reached.
-    pub(super) missing: Vec<Missing>,
-    pub(super) agrees: bool,
+    pub missing: Vec<Missing>,
+    /// Whether all nodes agree on who serves which slots.
+    pub agrees: bool,
 }
 
 impl Survey {
-    /// Asks all nodes.
-    pub(super) fn make(cluster: &mut Cluster) -> Result<Survey, Failure> {
-        let agrees = super::check::agree(cluster)?;
-        let mut nodes = Vec::new();
-        for node in &mut cluster.nodes {
-            let (host, port) = (node.host.clone(), node.port);
-            let facts = ask(node.session(), &host, port)?.0;
-            let refusal = if facts.slots.is_empty() { None } else { refusal(node.session())? };
-            nodes.push(Facts { refusal, ..facts });
-        }
-        Ok(Survey::of(nodes, cluster.missing.clone(), agrees))
-    }
-
     /// Puts the nodes into their order.
-    pub(super) fn of(mut nodes: Vec<Facts>, missing: Vec<Missing>, agrees: bool) -> Survey {
+    pub fn of(mut nodes: Vec<Facts>, missing: Vec<Missing>, agrees: bool) -> Survey {
         let first_slots: BTreeMap<String, usize> =
             nodes.iter().map(|node| (node.id.clone(), first_slot(node))).collect();
         nodes.sort_by_key(|node| {
@@ -84,7 +90,7 @@ impl Survey {
     }
 
     /// The primaries, each with its replicas.
-    pub(super) fn shards(&self) -> Vec<(&Facts, Vec<&Facts>)> {
+    pub fn shards(&self) -> Vec<(&Facts, Vec<&Facts>)> {
         let primaries = self.nodes.iter().filter(|node| node.follows.is_none());
         let replicas = |id: &String| {
             self.nodes.iter().filter(|node| node.follows.as_ref() == Some(id)).collect()
@@ -94,15 +100,13 @@ impl Survey {
 }
 
 /// Asks a node about itself; gives how it sees the cluster, too.
-pub(super) fn ask(
-    session: &mut Session,
+pub fn ask<Q: Query>(
+    session: &mut Q,
     host: &str,
     port: u16,
-) -> Result<(Facts, Vec<SeenNode>), Failure> {
+) -> Result<(Facts, Vec<SeenNode>), Q::Error> {
     let mut answer = |words: &[&str]| match session.ask(words)? {
-        Reply::Error(why) => {
-            Err(Failure::Said(format!("Node {host}:{port} replied with error:\n{}", text(&why))))
-        }
+        Reply::Error(why) => Err(Q::Error::from(Refusal::new(format!("{host}:{port}"), &why))),
         reply => Ok(reply.text().unwrap_or_default()),
     };
     let sent = SystemTime::now();
@@ -124,12 +128,12 @@ pub(super) fn ask(
 }
 
 /// A directive's value; `None`: the node does not tell.
-fn setting(session: &mut Session, name: &str) -> Result<Option<String>, Failure> {
+fn setting<Q: Query>(session: &mut Q, name: &str) -> Result<Option<String>, Q::Error> {
     Ok(session.ask(&["CONFIG", "GET", name])?.field(name).and_then(Reply::text))
 }
 
 /// The `min-replicas-to-write` of a primary that has fewer good replicas than that.
-pub(super) fn lacks_replicas(session: &mut Session) -> Result<Option<u64>, Failure> {
+pub fn lacks_replicas<Q: Query>(session: &mut Q) -> Result<Option<u64>, Q::Error> {
     let info = session.ask(&["INFO", "replication"])?.text().unwrap_or_default();
     // INFO has this field only if at least one replica is wanted.
     let good = info_field(&info, "min_slaves_good_slaves").and_then(|good| good.parse().ok());
@@ -138,8 +142,8 @@ pub(super) fn lacks_replicas(session: &mut Session) -> Result<Option<u64>, Failu
     Ok(Some(wanted.unwrap_or(1)).filter(|wanted| *wanted > good))
 }
 
-/// Why a primary refuses writes.
-fn refusal(session: &mut Session) -> Result<Option<String>, Failure> {
+/// Why a primary refuses writes; `None`: it accepts them.
+pub fn write_refusal<Q: Query>(session: &mut Q) -> Result<Option<String>, Q::Error> {
     if let Some(wanted) = lacks_replicas(session)? {
         let why = format!("min-replicas-to-write is {wanted}, and fewer replicas are good");
         return Ok(Some(format!("{why} (NOREPLICAS)")));
@@ -162,6 +166,35 @@ fn refusal(session: &mut Session) -> Result<Option<String>, Failure> {
         return Ok(None);
     };
     Ok(Some(why.to_owned()))
+}
+
+/// How many bytes a replica lacks; `None`: it is a primary.
+pub fn lag(survey: &Survey, node: &Facts) -> Option<i64> {
+    let primary = survey.nodes.iter().find(|one| Some(&one.id) == node.follows.as_ref())?;
+    Some((primary.offset - node.offset).max(0))
+}
+
+/// All nodes, for programs.
+pub fn nodes_json(survey: &Survey) -> serde_json::Value {
+    survey.nodes.iter().map(|node| json(survey, node)).collect()
+}
+
+fn json(survey: &Survey, node: &Facts) -> serde_json::Value {
+    let ranges: Vec<String> = node.slots.ranges().map(|range| range.to_string()).collect();
+    serde_json::json!({
+        "id": node.id,
+        "address": node.place,
+        "follows": node.follows,
+        "slots": ranges,
+        "keys": node.keys,
+        "memory": node.memory,
+        "memory_limit": node.memory_limit,
+        "commands_per_second": node.rate,
+        "lag": lag(survey, node),
+        "linked": node.follows.as_ref().map(|_| node.is_linked),
+        "version": node.version,
+        "zone": node.zone,
+    })
 }
 
 fn first_slot(node: &Facts) -> usize {
@@ -202,7 +235,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn info_becomes_facts() {
+    fn info_becomes_a_status() {
         let info = "redis_version:7.2.4\r\nvalkey_version:9.1.0\r\nserver_time_usec:5000000\r\n\
                     used_memory:100\r\nmaxmemory:200\r\nmaxmemory_policy:noeviction\r\n\
                     role:slave\r\nmaster_link_status:up\r\nslave_repl_offset:7\r\n\

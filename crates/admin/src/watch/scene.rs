@@ -1,4 +1,4 @@
-//! Makes what is shown of what the nodes say now and have said before.
+//! Builds the scene of a cluster from the present poll and the earlier ones.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -6,11 +6,10 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tessera_slot::Slot;
 
-use super::super::status::nodes_json;
-use super::super::survey::{Facts, Survey};
-use super::look::{Answer, Look, Word};
-use crate::up::view::SeenNode;
-use crate::up::watch::{Event, NodeState, Watcher};
+use super::events::{Event, NodeState, Watcher};
+use super::poll::{Answer, Look, Word};
+use crate::survey::{Facts, Survey, nodes_json};
+use crate::view::SeenNode;
 
 /// How many events are kept.
 const EVENTS: usize = 100;
@@ -23,40 +22,48 @@ const HOT_FROM: f64 = 1.0;
 
 /// A slot that takes much of a processor.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Hot {
-    pub(super) slot: Slot,
-    pub(super) place: String,
+pub struct Hot {
+    /// The hash slot.
+    pub slot: Slot,
+    /// The address of its primary.
+    pub place: String,
     /// Its part of what the commands on all slots take, in percent.
-    pub(super) share: f64,
+    pub share: f64,
     /// Processor use, in percent of one core.
-    pub(super) processor: f64,
+    pub processor: f64,
 }
 
 /// Slots on their way.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Moving {
-    pub(super) slots: String,
-    pub(super) from: String,
-    pub(super) to: String,
-    pub(super) state: String,
+pub struct Moving {
+    /// Ranges such as `0-99`.
+    pub slots: String,
+    /// The address of the source.
+    pub from: String,
+    /// The address of the target, or its id if the address is not known.
+    pub to: String,
+    /// How far the migration is.
+    pub state: String,
 }
 
 /// Everything that is shown.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Scene {
-    pub(super) survey: Survey,
+pub struct Scene {
+    /// All nodes; those that are down have their last known status.
+    pub survey: Survey,
     /// How the nodes are that do not answer, by their ids.
-    pub(super) down: BTreeMap<String, &'static str>,
-    pub(super) moving: Vec<Moving>,
+    pub down: BTreeMap<String, &'static str>,
+    /// The slot migrations that run.
+    pub moving: Vec<Moving>,
     /// The slots with most load; `None`: nobody measures it.
-    pub(super) hot: Option<Vec<Hot>>,
+    pub hot: Option<Vec<Hot>>,
     /// Recent events with their age, newest first.
-    pub(super) events: Vec<(Duration, String)>,
+    pub events: Vec<(Duration, String)>,
 }
 
 impl Scene {
     /// The scene for programs. It has only the events since the look before.
-    pub(super) fn json(&self) -> Value {
+    pub fn json(&self) -> Value {
         let moving = |one: &Moving| {
             let Moving { slots, from, to, state } = one;
             json!({ "slots": slots, "from": from, "to": to, "state": state })
@@ -78,7 +85,7 @@ impl Scene {
 
 /// The previous look at the cluster.
 #[derive(Debug, Default)]
-pub(super) struct Past {
+pub struct Past {
     watcher: Watcher<String>,
     events: VecDeque<(Instant, Event<String>)>,
     /// The last report of each node.
@@ -89,7 +96,7 @@ pub(super) struct Past {
 
 impl Past {
     /// Takes in a look at all nodes; gives what is to be shown.
-    pub(super) fn take(&mut self, look: Look) -> Scene {
+    pub fn take<E>(&mut self, look: Look<E>) -> Scene {
         let Look { at, words } = look;
         let answers = || words.iter().filter_map(|word| word.answer.as_ref().ok());
         let widest = answers().max_by_key(|answer| answer.seen.len());
@@ -136,7 +143,7 @@ impl Past {
     }
 
     /// Describes a node that does not answer, from its last report and the other nodes' view.
-    fn silent(&self, word: &Word, id: &str, others: Option<&SeenNode>) -> Facts {
+    fn silent<E>(&self, word: &Word<E>, id: &str, others: Option<&SeenNode>) -> Facts {
         let mut facts = self.facts.get(id).cloned().unwrap_or_default();
         (facts.id, facts.place, facts.rate) = (id.to_owned(), word.place.clone(), 0);
         facts.is_linked = false;
@@ -236,12 +243,12 @@ fn give_heirs(
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use super::*;
     use tessera_slot::SlotSet;
 
     /// Three shards of two nodes, `a` to `f`; the last three are the replicas.
-    pub(in super::super) fn facts() -> Vec<Facts> {
+    fn facts() -> Vec<Facts> {
         let node = |at: usize| {
             let id = |at: usize| char::from(b'a' + at as u8).to_string();
             let slots =
@@ -263,7 +270,7 @@ pub(super) mod tests {
     }
 
     /// A look at these nodes; those that are named do not answer, and the others say so.
-    fn look(at: Instant, nodes: &[Facts], silent: &[&str]) -> Look {
+    fn look(at: Instant, nodes: &[Facts], silent: &[&str]) -> Look<()> {
         let seen = |node: &Facts| SeenNode {
             id: node.id.clone(),
             host: node.host.clone(),
@@ -285,7 +292,7 @@ pub(super) mod tests {
             id: Some(node.id.clone()),
             place: node.place.clone(),
             answer: match silent.contains(&node.id.as_str()) {
-                true => Err("no answer in time".to_owned()),
+                true => Err(()),
                 false => {
                     Ok(Answer { facts: node.clone(), seen: seen.clone(), ..Answer::default() })
                 }

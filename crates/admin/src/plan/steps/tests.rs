@@ -138,7 +138,7 @@ fn slots_without_a_living_owner_are_named() {
     let mut members = cluster(3);
     assert_eq!(uncovered(&members), None);
     members[1].is_down = true;
-    assert!(uncovered(&members).is_some_and(|why| why.contains("5462 slots")));
+    assert!(uncovered(&members).is_some_and(|why| why.to_string().contains("5462 slots")));
 }
 
 proptest! {

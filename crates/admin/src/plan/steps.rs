@@ -5,21 +5,25 @@
 use tessera_slot::{SLOT_COUNT, SlotSet};
 
 use super::balance::{Move, Side, spread, surplus};
-use crate::console::cluster::create;
+use super::layout::Layout;
 
-/// A node, as far as planning needs to know it. Nodes are named by their places in a list.
+/// A node, as far as planning needs to know it. Nodes are named by their indexes in a list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Member {
-    pub(super) id: String,
-    pub(super) place: String,
-    pub(super) host: String,
-    /// Its primary.
-    pub(super) follows: Option<usize>,
-    pub(super) slots: SlotSet,
+pub struct Member {
+    /// Its node id.
+    pub id: String,
+    /// Its address as `host:port`.
+    pub place: String,
+    /// The host of that address.
+    pub host: String,
+    /// Its primary's index; `None` for a primary.
+    pub follows: Option<usize>,
+    /// The slots that it serves.
+    pub slots: SlotSet,
     /// It does not answer.
-    pub(super) is_down: bool,
+    pub is_down: bool,
     /// The others do not know it yet.
-    pub(super) is_new: bool,
+    pub is_new: bool,
 }
 
 impl Member {
@@ -30,7 +34,7 @@ impl Member {
 
 /// The desired layout of the cluster.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Wish {
+pub enum Wish {
     /// A new cluster of all nodes, with so many replicas for each primary.
     Create(usize),
     /// These join, with so many replicas for each new primary.
@@ -43,9 +47,10 @@ pub(super) enum Wish {
     Replace(usize, usize),
 }
 
-/// One thing to do.
+/// One step of a plan. Nodes are given by their indexes among the members.
+#[allow(missing_docs, reason = "each variant explains its fields")]
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub enum Step {
     /// A node gets slots that nobody has.
     Serve { node: usize, slots: Box<SlotSet> },
     /// A node becomes known to all. `learns`: it gets the cluster's functions before.
@@ -60,11 +65,46 @@ pub(super) enum Step {
     Leave { node: usize },
 }
 
+/// Why there is no plan. Nodes are given by their addresses.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PlanError {
+    /// A node of a new cluster has slots or a primary that the layout does not give it.
+    #[error("{0} is part of a cluster that was made otherwise")]
+    OtherLayout(String),
+    /// A new replica serves slots.
+    #[error("{0} has slots already, so it cannot become a replica")]
+    HasSlots(String),
+    /// A new primary is a replica.
+    #[error("{0} is a replica already, so it cannot get slots")]
+    IsReplica(String),
+    /// All primaries with slots are to leave.
+    #[error("no primary with slots is left that could take those of the others")]
+    NoPrimaryLeft,
+    /// A node is to replace itself.
+    #[error("{0} cannot take its own place")]
+    SameNode(String),
+    /// The node to replace is down and still has its slots.
+    #[error(
+        "{0} does not answer, and no replica has taken over for it: nobody has its data. Start \
+             it again first"
+    )]
+    PrimaryDown(String),
+    /// The replacement serves slots.
+    #[error("{0} has slots of its own, so it cannot take another's place")]
+    ReplacementServes(String),
+    /// The replacement has no primary to replicate.
+    #[error("there is no primary with slots")]
+    NoPrimary,
+    /// So many slots have no owner that is reachable.
+    #[error(
+        "No node that answers has the other {0} slots. Start theirs again, or let \
+             `tessera cluster fix` give them to others"
+    )]
+    Uncovered(usize),
+}
+
 /// All steps, in their order. `weights`: what each slot weighs.
-///
-/// # Errors
-/// Why it cannot be done.
-pub(super) fn plan(members: &[Member], wish: &Wish, weights: &[f64]) -> Result<Vec<Step>, String> {
+pub fn plan(members: &[Member], wish: &Wish, weights: &[f64]) -> Result<Vec<Step>, PlanError> {
     match wish {
         Wish::Create(replicas) => create(members, *replicas),
         Wish::Grow(new, replicas) => grow(members, new, *replicas, weights),
@@ -90,27 +130,28 @@ fn moves(moves: Vec<Move>, nodes: &[usize]) -> impl Iterator<Item = Step> {
     })
 }
 
-fn create(members: &[Member], replicas: usize) -> Result<Vec<Step>, String> {
+fn create(members: &[Member], replicas: usize) -> Result<Vec<Step>, PlanError> {
     let hosts: Vec<&str> = members.iter().map(|member| member.host.as_str()).collect();
-    let deal = create::plan(&hosts, (members.len() / (replicas + 1)).max(1));
+    let deal = Layout::spread(&hosts, (members.len() / (replicas + 1)).max(1));
+    let foreign = |node: usize| PlanError::OtherLayout(members[node].place.clone());
     let mut steps = Vec::new();
-    for (node, slots) in deal.primaries {
-        let Member { place, slots: own, follows, .. } = &members[node];
-        if follows.is_some() || own.iter().any(|slot| !slots.contains(slot)) {
-            return Err(format!("{place} is part of a cluster that was made otherwise"));
-        }
-        let missing: SlotSet = slots.iter().filter(|slot| !own.contains(*slot)).collect();
-        if !missing.is_empty() {
-            steps.push(Step::Serve { node, slots: Box::new(missing) });
-        }
-    }
-    steps.extend((1..members.len()).filter_map(|node| join(members, node, false)));
-    for (node, primary) in deal.replicas {
-        if !members[node].slots.is_empty() {
-            let place = &members[node].place;
-            return Err(format!("{place} is part of a cluster that was made otherwise"));
-        }
-        steps.extend(follow(members, node, primary));
+    for step in deal.steps() {
+        steps.extend(match step {
+            Step::Serve { node, slots } => {
+                let Member { slots: own, follows, .. } = &members[node];
+                if follows.is_some() || own.iter().any(|slot| !slots.contains(slot)) {
+                    return Err(foreign(node));
+                }
+                let missing: SlotSet = slots.iter().filter(|slot| !own.contains(*slot)).collect();
+                (!missing.is_empty()).then(|| Step::Serve { node, slots: Box::new(missing) })
+            }
+            Step::Join { node, learns } => join(members, node, learns),
+            Step::Follow { node, .. } if !members[node].slots.is_empty() => {
+                return Err(foreign(node));
+            }
+            Step::Follow { node, primary } => follow(members, node, primary),
+            step => Some(step),
+        });
     }
     Ok(steps)
 }
@@ -120,22 +161,20 @@ fn grow(
     new: &[usize],
     replicas: usize,
     weights: &[f64],
-) -> Result<Vec<Step>, String> {
+) -> Result<Vec<Step>, PlanError> {
     // Nodes that got slots before an interruption stay primaries.
     let mut new = new.to_vec();
     new.sort_by_key(|&node| members[node].slots.is_empty());
     let hosts: Vec<&str> = new.iter().map(|&node| members[node].host.as_str()).collect();
-    let deal = create::plan(&hosts, (new.len() / (replicas + 1)).max(1));
+    let deal = Layout::spread(&hosts, (new.len() / (replicas + 1)).max(1));
     let primaries: Vec<usize> = deal.primaries.iter().map(|(at, _)| new[*at]).collect();
     let followers: Vec<(usize, usize)> =
         deal.replicas.iter().map(|(at, primary)| (new[*at], new[*primary])).collect();
     if let Some((node, _)) = followers.iter().find(|(node, _)| !members[*node].slots.is_empty()) {
-        let place = &members[*node].place;
-        return Err(format!("{place} has slots already, so it cannot become a replica"));
+        return Err(PlanError::HasSlots(members[*node].place.clone()));
     }
     if let Some(&node) = primaries.iter().find(|&&node| members[node].follows.is_some()) {
-        let place = &members[node].place;
-        return Err(format!("{place} is a replica already, so it cannot get slots"));
+        return Err(PlanError::IsReplica(members[node].place.clone()));
     }
     let mut steps: Vec<Step> =
         primaries.iter().filter_map(|&node| join(members, node, true)).collect();
@@ -152,12 +191,12 @@ fn grow(
     Ok(steps)
 }
 
-fn shrink(members: &[Member], leaving: &[usize], weights: &[f64]) -> Result<Vec<Step>, String> {
+fn shrink(members: &[Member], leaving: &[usize], weights: &[f64]) -> Result<Vec<Step>, PlanError> {
     let stays = |at: &usize| !leaving.contains(at);
     let heirs: Vec<usize> =
         (0..members.len()).filter(|at| stays(at) && members[*at].is_serving()).collect();
     if heirs.is_empty() {
-        return Err("no primary with slots is left that could take those of the others".to_owned());
+        return Err(PlanError::NoPrimaryLeft);
     }
     let nodes: Vec<usize> = heirs.iter().chain(leaving).copied().collect();
     let side = |&node: &usize| {
@@ -200,7 +239,7 @@ fn sides(members: &[Member], parts: &[(usize, f64)]) -> Vec<Side> {
 }
 
 /// How many per cent the node that is furthest from its share is away from it.
-pub(super) fn imbalance(members: &[Member], parts: &[(usize, f64)], weights: &[f64]) -> f64 {
+pub fn imbalance(members: &[Member], parts: &[(usize, f64)], weights: &[f64]) -> f64 {
     let sides = sides(members, parts);
     let all: f64 = sides.iter().map(|side| super::balance::weigh(&side.slots, weights)).sum();
     let sum: f64 = parts.iter().map(|(_, part)| part).sum();
@@ -212,25 +251,21 @@ pub(super) fn imbalance(members: &[Member], parts: &[(usize, f64)], weights: &[f
     surplus.map(percent).fold(0.0, f64::max)
 }
 
-fn replace(members: &[Member], old: usize, new: usize) -> Result<Vec<Step>, String> {
+fn replace(members: &[Member], old: usize, new: usize) -> Result<Vec<Step>, PlanError> {
     if old == new {
-        return Err(format!("{} cannot take its own place", members[old].place));
+        return Err(PlanError::SameNode(members[old].place.clone()));
     }
     let place = &members[new].place;
     let primary = members[old].follows.unwrap_or(old);
     if members[old].is_down && members[old].is_serving() {
-        return Err(format!(
-            "{} does not answer, and no replica has taken over for it: nobody has its data. Start \
-             it again first",
-            members[old].place
-        ));
+        return Err(PlanError::PrimaryDown(members[old].place.clone()));
     }
     let leave = Step::Leave { node: old };
     if primary == new {
         return Ok(vec![leave]);
     }
     if members[new].is_serving() {
-        return Err(format!("{place} has slots of its own, so it cannot take another's place"));
+        return Err(PlanError::ReplacementServes(place.clone()));
     }
     // Nobody knows whose replica a failed node would be now.
     let primary = match members[old].is_down && primary == old {
@@ -241,7 +276,7 @@ fn replace(members: &[Member], old: usize, new: usize) -> Result<Vec<Step>, Stri
                 (0..members.len()).filter(follows).count()
             };
             let serving = (0..members.len()).filter(|at| members[*at].is_serving());
-            serving.min_by_key(count).ok_or("there is no primary with slots")?
+            serving.min_by_key(count).ok_or(PlanError::NoPrimary)?
         }
     };
     let mut steps: Vec<Step> = join(members, new, false).into_iter().collect();
@@ -254,7 +289,7 @@ fn replace(members: &[Member], old: usize, new: usize) -> Result<Vec<Step>, Stri
 }
 
 /// The members as they are after these steps. Those that leave have nothing.
-pub(super) fn after(members: &[Member], steps: &[Step]) -> Vec<Member> {
+pub fn after(members: &[Member], steps: &[Step]) -> Vec<Member> {
     let mut after = members.to_vec();
     for step in steps {
         match step {
@@ -285,16 +320,11 @@ pub(super) fn after(members: &[Member], steps: &[Step]) -> Vec<Member> {
 }
 
 /// Why nothing can be planned: a slot has no owner that answers. `None`: all is well.
-pub(super) fn uncovered(members: &[Member]) -> Option<String> {
+pub fn uncovered(members: &[Member]) -> Option<PlanError> {
     let up = members.iter().filter(|member| !member.is_down);
     let covered: SlotSet = up.flat_map(|member| member.slots.iter()).collect();
     let missing = SLOT_COUNT - covered.len();
-    (missing > 0).then(|| {
-        format!(
-            "No node that answers has the other {missing} slots. Start theirs again, or let \
-             `tessera cluster fix` give them to others"
-        )
-    })
+    (missing > 0).then_some(PlanError::Uncovered(missing))
 }
 
 #[cfg(test)]

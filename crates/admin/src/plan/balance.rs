@@ -35,7 +35,7 @@ pub(super) struct Move {
 }
 
 /// The weight of some slots.
-pub(super) fn weigh(slots: &SlotSet, weights: &[f64]) -> f64 {
+pub fn weigh(slots: &SlotSet, weights: &[f64]) -> f64 {
     slots.iter().map(|slot| weights[slot.index()]).sum()
 }
 

@@ -1,23 +1,18 @@
-//! Asks all nodes of a cluster at once, each with a time limit.
+//! Polls all nodes of a cluster at once.
 //!
 //! Which nodes there are is learned from the nodes themselves, so it does not matter which of them
 //! die. They are known by their ids, since one node may have several addresses.
 
 use std::collections::BTreeSet;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use tessera_slot::Slot;
 
-use super::super::plan::measure::slot_times;
-use super::super::survey::{self, Facts};
-use super::super::whole;
-use crate::console::options::Options;
-use crate::console::session::{Failure, Session};
-use crate::up::view::SeenNode;
-
-/// How long a node may take to connect, and for each answer.
-const LIMIT: Duration = Duration::from_secs(1);
+use crate::size::slot_times;
+use crate::survey::{self, Facts};
+use crate::view::SeenNode;
+use crate::{Query, migration};
 
 /// The number of slots per node whose load is sampled. The busiest so far are chosen.
 const BUSIEST: usize = 500;
@@ -35,7 +30,7 @@ pub(super) struct Moving {
 
 /// A node's answer to one poll.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Answer {
+pub struct Answer {
     pub(super) facts: Facts,
     /// The cluster, as it sees it.
     pub(super) seen: Vec<SeenNode>,
@@ -47,50 +42,53 @@ pub(super) struct Answer {
 
 /// A node's address, and what it has said or why it has not.
 #[derive(Debug)]
-pub(super) struct Word {
+pub struct Word<E> {
     pub(super) id: Option<String>,
     pub(super) place: String,
-    pub(super) answer: Result<Answer, String>,
+    /// Its reply, or why there is none.
+    pub answer: Result<Answer, E>,
 }
 
 /// All nodes at one moment.
 #[derive(Debug)]
-pub(super) struct Look {
+pub struct Look<E> {
     pub(super) at: Instant,
-    pub(super) words: Vec<Word>,
+    /// One for each known node.
+    pub words: Vec<Word<E>>,
 }
 
-struct Known {
+struct Known<Q> {
     id: Option<String>,
     host: String,
     port: u16,
-    session: Option<Session>,
+    session: Option<Q>,
     is_answering: bool,
 }
 
-/// The nodes, and how to connect to them.
-pub(super) struct Nodes {
-    connecting: Options,
-    known: Vec<Known>,
+/// Opens a connection to a host and port.
+pub type Connect<'a, Q> = dyn Fn(&str, u16) -> Result<Q, <Q as Query>::Error> + Sync + 'a;
+
+/// The known nodes of a cluster, with a connection to each that replies.
+pub struct Poller<Q> {
+    known: Vec<Known<Q>>,
 }
 
-impl Nodes {
-    /// Begins with some addresses.
-    pub(super) fn new(seeds: &[std::net::SocketAddr], connecting: &Options) -> Nodes {
-        let mut connecting = connecting.clone();
-        (connecting.socket, connecting.database, connecting.protocol) = (None, 0, Some(2));
-        (connecting.connect_limit, connecting.answer_limit) = (Some(LIMIT), Some(LIMIT));
+impl<Q: Query + Send> Poller<Q>
+where
+    Q::Error: Send,
+{
+    /// Begins with the addresses of some nodes.
+    pub fn new(seeds: &[std::net::SocketAddr]) -> Poller<Q> {
         let known = seeds.iter().map(|seed| Known::at(None, seed.ip().to_string(), seed.port()));
-        Nodes { known: known.collect(), connecting }
+        Poller { known: known.collect() }
     }
 
-    /// Asks all nodes. The answers of some may lack as long as the time limit says.
-    pub(super) fn look(&mut self) -> Look {
-        let connecting = &self.connecting;
-        let words: Vec<Word> = thread::scope(|scope| {
-            let ask = |node| scope.spawn(move || Known::ask(node, connecting));
+    /// Asks all nodes. `connect` opens a connection to a host and port, and must give it a timeout.
+    pub fn look(&mut self, connect: &Connect<'_, Q>) -> Look<Q::Error> {
+        let words: Vec<Word<Q::Error>> = thread::scope(|scope| {
+            let ask = |node| scope.spawn(move || Known::ask(node, connect));
             let asked: Vec<_> = self.known.iter_mut().map(ask).collect();
-            let word = |thread: thread::ScopedJoinHandle<'_, Word>| {
+            let word = |thread: thread::ScopedJoinHandle<'_, Word<Q::Error>>| {
                 thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
             };
             asked.into_iter().map(word).collect()
@@ -123,33 +121,26 @@ impl Nodes {
     }
 }
 
-impl Known {
-    fn at(id: Option<String>, host: String, port: u16) -> Known {
+impl<Q: Query> Known<Q> {
+    fn at(id: Option<String>, host: String, port: u16) -> Known<Q> {
         Known { id, host, port, session: None, is_answering: false }
     }
 
-    fn ask(&mut self, connecting: &Options) -> Word {
-        let answer = self.try_ask(connecting);
+    fn ask(&mut self, connect: &Connect<'_, Q>) -> Word<Q::Error> {
+        let answer = self.try_ask(connect);
         self.is_answering = answer.is_ok();
         match &answer {
             Ok(answer) => self.id = Some(answer.facts.id.clone()),
             Err(_) => self.session = None,
         }
-        Word {
-            id: self.id.clone(),
-            place: format!("{}:{}", self.host, self.port),
-            answer: answer.map_err(|failure| failure.to_string()),
-        }
+        Word { id: self.id.clone(), place: format!("{}:{}", self.host, self.port), answer }
     }
 
-    fn try_ask(&mut self, connecting: &Options) -> Result<Answer, Failure> {
-        if self.session.is_none() {
-            let mut session = Session::new(connecting.clone())?;
-            session.move_to(self.host.clone(), self.port);
-            session.connect()?;
-            self.session = Some(session);
-        }
-        let Some(session) = &mut self.session else { return Err(Failure::Silent) };
+    fn try_ask(&mut self, connect: &Connect<'_, Q>) -> Result<Answer, Q::Error> {
+        let session = match &mut self.session {
+            Some(session) => session,
+            none => none.insert(connect(&self.host, self.port)?),
+        };
         let (facts, seen) = survey::ask(session, &self.host, self.port)?;
         if facts.follows.is_some() {
             return Ok(Answer { facts, seen, ..Answer::default() });
@@ -161,13 +152,13 @@ impl Known {
 }
 
 /// The slots that a primary is exporting, either whole or key by key.
-fn moving(session: &mut Session, seen: &[SeenNode]) -> Result<Vec<Moving>, Failure> {
+fn moving<Q: Query>(session: &mut Q, seen: &[SeenNode]) -> Result<Vec<Moving>, Q::Error> {
     let mut all = Vec::new();
-    for export in whole::exports(session)?.unwrap_or_default() {
+    for export in migration::exports(session)?.unwrap_or_default() {
         if !export.is_active() {
             continue;
         }
-        let percent = whole::percent(session, &export.name)?;
+        let percent = migration::percent(session, &export.name)?;
         let percent = percent.map_or(String::new(), |percent| format!(", {percent} % of the keys"));
         let ranges: Vec<String> = export.slots.ranges().map(|range| range.to_string()).collect();
         let state = format!("{}{percent}", export.state);

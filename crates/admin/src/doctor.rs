@@ -1,0 +1,365 @@
+//! Finds the problems of a cluster in its survey, each with advice.
+
+use std::collections::BTreeSet;
+
+use tessera_slot::{SLOT_COUNT, SlotSet};
+
+use crate::survey::{Facts, Survey};
+use crate::view::show_slots;
+
+/// How far clocks may be apart, in milliseconds.
+const CLOCKS_MAX: i64 = 1000;
+
+/// How much a replica may lack, in bytes.
+const LAG_MAX: i64 = 64 << 20;
+
+/// Something that is not as it should be.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// Something does not work now. Otherwise it will not once something else fails.
+    pub is_urgent: bool,
+    /// The problem, in a sentence.
+    pub what: String,
+    /// What the operator can do about it.
+    pub advice: &'static str,
+}
+
+/// The findings, for programs.
+pub fn json(findings: &[Finding]) -> serde_json::Value {
+    let one = |finding: &Finding| {
+        serde_json::json!({
+            "urgent": finding.is_urgent,
+            "what": finding.what,
+            "advice": finding.advice,
+        })
+    };
+    findings.iter().map(one).collect()
+}
+
+/// Everything that is wrong, the urgent first.
+pub fn examine(survey: &Survey) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let mut find = |is_urgent, what: String, advice| {
+        findings.push(Finding { is_urgent, what, advice });
+    };
+    missing(survey, &mut find);
+    slots(survey, &mut find);
+    writes(survey, &mut find);
+    links(survey, &mut find);
+    replicas(survey, &mut find);
+    settings(survey, &mut find);
+    findings.sort_by_key(|finding| !finding.is_urgent);
+    findings
+}
+
+type Find<'a> = dyn FnMut(bool, String, &'static str) + 'a;
+
+/// The nodes that do not answer, in one finding with all that follows from it.
+fn missing(survey: &Survey, find: &mut Find<'_>) {
+    if survey.missing.is_empty() {
+        return;
+    }
+    let names: Vec<&str> = survey.missing.iter().map(|node| node.place.as_str()).collect();
+    let mut what = format!("No answer from {}", names.join(", "));
+    let served: SlotSet = survey.nodes.iter().flat_map(|node| node.slots.iter()).collect();
+    let down = survey.missing.iter().flat_map(|node| node.slots.iter());
+    let down: SlotSet = down.filter(|slot| !served.contains(*slot)).collect();
+    if !down.is_empty() {
+        what.push_str(&format!(". Meanwhile nobody serves the slots {}", show_slots(&down)));
+    }
+    if let (alone, true) = without_replica(survey) {
+        what.push_str(&format!(". Meanwhile no replica follows {alone}"));
+    }
+    find(
+        true,
+        what,
+        "Start it again. If it runs, open its bus port. If it is gone for good: `tessera cluster \
+         del-node`.",
+    );
+}
+
+/// The primaries that no replica follows, and whether the missing nodes account for that.
+fn without_replica(survey: &Survey) -> (String, bool) {
+    let shards = survey.shards().into_iter();
+    let alone =
+        shards.filter(|(primary, replicas)| !primary.slots.is_empty() && replicas.is_empty());
+    let alone: Vec<&Facts> = alone.map(|(primary, _)| primary).collect();
+    let could_follow = survey.missing.iter().filter(|node| node.slots.is_empty()).count();
+    (places(alone.iter().copied()), (1..=could_follow).contains(&alone.len()))
+}
+
+fn slots(survey: &Survey, find: &mut Find<'_>) {
+    let owned = survey.nodes.iter().map(|node| &node.slots);
+    let owned = owned.chain(survey.missing.iter().map(|node| &node.slots));
+    let covered: SlotSet = owned.flat_map(SlotSet::iter).collect();
+    if covered.len() < SLOT_COUNT {
+        let missing = tessera_slot::Slot::all().filter(|slot| !covered.contains(*slot)).collect();
+        find(
+            true,
+            format!("Nobody serves the slots {}", show_slots(&missing)),
+            "`tessera cluster fix` gives them to the nodes that are there.",
+        );
+    }
+    if !survey.agrees {
+        find(
+            true,
+            "The nodes do not agree about who serves which slots".to_owned(),
+            "Wait some seconds. If it stays so, `tessera cluster fix` mends it.",
+        );
+    }
+    let open = places(survey.nodes.iter().filter(|node| node.has_open_slots));
+    if !open.is_empty() {
+        find(
+            false,
+            format!("Slots are on their way on {open}"),
+            "If nobody moves them now, `tessera cluster fix` ends what was interrupted.",
+        );
+    }
+}
+
+fn writes(survey: &Survey, find: &mut Find<'_>) {
+    for node in &survey.nodes {
+        if let Some(why) = &node.refusal {
+            find(
+                true,
+                format!("{} refuses writes: {why}", node.place),
+                "Give it the replicas, the disk or the memory that it lacks, or change the setting.",
+            );
+        }
+    }
+}
+
+fn links(survey: &Survey, find: &mut Find<'_>) {
+    let answers = |place: &&str| survey.missing.iter().all(|node| node.place != *place);
+    for node in &survey.nodes {
+        let unreached: Vec<&str> =
+            node.unreached.iter().map(String::as_str).filter(answers).collect();
+        if unreached.is_empty() {
+            continue;
+        }
+        find(
+            true,
+            format!("{} does not reach {}", node.place, unreached.join(", ")),
+            "Nodes talk by ports of their own, usually 10000 above those for clients. Open them.",
+        );
+    }
+    let clocks = survey.nodes.iter().map(|node| node.clock);
+    let apart = clocks.clone().max().unwrap_or(0) - clocks.min().unwrap_or(0);
+    if apart > CLOCKS_MAX {
+        find(
+            false,
+            format!("The clocks of the nodes are {:.1} s apart", apart as f64 / 1000.0),
+            "Keys expire by the clock. Let all machines follow the same time (NTP).",
+        );
+    }
+}
+
+fn replicas(survey: &Survey, find: &mut Find<'_>) {
+    let shards = survey.shards();
+    let serving = shards.iter().filter(|(primary, _)| !primary.slots.is_empty());
+    let down = survey.missing.iter().filter(|node| !node.slots.is_empty());
+    if serving.count() + down.count() < 3 {
+        find(
+            false,
+            "There are fewer than three primaries with slots".to_owned(),
+            "Without a majority nobody takes over for a node that fails. Add nodes.",
+        );
+    }
+    if let (alone, false) = without_replica(survey)
+        && !alone.is_empty()
+    {
+        find(
+            false,
+            format!("No replica follows {alone}"),
+            "If it fails, its slots are not served. `tessera cluster add-node … --cluster-slave`.",
+        );
+    }
+    let hosts: BTreeSet<&String> = survey.nodes.iter().map(|node| &node.host).collect();
+    if hosts.len() == 1 && survey.nodes.len() > 1 {
+        find(
+            false,
+            "All nodes are on one host".to_owned(),
+            "That is fine for trying things out. If the host fails, everything does.",
+        );
+    }
+    for (primary, replicas) in shards {
+        let mut own: Vec<&String> = replicas.iter().map(|node| &node.host).collect();
+        own.push(&primary.host);
+        let different: BTreeSet<&String> = own.iter().copied().collect();
+        if hosts.len() > 1 && different.len() < own.len() {
+            find(
+                false,
+                format!("Two nodes of the shard of {} are on one host", primary.place),
+                "Exchange replicas between shards by CLUSTER REPLICATE.",
+            );
+        }
+        for replica in replicas {
+            if !replica.is_linked {
+                find(
+                    true,
+                    format!("{} is not connected to its primary", replica.place),
+                    "Its log says why. Often it is a password (masterauth) or a closed port.",
+                );
+            } else if primary.offset - replica.offset > LAG_MAX {
+                let lag = (primary.offset - replica.offset) >> 20;
+                find(
+                    false,
+                    format!("{} lacks {lag} MiB of its primary's writes", replica.place),
+                    "It cannot follow: look at its processor, its disk and the network.",
+                );
+            }
+        }
+    }
+}
+
+fn settings(survey: &Survey, find: &mut Find<'_>) {
+    let without = survey.nodes.iter().filter(|node| node.memory_limit == 0);
+    let is_all = without.clone().count() == survey.nodes.len();
+    let without = places(without);
+    if !without.is_empty() {
+        find(
+            false,
+            format!("No memory limit on {}", if is_all { "any node" } else { &without }),
+            "Set maxmemory: the system kills a process that takes too much.",
+        );
+    }
+    let full = survey.nodes.iter().filter(|node| {
+        let is_tight = node.memory as f64 > node.memory_limit as f64 * 0.9;
+        node.memory_limit > 0 && is_tight && node.policy == "noeviction"
+    });
+    let full = places(full);
+    if !full.is_empty() {
+        find(
+            true,
+            format!("Memory is nearly full on {full}"),
+            "Writes will be refused. Raise maxmemory, evict (maxmemory-policy), or add nodes.",
+        );
+    }
+    let versions: BTreeSet<&str> = survey.nodes.iter().map(|node| node.version.as_str()).collect();
+    if versions.len() > 1 {
+        let versions: Vec<&str> = versions.into_iter().collect();
+        find(
+            false,
+            format!("The nodes run different versions: {}", versions.join(", ")),
+            "That is fine while you upgrade; then finish it.",
+        );
+    }
+}
+
+fn places<'a>(nodes: impl Iterator<Item = &'a Facts>) -> String {
+    nodes.map(|node| node.place.as_str()).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn node(number: u16, follows: Option<u16>, slots: SlotSet) -> Facts {
+        Facts {
+            place: format!("10.0.0.{number}:7000"),
+            host: format!("10.0.0.{number}"),
+            id: number.to_string(),
+            follows: follows.map(|primary| primary.to_string()),
+            slots,
+            memory_limit: 1 << 30,
+            is_linked: true,
+            version: "tessera 0.1.0".to_owned(),
+            ..Facts::default()
+        }
+    }
+
+    fn healthy() -> Survey {
+        let slots = |third: usize| {
+            tessera_slot::Slot::all().filter(|slot| slot.index() % 3 == third).collect()
+        };
+        let primaries = (0..3).map(|number| node(number, None, slots(number.into())));
+        let replicas = (0..3).map(|number| node(number + 3, Some(number), SlotSet::EMPTY));
+        Survey { nodes: primaries.chain(replicas).collect(), missing: Vec::new(), agrees: true }
+    }
+
+    #[test]
+    fn a_healthy_cluster_has_no_findings() {
+        assert_eq!(examine(&healthy()), []);
+    }
+
+    /// The node at this place stops answering, and the others notice.
+    fn kill(survey: &mut Survey, at: usize) {
+        let Facts { place, host, id, follows, slots, .. } = survey.nodes.remove(at);
+        for node in &mut survey.nodes {
+            node.unreached.push(place.clone());
+            node.is_linked = node.follows.as_ref() != Some(&id);
+        }
+        survey.missing.push(crate::survey::Missing { place, host, id, primary: follows, slots });
+    }
+
+    #[test]
+    fn one_dead_primary_is_one_finding_before_and_after_the_failover() {
+        let mut survey = healthy();
+        kill(&mut survey, 0);
+        let only = |survey: &Survey| match &examine(survey)[..] {
+            [finding] => finding.what.clone(),
+            findings => panic!("{findings:?}"),
+        };
+        assert!(only(&survey).contains("10.0.0.0:7000. Meanwhile nobody serves the slots [0],[3]"));
+        survey.nodes[2].slots = std::mem::take(&mut survey.missing[0].slots);
+        survey.nodes[2].follows = None;
+        let expected = "No answer from 10.0.0.0:7000. Meanwhile no replica follows 10.0.0.3:7000";
+        assert_eq!(only(&survey), expected);
+    }
+
+    #[test]
+    fn each_problem_is_found() {
+        type Change = fn(&mut Survey);
+        let cases: [(Change, bool, &str); 15] = [
+            (|survey| kill(survey, 4), true, "No answer from 10.0.0.4:7000"),
+            (|survey| survey.nodes[1].refusal = Some("x".into()), true, ":7000 refuses writes: x"),
+            (
+                |survey| survey.nodes[0].slots = SlotSet::EMPTY,
+                true,
+                "Nobody serves the slots [0],[3]",
+            ),
+            (|survey| survey.agrees = false, true, "do not agree"),
+            (
+                |survey| survey.nodes[1].has_open_slots = true,
+                false,
+                "on their way on 10.0.0.1:7000",
+            ),
+            (|survey| survey.nodes[1].unreached = vec!["x:1".into()], true, "does not reach x:1"),
+            (|survey| survey.nodes[2].clock = 1500, false, "1.5 s apart"),
+            (|survey| drop(survey.nodes.remove(4)), false, "No replica follows 10.0.0.1:7000"),
+            (
+                |survey| survey.nodes.iter_mut().for_each(|node| node.host = "a".into()),
+                false,
+                "All nodes are on one host",
+            ),
+            (
+                |survey| survey.nodes[3].host = "10.0.0.0".into(),
+                false,
+                "of 10.0.0.0:7000 are on one host",
+            ),
+            (|survey| survey.nodes[5].is_linked = false, true, "10.0.0.5:7000 is not connected"),
+            (|survey| survey.nodes[0].offset = 100 << 20, false, "lacks 100 MiB"),
+            (|survey| survey.nodes[0].memory_limit = 0, false, "No memory limit on 10.0.0.0:7000"),
+            (
+                |survey| {
+                    survey.nodes[0].memory = 1 << 30;
+                    survey.nodes[0].policy = "noeviction".into();
+                },
+                true,
+                "nearly full",
+            ),
+            (
+                |survey| survey.nodes[0].version = "redis 7.0.15".into(),
+                false,
+                "redis 7.0.15, tessera",
+            ),
+        ];
+        for (change, is_urgent, expected) in cases {
+            let mut survey = healthy();
+            change(&mut survey);
+            let findings = examine(&survey);
+            let found = findings.iter().find(|finding| finding.what.contains(expected));
+            assert_eq!(found.map(|one| one.is_urgent), Some(is_urgent), "{expected}: {findings:?}");
+        }
+    }
+}

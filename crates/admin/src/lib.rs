@@ -1,0 +1,43 @@
+//! The model of a cluster, as its operator sees it from outside.
+//!
+//! [`view`], [`survey`], [`migration`] and [`size`] read what nodes report. [`doctor`] finds the
+//! problems in a survey, [`watch`] follows a cluster over time, [`plan`] computes the steps of a
+//! change, and [`create`] forms a new cluster. All use commands that Redis and Valkey know too.
+//!
+//! Deliberately not here: terminals, colours, argument parsing and printing. The caller also opens
+//! the connections and logs in ([`Query`]).
+
+pub mod create;
+pub mod doctor;
+pub mod migration;
+pub mod plan;
+pub mod size;
+pub mod survey;
+pub mod view;
+pub mod watch;
+
+use tessera_client::Reply;
+
+/// A connection to one node, in RESP2.
+pub trait Query {
+    /// Why there is no usable reply.
+    type Error: From<Refusal>;
+
+    /// Sends a command and waits for its reply. An error reply is `Ok`.
+    fn ask(&mut self, words: &[&str]) -> Result<Reply, Self::Error>;
+}
+
+/// An error reply to a command that must succeed. The text is redis-cli's.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("Node {address} replied with error:\n{reply}")]
+pub struct Refusal {
+    address: String,
+    reply: String,
+}
+
+impl Refusal {
+    /// The node at `address` has sent this error.
+    pub fn new(address: String, reply: &[u8]) -> Refusal {
+        Refusal { address, reply: String::from_utf8_lossy(reply).into_owned() }
+    }
+}

@@ -1,0 +1,9 @@
+//! Plans the steps that create, grow, shrink or rebalance a cluster. It does no I/O.
+
+mod balance;
+mod layout;
+mod steps;
+
+pub use balance::weigh;
+pub use layout::{Layout, SAME_HOST, cost};
+pub use steps::{Member, PlanError, Step, Wish, after, imbalance, plan, uncovered};

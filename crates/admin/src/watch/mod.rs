@@ -1,0 +1,12 @@
+//! Follows a cluster over time.
+//!
+//! A [`Poller`] asks all nodes at once. [`Past`] turns each [`Look`] into a [`Scene`], with the
+//! [`Event`]s that a [`Watcher`] finds between two looks.
+
+mod events;
+mod poll;
+mod scene;
+
+pub use events::{Event, NodeState, Watcher};
+pub use poll::{Answer, Connect, Look, Poller, Word};
+pub use scene::{Hot, Moving, Past, Scene};
