@@ -65,7 +65,7 @@ pub fn form<N: NewNodes>(nodes: &mut N, steps: &[Step]) -> Result<(), N::Error> 
     }
     nodes.await_join()?;
     for step in steps {
-        if let Step::Follow { node, primary } = step {
+        if let Step::Replicate { node, primary } = step {
             let id = nodes.id(*primary)?;
             nodes.run(*node, &["CLUSTER", "REPLICATE", &id])?;
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use tessera_slot::{SLOT_COUNT, SlotSet};
 
-use crate::survey::{Facts, Survey};
+use crate::survey::{NodeStatus, Survey};
 use crate::view::show_slots;
 
 /// How far clocks may be apart, in milliseconds.
@@ -54,7 +54,7 @@ pub fn examine(survey: &Survey) -> Vec<Finding> {
 
 type Find<'a> = dyn FnMut(bool, String, &'static str) + 'a;
 
-/// The nodes that do not answer, in one finding with all that follows from it.
+/// The nodes that do not reply, in one finding with all that follows from it.
 fn missing(survey: &Survey, find: &mut Find<'_>) {
     if survey.missing.is_empty() {
         return;
@@ -83,9 +83,9 @@ fn without_replica(survey: &Survey) -> (String, bool) {
     let shards = survey.shards().into_iter();
     let alone =
         shards.filter(|(primary, replicas)| !primary.slots.is_empty() && replicas.is_empty());
-    let alone: Vec<&Facts> = alone.map(|(primary, _)| primary).collect();
-    let could_follow = survey.missing.iter().filter(|node| node.slots.is_empty()).count();
-    (places(alone.iter().copied()), (1..=could_follow).contains(&alone.len()))
+    let alone: Vec<&NodeStatus> = alone.map(|(primary, _)| primary).collect();
+    let possible_replicas = survey.missing.iter().filter(|node| node.slots.is_empty()).count();
+    (places(alone.iter().copied()), (1..=possible_replicas).contains(&alone.len()))
 }
 
 fn slots(survey: &Survey, find: &mut Find<'_>) {
@@ -130,10 +130,10 @@ fn writes(survey: &Survey, find: &mut Find<'_>) {
 }
 
 fn links(survey: &Survey, find: &mut Find<'_>) {
-    let answers = |place: &&str| survey.missing.iter().all(|node| node.place != *place);
+    let replies = |place: &&str| survey.missing.iter().all(|node| node.place != *place);
     for node in &survey.nodes {
         let unreached: Vec<&str> =
-            node.unreached.iter().map(String::as_str).filter(answers).collect();
+            node.unreached.iter().map(String::as_str).filter(replies).collect();
         if unreached.is_empty() {
             continue;
         }
@@ -246,7 +246,7 @@ fn settings(survey: &Survey, find: &mut Find<'_>) {
     }
 }
 
-fn places<'a>(nodes: impl Iterator<Item = &'a Facts>) -> String {
+fn places<'a>(nodes: impl Iterator<Item = &'a NodeStatus>) -> String {
     nodes.map(|node| node.place.as_str()).collect::<Vec<_>>().join(", ")
 }
 
@@ -254,17 +254,17 @@ fn places<'a>(nodes: impl Iterator<Item = &'a Facts>) -> String {
 mod tests {
     use super::*;
 
-    fn node(number: u16, follows: Option<u16>, slots: SlotSet) -> Facts {
-        Facts {
+    fn node(number: u16, replica_of: Option<u16>, slots: SlotSet) -> NodeStatus {
+        NodeStatus {
             place: format!("10.0.0.{number}:7000"),
             host: format!("10.0.0.{number}"),
             id: number.to_string(),
-            follows: follows.map(|primary| primary.to_string()),
+            replica_of: replica_of.map(|primary| primary.to_string()),
             slots,
             memory_limit: 1 << 30,
             is_linked: true,
             version: "tessera 0.1.0".to_owned(),
-            ..Facts::default()
+            ..NodeStatus::default()
         }
     }
 
@@ -282,14 +282,14 @@ mod tests {
         assert_eq!(examine(&healthy()), []);
     }
 
-    /// The node at this place stops answering, and the others notice.
+    /// The node at this place stops replying, and the others notice.
     fn kill(survey: &mut Survey, at: usize) {
-        let Facts { place, host, id, follows, slots, .. } = survey.nodes.remove(at);
+        let NodeStatus { place, host, id, replica_of, slots, .. } = survey.nodes.remove(at);
         for node in &mut survey.nodes {
             node.unreached.push(place.clone());
-            node.is_linked = node.follows.as_ref() != Some(&id);
+            node.is_linked = node.replica_of.as_ref() != Some(&id);
         }
-        survey.missing.push(crate::survey::Missing { place, host, id, primary: follows, slots });
+        survey.missing.push(crate::survey::Missing { place, host, id, primary: replica_of, slots });
     }
 
     #[test]
@@ -302,7 +302,7 @@ mod tests {
         };
         assert!(only(&survey).contains("10.0.0.0:7000. Meanwhile nobody serves the slots [0],[3]"));
         survey.nodes[2].slots = std::mem::take(&mut survey.missing[0].slots);
-        survey.nodes[2].follows = None;
+        survey.nodes[2].replica_of = None;
         let expected = "No answer from 10.0.0.0:7000. Meanwhile no replica follows 10.0.0.3:7000";
         assert_eq!(only(&survey), expected);
     }

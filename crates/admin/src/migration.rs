@@ -41,8 +41,8 @@ fn migrations<Q: Query>(
     session: &mut Q,
     operation: &str,
 ) -> Result<Option<Vec<Migration>>, Q::Error> {
-    let answer = session.ask(&["CLUSTER", "GETSLOTMIGRATIONS"])?;
-    let Some(all) = answer.array() else { return Ok(None) };
+    let reply = session.ask(&["CLUSTER", "GETSLOTMIGRATIONS"])?;
+    let Some(all) = reply.array() else { return Ok(None) };
     let read = |one: &Reply| {
         let field = |name: &str| one.field(name).and_then(Reply::text).unwrap_or_default();
         Migration {
@@ -59,10 +59,10 @@ fn migrations<Q: Query>(
     Ok(Some(all.iter().filter(is_wanted).map(read).collect()))
 }
 
-/// How many percent of the keys have been sent; `None`: the node does not tell.
+/// How many percent of the keys have been sent; `None`: the node does not report it.
 pub fn percent<Q: Query>(session: &mut Q, name: &str) -> Result<Option<u8>, Q::Error> {
-    let answer = session.ask(&["CLUSTER", "MIGRATION", "STATUS", "ID", name])?;
-    let status = answer.array().and_then(|all| all.first());
+    let reply = session.ask(&["CLUSTER", "MIGRATION", "STATUS", "ID", name])?;
+    let status = reply.array().and_then(|all| all.first());
     let progress = status.and_then(|one| one.field("progress")).and_then(Reply::integer);
     Ok(progress.and_then(|percent| u8::try_from(percent).ok()))
 }

@@ -48,11 +48,11 @@ pub fn slot_times<Q: Query>(
     count: usize,
 ) -> Result<Option<Vec<(Slot, u64)>>, Q::Error> {
     let words = ["CLUSTER", "SLOT-STATS", "ORDERBY", "cpu-usec", "LIMIT", &count.to_string()];
-    let answer = session.ask(&words)?;
+    let reply = session.ask(&words)?;
     let time = |entry: &Reply| {
         let [slot, figures] = entry.array()? else { return None };
         let slot = Slot::new(u16::try_from(slot.integer()?).ok()?)?;
         Some((slot, u64::try_from(figures.field("cpu-usec")?.integer()?).ok()?))
     };
-    Ok(answer.array().map(|entries| entries.iter().filter_map(time).collect()))
+    Ok(reply.array().map(|entries| entries.iter().filter_map(time).collect()))
 }

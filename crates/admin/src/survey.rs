@@ -11,7 +11,7 @@ use crate::{Query, Refusal};
 
 /// One node's report about itself, from INFO and CLUSTER NODES.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Facts {
+pub struct NodeStatus {
     /// Its address as `host:port`.
     pub place: String,
     /// The host of that address.
@@ -19,7 +19,7 @@ pub struct Facts {
     /// Its node id.
     pub id: String,
     /// Its primary's id; `None`: it is one.
-    pub follows: Option<String>,
+    pub replica_of: Option<String>,
     /// The slots that it serves.
     pub slots: SlotSet,
     /// Whether slots are on their way from it or to it.
@@ -69,7 +69,7 @@ pub struct Missing {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Survey {
     /// Shard by shard: the primary, then its replicas.
-    pub nodes: Vec<Facts>,
+    pub nodes: Vec<NodeStatus>,
     /// The nodes that cannot be reached.
     pub missing: Vec<Missing>,
     /// Whether all nodes agree on who serves which slots.
@@ -78,22 +78,22 @@ pub struct Survey {
 
 impl Survey {
     /// Puts the nodes into their order.
-    pub fn of(mut nodes: Vec<Facts>, missing: Vec<Missing>, agrees: bool) -> Survey {
+    pub fn of(mut nodes: Vec<NodeStatus>, missing: Vec<Missing>, agrees: bool) -> Survey {
         let first_slots: BTreeMap<String, usize> =
             nodes.iter().map(|node| (node.id.clone(), first_slot(node))).collect();
         nodes.sort_by_key(|node| {
-            let primary = node.follows.as_ref().unwrap_or(&node.id);
+            let primary = node.replica_of.as_ref().unwrap_or(&node.id);
             let slot = first_slots.get(primary).copied().unwrap_or(usize::MAX);
-            (slot, primary.clone(), node.follows.is_some(), node.place.clone())
+            (slot, primary.clone(), node.replica_of.is_some(), node.place.clone())
         });
         Survey { nodes, missing, agrees }
     }
 
     /// The primaries, each with its replicas.
-    pub fn shards(&self) -> Vec<(&Facts, Vec<&Facts>)> {
-        let primaries = self.nodes.iter().filter(|node| node.follows.is_none());
+    pub fn shards(&self) -> Vec<(&NodeStatus, Vec<&NodeStatus>)> {
+        let primaries = self.nodes.iter().filter(|node| node.replica_of.is_none());
         let replicas = |id: &String| {
-            self.nodes.iter().filter(|node| node.follows.as_ref() == Some(id)).collect()
+            self.nodes.iter().filter(|node| node.replica_of.as_ref() == Some(id)).collect()
         };
         primaries.map(|primary| (primary, replicas(&primary.id))).collect()
     }
@@ -104,30 +104,33 @@ pub fn ask<Q: Query>(
     session: &mut Q,
     host: &str,
     port: u16,
-) -> Result<(Facts, Vec<SeenNode>), Q::Error> {
-    let mut answer = |words: &[&str]| match session.ask(words)? {
+) -> Result<(NodeStatus, Vec<SeenNode>), Q::Error> {
+    let mut ask = |words: &[&str]| match session.ask(words)? {
         Reply::Error(why) => Err(Q::Error::from(Refusal::new(format!("{host}:{port}"), &why))),
         reply => Ok(reply.text().unwrap_or_default()),
     };
     let sent = SystemTime::now();
-    let info = answer(&["INFO"])?;
-    // The answer was made half-way between question and answer.
+    let info = ask(&["INFO"])?;
+    // The node read its clock about half-way through the round trip.
     let now = sent + sent.elapsed().unwrap_or_default() / 2;
     let now = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
-    let seen = parse_nodes(&answer(&["CLUSTER", "NODES"])?).unwrap_or_default();
+    let seen = parse_nodes(&ask(&["CLUSTER", "NODES"])?).unwrap_or_default();
     let unreached = seen.iter().filter(|other| !other.linked && other.port != 0);
     let unreached = unreached.map(|other| format!("{}:{}", other.host, other.port)).collect();
-    let mut facts = read(&info, now);
+    let mut status = read(&info, now);
     if let Some(own) = seen.iter().find(|node| node.myself) {
-        facts.id = own.id.clone();
-        facts.follows = own.primary.clone();
-        facts.slots = own.slots();
-        facts.has_open_slots = !own.migrating.is_empty() || !own.importing.is_empty();
+        status.id = own.id.clone();
+        status.replica_of = own.primary.clone();
+        status.slots = own.slots();
+        status.has_open_slots = !own.migrating.is_empty() || !own.importing.is_empty();
     }
-    Ok((Facts { place: format!("{host}:{port}"), host: host.to_owned(), unreached, ..facts }, seen))
+    Ok((
+        NodeStatus { place: format!("{host}:{port}"), host: host.to_owned(), unreached, ..status },
+        seen,
+    ))
 }
 
-/// A directive's value; `None`: the node does not tell.
+/// A directive's value; `None`: the node does not report it.
 fn setting<Q: Query>(session: &mut Q, name: &str) -> Result<Option<String>, Q::Error> {
     Ok(session.ask(&["CONFIG", "GET", name])?.field(name).and_then(Reply::text))
 }
@@ -150,9 +153,9 @@ pub fn write_refusal<Q: Query>(session: &mut Q) -> Result<Option<String>, Q::Err
     }
     let info = session.ask(&["INFO"])?.text().unwrap_or_default();
     let is = |name: &str, value: &str| info_field(&info, name) == Some(value);
-    let facts = read(&info, 0);
+    let status = read(&info, 0);
     // These policies evict only keys that expire.
-    let has_no_victim = facts.policy.starts_with("volatile") && info.contains(",expires=0,");
+    let has_no_victim = status.policy.starts_with("volatile") && info.contains(",expires=0,");
     let why = if is("aof_enabled", "1") && is("aof_last_write_status", "err") {
         "it cannot write its append-only file (MISCONF)"
     } else if is("rdb_last_bgsave_status", "err")
@@ -160,7 +163,7 @@ pub fn write_refusal<Q: Query>(session: &mut Q) -> Result<Option<String>, Q::Err
         && setting(session, "save")?.is_none_or(|rules| !rules.is_empty())
     {
         "its last snapshot has failed (MISCONF)"
-    } else if has_no_victim && (1..facts.memory).contains(&facts.memory_limit) {
+    } else if has_no_victim && (1..status.memory).contains(&status.memory_limit) {
         "its memory is full, and maxmemory-policy finds no key to evict (OOM)"
     } else {
         return Ok(None);
@@ -169,8 +172,8 @@ pub fn write_refusal<Q: Query>(session: &mut Q) -> Result<Option<String>, Q::Err
 }
 
 /// How many bytes a replica lacks; `None`: it is a primary.
-pub fn lag(survey: &Survey, node: &Facts) -> Option<i64> {
-    let primary = survey.nodes.iter().find(|one| Some(&one.id) == node.follows.as_ref())?;
+pub fn lag(survey: &Survey, node: &NodeStatus) -> Option<i64> {
+    let primary = survey.nodes.iter().find(|one| Some(&one.id) == node.replica_of.as_ref())?;
     Some((primary.offset - node.offset).max(0))
 }
 
@@ -179,30 +182,30 @@ pub fn nodes_json(survey: &Survey) -> serde_json::Value {
     survey.nodes.iter().map(|node| json(survey, node)).collect()
 }
 
-fn json(survey: &Survey, node: &Facts) -> serde_json::Value {
+fn json(survey: &Survey, node: &NodeStatus) -> serde_json::Value {
     let ranges: Vec<String> = node.slots.ranges().map(|range| range.to_string()).collect();
     serde_json::json!({
         "id": node.id,
         "address": node.place,
-        "follows": node.follows,
+        "follows": node.replica_of,
         "slots": ranges,
         "keys": node.keys,
         "memory": node.memory,
         "memory_limit": node.memory_limit,
         "commands_per_second": node.rate,
         "lag": lag(survey, node),
-        "linked": node.follows.as_ref().map(|_| node.is_linked),
+        "linked": node.replica_of.as_ref().map(|_| node.is_linked),
         "version": node.version,
         "zone": node.zone,
     })
 }
 
-fn first_slot(node: &Facts) -> usize {
+fn first_slot(node: &NodeStatus) -> usize {
     node.slots.iter().next().map_or(usize::MAX, |slot| slot.index())
 }
 
 /// Reads INFO. `now`: this machine's clock at that moment, in milliseconds since 1970.
-fn read(info: &str, now: i64) -> Facts {
+fn read(info: &str, now: i64) -> NodeStatus {
     let text = |name| info_field(info, name).unwrap_or_default().to_owned();
     let number = |name| info_field(info, name).and_then(|value| value.parse().ok()).unwrap_or(0);
     let versions = ["tessera_version", "valkey_version", "redis_version"];
@@ -214,7 +217,7 @@ fn read(info: &str, now: i64) -> Facts {
     let keys = keys.and_then(|line| line.split(',').next()?.parse().ok());
     let is_replica = info_field(info, "role") == Some("slave");
     let clock = number("server_time_usec") / 1000;
-    Facts {
+    NodeStatus {
         keys: keys.unwrap_or(0),
         memory: number("used_memory"),
         memory_limit: number("maxmemory"),
@@ -226,7 +229,7 @@ fn read(info: &str, now: i64) -> Facts {
         // Old servers do not tell the time here.
         clock: if clock == 0 { 0 } else { clock - now },
         zone: text("availability_zone"),
-        ..Facts::default()
+        ..NodeStatus::default()
     }
 }
 
@@ -240,10 +243,13 @@ mod tests {
                     used_memory:100\r\nmaxmemory:200\r\nmaxmemory_policy:noeviction\r\n\
                     role:slave\r\nmaster_link_status:up\r\nslave_repl_offset:7\r\n\
                     db0:keys=3,expires=0,avg_ttl=0\r\n";
-        let facts = read(info, 4000);
-        assert_eq!((facts.keys, facts.memory, facts.memory_limit, facts.offset), (3, 100, 200, 7));
-        assert_eq!((facts.version.as_str(), facts.clock), ("valkey 9.1.0", 1000));
-        assert!(facts.is_linked);
+        let status = read(info, 4000);
+        assert_eq!(
+            (status.keys, status.memory, status.memory_limit, status.offset),
+            (3, 100, 200, 7)
+        );
+        assert_eq!((status.version.as_str(), status.clock), ("valkey 9.1.0", 1000));
+        assert!(status.is_linked);
         assert_eq!(read("redis_version:6.2.0\r\n", 4000).clock, 0);
     }
 }

@@ -43,7 +43,7 @@ impl SeenNode {
     }
 }
 
-/// Reads the answer to CLUSTER NODES; `None` if it has another form.
+/// Reads the reply to CLUSTER NODES; `None` if it has another form.
 ///
 /// A line: `id ip:port@bus[,hostname] flags primary|- ping pong epoch link [range…]`. Of the node
 /// that was asked there are also slots on their way: `[slot->-id]` and `[slot-<-id]`.
@@ -114,8 +114,8 @@ pub fn shards(nodes: &[SeenNode]) -> Vec<Shard> {
 }
 
 fn shard(primary: &SeenNode, nodes: &[SeenNode]) -> Shard {
-    let follows = |node: &&SeenNode| node.primary.as_deref() == Some(primary.id.as_str());
-    let mut replicas: Vec<u16> = nodes.iter().filter(follows).map(|node| node.port).collect();
+    let replica_of = |node: &&SeenNode| node.primary.as_deref() == Some(primary.id.as_str());
+    let mut replicas: Vec<u16> = nodes.iter().filter(replica_of).map(|node| node.port).collect();
     replicas.sort_unstable();
     Shard { ranges: primary.ranges.clone(), primary: primary.port, replicas }
 }

@@ -1,6 +1,6 @@
 //! `tessera health`: asks a server's port for monitoring how it is, for containers without a shell.
 //!
-//! The exit code is the answer, as HEALTHCHECK of a Dockerfile wants it; the server's words are
+//! The exit code is the result, as HEALTHCHECK of a Dockerfile wants it; the server's words are
 //! printed.
 
 use std::io::{self, ErrorKind, Read, Write};
@@ -9,9 +9,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 /// How long the server may take for each step.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// The most bytes of an answer that are read.
-const ANSWER_MAX: u64 = 64 << 10;
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The most bytes of a reply that are read.
+const REPLY_MAX: u64 = 64 << 10;
 
 /// The command's arguments.
 #[derive(Clone, Debug, clap::Args)]
@@ -46,15 +46,15 @@ pub fn main(args: &HealthArgs) -> ExitCode {
     }
 }
 
-/// Whether the answer is that all is well, and its words.
+/// Whether the reply is that all is well, and its words.
 fn ask(host: &str, port: u16, path: &str) -> io::Result<(bool, String)> {
     let address = (host, port).to_socket_addrs()?.next().ok_or(ErrorKind::NotFound)?;
-    let mut socket = TcpStream::connect_timeout(&address, PATIENCE)?;
-    socket.set_read_timeout(Some(PATIENCE))?;
+    let mut socket = TcpStream::connect_timeout(&address, TIMEOUT)?;
+    socket.set_read_timeout(Some(TIMEOUT))?;
     write!(socket, "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n")?;
-    let mut answer = String::new();
-    socket.take(ANSWER_MAX).read_to_string(&mut answer)?;
-    let (head, body) = answer.split_once("\r\n\r\n").ok_or(ErrorKind::InvalidData)?;
+    let mut reply = String::new();
+    socket.take(REPLY_MAX).read_to_string(&mut reply)?;
+    let (head, body) = reply.split_once("\r\n\r\n").ok_or(ErrorKind::InvalidData)?;
     let is_good = head.split(' ').nth(1) == Some("200");
     Ok((is_good, body.trim_end().to_owned()))
 }

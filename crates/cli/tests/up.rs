@@ -16,7 +16,7 @@ use tessera_cli::up::watch;
 use tessera_cli::up::{self, Options, RunningCluster, UpError};
 use tessera_client::Client;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn is_installed() -> bool {
     let version = Command::new("redis-server").arg("--version").stdout(Stdio::null()).status();
@@ -68,7 +68,7 @@ fn options(dir: &Path) -> Options {
 }
 
 fn id_of(port: u16) -> Option<String> {
-    let mut client = Client::connect(("127.0.0.1", port), PATIENCE).expect("the node is there");
+    let mut client = Client::connect(("127.0.0.1", port), TIMEOUT).expect("the node is there");
     client.command(&["CLUSTER", "MYID"]).expect("an answer").text()
 }
 
@@ -78,7 +78,7 @@ fn await_event(
     watcher: &mut Watcher,
     wanted: impl Fn(&Event) -> bool,
 ) -> Event {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let seen = watch::look(cluster);
         if let Some(event) = watcher.see(Instant::now(), &seen).into_iter().find(&wanted) {
@@ -127,12 +127,12 @@ fn a_cluster_is_formed_survives_a_kill_and_is_resumed() {
         await_event(&mut cluster, &mut watcher, |event| matches!(event, Event::Failover { .. }));
     let Event::Failover { port: new, from, after, .. } = event else { unreachable!() };
     assert_eq!((new, from), (port + 3, Some(port)));
-    assert!(after.is_some_and(|after| after < PATIENCE), "{after:?}");
+    assert!(after.is_some_and(|after| after < TIMEOUT), "{after:?}");
     cluster.restart(port).expect("it starts again");
     let replica = NodeState::Replica(Some(port + 3));
     await_event(&mut cluster, &mut watcher, |event| match event {
         Event::Back { port: back, state } => *back == port && *state == replica,
-        Event::Follows { port: follower, primary } => {
+        Event::Replicates { port: follower, primary } => {
             *follower == port && *primary == Some(port + 3)
         }
         _ => false,
@@ -161,7 +161,7 @@ fn the_command_tells_what_it_does_and_ends_on_ctrl_c() {
     let port = options.port.expect("set above");
     let marker = options.dir.join("tessera-up.conf");
     let interrupter = std::thread::spawn(move || {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !std::fs::read_to_string(&marker).is_ok_and(|text| text.contains("formed yes")) {
             assert!(Instant::now() < deadline, "it does not come up");
             std::thread::sleep(Duration::from_millis(20));
@@ -182,7 +182,7 @@ fn the_command_tells_what_it_does_and_ends_on_ctrl_c() {
         assert!(text.contains(&line), "no {line:?} in:\n{text}");
     }
     for port in port..port + 3 {
-        assert!(Client::connect(("127.0.0.1", port), PATIENCE).is_err(), "{port} still runs");
+        assert!(Client::connect(("127.0.0.1", port), TIMEOUT).is_err(), "{port} still runs");
     }
 }
 
@@ -236,7 +236,7 @@ fn nodes_that_a_killed_up_has_left_are_adopted() {
     let ids: Vec<_> = cluster.ports().into_iter().map(id_of).collect();
     let key = "key";
     let holder = (port..port + 3).find(|&port| {
-        let mut client = Client::connect(("127.0.0.1", port), PATIENCE).expect("it is there");
+        let mut client = Client::connect(("127.0.0.1", port), TIMEOUT).expect("it is there");
         client.command(&["SET", key, "kept"]).is_ok()
     });
     let holder = holder.expect("one of the three serves the key");
@@ -254,8 +254,8 @@ fn nodes_that_a_killed_up_has_left_are_adopted() {
     let killed = (port..port + 3).position(|port| port != holder).expect("there are three");
     let gone = rustix::process::Pid::from_raw(pids[killed] as i32).expect("positive");
     rustix::process::kill_process(gone, rustix::process::Signal::KILL).expect("it is ours");
-    let deadline = Instant::now() + PATIENCE;
-    while Client::connect(("127.0.0.1", port + killed as u16), PATIENCE).is_ok() {
+    let deadline = Instant::now() + TIMEOUT;
+    while Client::connect(("127.0.0.1", port + killed as u16), TIMEOUT).is_ok() {
         assert!(Instant::now() < deadline, "it does not go");
     }
     options.port = None;
@@ -265,7 +265,7 @@ fn nodes_that_a_killed_up_has_left_are_adopted() {
     let mut cluster = checked.start(&options, &|| false, &mut |_| {}).expect("it is resumed");
     assert_eq!(cluster.ports().into_iter().map(id_of).collect::<Vec<_>>(), ids);
     assert_eq!(cluster.pid(holder).expect("ours"), Some(pids[usize::from(holder - port)]));
-    let mut client = Client::connect(("127.0.0.1", holder), PATIENCE).expect("it is there");
+    let mut client = Client::connect(("127.0.0.1", holder), TIMEOUT).expect("it is there");
     let kept = client.command(&["GET", key]).expect("an answer").text();
     assert_eq!(kept.as_deref(), Some("kept"), "its data is there");
 
@@ -276,7 +276,7 @@ fn nodes_that_a_killed_up_has_left_are_adopted() {
     await_event(&mut cluster, &mut watcher, |event| matches!(event, Event::Ended { .. }));
     assert_eq!(cluster.stop(), Vec::<u16>::new());
     for port in port..port + 3 {
-        assert!(Client::connect(("127.0.0.1", port), PATIENCE).is_err(), "{port} still runs");
+        assert!(Client::connect(("127.0.0.1", port), TIMEOUT).is_err(), "{port} still runs");
     }
 }
 

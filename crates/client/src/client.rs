@@ -9,13 +9,13 @@ use std::time::Duration;
 use crate::connection::{Address, ConnectOptions, Connection, Fault};
 use crate::reply::Reply;
 
-/// Why a command has no answer.
+/// Why a command has no reply.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// The connection cannot be made, broke, or took too long.
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// The server answered with an error; the connection is good.
+    /// The server replied with an error; the connection is good.
     #[error("{0}")]
     Refused(String),
     /// The server does not speak RESP.
@@ -29,7 +29,7 @@ impl From<Fault> for ClientError {
             Fault::Io(error) => ClientError::Io(error),
             Fault::Closed => ClientError::Io(io::ErrorKind::UnexpectedEof.into()),
             Fault::Interrupted => ClientError::Io(io::ErrorKind::Interrupted.into()),
-            Fault::Unanswered(fault) => (*fault).into(),
+            Fault::BeforeFirstReply(fault) => (*fault).into(),
             Fault::Malformed(_) | Fault::WantsTls => ClientError::Protocol(fault.to_string()),
         }
     }
@@ -53,13 +53,13 @@ impl Client {
         timeout: Duration,
         connect_options: ConnectOptions,
     ) -> Result<Client, ClientError> {
-        let connect_options = ConnectOptions { limit: Some(timeout), ..connect_options };
+        let connect_options = ConnectOptions { timeout: Some(timeout), ..connect_options };
         let mut last_error = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
         for address in address.to_socket_addrs()? {
             let address = Address::Tcp(address.ip().to_string(), address.port());
             match Connection::open(&address, &connect_options) {
                 Ok(connection) => {
-                    connection.set_limit(timeout)?;
+                    connection.set_timeout(timeout)?;
                     return Ok(Client { connection });
                 }
                 Err(error) => last_error = error,
@@ -68,7 +68,7 @@ impl Client {
         Err(last_error.into())
     }
 
-    /// Sends a command and waits for its answer.
+    /// Sends a command and waits for its reply.
     pub fn command<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Reply, ClientError> {
         match self.connection.ask(args)? {
             Reply::Error(text) => {

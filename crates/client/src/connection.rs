@@ -60,7 +60,7 @@ pub struct ConnectOptions {
     /// With TLS: its configuration, and the server's name if the server is to hear it.
     pub tls: Option<(Arc<ClientConfig>, Option<ServerName<'static>>)>,
     /// How long connecting may take.
-    pub limit: Option<Duration>,
+    pub timeout: Option<Duration>,
     /// IPv6 before IPv4, if a name has both.
     pub prefers_ipv6: bool,
 }
@@ -71,7 +71,7 @@ pub enum Fault {
     /// The server has closed the connection.
     #[error("Server closed the connection")]
     Closed,
-    /// The system's word on the connection.
+    /// A system call on the connection has failed.
     #[error("{}", reason(.0))]
     Io(io::Error),
     /// The server does not speak RESP.
@@ -79,7 +79,7 @@ pub enum Fault {
     Malformed(#[from] Malformed),
     /// A plain TCP connection has ended before its first reply, as TLS ports make it end.
     #[error("{0}\nIf that is a TLS port, try --tls.")]
-    Unanswered(Box<Fault>),
+    BeforeFirstReply(Box<Fault>),
     /// A plain connection has received a TLS alert.
     #[error("The server speaks TLS on that port: try --tls.")]
     WantsTls,
@@ -92,7 +92,7 @@ impl Fault {
     /// Whether the server has closed the connection in good order.
     pub fn is_close(&self) -> bool {
         match self {
-            Fault::Unanswered(fault) => fault.is_close(),
+            Fault::BeforeFirstReply(fault) => fault.is_close(),
             fault => matches!(fault, Fault::Closed),
         }
     }
@@ -126,15 +126,15 @@ enum Plain {
 
 impl Plain {
     /// How long a read or a write may take; `None`: for ever.
-    fn set_limit(&self, limit: Option<Duration>) -> io::Result<()> {
+    fn set_timeout(&self, timeout: Option<Duration>) -> io::Result<()> {
         match self {
             Plain::Tcp(socket) => {
-                socket.set_read_timeout(limit)?;
-                socket.set_write_timeout(limit)
+                socket.set_read_timeout(timeout)?;
+                socket.set_write_timeout(timeout)
             }
             Plain::Unix(socket) => {
-                socket.set_read_timeout(limit)?;
-                socket.set_write_timeout(limit)
+                socket.set_read_timeout(timeout)?;
+                socket.set_write_timeout(timeout)
             }
         }
     }
@@ -208,7 +208,7 @@ pub struct Connection {
     may_be_tls_port: bool,
     /// The interrupts that end a wait; `None`: Ctrl-C ends the program.
     pub interrupts: Option<Arc<Interrupts>>,
-    /// Is told each second that such a wait takes, and 0 when it is over.
+    /// Is called each second of such a wait with its length, and with 0 when it is over.
     pub clock: Option<fn(u64)>,
 }
 
@@ -222,7 +222,7 @@ impl AsFd for Connection {
 }
 
 impl Connection {
-    /// Connects.
+    /// Connects, and completes the TLS handshake if the options ask for TLS.
     pub fn open(address: &Address, connect_options: &ConnectOptions) -> io::Result<Connection> {
         let plain = match address {
             Address::Tcp(host, port) => Plain::Tcp(connect(host, *port, connect_options)?),
@@ -232,12 +232,12 @@ impl Connection {
             None => Socket::Plain(plain),
             Some((config, name)) => {
                 // The system takes connections for a server that hangs, too.
-                plain.set_limit(connect_options.limit)?;
+                plain.set_timeout(connect_options.timeout)?;
                 let mut tls = StreamOwned::new(tls_session(config, name.clone())?, plain);
                 while tls.conn.is_handshaking() {
                     tls.conn.complete_io(&mut tls.sock)?;
                 }
-                tls.sock.set_limit(None)?;
+                tls.sock.set_timeout(None)?;
                 Socket::Tls(Box::new(tls))
             }
         };
@@ -251,8 +251,8 @@ impl Connection {
     }
 
     /// How long a read or a write may take from now on.
-    pub fn set_limit(&self, limit: Duration) -> io::Result<()> {
-        self.socket.plain().set_limit(Some(limit))
+    pub fn set_timeout(&self, timeout: Duration) -> io::Result<()> {
+        self.socket.plain().set_timeout(Some(timeout))
     }
 
     /// Whether reads and writes return at once if there is nothing to do.
@@ -263,7 +263,7 @@ impl Connection {
         }
     }
 
-    /// Sends a command.
+    /// Sends a command without waiting for its reply.
     pub fn send<A: AsRef<[u8]>>(&mut self, words: &[A]) -> Result<(), Fault> {
         let mut request = Vec::new();
         encode(&mut request, words);
@@ -365,7 +365,7 @@ impl Connection {
 
     /// The fault for a connection that the server has ended.
     fn ended(&self, fault: Fault) -> Fault {
-        if self.may_be_tls_port { Fault::Unanswered(Box::new(fault)) } else { fault }
+        if self.may_be_tls_port { Fault::BeforeFirstReply(Box::new(fault)) } else { fault }
     }
 
     /// Waits for the server or for Ctrl-C.
@@ -419,7 +419,7 @@ impl Connection {
         let is_open = match filled {
             Ok(()) | Err(Fault::Interrupted | Fault::Malformed(_)) => true,
             Err(Fault::Io(error)) => error.kind() == ErrorKind::WouldBlock,
-            Err(Fault::Closed | Fault::Unanswered(_) | Fault::WantsTls) => false,
+            Err(Fault::Closed | Fault::BeforeFirstReply(_) | Fault::WantsTls) => false,
         };
         self.set_nonblocking(false).is_err() || !is_open
     }
@@ -430,7 +430,7 @@ pub fn tls_session(
     config: &Arc<ClientConfig>,
     name: Option<ServerName<'static>>,
 ) -> io::Result<ClientConnection> {
-    // An address is no name, so it is not told to the server.
+    // An address is no name, so SNI leaves it out.
     let nobody = ServerName::from(std::net::IpAddr::from([0, 0, 0, 0]));
     let session = ClientConnection::new(Arc::clone(config), name.unwrap_or(nobody));
     session.map_err(io::Error::other)
@@ -450,12 +450,12 @@ pub fn resolve(host: &str, port: u16, prefers_ipv6: bool) -> io::Result<Vec<Sock
     Ok(addresses)
 }
 
-/// Connects to the first address of a host that answers.
+/// Connects to the first address of a host that replies.
 fn connect(host: &str, port: u16, connect_options: &ConnectOptions) -> io::Result<TcpStream> {
     let mut last_error = io::Error::new(ErrorKind::NotFound, "the name has no address");
     for address in resolve(host, port, connect_options.prefers_ipv6)? {
-        let socket = match connect_options.limit {
-            Some(limit) => TcpStream::connect_timeout(&address, limit),
+        let socket = match connect_options.timeout {
+            Some(timeout) => TcpStream::connect_timeout(&address, timeout),
             None => TcpStream::connect(address),
         };
         match socket {

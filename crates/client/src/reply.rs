@@ -16,7 +16,7 @@ const DEPTH_MAX: usize = 128;
 /// Parsed bytes are dropped from the buffer once there are so many.
 const DROP_FROM: usize = 64 << 10;
 
-/// A server's answer.
+/// A server's reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     /// A simple string, such as `OK`.
@@ -43,7 +43,7 @@ pub enum Reply {
     Map(Vec<(Reply, Reply)>),
     /// RESP3: replies without order.
     Set(Vec<Reply>),
-    /// RESP3: a message that answers no command.
+    /// RESP3: a message that belongs to no command.
     Push(Vec<Reply>),
 }
 

@@ -50,10 +50,10 @@ impl Layout {
             slots: Box::new(slots.clone()),
         };
         let join = |node| Step::Join { node, learns: false };
-        let follow = |&(node, primary): &(usize, usize)| Step::Follow { node, primary };
+        let replicate = |&(node, primary): &(usize, usize)| Step::Replicate { node, primary };
         let mut steps: Vec<Step> = self.primaries.iter().map(serve).collect();
         steps.extend((1..self.primaries.len() + self.replicas.len()).map(join));
-        steps.extend(self.replicas.iter().map(follow));
+        steps.extend(self.replicas.iter().map(replicate));
         steps
     }
 }

@@ -6,4 +6,4 @@ mod steps;
 
 pub use balance::weigh;
 pub use layout::{Layout, SAME_HOST, cost};
-pub use steps::{Member, PlanError, Step, Wish, after, imbalance, plan, uncovered};
+pub use steps::{Goal, Member, PlanError, Step, after, imbalance, plan, uncovered};

@@ -17,10 +17,10 @@ pub struct Member {
     /// The host of that address.
     pub host: String,
     /// Its primary's index; `None` for a primary.
-    pub follows: Option<usize>,
+    pub replica_of: Option<usize>,
     /// The slots that it serves.
     pub slots: SlotSet,
-    /// It does not answer.
+    /// It does not reply.
     pub is_down: bool,
     /// The others do not know it yet.
     pub is_new: bool,
@@ -28,13 +28,13 @@ pub struct Member {
 
 impl Member {
     fn is_serving(&self) -> bool {
-        self.follows.is_none() && !self.slots.is_empty()
+        self.replica_of.is_none() && !self.slots.is_empty()
     }
 }
 
 /// The desired layout of the cluster.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Wish {
+pub enum Goal {
     /// A new cluster of all nodes, with so many replicas for each primary.
     Create(usize),
     /// These join, with so many replicas for each new primary.
@@ -56,7 +56,7 @@ pub enum Step {
     /// A node becomes known to all. `learns`: it gets the cluster's functions before.
     Join { node: usize, learns: bool },
     /// A node becomes a replica.
-    Follow { node: usize, primary: usize },
+    Replicate { node: usize, primary: usize },
     /// Slots move with their keys.
     Move { from: usize, to: usize, slots: Box<SlotSet> },
     /// A replica becomes the primary of its shard, once it has all data.
@@ -104,13 +104,13 @@ pub enum PlanError {
 }
 
 /// All steps, in their order. `weights`: what each slot weighs.
-pub fn plan(members: &[Member], wish: &Wish, weights: &[f64]) -> Result<Vec<Step>, PlanError> {
-    match wish {
-        Wish::Create(replicas) => create(members, *replicas),
-        Wish::Grow(new, replicas) => grow(members, new, *replicas, weights),
-        Wish::Shrink(leaving) => shrink(members, leaving, weights),
-        Wish::Rebalance(parts) => Ok(rebalance(members, parts, weights)),
-        Wish::Replace(old, new) => replace(members, *old, *new),
+pub fn plan(members: &[Member], goal: &Goal, weights: &[f64]) -> Result<Vec<Step>, PlanError> {
+    match goal {
+        Goal::Create(replicas) => create(members, *replicas),
+        Goal::Grow(new, replicas) => grow(members, new, *replicas, weights),
+        Goal::Shrink(leaving) => shrink(members, leaving, weights),
+        Goal::Rebalance(parts) => Ok(rebalance(members, parts, weights)),
+        Goal::Replace(old, new) => replace(members, *old, *new),
     }
 }
 
@@ -118,8 +118,8 @@ fn join(members: &[Member], node: usize, learns: bool) -> Option<Step> {
     members[node].is_new.then_some(Step::Join { node, learns })
 }
 
-fn follow(members: &[Member], node: usize, primary: usize) -> Option<Step> {
-    (members[node].follows != Some(primary)).then_some(Step::Follow { node, primary })
+fn replicate(members: &[Member], node: usize, primary: usize) -> Option<Step> {
+    (members[node].replica_of != Some(primary)).then_some(Step::Replicate { node, primary })
 }
 
 fn moves(moves: Vec<Move>, nodes: &[usize]) -> impl Iterator<Item = Step> {
@@ -138,18 +138,18 @@ fn create(members: &[Member], replicas: usize) -> Result<Vec<Step>, PlanError> {
     for step in deal.steps() {
         steps.extend(match step {
             Step::Serve { node, slots } => {
-                let Member { slots: own, follows, .. } = &members[node];
-                if follows.is_some() || own.iter().any(|slot| !slots.contains(slot)) {
+                let Member { slots: own, replica_of, .. } = &members[node];
+                if replica_of.is_some() || own.iter().any(|slot| !slots.contains(slot)) {
                     return Err(foreign(node));
                 }
                 let missing: SlotSet = slots.iter().filter(|slot| !own.contains(*slot)).collect();
                 (!missing.is_empty()).then(|| Step::Serve { node, slots: Box::new(missing) })
             }
             Step::Join { node, learns } => join(members, node, learns),
-            Step::Follow { node, .. } if !members[node].slots.is_empty() => {
+            Step::Replicate { node, .. } if !members[node].slots.is_empty() => {
                 return Err(foreign(node));
             }
-            Step::Follow { node, primary } => follow(members, node, primary),
+            Step::Replicate { node, primary } => replicate(members, node, primary),
             step => Some(step),
         });
     }
@@ -168,18 +168,21 @@ fn grow(
     let hosts: Vec<&str> = new.iter().map(|&node| members[node].host.as_str()).collect();
     let deal = Layout::spread(&hosts, (new.len() / (replicas + 1)).max(1));
     let primaries: Vec<usize> = deal.primaries.iter().map(|(at, _)| new[*at]).collect();
-    let followers: Vec<(usize, usize)> =
+    let new_replicas: Vec<(usize, usize)> =
         deal.replicas.iter().map(|(at, primary)| (new[*at], new[*primary])).collect();
-    if let Some((node, _)) = followers.iter().find(|(node, _)| !members[*node].slots.is_empty()) {
+    if let Some((node, _)) = new_replicas.iter().find(|(node, _)| !members[*node].slots.is_empty())
+    {
         return Err(PlanError::HasSlots(members[*node].place.clone()));
     }
-    if let Some(&node) = primaries.iter().find(|&&node| members[node].follows.is_some()) {
+    if let Some(&node) = primaries.iter().find(|&&node| members[node].replica_of.is_some()) {
         return Err(PlanError::IsReplica(members[node].place.clone()));
     }
     let mut steps: Vec<Step> =
         primaries.iter().filter_map(|&node| join(members, node, true)).collect();
-    steps.extend(followers.iter().filter_map(|(node, _)| join(members, *node, false)));
-    steps.extend(followers.iter().filter_map(|&(node, primary)| follow(members, node, primary)));
+    steps.extend(new_replicas.iter().filter_map(|(node, _)| join(members, *node, false)));
+    steps.extend(
+        new_replicas.iter().filter_map(|&(node, primary)| replicate(members, node, primary)),
+    );
     let others = (0..members.len()).filter(|at| !new.contains(at) && members[*at].is_serving());
     let nodes: Vec<usize> = others.chain(primaries.iter().copied()).collect();
     let side = |&node: &usize| {
@@ -207,16 +210,17 @@ fn shrink(members: &[Member], leaving: &[usize], weights: &[f64]) -> Result<Vec<
     let sides: Vec<Side> = nodes.iter().map(side).collect();
     let mut steps: Vec<Step> = moves(spread(&sides, weights), &nodes).collect();
     // Replicas that lose their primary go to where fewest are.
-    let mut follows: Vec<Option<usize>> = members.iter().map(|member| member.follows).collect();
+    let mut replica_of: Vec<Option<usize>> =
+        members.iter().map(|member| member.replica_of).collect();
     for node in (0..members.len()).filter(stays) {
-        if members[node].follows.is_some_and(|primary| leaving.contains(&primary)) {
+        if members[node].replica_of.is_some_and(|primary| leaving.contains(&primary)) {
             let count = |primary: usize| {
-                let own = (0..members.len()).filter(|at| follows[*at] == Some(primary));
+                let own = (0..members.len()).filter(|at| replica_of[*at] == Some(primary));
                 own.filter(stays).count()
             };
             let primary = heirs.iter().copied().min_by_key(|&heir| count(heir)).unwrap_or(heirs[0]);
-            follows[node] = Some(primary);
-            steps.push(Step::Follow { node, primary });
+            replica_of[node] = Some(primary);
+            steps.push(Step::Replicate { node, primary });
         }
     }
     steps.extend(leaving.iter().map(|&node| Step::Leave { node }));
@@ -256,7 +260,7 @@ fn replace(members: &[Member], old: usize, new: usize) -> Result<Vec<Step>, Plan
         return Err(PlanError::SameNode(members[old].place.clone()));
     }
     let place = &members[new].place;
-    let primary = members[old].follows.unwrap_or(old);
+    let primary = members[old].replica_of.unwrap_or(old);
     if members[old].is_down && members[old].is_serving() {
         return Err(PlanError::PrimaryDown(members[old].place.clone()));
     }
@@ -272,15 +276,16 @@ fn replace(members: &[Member], old: usize, new: usize) -> Result<Vec<Step>, Plan
         false => primary,
         true => {
             let count = |primary: &usize| {
-                let follows = |at: &usize| members[*at].follows == Some(*primary) && *at != new;
-                (0..members.len()).filter(follows).count()
+                let replica_of =
+                    |at: &usize| members[*at].replica_of == Some(*primary) && *at != new;
+                (0..members.len()).filter(replica_of).count()
             };
             let serving = (0..members.len()).filter(|at| members[*at].is_serving());
             serving.min_by_key(count).ok_or(PlanError::NoPrimary)?
         }
     };
     let mut steps: Vec<Step> = join(members, new, false).into_iter().collect();
-    steps.extend(follow(members, new, primary));
+    steps.extend(replicate(members, new, primary));
     if primary == old {
         steps.push(Step::TakeOver { node: new, from: old });
     }
@@ -297,7 +302,7 @@ pub fn after(members: &[Member], steps: &[Step]) -> Vec<Member> {
                 after[*node].slots = after[*node].slots.iter().chain(slots.iter()).collect();
             }
             Step::Join { node, .. } => after[*node].is_new = false,
-            Step::Follow { node, primary } => after[*node].follows = Some(*primary),
+            Step::Replicate { node, primary } => after[*node].replica_of = Some(*primary),
             Step::Move { from, to, slots } => {
                 for slot in slots.iter() {
                     after[*from].slots.remove(slot);
@@ -306,10 +311,10 @@ pub fn after(members: &[Member], steps: &[Step]) -> Vec<Member> {
             }
             Step::TakeOver { node, from } => {
                 after[*node].slots = std::mem::take(&mut after[*from].slots);
-                after[*node].follows = None;
-                after[*from].follows = Some(*node);
-                let followers = after.iter_mut().filter(|one| one.follows == Some(*from));
-                followers.for_each(|one| one.follows = Some(*node));
+                after[*node].replica_of = None;
+                after[*from].replica_of = Some(*node);
+                let new_replicas = after.iter_mut().filter(|one| one.replica_of == Some(*from));
+                new_replicas.for_each(|one| one.replica_of = Some(*node));
             }
             Step::Leave { node } => {
                 after[*node] = Member { is_new: true, ..Member::default() };
@@ -319,7 +324,7 @@ pub fn after(members: &[Member], steps: &[Step]) -> Vec<Member> {
     after
 }
 
-/// Why nothing can be planned: a slot has no owner that answers. `None`: all is well.
+/// Why nothing can be planned: a slot has no owner that replies. `None`: all is well.
 pub fn uncovered(members: &[Member]) -> Option<PlanError> {
     let up = members.iter().filter(|member| !member.is_down);
     let covered: SlotSet = up.flat_map(|member| member.slots.iter()).collect();

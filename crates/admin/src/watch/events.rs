@@ -15,7 +15,7 @@ use crate::view::show_ranges;
 pub enum NodeState<K = u16> {
     /// Its process has ended: how.
     Ended(String),
-    /// Its process runs but does not answer.
+    /// Its process runs but does not reply.
     Silent,
     /// It serves these slots.
     Primary(Vec<(u16, u16)>),
@@ -39,7 +39,7 @@ pub enum Event<K = u16> {
         /// The exit status or the signal.
         how: String,
     },
-    /// A node does not answer although its process runs.
+    /// A node does not reply although its process runs.
     Silent {
         /// The node's port, or its other name.
         port: K,
@@ -63,7 +63,7 @@ pub enum Event<K = u16> {
         after: Option<Duration>,
     },
     /// A node follows another one than before.
-    Follows {
+    Replicates {
         /// The node's port, or its other name.
         port: K,
         /// Its new primary; `None` while that is not known.
@@ -103,7 +103,7 @@ impl<K: fmt::Display> fmt::Display for Event<K> {
                     None => Ok(()),
                 }
             }
-            Event::Follows { port, primary } => {
+            Event::Replicates { port, primary } => {
                 write!(f, "node {port} is now {}", NodeState::Replica(primary.as_ref()))
             }
             Event::ShardLost { ranges, ports } => {
@@ -150,7 +150,7 @@ const ROLE_SETTLES: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 struct Watched<K> {
     state: NodeState<K>,
-    /// Its state when it last answered.
+    /// Its state when it last replied.
     last_role: Option<NodeState<K>>,
     down_since: Option<Instant>,
     /// It is back since then, which has not been reported: its role is not certain yet.
@@ -274,7 +274,9 @@ impl<K: Clone + Ord> Watcher<K> {
             (NodeState::Ended(_), NodeState::Silent) => return None,
             (_, NodeState::Silent) => Event::Silent { port },
             (_, NodeState::Replica(None)) => return None,
-            (_, NodeState::Replica(primary)) => Event::Follows { port, primary: primary.clone() },
+            (_, NodeState::Replica(primary)) => {
+                Event::Replicates { port, primary: primary.clone() }
+            }
             (NodeState::Replica(from), NodeState::Primary(ranges)) if !ranges.is_empty() => {
                 let from = from.clone().or_else(|| self.last_primary_of(ranges));
                 let down_since = from.as_ref().and_then(|from| self.nodes.get(from)?.down_since);
@@ -286,7 +288,7 @@ impl<K: Clone + Ord> Watcher<K> {
         Some(event)
     }
 
-    /// The node that served exactly these slots when it last answered.
+    /// The node that served exactly these slots when it last replied.
     fn last_primary_of(&self, ranges: &[(u16, u16)]) -> Option<K> {
         let served = |watched: &Watched<K>| matches!(&watched.last_role, Some(NodeState::Primary(served)) if served == ranges);
         self.nodes.iter().find(|(_, watched)| served(watched)).map(|(port, _)| port.clone())
@@ -407,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_without_nodes_is_told_once_and_its_end() {
+    fn a_lost_shard_and_its_return_are_reported_once() {
         let replica = |of| NodeState::Replica(Some(of));
         let all = [(7000, primary(0, 9)), (7001, primary(10, 19)), (7003, replica(7000))];
         let half = [(7000, killed()), (7001, primary(10, 19)), (7003, replica(7000))];

@@ -8,5 +8,5 @@ mod poll;
 mod scene;
 
 pub use events::{Event, NodeState, Watcher};
-pub use poll::{Answer, Connect, Look, Poller, Word};
+pub use poll::{Connect, Look, Outcome, Poller, Report};
 pub use scene::{Hot, Moving, Past, Scene};

@@ -10,7 +10,7 @@ use std::time::Instant;
 use tessera_slot::Slot;
 
 use crate::size::slot_times;
-use crate::survey::{self, Facts};
+use crate::survey::{self, NodeStatus};
 use crate::view::SeenNode;
 use crate::{Query, migration};
 
@@ -28,10 +28,10 @@ pub(super) struct Moving {
     pub(super) state: String,
 }
 
-/// A node's answer to one poll.
+/// A node's reply to one poll.
 #[derive(Clone, Debug, Default)]
-pub struct Answer {
-    pub(super) facts: Facts,
+pub struct Report {
+    pub(super) status: NodeStatus,
     /// The cluster, as it sees it.
     pub(super) seen: Vec<SeenNode>,
     pub(super) moving: Vec<Moving>,
@@ -42,11 +42,11 @@ pub struct Answer {
 
 /// A node's address, and what it has said or why it has not.
 #[derive(Debug)]
-pub struct Word<E> {
+pub struct Outcome<E> {
     pub(super) id: Option<String>,
     pub(super) place: String,
     /// Its reply, or why there is none.
-    pub answer: Result<Answer, E>,
+    pub reply: Result<Report, E>,
 }
 
 /// All nodes at one moment.
@@ -54,7 +54,7 @@ pub struct Word<E> {
 pub struct Look<E> {
     pub(super) at: Instant,
     /// One for each known node.
-    pub words: Vec<Word<E>>,
+    pub outcomes: Vec<Outcome<E>>,
 }
 
 struct Known<Q> {
@@ -62,7 +62,7 @@ struct Known<Q> {
     host: String,
     port: u16,
     session: Option<Q>,
-    is_answering: bool,
+    is_reachable: bool,
 }
 
 /// Opens a connection to a host and port.
@@ -85,20 +85,20 @@ where
 
     /// Asks all nodes. `connect` opens a connection to a host and port, and must give it a timeout.
     pub fn look(&mut self, connect: &Connect<'_, Q>) -> Look<Q::Error> {
-        let words: Vec<Word<Q::Error>> = thread::scope(|scope| {
+        let outcomes: Vec<Outcome<Q::Error>> = thread::scope(|scope| {
             let ask = |node| scope.spawn(move || Known::ask(node, connect));
             let asked: Vec<_> = self.known.iter_mut().map(ask).collect();
-            let word = |thread: thread::ScopedJoinHandle<'_, Word<Q::Error>>| {
+            let outcome = |thread: thread::ScopedJoinHandle<'_, Outcome<Q::Error>>| {
                 thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
             };
-            asked.into_iter().map(word).collect()
+            asked.into_iter().map(outcome).collect()
         });
-        let answers = words.iter().filter_map(|word| word.answer.as_ref().ok());
+        let replies = outcomes.iter().filter_map(|outcome| outcome.reply.as_ref().ok());
         // A node that was made to leave knows only itself.
-        if let Some(widest) = answers.max_by_key(|answer| answer.seen.len()) {
-            self.learn(&widest.seen, &widest.facts.host);
+        if let Some(widest) = replies.max_by_key(|reply| reply.seen.len()) {
+            self.learn(&widest.seen, &widest.status.host);
         }
-        Look { at: Instant::now(), words }
+        Look { at: Instant::now(), outcomes }
     }
 
     /// Takes in who the members are. `host`: that of the node which says so.
@@ -109,7 +109,7 @@ where
             let host = if node.host.is_empty() { host } else { &node.host };
             match self.known.iter_mut().find(|known| known.id.as_ref() == Some(&node.id)) {
                 // It may be somewhere else by now.
-                Some(known) if !known.is_answering => {
+                Some(known) if !known.is_reachable => {
                     (known.host, known.port) = (host.to_owned(), node.port);
                 }
                 Some(_) => {}
@@ -123,31 +123,31 @@ where
 
 impl<Q: Query> Known<Q> {
     fn at(id: Option<String>, host: String, port: u16) -> Known<Q> {
-        Known { id, host, port, session: None, is_answering: false }
+        Known { id, host, port, session: None, is_reachable: false }
     }
 
-    fn ask(&mut self, connect: &Connect<'_, Q>) -> Word<Q::Error> {
-        let answer = self.try_ask(connect);
-        self.is_answering = answer.is_ok();
-        match &answer {
-            Ok(answer) => self.id = Some(answer.facts.id.clone()),
+    fn ask(&mut self, connect: &Connect<'_, Q>) -> Outcome<Q::Error> {
+        let reply = self.try_ask(connect);
+        self.is_reachable = reply.is_ok();
+        match &reply {
+            Ok(reply) => self.id = Some(reply.status.id.clone()),
             Err(_) => self.session = None,
         }
-        Word { id: self.id.clone(), place: format!("{}:{}", self.host, self.port), answer }
+        Outcome { id: self.id.clone(), place: format!("{}:{}", self.host, self.port), reply }
     }
 
-    fn try_ask(&mut self, connect: &Connect<'_, Q>) -> Result<Answer, Q::Error> {
+    fn try_ask(&mut self, connect: &Connect<'_, Q>) -> Result<Report, Q::Error> {
         let session = match &mut self.session {
             Some(session) => session,
             none => none.insert(connect(&self.host, self.port)?),
         };
-        let (facts, seen) = survey::ask(session, &self.host, self.port)?;
-        if facts.follows.is_some() {
-            return Ok(Answer { facts, seen, ..Answer::default() });
+        let (status, seen) = survey::ask(session, &self.host, self.port)?;
+        if status.replica_of.is_some() {
+            return Ok(Report { status, seen, ..Report::default() });
         }
         let moving = moving(session, &seen)?;
         let times = slot_times(session, BUSIEST)?;
-        Ok(Answer { facts, seen, moving, times })
+        Ok(Report { status, seen, moving, times })
     }
 }
 

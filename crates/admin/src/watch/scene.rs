@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use tessera_slot::Slot;
 
 use super::events::{Event, NodeState, Watcher};
-use super::poll::{Answer, Look, Word};
-use crate::survey::{Facts, Survey, nodes_json};
+use super::poll::{Look, Outcome, Report};
+use crate::survey::{NodeStatus, Survey, nodes_json};
 use crate::view::SeenNode;
 
 /// How many events are kept.
@@ -51,7 +51,7 @@ pub struct Moving {
 pub struct Scene {
     /// All nodes; those that are down have their last known status.
     pub survey: Survey,
-    /// How the nodes are that do not answer, by their ids.
+    /// How the nodes are that do not reply, by their ids.
     pub down: BTreeMap<String, &'static str>,
     /// The slot migrations that run.
     pub moving: Vec<Moving>,
@@ -89,7 +89,7 @@ pub struct Past {
     watcher: Watcher<String>,
     events: VecDeque<(Instant, Event<String>)>,
     /// The last report of each node.
-    facts: BTreeMap<String, Facts>,
+    status: BTreeMap<String, NodeStatus>,
     /// The processor time of slots, and when it was so.
     times: BTreeMap<(String, Slot), (Instant, u64)>,
 }
@@ -97,42 +97,41 @@ pub struct Past {
 impl Past {
     /// Takes in a look at all nodes; gives what is to be shown.
     pub fn take<E>(&mut self, look: Look<E>) -> Scene {
-        let Look { at, words } = look;
-        let answers = || words.iter().filter_map(|word| word.answer.as_ref().ok());
-        let widest = answers().max_by_key(|answer| answer.seen.len());
-        let seen = widest.map(|answer| answer.seen.as_slice()).unwrap_or_default();
+        let Look { at, outcomes } = look;
+        let replies = || outcomes.iter().filter_map(|outcome| outcome.reply.as_ref().ok());
+        let widest = replies().max_by_key(|reply| reply.seen.len());
+        let seen = widest.map(|reply| reply.seen.as_slice()).unwrap_or_default();
         let (mut nodes, mut down) = (Vec::new(), BTreeMap::new());
-        for word in &words {
-            let Some(id) = &word.id else { continue };
-            nodes.push(match &word.answer {
-                Ok(answer) => answer.facts.clone(),
+        for outcome in &outcomes {
+            let Some(id) = &outcome.id else { continue };
+            nodes.push(match &outcome.reply {
+                Ok(reply) => reply.status.clone(),
                 Err(_) => {
                     let others = seen.iter().find(|node| node.id == *id);
                     let is_failed =
                         others.is_some_and(|node| node.flags.iter().any(|flag| flag == "fail"));
                     down.insert(id.clone(), if is_failed { "failed" } else { "no answer" });
-                    self.silent(word, id, others)
+                    self.silent(outcome, id, others)
                 }
             });
         }
-        give_heirs(&mut nodes, &down, &self.facts);
+        give_heirs(&mut nodes, &down, &self.status);
         self.note_events(at, &nodes, &down);
         let place = |id: &String| {
             let node = nodes.iter().find(|node| node.id == *id);
             node.map_or_else(|| id.clone(), |node| node.place.clone())
         };
-        let moving =
-            answers().flat_map(|answer| answer.moving.iter().map(move |one| (answer, one)));
-        let moving = moving.map(|(answer, one)| Moving {
+        let moving = replies().flat_map(|reply| reply.moving.iter().map(move |one| (reply, one)));
+        let moving = moving.map(|(reply, one)| Moving {
             slots: one.slots.clone(),
-            from: answer.facts.place.clone(),
+            from: reply.status.place.clone(),
             to: place(&one.to),
             state: one.state.clone(),
         });
         let moving = moving.collect();
-        let hot = self.hot(at, answers());
+        let hot = self.hot(at, replies());
         for node in nodes.iter().filter(|node| !down.contains_key(&node.id)) {
-            self.facts.insert(node.id.clone(), node.clone());
+            self.status.insert(node.id.clone(), node.clone());
         }
         let events = self
             .events
@@ -142,21 +141,21 @@ impl Past {
         Scene { survey: Survey::of(nodes, Vec::new(), true), down, moving, hot, events }
     }
 
-    /// Describes a node that does not answer, from its last report and the other nodes' view.
-    fn silent<E>(&self, word: &Word<E>, id: &str, others: Option<&SeenNode>) -> Facts {
-        let mut facts = self.facts.get(id).cloned().unwrap_or_default();
-        (facts.id, facts.place, facts.rate) = (id.to_owned(), word.place.clone(), 0);
-        facts.is_linked = false;
+    /// Describes a node that does not reply, from its last report and the other nodes' view.
+    fn silent<E>(&self, outcome: &Outcome<E>, id: &str, others: Option<&SeenNode>) -> NodeStatus {
+        let mut status = self.status.get(id).cloned().unwrap_or_default();
+        (status.id, status.place, status.rate) = (id.to_owned(), outcome.place.clone(), 0);
+        status.is_linked = false;
         if let Some(others) = others {
-            (facts.follows, facts.slots) = (others.primary.clone(), others.slots());
+            (status.replica_of, status.slots) = (others.primary.clone(), others.slots());
         }
-        facts
+        status
     }
 
-    fn note_events(&mut self, at: Instant, nodes: &[Facts], down: &BTreeMap<String, &str>) {
+    fn note_events(&mut self, at: Instant, nodes: &[NodeStatus], down: &BTreeMap<String, &str>) {
         let place =
             |id: &String| nodes.iter().find(|node| node.id == *id).map(|node| node.place.clone());
-        let state = |node: &Facts| match &node.follows {
+        let state = |node: &NodeStatus| match &node.replica_of {
             _ if down.contains_key(&node.id) => NodeState::Silent,
             Some(primary) => NodeState::Replica(place(primary)),
             None => {
@@ -186,14 +185,14 @@ impl Past {
     fn hot<'a>(
         &mut self,
         at: Instant,
-        answers: impl Iterator<Item = &'a Answer>,
+        replies: impl Iterator<Item = &'a Report>,
     ) -> Option<Vec<Hot>> {
         let (mut hot, mut is_measured) = (Vec::new(), false);
         let mut times = BTreeMap::new();
-        for answer in answers {
-            let Some(own) = &answer.times else { continue };
+        for reply in replies {
+            let Some(own) = &reply.times else { continue };
             is_measured = true;
-            let Facts { id, place, .. } = &answer.facts;
+            let NodeStatus { id, place, .. } = &reply.status;
             for (slot, time) in own {
                 let key = (id.clone(), *slot);
                 if let Some((before, then)) = self.times.get(&key) {
@@ -218,26 +217,26 @@ impl Past {
 /// A node that has lost its slots while it was down stays in its shard: it will follow whoever has
 /// taken over.
 fn give_heirs(
-    nodes: &mut [Facts],
+    nodes: &mut [NodeStatus],
     down: &BTreeMap<String, &'static str>,
-    before: &BTreeMap<String, Facts>,
+    before: &BTreeMap<String, NodeStatus>,
 ) {
     for at in 0..nodes.len() {
         let node = &nodes[at];
         let first = before.get(&node.id).and_then(|before| before.slots.iter().next());
         let has_lost =
-            down.contains_key(&node.id) && node.follows.is_none() && node.slots.is_empty();
+            down.contains_key(&node.id) && node.replica_of.is_none() && node.slots.is_empty();
         if let Some(slot) = first.filter(|_| has_lost) {
             let heir = nodes.iter().find(|node| node.slots.contains(slot));
-            nodes[at].follows = heir.map(|heir| heir.id.clone());
+            nodes[at].replica_of = heir.map(|heir| heir.id.clone());
         }
     }
     // Replicas may not have heard of it yet.
     for at in 0..nodes.len() {
-        let primary = nodes[at].follows.clone();
+        let primary = nodes[at].replica_of.clone();
         let primary = nodes.iter().find(|node| Some(&node.id) == primary.as_ref());
-        if let Some(next) = primary.and_then(|primary| primary.follows.clone()) {
-            nodes[at].follows = Some(next);
+        if let Some(next) = primary.and_then(|primary| primary.replica_of.clone()) {
+            nodes[at].replica_of = Some(next);
         }
     }
 }
@@ -248,37 +247,37 @@ mod tests {
     use tessera_slot::SlotSet;
 
     /// Three shards of two nodes, `a` to `f`; the last three are the replicas.
-    fn facts() -> Vec<Facts> {
+    fn status() -> Vec<NodeStatus> {
         let node = |at: usize| {
             let id = |at: usize| char::from(b'a' + at as u8).to_string();
             let slots =
                 |third: usize| Slot::all().skip(third * 5461).take(5461 + third / 2).collect();
-            Facts {
+            NodeStatus {
                 id: id(at),
                 place: format!("10.0.0.{}:7000", at + 1),
                 host: format!("10.0.0.{}", at + 1),
-                follows: (at > 2).then(|| id(at - 3)),
+                replica_of: (at > 2).then(|| id(at - 3)),
                 slots: if at > 2 { SlotSet::EMPTY } else { slots(at) },
                 keys: 100,
                 memory: 3 << 20,
                 rate: 7,
                 is_linked: true,
-                ..Facts::default()
+                ..NodeStatus::default()
             }
         };
         (0..6).map(node).collect()
     }
 
-    /// A look at these nodes; those that are named do not answer, and the others say so.
-    fn look(at: Instant, nodes: &[Facts], silent: &[&str]) -> Look<()> {
-        let seen = |node: &Facts| SeenNode {
+    /// A look at these nodes; those that are named do not reply, and the others say so.
+    fn look(at: Instant, nodes: &[NodeStatus], silent: &[&str]) -> Look<()> {
+        let seen = |node: &NodeStatus| SeenNode {
             id: node.id.clone(),
             host: node.host.clone(),
             port: 7000,
             bus_port: 17_000,
             flags: silent.iter().filter(|id| **id == node.id).map(|_| "fail".to_owned()).collect(),
             myself: false,
-            primary: node.follows.clone(),
+            primary: node.replica_of.clone(),
             failing: false,
             handshake: false,
             epoch: 0,
@@ -288,28 +287,28 @@ mod tests {
             importing: Vec::new(),
         };
         let seen: Vec<SeenNode> = nodes.iter().map(seen).collect();
-        let word = |node: &Facts| Word {
+        let outcome = |node: &NodeStatus| Outcome {
             id: Some(node.id.clone()),
             place: node.place.clone(),
-            answer: match silent.contains(&node.id.as_str()) {
+            reply: match silent.contains(&node.id.as_str()) {
                 true => Err(()),
                 false => {
-                    Ok(Answer { facts: node.clone(), seen: seen.clone(), ..Answer::default() })
+                    Ok(Report { status: node.clone(), seen: seen.clone(), ..Report::default() })
                 }
             },
         };
-        Look { at, words: nodes.iter().map(word).collect() }
+        Look { at, outcomes: nodes.iter().map(outcome).collect() }
     }
 
     #[test]
     fn a_failed_primary_stays_in_its_shard() {
-        let (start, mut past, mut nodes) = (Instant::now(), Past::default(), facts());
+        let (start, mut past, mut nodes) = (Instant::now(), Past::default(), status());
         let scene = past.take(look(start, &nodes, &[]));
         assert_eq!((scene.down.len(), scene.events.len()), (0, 0));
 
         // Given: its process has ended. The others hold it to be failed, and its replica took over.
         nodes[3].slots = std::mem::take(&mut nodes[0].slots);
-        nodes[3].follows = None;
+        nodes[3].replica_of = None;
         let later = start + Duration::from_secs(1);
         let scene = past.take(look(later, &nodes, &["a"]));
         assert_eq!(scene.down, BTreeMap::from([("a".to_owned(), "failed")]));
@@ -325,7 +324,7 @@ mod tests {
             ]
         );
 
-        // When nobody answers, all are still there.
+        // When nobody replies, all are still there.
         let all = ["a", "b", "c", "d", "e", "f"];
         let scene = past.take(look(later, &nodes, &all));
         assert_eq!((scene.survey.nodes.len(), scene.down.len()), (6, 6));
@@ -334,12 +333,12 @@ mod tests {
 
     #[test]
     fn slots_are_hot_by_what_they_take_now() {
-        let (start, mut past, nodes) = (Instant::now(), Past::default(), facts());
+        let (start, mut past, nodes) = (Instant::now(), Past::default(), status());
         let slot = Slot::from_low_bits;
         let mut busy = |ms, times: &[(u16, u64)]| {
             let mut look = look(start + Duration::from_millis(ms), &nodes, &[]);
-            if let Ok(answer) = &mut look.words[0].answer {
-                answer.times = Some(times.iter().map(|(at, time)| (slot(*at), *time)).collect());
+            if let Ok(reply) = &mut look.outcomes[0].reply {
+                reply.times = Some(times.iter().map(|(at, time)| (slot(*at), *time)).collect());
             }
             past.take(look).hot
         };

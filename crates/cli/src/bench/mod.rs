@@ -35,7 +35,7 @@ use crate::load::{
 };
 
 /// How long a node may take to say who serves which slots, in the middle of a load.
-const PATIENCE: Duration = Duration::from_millis(500);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl From<LoadError> for Failure {
     fn from(error: LoadError) -> Failure {
@@ -134,7 +134,7 @@ fn run(mut wanted: Wanted) -> Result<(), Failure> {
         for test in &tests {
             for target in &mut targets {
                 if let Some(words) = &test.preparation {
-                    target.tell_all(words)?;
+                    target.send_to_all(words)?;
                 }
                 target.renew(&wanted);
                 let outcome = measure(&wanted, target, test, &stop);
@@ -248,7 +248,7 @@ impl Target {
                         text(&error)
                     )));
                 }
-                answer => of_slots(&answer, &nodes[0], wanted.roles)?,
+                reply => of_slots(&reply, &nodes[0], wanted.roles)?,
             };
         }
         let mut target = Target { name, session, nodes, settings: String::new() };
@@ -263,9 +263,9 @@ impl Target {
 
     /// A better reason for a failed load, if the port does not speak plain RESP at all.
     fn explain(&mut self, failure: Failure) -> Failure {
-        self.session.options.answer_limit = Some(PATIENCE);
+        self.session.options.reply_timeout = Some(REPLY_TIMEOUT);
         match self.session.connect().and_then(|()| self.session.ask(&["PING"])) {
-            Err(tls @ Failure::Broken(Fault::Unanswered(_) | Fault::WantsTls)) => tls,
+            Err(tls @ Failure::Broken(Fault::BeforeFirstReply(_) | Fault::WantsTls)) => tls,
             _ => failure,
         }
     }
@@ -279,18 +279,19 @@ impl Target {
         }
     }
 
-    /// The nodes of the cluster, as the first one says that answers. `witness` is asked before the
+    /// The nodes of the cluster, as the first one says that replies. `witness` is asked before the
     /// others.
     fn ask_nodes(&self, witness: SocketAddr, roles: Roles) -> Option<Vec<Node>> {
         let mut options = self.session.options.clone();
-        (options.connect_limit, options.answer_limit) = (Some(PATIENCE), Some(PATIENCE));
+        (options.connect_timeout, options.reply_timeout) =
+            (Some(REPLY_TIMEOUT), Some(REPLY_TIMEOUT));
         let others = self.nodes.iter().map(|node| node.address);
         std::iter::once(witness).chain(others).find_map(|address| {
             let mut session = Session::new(options.clone()).ok()?;
             session.move_to(address.ip().to_string(), address.port());
             session.connect().ok()?;
-            let answer = session.ask(&["CLUSTER", "SLOTS"]).ok()?;
-            of_slots(&answer, &Node::new(address, session.connect_options().clone()), roles).ok()
+            let reply = session.ask(&["CLUSTER", "SLOTS"]).ok()?;
+            of_slots(&reply, &Node::new(address, session.connect_options().clone()), roles).ok()
         })
     }
 
@@ -305,7 +306,7 @@ impl Target {
     }
 
     /// Sends a command to all nodes.
-    fn tell_all(&self, words: &[Vec<u8>]) -> Result<(), Failure> {
+    fn send_to_all(&self, words: &[Vec<u8>]) -> Result<(), Failure> {
         for node in &self.nodes {
             if let Reply::Error(error) = self.session_with(node)?.ask(words)? {
                 return Err(Failure::Said(format!("Error from server: {}", text(&error))));
@@ -324,8 +325,8 @@ impl Target {
             let mut session = self.session_with(node)?;
             let mut values = Vec::new();
             for name in ["save", "appendonly"] {
-                let answer = session.ask(&["CONFIG", "GET", name])?;
-                values.push(answer.field(name).and_then(Reply::text));
+                let reply = session.ask(&["CONFIG", "GET", name])?;
+                values.push(reply.field(name).and_then(Reply::text));
             }
             let [Some(save), Some(appendonly)] = values.as_slice() else {
                 eprintln!("WARNING: Could not fetch server CONFIG");
@@ -370,8 +371,8 @@ fn role(wanted: &Wanted) -> &'static str {
 /// The place of a command's first key among its words, if it has one.
 fn first_key(session: &mut Session, words: &[Vec<u8>]) -> Result<Option<usize>, Failure> {
     let question = [b"COMMAND".to_vec(), b"GETKEYS".to_vec()];
-    let answer = session.ask(&[&question, words].concat())?;
-    let key = answer.array().and_then(|keys| keys.first()?.bytes()).unwrap_or_default();
+    let reply = session.ask(&[&question, words].concat())?;
+    let key = reply.array().and_then(|keys| keys.first()?.bytes()).unwrap_or_default();
     // An error says that there is none.
     Ok((1..words.len()).find(|&at| !key.is_empty() && words[at] == key))
 }

@@ -58,7 +58,7 @@ fn stop<T>(message: impl Into<String>) -> Result<T, Stop> {
     Err(Stop::Because(message.into()))
 }
 
-/// Runs the command; its answer goes to the standard output.
+/// Runs the command; its reply goes to the standard output.
 pub fn main(args: &CheckAofArgs, objection: Objection<'_>) -> ExitCode {
     let (mut out, mut input) = (io::stdout().lock(), io::stdin().lock());
     match run(args, objection, &mut out, &mut input) {
@@ -318,9 +318,9 @@ impl Check<'_> {
     fn is_agreed(&mut self) -> Result<bool, Stop> {
         write!(self.out, "Continue? [y/N]: ")?;
         self.out.flush()?;
-        let mut answer = String::new();
-        self.input.read_line(&mut answer)?;
-        Ok(answer.starts_with(['y', 'Y']))
+        let mut reply = String::new();
+        self.input.read_line(&mut reply)?;
+        Ok(reply.starts_with(['y', 'Y']))
     }
 
     fn conclude(&mut self, outcome: &Outcome, kind: &str, name: &str) -> Result<(), Stop> {

@@ -227,8 +227,8 @@ fn await_messages(session: &mut Session) -> Result<(), Failure> {
 impl Docs {
     /// Fetches the command documentation. It is empty if there is no server or the server refuses.
     fn ask(session: &mut Session) -> Docs {
-        let answer = session.ask(&["COMMAND", "DOCS"]);
-        answer.map(|answer| Docs::read(&answer)).unwrap_or_default()
+        let reply = session.ask(&["COMMAND", "DOCS"]);
+        reply.map(|reply| Docs::read(&reply)).unwrap_or_default()
     }
 }
 

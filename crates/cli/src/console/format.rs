@@ -23,7 +23,7 @@ pub(crate) enum Format {
 }
 
 impl Format {
-    /// Whether it is made of values with types, which RESP2 does not tell.
+    /// Whether it is made of values with types, which RESP2 does not convey.
     pub(crate) fn is_json(self) -> bool {
         matches!(self, Format::Json | Format::QuotedJson)
     }
@@ -45,7 +45,7 @@ impl Output {
         Output { format, between_items: b"\n".to_vec(), after_reply: b"\n".to_vec() }
     }
 
-    /// A reply as it is shown. `is_text`: the command answers with lines for people, which are
+    /// A reply as it is shown. `is_text`: the command replies with lines for people, which are
     /// shown as they are in any form.
     pub(crate) fn show(&self, reply: &Reply, is_text: bool) -> Vec<u8> {
         let mut out = Vec::new();
@@ -68,7 +68,7 @@ impl Output {
         out
     }
 
-    /// A message that answers no command.
+    /// A message that belongs to no command.
     pub(crate) fn show_push(&self, message: &Reply) -> Vec<u8> {
         if let (Format::Terminal, Reply::Push(parts)) = (self.format, message)
             && let [Reply::Bulk(kind), Reply::Array(keys)] = parts.as_slice()

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn comments_are_told_from_arguments() {
+    fn comments_differ_from_arguments() {
         assert!(has_trailing_comment(b"rpush l a # note"));
         for line in ["set c #fff", "set a \"b # c\"", "SORT l GET # GET x", "set a #"] {
             assert!(!has_trailing_comment(line.as_bytes()), "{line}");

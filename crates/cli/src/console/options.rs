@@ -70,9 +70,9 @@ pub(crate) struct Options {
     pub(crate) port: u16,
     pub(crate) socket: Option<PathBuf>,
     /// How long connecting may take.
-    pub(crate) connect_limit: Option<Duration>,
-    /// How long an answer may take.
-    pub(crate) answer_limit: Option<Duration>,
+    pub(crate) connect_timeout: Option<Duration>,
+    /// How long a reply may take.
+    pub(crate) reply_timeout: Option<Duration>,
     pub(crate) user: Option<Vec<u8>>,
     pub(crate) password: Option<Vec<u8>>,
     /// Ask for the password.
@@ -101,11 +101,11 @@ pub(crate) struct Options {
     /// Arguments are quoted strings.
     pub(crate) quoted_input: bool,
     pub(crate) output: Output,
-    /// Show messages that answer no command.
+    /// Show messages that belong to no command.
     pub(crate) shows_pushes: bool,
     /// Follow redirections of a cluster.
     pub(crate) follows: bool,
-    /// An error as answer is an error of the program.
+    /// An error as the reply is an error of the program.
     pub(crate) fails: bool,
     pub(crate) verbose: bool,
     pub(crate) mode: Option<Mode>,
@@ -117,8 +117,8 @@ pub(crate) struct Options {
     pub(crate) cursor: u64,
     /// How many of the largest keys are shown.
     pub(crate) top: usize,
-    /// How many seconds `--pipe` waits for the last answers; 0: without end.
-    pub(crate) pipe_patience: i64,
+    /// How many seconds `--pipe` waits for the last replies; 0: without end.
+    pub(crate) pipe_timeout: i64,
     /// The spectrum has shades of grey only.
     pub(crate) monochrome: bool,
     /// The operation on a whole cluster, if any.
@@ -193,8 +193,8 @@ impl Options {
             host: "127.0.0.1".to_owned(),
             port: 6379,
             socket: None,
-            connect_limit: None,
-            answer_limit: None,
+            connect_timeout: None,
+            reply_timeout: None,
             user: None,
             password: None,
             asks_password: false,
@@ -221,7 +221,7 @@ impl Options {
             count: 10,
             cursor: 0,
             top: 10,
-            pipe_patience: 30,
+            pipe_timeout: 30,
             monochrome: false,
             cluster: None,
             cluster_options: ClusterOptions::default(),
@@ -358,12 +358,12 @@ impl Options {
     }
 
     /// How long connecting may take, in seconds; 0: as long as the system allows.
-    pub(crate) fn set_connect_limit(&mut self, value: &[u8]) -> Result<(), UsageError> {
+    pub(crate) fn set_connect_timeout(&mut self, value: &[u8]) -> Result<(), UsageError> {
         let seconds = text(value).parse().ok().map(Duration::try_from_secs_f64);
         let Some(Ok(limit)) = seconds else {
             return Err(UsageError::Invalid("connection timeout for -t"));
         };
-        self.connect_limit = Some(limit).filter(|limit| !limit.is_zero());
+        self.connect_timeout = Some(limit).filter(|limit| !limit.is_zero());
         Ok(())
     }
 
@@ -374,7 +374,7 @@ impl Options {
         Ok(())
     }
 
-    /// Whether messages are shown that answer no command: `yes` or `no`.
+    /// Whether messages are shown that belong to no command: `yes` or `no`.
     pub(crate) fn set_shows_pushes(&mut self, value: &[u8]) -> Result<(), UsageError> {
         match value.first().map(u8::to_ascii_lowercase) {
             Some(b'y') => self.shows_pushes = true,

@@ -30,7 +30,7 @@ pub(crate) enum Failure {
     /// The connection broke.
     #[error("Error: {0}")]
     Broken(#[from] Fault),
-    /// The system's word on a file or a terminal.
+    /// A system call on a file or a terminal has failed.
     #[error("Error: {}", reason(.0))]
     System(#[from] io::Error),
 }
@@ -119,7 +119,7 @@ impl Session {
         let tls = if options.tls { Some(encryption(&options)?) } else { None };
         let connect_options = ConnectOptions {
             tls,
-            limit: options.connect_limit,
+            timeout: options.connect_timeout,
             prefers_ipv6: options.family == Some(6),
         };
         Ok(Session {
@@ -185,8 +185,8 @@ impl Session {
                 ))
             })?;
         connection.interrupts = self.interrupts.clone();
-        if let Some(limit) = self.options.answer_limit {
-            connection.set_limit(limit)?;
+        if let Some(limit) = self.options.reply_timeout {
+            connection.set_timeout(limit)?;
         }
         self.connection = Some(connection);
         self.log_in()?;
@@ -247,7 +247,7 @@ impl Session {
         self.connection.as_mut().ok_or(Failure::Broken(Fault::Closed))
     }
 
-    /// Sends a command and gives its answer, which is not shown.
+    /// Sends a command and gives its reply, which is not shown.
     pub(crate) fn ask<A: AsRef<[u8]>>(&mut self, words: &[A]) -> Result<Reply, Failure> {
         let connection = self.connection()?;
         connection.send(words)?;
@@ -276,10 +276,10 @@ impl Session {
         Ok(())
     }
 
-    /// Runs a command so often, without end if that is negative, and shows the answers.
+    /// Runs a command so often, without end if that is negative, and shows the replies.
     ///
     /// # Errors
-    /// If the connection breaks; or by an answer that is an error, if the options want that.
+    /// If the connection breaks; or by a reply that is an error, if the options want that.
     pub(crate) fn run(&mut self, words: &[Vec<u8>], repeat: i64) -> Result<(), Failure> {
         if let Some(interrupts) = &self.interrupts {
             // One that nobody waited for.
@@ -319,7 +319,7 @@ impl Session {
         Ok(())
     }
 
-    /// Sends a command once, and shows its answer or gives the redirection that it is.
+    /// Sends a command once, and shows its reply or gives the redirection that it is.
     fn exchange(&mut self, words: &[Vec<u8>]) -> Result<Option<Redirection>, Failure> {
         let kind = Kind::of(words);
         self.connection()?.send(words)?;
@@ -327,7 +327,7 @@ impl Session {
             screen::print("Entering replica output mode...  (press Ctrl-C to quit)\n");
             return super::transfer::replica::follow(self).map(|()| None);
         }
-        let is_text = answers_with_text(words);
+        let is_text = replies_with_text(words);
         let shows_wait = self.is_interactive && io::stdout().is_terminal();
         self.connection()?.clock = (shows_wait && kind != Kind::Monitor).then_some(show_wait);
         let mut confirmations = match kind {
@@ -514,8 +514,8 @@ fn confirms(message: &Reply, name: &[u8]) -> bool {
     kind.is_some_and(|kind| kind.eq_ignore_ascii_case(name))
 }
 
-/// Whether a command answers with lines for people. RESP3 says so itself, RESP2 does not.
-fn answers_with_text(words: &[Vec<u8>]) -> bool {
+/// Whether a command replies with lines for people. RESP3 says so itself, RESP2 does not.
+fn replies_with_text(words: &[Vec<u8>]) -> bool {
     let word = |at: usize| words.get(at).map(|word| word.to_ascii_lowercase()).unwrap_or_default();
     let (name, sub) = (word(0), word(1));
     match (name.as_slice(), sub.as_slice()) {
@@ -567,7 +567,7 @@ mod tests {
     #[test]
     fn lines_for_people_are_known_by_their_commands() {
         let is_text = |line: &str| {
-            answers_with_text(&line.split(' ').map(|word| word.into()).collect::<Vec<_>>())
+            replies_with_text(&line.split(' ').map(|word| word.into()).collect::<Vec<_>>())
         };
         for line in ["INFO", "info memory", "cluster NODES", "client list", "latency graph x"] {
             assert!(is_text(line), "{line}");

@@ -74,7 +74,7 @@ pub(crate) static CONNECTION: &[Choice] = &[
         &["-t"],
         "seconds",
         "How long connecting may take (0: as long as the system allows)",
-        Options::set_connect_limit,
+        Options::set_connect_timeout,
     ),
     flag(&["-4"], "Prefer IPv4 if the name has both", |options, _| options.choose_family(4)),
     flag(&["-6"], "Prefer IPv6 if the name has both", |options, _| options.choose_family(6)),
@@ -398,7 +398,7 @@ static MODES: &[Choice] = &[
         "seconds",
         "How long --pipe waits for an answer at the end (30; 0: \
          without end)",
-        set!(options, value => options.pipe_patience = number(value)),
+        set!(options, value => options.pipe_timeout = number(value)),
     ),
     value(&["--rdb"], "file", "Fetch a snapshot (-: to standard output)", |options, value| {
         options.choose_snapshot(value, false)

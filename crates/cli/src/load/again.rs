@@ -1,7 +1,7 @@
 //! Commands that a cluster has not run: which they are, and where they go next.
 //!
-//! A slot that moves changes the node for its keys. The old one answers MOVED or ASK then. While a
-//! failed primary is being replaced, others answer CLUSTERDOWN, and its own connections break. None
+//! A slot that moves changes the node for its keys. The old one sends MOVED or ASK. While a
+//! failed primary is being replaced, others send CLUSTERDOWN, and its own connections break. None
 //! of that is an error of the load. Every other error is.
 
 use std::net::{SocketAddr, ToSocketAddrs as _};
@@ -43,7 +43,7 @@ pub(super) struct Unit {
 }
 
 impl Unit {
-    /// Appends what is to be sent; gives how many answers there will be.
+    /// Appends what is to be sent; gives how many replies there will be.
     pub(super) fn write(&self, bytes: &mut Vec<u8>) -> u64 {
         let asks = matches!(self.next, Next::Ask(_));
         for command in &self.commands {
@@ -52,30 +52,30 @@ impl Unit {
             }
             bytes.extend_from_slice(command);
         }
-        self.answers()
+        self.replies()
     }
 
-    fn answers(&self) -> u64 {
+    fn replies(&self) -> u64 {
         let for_each = if matches!(self.next, Next::Ask(_)) { 2 } else { 1 };
         self.commands.len() as u64 * for_each
     }
 }
 
-/// The units that must go again. `answered`: how many answers have come; `errors`: those among
+/// The units that must go again. `replied`: how many replies have come; `errors`: those among
 /// them, by their places.
 ///
 /// # Errors
-/// The first answer that is an error of the load.
+/// The first reply that is an error of the load.
 pub(super) fn sort_out(
     units: Vec<Unit>,
-    answered: u64,
+    replied: u64,
     errors: &[(u64, String)],
     asked: SocketAddr,
 ) -> Result<Vec<Unit>, LoadError> {
     let (mut again, mut end) = (Vec::new(), 0);
     for unit in units {
         let begin = end;
-        end += unit.answers();
+        end += unit.replies();
         let mut own = errors.iter().filter(|(at, _)| (begin..end).contains(at));
         let first = own.clone().next();
         // The rest of a sequence fails, too, where one command was sent elsewhere.
@@ -83,7 +83,7 @@ pub(super) fn sort_out(
         match (next, first) {
             (Some(next), _) => again.push(Unit { next, ..unit }),
             (None, Some((_, error))) => return Err(LoadError::Refused(error.clone())),
-            (None, None) if end > answered => again.push(Unit { next: Next::Home, ..unit }),
+            (None, None) if end > replied => again.push(Unit { next: Next::Home, ..unit }),
             (None, None) => {}
         }
     }
@@ -116,7 +116,7 @@ mod tests {
             unit(&["a"], Next::Moved(address("10.0.0.2:7001"))),
             unit(&["c"], Next::Ask(address("10.0.0.1:7002"))),
             unit(&["d"], Next::Home),
-            // The connection broke before its answer.
+            // The connection broke before its reply.
             unit(&["e"], Next::Home),
         ];
         assert_eq!(again, expected);

@@ -43,8 +43,8 @@ pub(super) struct Detour {
     sent: Vec<Unit>,
     /// The same as bytes.
     bytes: Vec<u8>,
-    /// How many answers they get.
-    answers: u64,
+    /// How many replies they get.
+    replies: u64,
     /// Since when no node takes them, and why.
     lost: Option<(Instant, LoadError)>,
 }
@@ -86,7 +86,7 @@ impl Generator<'_> {
         self.reconnect(at).map(|()| false)
     }
 
-    /// Whether commands of a batch must go again although all of it is answered. They do then.
+    /// Whether commands of a batch must go again although all of it is completed. They do then.
     pub(super) fn is_sent_on(&mut self, at: usize) -> Result<bool, LoadError> {
         let connection = &mut self.connections[at];
         if !connection.counter.errors.is_empty() {
@@ -111,7 +111,7 @@ impl Generator<'_> {
             return Err(error);
         }
         let connection = &mut self.connections[at];
-        // Otherwise the end of the connection would be told again and again.
+        // Otherwise the end of the connection would be reported again and again.
         let _ = epoll::delete(&self.poll, &connection.wire);
         connection.detour.lost.get_or_insert_with(|| (Instant::now(), error));
         if connection.is_greeting {
@@ -124,7 +124,7 @@ impl Generator<'_> {
         } else if connection.in_flight > 0 {
             return self.sort_out(at);
         }
-        self.tell_of_move(at);
+        self.report_move(at);
         self.rest(at)
     }
 
@@ -132,28 +132,28 @@ impl Generator<'_> {
     fn sort_out(&mut self, at: usize) -> Result<(), LoadError> {
         let connection = &mut self.connections[at];
         let detour = &mut connection.detour;
-        let (sent, answers) = match detour.sent.is_empty() {
+        let (sent, replies) = match detour.sent.is_empty() {
             true => (connection.batch.units(connection.in_flight), connection.in_flight as u64),
-            false => (std::mem::take(&mut detour.sent), detour.answers),
+            false => (std::mem::take(&mut detour.sent), detour.replies),
         };
-        let begin = connection.answered_at - answers;
+        let begin = connection.complete_at - replies;
         let errors = std::mem::take(&mut connection.counter.errors);
         let errors: Vec<_> =
             errors.into_iter().map(|(place, text)| (place - begin, text)).collect();
-        let answered = connection.counter.replies - begin;
-        let again = sort_out(sent, answered, &errors, connection.node.address)?;
+        let replied = connection.counter.replies - begin;
+        let again = sort_out(sent, replied, &errors, connection.node.address)?;
         self.sent_again += again.iter().map(|unit| unit.commands.len() as u64).sum::<u64>();
         let is_refused = again.iter().any(|unit| unit.next == Next::Home);
         if let Some((_, error)) = errors.into_iter().next().filter(|_| is_refused) {
             detour.lost.get_or_insert_with(|| (Instant::now(), LoadError::Refused(error)));
         }
         detour.waiting.extend(again);
-        self.tell_of_move(at);
+        self.report_move(at);
         if is_refused { self.rest(at) } else { self.take_detour(at) }
     }
 
     /// Has the map renewed, because of what the node of a connection has said or done.
-    fn tell_of_move(&self, at: usize) {
+    fn report_move(&self, at: usize) {
         if let Some(news) = &self.news {
             let witness = self.connections[at].node.address;
             // Nobody listens any more when the load is over.
@@ -193,7 +193,7 @@ impl Generator<'_> {
         let waiting = std::mem::take(&mut detour.waiting);
         (detour.sent, detour.waiting) = waiting.into_iter().partition(|unit| unit.next == next);
         detour.bytes.clear();
-        detour.answers = detour.sent.iter().map(|unit| unit.write(&mut detour.bytes)).sum();
+        detour.replies = detour.sent.iter().map(|unit| unit.write(&mut detour.bytes)).sum();
         connection.node = match next {
             Next::Home => Arc::clone(home),
             Next::Moved(address) | Next::Ask(address) => {
@@ -209,7 +209,7 @@ impl Generator<'_> {
         if connection.detour.sent.is_empty() {
             return Ok(false);
         }
-        connection.answered_at = connection.counter.replies + connection.detour.answers;
+        connection.complete_at = connection.counter.replies + connection.detour.replies;
         connection.sent = 0;
         self.send(at).map(|()| true)
     }

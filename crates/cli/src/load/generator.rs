@@ -1,8 +1,8 @@
 //! One thread of a load: connections in closed loops over one epoll.
 //!
-//! Each connection sends a batch of P commands, waits for its P answers, and sends the next batch.
-//! The latency of a batch, from its first byte sent to its last answer, counts for each of its
-//! commands. A turn reads all answers before it sends anything, so the server is woken less often.
+//! Each connection sends a batch of P commands, waits for its P replies, and sends the next batch.
+//! The latency of a batch, from its first byte sent to its last reply, counts for each of its
+//! commands. A loop iteration reads all replies before it sends, so the server is woken less often.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -24,7 +24,7 @@ use super::requests::Batch;
 use super::wire::Wire;
 use super::{Common, Load, LoadError, News, Pace};
 
-/// How long the generator waits for any answer before it gives up.
+/// How long the generator waits for any reply before it gives up.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// Bytes read at a time.
@@ -37,7 +37,7 @@ const LATENCY_MAX: u64 = 60_000_000_000;
 #[derive(Debug)]
 pub(super) struct Part {
     pub(super) started: Instant,
-    pub(super) last_answer: Instant,
+    pub(super) last_reply: Instant,
     pub(super) latencies: Histogram<u64>,
     pub(super) response_times: Histogram<u64>,
     /// As [`super::Outcome::batches`].
@@ -80,7 +80,7 @@ pub(super) struct Connection {
     pub(super) batch: Batch,
     keys: Keys,
     pub(super) counter: ReplyCounter,
-    /// It has not said all that comes before the first batch, or has no answer to it yet.
+    /// It has not said all that comes before the first batch, or has no reply to it yet.
     pub(super) is_greeting: bool,
     /// Bytes of the batch, or of the greeting, that are sent.
     pub(super) sent: usize,
@@ -88,10 +88,10 @@ pub(super) struct Connection {
     pub(super) in_flight: usize,
     /// The commands of the batch that must be sent again.
     pub(super) detour: Detour,
-    /// Batches that have been answered.
+    /// Batches that have been completed.
     batches: usize,
-    /// The count of replies at which the batch is answered.
-    pub(super) answered_at: u64,
+    /// The count of replies at which the batch is completed.
+    pub(super) complete_at: u64,
     started: Instant,
     /// With a fixed pace: how much later than `started` the batch at hand was sent.
     late_by: Option<Duration>,
@@ -118,7 +118,7 @@ impl Connection {
         }
     }
 
-    /// Reads what has arrived. `follows`: errors are looked at when the batch is answered.
+    /// Reads what has arrived. `follows`: errors are looked at when the batch is completed.
     fn receive(
         &mut self,
         buffer: &mut [u8],
@@ -167,7 +167,7 @@ pub(super) struct Generator<'a> {
     /// Commands that were sent to another node, since the first did not take them.
     pub(super) sent_again: u64,
     started: Instant,
-    last_answer: Instant,
+    last_reply: Instant,
     pub(super) deadline: Option<Instant>,
     cpu_before: Duration,
     /// Connections that have not greeted yet.
@@ -178,12 +178,12 @@ pub(super) struct Generator<'a> {
     busy: usize,
     /// The time between two batches of a connection, if the load is paced.
     interval: Option<Duration>,
-    /// Connections that were answered in this turn.
-    answered: VecDeque<usize>,
+    /// Connections whose batch was completed in this loop iteration.
+    replied: VecDeque<usize>,
     /// Connections whose next batch is not due yet.
     resting: BinaryHeap<Reverse<(Instant, usize)>>,
     /// Commands and their latencies, which `common` does not know of yet.
-    untold: (u64, u64),
+    unreported: (u64, u64),
 }
 
 impl<'a> Generator<'a> {
@@ -209,16 +209,16 @@ impl<'a> Generator<'a> {
             nulls: 0,
             sent_again: 0,
             started: now,
-            last_answer: now,
+            last_reply: now,
             deadline: None,
             cpu_before: thread_cpu_time(),
             greeting: 0,
             is_started: false,
             busy: 0,
             interval: None,
-            answered: VecDeque::new(),
+            replied: VecDeque::new(),
             resting: BinaryHeap::new(),
-            untold: (0, 0),
+            unreported: (0, 0),
             map: Arc::clone(&map),
         };
         let all = map.nodes.iter().flat_map(|node| (0..per_node).map(move |at| (node, at)));
@@ -241,7 +241,7 @@ impl<'a> Generator<'a> {
                 in_flight: 0,
                 detour: Detour::default(),
                 batches: 0,
-                answered_at: 0,
+                complete_at: 0,
                 started: now,
                 late_by: None,
                 due: now,
@@ -278,17 +278,17 @@ impl<'a> Generator<'a> {
                 Err(error) => return Err(std::io::Error::from(error).into()),
             }
             let is_waiting = events.is_empty() && self.busy + self.greeting > 0;
-            if is_waiting && self.last_answer.elapsed() > SILENCE_MAX {
+            if is_waiting && self.last_reply.elapsed() > SILENCE_MAX {
                 return Err(LoadError::Silent(SILENCE_MAX));
             }
             for event in &events {
                 self.ready(event.data.u64() as usize, event.flags, &mut buffer)?;
             }
-            while let Some(at) = self.answered.pop_front() {
+            while let Some(at) = self.replied.pop_front() {
                 self.go_on(at, Instant::now())?;
             }
             self.wake()?;
-            self.tell();
+            self.report();
         }
         Ok(())
     }
@@ -307,15 +307,15 @@ impl<'a> Generator<'a> {
     }
 
     /// Lets the others know how far this thread is.
-    fn tell(&mut self) {
-        let (commands, latency) = std::mem::take(&mut self.untold);
+    fn report(&mut self) {
+        let (commands, latency) = std::mem::take(&mut self.unreported);
         if commands > 0 {
             self.common.commands.fetch_add(commands, Relaxed);
             self.common.latency.fetch_add(latency, Relaxed);
         }
     }
 
-    /// How long to wait for answers at most.
+    /// How long to wait for replies at most.
     fn until_due(&self) -> rustix::time::Timespec {
         // Often enough to see that the load is over.
         let longest = Duration::from_millis(100);
@@ -343,22 +343,22 @@ impl<'a> Generator<'a> {
         if connection.is_greeting {
             let greeting = &self.load.greeting;
             let is_done = connection.sent == greeting.bytes.len()
-                && connection.counter.replies >= greeting.answers
+                && connection.counter.replies >= greeting.replies
                 && !connection.wire.is_handshaking();
             return if is_done { self.greeted(at) } else { Ok(()) };
         }
-        if connection.in_flight == 0 || connection.counter.replies < connection.answered_at {
+        if connection.in_flight == 0 || connection.counter.replies < connection.complete_at {
             return Ok(());
         }
         if self.is_sent_on(at)? {
             return Ok(());
         }
         let now = Instant::now();
-        self.answered(at, now);
+        self.replied(at, now);
         if self.load.reconnects && self.common.left.load(Relaxed) > 0 {
             return self.reconnect(at);
         }
-        self.answered.push_back(at);
+        self.replied.push_back(at);
         Ok(())
     }
 
@@ -375,7 +375,7 @@ impl<'a> Generator<'a> {
             return Ok(());
         }
         self.is_started = true;
-        (self.started, self.last_answer) = (now, now);
+        (self.started, self.last_reply) = (now, now);
         self.deadline = self.load.duration.map(|duration| now + duration);
         self.cpu_before = thread_cpu_time();
         let count = self.connections.len();
@@ -441,7 +441,7 @@ impl<'a> Generator<'a> {
         self.resting.push(Reverse((due, at)));
     }
 
-    fn answered(&mut self, at: usize, now: Instant) {
+    fn replied(&mut self, at: usize, now: Instant) {
         let connections = self.connections.len();
         let connection = &mut self.connections[at];
         let latency = now.saturating_duration_since(connection.started).as_nanos();
@@ -452,8 +452,8 @@ impl<'a> Generator<'a> {
             let response_time = latency.saturating_sub(late_by.as_nanos() as u64);
             self.response_times.saturating_record_n(response_time, commands);
         }
-        self.untold.0 += commands;
-        self.untold.1 += latency * commands;
+        self.unreported.0 += commands;
+        self.unreported.1 += latency * commands;
         if self.load.keep {
             let place = connection.batches * connections + at;
             if place >= self.batches.len() {
@@ -463,7 +463,7 @@ impl<'a> Generator<'a> {
         }
         connection.batches += 1;
         connection.in_flight = 0;
-        self.last_answer = now;
+        self.last_reply = now;
         self.busy -= 1;
     }
 
@@ -475,7 +475,7 @@ impl<'a> Generator<'a> {
         if connection.in_flight == 0 {
             return Ok(());
         }
-        connection.answered_at = connection.counter.replies + connection.in_flight as u64;
+        connection.complete_at = connection.counter.replies + connection.in_flight as u64;
         (connection.sent, connection.started) = (0, started);
         self.busy += 1;
         self.send(at)
@@ -503,7 +503,7 @@ impl<'a> Generator<'a> {
         let nulls: u64 = self.connections.iter().map(|one| one.counter.nulls).sum();
         Part {
             started: self.started,
-            last_answer: self.last_answer,
+            last_reply: self.last_reply,
             latencies: self.latencies,
             response_times: self.response_times,
             batches: self.batches,

@@ -1,6 +1,6 @@
 //! Load for a server or a whole cluster, and what it measures.
 //!
-//! Each connection sends a batch of commands, waits for the answers, and sends the next batch. A
+//! Each connection sends a batch of commands, waits for the replies, and sends the next batch. A
 //! thread serves many connections from one epoll ([`generator`]), and makes requests by changing
 //! digits in a buffer ([`requests`]). So the load costs little more than the system calls that it
 //! needs.
@@ -50,13 +50,13 @@ pub enum LoadError {
     /// A server cannot be reached: its address, and the reason.
     #[error("Could not connect to {0}: {1}")]
     Unreachable(String, String),
-    /// A server has answered with this error. Figures with errors in them would mean nothing.
+    /// A server has replied with this error. Figures with errors in them would mean nothing.
     #[error("Error from server: {0}")]
     Refused(String),
     /// A server has ended a connection.
     #[error("Error: Server closed the connection")]
     Closed,
-    /// A server does not answer.
+    /// A server does not reply.
     #[error("Error: no answer for {} s", .0.as_secs())]
     Silent(Duration),
     /// None of the keys belong to this node.
@@ -68,7 +68,7 @@ pub enum LoadError {
     /// The cluster's description of itself is unusable.
     #[error("{0}")]
     Cluster(String),
-    /// The system's word.
+    /// A system call has failed.
     #[error("Error: {}", reason(.0))]
     Io(#[from] io::Error),
 }
@@ -77,7 +77,7 @@ pub enum LoadError {
 #[derive(Clone, Debug, Default)]
 pub struct Greeting {
     bytes: Vec<u8>,
-    answers: u64,
+    replies: u64,
 }
 
 impl Greeting {
@@ -91,11 +91,11 @@ impl Greeting {
     /// Adds a command.
     pub(crate) fn say<W: AsRef<[u8]>>(&mut self, words: &[W]) {
         encode(&mut self.bytes, words);
-        self.answers += 1;
+        self.replies += 1;
     }
 }
 
-/// When requests are sent, if not as fast as they are answered.
+/// When requests are sent, if not as fast as they are completed.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Pace {
     /// A fixed number of commands per second, whatever the server does. A request that is delayed
@@ -132,7 +132,7 @@ pub struct Load {
     pub seed: u64,
     /// Whether to keep the latency of each batch; with one thread.
     pub keep: bool,
-    /// `None`: as many as are answered.
+    /// `None`: as many as are completed.
     pub pace: Option<Pace>,
     /// A new connection for each batch.
     pub reconnects: bool,
@@ -162,9 +162,9 @@ impl Default for Load {
 /// The outcome of a load.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// Commands answered.
+    /// Commands completed.
     pub commands: u64,
-    /// From the first command sent to the last answer.
+    /// From the first command sent to the last reply.
     pub elapsed: Duration,
     /// Latencies in nanoseconds, one sample for each command.
     pub latencies: Histogram<u64>,
@@ -173,7 +173,7 @@ pub struct Outcome {
     /// If they are kept: the latency of each batch in microseconds, by its place. The n-th batch of
     /// a connection has the same place in every run of a load.
     pub batches: Vec<u32>,
-    /// Nulls among the answers: keys that were not there.
+    /// Nulls among the replies: keys that were not there.
     pub nulls: u64,
     /// Commands that were sent to another node, since the first did not take them: slots had moved.
     pub(crate) sent_again: u64,
@@ -204,7 +204,7 @@ impl Outcome {
 pub(crate) struct Progress {
     /// Connections that are open.
     pub(crate) connections: u64,
-    /// Commands answered so far.
+    /// Commands completed so far.
     pub(crate) commands: u64,
     /// Their latencies in all, in nanoseconds.
     pub(crate) latency: u64,
@@ -276,7 +276,7 @@ impl Common {
 /// Makes the load and measures it.
 ///
 /// # Errors
-/// If a server cannot be reached, ends a connection, or answers with an error.
+/// If a server cannot be reached, ends a connection, or replies with an error.
 pub fn run(nodes: &[Node], load: &Load) -> Result<Outcome, LoadError> {
     run_watched(nodes, load, |_| true, None)
 }
@@ -362,7 +362,7 @@ pub(crate) fn run_watched(
 fn together(parts: Vec<Part>) -> Outcome {
     let now = Instant::now();
     let started = parts.iter().map(|part| part.started).min().unwrap_or(now);
-    let ended = parts.iter().map(|part| part.last_answer).max().unwrap_or(now);
+    let ended = parts.iter().map(|part| part.last_reply).max().unwrap_or(now);
     let mut all = Outcome {
         commands: 0,
         elapsed: ended.saturating_duration_since(started),

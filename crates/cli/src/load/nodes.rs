@@ -66,20 +66,20 @@ pub fn single(address: &str) -> Result<Node, LoadError> {
 /// The primaries of the cluster that the node at this address belongs to.
 ///
 /// # Errors
-/// If the node does not answer, or knows of none.
+/// If the node does not reply, or knows of none.
 pub fn cluster(address: &str) -> Result<Vec<Node>, LoadError> {
     let asked = single(address)?;
-    let answer = Client::connect(asked.address, TIMEOUT)
+    let reply = Client::connect(asked.address, TIMEOUT)
         .and_then(|mut client| client.command(&["CLUSTER", "SLOTS"]));
-    let answer = answer.map_err(|error| LoadError::Cluster(error.to_string()))?;
-    of_slots(&answer, &asked, Roles::Primaries)
+    let reply = reply.map_err(|error| LoadError::Cluster(error.to_string()))?;
+    of_slots(&reply, &asked, Roles::Primaries)
 }
 
-/// The nodes that the answer to CLUSTER SLOTS names; `asked` is the one that gave it.
-pub(crate) fn of_slots(answer: &Reply, asked: &Node, roles: Roles) -> Result<Vec<Node>, LoadError> {
-    let malformed = || LoadError::Cluster(format!("CLUSTER SLOTS answers {answer:?}"));
+/// The nodes that the reply to CLUSTER SLOTS names; `asked` is the one that gave it.
+pub(crate) fn of_slots(reply: &Reply, asked: &Node, roles: Roles) -> Result<Vec<Node>, LoadError> {
+    let malformed = || LoadError::Cluster(format!("CLUSTER SLOTS answers {reply:?}"));
     let mut nodes: Vec<Node> = Vec::new();
-    for range in answer.array().ok_or_else(malformed)? {
+    for range in reply.array().ok_or_else(malformed)? {
         let [first, last, hosts @ ..] = range.array().ok_or_else(malformed)? else {
             return Err(malformed());
         };
@@ -118,7 +118,7 @@ pub(crate) fn of_slots(answer: &Reply, asked: &Node, roles: Roles) -> Result<Vec
     Ok(nodes)
 }
 
-/// The address and the name of a node in the answer to CLUSTER SLOTS.
+/// The address and the name of a node in the reply to CLUSTER SLOTS.
 fn host_of(host: &Reply, asked: &Node) -> Option<(SocketAddr, String)> {
     let [host, port, others @ ..] = host.array()? else { return None };
     // A node that does not know its own address says nothing: it is the one asked.
@@ -146,14 +146,14 @@ mod tests {
             let ends = vec![Reply::Integer(first), Reply::Integer(last)];
             Reply::Array([ends, hosts].concat())
         };
-        let answer = Reply::Array(vec![
+        let reply = Reply::Array(vec![
             range(0, 99, vec![host("", 7000, "a"), host("10.0.0.2", 7001, "b")]),
             range(100, 16_383, vec![host("10.0.0.3", 7000, "c")]),
             range(200, 201, vec![host("", 7000, "a"), host("10.0.0.2", 7001, "b")]),
         ]);
         let asked = single("10.0.0.1:7000").expect("an address");
         let found = |roles| {
-            let nodes = of_slots(&answer, &asked, roles).expect("nodes");
+            let nodes = of_slots(&reply, &asked, roles).expect("nodes");
             let shown = |node: &Node| {
                 let slots = node.slots.as_ref().map_or(SLOT_COUNT, SlotSet::len);
                 format!("{} {node} {slots} {}", node.id, node.is_replica)
@@ -166,8 +166,8 @@ mod tests {
         );
         assert_eq!(found(Roles::Replicas), ["b 10.0.0.2:7001 102 true"]);
         assert_eq!(found(Roles::All).len(), 3);
-        for (answer, roles) in [(Reply::Null, Roles::All), (Reply::Array(vec![]), Roles::All)] {
-            assert!(of_slots(&answer, &asked, roles).is_err());
+        for (reply, roles) in [(Reply::Null, Roles::All), (Reply::Array(vec![]), Roles::All)] {
+            assert!(of_slots(&reply, &asked, roles).is_err());
         }
     }
 }

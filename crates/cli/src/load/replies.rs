@@ -9,7 +9,7 @@ pub struct ReplyCounter {
     state: State,
     /// Elements that are missing until the reply at hand is complete.
     missing: u64,
-    /// Whether the current reply is a push message, which answers no command.
+    /// Whether the current reply is a push message, which belongs to no command.
     is_push: bool,
     /// The line at hand, without the bytes of earlier portions that are not needed.
     line: Vec<u8>,

@@ -1,4 +1,4 @@
-//! Loads for a server that answers each line with a short text.
+//! Loads for a server that replies to each line with a short text.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -14,8 +14,8 @@ struct Server {
 }
 
 impl Server {
-    /// Answers each line with what `answer` makes of its number.
-    fn new(answer: fn(usize) -> &'static str) -> Server {
+    /// Replies to each line with what `reply` makes of its number.
+    fn new(reply: fn(usize) -> &'static str) -> Server {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let node = single(&listener.local_addr().expect("an address").to_string());
         let (connections, lines) = (Arc::default(), Arc::default());
@@ -25,7 +25,7 @@ impl Server {
             while let Ok((stream, _)) = listener.accept() {
                 connections.fetch_add(1, Relaxed);
                 let lines = Arc::clone(&lines);
-                std::thread::spawn(move || serve(stream, &lines, answer));
+                std::thread::spawn(move || serve(stream, &lines, reply));
             }
         });
         server
@@ -36,12 +36,12 @@ impl Server {
     }
 }
 
-fn serve(mut stream: TcpStream, lines: &AtomicUsize, answer: fn(usize) -> &'static str) {
+fn serve(mut stream: TcpStream, lines: &AtomicUsize, reply: fn(usize) -> &'static str) {
     let mut buffer = [0; 4096];
     while let Ok(count @ 1..) = stream.read(&mut buffer) {
         let ends = buffer[..count].iter().filter(|&&byte| byte == b'\n').count();
-        let answers = (0..ends).map(|_| answer(lines.fetch_add(1, Relaxed)));
-        if stream.write_all(answers.collect::<String>().as_bytes()).is_err() {
+        let replies = (0..ends).map(|_| reply(lines.fetch_add(1, Relaxed)));
+        if stream.write_all(replies.collect::<String>().as_bytes()).is_err() {
             return;
         }
     }

@@ -1,7 +1,7 @@
 //! `up status`, `start`, `restart` and `stop`: nodes are handled from another terminal.
 //!
 //! A node that is started here outlives this process. The `up` that runs the cluster adopts it as
-//! soon as it answers, and so does the next `up` if none runs.
+//! soon as it replies, and so does the next `up` if none runs.
 
 use std::io::Write;
 use std::net::{Ipv4Addr, TcpStream};
@@ -13,7 +13,7 @@ use super::command::say;
 use super::directory::Visited;
 use super::form::Formation;
 use super::process::Node;
-use super::{PATIENCE, UpError, listed, stop_in_order, watch};
+use super::{UpError, WAIT_TIMEOUT, listed, stop_in_order, watch};
 use crate::table::columns;
 
 /// How often it is checked whether the other `up` has ended.
@@ -112,23 +112,23 @@ impl Visited {
         }
     }
 
-    /// Starts nodes, and waits until they answer.
+    /// Starts nodes, and waits until they reply.
     fn launch(&self, ports: &[u16], out: &mut dyn Write) -> Result<(), UpError> {
         let nodes = ports.iter().map(|&port| Node::start(port, self.node(port), &self.options));
         let mut nodes = nodes.collect::<Result<Vec<Node>, UpError>>()?;
-        let answered = Formation::new(&mut nodes, PATIENCE, &|| false).await_answers();
+        let replied = Formation::new(&mut nodes, WAIT_TIMEOUT, &|| false).await_replies();
         for node in &mut nodes {
             if let Some(pid) = node.abandon() {
                 say(out, format_args!("Node {} is started, as process {pid}.", node.port));
             }
         }
-        answered
+        replied
     }
 
     fn await_ok(&self) -> Result<(), UpError> {
         let node = |port| Node::elsewhere(port, self.node(port), &self.options);
         let mut nodes: Vec<Node> = self.plan.ports().map(node).collect();
-        Formation::new(&mut nodes, PATIENCE, &|| false).await_ok(&self.plan)
+        Formation::new(&mut nodes, WAIT_TIMEOUT, &|| false).await_ok(&self.plan)
     }
 
     /// Has the `up` that runs the cluster end as by Ctrl-C, and waits for that.
@@ -138,7 +138,7 @@ impl Visited {
             let sent = kill_process(pid, Signal::TERM).map_err(std::io::Error::from);
             sent.map_err(UpError::file(format!("process {number}")))?;
         }
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         while self.supervisor() == Some(number) {
             if Instant::now() > deadline {
                 return Err(UpError::Timeout { what: format!("process {number} does not end") });

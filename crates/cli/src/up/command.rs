@@ -319,7 +319,7 @@ pub(super) fn watch(
     ended: &dyn Fn() -> bool,
 ) {
     let started = Instant::now();
-    let tell = |out: &mut dyn Write, what: &dyn Display| {
+    let report = |out: &mut dyn Write, what: &dyn Display| {
         say(out, format_args!("[{:>8.1} s] {what}", started.elapsed().as_secs_f64()));
     };
     let mut watcher = Watcher::default();
@@ -327,15 +327,15 @@ pub(super) fn watch(
         if cluster.has_new_plan() {
             match cluster.adapt(options, ended) {
                 Ok(Changes { joined, left }) => {
-                    joined.iter().for_each(|port| tell(out, &format!("node {port} has joined")));
-                    left.iter().for_each(|port| tell(out, &format!("node {port} has left")));
+                    joined.iter().for_each(|port| report(out, &format!("node {port} has joined")));
+                    left.iter().for_each(|port| report(out, &format!("node {port} has left")));
                 }
-                Err(error) => tell(out, &format!("`up scale` does not go on: {error}")),
+                Err(error) => report(out, &format!("`up scale` does not go on: {error}")),
             }
         }
         let seen = watch::look(cluster);
         for event in watcher.see(Instant::now(), &seen) {
-            tell(out, &event);
+            report(out, &event);
             if let Event::Ended { port, .. } = event {
                 hint(cluster, options, port, out);
             }

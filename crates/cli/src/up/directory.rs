@@ -158,7 +158,7 @@ impl Directory {
 
     /// Writes the marker and the nodes' directories, certificates and configurations.
     ///
-    /// With `metrics` the nodes know more than Redis. Each answers for monitoring, and they share a
+    /// With `metrics` the nodes know more than Redis. Each listens for monitoring, and they share a
     /// secret.
     pub fn prepare(&self, plan: &Plan, options: &Options) -> Result<(), UpError> {
         write_marker(&self.root, plan, false)?;

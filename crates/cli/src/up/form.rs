@@ -13,7 +13,7 @@ use tessera_client::{ClientError, Reply, info_field, restore_functions};
 
 use super::plan::Plan;
 use super::process::Node;
-use super::{PATIENCE, UpError};
+use super::{UpError, WAIT_TIMEOUT};
 
 /// How often nodes are asked whether something has come about.
 const ASK_EVERY: Duration = Duration::from_millis(50);
@@ -38,19 +38,19 @@ impl<'a> Formation<'a> {
     /// Every wait together may take so long.
     pub fn new(
         nodes: &'a mut [Node],
-        patience: Duration,
+        timeout: Duration,
         interrupted: &'a dyn Fn() -> bool,
     ) -> Formation<'a> {
-        Formation { nodes, deadline: Instant::now() + patience, interrupted, progress: None }
+        Formation { nodes, deadline: Instant::now() + timeout, interrupted, progress: None }
     }
 
     /// Reports long waits to `progress`.
-    pub(crate) fn telling(self, progress: &'a mut dyn FnMut(&str)) -> Formation<'a> {
+    pub(crate) fn reporting_to(self, progress: &'a mut dyn FnMut(&str)) -> Formation<'a> {
         Formation { progress: Some(progress), ..self }
     }
 
-    /// Waits until every node answers.
-    pub(crate) fn await_answers(&mut self) -> Result<(), UpError> {
+    /// Waits until every node replies.
+    pub(crate) fn await_replies(&mut self) -> Result<(), UpError> {
         self.until("the node answers", |node| {
             Ok(match node.ask(&["PING"]) {
                 Ok(_) => None,
@@ -73,7 +73,7 @@ impl<'a> Formation<'a> {
 
     /// Has the nodes join that know nobody, and gives each primary its share of the replicas.
     pub(super) fn settle(&mut self, plan: &Plan) -> Result<(), UpError> {
-        self.await_answers()?;
+        self.await_replies()?;
         let views = self.views()?;
         let known = views.iter().position(|view| view.len() > 1).unwrap_or_default() as u16;
         for index in (0..plan.node_count()).filter(|at| views[usize::from(*at)].len() == 1) {
@@ -104,7 +104,7 @@ impl<'a> Formation<'a> {
         let port = node.port;
         let restored = restore_functions(&functions, |words| match node.ask(words) {
             Err(ClientError::Refused(why)) => Ok(Reply::Error(why.into_bytes())),
-            answer => answer,
+            reply => reply,
         });
         let source = match restored {
             Ok(Reply::Error(why)) => ClientError::Refused(String::from_utf8_lossy(&why).into()),
@@ -123,7 +123,7 @@ impl<'a> Formation<'a> {
     }
 
     /// Has a replica take over from its primary, without any loss, and waits until it has.
-    pub(super) fn hand_over(&mut self, port: u16) -> Result<(), UpError> {
+    pub(super) fn fail_over(&mut self, port: u16) -> Result<(), UpError> {
         let index = self.nodes.iter().position(|node| node.port == port);
         self.command(index.ok_or(UpError::NoSuchNode(port))? as u16, &["CLUSTER", "FAILOVER"])?;
         self.until("the replica has taken over", |node| {
@@ -135,13 +135,13 @@ impl<'a> Formation<'a> {
     pub(super) fn await_end_of_moves(&mut self) -> Result<(), UpError> {
         self.deadline += WITHOUT_END;
         self.until("no slots are on their way", |node| {
-            let answer = node.ask(&["CLUSTER", "GETSLOTMIGRATIONS"])?;
+            let reply = node.ask(&["CLUSTER", "GETSLOTMIGRATIONS"])?;
             let state = |one: &Reply| one.field("state").and_then(Reply::text).unwrap_or_default();
             let is_over = |state: &String| ["success", "failed", "cancelled"].contains(&&**state);
-            let mut states = answer.array().unwrap_or_default().iter().map(state);
+            let mut states = reply.array().unwrap_or_default().iter().map(state);
             Ok(states.find(|state| !is_over(state)).map(|state| format!("a migration is {state}")))
         })?;
-        self.deadline = Instant::now() + PATIENCE;
+        self.deadline = Instant::now() + WAIT_TIMEOUT;
         Ok(())
     }
 
@@ -181,7 +181,7 @@ impl<'a> Formation<'a> {
         })
     }
 
-    /// Waits until no node answers any more.
+    /// Waits until no node replies any more.
     pub(super) fn await_silence(&mut self) -> Result<(), UpError> {
         self.until("the node has ended", |node| {
             Ok(node.ask(&["PING"]).is_ok().then(|| "it answers still".to_owned()))
@@ -191,8 +191,8 @@ impl<'a> Formation<'a> {
     fn command(&mut self, index: u16, args: &[&str]) -> Result<String, UpError> {
         let node = &mut self.nodes[usize::from(index)];
         let port = node.port;
-        let answer = node.ask(args).map_err(|source| UpError::Node { port, source })?;
-        Ok(answer.text().unwrap_or_default())
+        let reply = node.ask(args).map_err(|source| UpError::Node { port, source })?;
+        Ok(reply.text().unwrap_or_default())
     }
 
     /// Waits until every node knows every other by name and address.
@@ -253,7 +253,7 @@ impl<'a> Formation<'a> {
                     Err(error) if is_loading(&error) => error.to_string(),
                     Err(source) => return Err(UpError::Node { port: node.port, source }),
                 };
-                // If it answers, it was started again by hand.
+                // If it replies, it was started again by hand.
                 if let Some(status) = node.ended()
                     && let Err(ClientError::Io(_)) = node.ask(&["PING"])
                 {
@@ -350,7 +350,7 @@ fn share_replicas(members: &[&SeenNode], plan: &Plan) -> Vec<(usize, usize)> {
     orders
 }
 
-/// A node that loads its data will answer later.
+/// A node that loads its data will reply later.
 fn is_loading(error: &ClientError) -> bool {
     matches!(error, ClientError::Refused(text) if text.starts_with("LOADING"))
 }

@@ -23,18 +23,18 @@ pub(super) fn show(
         cluster.nodes.iter().map(|node| (Ipv4Addr::LOCALHOST, node.port).into()).collect();
     let connecting = connecting(&cluster.nodes[0]);
     let (is_closed, is_over) = (AtomicBool::new(false), AtomicBool::new(false));
-    let mut told = Vec::new();
+    let mut output = Vec::new();
     let shown = std::thread::scope(|scope| {
         let view = scope.spawn(|| {
             let shown = watch_until(&seeds, &connecting, &|| is_over.load(Relaxed));
             is_closed.store(true, Relaxed);
             shown.map_err(|failure| failure.to_string())
         });
-        watch(cluster, options, &mut told, &|| ended() || is_closed.load(Relaxed));
+        watch(cluster, options, &mut output, &|| ended() || is_closed.load(Relaxed));
         is_over.store(true, Relaxed);
         view.join().expect("it does not panic")
     });
-    say(out, format_args!("{}", String::from_utf8_lossy(&told).trim_end()));
+    say(out, format_args!("{}", String::from_utf8_lossy(&output).trim_end()));
     if let Err(why) = shown {
         say(out, format_args!("The view has ended: {why}"));
     }

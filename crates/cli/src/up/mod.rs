@@ -33,11 +33,11 @@ use plan::Plan;
 use process::{End, Node};
 
 /// How long nodes may take to come up, form, or find each other again.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a node may take to end by itself before it is killed. Above `shutdown-timeout`'s 10 s,
 /// for which a primary may wait for its replicas.
-const STOP_PATIENCE: Duration = Duration::from_secs(15);
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The options of a run.
 #[derive(Clone, Debug)]
@@ -81,7 +81,7 @@ pub enum UpError {
     /// Somebody listens there.
     #[error("port {port} is in use{}; stop what listens there or choose others with --port", bus_note(*.bus))]
     PortInUse {
-        /// The port.
+        /// The port that is in use.
         port: u16,
         /// Whether it is a bus port.
         bus: bool,
@@ -89,7 +89,7 @@ pub enum UpError {
     /// The system does not let us listen there.
     #[error("cannot listen on port {port}: {source}")]
     PortDenied {
-        /// The port.
+        /// The port that was asked for.
         port: u16,
         /// The system's error.
         source: io::Error,
@@ -103,7 +103,7 @@ pub enum UpError {
         pid_note(*.pid)
     )]
     Busy {
-        /// The directory.
+        /// The cluster's directory.
         dir: PathBuf,
         /// Its process id, if it has said so.
         pid: Option<u32>,
@@ -115,7 +115,7 @@ pub enum UpError {
         way_out(*.formed, .pids)
     )]
     StillRunning {
-        /// The directory.
+        /// The cluster's directory.
         dir: PathBuf,
         /// The nodes' ports.
         ports: Vec<u16>,
@@ -132,7 +132,7 @@ pub enum UpError {
         "{dir} holds a cluster of {found}; run without --masters, --replicas and --port to resume it, or with --reset to start afresh"
     )]
     Different {
-        /// The directory.
+        /// The cluster's directory.
         dir: PathBuf,
         /// The cluster that it holds.
         found: Plan,
@@ -153,7 +153,7 @@ pub enum UpError {
     /// The program cannot be started.
     #[error("cannot start {program}: {source}")]
     Program {
-        /// The program.
+        /// The path of the server's program.
         program: PathBuf,
         /// The system's error.
         source: io::Error,
@@ -161,25 +161,25 @@ pub enum UpError {
     /// A node ended while the cluster was coming up.
     #[error("node {port} ended ({status}): {last_line} (more in {log})")]
     NodeEnded {
-        /// Its port.
+        /// The node's port for clients.
         port: u16,
         /// How it ended.
         status: End,
         /// The last line of its log.
         last_line: String,
-        /// Its log.
+        /// The path of its log.
         log: PathBuf,
     },
     /// A node does not do what it is asked.
     #[error("node {port}: {source}")]
     Node {
-        /// Its port.
+        /// The node's port for clients.
         port: u16,
-        /// Its answer.
+        /// Its reply.
         source: ClientError,
     },
     /// It takes too long.
-    #[error("gave up after {} s: {what}", PATIENCE.as_secs())]
+    #[error("gave up after {} s: {what}", WAIT_TIMEOUT.as_secs())]
     Timeout {
         /// The state that was waited for, and the nodes that are late.
         what: String,
@@ -193,7 +193,7 @@ pub enum UpError {
     /// The cluster has no node with this port.
     #[error("the cluster has no node {port}: it has {plan}")]
     NotInPlan {
-        /// The port.
+        /// The port that was asked for.
         port: u16,
         /// The cluster's nodes.
         plan: Plan,
@@ -332,9 +332,9 @@ impl Checked {
             };
             cluster.nodes.push(node);
         }
-        let formation = form::Formation::new(&mut cluster.nodes, PATIENCE, interrupted);
-        let mut formation = formation.telling(progress);
-        formation.await_answers()?;
+        let formation = form::Formation::new(&mut cluster.nodes, WAIT_TIMEOUT, interrupted);
+        let mut formation = formation.reporting_to(progress);
+        formation.await_replies()?;
         if !resumed {
             formation.form(&cluster.plan)?;
         } else if formation.has_newcomers()? {
@@ -379,18 +379,18 @@ impl RunningCluster {
     }
 
     /// Starts a node again that has ended, with the files that it left, and waits until it
-    /// answers. A node that runs is left as it is.
+    /// replies. A node that runs is left as it is.
     pub fn restart(&mut self, port: u16) -> Result<(), UpError> {
         let node = self.node(port)?;
         node.restart()?;
-        form::Formation::new(std::slice::from_mut(node), PATIENCE, &|| false).await_answers()
+        form::Formation::new(std::slice::from_mut(node), WAIT_TIMEOUT, &|| false).await_replies()
     }
 
     /// Waits until every running node says that all is well, all nodes are known and linked, and
     /// every replica follows its primary.
     pub fn await_ok(&mut self) -> Result<(), UpError> {
         let plan = self.plan.clone();
-        form::Formation::new(&mut self.nodes, PATIENCE, &|| false).await_ok(&plan)
+        form::Formation::new(&mut self.nodes, WAIT_TIMEOUT, &|| false).await_ok(&plan)
     }
 
     /// Whether `up scale` has written the plan anew, which is taken then.
@@ -423,7 +423,7 @@ impl RunningCluster {
             }
         }
         let mut leaving = self.nodes.extract_if(.., |node| !self.plan.has(node.port)).collect();
-        let mut formation = form::Formation::new(&mut self.nodes, PATIENCE, interrupted);
+        let mut formation = form::Formation::new(&mut self.nodes, WAIT_TIMEOUT, interrupted);
         if let Err(error) = formation.settle(&self.plan) {
             // They go on until the next try.
             self.nodes.append(&mut leaving);
@@ -442,7 +442,7 @@ impl RunningCluster {
         Ok(changes)
     }
 
-    /// The shards as the first node that answers sees them, by their first slot.
+    /// The shards as the first node that replies sees them, by their first slot.
     pub fn shards(&mut self) -> Result<Vec<Shard>, UpError> {
         let mut failure = UpError::Timeout { what: "no node answers".to_owned() };
         for node in &mut self.nodes {
@@ -471,10 +471,10 @@ impl RunningCluster {
         Some(&certificates.authority)
     }
 
-    /// The port at which the first node answers for monitoring, if there is one.
+    /// The port at which the first node listens for monitoring, if there is one.
     pub(crate) fn metrics_port(&mut self) -> Option<u16> {
-        let answer = self.nodes.first_mut()?.ask(&["CONFIG", "GET", "metrics-port"]).ok()?;
-        let Reply::Array(pair) = answer else { return None };
+        let reply = self.nodes.first_mut()?.ask(&["CONFIG", "GET", "metrics-port"]).ok()?;
+        let Reply::Array(pair) = reply else { return None };
         pair.get(1)?.text()?.parse().ok().filter(|port| *port != 0)
     }
 
@@ -516,7 +516,7 @@ fn stop_all(mut nodes: Vec<&mut Node>) -> Vec<u16> {
     for node in &mut nodes {
         node.ask_to_end();
     }
-    let deadline = Instant::now() + STOP_PATIENCE;
+    let deadline = Instant::now() + STOP_TIMEOUT;
     let mut killed = Vec::new();
     for node in nodes {
         if !node.await_end(deadline) {

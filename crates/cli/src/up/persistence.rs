@@ -13,7 +13,7 @@ use super::command::say;
 use super::directory::{is_directive, read_text, write_config};
 use super::form::Formation;
 use super::process::Node;
-use super::{PATIENCE, UpError, listed};
+use super::{UpError, WAIT_TIMEOUT, listed};
 
 /// Says which nodes keep no append-only file. `turns_on`: they keep one from now on.
 pub(super) fn look_after(
@@ -28,7 +28,7 @@ pub(super) fn look_after(
         match node.has_append_only_file() {
             Ok(false) => {}
             Err(source) if turns_on => return Err(UpError::Node { port, source }),
-            // A node that is slow to answer is no reason to stop the cluster for a notice.
+            // A node that is slow to reply is no reason to stop the cluster for a notice.
             Ok(true) | Err(_) => continue,
         }
         if turns_on {
@@ -67,7 +67,7 @@ fn turn_on(
     {
         return Err(UpError::Node { port, source });
     }
-    Formation::new(std::slice::from_mut(node), PATIENCE, interrupted).await_rewrites()?;
+    Formation::new(std::slice::from_mut(node), WAIT_TIMEOUT, interrupted).await_rewrites()?;
 
     let path = &node.files.config;
     let text = read_text(path).map_err(UpError::file(path))?;

@@ -12,7 +12,7 @@ use super::{Options, UpError};
 /// How far a node's bus port is above its port.
 const BUS_OFFSET: u16 = 10_000;
 
-/// How far above its port a node answers for monitoring: above the bus ports of a thousand nodes.
+/// How far above its port a node listens for monitoring: above the bus ports of a thousand nodes.
 const METRICS_OFFSET: u16 = BUS_OFFSET + 1000;
 
 /// The fewest primaries that can agree on a failover when one is lost.
@@ -74,7 +74,7 @@ impl Plan {
         self.ports().any(|one| one == port)
     }
 
-    /// Where a node answers for monitoring, if there is a free port for that.
+    /// Where a node listens for monitoring, if there is a free port for that.
     pub(super) fn metrics_port(&self, node: u16) -> Option<u16> {
         let is_above_buses = self.node_count() <= METRICS_OFFSET - BUS_OFFSET;
         let port = node.checked_add(METRICS_OFFSET).filter(|_| is_above_buses)?;

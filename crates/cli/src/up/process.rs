@@ -20,11 +20,11 @@ use tessera_config::split_args;
 use super::directory::{NodeFiles, is_directive, read_text};
 use super::{Options, UpError};
 
-/// How long a node may take to answer a question. A halted node costs this much each time.
-const ANSWER_PATIENCE: Duration = Duration::from_millis(500);
+/// How long a node may take to reply. A halted node costs this much each time.
+const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How long a process may take to be gone that was killed.
-const KILL_PATIENCE: Duration = Duration::from_secs(5);
+const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How often a process is looked at that should end.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
@@ -44,7 +44,7 @@ pub struct Node {
     client: Option<Client>,
     /// How to connect to a node that speaks TLS, once that was needed.
     encryption: Option<Arc<ClientConfig>>,
-    /// Its id in the cluster, once it has told it.
+    /// Its id in the cluster, once it has reported it.
     id: Option<String>,
 }
 
@@ -79,10 +79,10 @@ impl fmt::Display for End {
 }
 
 /// Whether the process has ended, or does so in this time.
-fn has_ended(process: &OwnedFd, patience: Duration) -> bool {
-    let patience = Timespec { tv_sec: patience.as_secs() as i64, tv_nsec: 0 };
+fn has_ended(process: &OwnedFd, timeout: Duration) -> bool {
+    let timeout = Timespec { tv_sec: timeout.as_secs() as i64, tv_nsec: 0 };
     let mut ended = [PollFd::new(process, PollFlags::IN)];
-    poll(&mut ended, Some(&patience)).is_ok_and(|ready| ready > 0)
+    poll(&mut ended, Some(&timeout)).is_ok_and(|ready| ready > 0)
 }
 
 impl Node {
@@ -108,7 +108,7 @@ impl Node {
         }
     }
 
-    /// The node with these files if it runs already: what answers on its port has the id that its
+    /// The node with these files if it runs already: what replies on its port has the id that its
     /// `nodes.conf` says.
     pub fn adopt(port: u16, files: NodeFiles, options: &Options) -> Option<Node> {
         let mut node = Node::elsewhere(port, files, options);
@@ -117,7 +117,7 @@ impl Node {
         Some(node)
     }
 
-    /// The process that answers for this node, whoever has started it.
+    /// The process that replies for this node, whoever has started it.
     fn find_process(&mut self) -> Option<Process> {
         if !self.is_the_one() {
             return None;
@@ -125,7 +125,7 @@ impl Node {
         let number = self.field(&["INFO", "server"], "process_id").ok()?.parse().ok()?;
         let pid = Pid::from_raw(i32::try_from(number).ok()?)?;
         let process = pidfd_open(pid, PidfdFlags::empty()).ok()?;
-        // It answers still, so that the descriptor stands for it and no other.
+        // It replies still, so that the descriptor stands for it and no other.
         self.is_the_one().then_some(Process::Adopted(number, process))
     }
 
@@ -243,7 +243,7 @@ impl Node {
             }
             Process::Adopted(_, process) => {
                 let _ = pidfd_send_signal(&*process, Signal::KILL);
-                has_ended(process, KILL_PATIENCE);
+                has_ended(process, KILL_TIMEOUT);
             }
         }
     }
@@ -257,12 +257,12 @@ impl Node {
         self.client = None;
     }
 
-    /// Whether what answers on its port is this node, not a stranger; it may have been started by
+    /// Whether what replies on its port is this node, not a stranger; it may have been started by
     /// hand.
     fn is_the_one(&mut self) -> bool {
         let known = self.id.clone();
-        let answer = self.ask(&["CLUSTER", "MYID"]).ok().and_then(|reply| reply.text());
-        known.is_some() && answer == known
+        let id = self.ask(&["CLUSTER", "MYID"]).ok().and_then(|reply| reply.text());
+        known.is_some() && id == known
     }
 
     /// Waits for its end; false if it still runs at the deadline.
@@ -276,18 +276,18 @@ impl Node {
         true
     }
 
-    /// Sends a command and waits for the answer. A connection that fails is made anew by the next
+    /// Sends a command and waits for the reply. A connection that fails is made anew by the next
     /// question.
     pub fn ask<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Reply, ClientError> {
         let mut client = match self.client.take() {
             Some(client) => client,
             None => self.connect()?,
         };
-        let answer = client.command(args);
-        if matches!(answer, Ok(_) | Err(ClientError::Refused(_))) {
+        let id = client.command(args);
+        if matches!(id, Ok(_) | Err(ClientError::Refused(_))) {
             self.client = Some(client);
         }
-        answer
+        id
     }
 
     fn connect(&mut self) -> Result<Client, ClientError> {
@@ -297,7 +297,7 @@ impl Node {
         let tls = self.encryption.clone().map(|config| (config, None));
         let connect_options = ConnectOptions { tls, ..ConnectOptions::default() };
         let mut client =
-            Client::connect_by(("127.0.0.1", self.port), ANSWER_PATIENCE, connect_options)?;
+            Client::connect_by(("127.0.0.1", self.port), REPLY_TIMEOUT, connect_options)?;
         if let Some(password) = password(&self.files) {
             client.command(&[b"AUTH".as_slice(), &password])?;
         }
@@ -336,7 +336,7 @@ impl Node {
             )
     }
 
-    /// How many keys it holds; 0 if it does not answer.
+    /// How many keys it holds; 0 if it does not reply.
     pub fn key_count(&mut self) -> i64 {
         self.ask(&["DBSIZE"]).ok().and_then(|reply| reply.integer()).unwrap_or(0)
     }

@@ -17,7 +17,7 @@ use super::form::Formation;
 use super::plan::Plan;
 use super::process::{self, Node};
 use super::watch::show_shards;
-use super::{Options, PATIENCE, UpError};
+use super::{Options, UpError, WAIT_TIMEOUT};
 use crate::console::{self, Names};
 
 /// Changes the number of primaries, each with as many replicas as the others have.
@@ -46,7 +46,7 @@ pub(super) fn run(
     let mut nodes: Vec<Node> =
         ports.map(|port| Node::elsewhere(port, shared.node(port), options)).collect();
     let progress = &mut |line: &str| say(out, format_args!("{line}"));
-    let mut formation = Formation::new(&mut nodes, PATIENCE, &|| false).telling(progress);
+    let mut formation = Formation::new(&mut nodes, WAIT_TIMEOUT, &|| false).reporting_to(progress);
     formation.await_ok(present)?;
     formation.await_end_of_moves()?;
     let shards = formation.await_agreement()?;
@@ -54,13 +54,13 @@ pub(super) fn run(
     for shard in shards.iter().filter(|shard| !leaving.contains(&shard.primary)) {
         if !wanted.has(shard.primary) {
             let heir = shard.replicas.iter().copied().find(|port| wanted.has(*port));
-            formation.hand_over(heir.ok_or(UpError::NoHeir(shard.primary))?)?;
+            formation.fail_over(heir.ok_or(UpError::NoHeir(shard.primary))?)?;
         }
     }
     formation.await_agreement()?;
     rebalance(&mut nodes, &leaving)?;
     if !is_larger {
-        let shards = Formation::new(&mut nodes, PATIENCE, &|| false).await_agreement()?;
+        let shards = Formation::new(&mut nodes, WAIT_TIMEOUT, &|| false).await_agreement()?;
         if let Some(shard) = shards.iter().find(|shard| !wanted.has(shard.primary)) {
             let port = shard.primary;
             return Err(UpError::Slots(format!("Node {port} still has some.")));
@@ -69,9 +69,9 @@ pub(super) fn run(
         say(out, format_args!("Nodes that leave: {}", listed(&gone)));
         shared.write(&wanted)?;
         let mut gone = nodes.split_off(wanted.node_count().into());
-        Formation::new(&mut gone, PATIENCE, &|| false).await_silence()?;
+        Formation::new(&mut gone, WAIT_TIMEOUT, &|| false).await_silence()?;
     }
-    let mut formation = Formation::new(&mut nodes, PATIENCE, &|| false);
+    let mut formation = Formation::new(&mut nodes, WAIT_TIMEOUT, &|| false);
     formation.await_ok(&wanted)?;
     let shards = formation.await_agreement()?;
     say(

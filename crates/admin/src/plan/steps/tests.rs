@@ -21,7 +21,7 @@ fn member(at: usize) -> Member {
 }
 
 /// Makes `count` nodes that do not know each other.
-fn strangers(count: usize) -> Vec<Member> {
+fn new_nodes(count: usize) -> Vec<Member> {
     (0..count).map(member).collect()
 }
 
@@ -33,15 +33,15 @@ fn outline(steps: &[Step]) -> (Vec<&Step>, usize) {
 }
 
 /// Makes the plan, and does it step by step. After each step the plan anew is the rest.
-fn carry_out(members: &[Member], wish: &Wish) -> Vec<Member> {
-    let steps = plan(members, wish, &EVEN).expect("it can be done");
+fn carry_out(members: &[Member], goal: &Goal) -> Vec<Member> {
+    let steps = plan(members, goal, &EVEN).expect("it can be done");
     for done in 1..=steps.len() {
         // A node that has left cannot be named any more.
         if steps[..done].iter().any(|step| matches!(step, Step::Leave { .. })) {
             break;
         }
         let present = after(members, &steps[..done]);
-        let rest = plan(&present, wish, &EVEN).expect("it can go on");
+        let rest = plan(&present, goal, &EVEN).expect("it can go on");
         assert_eq!(outline(&rest), outline(&steps[done..]), "after {done} of {steps:?}");
     }
     after(members, &steps)
@@ -49,7 +49,7 @@ fn carry_out(members: &[Member], wish: &Wish) -> Vec<Member> {
 
 /// A cluster of so many shards of two, in which the replicas come last.
 fn cluster(shards: usize) -> Vec<Member> {
-    carry_out(&strangers(2 * shards), &Wish::Create(1))
+    carry_out(&new_nodes(2 * shards), &Goal::Create(1))
 }
 
 fn slots(members: &[Member]) -> Vec<usize> {
@@ -60,46 +60,50 @@ fn slots(members: &[Member]) -> Vec<usize> {
 fn a_cluster_is_created_from_any_state_in_between() {
     let members = cluster(3);
     assert_eq!(slots(&members), [5461, 5462, 5461, 0, 0, 0]);
-    let follows: Vec<Option<usize>> = members.iter().map(|member| member.follows).collect();
-    assert!(follows[..3].iter().all(Option::is_none));
-    assert_eq!(follows[3..].iter().flatten().collect::<BTreeSet<_>>().len(), 3, "{follows:?}");
-    assert_eq!(plan(&members, &Wish::Create(1), &EVEN), Ok(vec![]), "nothing is left to do");
-    assert!(plan(&members, &Wish::Create(0), &EVEN).is_err(), "it was made otherwise");
+    let replica_of: Vec<Option<usize>> = members.iter().map(|member| member.replica_of).collect();
+    assert!(replica_of[..3].iter().all(Option::is_none));
+    assert_eq!(
+        replica_of[3..].iter().flatten().collect::<BTreeSet<_>>().len(),
+        3,
+        "{replica_of:?}"
+    );
+    assert_eq!(plan(&members, &Goal::Create(1), &EVEN), Ok(vec![]), "nothing is left to do");
+    assert!(plan(&members, &Goal::Create(0), &EVEN).is_err(), "it was made otherwise");
 }
 
 #[test]
 fn new_nodes_get_replicas_first_and_then_slots() {
     let mut members = cluster(3);
     members.extend([member(6), member(7)]);
-    let wish = Wish::Grow(vec![6, 7], 1);
-    let steps = plan(&members, &wish, &EVEN).expect("it can be done");
+    let goal = Goal::Grow(vec![6, 7], 1);
+    let steps = plan(&members, &goal, &EVEN).expect("it can be done");
     assert_eq!(
         steps[..3],
         [
             Step::Join { node: 6, learns: true },
             Step::Join { node: 7, learns: false },
-            Step::Follow { node: 7, primary: 6 },
+            Step::Replicate { node: 7, primary: 6 },
         ]
     );
     assert!(steps[3..].iter().all(|step| matches!(step, Step::Move { to: 6, .. })), "{steps:?}");
-    assert_eq!(slots(&carry_out(&members, &wish)), [4096, 4096, 4096, 0, 0, 0, 4096, 0]);
+    assert_eq!(slots(&carry_out(&members, &goal)), [4096, 4096, 4096, 0, 0, 0, 4096, 0]);
 }
 
 #[test]
 fn a_primary_leaves_and_its_replica_stays() {
     let members = cluster(4);
-    let replica = members.iter().position(|one| one.follows == Some(1)).expect("each has one");
-    let after = carry_out(&members, &Wish::Shrink(vec![1]));
+    let replica = members.iter().position(|one| one.replica_of == Some(1)).expect("each has one");
+    let after = carry_out(&members, &Goal::Shrink(vec![1]));
     let mut has = slots(&after)[..4].to_vec();
     has.sort_unstable();
     assert_eq!(has, [0, 5461, 5461, 5462]);
-    assert!([0, 2, 3].map(Some).contains(&after[replica].follows), "{:?}", after[replica]);
+    assert!([0, 2, 3].map(Some).contains(&after[replica].replica_of), "{:?}", after[replica]);
 }
 
 #[test]
 fn who_cannot_leave_stays() {
     let members = cluster(3);
-    assert!(plan(&members, &Wish::Shrink(vec![0, 1, 2]), &EVEN).is_err());
+    assert!(plan(&members, &Goal::Shrink(vec![0, 1, 2]), &EVEN).is_err());
 }
 
 #[test]
@@ -107,30 +111,30 @@ fn a_node_takes_anothers_place() {
     let mut members = cluster(3);
     members.push(member(6));
     // A primary, with its slots and its replicas.
-    let after = carry_out(&members, &Wish::Replace(0, 6));
-    assert_eq!((after[6].slots.clone(), after[6].follows), (members[0].slots.clone(), None));
-    assert_eq!(after.iter().filter(|member| member.follows == Some(6)).count(), 1);
+    let after = carry_out(&members, &Goal::Replace(0, 6));
+    assert_eq!((after[6].slots.clone(), after[6].replica_of), (members[0].slots.clone(), None));
+    assert_eq!(after.iter().filter(|member| member.replica_of == Some(6)).count(), 1);
     // A replica.
-    let after = carry_out(&members, &Wish::Replace(3, 6));
-    assert_eq!(after[6].follows, members[3].follows);
+    let after = carry_out(&members, &Goal::Replace(3, 6));
+    assert_eq!(after[6].replica_of, members[3].replica_of);
     // A failed node whose slots others have taken over; and one that still has them.
     members[3].is_down = true;
-    let steps = plan(&members, &Wish::Replace(3, 6), &EVEN).expect("it can be done");
+    let steps = plan(&members, &Goal::Replace(3, 6), &EVEN).expect("it can be done");
     assert!(!steps.iter().any(|step| matches!(step, Step::TakeOver { .. })), "{steps:?}");
     members[0].is_down = true;
-    assert!(plan(&members, &Wish::Replace(0, 6), &EVEN).is_err());
+    assert!(plan(&members, &Goal::Replace(0, 6), &EVEN).is_err());
 }
 
 #[test]
 fn a_failed_primary_without_slots_is_replaced_where_replicas_are_missing() {
     let mut members = cluster(3);
     members.push(member(6));
-    let replica = members.iter().position(|one| one.follows == Some(1)).expect("each has one");
+    let replica = members.iter().position(|one| one.replica_of == Some(1)).expect("each has one");
     // Its replica has taken over.
     members[replica].slots = std::mem::take(&mut members[1].slots);
-    (members[replica].follows, members[1].is_down) = (None, true);
-    let after = carry_out(&members, &Wish::Replace(1, 6));
-    assert_eq!(after[6].follows, Some(replica));
+    (members[replica].replica_of, members[1].is_down) = (None, true);
+    let after = carry_out(&members, &Goal::Replace(1, 6));
+    assert_eq!(after[6].replica_of, Some(replica));
 }
 
 #[test]
@@ -155,18 +159,18 @@ proptest! {
             let serving: Vec<usize> =
                 (0..members.len()).filter(|at| members[*at].is_serving()).collect();
             let one = *which.get(&serving);
-            let wish = match kind {
-                0 if serving.len() > 1 => Wish::Shrink(vec![one]),
+            let goal = match kind {
+                0 if serving.len() > 1 => Goal::Shrink(vec![one]),
                 1 => {
                     members.push(member(members.len()));
-                    Wish::Replace(one, members.len() - 1)
+                    Goal::Replace(one, members.len() - 1)
                 }
                 _ => {
                     members.push(member(members.len()));
-                    Wish::Grow(vec![members.len() - 1], 0)
+                    Goal::Grow(vec![members.len() - 1], 0)
                 }
             };
-            members = carry_out(&members, &wish);
+            members = carry_out(&members, &goal);
             prop_assert_eq!(uncovered(&members), None);
             let has = slots(&members);
             let (least, most) = (has.iter().filter(|count| **count > 0).min(), has.iter().max());

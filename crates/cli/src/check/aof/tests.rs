@@ -44,14 +44,14 @@ impl Files {
     }
 
     /// Runs the command as scripts do: gives its exit code and what it has said.
-    fn check(&self, args: &[&str], answer: &str) -> (bool, String) {
+    fn check(&self, args: &[&str], reply: &str) -> (bool, String) {
         let (file, options) = args.split_last().expect("a file");
         let mut words = vec!["check-aof".to_owned()];
         words.extend(options.iter().map(|&word| word.to_owned()));
         words.push(self.0.path().join(file).display().to_string());
         let args = Renamed::try_parse_from(words).expect("the arguments are right").args;
         let mut out = Vec::new();
-        let result = run(&args, &mut |_| None, &mut out, &mut answer.as_bytes());
+        let result = run(&args, &mut |_| None, &mut out, &mut reply.as_bytes());
         if let Err(stop) = &result {
             writeln!(out, "{stop}").expect("a vector takes all bytes");
         }
@@ -159,7 +159,7 @@ fn other_files_than_the_last_are_never_cut() {
 }
 
 #[test]
-fn the_line_of_the_fault_is_told() {
+fn the_line_of_the_fault_is_reported() {
     let files = Files::set("", &format!("{}!!!", command("set foo hello")));
     let (is_ok, text) = files.check(&["a.manifest"], "");
     assert!(!is_ok && has(&text, &["BASE AOF a.1.base.aof is empty", "ok_up_to_line=8"]), "{text}");

@@ -70,8 +70,8 @@ type Owners = Vec<(String, Vec<(u16, u16)>)>;
 
 /// The nodes that have slots, as one node sees them.
 fn who_serves_what(node: &mut Node) -> Result<Owners, Failure> {
-    let answer = node.ask(&["CLUSTER", "NODES"])?.text().unwrap_or_default();
-    let seen = parse_nodes(&answer).unwrap_or_default();
+    let reply = node.ask(&["CLUSTER", "NODES"])?.text().unwrap_or_default();
+    let seen = parse_nodes(&reply).unwrap_or_default();
     let serving = seen.into_iter().filter(|node| !node.ranges.is_empty());
     let mut view: Vec<_> = serving.map(|node| (node.id, node.ranges)).collect();
     view.sort();

@@ -115,12 +115,12 @@ fn show_plan(manager: &Manager, cluster: &Cluster, plan: &Layout) {
     for (at, node) in cluster.nodes.iter().enumerate() {
         let (id, place) = (&node.id, node.place());
         let own = plan.primaries.iter().find(|(primary, _)| *primary == at);
-        let follows = plan.replicas.iter().find(|(replica, _)| *replica == at);
+        let replica_of = plan.replicas.iter().find(|(replica, _)| *replica == at);
         if let Some((_, slots)) = own {
             let (ranges, count, flags) = (show_slots(slots), slots.len(), node.flags());
             lines
                 .push_str(&format!("M: {id} {place}\n   slots:{ranges} ({count} slots) {flags}\n"));
-        } else if let Some((_, primary)) = follows {
+        } else if let Some((_, primary)) = replica_of {
             let primary = &cluster.nodes[*primary].id;
             lines.push_str(&format!("S: {id} {place}\n   replicates {primary}\n"));
         }
@@ -258,8 +258,8 @@ fn first_unknown(cluster: &mut Cluster) -> Result<Option<(String, String)>, Fail
     let all: Vec<(String, String)> =
         cluster.nodes.iter().map(|node| (node.id.clone(), node.place())).collect();
     for node in &mut cluster.nodes {
-        let answer = node.ask(&["CLUSTER", "NODES"])?;
-        let seen = parse_nodes(&answer.text().unwrap_or_default()).unwrap_or_default();
+        let reply = node.ask(&["CLUSTER", "NODES"])?;
+        let seen = parse_nodes(&reply.text().unwrap_or_default()).unwrap_or_default();
         let knows = |id: &String| {
             seen.iter().any(|other| other.id == *id && !other.handshake && other.linked)
         };

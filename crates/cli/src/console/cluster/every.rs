@@ -11,7 +11,7 @@ use crate::console::session::Failure;
 /// The shortest node timeout that makes sense, in milliseconds.
 const TIMEOUT_MIN: i64 = 100;
 
-/// Runs a command on the nodes, and shows their answers.
+/// Runs a command on the nodes, and shows their replies.
 pub(super) fn call(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failure> {
     let mut cluster = manager.load(&words[..1])?;
     let command = &words[1..];
@@ -30,17 +30,17 @@ pub(super) fn call(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failu
         if is_left_out {
             continue;
         }
-        let answer = node.try_ask(command);
+        let outcome = node.try_ask(command);
         if manager.wants_json() {
-            manager.report.get_mut().note_answer(node.place(), &answer);
+            manager.report.get_mut().note_reply(node.place(), &outcome);
             continue;
         }
-        let answer = match answer {
+        let outcome = match outcome {
             Ok(reply) => output.show(&reply, false),
             Err(_) => b"Failed!".to_vec(),
         };
         let mut line = format!("{}: ", node.place()).into_bytes();
-        line.extend(answer);
+        line.extend(outcome);
         line.push(b'\n');
         manager.print(line);
     }
@@ -62,12 +62,12 @@ pub(super) fn set_timeout(manager: &mut Manager, words: &[Vec<u8>]) -> Result<()
     for node in &mut cluster.nodes {
         let timeout = timeout.to_string();
         let set = node.try_ask(&["CONFIG", "SET", "cluster-node-timeout", &timeout])?;
-        let answer = match set {
+        let outcome = match set {
             Reply::Error(why) => Reply::Error(why),
             _ => node.try_ask(&["CONFIG", "REWRITE"])?,
         };
         let place = node.place();
-        if let Reply::Error(why) = answer {
+        if let Reply::Error(why) = outcome {
             let why = text(&why);
             manager.say(Tone::Bad, &format!("ERR setting node-timeout for {place}: {why}"));
             bad += 1;

@@ -37,7 +37,7 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
     let mut cursor = 0;
     loop {
         let keys = scan::step(&mut source, &mut cursor)?;
-        // All requests go out at once. The answers come in their order.
+        // All requests go out at once. The replies come in their order.
         let (mut requests, mut lines) = (Vec::new(), Vec::new());
         for key in &keys {
             let slot = Slot::of_key(key);

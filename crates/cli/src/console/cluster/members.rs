@@ -9,7 +9,7 @@ use super::{Manager, place};
 use crate::console::options::text;
 use crate::console::session::Failure;
 
-/// How a node answers that has forgotten another already.
+/// How a node replies that has forgotten another already.
 const UNKNOWN: &[u8] = b"ERR Unknown node";
 
 /// Adds a new node, as a primary without slots or as a replica.
@@ -39,7 +39,7 @@ pub(super) fn add(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
         let (id, place) = (cluster.nodes[primary].id.clone(), cluster.nodes[primary].place());
         manager.step(&format!("Configure node as replica of {place}."));
         if let Some(node) = cluster.nodes.last_mut() {
-            node.follow(&id)?;
+            node.replicate(&id)?;
         }
     }
     manager.ok("New node added correctly.");
@@ -145,10 +145,10 @@ pub(super) fn forget(manager: &Manager, cluster: &mut Cluster, id: &str) -> Resu
             let [own, other] = [at, primary].map(|at| cluster.nodes[at].place());
             manager.step(&format!("{own} as replica of {other}"));
             let id = cluster.nodes[primary].id.clone();
-            cluster.nodes[at].follow(&id)?;
+            cluster.nodes[at].replicate(&id)?;
         }
-        let answer = cluster.nodes[at].try_ask(&["CLUSTER", "FORGET", id])?;
-        if let Reply::Error(why) = answer
+        let reply = cluster.nodes[at].try_ask(&["CLUSTER", "FORGET", id])?;
+        if let Reply::Error(why) = reply
             && !why.starts_with(UNKNOWN)
         {
             return Err(cluster.nodes[at].refusal(&why));

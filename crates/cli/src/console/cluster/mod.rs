@@ -52,8 +52,8 @@ struct Subcommand {
     run: fn(&mut Manager, &[Vec<u8>]) -> Result<(), Failure>,
 }
 
-/// How long a node may take to answer, for those who want to know what is wrong.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a node may take to reply, for those who want to know what is wrong.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 const NODE: &str = "host:port";
 
@@ -304,7 +304,7 @@ struct Manager {
     options: ClusterOptions,
     has_colours: bool,
     is_verbose: bool,
-    /// The subcommand reports nodes that do not answer itself.
+    /// The subcommand reports nodes that do not reply itself.
     expects_faults: bool,
     report: RefCell<Report>,
     /// How to connect to a node.
@@ -324,7 +324,7 @@ impl Manager {
     }
 
     /// The same. Without a word it is the server of the connection's options.
-    /// Nodes that do not answer soon are left out: this is for clusters that have problems.
+    /// Nodes that do not reply soon are left out: this is for clusters that have problems.
     fn load_or_default(&mut self, words: &[Vec<u8>]) -> Result<Cluster, Failure> {
         self.limit_waits();
         if !words.is_empty() {
@@ -334,11 +334,11 @@ impl Manager {
         Cluster::load(self, &host, port)
     }
 
-    /// From now on nodes that do not answer soon count as gone.
+    /// From now on nodes that do not reply soon count as gone.
     fn limit_waits(&mut self) {
         self.expects_faults = true;
-        self.connecting.answer_limit = Some(PATIENCE);
-        self.connecting.connect_limit.get_or_insert(PATIENCE);
+        self.connecting.reply_timeout = Some(REPLY_TIMEOUT);
+        self.connecting.connect_timeout.get_or_insert(REPLY_TIMEOUT);
     }
 
     /// Whether a line may change while people look at it.

@@ -1,6 +1,6 @@
 //! Moves a slot with its keys from one node to another.
 //!
-//! The target is told first that it gets the slot, then the source that it gives it away. Keys go
+//! The target is set to IMPORTING first, then the source to MIGRATING. Keys go
 //! in small groups (MIGRATE), while clients are sent from one node to the other. The owner is
 //! changed on the target first: if it dies before others know, the slot has the owner that it had.
 
@@ -12,7 +12,7 @@ use super::{Manager, Tone};
 use crate::console::options::text;
 use crate::console::session::Failure;
 
-/// The errors that the source may return when it is told of the new owner. They are harmless: the
+/// The errors that the source may return when it learns the new owner. They are harmless: the
 /// source gave away its last slot and became a replica.
 const ACCEPTABLE: [&str; 4] = [
     "ERR Please use SETSLOT only with masters.",
@@ -29,7 +29,7 @@ const NO_VALUE: &str = "0000000000000000000000000000000000000000";
 pub(super) enum MoveMode {
     /// With a line, and a dot for each key.
     Shown,
-    /// Without a word.
+    /// Prints nothing.
     Quiet,
     /// The keys only, with a line: the slot has the target for its owner already.
     KeysOnly,
@@ -63,12 +63,12 @@ pub(super) fn move_slot(
         return Ok(());
     }
     cluster.nodes[target].set_slot(slot, "NODE", &target_id)?;
-    tell_former_owner(&mut cluster.nodes[source], slot, &target_id)?;
+    notify_former_owner(&mut cluster.nodes[source], slot, &target_id)?;
     // The others hear it from the target soon. Until then they would send clients to the source.
     // One that has given its last slot away earlier has become a replica since.
     for at in cluster.primaries() {
         if at != source && at != target {
-            tell_former_owner(&mut cluster.nodes[at], slot, &target_id)?;
+            notify_former_owner(&mut cluster.nodes[at], slot, &target_id)?;
         }
     }
     cluster.nodes[source].slots.remove(slot);
@@ -77,7 +77,7 @@ pub(super) fn move_slot(
 }
 
 /// Names the new owner of a slot to a node that may have no other slots.
-pub(super) fn tell_former_owner(node: &mut Node, slot: Slot, owner: &str) -> Result<(), Failure> {
+pub(super) fn notify_former_owner(node: &mut Node, slot: Slot, owner: &str) -> Result<(), Failure> {
     match node.try_ask(&["CLUSTER", "SETSLOT", &slot.to_string(), "NODE", owner])? {
         Reply::Error(why) if !ACCEPTABLE.iter().any(|begin| why.starts_with(begin.as_bytes())) => {
             Err(node.refusal(&why))
@@ -120,8 +120,8 @@ fn move_keys(
 
 /// How many databases a node of a cluster has: one, but for Valkey 9, which may have more.
 fn databases(node: &mut Node) -> Result<u64, Failure> {
-    let answer = node.try_ask(&["CONFIG", "GET", "cluster-databases"])?;
-    let count = answer.field("cluster-databases").and_then(Reply::text);
+    let reply = node.try_ask(&["CONFIG", "GET", "cluster-databases"])?;
+    let count = reply.field("cluster-databases").and_then(Reply::text);
     Ok(count.and_then(|count| count.parse().ok()).unwrap_or(1))
 }
 
@@ -224,16 +224,16 @@ fn compare(
     let mut digests = Vec::new();
     for at in [source, target] {
         let node = &mut cluster.nodes[at];
-        let answer = node.try_ask(&words)?;
-        if let Reply::Error(why) = answer {
+        let reply = node.try_ask(&words)?;
+        if let Reply::Error(why) = reply {
             manager.say(Tone::Bad, &node.refusal(&why).to_string());
             return manager.fail(
                 "*** Value check failed!\n\
                  The values cannot be compared. --cluster-replace replaces those of the target.",
             );
         }
-        let answer = answer.array().unwrap_or_default().iter();
-        digests.push(answer.map(|digest| digest.text().unwrap_or_default()).collect::<Vec<_>>());
+        let reply = reply.array().unwrap_or_default().iter();
+        digests.push(reply.map(|digest| digest.text().unwrap_or_default()).collect::<Vec<_>>());
     }
     let differ = |at: &usize| {
         let [first, second] = [0, 1].map(|node: usize| digests[node].get(*at));

@@ -90,8 +90,8 @@ impl Node {
 
     /// Asks it about itself again.
     pub(super) fn look_again(&mut self) -> Result<(), Failure> {
-        let answer = self.ask(&["CLUSTER", "NODES"])?.text().unwrap_or_default();
-        let mut seen = parse_nodes(&answer).unwrap_or_default().into_iter();
+        let reply = self.ask(&["CLUSTER", "NODES"])?.text().unwrap_or_default();
+        let mut seen = parse_nodes(&reply).unwrap_or_default().into_iter();
         if let Some(own) = seen.find(|node| node.myself) {
             self.learn(own);
         }
@@ -107,12 +107,12 @@ impl Node {
         self.primary.is_none()
     }
 
-    /// Sends a command, and gives the answer, whatever it is.
+    /// Sends a command, and gives the reply, whatever it is.
     pub(super) fn try_ask<A: AsRef<[u8]>>(&mut self, words: &[A]) -> Result<Reply, Failure> {
         self.session.ask(words)
     }
 
-    /// Sends a command; an error as answer is a failure.
+    /// Sends a command; an error as the reply is a failure.
     pub(super) fn ask<A: AsRef<[u8]>>(&mut self, words: &[A]) -> Result<Reply, Failure> {
         match self.session.ask(words)? {
             Reply::Error(why) => Err(self.refusal(&why)),
@@ -120,7 +120,7 @@ impl Node {
         }
     }
 
-    /// The failure that an error as answer is.
+    /// The failure that an error as the reply is.
     pub(super) fn refusal(&self, why: &[u8]) -> Failure {
         Refusal::new(self.place(), why).into()
     }
@@ -130,7 +130,7 @@ impl Node {
         &mut self.session
     }
 
-    /// A number in a section of its INFO; 0 if it does not tell.
+    /// A number in a section of its INFO; 0 if it does not report it.
     pub(super) fn info_number(&mut self, section: &str, field: &str) -> Result<u64, Failure> {
         let info = self.try_ask(&["INFO", section])?.text().unwrap_or_default();
         Ok(info_field(&info, field).and_then(|value| value.parse().ok()).unwrap_or(0))
@@ -138,12 +138,12 @@ impl Node {
 
     /// How many keys of a slot it has.
     pub(super) fn count_keys(&mut self, slot: Slot) -> Result<i64, Failure> {
-        let answer = self.ask(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()])?;
-        Ok(answer.integer().unwrap_or(0))
+        let reply = self.ask(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()])?;
+        Ok(reply.integer().unwrap_or(0))
     }
 
     /// Makes it a replica of the node with this id.
-    pub(super) fn follow(&mut self, id: &str) -> Result<(), Failure> {
+    pub(super) fn replicate(&mut self, id: &str) -> Result<(), Failure> {
         self.ask(&["CLUSTER", "REPLICATE", id])?;
         self.primary = Some(id.to_owned());
         Ok(())

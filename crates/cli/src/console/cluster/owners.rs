@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tessera_client::{Reply, info_field};
 use tessera_slot::Slot;
 
-use super::moving::tell_former_owner;
+use super::moving::notify_former_owner;
 use super::nodes::{Cluster, Node};
 use crate::console::session::Failure;
 
@@ -72,8 +72,8 @@ pub(super) fn assign(node: &mut Node, slot: Slot) -> Result<(), Failure> {
     node.ask(&["CLUSTER", "DELSLOTS", &number])?;
     node.ask(&["CLUSTER", "ADDSLOTS", &number])?;
     node.ask(&["CLUSTER", "BUMPEPOCH"])?;
-    let answers = node.ask(&["EXEC"])?;
-    if let Some(Reply::Error(why)) = answers.array().and_then(|answers| answers.get(1)) {
+    let replies = node.ask(&["EXEC"])?;
+    if let Some(Reply::Error(why)) = replies.array().and_then(|replies| replies.get(1)) {
         return Err(node.refusal(why));
     }
     node.slots.insert(slot);
@@ -97,15 +97,15 @@ pub(super) fn give_up(
     let id = cluster.nodes[owner].id.clone();
     for &at in others {
         take(&mut cluster.nodes[at], slot)?;
-        tell_former_owner(&mut cluster.nodes[at], slot, &id)?;
+        notify_former_owner(&mut cluster.nodes[at], slot, &id)?;
     }
     Ok(())
 }
 
 /// Takes a slot from a node; it may have lost it already.
 fn take(node: &mut Node, slot: Slot) -> Result<(), Failure> {
-    let answer = node.try_ask(&["CLUSTER", "DELSLOTS", &slot.to_string()])?;
-    match answer {
+    let reply = node.try_ask(&["CLUSTER", "DELSLOTS", &slot.to_string()])?;
+    match reply {
         Reply::Error(why) if !why.ends_with(b"already unassigned") => Err(node.refusal(&why)),
         _ => {
             node.slots.remove(slot);

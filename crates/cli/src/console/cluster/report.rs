@@ -13,8 +13,8 @@ use crate::console::session::Failure;
 #[derive(Default)]
 pub(super) struct Report {
     problems: Vec<String>,
-    /// The answers to `call`, by the addresses of the nodes.
-    answers: Map<String, Value>,
+    /// The replies to `call`, by the addresses of the nodes.
+    replies: Map<String, Value>,
 }
 
 impl Report {
@@ -22,12 +22,12 @@ impl Report {
         self.problems.push(text.trim().to_owned());
     }
 
-    pub(super) fn note_answer(&mut self, place: String, answer: &Result<Reply, Failure>) {
-        let answer = match answer {
+    pub(super) fn note_reply(&mut self, place: String, outcome: &Result<Reply, Failure>) {
+        let outcome = match outcome {
             Ok(reply) => json_of(reply),
             Err(failure) => json!({ "error": failure.to_string() }),
         };
-        self.answers.insert(place, answer);
+        self.replies.insert(place, outcome);
     }
 }
 
@@ -55,7 +55,7 @@ pub(super) fn print(
     }
     let mut all = json!({ "ok": outcome.is_ok(), "problems": report.problems });
     match name {
-        "call" => all["answers"] = report.answers.into(),
+        "call" => all["answers"] = report.replies.into(),
         // Its first word is the new node, which may not have joined.
         "add-node" => all["nodes"] = nodes(manager, &words[1..]).into(),
         _ => all["nodes"] = nodes(manager, words).into(),

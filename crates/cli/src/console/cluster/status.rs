@@ -1,7 +1,7 @@
 //! `status`: a cluster at a glance.
 
 use tessera_admin::doctor::{examine, json as findings_json};
-use tessera_admin::survey::{Facts, Survey, lag, nodes_json};
+use tessera_admin::survey::{NodeStatus, Survey, lag, nodes_json};
 use tessera_slot::{SLOT_COUNT, Slot};
 
 use super::Manager;
@@ -63,13 +63,13 @@ fn table(survey: &Survey) -> String {
 pub(super) fn rows(
     survey: &Survey,
     title: &str,
-    last: impl Fn(&Facts) -> String,
+    last: impl Fn(&NodeStatus) -> String,
 ) -> Vec<[String; 9]> {
     let titles = ["shard", "node", "role", "slots", "keys", "memory", "ops/s", "lag", title];
     let mut rows = vec![titles.map(str::to_owned)];
     for (number, (primary, replicas)) in survey.shards().into_iter().enumerate() {
         for node in std::iter::once(primary).chain(replicas) {
-            let is_primary = node.follows.is_none();
+            let is_primary = node.replica_of.is_none();
             let lag = match lag(survey, node) {
                 None => String::new(),
                 Some(_) if !node.is_linked => "no link".to_owned(),
@@ -101,14 +101,14 @@ mod tests {
         let slots = |first: usize, last: usize| {
             Slot::all().filter(|slot| (first..=last).contains(&slot.index())).collect()
         };
-        let node = |id: &str, follows: Option<&str>, slots| Facts {
+        let node = |id: &str, replica_of: Option<&str>, slots| NodeStatus {
             id: id.to_owned(),
             place: format!("{id}:7000"),
-            follows: follows.map(str::to_owned),
+            replica_of: replica_of.map(str::to_owned),
             slots,
             is_linked: true,
             version: "tessera 0.1.0".to_owned(),
-            ..Facts::default()
+            ..NodeStatus::default()
         };
         let mut nodes = vec![
             node("a", None, slots(0, 8191)),

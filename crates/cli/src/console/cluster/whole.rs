@@ -47,14 +47,14 @@ pub(super) fn refused_access(
     Ok(reasons.find(|reason| SIGNS.iter().any(|sign| reason.contains(sign))))
 }
 
-/// Moves slots, each from the node at its place, to the one at `target`. `tell` hears which slots
-/// are moving and how many percent are done; `None`: they have arrived.
+/// Moves slots, each from the node at its place, to the one at `target`. `on_progress` gets the
+/// slots that are moving and how many percent are done; `None`: they have arrived.
 pub(super) fn move_slots(
     manager: &Manager,
     cluster: &mut Cluster,
     moves: &[(Slot, usize)],
     target: usize,
-    tell: &mut dyn FnMut(&SlotSet, Option<u8>),
+    on_progress: &mut dyn FnMut(&SlotSet, Option<u8>),
 ) -> Result<(), Failure> {
     let mut sources: Vec<usize> = moves.iter().map(|(_, source)| *source).collect();
     sources.dedup();
@@ -65,18 +65,20 @@ pub(super) fn move_slots(
         for range in slots.ranges() {
             manager.print(format!("Moving slot range {range} from {from} to {to} as a whole\n"));
         }
-        migrate(cluster, (source, target), &slots, &mut |percent| tell(&slots, Some(percent)))?;
-        tell(&slots, None);
+        migrate(cluster, (source, target), &slots, &mut |percent| {
+            on_progress(&slots, Some(percent))
+        })?;
+        on_progress(&slots, None);
     }
     Ok(())
 }
 
-/// Moves slots between the nodes at these places. `tell` hears how many percent are done.
+/// Moves slots between the nodes at these places. `on_progress` hears how many percent are done.
 pub(super) fn migrate(
     cluster: &mut Cluster,
     (source, target): (usize, usize),
     slots: &SlotSet,
-    tell: &mut dyn FnMut(u8),
+    on_progress: &mut dyn FnMut(u8),
 ) -> Result<(), Failure> {
     let id = cluster.nodes[target].id.clone();
     let mut words = ["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE"].map(str::to_owned).to_vec();
@@ -85,7 +87,7 @@ pub(super) fn migrate(
     }
     words.extend(["NODE".to_owned(), id]);
     cluster.nodes[source].ask(&words)?;
-    await_end(&mut cluster.nodes[source], slots, tell)?;
+    await_end(&mut cluster.nodes[source], slots, on_progress)?;
     for slot in slots.iter() {
         cluster.nodes[source].slots.remove(slot);
         cluster.nodes[target].slots.insert(slot);
@@ -101,7 +103,7 @@ fn stayed(why: &str) -> Result<(), Failure> {
 pub(super) fn await_end(
     node: &mut Node,
     slots: &SlotSet,
-    tell: &mut dyn FnMut(u8),
+    on_progress: &mut dyn FnMut(u8),
 ) -> Result<(), Failure> {
     loop {
         let all = exports(node.session())?.unwrap_or_default();
@@ -109,7 +111,7 @@ pub(super) fn await_end(
             return stayed("the node does not say why");
         };
         if last.is_active() {
-            tell(percent(node.session(), &last.name)?.unwrap_or(0));
+            on_progress(percent(node.session(), &last.name)?.unwrap_or(0));
             sleep(LOOK_EVERY);
         } else if last.state == "success" {
             return Ok(());

@@ -30,11 +30,11 @@ struct Command {
 }
 
 impl Docs {
-    /// Reads the answer to COMMAND DOCS.
-    pub(crate) fn read(answer: &Reply) -> Docs {
+    /// Reads the reply to COMMAND DOCS.
+    pub(crate) fn read(reply: &Reply) -> Docs {
         let mut docs = Docs::default();
-        for (name, facts) in pairs(answer) {
-            docs.add(&name.text().unwrap_or_default(), facts);
+        for (name, entry) in pairs(reply) {
+            docs.add(&name.text().unwrap_or_default(), entry);
         }
         docs
     }
@@ -45,19 +45,19 @@ impl Docs {
     }
 
     /// Adds a command with its subcommands, whose names begin with its own: `config|set`.
-    fn add(&mut self, name: &str, facts: &Reply) {
-        let fact = |name: &str| facts.field(name).and_then(Reply::text).unwrap_or_default();
-        let arguments = facts.field("arguments").and_then(Reply::array).unwrap_or_default();
+    fn add(&mut self, name: &str, entry: &Reply) {
+        let field = |name: &str| entry.field(name).and_then(Reply::text).unwrap_or_default();
+        let arguments = entry.field("arguments").and_then(Reply::array).unwrap_or_default();
         let command = Command {
-            summary: fact("summary"),
-            since: fact("since"),
-            group: fact("group"),
+            summary: field("summary"),
+            since: field("since"),
+            group: field("group"),
             arguments: arguments.iter().map(Argument::read).collect(),
         };
         self.commands.insert(name.replace('|', " ").to_ascii_uppercase(), command);
-        if let Some(subcommands) = facts.field("subcommands") {
-            for (name, facts) in pairs(subcommands) {
-                self.add(&name.text().unwrap_or_default(), facts);
+        if let Some(subcommands) = entry.field("subcommands") {
+            for (name, entry) in pairs(subcommands) {
+                self.add(&name.text().unwrap_or_default(), entry);
             }
         }
     }
@@ -123,7 +123,7 @@ impl Docs {
         self.commands.contains_key(&name.to_ascii_uppercase())
     }
 
-    /// The answer to `help`, with the words behind it.
+    /// The reply to `help`, with the words behind it.
     pub(crate) fn help(&self, names: Names, words: &[String]) -> String {
         let wanted = words.join(" ").to_ascii_uppercase();
         let is_wanted = |name: &str, command: &Command| match wanted.strip_prefix('@') {
@@ -200,15 +200,15 @@ mod tests {
     fn docs() -> Docs {
         let argument =
             |name: &str| Reply::Array(vec![text("name"), text(name), text("type"), text("string")]);
-        let facts = |arguments: Vec<Reply>| {
+        let entry = |arguments: Vec<Reply>| {
             vec![text("summary"), text("Does it."), text("arguments"), Reply::Array(arguments)]
         };
-        let mut config = facts(vec![]);
-        let set = Reply::Array(facts(vec![argument("parameter"), argument("value")]));
+        let mut config = entry(vec![]);
+        let set = Reply::Array(entry(vec![argument("parameter"), argument("value")]));
         config.extend([text("subcommands"), Reply::Array(vec![text("config|set"), set])]);
         Docs::read(&Reply::Array(vec![
             text("get"),
-            Reply::Array(facts(vec![argument("key")])),
+            Reply::Array(entry(vec![argument("key")])),
             text("config"),
             Reply::Array(config),
         ]))

@@ -47,12 +47,12 @@ const NO_FIT: Fit = Fit { words: 0, is_whole: false, rest: String::new() };
 
 impl Argument {
     /// Reads an element of `arguments`.
-    pub(super) fn read(facts: &Reply) -> Argument {
-        let fact = |name: &str| facts.field(name).and_then(Reply::text);
-        let flags = facts.field("flags").and_then(Reply::array).unwrap_or_default();
+    pub(super) fn read(entry: &Reply) -> Argument {
+        let field = |name: &str| entry.field(name).and_then(Reply::text);
+        let flags = entry.field("flags").and_then(Reply::array).unwrap_or_default();
         let has = |flag: &str| flags.iter().any(|one| one.bytes() == Some(flag.as_bytes()));
-        let parts = facts.field("arguments").and_then(Reply::array).unwrap_or_default();
-        let kind = match fact("type").as_deref() {
+        let parts = entry.field("arguments").and_then(Reply::array).unwrap_or_default();
+        let kind = match field("type").as_deref() {
             Some("integer" | "unix-time") => Kind::Integer,
             Some("double") => Kind::Number,
             Some("pure-token") => Kind::Token,
@@ -61,9 +61,9 @@ impl Argument {
             _ => Kind::Text,
         };
         Argument {
-            name: fact("display_text").or(fact("name")).unwrap_or_default(),
+            name: field("display_text").or(field("name")).unwrap_or_default(),
             kind,
-            token: fact("token"),
+            token: field("token"),
             is_optional: has("optional"),
             is_multiple: has("multiple"),
             repeats_token: has("multiple_token"),

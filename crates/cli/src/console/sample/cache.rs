@@ -49,8 +49,8 @@ pub(crate) fn run(session: &mut Session, keys: i64) -> Result<(), Failure> {
             let write = |name| Some(vec![b"SET".to_vec(), name, b"value".to_vec()]);
             let read = |name| Some(vec![b"GET".to_vec(), name]);
             ask_all(session, (0..BATCH).map(|_| write(names())))?;
-            for answer in ask_all(session, (0..BATCH).map(|_| read(names())))? {
-                match answer {
+            for reply in ask_all(session, (0..BATCH).map(|_| read(names())))? {
+                match reply {
                     Some(Reply::Null) => misses += 1,
                     Some(Reply::Error(why)) => eprintln!("{}", String::from_utf8_lossy(&why)),
                     _ => hits += 1,

@@ -24,9 +24,9 @@ pub(crate) fn run(session: &mut Session, shown: usize) -> Result<(), Failure> {
         let keys = scan::step(session, &mut cursor)?;
         let question =
             |key: &Vec<u8>| Some(vec![b"OBJECT".to_vec(), b"FREQ".to_vec(), key.clone()]);
-        for (key, answer) in keys.iter().zip(ask_all(session, keys.iter().map(question))?) {
+        for (key, reply) in keys.iter().zip(ask_all(session, keys.iter().map(question))?) {
             sampled += 1;
-            let count = match answer {
+            let count = match reply {
                 Some(Reply::Error(why)) => {
                     return Err(Failure::Said(format!("Error: {}", text(&why))));
                 }

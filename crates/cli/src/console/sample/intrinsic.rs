@@ -1,5 +1,5 @@
 //! `--intrinsic-latency`: how long this machine keeps a process waiting that never waits itself.
-//! No server can answer faster than that.
+//! No server can reply faster than that.
 
 use std::hint::black_box;
 use std::time::{Duration, Instant};

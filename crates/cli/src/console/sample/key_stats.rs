@@ -15,7 +15,7 @@ use crate::table::{columns, human};
 /// The shares of all keys whose size is shown, in per cent.
 const SHARES: [f64; 6] = [50.0, 75.0, 90.0, 99.0, 99.9, 100.0];
 
-/// The largest size that is told apart, in bytes.
+/// The largest size that the histogram distinguishes, in bytes.
 const MEMORY_MAX: u64 = 1 << 50;
 
 /// A key that was seen.

@@ -75,7 +75,7 @@ pub(crate) fn run(session: &mut Session, memory: Option<i64>) -> Result<(), Fail
     Ok(())
 }
 
-/// Says what begins, and gives the number of keys. A replica answers questions about its keys, too.
+/// Says what begins, and gives the number of keys. A replica serves reads of its keys, too.
 pub(super) fn begin(session: &mut Session, looked_for: &str) -> Result<u64, Failure> {
     let total = match session.ask(&["DBSIZE"])? {
         Reply::Error(why) => {
@@ -148,8 +148,8 @@ impl Survey {
     ) -> Result<Vec<Option<usize>>, Failure> {
         let questions = keys.iter().map(|key| Some(vec![b"TYPE".to_vec(), key.clone()]));
         let mut found = Vec::new();
-        for answer in ask_all(session, questions)? {
-            let name = match answer {
+        for reply in ask_all(session, questions)? {
+            let name = match reply {
                 Some(Reply::Error(why)) => {
                     let why = text(&why);
                     return Err(Failure::Said(format!("TYPE returned an error: {why}")));
@@ -193,12 +193,12 @@ impl Survey {
             };
             Some(question)
         };
-        let answers = ask_all(session, keys.iter().zip(types).map(question))?;
-        let size = |answer: Option<Reply>| {
-            let size = answer.and_then(|answer| answer.integer());
+        let replies = ask_all(session, keys.iter().zip(types).map(question))?;
+        let size = |reply: Option<Reply>| {
+            let size = reply.and_then(|reply| reply.integer());
             size.and_then(|size| u64::try_from(size).ok()).unwrap_or(0)
         };
-        Ok(answers.into_iter().map(size).collect())
+        Ok(replies.into_iter().map(size).collect())
     }
 
     /// The summary of the scan. `stopped_at`: how much of the walk was over, in per cent.
@@ -232,7 +232,7 @@ impl Survey {
     }
 }
 
-/// Sends all questions at once, and gives their answers in order.
+/// Sends all questions at once, and gives their replies in order.
 pub(super) fn ask_all(
     session: &mut Session,
     questions: impl Iterator<Item = Option<Vec<Vec<u8>>>>,
@@ -247,9 +247,9 @@ pub(super) fn ask_all(
     }
     let connection = session.connection()?;
     connection.send_raw(&request)?;
-    let mut answers = Vec::new();
+    let mut replies = Vec::new();
     for asked in is_asked {
-        answers.push(if asked { Some(connection.receive()?) } else { None });
+        replies.push(if asked { Some(connection.receive()?) } else { None });
     }
-    Ok(answers)
+    Ok(replies)
 }

@@ -21,8 +21,8 @@ use super::session::{Failure, Session};
 /// Time between two PINGs.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Asks until there is an answer: if the connection breaks, it is made anew, once a second.
-fn ask_patiently(session: &mut Session, words: &[&str]) -> Result<Reply, Failure> {
+/// Asks until there is a reply: if the connection breaks, it is made anew, once a second.
+fn ask_with_retries(session: &mut Session, words: &[&str]) -> Result<Reply, Failure> {
     let shows = session.options.output.format == Format::Terminal;
     let mut tries = 0;
     loop {
@@ -49,7 +49,7 @@ fn ask_patiently(session: &mut Session, words: &[&str]) -> Result<Reply, Failure
 /// How long a PING takes.
 fn time_of_ping(session: &mut Session) -> Result<Duration, Failure> {
     let start = Instant::now();
-    ask_patiently(session, &["PING"])?;
+    ask_with_retries(session, &["PING"])?;
     Ok(start.elapsed())
 }
 

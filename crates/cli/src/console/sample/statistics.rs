@@ -8,7 +8,7 @@ use tessera_client::{Reply, info_field};
 use super::super::options::text;
 use super::super::screen;
 use super::super::session::{Failure, Session};
-use super::ask_patiently;
+use super::ask_with_retries;
 
 /// After so many lines the heading is shown again.
 const HEADING_EVERY: usize = 20;
@@ -23,7 +23,7 @@ pub(crate) fn run(session: &mut Session) -> Result<(), Failure> {
     let interval = session.interval_or(Duration::from_secs(1));
     let mut requests = None;
     for line in 0.. {
-        let info = match ask_patiently(session, &["INFO"])? {
+        let info = match ask_with_retries(session, &["INFO"])? {
             Reply::Error(why) => return Err(Failure::Said(format!("ERROR: {}", text(&why)))),
             reply => reply.text().unwrap_or_default(),
         };

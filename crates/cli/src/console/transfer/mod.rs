@@ -13,12 +13,12 @@ use super::session::Failure;
 const MARK: usize = 40;
 
 /// Tells a primary what its replica can do; false: it does not know that.
-fn tell(connection: &mut Connection, what: &str, value: &str) -> Result<bool, Failure> {
-    let answer = connection.ask(&["REPLCONF", what, value])?;
-    if let Reply::Error(why) = &answer {
+fn replconf(connection: &mut Connection, what: &str, value: &str) -> Result<bool, Failure> {
+    let reply = connection.ask(&["REPLCONF", what, value])?;
+    if let Reply::Error(why) = &reply {
         eprintln!("REPLCONF {what} error: {}", text(why));
     }
-    Ok(!matches!(answer, Reply::Error(_)))
+    Ok(!matches!(reply, Reply::Error(_)))
 }
 
 /// How a snapshot ends.
@@ -38,7 +38,7 @@ struct Snapshot {
 }
 
 impl Snapshot {
-    /// Reads how the answer to SYNC or PSYNC begins; `None`: there is no snapshot, and the stream
+    /// Reads how the reply to SYNC or PSYNC begins; `None`: there is no snapshot, and the stream
     /// goes on where it was.
     fn begin(connection: &mut Connection) -> Result<Option<Snapshot>, Failure> {
         let mut line = read_line(connection)?;

@@ -1,7 +1,7 @@
-//! `--pipe`: sends standard input as it is, which is requests in RESP, and counts the answers.
+//! `--pipe`: sends standard input as it is, which is requests in RESP, and counts the replies.
 //!
 //! Sending and receiving go on at the same time: neither side's buffers fill up. Behind the input
-//! goes an ECHO of bytes made by chance; their return says that all answers are there.
+//! goes an ECHO of bytes made by chance; their return says that all replies are there.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{ErrorKind, Read as _};
@@ -36,10 +36,10 @@ struct Sending {
     last: Option<Vec<u8>>,
 }
 
-/// Sends everything, and waits for all answers.
+/// Sends everything, and waits for all replies.
 pub(crate) fn run(session: &mut Session) -> Result<(), Failure> {
-    let patience = u64::try_from(session.options.pipe_patience).unwrap_or(0);
-    let patience = Some(Duration::from_secs(patience)).filter(|patience| !patience.is_zero());
+    let timeout = u64::try_from(session.options.pipe_timeout).unwrap_or(0);
+    let timeout = Some(Duration::from_secs(timeout)).filter(|timeout| !timeout.is_zero());
     let connection = session.connection()?;
     connection.set_nonblocking(true)?;
     let mut sending = Sending { bytes: Vec::new(), sent: 0, has_begun: false, last: None };
@@ -59,8 +59,8 @@ pub(crate) fn run(session: &mut Session) -> Result<(), Failure> {
             }
         }
         sending.go_on(connection, ready.input)?;
-        if is_waiting && patience.is_some_and(|patience| last_reply.elapsed() > patience) {
-            let seconds = patience.unwrap_or_default().as_secs();
+        if is_waiting && timeout.is_some_and(|timeout| last_reply.elapsed() > timeout) {
+            let seconds = timeout.unwrap_or_default().as_secs();
             eprintln!("No replies for {seconds} seconds: exiting.");
             count.errors += 1;
             break;
@@ -103,7 +103,7 @@ fn receive(
     let is_closed = match connection.fill() {
         Ok(()) => false,
         Err(Fault::Io(error)) if error.kind() == ErrorKind::WouldBlock => false,
-        Err(fault @ (Fault::Unanswered(_) | Fault::WantsTls)) => return Err(fault.into()),
+        Err(fault @ (Fault::BeforeFirstReply(_) | Fault::WantsTls)) => return Err(fault.into()),
         // Replies that arrived before the close are still read: they may give the reason.
         Err(_) => true,
     };

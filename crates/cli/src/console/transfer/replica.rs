@@ -8,14 +8,14 @@ use tessera_client::Fault;
 use super::super::format::{Format, Output};
 use super::super::screen;
 use super::super::session::{Failure, Session};
-use super::{End, Snapshot, tell};
+use super::{End, Snapshot, replconf};
 
 /// Connects as a replica, and shows the commands until the primary ends the connection.
 pub(crate) fn run(session: &mut Session) -> Result<(), Failure> {
     let connection = session.connection()?;
-    tell(connection, "capa", "eof")?;
+    replconf(connection, "capa", "eof")?;
     // An empty filter asks for a snapshot without data.
-    tell(connection, "rdb-filter-only", "")?;
+    replconf(connection, "rdb-filter-only", "")?;
     connection.send(&["SYNC"])?;
     follow(session)
 }
@@ -38,7 +38,7 @@ pub(crate) fn follow(session: &mut Session) -> Result<(), Failure> {
     // A primary may wait for this, and hear it only once it has seen the snapshot's end itself. So
     // it is said again until the first command comes, and no more then: the primary must not count
     // on this replica.
-    connection.set_limit(Duration::from_secs(1))?;
+    connection.set_timeout(Duration::from_secs(1))?;
     let output = Output::new(Format::Csv);
     let mut has_begun = false;
     loop {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use tessera_client::{Connection, reason};
 
 use super::super::session::Failure;
-use super::{End, Snapshot, tell};
+use super::{End, Snapshot, replconf};
 
 /// Fetches it into a file, which is there only once it is whole; `-`: to standard output.
 pub(crate) fn fetch(
@@ -15,9 +15,9 @@ pub(crate) fn fetch(
     file: &Path,
     functions_only: bool,
 ) -> Result<(), Failure> {
-    tell(connection, "capa", "eof")?;
-    tell(connection, "rdb-only", "1")?;
-    if functions_only && !tell(connection, "rdb-filter-only", "functions")? {
+    replconf(connection, "capa", "eof")?;
+    replconf(connection, "rdb-only", "1")?;
+    if functions_only && !replconf(connection, "rdb-filter-only", "functions")? {
         let why = "Failed requesting functions only RDB from server, aborting";
         return Err(Failure::Said(why.to_owned()));
     }

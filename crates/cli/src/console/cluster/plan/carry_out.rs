@@ -24,7 +24,7 @@ use crate::console::stop::Stop;
 /// How often a node is asked whether it has come so far.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// How long a replica may take to become the primary after CLUSTER FAILOVER. Servers give up sooner.
+/// How long a replica may take to become primary after CLUSTER FAILOVER. Servers stop sooner.
 const TAKEOVER: Duration = Duration::from_secs(10);
 
 /// How often CLUSTER FAILOVER is sent.
@@ -50,7 +50,7 @@ pub(super) struct Work<'a> {
     /// Nodes have joined, and not all know them yet.
     has_joined: bool,
     /// Replicas that do not have all data yet, maybe.
-    following: Vec<String>,
+    syncing: Vec<String>,
 }
 
 impl<'a> Work<'a> {
@@ -68,7 +68,7 @@ impl<'a> Work<'a> {
             stop,
             progress: Progress::new(Size::default()),
             has_joined: false,
-            following: Vec::new(),
+            syncing: Vec::new(),
         }
     }
 
@@ -101,7 +101,7 @@ impl<'a> Work<'a> {
         });
         let targets: Vec<usize> = targets.collect();
         if let Err(failure) = outcome {
-            // The first failure is the one to report, if the nodes do not answer any more.
+            // The first failure is the one to report, if the nodes do not reply any more.
             let _ = evictions.warn(self.manager, &mut self.cluster, &targets);
             return Err(failure);
         }
@@ -129,10 +129,10 @@ impl<'a> Work<'a> {
         match step {
             Step::Serve { .. } => unreachable!("only the plan of a new cluster has this step"),
             Step::Join { node, learns } => self.join(*node, *learns),
-            Step::Follow { node, primary } => {
+            Step::Replicate { node, primary } => {
                 let (at, id) = (self.find(*node)?, self.ids[*primary].clone());
-                self.following.push(self.ids[*node].clone());
-                self.cluster.nodes[at].follow(&id)
+                self.syncing.push(self.ids[*node].clone());
+                self.cluster.nodes[at].replicate(&id)
             }
             Step::Move { from, to, slots } => self.move_slots(*from, *to, slots),
             Step::TakeOver { node, from } => self.take_over(*node, *from),
@@ -211,8 +211,8 @@ impl<'a> Work<'a> {
         for part in parts(slots, self.sizes) {
             let size = sum(&part, self.sizes);
             let (manager, progress) = (self.manager, &mut self.progress);
-            let tell = &mut |percent| progress.show(manager, size, percent);
-            if let Err(failure) = whole::migrate(&mut self.cluster, ends, &part, tell) {
+            let on_progress = &mut |percent| progress.show(manager, size, percent);
+            if let Err(failure) = whole::migrate(&mut self.cluster, ends, &part, on_progress) {
                 let why = whole::refused_access(&mut self.cluster.nodes[ends.1], &part, &failure);
                 return why.ok().flatten().map(Some).ok_or(failure);
             }
@@ -251,7 +251,7 @@ impl<'a> Work<'a> {
 
     /// Waits until new replicas have the data of their primaries.
     fn await_data(&mut self) -> Result<(), Failure> {
-        for id in std::mem::take(&mut self.following) {
+        for id in std::mem::take(&mut self.syncing) {
             let Some(at) = self.cluster.find(&id) else { continue };
             let place = self.cluster.nodes[at].place();
             self.manager.step(&format!("{place} copies the data of its primary"));
@@ -277,7 +277,7 @@ impl<'a> Work<'a> {
         self.manager.step(&format!("{place} takes over from {other}"));
         for _ in 0..ATTEMPTS {
             // It may not know yet that it is a replica, or have begun already.
-            let answer = self.cluster.nodes[heir].try_ask(&["CLUSTER", "FAILOVER"])?;
+            let reply = self.cluster.nodes[heir].try_ask(&["CLUSTER", "FAILOVER"])?;
             let is_done = self.wait(Some(TAKEOVER), |cluster| {
                 cluster.nodes[heir].look_again()?;
                 cluster.nodes[old].look_again()?;
@@ -286,7 +286,7 @@ impl<'a> Work<'a> {
             if is_done {
                 return self.await_agreement();
             }
-            if let Reply::Error(why) = answer {
+            if let Reply::Error(why) = reply {
                 return Err(self.cluster.nodes[heir].refusal(&why));
             }
         }

@@ -95,7 +95,7 @@ fn connect(manager: &Manager, word: &[u8]) -> Result<(Node, Vec<SeenNode>), Fail
     Node::connect(manager, &host, port)
 }
 
-/// All nodes, those that do not answer last.
+/// All nodes, those that do not reply last.
 pub(super) fn members(cluster: &Cluster, new: &[String]) -> Vec<Member> {
     let up = cluster.nodes.iter().map(|node| {
         let member = Member {
@@ -122,7 +122,7 @@ pub(super) fn members(cluster: &Cluster, new: &[String]) -> Vec<Member> {
     let (mut members, primaries): (Vec<Member>, Vec<Option<String>>) = up.chain(down).unzip();
     let ids: Vec<String> = members.iter().map(|member| member.id.clone()).collect();
     for (member, primary) in members.iter_mut().zip(primaries) {
-        member.follows = primary.and_then(|primary| ids.iter().position(|id| *id == primary));
+        member.replica_of = primary.and_then(|primary| ids.iter().position(|id| *id == primary));
     }
     members
 }

@@ -19,7 +19,7 @@ const SAMPLE: usize = 4;
 /// How long the load is measured.
 const MEASURED: Duration = Duration::from_secs(3);
 
-/// Sends many commands; gives their answers in this order. An error as answer is a failure.
+/// Sends many commands; gives their replies in this order. An error as the reply is a failure.
 fn ask_all(node: &mut Node, requests: &[Vec<Vec<u8>>]) -> Result<Vec<Reply>, Failure> {
     let mut replies = Vec::with_capacity(requests.len());
     for requests in requests.chunks(AT_ONCE) {

@@ -14,7 +14,7 @@ mod show;
 
 use std::time::Duration;
 
-use tessera_admin::plan::{self, Member, Step, Wish};
+use tessera_admin::plan::{self, Goal, Member, Step};
 use tessera_admin::size::{Size, sum};
 use tessera_slot::SlotSet;
 
@@ -35,8 +35,8 @@ pub(super) const HELP: &str = "Show what apply would do, and change nothing. The
                                --cluster-weight, --cluster-use-empty-masters, \
                                --cluster-threshold, --json";
 
-/// How long an answer may take beyond what the server itself allows for the move of some keys.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a reply may take beyond what the server itself allows for the move of some keys.
+const REPLY_MARGIN: Duration = Duration::from_secs(10);
 
 /// Slots whose move was interrupted, or goes on without us. Nodes by their places.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -162,24 +162,24 @@ impl Action {
     }
 
     /// The desired layout of the cluster; `None`: the nodes to remove have already left.
-    fn wish(
+    fn goal(
         self,
         manager: &Manager,
         (cluster, members): (&Cluster, &[Member]),
         words: &[Vec<u8>],
-    ) -> Result<Option<Wish>, Failure> {
+    ) -> Result<Option<Goal>, Failure> {
         let replicas = manager.options.replicas;
         let named = |words: &[Vec<u8>]| look::named(manager, members, words);
         Ok(match self {
-            Action::Create => Some(Wish::Create(replicas)),
-            Action::Grow => Some(Wish::Grow(named(&words[1..])?, replicas)),
+            Action::Create => Some(Goal::Create(replicas)),
+            Action::Grow => Some(Goal::Grow(named(&words[1..])?, replicas)),
             Action::Shrink => {
-                Some(named(&words[1..])?).filter(|leaving| !leaving.is_empty()).map(Wish::Shrink)
+                Some(named(&words[1..])?).filter(|leaving| !leaving.is_empty()).map(Goal::Shrink)
             }
-            Action::Rebalance => Some(Wish::Rebalance(rebalance::weights(manager, cluster)?)),
+            Action::Rebalance => Some(Goal::Rebalance(rebalance::weights(manager, cluster)?)),
             Action::Replace => {
                 let (old, new) = (named(&words[1..2])?, named(&words[2..])?);
-                old.first().zip(new.first()).map(|(old, new)| Wish::Replace(*old, *new))
+                old.first().zip(new.first()).map(|(old, new)| Goal::Replace(*old, *new))
             }
         })
     }
@@ -211,7 +211,7 @@ impl Plan {
         if let Some(why) = plan::uncovered(&members).filter(|_| action != Action::Create) {
             return manager.fail(&format!("[ERR] {why}."));
         }
-        let wish = action.wish(manager, (&cluster, &members), words)?;
+        let goal = action.goal(manager, (&cluster, &members), words)?;
         let sizes = measure::sizes(&mut cluster, &SlotSet::FULL)?;
         let load = match manager.options.share {
             Share::Load if action != Action::Create => Some(measure::load(&mut cluster)?),
@@ -219,27 +219,27 @@ impl Plan {
         };
         let (steps, warnings) = (Vec::new(), Vec::new());
         let mut plan = Plan { cluster, members, sizes, load, unfinished, steps, warnings };
-        if let Some(wish) = wish {
-            plan.steps = plan.choose(manager, &wish)?;
+        if let Some(goal) = goal {
+            plan.steps = plan.choose(manager, &goal)?;
             plan.warnings = plan.risks()?;
         }
         Ok(plan)
     }
 
     /// The steps to what is wished.
-    fn choose(&self, manager: &Manager, wish: &Wish) -> Result<Vec<Step>, Failure> {
+    fn choose(&self, manager: &Manager, goal: &Goal) -> Result<Vec<Step>, Failure> {
         let weights: Vec<f64> = match (manager.options.share, &self.load) {
             (Share::Load, Some(load)) => load.clone(),
             (Share::Keys, _) => self.sizes.iter().map(|size| size.keys as f64).collect(),
             (Share::Bytes, _) => self.sizes.iter().map(|size| size.bytes as f64).collect(),
             _ => vec![1.0; self.sizes.len()],
         };
-        if let Wish::Rebalance(parts) = wish
+        if let Goal::Rebalance(parts) = goal
             && plan::imbalance(&self.members, parts, &weights) <= manager.options.threshold
         {
             return Ok(Vec::new());
         }
-        plan::plan(&self.members, wish, &weights)
+        plan::plan(&self.members, goal, &weights)
             .or_else(|why| manager.fail(&format!("[ERR] {why}.")))
     }
 
@@ -249,12 +249,12 @@ impl Plan {
 
     /// Gets ready to do it.
     fn work<'a>(&'a mut self, manager: &'a Manager, stop: &'a Stop) -> Result<Work<'a>, Failure> {
-        let limit = Duration::from_millis(manager.options.timeout.max(0) as u64) + PATIENCE;
+        let limit = Duration::from_millis(manager.options.timeout.max(0) as u64) + REPLY_MARGIN;
         let cluster =
             Cluster { nodes: std::mem::take(&mut self.cluster.nodes), missing: Vec::new() };
         let mut work = Work::new(manager, (cluster, self.ids()), &self.sizes, stop);
         for node in &mut work.cluster.nodes {
-            node.session().connection()?.set_limit(limit)?;
+            node.session().connection()?.set_timeout(limit)?;
         }
         Ok(work)
     }

@@ -24,14 +24,20 @@ pub(in super::super) struct Progress {
     /// When the first slots began to move.
     begun: Option<Instant>,
     /// When a line was written last.
-    told: Instant,
+    reported: Instant,
     /// The line at the terminal may still change.
     is_open: bool,
 }
 
 impl Progress {
     pub(in super::super) fn new(all: Size) -> Progress {
-        Progress { all, done: Size::default(), begun: None, told: Instant::now(), is_open: false }
+        Progress {
+            all,
+            done: Size::default(),
+            begun: None,
+            reported: Instant::now(),
+            is_open: false,
+        }
     }
 
     /// Slots are about to move.
@@ -39,7 +45,7 @@ impl Progress {
         self.begun.get_or_insert_with(Instant::now);
     }
 
-    /// These have moved.
+    /// Counts slots that have moved.
     pub(in super::super) fn add(&mut self, manager: &Manager, size: Size) {
         self.done += size;
         self.show(manager, Size::default(), 0);
@@ -59,9 +65,9 @@ impl Progress {
             let width = width.map_or(WIDTH, usize::from).max(2) - 1;
             self.is_open = true;
             manager.print(format!("\r{}\x1b[K", line.chars().take(width).collect::<String>()));
-        } else if self.told.elapsed() >= LINE_EVERY || self.done == self.all {
+        } else if self.reported.elapsed() >= LINE_EVERY || self.done == self.all {
             manager.print(format!("{line}\n"));
-            self.told = Instant::now();
+            self.reported = Instant::now();
         }
     }
 

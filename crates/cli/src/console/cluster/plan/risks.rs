@@ -27,7 +27,7 @@ impl Plan {
             let (node, place) = (&mut self.cluster.nodes[node], &before.place);
             let limit = node.info_number("memory", "maxmemory")?;
             // A replica that takes over has the keys already.
-            let coming = if before.follows.is_none() { sum(&new, &self.sizes).bytes } else { 0 };
+            let coming = if before.replica_of.is_none() { sum(&new, &self.sizes).bytes } else { 0 };
             let needed = node.info_number("memory", "used_memory")? + coming;
             if limit > 0 && coming > 0 && needed as f64 > limit as f64 * SAFE_PART {
                 let [needed, limit] = [needed, limit].map(|bytes| human(bytes as i64));
@@ -36,7 +36,7 @@ impl Plan {
                      keys or refuse the slots: raise maxmemory first."
                 ));
             }
-            let replicas = after.iter().filter(|other| other.follows == Some(at)).count() as u64;
+            let replicas = after.iter().filter(|other| other.replica_of == Some(at)).count() as u64;
             if let Some(wanted) = survey::lacks_replicas(node.session())?.filter(|n| *n > replicas)
             {
                 risks.push(format!(

@@ -18,7 +18,7 @@ impl Plan {
                 format!("{} serves {} slots: {}", place(node), slots.len(), ranges(slots))
             }
             Step::Join { node, .. } => format!("{} joins the cluster", place(node)),
-            Step::Follow { node, primary } => {
+            Step::Replicate { node, primary } => {
                 format!("{} becomes a replica of {}", place(node), place(primary))
             }
             Step::Move { from, to, slots } => {
@@ -111,7 +111,7 @@ impl Plan {
                 json!({ "do": "serve", "node": place(node), "slots": list(slots) })
             }
             Step::Join { node, .. } => json!({ "do": "join", "node": place(node) }),
-            Step::Follow { node, primary } => {
+            Step::Replicate { node, primary } => {
                 json!({ "do": "follow", "node": place(node), "primary": place(primary) })
             }
             Step::Move { from, to, slots } => moved("move", from, to, slots),

@@ -41,7 +41,7 @@ fn head(scene: &Scene) -> Vec<Line<'static>> {
     let (nodes, down) = (survey.nodes.len(), scene.down.len());
     let rate: i64 = survey.nodes.iter().map(|node| node.rate).sum();
     let keys: i64 =
-        survey.nodes.iter().filter(|node| node.follows.is_none()).map(|node| node.keys).sum();
+        survey.nodes.iter().filter(|node| node.replica_of.is_none()).map(|node| node.keys).sum();
     let health = match down {
         0 => format!("all {nodes} nodes answer").green(),
         down => format!("{down} of {nodes} nodes do not answer").red(),
@@ -141,28 +141,28 @@ mod tests {
 
     use ratatui::Terminal;
     use ratatui::backend::TestBackend;
-    use tessera_admin::survey::{Facts, Survey};
+    use tessera_admin::survey::{NodeStatus, Survey};
     use tessera_slot::{Slot, SlotSet};
 
     use super::*;
 
     /// Three shards of two nodes, `a` to `f`; the last three are the replicas.
-    fn facts() -> Vec<Facts> {
+    fn status() -> Vec<NodeStatus> {
         let node = |at: usize| {
             let id = |at: usize| char::from(b'a' + at as u8).to_string();
             let slots =
                 |third: usize| Slot::all().skip(third * 5461).take(5461 + third / 2).collect();
-            Facts {
+            NodeStatus {
                 id: id(at),
                 place: format!("10.0.0.{}:7000", at + 1),
                 host: format!("10.0.0.{}", at + 1),
-                follows: (at > 2).then(|| id(at - 3)),
+                replica_of: (at > 2).then(|| id(at - 3)),
                 slots: if at > 2 { SlotSet::EMPTY } else { slots(at) },
                 keys: 100,
                 memory: 3 << 20,
                 rate: 7,
                 is_linked: true,
-                ..Facts::default()
+                ..NodeStatus::default()
             }
         };
         (0..6).map(node).collect()
@@ -190,7 +190,7 @@ mod tests {
         let place = |number: u8| format!("10.0.0.{number}:7000");
         let (from, to) = (place(2), place(3));
         Scene {
-            survey: Survey::of(facts(), Vec::new(), true),
+            survey: Survey::of(status(), Vec::new(), true),
             down: BTreeMap::from([("f".to_owned(), "failed")]),
             moving: vec![Moving {
                 slots: "5461-5500".into(),

@@ -49,7 +49,7 @@ struct Nodes {
 impl Nodes {
     fn new(seeds: &[SocketAddr], connecting: &Options) -> Nodes {
         let mut connecting = connecting.clone();
-        (connecting.connect_limit, connecting.answer_limit) = (Some(TIMEOUT), Some(TIMEOUT));
+        (connecting.connect_timeout, connecting.reply_timeout) = (Some(TIMEOUT), Some(TIMEOUT));
         Nodes { poller: Poller::new(seeds), connecting }
     }
 
@@ -90,11 +90,11 @@ fn print_until(
     Ok(())
 }
 
-/// Asks the nodes, and fails if none answers.
+/// Asks the nodes, and fails if none replies.
 fn first_look(nodes: &mut Nodes) -> Result<Look, Failure> {
     let first = nodes.look();
-    if first.words.iter().all(|word| word.answer.is_err()) {
-        let why = first.words.into_iter().find_map(|word| word.answer.err());
+    if first.outcomes.iter().all(|outcome| outcome.reply.is_err()) {
+        let why = first.outcomes.into_iter().find_map(|outcome| outcome.reply.err());
         let why = why.map(|failure| failure.to_string());
         return Err(Failure::Said(why.unwrap_or_else(|| "[ERR] No node is known".to_owned())));
     }
@@ -105,7 +105,7 @@ fn first_look(nodes: &mut Nodes) -> Result<Look, Failure> {
 /// `connecting`: user, password and TLS for all of them.
 ///
 /// # Errors
-/// If there is no terminal, or no node answers at the start.
+/// If there is no terminal, or no node replies at the start.
 pub(crate) fn watch_until(
     seeds: &[SocketAddr],
     connecting: &Options,
@@ -147,9 +147,9 @@ fn show(
         let mut hidden = 0;
         terminal.draw(|frame| hidden = draw::draw(frame, &scene, top))?;
         top = top.min(hidden);
-        let mut patience = KEY_WITHIN;
-        while input(patience)? {
-            patience = Duration::ZERO;
+        let mut timeout = KEY_WITHIN;
+        while input(timeout)? {
+            timeout = Duration::ZERO;
             while event::poll(Duration::ZERO)? {
                 match event::read()? {
                     Event::Key(key) if key.kind != KeyEventKind::Release => {
@@ -168,11 +168,11 @@ fn show(
 
 /// Whether something comes from the terminal in this time. crossterm reads for ever from one that
 /// is gone, so that is an error here.
-fn input(patience: Duration) -> io::Result<bool> {
+fn input(timeout: Duration) -> io::Result<bool> {
     let stdin = io::stdin();
     let mut polled = [PollFd::new(&stdin, PollFlags::IN)];
-    let patience = Timespec::try_from(patience).ok();
-    match rustix::event::poll(&mut polled, patience.as_ref()) {
+    let timeout = Timespec::try_from(timeout).ok();
+    match rustix::event::poll(&mut polled, timeout.as_ref()) {
         Ok(_) | Err(Errno::INTR) => {}
         Err(error) => return Err(error.into()),
     }
