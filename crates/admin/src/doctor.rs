@@ -20,7 +20,7 @@ pub struct Finding {
     pub is_urgent: bool,
     /// The problem, in a sentence.
     pub what: String,
-    /// What the operator can do about it.
+    /// The remedy, for the operator.
     pub advice: &'static str,
 }
 

@@ -1,8 +1,8 @@
 //! The client's side of RESP, for any server that speaks it.
 //!
-//! [`ReplyParser`] turns bytes into [`Reply`] values and does no I/O. [`Connection`] sends commands
-//! and waits for replies over TCP, a unix socket or TLS. [`Client`] is a connection with a timeout
-//! that treats an error reply as an error.
+//! The reply parser turns bytes into [`Reply`] values and does no I/O. [`Connection`] sends
+//! commands and waits for replies over TCP, a unix socket or TLS. [`Client`] is a connection with a
+//! timeout that treats an error reply as an error.
 //!
 //! Deliberately not here: terminals, argument parsing, AUTH, following redirections, reconnecting
 //! and pooling.
@@ -17,4 +17,4 @@ pub use connection::{
     Address, ConnectOptions, Connection, Fault, encode, reason, resolve, tls_session, without_login,
 };
 pub use interrupt::Interrupts;
-pub use reply::{Malformed, Redirection, Reply, ReplyParser};
+pub use reply::{Malformed, Redirection, Reply};

@@ -125,7 +125,7 @@ enum Element {
 
 /// Makes replies of bytes.
 #[derive(Debug, Default)]
-pub struct ReplyParser {
+pub(crate) struct ReplyParser {
     buffer: Vec<u8>,
     /// How much of the buffer's beginning is parsed.
     parsed: usize,
@@ -135,12 +135,12 @@ pub struct ReplyParser {
 
 impl ReplyParser {
     /// Takes what has arrived.
-    pub fn feed(&mut self, bytes: &[u8]) {
+    pub(crate) fn feed(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
 
     /// Removes and returns the bytes that have arrived but are not parsed.
-    pub fn take_rest(&mut self) -> Vec<u8> {
+    pub(crate) fn take_rest(&mut self) -> Vec<u8> {
         let rest = self.buffer.split_off(self.parsed);
         self.buffer.clear();
         self.parsed = 0;
@@ -148,7 +148,7 @@ impl ReplyParser {
     }
 
     /// The next reply, if all of it is there.
-    pub fn next_reply(&mut self) -> Result<Option<Reply>, Malformed> {
+    pub(crate) fn next_reply(&mut self) -> Result<Option<Reply>, Malformed> {
         while let Some(element) = self.element()? {
             let whole = match element {
                 Element::Whole(reply) => Some(reply),

@@ -95,7 +95,7 @@ pub enum PlanError {
     /// The replacement has no primary to replicate.
     #[error("there is no primary with slots")]
     NoPrimary,
-    /// So many slots have no owner that is reachable.
+    /// Some slots have no reachable owner; this is their number.
     #[error(
         "No node that answers has the other {0} slots. Start theirs again, or let \
              `tessera cluster fix` give them to others"
