@@ -212,7 +212,7 @@ fn a_load_follows_its_cluster() {
     let primaries: Vec<u16> = shards.iter().map(|shard| shard.primary).collect();
 
     // Half of a node's slots move to another one. No request is lost, and none runs twice.
-    let figures = count_while(primaries[0], 1.5, || {
+    let figures = count_while(primaries[0], 4.0, || {
         let id = Wire::connect(primaries[1]).expect("it runs").say("CLUSTER MYID").text();
         let mut wire = Wire::connect(primaries[0]).expect("it runs");
         let reply = wire.say(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 2700 NODE {id}"));
