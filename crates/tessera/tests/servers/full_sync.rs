@@ -99,7 +99,7 @@ fn a_replica_loads_beside_its_old_data_if_it_is_to() {
 
     // When it has to synchronise with the same primary again, and that takes its time.
     let mut wire = primary.wire();
-    ok(&mut wire, "CONFIG SET repl-backlog-size 16384");
+    ok(&mut wire, "CONFIG SET repl-backlog-size 16384 rdb-key-save-delay 10000");
     let value = "v".repeat(2000);
     ok(&mut wire, "MULTI");
     wire.say("CLIENT KILL TYPE replica");
@@ -124,7 +124,7 @@ fn a_replica_loads_beside_its_old_data_if_it_is_to() {
     let other = Server::tessera(temp.path(), &more);
     let mut copy = other.wire();
     ok(&mut copy, "SET own 1");
-    ok(&mut wire, "CONFIG SET rdb-key-save-delay 2000");
+    ok(&mut wire, "CONFIG SET rdb-key-save-delay 10000");
     follow(&other, &primary);
     await_info(&other, "persistence", "loading", "1");
     assert!(copy.say("GET own").is_error("LOADING"));

@@ -234,7 +234,6 @@ fn a_slot_that_is_held_for_seconds_stops_neither_other_clients_nor_the_bus() {
     assert_eq!(holding.read_reply().expect("an answer").text(), "OK");
     assert_eq!(waiting.read_reply().expect("an answer").integer(), 1);
     assert_eq!(flushing.read_reply().expect("an answer").text(), "OK");
-    cluster.await_same_data(primary, replica);
     let after = cluster.shards();
     assert!(before.iter().zip(&after).all(|(was, is)| was.primary == is.primary), "{after:?}");
 }

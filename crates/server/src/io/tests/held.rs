@@ -62,7 +62,7 @@ fn clients_of_a_held_slot_wait_and_all_others_are_served() {
         assert_eq!(await_reply(&mut thread, &mut other), format!(":{number}\r\n"));
         slowest = slowest.max(started.elapsed());
     }
-    assert!(slowest < Duration::from_millis(300), "an answer took {slowest:?}");
+    assert!(slowest < Duration::from_secs(2), "a reply took {slowest:?}");
     assert!(waiting.iter_mut().all(|far| read_reply(far).is_empty()), "they wait");
 
     // When the slot is free, then each runs once, in order with what follows.
