@@ -1,10 +1,9 @@
 //! The server: everything that touches the environment.
 //!
-//! How it works: [`run`] reads the configuration, starts the I/O threads (`io/`), the control
-//! thread with the cluster bus (`bus/`), the thread that follows a primary (`follow/`), the one
-//! that makes snapshots for replicas (`snapshots/`), the one that removes keys whose time has come
-//! (`expire.rs`) the one for commands that may block (`deferred.rs`) and, if wanted, the one that
-//! answers for monitoring (`monitoring/`), and waits until it is asked to stop.
+//! How it works: [`run`] reads the configuration, starts the threads, and waits until it is asked
+//! to stop. The threads serve clients (`io/`), drive the cluster bus (`bus/`), receive a primary's
+//! log (`replication/`), write snapshots and files (`persistence/`), expire keys and run commands
+//! that may block (`background/`), and serve metrics (`monitoring/`).
 //!
 //! Deliberately not here: what commands do (`engine`), what the cluster decides (`cluster`), how
 //! PSYNC goes (`replication`). This crate carries out what these ask for.

@@ -72,7 +72,7 @@ impl Simulation {
         self.traffic.bytes += bytes.len() as u64;
         let far = 1 - side;
         let peer = self.net.connections[&number].ends[far].host;
-        if self.net.connections[&number].untold == Some(far) {
+        if self.net.connections[&number].unnotified == Some(far) {
             // This end was reset and may have lost a packet. TCP delivers nothing behind a gap.
             return;
         }
@@ -82,7 +82,7 @@ impl Simulation {
             }
             return;
         }
-        match self.net.connections[&number].untold {
+        match self.net.connections[&number].unnotified {
             // The other end is gone: its system says so, if it can.
             Some(_) if self.net.is_open(host, peer) => {
                 self.net.remove(number);
@@ -105,7 +105,7 @@ impl Simulation {
     /// other end sees silence.
     fn reset_end(&mut self, number: u64, side: usize) {
         let Some(connection) = self.net.connections.get_mut(&number) else { return };
-        connection.untold = Some(1 - side);
+        connection.unnotified = Some(1 - side);
         let (end, at) = (connection.ends[side], connection.last_arrival[side].max(self.now + 1));
         let event = Event::LinkDown { link: end.link, reason: LinkDownReason::Reset };
         self.schedule(at, end.host, end.generation, Happening::Event(event));
@@ -137,7 +137,7 @@ impl Simulation {
         let at = connection.last_arrival[1 - side];
         if self.net.is_cut(near.host, far.host) || self.net.is_refused(near.host, far.host) {
             if let Some(connection) = self.net.connections.get_mut(&number) {
-                connection.untold = Some(1 - side);
+                connection.unnotified = Some(1 - side);
             }
             return;
         }
@@ -222,7 +222,7 @@ impl Simulation {
                 self.transmit(number, far, bytes);
             }
         }
-        if let Some(far) = self.net.connections.get(&number).and_then(|c| c.untold) {
+        if let Some(far) = self.net.connections.get(&number).and_then(|c| c.unnotified) {
             self.hang_up(number, 1 - far, LinkDownReason::Reset);
         }
     }

@@ -68,8 +68,8 @@ pub(crate) struct Connection {
     pub(crate) last_arrival: [u64; 2],
     /// Packets that wait for a partition to end, by the end they go to.
     pub(crate) stalled: [VecDeque<Arc<[u8]>>; 2],
-    /// This end lives on although the other has gone: it could not be told.
-    pub(crate) untold: Option<usize>,
+    /// This end lives on although the other has gone: it could not be notified.
+    pub(crate) unnotified: Option<usize>,
 }
 
 /// The network between the hosts.
@@ -125,7 +125,7 @@ impl Network {
             ends: [opener, acceptor],
             last_arrival: [0; 2],
             stalled: [VecDeque::new(), VecDeque::new()],
-            untold: None,
+            unnotified: None,
         };
         self.connections.insert(number, connection);
         number

@@ -63,6 +63,6 @@ impl Drop for Outside {
 #[track_caller]
 pub fn assert_unlocked(what: &str) {
     #[cfg(debug_assertions)]
-    assert_eq!(HELD.get(), 0, "{what} can block, and this thread is in the world");
+    assert_eq!(HELD.get(), 0, "{what} can block, and this thread holds the global lock");
     let _ = what;
 }

@@ -59,7 +59,7 @@ impl std::fmt::Debug for Busy {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.as_slot() {
             Some(slot) => slot.fmt(f),
-            None => f.write_str("World"),
+            None => f.write_str("Global"),
         }
     }
 }

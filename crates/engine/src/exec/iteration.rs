@@ -37,7 +37,7 @@ pub struct Hooks<'a> {
 
 impl std::fmt::Debug for Hooks<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Beside").field("stopwatch", self.stopwatch).finish_non_exhaustive()
+        f.debug_struct("Hooks").field("stopwatch", self.stopwatch).finish_non_exhaustive()
     }
 }
 

@@ -27,7 +27,7 @@ word_set! {
         16 NO_ASYNC_LOADING "no_async_loading", "Not allowed during a load beside the old data.";
         17 NO_MULTI "no_multi", "Not allowed in a transaction.";
         18 ALLOW_BUSY "allow_busy", "Allowed while a script is busy.";
-        19 EXCLUSIVE "", "Runs with the world to itself. Not shown.";
+        19 EXCLUSIVE "", "Runs under the exclusive global lock. Not shown.";
         20 YIELDS "", "May run for long, and lets its thread's other clients run. Not shown.";
         21 SAYS_HEALTH "", "Its answer says that the server is well. Not shown.";
         22 IN_PUBSUB "", "Allowed to a RESP2 client with subscriptions. Not shown.";

@@ -29,23 +29,23 @@ pub(super) struct Deletion<'s> {
     /// The failed imports that end with it.
     pub(super) imports: Vec<Arc<SlotMigration>>,
     /// The slots that replicas have not been notified of.
-    untold: VecDeque<Slot>,
+    pending: VecDeque<Slot>,
     /// The slots that replicas have been notified of, and that still have their keys here.
     propagated: Vec<Slot>,
-    /// The count of snapshots before the first of these was told.
+    /// The count of snapshots before the first of these was propagated.
     snapshots: u32,
 }
 
 impl<'s> Deletion<'s> {
     /// A deletion without slots, for the calling thread.
     pub(super) fn new(server: &'s Server, thread: usize) -> Deletion<'s> {
-        let (imports, untold, propagated) = Default::default();
+        let (imports, pending, propagated) = Default::default();
         Deletion {
             server,
             thread,
             slots: SlotSet::EMPTY,
             imports,
-            untold,
+            pending,
             propagated,
             snapshots: 0,
         }
@@ -53,34 +53,34 @@ impl<'s> Deletion<'s> {
 
     pub(super) fn add(&mut self, slots: &SlotSet) {
         let keyspace = &self.server.engine.keyspace;
-        let waiting: SlotSet = self.untold.iter().copied().collect();
-        let before = self.untold.len();
+        let waiting: SlotSet = self.pending.iter().copied().collect();
+        let before = self.pending.len();
         for slot in slots.iter() {
             self.slots.insert(slot);
             if !waiting.contains(slot) && keyspace.peek_len(slot) > 0 {
-                self.untold.push_back(slot);
+                self.pending.push_back(slot);
             }
         }
         // Caches cannot wait for the deletion: the new owner already takes writes.
-        self.server.engine.invalidate_moved(self.thread, slots, self.untold.len() > before);
-        if let Some(first) = self.untold.get(before) {
-            let more = self.untold.len() - before - 1;
+        self.server.engine.invalidate_moved(self.thread, slots, self.pending.len() > before);
+        if let Some(first) = self.pending.get(before) {
+            let more = self.pending.len() - before - 1;
             tracing::info!("Deleting keys in dirty slot {first} and {more} more: not served here");
         }
     }
 
     /// About how many keys are left.
     pub(super) fn keys(&self) -> usize {
-        self.untold.iter().map(|slot| self.server.engine.keyspace.peek_len(*slot)).sum()
+        self.pending.iter().map(|slot| self.server.engine.keyspace.peek_len(*slot)).sum()
     }
 
     pub(super) fn is_done(&self) -> bool {
-        self.untold.is_empty()
+        self.pending.is_empty()
     }
 
     /// Deletes a little.
     pub(super) fn step(&mut self) {
-        let Some(slot) = self.untold.pop_front() else { return };
+        let Some(slot) = self.pending.pop_front() else { return };
         let engine = &self.server.engine;
         if self.propagated.is_empty() {
             self.snapshots = engine.keyspace.snapshots_begun();
@@ -89,7 +89,7 @@ impl<'s> Deletion<'s> {
         let databases = engine.keyspace.enter(self.thread).lock(slot).databases();
         (0..databases).for_each(|db| self.propagate_deletion(slot, db));
         self.propagated.push(slot);
-        if self.propagated.len() == SLOTS_AT_ONCE || self.untold.is_empty() {
+        if self.propagated.len() == SLOTS_AT_ONCE || self.pending.is_empty() {
             self.flush();
         }
     }
@@ -112,7 +112,7 @@ impl<'s> Deletion<'s> {
         let (mut global, mut flushed) = (engine.keyspace.enter_exclusive(), Flushed::default());
         if engine.keyspace.snapshots_begun() != self.snapshots {
             // A new snapshot has the keys, and its reader has missed their deletion.
-            self.propagated.drain(..).for_each(|slot| self.untold.push_front(slot));
+            self.propagated.drain(..).for_each(|slot| self.pending.push_front(slot));
             return;
         }
         self.propagated.drain(..).for_each(|slot| global.flush_slot(slot, None, &mut flushed));

@@ -2,7 +2,7 @@
 //!
 //! [`ClusterHandle`] is shared with the other threads: CLUSTER commands run on the core under its
 //! mutex, on the I/O thread that they come in on. The core's effects go, in order, to the control
-//! thread (`control.rs`), which alone writes nodes.conf and owns the links (`link.rs`). A command
+//! thread (`control/`), which alone writes nodes.conf and owns the links (`link.rs`). A command
 //! whose effects must be carried out before its reply parks its client until then.
 
 mod apply;

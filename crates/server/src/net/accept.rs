@@ -135,7 +135,7 @@ fn bind_addresses(text: &str) -> Result<Vec<IpAddr>> {
 pub(crate) enum Neighbours {
     /// There are to be none.
     None,
-    /// This server's own sockets, which the new one replaces (`doors.rs`).
+    /// This server's own sockets, which the new one replaces (`listeners.rs`).
     Own,
 }
 

@@ -5,7 +5,7 @@
 //! [`ClientSocket::send`] has taken may wait here, encrypted: [`ClientSocket::finish`] sends them.
 //!
 //! Not here: what is read and written (`io/input.rs`, `io/output.rs`, `sender.rs`), listening
-//! (`accept.rs`), links of the cluster bus (`bus/link.rs`) and to a primary (`follow/link.rs`).
+//! (`accept.rs`), links of the cluster bus (`bus/link.rs`) and to a primary (`replication/`).
 
 use rustix::buffer::Buffer;
 use rustix::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
