@@ -10,6 +10,16 @@ use crate::{Args, Session};
 const NAME_MAX: usize = 64;
 const ERROR_MAX: usize = 256;
 
+/// Words of the errors that no state of the data can cause.
+const UNKNOWN: &[&str] = &[
+    "err unknown",
+    "err unsupported",
+    "syntax error",
+    "wrong number of arg",
+    "bad data format",
+    "payload version",
+];
+
 /// A command of another server that has failed here.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the command '{command}' fails here: {error}")]
@@ -25,8 +35,10 @@ pub struct NotApplied {
 /// Why a command has failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cause {
-    /// This server does not know the command, or one of its options.
+    /// This server does not know the command, its option, or the type of its value.
     Unknown,
+    /// This server has fewer databases than the other.
+    Database,
     /// The data or the configuration is not what the command needs.
     State,
     /// The failure leaves the data as it is on the other server. The command changes none, or it
@@ -41,6 +53,12 @@ impl NotApplied {
         reply.strip_prefix(b"-").map(|error| NotApplied::of_error(args, error))
     }
 
+    /// Whether the commands behind it keep their meaning without it. Behind a failed SELECT they
+    /// would change another database.
+    pub fn can_be_skipped(&self) -> bool {
+        !self.command.eq_ignore_ascii_case("select")
+    }
+
     #[cold]
     fn of_error(args: Args<'_>, error: &[u8]) -> NotApplied {
         let error = String::from_utf8_lossy(&error[..error.len().min(ERROR_MAX)]);
@@ -52,10 +70,12 @@ impl NotApplied {
         let is_message = ["publish", "spublish"].iter().any(|name| args.is(0, name));
         let cause = if is_message || tessera_log::is_for_nodes(&args.to_vec()) {
             Cause::Harmless
-        } else if says(&["err unknown", "syntax error", "wrong number of arg", "err unsupported"]) {
+        } else if says(UNKNOWN) {
             Cause::Unknown
         } else if is_script && !says(&["noscript", "function not found"]) {
             Cause::Harmless
+        } else if says(&["db index is out of range"]) {
+            Cause::Database
         } else {
             Cause::State
         };

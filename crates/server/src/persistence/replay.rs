@@ -231,6 +231,7 @@ impl<'a> Replay<'a> {
     fn judge(&mut self, at: u64, failure: NotApplied) -> Result<(), Fault> {
         let is_tolerated = match failure.cause {
             Cause::Harmless => true,
+            _ if !failure.can_be_skipped() => false,
             // Clients had written to this replica, so the command has failed before too.
             Cause::State if self.server.engine.keys.replica.has_own_changes() => true,
             // Bases of version 0.1.0 set a stream's counters twice, and the first time may fail.
@@ -255,6 +256,11 @@ pub(super) fn explain(at: u64, failure: &NotApplied) -> String {
         true => format!("Unknown command '{}' reading the append only file", failure.command),
         false => format!("Error reading the append only file: {failure}"),
     };
+    if !failure.can_be_skipped() {
+        return format!(
+            "{what}, at byte {at}. Raise 'databases', or 'cluster-databases' in a cluster"
+        );
+    }
     format!(
         "{what}, at byte {at}. You can: 1) Start the server that has written the file, delete \
          keys of types that Tessera lacks, and run BGREWRITEAOF. 2) Make a backup of the \

@@ -13,6 +13,8 @@ use tessera_persist::Disk;
 const OWN_PREFIX: &str = "temp-tessera-";
 /// The bytes of a snapshot among which its writer is named.
 const HEAD: u64 = 256;
+/// The highest process id of Linux. A higher number, such as a date, names somebody's copy.
+const PID_MAX: u32 = 1 << 22;
 
 /// The name of a snapshot that is being written. Tools look for the name that Redis gives it.
 pub(super) fn snapshot_name() -> String {
@@ -51,7 +53,7 @@ fn is_ours(disk: &OsDisk, name: &str) -> bool {
     let pid = name.strip_prefix("temp-").and_then(|name| name.strip_suffix(".rdb"));
     let names_us = |head: Vec<u8>| head.windows(WRITER.len()).any(|at| at == WRITER.as_bytes());
     name.starts_with(OWN_PREFIX)
-        || pid.is_some_and(|pid| pid.parse::<u32>().is_ok())
+        || pid.is_some_and(|pid| pid.parse().is_ok_and(|pid: u32| pid <= PID_MAX))
             && beginning(disk, name, HEAD).is_ok_and(names_us)
 }
 

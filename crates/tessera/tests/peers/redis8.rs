@@ -96,6 +96,53 @@ fn a_replica_halts_before_a_write_that_it_cannot_apply() {
 }
 
 #[test]
+fn a_value_of_an_unknown_type_halts_a_writable_replica_which_then_keeps_its_data() {
+    let Some(redis) = redis8_server() else { return };
+    let temp = tempfile::tempdir().expect("a directory");
+    let primary = Server::peer(&redis, temp.path(), &AT_ONCE);
+    let replica = Server::tessera(temp.path(), &["--replica-read-only", "no"]);
+    replica.follow(&primary);
+    replica.run_all(&["SET own 1"]);
+    let source = Server::peer(&redis, temp.path(), &[]);
+    source.run_all(&["ARSET array 0 x"]);
+    let Reply::Bulk(dump) = source.say("DUMP array") else { panic!("it has a payload") };
+
+    // When the command is known, and fails only as its transaction runs.
+    let mut wire = primary.wire();
+    wire.say("MULTI");
+    wire.say("SET a 1");
+    wire.ask(&[&b"RESTORE"[..], b"array", b"0", &dump]);
+    wire.say("EXEC");
+    replica.await_info("slave_priority", "0");
+
+    // Then ignoring errors starts no full resync, which would fail and leave it empty.
+    replica.run_all(&["CONFIG SET propagation-error-behavior ignore"]);
+    let fresh =
+        Server::tessera(temp.path(), &["--replicaof", "127.0.0.1", &primary.port.to_string()]);
+    eventually("another replica has tried twice", || {
+        let log = fresh.log_text();
+        if log.matches("Failed trying to load").count() >= 2 { Ok(()) } else { Err(log) }
+    });
+    assert_eq!(replica.say("GET own").text(), "1");
+}
+
+#[test]
+fn a_select_is_never_skipped() {
+    let Some(redis) = redis8_server() else { return };
+    let temp = tempfile::tempdir().expect("a directory");
+    let primary = Server::peer(&redis, temp.path(), &AT_ONCE);
+    let more = ["--databases", "4", "--propagation-error-behavior", "ignore"];
+    let replica = Server::tessera(temp.path(), &more);
+    replica.follow(&primary);
+    let mut wire = primary.wire();
+    for line in ["SET a zero", "WAIT 1 0", "SELECT 9", "SET a nine"] {
+        assert!(!wire.say(line).is_error(""), "{line}");
+    }
+    replica.await_info("slave_priority", "0");
+    assert_eq!(replica.say("GET a").text(), "zero");
+}
+
+#[test]
 fn a_replica_that_has_halted_stands_for_no_election() {
     let Some(redis) = redis8_server() else { return };
     let temp = tempfile::tempdir().expect("a directory");

@@ -39,6 +39,14 @@ fn a_file_that_cannot_be_applied_stops_the_start_unless_errors_are_ignored() {
         let port = crate::common::free_ports(1).to_string();
         let (status, said) = run_to_end(&["--port", &port, "--appendonly", "yes"], dir.path());
         assert!(!status.success() && said.contains(named) && said.contains(&place), "{said}");
+        if lines == ["SELECT 99"] {
+            // The writes behind it would change another database.
+            let ignoring = ["--appendonly", "yes", "--propagation-error-behavior", "ignore"];
+            let (status, said) =
+                run_to_end(&[&["--port", &port], &ignoring[..]].concat(), dir.path());
+            assert!(!status.success() && said.contains("Raise 'databases'"), "{said}");
+            continue;
+        }
         assert!(said.contains("propagation-error-behavior ignore"), "{said}");
 
         let path = dir.path().to_str().expect("it is text");
@@ -155,7 +163,10 @@ fn the_start_removes_only_what_an_ended_tessera_has_left() {
 
     // When it starts again after a crash, then only its own file goes.
     saving.kill();
+    let backup = saving.dir.join("temp-20240101.rdb");
+    std::fs::copy(&own, &backup).expect("there is room");
     saving.restart();
+    assert!(backup.exists());
     assert!(!own.exists() && others.iter().all(|name| saving.dir.join(name).exists()));
     saving.await_log("Removed the temporary file temp-");
 }

@@ -24,8 +24,8 @@ const PORTION: usize = 16 << 10;
 
 const UNDER_WAY: &str = "another snapshot is under way";
 const OLD_REPLICA: &str = "fields of hashes have a time to live, which a replica before Redis 7.4 \
-    or Valkey 9 cannot hold. Redis 7.4 does not tell its version: for such a replica set \
-    'rdb-save-version 12'";
+    or Valkey 9 cannot hold. Redis 7.4, and Redis 8 with 'repl-rdb-channel no', do not tell \
+    their version: for such a replica set 'rdb-save-version 12'";
 
 /// Tells sinks why they get no snapshot.
 fn refuse(sinks: Vec<Box<dyn Sink>>, for_files: &str, for_replicas: &str) -> Option<Job> {

@@ -6,10 +6,16 @@
 //! may be as unreadable here as its command, and the attempt would cost the replica its own.
 
 use super::Receiver;
+use crate::system::time;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
 use tessera_config::table::general::PropagationErrorBehavior as Behavior;
 use tessera_engine::{Cause, Engine, NotApplied};
+use tessera_slot::Millis;
+
+/// The waits between full resyncs that fail to load. The first retry comes at once.
+const RETRY_MIN_MS: u64 = 4_000;
+const RETRY_MAX_MS: u64 = 60_000;
 
 /// The fate of a command that has failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -33,6 +39,7 @@ impl Verdict {
     pub(super) fn of(failure: &NotApplied, engine: &Engine, config: &Config) -> Verdict {
         match failure.cause {
             Cause::Harmless => Verdict::Keep,
+            _ if !failure.can_be_skipped() => Verdict::Halt,
             // Clients have written to this replica. The file lacks their writes, and so the cause.
             Cause::State if engine.keys.replica.has_own_changes() => Verdict::Keep,
             _ if config.general.propagation_error_behavior == Behavior::Ignore => Verdict::Skip,
@@ -54,21 +61,36 @@ impl Receiver {
         state.incomplete |= is_partial;
         state.halted = Some(reason);
         drop(state);
+        self.can_skip = !is_partial && failure.can_be_skipped();
+        let other_way = match self.can_skip {
+            true => {
+                " With CONFIG SET propagation-error-behavior ignore it skips such commands, and \
+                 its data then differs."
+            }
+            false => "",
+        };
         tracing::error!(
             "This replica has stopped following its primary, and stands for no election. CLIENT \
              KILL TYPE master has it synchronise in full, which works if the primary holds only \
-             types that this server has. With CONFIG SET propagation-error-behavior ignore it \
-             skips such commands, and its data then differs."
+             types and databases that this server has.{other_way}"
         );
         self.is_halted = true;
         self.lost("one of its commands cannot be applied");
+    }
+
+    /// Puts off the next full resync after one whose data could not be loaded. It is likely to fail
+    /// too, and costs the primary a snapshot.
+    pub(super) fn back_off(&mut self) {
+        self.retry_at = Millis(time::monotonic().0 + self.retry_delay_ms);
+        self.retry_delay_ms = (self.retry_delay_ms * 2).clamp(RETRY_MIN_MS, RETRY_MAX_MS);
     }
 
     /// Follows again after a halt, if an operator has asked for that.
     pub(super) fn resume_if_asked(&mut self) {
         let is_killed = self.session.info.killed.swap(false, Relaxed);
         let behavior = self.server.engine.config().general.propagation_error_behavior;
-        if !is_killed && behavior != Behavior::Ignore {
+        let skips = self.can_skip && behavior == Behavior::Ignore;
+        if !is_killed && !skips {
             return;
         }
         let mut state = self.server.receiver.state.lock();

@@ -67,6 +67,11 @@ pub(crate) struct Receiver {
     pub(super) held_back: bool,
     /// A command of the primary has failed: no connection is made (`halt.rs`).
     pub(super) is_halted: bool,
+    /// It can go on behind that command without a full resync.
+    pub(super) can_skip: bool,
+    /// No connection is made before this time, and the wait after the next load that fails.
+    pub(super) retry_at: Millis,
+    pub(super) retry_delay_ms: u64,
     /// The last round of giving memory back that this thread took part in.
     purged: u64,
     /// When nearly all was applied that had come.
@@ -144,6 +149,9 @@ impl Receiver {
             is_loading: false,
             held_back: false,
             is_halted: false,
+            can_skip: false,
+            retry_at: Millis(0),
+            retry_delay_ms: 0,
             purged: 0,
             rate: Rate::default(),
             level_at: time::monotonic(),
@@ -191,9 +199,10 @@ impl Receiver {
         *config = link_config(&self.server, config.node_id, config.primary_id);
         self.server.purge.take_part(&mut self.purged);
         self.event(LinkEvent::Synced(self.server.persistence.aof.synced()), &[]);
+        let is_backing_off = self.socket.is_none() && time::monotonic() < self.retry_at;
         if self.is_halted {
             self.resume_if_asked();
-        } else {
+        } else if !is_backing_off {
             // Before the tick, which may make the next connection.
             if self.session.info.killed.swap(false, Relaxed) && self.is_connected() {
                 self.lost("closed by CLIENT KILL");
@@ -208,7 +217,7 @@ impl Receiver {
         }
         self.publish();
         let Some(socket) = &mut self.socket else {
-            let deadline = self.link.deadline().filter(|_| !self.is_halted);
+            let deadline = self.link.deadline().filter(|_| !self.is_halted && !is_backing_off);
             let wait = deadline.map_or(50, |at| at.since(time::monotonic())).min(50);
             let mut state = self.server.receiver.state.lock();
             if state.version == self.version && !state.quit {

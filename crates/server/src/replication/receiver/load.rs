@@ -346,12 +346,13 @@ impl Receiver {
     }
 
     /// Logs why a payload was not loaded. INFO shows it too, unless the transfer was cut off.
-    fn note_not_loaded(&self, why: String) {
+    fn note_not_loaded(&mut self, why: String) {
         tracing::warn!("Failed trying to load the PRIMARY synchronization DB: {why}");
         if self.is_wanted() && (self.payload_ended || self.is_connected()) {
             let why = why.replace(char::is_control, " ");
             self.server.receiver.state.lock().load_error =
                 Some(format!("its data cannot be loaded: {why}"));
+            self.back_off();
         }
     }
 
@@ -382,6 +383,7 @@ impl Receiver {
         }
         self.server.persistence.saves.note_replaced(&self.server);
         self.server.receiver.end_applying();
+        self.retry_delay_ms = 0;
         self.session.db = loaded.stream_db;
     }
 
