@@ -58,7 +58,8 @@ pub(crate) fn await_well(nodes: &[&Server]) {
         eventually("all know who serves what", || {
             let info = node.say("CLUSTER INFO").text();
             let is_so = field_of(&info, "cluster_state") == "ok"
-                && field_of(&info, "cluster_known_nodes") == nodes.len().to_string();
+                && field_of(&info, "cluster_known_nodes") == nodes.len().to_string()
+                && !node.say("CLUSTER NODES").text().contains("handshake");
             if is_so { Ok(()) } else { Err(format!("{}: {info}", node.port)) }
         });
     }
