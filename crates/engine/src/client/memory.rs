@@ -7,7 +7,6 @@
 
 use crate::Session;
 use crate::client::registry::{ClientInfo, ClientKind, Clients};
-use crate::exec::transaction::Watched;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
@@ -62,10 +61,10 @@ impl ClientInfo {
         matches!(self.kind(), ClientKind::Normal | ClientKind::PubSub) && !self.killed.load(Relaxed)
     }
 
-    /// The client watches one more key, of so many bytes.
-    pub(crate) fn note_watched(&self, key_bytes: usize) {
+    /// The client watches one more key, which takes so many bytes.
+    pub(crate) fn note_watched(&self, bytes: usize) {
         self.transaction.watching.fetch_add(1, Relaxed);
-        self.transaction.watching_bytes.fetch_add(size_of::<Watched>() + key_bytes, Relaxed);
+        self.transaction.watching_bytes.fetch_add(bytes, Relaxed);
     }
 
     /// The client watches nothing any more.

@@ -79,7 +79,7 @@ impl Db<'_, '_> {
         let guard = self.locks.guard(key.hash.slot());
         let before = Before::of(guard, &key, now);
         let version = guard.watch(key.db, &key.bytes);
-        session.info.note_watched(key.bytes.len());
+        session.info.note_watched(size_of::<(ReadyKey, Watched)>() + key.bytes.len());
         session.watched.insert(key, Watched { version, before });
     }
 
