@@ -470,6 +470,7 @@ pub fn deletion(lazy: bool) -> &'static [u8] {
 
 /// A helper for handlers: inserts where there is nothing, replaces where there is something. Gives
 /// the type of what there was.
+#[inline(always)]
 pub(crate) fn store(
     lookup: Lookup<'_, '_, '_>,
     value: tessera_store::NewValue<'_>,

@@ -60,8 +60,11 @@ pub(crate) const COMMANDS: &[Command] = &[
 ];
 
 /// Notifies of a string that was set in the place of a value of the type `old`.
-#[inline]
+#[inline(always)]
 pub(crate) fn notify_set(cx: &Cx<'_>, old: Option<Kind>, key: &[u8]) {
+    if cx.config.observe.notify_keyspace_events.is_empty() {
+        return;
+    }
     cx.notify_stored(key, old, Kind::String);
     cx.notify(EventClass::String, "set", key);
 }
