@@ -7,6 +7,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use tessera_admin::migration::{exports, imports, percent};
+use tessera_client::Reply;
 use tessera_slot::{Slot, SlotSet};
 
 use super::Manager;
@@ -15,6 +16,9 @@ use crate::console::session::Failure;
 
 /// How often a node is asked how far it is.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
+
+/// How long a source may take to learn of a new target.
+const JOINING: Duration = Duration::from_secs(5);
 
 /// How long a target may take to delete the keys of a failed move.
 const CLEANUP: Duration = Duration::from_secs(30);
@@ -86,13 +90,30 @@ pub(super) fn migrate(
         words.extend([range.start.to_string(), range.end.to_string()]);
     }
     words.extend(["NODE".to_owned(), id]);
-    cluster.nodes[source].ask(&words)?;
+    begin(&mut cluster.nodes[source], &words)?;
     await_end(&mut cluster.nodes[source], slots, on_progress)?;
     for slot in slots.iter() {
         cluster.nodes[source].slots.remove(slot);
         cluster.nodes[target].slots.insert(slot);
     }
     Ok(())
+}
+
+/// Sends the order. A target that has just joined is in CLUSTER NODES a tick before the source
+/// takes it as a target.
+fn begin(source: &mut Node, order: &[String]) -> Result<(), Failure> {
+    let deadline = Instant::now() + JOINING;
+    loop {
+        match source.session().ask(order)? {
+            Reply::Error(why)
+                if why.starts_with(b"ERR Unknown node") && Instant::now() < deadline =>
+            {
+                sleep(LOOK_EVERY);
+            }
+            Reply::Error(why) => return Err(source.refusal(&why)),
+            _ => return Ok(()),
+        }
+    }
 }
 
 fn stayed(why: &str) -> Result<(), Failure> {
