@@ -52,13 +52,16 @@ fn the_page_of_commands_is_up_to_date() {
 }
 
 /// The type and the description of each metric that a server with these options exports, by name.
-fn exported(options: &str) -> BTreeMap<String, (String, String)> {
+/// `last` is a metric that appears only when the server has taken its role.
+fn exported(options: &str, last: &str) -> BTreeMap<String, (String, String)> {
     let port = free_ports(1);
     let options = format!("--metrics-port {port} --slowlog-log-slower-than 0 {options}");
     let (_temp, server) = start(&options.split(' ').collect::<Vec<_>>());
     server.say("PING");
-    let text = eventually("the slow log has an entry", || match http::get(port, "/metrics") {
-        Ok((200, text)) if text.contains("redis_slowlog_last_id") => Ok(text),
+    let text = eventually("all metrics are there", || match http::get(port, "/metrics") {
+        Ok((200, text)) if text.contains("redis_slowlog_last_id") && text.contains(last) => {
+            Ok(text)
+        }
         other => Err(format!("{other:?}")),
     });
     let lines =
@@ -70,8 +73,12 @@ fn exported(options: &str) -> BTreeMap<String, (String, String)> {
 
 #[test]
 fn the_page_of_metrics_is_up_to_date() {
-    let mut others = exported("--cluster-enabled yes --cluster-slot-stats-enabled yes");
-    others.extend(exported(&format!("--replicaof 127.0.0.1 {}", free_ports(1))));
+    let mut others = exported(
+        "--cluster-enabled yes --cluster-slot-stats-enabled yes",
+        "redis_cluster_slot_keys",
+    );
+    others
+        .extend(exported(&format!("--replicaof 127.0.0.1 {}", free_ports(1)), "redis_slave_info"));
     let mut body =
         "INFO and `/metrics` read the same table. [operating.md](operating.md) says how \
                     to turn `/metrics`\non. \
