@@ -37,6 +37,7 @@ pub use client::registry::{
 pub use client::session::{ReplyMode, Session};
 pub use commands::{WITHOUT_AOF, reply_to_wait};
 pub use engine::{Engine, EngineOptions};
+pub use exec::apply::{Applied, Applier, ApplyHooks, Halt, StreamCommand};
 pub use exec::context::{Cx, Level, Outcome, Park, Promise};
 pub use exec::execute::Prepared;
 pub use exec::iteration::{Hooks, Iteration, Stopwatch};

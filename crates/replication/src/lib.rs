@@ -4,6 +4,7 @@
 //!   reconnect.
 //! - [`ReplicaSession`] is a primary's state for one replica: its announcements, the
 //!   progress of its resync, the offset that it has acknowledged.
+//! - [`Sender`] drives a session, and sends its replies, its payload and its [`LogStream`].
 //! - [`PingSchedule`] says when the stream wants a PING.
 //!
 //! Both machines take the time and an event and give effects; the driver carries the effects out
@@ -16,17 +17,21 @@
 
 mod link;
 mod ping;
+mod sender;
 mod session;
+mod stream;
 
 pub use link::{
     LinkConfig, LinkEffect, LinkEvent, LinkFault, LinkPhase, LinkStatus, Position, ReplicaLink,
     Transfer,
 };
 pub use ping::PingSchedule;
+pub use sender::{Payload, PayloadPiece, PayloadStart, Sender};
 pub use session::{
     Contents, Framing, ReplicaSession, SessionEffect, SessionEvent, SessionFault, SessionState,
     SessionStatus, Software, SyncPermission, TakeOverError,
 };
+pub use stream::{LogStream, Progress, SendError, Sent};
 
 /// The refusal of `REPLCONF primary-node-id` by a server that has another name.
 const WRONG_NODE: &str = "This server is not the node that you follow";

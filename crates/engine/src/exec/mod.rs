@@ -1,6 +1,7 @@
 //! A command's way from its request to its reply: the checks, the locks, the handler and the log.
 
 pub(crate) mod admission;
+pub(crate) mod apply;
 pub(crate) mod context;
 pub(crate) mod execute;
 pub(crate) mod http;

@@ -82,7 +82,7 @@ impl Engine {
 
     /// Whether a command of the stream of this replica's primary has to wait for the end of a
     /// pause: it is held back as those of clients are. EXEC counts as a write.
-    pub fn holds_primary_back(&self, args: Args<'_>, now: Millis) -> bool {
+    pub(crate) fn holds_primary_back(&self, args: Args<'_>, now: Millis) -> bool {
         if !self.mode().intersects(Mode::PAUSED) {
             return false;
         }

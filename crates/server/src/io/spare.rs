@@ -1,7 +1,7 @@
 //! The state that the connections of a thread share: its empty buffers, how much was sent, and
 //! which answers may leave.
 
-use crate::replication::stream::Sent;
+use tessera_replication::Sent;
 use tessera_slot::Offset;
 
 /// A buffer of so many bytes that a peer does not take is put by as it is, and is freed by another

@@ -20,23 +20,7 @@ use parking_lot::{Mutex, MutexGuard};
 use rustix::io::Errno;
 use std::sync::Arc;
 use tessera_engine::ClientInfo;
-use tessera_log::{LogReplaced, Reader};
-use tessera_replication::SessionFault;
-
-/// Why a replica's connection is to be closed.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum SendError {
-    #[error(transparent)]
-    Socket(#[from] Errno),
-    #[error(transparent)]
-    Log(#[from] LogReplaced),
-    #[error(transparent)]
-    Session(#[from] SessionFault),
-    #[error("the history has got another name")]
-    LogRenamed,
-    #[error("the snapshot failed")]
-    Snapshot,
-}
+use tessera_replication::{LogStream, Progress, Sent};
 
 /// Bytes that a thread sends of a stream that belongs to another one, so that its own clients need
 /// not wait.
@@ -56,85 +40,9 @@ pub(crate) struct Stream {
 
 /// A stream that its holder may send.
 pub(crate) struct StreamState {
-    reader: Reader,
+    pub(crate) log: LogStream,
     /// Others may send: nothing else is to go first.
     pub(crate) is_open: bool,
-    /// The socket took no more when it was last tried: its owner waits until it does.
-    is_full: bool,
-    /// The traffic sent since the owner last collected it for its counters.
-    sent: Sent,
-}
-
-/// Bytes sent to a replica, and in how many writes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Sent {
-    pub(crate) bytes: u64,
-    pub(crate) writes: u64,
-}
-
-impl Sent {
-    /// One more write has sent so many bytes.
-    pub(crate) fn add(&mut self, bytes: usize) {
-        self.bytes += bytes as u64;
-        self.writes += 1;
-    }
-
-    /// The combined result of two sends.
-    pub(crate) fn and(self, other: Sent) -> Sent {
-        Sent { bytes: self.bytes + other.bytes, writes: self.writes + other.writes }
-    }
-}
-
-/// How far sending came.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Progress {
-    /// All there is.
-    All,
-    /// The socket takes no more for now.
-    Full,
-    /// As much as was to be sent at most.
-    Enough,
-}
-
-impl StreamState {
-    /// Bytes that are not sent.
-    pub(crate) fn lag(&self) -> u64 {
-        self.reader.lag()
-    }
-
-    /// Sends what there is, up to `budget` bytes. `send` is the socket's: it gives how many bytes
-    /// it has taken, `None` for none for now.
-    ///
-    /// # Errors
-    /// Why the connection is to be closed.
-    pub(crate) fn send(
-        &mut self,
-        mut send: impl FnMut(&[u8]) -> Result<Option<usize>, Errno>,
-        mut budget: usize,
-    ) -> Result<Progress, SendError> {
-        let progress = loop {
-            let found = self.reader.peek()?.len();
-            if found == 0 {
-                break Progress::All;
-            }
-            if self.reader.is_renamed() {
-                // The replica would count this to the old replication log, and could not resume.
-                return Err(SendError::LogRenamed);
-            }
-            let bytes = &self.reader.peek()?[..found];
-            if budget == 0 {
-                break Progress::Enough;
-            }
-            let bytes = &bytes[..bytes.len().min(budget)];
-            let sent = send(bytes)?;
-            let Some(count) = sent else { break Progress::Full };
-            budget -= count;
-            self.sent.add(count);
-            self.reader.advance(count);
-        };
-        self.is_full = progress == Progress::Full;
-        Ok(progress)
-    }
 }
 
 impl Stream {
@@ -148,12 +56,12 @@ impl Stream {
 
     /// Bytes that are not sent.
     pub(crate) fn lag(&self) -> u64 {
-        self.state.lock().lag()
+        self.state.lock().log.lag()
     }
 
     /// The traffic sent since the last call.
     pub(crate) fn take_sent(&self) -> Sent {
-        std::mem::take(&mut self.state.lock().sent)
+        self.state.lock().log.take_sent()
     }
 
     /// Sends the stream for its owner. False: the owner has to see to it.
@@ -164,12 +72,13 @@ impl Stream {
         let Some(socket) = &self.socket else { return false };
         // The thread that has it locked may have looked at the log's end before it was moved.
         let Some(mut state) = self.state.try_lock() else { return false };
-        if state.is_full {
+        if state.log.is_full() {
             // Its owner is told by the socket.
             return true;
         }
         // An error is met by the owner too, who closes the connection.
-        state.is_open && matches!(state.send(|bytes| socket.send(bytes), HELP), Ok(Progress::All))
+        state.is_open
+            && matches!(state.log.send(|bytes| socket.send(bytes), HELP), Ok(Progress::All))
     }
 }
 
@@ -187,15 +96,10 @@ impl Streams {
         client: Arc<ClientInfo>,
         thread: usize,
         socket: &ClientSocket,
-        reader: Reader,
+        log: LogStream,
     ) -> Result<Arc<Stream>, Errno> {
         let socket = socket.share()?;
-        let state = Mutex::new(StreamState {
-            reader,
-            is_open: false,
-            is_full: false,
-            sent: Sent::default(),
-        });
+        let state = Mutex::new(StreamState { log, is_open: false });
         let stream = Arc::new(Stream { client, thread, socket, state });
         self.0.rcu(|streams| {
             let mut streams = Vec::clone(streams);
@@ -248,8 +152,9 @@ mod tests {
         let streams = Streams::default();
         let near = ClientSocket::from(OwnedFd::from(near));
         let client = ClientInfo::new(7, String::new(), String::new(), -1, 0, 0);
-        let stream =
-            streams.add(Arc::new(client), 0, &near, reader).expect("there are descriptors");
+        let stream = streams
+            .add(Arc::new(client), 0, &near, LogStream::new(reader))
+            .expect("there are descriptors");
         (log, streams, stream, far)
     }
 
@@ -311,7 +216,7 @@ mod tests {
         let (fill, _other) = UnixStream::pair().expect("two sockets");
         let mut held = stream.hold();
         let mut fill = ClientSocket::from(OwnedFd::from(fill));
-        while held.send(|bytes| fill.send(bytes), usize::MAX) == Ok(Progress::All) {
+        while held.log.send(|bytes| fill.send(bytes), usize::MAX) == Ok(Progress::All) {
             log.append_control(&["PING", &big]);
         }
         held.is_open = true;
@@ -339,7 +244,7 @@ mod tests {
                             let mut held = stream.hold();
                             let socket = stream.socket.as_ref().expect("it is not encrypted");
                             let mut send = |bytes: &[u8]| socket.send(bytes);
-                            while held.send(&mut send, usize::MAX) == Ok(Progress::Full) {
+                            while held.log.send(&mut send, usize::MAX) == Ok(Progress::Full) {
                                 std::thread::yield_now();
                             }
                             held.is_open = true;

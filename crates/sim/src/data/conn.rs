@@ -3,6 +3,7 @@
 //! The peer is a client or a replica; what makes it a replica is its [`ReplicaSender`]. Replicas
 //! are sent the stream before the client gets its reply, as in the server.
 
+use super::digest::Touched;
 use super::node::Node;
 use super::sender::ReplicaSender;
 use super::{Bug, Ctx, Output};
@@ -41,7 +42,7 @@ impl Conn {
     }
 
     pub(crate) fn is_replica(&self) -> bool {
-        self.sender.as_ref().is_some_and(ReplicaSender::is_replica)
+        self.sender.as_ref().is_some_and(|sender| sender.session.state().name().is_some())
     }
 }
 
@@ -177,9 +178,9 @@ impl Node {
             let mut global = Some(engine.keyspace.enter(0));
             engine.execute(&mut global, iteration, &mut conn.session, prepared, args, reply)
         });
-        if is_write {
-            self.digest.look_after(&engine.keyspace, args);
-        }
+        let mut touched = Touched::default();
+        touched.note(&prepared, args);
+        self.digest.look_after(&engine.keyspace, touched);
         if args.is(0, "flushall") && outcome == Outcome::Next {
             ctx.oracle.flushed(ctx.me);
         }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use tessera_engine::Args;
+use tessera_engine::{Args, Flags, Prepared};
 use tessera_slot::Slot;
 use tessera_store::{Keyspace, StringRef};
 
@@ -19,6 +19,23 @@ pub(crate) fn value_of(keyspace: &Keyspace, key: &[u8]) -> Option<Vec<u8>> {
         StringRef::Integer(number) => number.to_string().into_bytes(),
         StringRef::Bytes(bytes) => bytes.to_vec(),
     })
+}
+
+/// The keys that commands may have changed.
+#[derive(Debug, Default)]
+pub(crate) struct Touched {
+    keys: Vec<Vec<u8>>,
+    is_all: bool,
+}
+
+impl Touched {
+    /// A command has run, or is queued. The simulated clients' writes have one key, which is first.
+    pub(crate) fn note(&mut self, prepared: &Prepared, args: Args<'_>) {
+        if prepared.command.is_some_and(|command| command.flags.contains(Flags::WRITE)) {
+            self.is_all |= args.is(0, "flushall");
+            self.keys.extend(args.get(1).map(<[u8]>::to_vec));
+        }
+    }
 }
 
 /// The sum over all keys of a hash of key and value.
@@ -43,11 +60,11 @@ impl Digest {
         self.sum ^= before.unwrap_or(0) ^ present.unwrap_or(0);
     }
 
-    /// A command that writes has run.
-    pub(crate) fn look_after(&mut self, keyspace: &Keyspace, command: Args<'_>) {
-        match command.get(1) {
-            Some(key) if !command.is(0, "flushall") => self.look_at(keyspace, key),
-            _ => self.compute(keyspace),
+    /// Commands have run.
+    pub(crate) fn look_after(&mut self, keyspace: &Keyspace, touched: Touched) {
+        match touched.is_all {
+            true => self.compute(keyspace),
+            false => touched.keys.iter().for_each(|key| self.look_at(keyspace, key)),
         }
     }
 

@@ -1,23 +1,20 @@
 //! Following a primary: the driver of [`ReplicaLink`].
 //!
-//! The stream is applied through the engine, as the client that may write on a replica, and
-//! appended to the node's own log byte by byte. A payload is loaded by `tessera_dataset::load`,
+//! The engine's [`Applier`] applies the stream, as in the server.
+//! A payload is loaded by `tessera_dataset::load`,
 //! but only when it has come whole, for there is no thread that could wait for its rest. Until then
 //! the node has no data, and says so, as the server does.
-//!
-//! Deliberately not here: transactions in the stream (no simulated client uses MULTI).
 
-use super::conn::LIMITS;
+use super::digest::Touched;
 use super::node::Node;
 use super::{Bug, Ctx, Output};
 use crate::net::HostId;
 use std::sync::Arc;
 use tessera_cluster::{Event, LinkId};
 use tessera_dataset::{LoadOptions, Target};
-use tessera_engine::{Args, ClientInfo, ClientKind, Flags, Mode, Session};
+use tessera_engine::{Applier, ApplyHooks, ClientInfo, ClientKind, Mode, Session, StreamCommand};
 use tessera_log::ReplId;
 use tessera_replication::{LinkConfig, LinkEffect, LinkEvent, LinkPhase, Position, ReplicaLink};
-use tessera_resp::{Reply, RequestParser, Step};
 use tessera_slot::{Millis, Offset};
 
 /// The replica's side of replication.
@@ -28,9 +25,7 @@ pub(crate) struct Receiver {
     session: Session,
     /// The connection, made or being made.
     socket: Option<LinkId>,
-    /// Stream bytes that are no whole command yet.
-    unparsed: Vec<u8>,
-    parser: RequestParser,
+    applier: Applier,
     /// The payload, as far as it has come, and whether it is whole.
     payload: Vec<u8>,
     payload_ended: bool,
@@ -64,8 +59,7 @@ impl Receiver {
             link: ReplicaLink::new(config, position, now),
             session,
             socket: None,
-            unparsed: Vec::new(),
-            parser: RequestParser::new(),
+            applier: Applier::default(),
             payload: Vec::new(),
             payload_ended: false,
             loading: None,
@@ -83,8 +77,28 @@ impl Receiver {
 
     fn drop_connection(&mut self) {
         self.socket = None;
-        self.unparsed.clear();
-        self.parser = RequestParser::new();
+        self.applier = Applier::default();
+    }
+}
+
+/// The observations of one round of applying.
+#[derive(Default)]
+struct Seen {
+    touched: Touched,
+    complaints: Vec<String>,
+}
+
+impl ApplyHooks for Seen {
+    fn before(&mut self, _: &Session, _: &StreamCommand<'_>) {}
+
+    fn after(&mut self, _: &mut Session, command: &StreamCommand<'_>) {
+        self.touched.note(&command.prepared, command.args);
+    }
+
+    fn pause(&mut self) {}
+
+    fn complain(&mut self, complaint: &str) {
+        self.complaints.push(complaint.to_owned());
     }
 }
 
@@ -175,7 +189,7 @@ impl Node {
                 }
                 self.note_moment(ctx);
             }
-            LinkEffect::Stream(range) => receiver.unparsed.extend_from_slice(&received[range]),
+            LinkEffect::Stream(range) => receiver.applier.receive(&received[range]),
             LinkEffect::Close(_) => {
                 if let Some(link) = receiver.socket {
                     ctx.out.push(Output::Close { link });
@@ -248,71 +262,26 @@ impl Node {
         self.link_event(LinkEvent::Loaded, &[], ctx);
     }
 
-    /// Runs the whole commands that have come, appends them to the log as they are, and reports how
-    /// far the replication log is applied.
+    /// Runs the whole commands that have come, and reports how far the replication log is applied.
     fn apply(&mut self, ctx: &mut Ctx<'_>) {
         let Some(receiver) = &mut self.receiver else { return };
         let is_deaf = ctx.bug == Some(Bug::TakesNoStream);
-        if receiver.is_loading() || receiver.unparsed.is_empty() || is_deaf {
+        if receiver.is_loading() || receiver.applier.waiting() == 0 || is_deaf {
             return;
         }
-        let mut input = std::mem::take(&mut receiver.unparsed);
-        let (mut done, mut ack_requested) = (0, false);
-        while let Some(receiver) = &mut self.receiver {
-            let mut spans = Vec::new();
-            let step = receiver.parser.next(&mut input[done..], LIMITS, &mut spans);
-            let len = match step {
-                Ok(Step::Command { len, .. }) => len,
-                Ok(Step::Incomplete { .. }) => break,
-                Err(error) => {
-                    ctx.oracle.failed_here(ctx.me, &error.to_string(), ctx.at);
-                    break;
-                }
-            };
-            let raw = &input[done..done + len];
-            let args = Args::new(raw, &spans);
-            ack_requested |= args.is(0, "replconf") && args.is(1, "getack");
-            self.apply_one(args, ctx);
-            if let Some(receiver) = &self.receiver {
-                self.engine.log.append_raw(receiver.session.db as u32, raw);
-            }
-            self.note_moment(ctx);
-            done += len;
+        let (engine, mut seen) = (&self.engine, Seen::default());
+        let applied =
+            receiver.applier.apply(engine, &mut receiver.session, (0, ctx.now.unix), &mut seen);
+        seen.complaints.iter().for_each(|text| ctx.oracle.failed_here(ctx.me, text, ctx.at));
+        if ctx.bug == Some(Bug::LosesKeys) && ctx.rng.one_in(50) {
+            self.flush();
         }
-        input.drain(..done);
-        if let Some(receiver) = &mut self.receiver {
-            receiver.unparsed = input;
-        }
+        self.digest.look_after(&self.engine.keyspace, seen.touched);
+        self.note_moment(ctx);
         let offset = self.engine.log.offset();
         self.link_event(LinkEvent::Applied { offset, fsynced: None }, &[], ctx);
-        if ack_requested {
+        if applied.ack_requested {
             self.request_ack(ctx);
-        }
-    }
-
-    fn apply_one(&mut self, args: Args<'_>, ctx: &mut Ctx<'_>) {
-        if args.is_empty() || args.is(0, "replconf") || args.is(0, "ping") {
-            return;
-        }
-        let engine = Arc::clone(&self.engine);
-        let Some(mut receiver) = self.receiver.take() else { return };
-        let prepared = engine.prepare_replicated(args);
-        let is_write = prepared.command.is_some_and(|command| command.flags.contains(Flags::WRITE));
-        if !(is_write && ctx.bug == Some(Bug::SkipsCommands) && ctx.rng.one_in(50)) {
-            let mut reply = Reply::default();
-            self.with_iteration(ctx.now.unix, |iteration| {
-                let mut global = Some(engine.keyspace.enter(0));
-                let session = &mut receiver.session;
-                engine.execute(&mut global, iteration, session, prepared, args, &mut reply);
-            });
-            if reply.buf.first() == Some(&b'-') {
-                let text = String::from_utf8_lossy(&reply.buf).into_owned();
-                ctx.oracle.failed_here(ctx.me, &text, ctx.at);
-            }
-        }
-        self.receiver = Some(receiver);
-        if is_write {
-            self.digest.look_after(&engine.keyspace, args);
         }
     }
 

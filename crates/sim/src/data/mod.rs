@@ -55,8 +55,8 @@ const TICK: u64 = 20;
 pub enum Bug {
     /// WAIT is answered before replicas have acknowledged.
     WaitsForNobody,
-    /// A replica passes over some commands.
-    SkipsCommands,
+    /// A replica drops its keys now and then.
+    LosesKeys,
     /// A promoted replica goes on under its primary's replication id.
     KeepsReplicationId,
     /// A primary goes on serving when the core says that the cluster is down, or that it was

@@ -15,7 +15,7 @@ use super::digest::Digest;
 use super::host::SimHost;
 use super::link::Receiver;
 use super::slots::Export;
-use super::sync::Job;
+use super::sync::{Job, Pipe};
 use super::{Bug, Ctx, DataOptions, Output};
 use crate::net::{DATA_LINKS, HostId};
 use crate::rng::Rng;
@@ -43,7 +43,7 @@ pub(crate) struct Node {
     pub(crate) receiver: Option<Receiver>,
     /// The snapshot under way, and the replicas that wait for the next one.
     pub(crate) job: Option<Job>,
-    pub(crate) waiting: Vec<LinkId>,
+    pub(crate) waiting: Vec<Arc<Pipe>>,
     /// The slots that leave this node as a whole.
     pub(crate) exports: Vec<Export>,
     /// A full synchronisation has begun to replace the data, and has not ended well.

@@ -1,59 +1,24 @@
-//! The primary's side of a replica's connection: the driver of [`ReplicaSession`].
+//! The primary's side of a replica's connection: the driver of [`Sender`].
 //!
 //! A socket takes a limited number of bytes while the network is cut. Then the stream waits in the
 //! log, and a replica that is too far behind is disconnected (`client-output-buffer-limit`).
 
 use super::node::Node;
+use super::sync::Pipe;
 use super::{Bug, Ctx, Output};
+use std::convert::Infallible;
+use std::sync::Arc;
 use tessera_cluster::LinkId;
 use tessera_engine::Args;
-use tessera_log::Reader;
-use tessera_replication::{Framing, ReplicaSession, SessionEffect, SessionEvent, SyncPermission};
-use tessera_slot::Millis;
+use tessera_replication::{ReplicaSession, Sender, SessionEffect, SessionEvent, SyncPermission};
 
 /// Bytes that a socket takes while nothing of them arrives.
 const SOCKET: usize = 4 << 10;
 /// Bytes that are kept for a replica at most.
 const OUTPUT_LIMIT: u64 = 256 << 10;
 
-/// The data that is sent to the replica next.
-pub(crate) enum Stage {
-    /// Nothing but replies.
-    Talk,
-    /// The snapshot has been asked for.
-    Wanted,
-    /// The payload is being sent; these bytes of it are ready.
-    Payload { ready: Vec<u8>, is_whole: bool, reader: Reader },
-    /// The payload is out, its acknowledgement is awaited; or the stream may go on from here.
-    Loaded(Reader),
-    /// The stream.
-    Stream(Reader),
-}
-
 /// The sender of one replica's snapshot and stream.
-pub(crate) struct ReplicaSender {
-    pub(crate) session: ReplicaSession,
-    pub(crate) stage: Stage,
-    outbox: Vec<u8>,
-}
-
-impl ReplicaSender {
-    fn new(now: Millis, timeout_ms: u64) -> ReplicaSender {
-        let session = ReplicaSession::new(now, timeout_ms);
-        ReplicaSender { session, stage: Stage::Talk, outbox: Vec::new() }
-    }
-
-    pub(crate) fn is_replica(&self) -> bool {
-        self.session.state().name().is_some()
-    }
-
-    fn start_stream(&mut self) {
-        self.stage = match std::mem::replace(&mut self.stage, Stage::Talk) {
-            Stage::Loaded(reader) => Stage::Stream(reader),
-            stage => stage,
-        };
-    }
-}
+pub(crate) type ReplicaSender = Sender<Pipe>;
 
 impl Node {
     /// Runs REPLCONF, PSYNC or SYNC.
@@ -61,7 +26,7 @@ impl Node {
         let permission = self.permission(ctx);
         let timeout = self.options.repl_timeout;
         let Some(conn) = self.conns.get_mut(&link) else { return };
-        conn.sender.get_or_insert_with(|| ReplicaSender::new(ctx.now.mono, timeout));
+        conn.sender.get_or_insert_with(|| Sender::new(ReplicaSession::new(ctx.now.mono, timeout)));
         let words: Vec<&[u8]> = args.from(1).collect();
         let event = if args.is(0, "replconf") {
             SessionEvent::Replconf(&words)
@@ -85,56 +50,43 @@ impl Node {
         self.session_event(link, SessionEvent::Newline, ctx);
     }
 
-    /// Hands an event to a replica's session and carries out what it wants.
-    pub(crate) fn session_event(
-        &mut self,
-        link: LinkId,
-        event: SessionEvent<'_>,
-        ctx: &mut Ctx<'_>,
-    ) {
-        let Some(sender) = self.conns.get_mut(&link).and_then(|conn| conn.sender.as_mut()) else {
-            return;
-        };
-        let mut effects = Vec::new();
-        sender.session.handle(ctx.now.mono, event, &mut effects);
-        for effect in effects {
-            self.session_effect(link, effect, ctx);
-        }
-        self.note_acknowledged(link);
+    fn sender(&mut self, link: LinkId) -> Option<&mut ReplicaSender> {
+        self.conns.get_mut(&link)?.sender.as_mut()
     }
 
-    fn session_effect(&mut self, link: LinkId, effect: SessionEffect, ctx: &mut Ctx<'_>) {
-        let Some(sender) = self.conns.get_mut(&link).and_then(|conn| conn.sender.as_mut()) else {
-            return;
-        };
-        match effect {
-            SessionEffect::Send(bytes) => sender.outbox.extend_from_slice(&bytes),
-            SessionEffect::AckRequested => self.request_ack(ctx),
-            SessionEffect::TryResume { id, offset } => {
-                let mut id = id;
-                let own = self.engine.log.identity().id;
-                if ctx.bug == Some(Bug::ResumesAnyLog) {
-                    id = own;
+    /// Hands an event to a replica's session and carries out what it wants.
+    fn session_event(&mut self, link: LinkId, event: SessionEvent<'_>, ctx: &mut Ctx<'_>) {
+        let Some(sender) = self.sender(link) else { return };
+        let mut effects = Vec::new();
+        sender.handle(ctx.now.mono, event, &mut effects);
+        self.session_effects(link, effects, ctx);
+    }
+
+    fn session_effects(&mut self, link: LinkId, effects: Vec<SessionEffect>, ctx: &mut Ctx<'_>) {
+        for effect in effects {
+            let log = Arc::clone(&self.engine.log);
+            let Some(sender) = self.sender(link) else { return };
+            match effect {
+                SessionEffect::AckRequested => self.request_ack(ctx),
+                SessionEffect::TryResume { id, offset } => {
+                    let is_any = ctx.bug == Some(Bug::ResumesAnyLog);
+                    let (id, mut more) = (if is_any { log.identity().id } else { id }, Vec::new());
+                    let resumed = sender.resume(ctx.now.mono, &log, (id, offset), &mut more);
+                    ctx.oracle.counts.partial_syncs += u64::from(resumed.is_ok());
+                    self.session_effects(link, more, ctx);
                 }
-                let event = match self.engine.log.open_reader(&id, offset) {
-                    Ok(reader) => {
-                        ctx.oracle.counts.partial_syncs += 1;
-                        sender.stage = Stage::Loaded(reader);
-                        SessionEvent::Resumed(own)
-                    }
-                    Err(_) => SessionEvent::NotResumable,
-                };
-                self.session_event(link, event, ctx);
+                SessionEffect::StartFullSync { .. } => {
+                    ctx.oracle.counts.full_syncs += 1;
+                    let pipe = Arc::new(Pipe::default());
+                    sender.await_payload(Arc::clone(&pipe));
+                    self.waiting.push(pipe);
+                }
+                SessionEffect::Send(_) | SessionEffect::StartStream => {}
+                SessionEffect::TakeOver { .. } => unreachable!("no link here hands over"),
+                SessionEffect::Close(_) => self.close(link, ctx),
             }
-            SessionEffect::StartFullSync { .. } => {
-                ctx.oracle.counts.full_syncs += 1;
-                sender.stage = Stage::Wanted;
-                self.waiting.push(link);
-            }
-            SessionEffect::StartStream => sender.start_stream(),
-            SessionEffect::TakeOver { .. } => unreachable!("no link here hands over"),
-            SessionEffect::Close(_) => self.close(link, ctx),
         }
+        self.note_acknowledged(link);
     }
 
     /// Tells WAIT how far the replica is.
@@ -145,39 +97,13 @@ impl Node {
         }
     }
 
-    /// The snapshot of these replicas has begun, with a reader of the log for each.
-    pub(crate) fn snapshot_started(
-        &mut self,
-        link: LinkId,
-        reader: Reader,
-        id: tessera_log::ReplId,
-        ctx: &mut Ctx<'_>,
-    ) {
-        let offset = reader.offset();
-        self.session_event(link, SessionEvent::SnapshotStarted { id, offset }, ctx);
-        let mark = *ctx.random_id().as_bytes();
-        self.session_event(link, SessionEvent::PayloadReady(Framing::Mark(mark)), ctx);
-        if let Some(sender) = self.conns.get_mut(&link).and_then(|conn| conn.sender.as_mut()) {
-            sender.stage = Stage::Payload { ready: Vec::new(), is_whole: false, reader };
-        }
-    }
-
-    /// Gives a piece of the payload to a replica; false if it is gone.
-    pub(crate) fn push_payload(&mut self, link: LinkId, bytes: &[u8], is_last: bool) -> bool {
-        let sender = self.conns.get_mut(&link).and_then(|conn| conn.sender.as_mut());
-        let Some(Stage::Payload { ready, is_whole, .. }) = sender.map(|sender| &mut sender.stage)
-        else {
-            return false;
-        };
-        ready.extend_from_slice(bytes);
-        *is_whole = is_last;
-        true
-    }
-
-    /// Lets the sessions see the time.
+    /// Lets the senders see the time, and their snapshots.
     pub(crate) fn pump_senders(&mut self, ctx: &mut Ctx<'_>) {
         for link in self.senders() {
-            self.session_event(link, SessionEvent::Tick, ctx);
+            let Some(sender) = self.sender(link) else { continue };
+            let mut effects = Vec::new();
+            sender.tick(ctx.now.mono, || *ctx.random_id().as_bytes(), &mut effects);
+            self.session_effects(link, effects, ctx);
         }
     }
 
@@ -189,64 +115,20 @@ impl Node {
     /// Sends all replicas what there is.
     pub(crate) fn send_to_all(&mut self, ctx: &mut Ctx<'_>) {
         for link in self.senders() {
-            if self.run_sender(link, ctx).is_none() {
+            let Some(sender) = self.sender(link) else { continue };
+            let (has_room, mut bytes) = (ctx.stalled(link) < SOCKET, Vec::new());
+            let socket = |more: &[u8]| {
+                let taken = has_room.then(|| bytes.extend_from_slice(more));
+                Ok::<_, Infallible>(taken.map(|()| more.len()))
+            };
+            let sent = sender.send(ctx.now.mono, socket, usize::MAX);
+            let stays = sent.is_ok() && sender.pending() <= OUTPUT_LIMIT;
+            if !bytes.is_empty() {
+                ctx.out.push(Output::Send { link, bytes });
+            }
+            if !stays {
                 self.close(link, ctx);
             }
-        }
-    }
-
-    /// Sends one replica what there is; `None` if it is to be disconnected.
-    fn run_sender(&mut self, link: LinkId, ctx: &mut Ctx<'_>) -> Option<()> {
-        let Some(sender) = self.conns.get_mut(&link).and_then(|conn| conn.sender.as_mut()) else {
-            return Some(());
-        };
-        if !sender.outbox.is_empty() {
-            ctx.out.push(Output::Send { link, bytes: std::mem::take(&mut sender.outbox) });
-        }
-        let has_room = ctx.stalled(link) < SOCKET;
-        match &mut sender.stage {
-            Stage::Talk | Stage::Wanted | Stage::Loaded(_) => Some(()),
-            Stage::Stream(reader) | Stage::Payload { reader, .. }
-                if reader.lag() > OUTPUT_LIMIT =>
-            {
-                None
-            }
-            _ if !has_room => Some(()),
-            Stage::Stream(reader) => {
-                let bytes = reader.peek().ok()?.to_vec();
-                if !bytes.is_empty() {
-                    reader.advance(bytes.len());
-                    ctx.out.push(Output::Send { link, bytes });
-                }
-                Some(())
-            }
-            Stage::Payload { ready, is_whole, .. } => {
-                let (bytes, is_whole) = (std::mem::take(ready), *is_whole);
-                if !bytes.is_empty() {
-                    ctx.out.push(Output::Send { link, bytes });
-                    self.session_event(link, SessionEvent::PayloadProgress, ctx);
-                }
-                if is_whole {
-                    self.payload_sent(link, ctx);
-                }
-                Some(())
-            }
-        }
-    }
-
-    fn payload_sent(&mut self, link: LinkId, ctx: &mut Ctx<'_>) {
-        if let Some(sender) = self.conns.get_mut(&link).and_then(|conn| conn.sender.as_mut()) {
-            sender.stage = match std::mem::replace(&mut sender.stage, Stage::Talk) {
-                Stage::Payload { reader, .. } => Stage::Loaded(reader),
-                stage => stage,
-            };
-        }
-        self.session_event(link, SessionEvent::PayloadSent, ctx);
-        let Some(sender) = self.conns.get_mut(&link).and_then(|conn| conn.sender.as_mut()) else {
-            return;
-        };
-        if !sender.outbox.is_empty() {
-            ctx.out.push(Output::Send { link, bytes: std::mem::take(&mut sender.outbox) });
         }
     }
 }

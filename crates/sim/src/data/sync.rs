@@ -5,15 +5,59 @@
 
 use super::Ctx;
 use super::node::Node;
-use std::sync::Arc;
-use tessera_cluster::LinkId;
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard};
 use tessera_dataset::{EncodedBatch, EntryFormat, PreservedEntries, SnapshotEncoder};
 use tessera_rdb::{Checksum, Version, Writer};
+use tessera_replication::{Payload, PayloadPiece, PayloadStart};
 use tessera_slot::{NodeId, SLOT_COUNT, SlotSet};
 use tessera_store::{Snapshot, SnapshotSink};
 
 /// The longest walk, in ticks.
 const LONGEST_WALK: u64 = 60;
+
+/// The way of a payload from the walk to one replica's sender.
+#[derive(Default)]
+pub(crate) struct Pipe(Mutex<PipeState>);
+
+#[derive(Default)]
+struct PipeState {
+    start: Option<PayloadStart>,
+    pieces: VecDeque<PayloadPiece>,
+    is_closed: bool,
+}
+
+impl Pipe {
+    fn state(&self) -> MutexGuard<'_, PipeState> {
+        self.0.lock().expect("no thread has panicked with it")
+    }
+
+    /// Adds a chunk. False if the replica is gone.
+    fn add(&self, chunk: &Arc<Vec<u8>>, is_last: bool) -> bool {
+        let mut state = self.state();
+        state.pieces.extend((!chunk.is_empty()).then(|| PayloadPiece::Chunk(Arc::clone(chunk))));
+        state.pieces.extend(is_last.then_some(PayloadPiece::End));
+        !state.is_closed
+    }
+}
+
+impl Payload for Pipe {
+    fn take_start(&self) -> Option<Result<PayloadStart, ()>> {
+        self.state().start.take().map(Ok)
+    }
+
+    fn lag(&self) -> u64 {
+        self.state().start.as_ref().map_or(0, |start| start.reader.lag())
+    }
+
+    fn next(&self) -> PayloadPiece {
+        self.state().pieces.pop_front().unwrap_or(PayloadPiece::Empty)
+    }
+
+    fn close(&self) {
+        self.state().is_closed = true;
+    }
+}
 
 /// A snapshot under way.
 pub(crate) struct Job {
@@ -22,7 +66,7 @@ pub(crate) struct Job {
     encoder: SnapshotEncoder,
     writer: Writer<Vec<u8>>,
     has_selected: bool,
-    replicas: Vec<LinkId>,
+    replicas: Vec<Arc<Pipe>>,
     /// The migration that it is for, if it is one of some slots.
     export: Option<NodeId>,
     /// How many slots are walked in a tick.
@@ -63,17 +107,13 @@ impl Node {
                 self.walk_ends(name, &payload, ctx);
             }
         } else if more {
-            let bytes = std::mem::take(job.writer.get_mut());
-            self.share(&mut job.replicas, &bytes, false);
+            let chunk = Arc::new(std::mem::take(job.writer.get_mut()));
+            job.replicas.retain(|pipe| pipe.add(&chunk, false));
             self.job = (!job.replicas.is_empty()).then_some(job);
         } else {
-            let bytes = job.writer.finish().expect("memory takes all");
-            self.share(&mut job.replicas, &bytes, true);
+            let chunk = Arc::new(job.writer.finish().expect("memory takes all"));
+            job.replicas.retain(|pipe| pipe.add(&chunk, true));
         }
-    }
-
-    fn share(&mut self, replicas: &mut Vec<LinkId>, bytes: &[u8], is_last: bool) {
-        replicas.retain(|link| self.push_payload(*link, bytes, is_last));
     }
 
     /// Begins the snapshot of a migration's slots, or one for all replicas that wait.
@@ -92,8 +132,10 @@ impl Node {
             Some(name) => self.walk_begins(name, engine.log.start_full_sync().1, ctx),
             None => replicas = std::mem::take(&mut self.waiting),
         }
-        let readers = replicas.iter().map(|link| (*link, engine.log.start_full_sync()));
-        let readers: Vec<_> = readers.collect();
+        for pipe in &replicas {
+            let (id, reader) = engine.log.start_full_sync();
+            pipe.state().start = Some(PayloadStart { id, reader, length: None });
+        }
         let stream_db = engine.log.stream_db();
         drop(global);
         let mut writer = Writer::new(Vec::new(), version, Checksum::On).expect("memory takes all");
@@ -106,9 +148,6 @@ impl Node {
         writer.aux(b"cluster-slot-rivals", claimants.as_bytes()).expect("memory takes all");
         let retained = engine.host().retained_field().unwrap_or_default();
         writer.aux(b"cluster-slots-spared", retained.as_bytes()).expect("memory takes all");
-        for (link, (id, reader)) in readers {
-            self.snapshot_started(link, reader, id, ctx);
-        }
         let ticks = 1 + ctx.rng.below(LONGEST_WALK);
         self.job = Some(Job {
             snapshot,

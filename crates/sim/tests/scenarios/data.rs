@@ -216,7 +216,7 @@ const SOON: u64 = 40;
 fn the_oracle_finds_what_is_wrong() {
     for (bug, rule) in [
         (Bug::WaitsForNobody, Rule::Wait),
-        (Bug::SkipsCommands, Rule::Fork),
+        (Bug::LosesKeys, Rule::Fork),
         (Bug::KeepsReplicationId, Rule::Fork),
         (Bug::ServesWhenDown, Rule::Stale),
         (Bug::RefusesWhatItDoes, Rule::Invented),

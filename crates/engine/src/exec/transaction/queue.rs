@@ -25,7 +25,7 @@ impl Session {
     }
 
     /// Ends the transaction of another server without running it.
-    pub fn discard_transaction(&mut self) {
+    pub(crate) fn discard_transaction(&mut self) {
         self.set_transaction(None);
     }
 

@@ -20,7 +20,7 @@ mod wire;
 use crate::io::Mailbox;
 use crate::net::outgoing::Route;
 use crate::net::output_limit::Excess;
-use crate::persistence::snapshots::{Pipe, PipeContent};
+use crate::persistence::snapshots::Pipe;
 use crate::server::Server;
 use crate::system::logging::limited;
 use crate::system::time;
@@ -39,6 +39,7 @@ use tessera_engine::{
     SourceEvent, SourceOrder, SourceView, TargetWord, may_lack,
 };
 use tessera_log::Reader;
+use tessera_replication::{Payload as _, PayloadPiece};
 use tessera_slot::{Millis, NodeId, Offset};
 use uncounted::Uncounted;
 use wire::Wire;
@@ -558,10 +559,10 @@ impl Read for Payload<'_, '_, '_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         while self.taken == self.chunk.len() {
             match self.pipe.next() {
-                PipeContent::Chunk(chunk) => (self.chunk, self.taken) = (chunk, 0),
-                PipeContent::End => return Ok(0),
-                PipeContent::Failed => return Err(io::ErrorKind::UnexpectedEof.into()),
-                PipeContent::Empty => {
+                PayloadPiece::Chunk(chunk) => (self.chunk, self.taken) = (chunk, 0),
+                PayloadPiece::End => return Ok(0),
+                PayloadPiece::Failed => return Err(io::ErrorKind::UnexpectedEof.into()),
+                PayloadPiece::Empty => {
                     let export = &mut *self.export.borrow_mut();
                     let waited = export.iterate(NAP);
                     waited.and_then(|()| export.read_log()).map_err(stopped)?;

@@ -14,7 +14,7 @@ mod sink;
 mod spool;
 
 pub(crate) use file::{FileOwner, SaveError, SnapshotFile};
-pub(crate) use pipe::{Pipe, PipeContent, versions_for};
+pub(crate) use pipe::{Pipe, versions_for};
 pub(crate) use progress::Progress;
 pub(crate) use sink::Moment;
 pub(crate) use spool::{KeptFile, Spool, Spooled};

@@ -15,31 +15,10 @@ use tessera_dataset::Versions;
 use tessera_engine::Engine;
 use tessera_log::{Reader, ReplId};
 use tessera_rdb::Version;
-use tessera_replication::Software;
+use tessera_replication::{Payload, PayloadPiece, PayloadStart, Software};
 
 /// Bytes that a pipe holds at most before the walk waits for its replica.
 pub(super) const PIPE_BYTES: usize = 8 << 20;
-
-/// The beginning of a payload.
-pub(crate) struct Start {
-    pub(crate) id: ReplId,
-    /// Stands at the moment of the snapshot.
-    pub(crate) reader: Reader,
-    /// The payload's length, where the replica must know it first.
-    pub(crate) length: Option<u64>,
-}
-
-/// The next item from a pipe.
-pub(crate) enum PipeContent {
-    /// Nothing yet.
-    Empty,
-    /// Some bytes.
-    Chunk(Arc<Vec<u8>>),
-    /// The payload is complete.
-    End,
-    /// The payload will never be complete.
-    Failed,
-}
 
 #[derive(Default)]
 pub(super) struct PipeState {
@@ -80,63 +59,6 @@ impl Pipe {
     ) -> Pipe {
         let (state, room) = (Mutex::default(), Condvar::new());
         Pipe { state, room, mailbox, whole, versions, with_keys, for_commands: false }
-    }
-
-    /// The payload's start, once it is known; an error if there will be none.
-    pub(crate) fn take_start(&self) -> Option<Result<Start, ()>> {
-        let mut state = self.state.lock();
-        if state.failed {
-            return Some(Err(()));
-        }
-        if self.whole && !state.ended {
-            return None;
-        }
-        let length = state.spooled.as_ref().map(|spooled| spooled.length);
-        state.start.take().map(|(id, reader)| Ok(Start { id, reader, length }))
-    }
-
-    /// Bytes of the log that are kept for the replica, which has not been notified of its start
-    /// yet.
-    pub(crate) fn lag(&self) -> u64 {
-        self.state.lock().start.as_ref().map_or(0, |(_, reader)| reader.lag())
-    }
-
-    /// The next piece.
-    pub(crate) fn next(&self) -> PipeContent {
-        let mut state = self.state.lock();
-        if let Some(chunk) = state.chunks.pop_front() {
-            state.bytes -= chunk.len();
-            self.room.notify_one();
-            return PipeContent::Chunk(chunk);
-        }
-        let is_over = match (state.failed, state.ended) {
-            (true, _) => PipeContent::Failed,
-            (false, true) => PipeContent::End,
-            (false, false) => PipeContent::Empty,
-        };
-        let Some(mut spooled) = state.spooled.take() else { return is_over };
-        // Reading may block. Only this replica's connection reads, and only it closes the pipe.
-        drop(state);
-        match spooled.next() {
-            Ok(None) => is_over,
-            Ok(Some(piece)) => {
-                self.state.lock().spooled = Some(spooled);
-                PipeContent::Chunk(Arc::new(piece))
-            }
-            Err(error) => {
-                tracing::error!("The payload for a replica cannot be read back: {error}");
-                PipeContent::Failed
-            }
-        }
-    }
-
-    /// The replica is gone.
-    pub(crate) fn close(&self) {
-        let mut state = self.state.lock();
-        state.closed = true;
-        state.chunks.clear();
-        state.spooled = None;
-        self.room.notify_one();
     }
 
     pub(super) fn is_closed(&self) -> bool {
@@ -185,6 +107,60 @@ impl Pipe {
         state.ended = !state.failed;
         drop(state);
         self.mailbox.wake();
+    }
+}
+
+impl Payload for Pipe {
+    fn take_start(&self) -> Option<Result<PayloadStart, ()>> {
+        let mut state = self.state.lock();
+        if state.failed {
+            return Some(Err(()));
+        }
+        if self.whole && !state.ended {
+            return None;
+        }
+        let length = state.spooled.as_ref().map(|spooled| spooled.length);
+        state.start.take().map(|(id, reader)| Ok(PayloadStart { id, reader, length }))
+    }
+
+    fn lag(&self) -> u64 {
+        self.state.lock().start.as_ref().map_or(0, |(_, reader)| reader.lag())
+    }
+
+    fn next(&self) -> PayloadPiece {
+        let mut state = self.state.lock();
+        if let Some(chunk) = state.chunks.pop_front() {
+            state.bytes -= chunk.len();
+            self.room.notify_one();
+            return PayloadPiece::Chunk(chunk);
+        }
+        let is_over = match (state.failed, state.ended) {
+            (true, _) => PayloadPiece::Failed,
+            (false, true) => PayloadPiece::End,
+            (false, false) => PayloadPiece::Empty,
+        };
+        let Some(mut spooled) = state.spooled.take() else { return is_over };
+        // Reading may block. Only this replica's connection reads, and only it closes the pipe.
+        drop(state);
+        match spooled.next() {
+            Ok(None) => is_over,
+            Ok(Some(piece)) => {
+                self.state.lock().spooled = Some(spooled);
+                PayloadPiece::Chunk(Arc::new(piece))
+            }
+            Err(error) => {
+                tracing::error!("The payload for a replica cannot be read back: {error}");
+                PayloadPiece::Failed
+            }
+        }
+    }
+
+    fn close(&self) {
+        let mut state = self.state.lock();
+        state.closed = true;
+        state.chunks.clear();
+        state.spooled = None;
+        self.room.notify_one();
     }
 }
 

@@ -4,6 +4,7 @@ use super::pipe::PIPE_BYTES;
 use super::*;
 use crate::server::Server;
 use tessera_replication::Software;
+use tessera_replication::{Payload, PayloadPiece};
 
 const ALL: Contents = Contents { data: true, functions: true };
 const OLD: Versions = Versions { plain: Version::V10, aging: None };
@@ -66,10 +67,10 @@ fn sinks_of_several_kinds_share_one_walk_and_get_the_same() {
     let payload = |pipe: &Pipe| {
         assert!(pipe.take_start().is_some_and(|start| start.is_ok()));
         let mut bytes = Vec::new();
-        while let PipeContent::Chunk(chunk) = pipe.next() {
+        while let PayloadPiece::Chunk(chunk) = pipe.next() {
             bytes.extend_from_slice(&chunk);
         }
-        assert!(matches!(pipe.next(), PipeContent::End));
+        assert!(matches!(pipe.next(), PayloadPiece::End));
         bytes
     };
     assert!(payload(&reading) == file && payload(&waiting) == file);
@@ -97,13 +98,13 @@ fn a_stalled_replica_does_not_hold_back_the_others_of_its_snapshot() {
     // When one replica reads all that comes, and the other nothing.
     for _ in 0..CHUNKS {
         assert!(job.push(vec![0; CHUNK_BYTES], &|| false));
-        assert!(matches!(reading.next(), PipeContent::Chunk(_)));
+        assert!(matches!(reading.next(), PayloadPiece::Chunk(_)));
     }
     end(job);
 
     // Then the first has the whole payload, and the other never will.
-    assert!(matches!(reading.next(), PipeContent::End));
-    assert!(matches!(stalled.next(), PipeContent::Failed));
+    assert!(matches!(reading.next(), PayloadPiece::End));
+    assert!(matches!(stalled.next(), PayloadPiece::Failed));
 }
 
 #[test]
@@ -139,10 +140,10 @@ fn a_replica_that_comes_back_to_reading_in_time_loses_nothing() {
         let pushed = scope.spawn(|| {
             pipe.add(&chunk, &StallLimit { stall: Duration::from_secs(60), others_wait: &|| true })
         });
-        assert!(matches!(pipe.next(), PipeContent::Chunk(_)));
+        assert!(matches!(pipe.next(), PayloadPiece::Chunk(_)));
         assert!(pushed.join().expect("no panic"));
     });
-    assert!(matches!(pipe.next(), PipeContent::Chunk(_)));
+    assert!(matches!(pipe.next(), PayloadPiece::Chunk(_)));
 }
 
 #[test]
@@ -170,12 +171,12 @@ fn replicas_that_wait_for_the_length_share_one_file_and_take_no_memory() {
         assert_eq!(start.length, Some((PAYLOAD << 20) as u64));
         assert!(pipe.state.lock().chunks.is_empty(), "nothing of it is in memory");
         let mut length = 0;
-        while let PipeContent::Chunk(chunk) = pipe.next() {
+        while let PayloadPiece::Chunk(chunk) = pipe.next() {
             assert_eq!(usize::from(chunk[0]), length >> 20);
             length += chunk.len();
         }
         assert_eq!(length, PAYLOAD << 20);
-        assert!(matches!(pipe.next(), PipeContent::End));
+        assert!(matches!(pipe.next(), PayloadPiece::End));
     }
 }
 

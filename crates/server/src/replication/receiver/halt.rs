@@ -8,45 +8,13 @@
 use super::Receiver;
 use crate::system::time;
 use std::sync::atomic::Ordering::Relaxed;
-use tessera_config::Config;
 use tessera_config::table::general::PropagationErrorBehavior as Behavior;
-use tessera_engine::{Cause, Engine, NotApplied};
+use tessera_engine::Halt;
 use tessera_slot::Millis;
 
 /// The waits between full resyncs that fail to load. The first retry comes at once.
 const RETRY_MIN_MS: u64 = 4_000;
 const RETRY_MAX_MS: u64 = 60_000;
-
-/// The fate of a command that has failed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Verdict {
-    /// It stays in the replication log and in the append-only file.
-    Keep,
-    /// It stays in the replication log, and the append-only file leaves it out.
-    Skip,
-    /// The replica stops before it.
-    Halt,
-}
-
-/// The command before which a replica stops.
-pub(super) struct Halt {
-    pub(super) failure: NotApplied,
-    /// The other commands of its transaction have run.
-    pub(super) is_partial: bool,
-}
-
-impl Verdict {
-    pub(super) fn of(failure: &NotApplied, engine: &Engine, config: &Config) -> Verdict {
-        match failure.cause {
-            Cause::Harmless => Verdict::Keep,
-            _ if !failure.can_be_skipped() => Verdict::Halt,
-            // Clients have written to this replica. The file lacks their writes, and so the cause.
-            Cause::State if engine.keys.replica.has_own_changes() => Verdict::Keep,
-            _ if config.general.propagation_error_behavior == Behavior::Ignore => Verdict::Skip,
-            _ => Verdict::Halt,
-        }
-    }
-}
 
 impl Receiver {
     /// Stops following. Called with nothing locked.

@@ -17,10 +17,9 @@ use std::net::ToSocketAddrs;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tessera_engine::{ClientInfo, ClientKind, Session};
+use tessera_engine::{Applier, ClientInfo, ClientKind, Session};
 use tessera_log::ReplId;
 use tessera_replication::{LinkConfig, LinkEffect, LinkEvent, LinkFault, Position, ReplicaLink};
-use tessera_resp::RequestParser;
 use tessera_slot::{Millis, NodeId};
 
 /// How long a read waits, so that timers and orders are seen.
@@ -42,13 +41,10 @@ pub(crate) struct Receiver {
     pub(super) thread: usize,
     /// The primary as a client of this node.
     pub(super) session: Session,
-    /// Stream bytes that are no whole command yet, and the parser's place in them.
-    pub(super) unparsed: Vec<u8>,
-    pub(super) parser: RequestParser,
+    /// The bytes of the stream that are not applied yet.
+    pub(super) applier: Applier,
     /// Limits the lines about connections that fail: the first, then one in half a minute.
     failed_connections: Limit,
-    /// The commands of a transaction of which EXEC has not come yet: raw bytes each.
-    pub(super) transaction: Option<Vec<Vec<u8>>>,
     pub(super) link: ReplicaLink,
     pub(super) version: u64,
     primary: Primary,
@@ -63,8 +59,6 @@ pub(crate) struct Receiver {
     /// The payload is on its way into a file, and the data is still the old one.
     pub(super) is_receiving: bool,
     pub(super) is_loading: bool,
-    /// Received bytes wait for the end of CLIENT PAUSE, or for the disk.
-    pub(super) held_back: bool,
     /// A command of the primary has failed: no connection is made (`halt.rs`).
     pub(super) is_halted: bool,
     /// It can go on behind that command without a full resync.
@@ -132,10 +126,8 @@ impl Receiver {
             server,
             thread,
             session,
-            unparsed: Vec::new(),
-            parser: RequestParser::new(),
+            applier: Applier::default(),
             failed_connections: Limit::new(1, 30_000),
-            transaction: None,
             link,
             version,
             primary,
@@ -147,7 +139,6 @@ impl Receiver {
             full_sync: None,
             is_receiving: false,
             is_loading: false,
-            held_back: false,
             is_halted: false,
             can_skip: false,
             retry_at: Millis(0),
@@ -212,7 +203,7 @@ impl Receiver {
         if std::mem::take(&mut self.handle().state.lock().ack_requested) {
             self.event(LinkEvent::AckRequested, &[]);
         }
-        if self.held_back {
+        if self.applier.is_held_back() {
             self.apply_received();
         }
         self.publish();
@@ -226,12 +217,12 @@ impl Receiver {
             }
             return;
         };
-        if self.held_back && self.unparsed.len() >= MOST_HELD {
+        if self.applier.is_held_back() && self.applier.waiting() >= MOST_HELD {
             std::thread::sleep(HELD_WAIT);
             return;
         }
         // Woken, or late: the read itself does not wait then.
-        let is_urgent = self.held_back || self.link.owes_acknowledgement();
+        let is_urgent = self.applier.is_held_back() || self.link.owes_acknowledgement();
         if !is_readable(socket, if is_urgent { HELD_WAIT } else { READ_WAIT }) {
             self.note_level();
             return;
@@ -263,7 +254,7 @@ impl Receiver {
     /// busy primary sends so much between two looks that hardly ever nothing waits.
     fn note_level(&mut self) {
         let now = time::monotonic();
-        if now.since(self.level_at) < LOOK_AT_LEVEL || self.held_back {
+        if now.since(self.level_at) < LOOK_AT_LEVEL || self.applier.is_held_back() {
             return;
         }
         let Some(socket) = &self.socket else { return };
@@ -294,10 +285,7 @@ impl Receiver {
         self.handle().gauges.end();
         self.handle().state.lock().socket = None;
         // A command, or transaction, that was cut off is sent again.
-        self.unparsed.clear();
-        self.held_back = false;
-        self.parser = RequestParser::new();
-        self.transaction = None;
+        self.applier = Applier::default();
     }
 
     /// Hands an event to the state machine and carries out what it wants. `received` is what ranges
@@ -338,7 +326,7 @@ impl Receiver {
                 self.resume(id, renamed);
                 self.server.failover.note_reply(true);
             }
-            LinkEffect::Stream(range) => self.unparsed.extend_from_slice(&received[range]),
+            LinkEffect::Stream(range) => self.applier.receive(&received[range]),
             LinkEffect::Close(fault) => {
                 match &fault {
                     // Tools look for this line.
@@ -437,7 +425,7 @@ impl Receiver {
             state.has_other_data &= !is_streaming;
             self.handle().note_stale(&state);
             drop(state);
-            self.handle().gauges.set_streaming(is_streaming && !self.held_back);
+            self.handle().gauges.set_streaming(is_streaming && !self.applier.is_held_back());
             if is_new && let Some(cluster) = &self.server.cluster {
                 cluster.look();
             }
