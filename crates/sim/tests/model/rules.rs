@@ -1,0 +1,92 @@
+//! The safety rules of the protocol, and the bounds of a search.
+
+use crate::state::Set;
+
+/// A rule that a search can leave out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rule {
+    /// Only a member of the in-sync set is elected.
+    OnlyMembersStand,
+    /// A candidate must still be a member when it is promoted.
+    MemberAtPromotion,
+    /// A candidate takes the newest record of its witnesses' replies.
+    MergeReplies,
+    /// A witness that has promised a higher ballot does not help to commit a record.
+    PromiseInCommit,
+    /// A witness saves its promise and its record before it replies.
+    SaveBeforeReply,
+    /// A primary counts a replica until its removal is committed.
+    CountUntilRemoved,
+    /// A primary counts a replica from the moment when it finds it caught up.
+    CountBeforeAdding,
+    /// A primary counts the members of records that are not committed yet.
+    CountPendingRecords,
+    /// A replica is added only when it has acknowledged the commit offset.
+    AddAtCommitOffset,
+    /// A replica is added only when it has acknowledged the log that the primary inherited.
+    AddAtInheritedEnd,
+    /// A read waits until the log that the primary inherited is committed.
+    ReadAtInheritedEnd,
+    /// A primary commits no write before the first record of its ballot is committed.
+    FirstRecordBeforeWrites,
+    /// A primary keeps its witnesses until the first record of its ballot is committed.
+    FirstRecordBeforeWitnesses,
+    /// A quorum includes a majority of the joining witnesses.
+    JointQuorum,
+    /// The joining witnesses take over only when the joint record is committed.
+    SwitchAfterCommit,
+    /// A node that drops data takes a new incarnation.
+    Incarnations,
+    /// A restarted primary must be elected again.
+    StandAfterRestart,
+    /// A replica continues only a log of which its own is a prefix.
+    ResyncFromPrefix,
+    /// A promoted replica stops acknowledging its old primary.
+    StopAcknowledging,
+    /// A node never acknowledges a primary of a lower ballot than that of its record.
+    RefuseLowerBallots,
+    /// A read needs a lease from every counted replica.
+    ReadUnderLease,
+    /// A new primary serves only when the leases that it gave have ended.
+    WaitBeforeServing,
+    /// A new primary adds a replica only when the leases that it gave have ended.
+    WaitBeforeAdding,
+    /// A restarted node assumes that it has given a lease.
+    WaitAfterRestart,
+    /// A primary that returns as a replica ends its own lease, and no other primary's.
+    WaitForEveryPrimary,
+}
+
+/// The bounds of a search. Node 0 is the first primary.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Model {
+    /// How many nodes can hold data.
+    pub(crate) nodes: u8,
+    /// How many of them are in sync at first.
+    pub(crate) members: u8,
+    /// The sets of witnesses that a primary can choose from. It begins with the first.
+    pub(crate) witnesses: &'static [Set],
+    /// The joining witnesses of the first record.
+    pub(crate) joining: Set,
+    /// How many ballots candidates can take.
+    pub(crate) elections: u8,
+    /// How many records can change the members, besides the first record of each ballot.
+    pub(crate) member_changes: u8,
+    /// How many records can change the witnesses.
+    pub(crate) witness_changes: u8,
+    /// How many writes clients send.
+    pub(crate) writes: u8,
+    /// How many nodes can drop their data, each once.
+    pub(crate) losses: u8,
+    /// Whether there are leases and reads under them.
+    pub(crate) leases: bool,
+    /// The rule that is left out.
+    pub(crate) without: Option<Rule>,
+}
+
+impl Model {
+    /// Whether the nodes keep this rule.
+    pub(crate) fn keeps(&self, rule: Rule) -> bool {
+        self.without != Some(rule)
+    }
+}
