@@ -77,7 +77,7 @@ pub(crate) fn copy(node: u8, incarnation: u8) -> u8 {
     node + incarnation * NODES as u8
 }
 
-/// A record, as witnesses store it. The derived order is the protocol's: by ballot, then by version.
+/// The record that witnesses store. Records are ordered by ballot, then by version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Record {
     /// Only the order of ballots matters, so a number stands for (term, node).
