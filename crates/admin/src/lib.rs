@@ -3,6 +3,7 @@
 //! [`view`], [`survey`], [`migration`] and [`size`] read what nodes report. [`doctor`] finds the
 //! problems in a survey, [`watch`] follows a cluster over time, [`plan`] computes the steps of a
 //! change, and [`create`] forms a new cluster. All use commands that Redis and Valkey know too.
+//! [`verify`] checks the history of a cluster's clients.
 //!
 //! Deliberately not here: terminals, colours, argument parsing and printing. The caller also opens
 //! the connections and logs in ([`Query`]).
@@ -13,6 +14,7 @@ pub mod migration;
 pub mod plan;
 pub mod size;
 pub mod survey;
+pub mod verify;
 pub mod view;
 pub mod watch;
 

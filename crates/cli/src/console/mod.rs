@@ -137,7 +137,10 @@ pub fn main_as(name: &str, args: Vec<OsString>, version: &str) -> ExitCode {
             if !text.is_empty() {
                 eprintln!("{text}");
             }
-            ExitCode::FAILURE
+            match failure {
+                Failure::NoVerdict(_) => ExitCode::from(2),
+                _ => ExitCode::FAILURE,
+            }
         }
     }
 }

@@ -7,6 +7,7 @@
 //! Deliberately not here: what the options do, and the text of `--help` (`help.rs`), which is made
 //! of the same table.
 
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -154,6 +155,8 @@ pub(crate) enum UsageError {
     Invalid(&'static str),
     #[error("{option} is one of: {values}")]
     NotOneOf { option: &'static str, values: &'static str },
+    #[error("{option} takes a number from {} to {}.", range.start(), range.end())]
+    OutOfRange { option: &'static str, range: RangeInclusive<usize> },
     #[error("--cluster-by takes slots, keys, bytes or load.")]
     UnknownShare,
     #[error("--open-loop needs a rate: --rps <requests>.")]

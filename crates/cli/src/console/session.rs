@@ -24,6 +24,9 @@ pub(crate) enum Failure {
     /// There is no connection, or it cannot be used. The whole text.
     #[error("{0}")]
     Said(String),
+    /// A check has found neither that all is well nor that something is wrong. The exit code is 2.
+    #[error("{0}")]
+    NoVerdict(String),
     /// The reason was shown already.
     #[error("")]
     Silent,

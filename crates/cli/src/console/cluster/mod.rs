@@ -24,6 +24,7 @@ mod rebalance;
 mod report;
 mod reshard;
 mod status;
+mod verify;
 pub(crate) mod watch;
 mod whole;
 
@@ -58,7 +59,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 const NODE: &str = "host:port";
 
 /// The subcommands that print JSON themselves. All others end with a [`Report`].
-const HAVE_OWN_JSON: [&str; 6] = ["status", "doctor", "watch", "plan", "apply", "help"];
+const HAVE_OWN_JSON: [&str; 7] = ["status", "doctor", "watch", "verify", "plan", "apply", "help"];
 
 static SUBCOMMANDS: &[Subcommand] = &[
     Subcommand {
@@ -81,6 +82,14 @@ static SUBCOMMANDS: &[Subcommand] = &[
         words: NODE,
         help: "Show the nodes, what moves and what happens, until you press q",
         run: watch::run,
+    },
+    Subcommand {
+        name: "verify",
+        arity: 0,
+        words: NODE,
+        help: "Run clients, and look for lost writes, stale reads and other anomalies in what they \
+               were told. --duration, --clients, --keys",
+        run: verify::run,
     },
     Subcommand {
         name: "plan",

@@ -1,7 +1,13 @@
 //! The options of `--cluster`.
 
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use tessera_slot::SLOT_COUNT;
+
 use super::super::options::{Choice, UsageError, decimal, number, text};
 use super::super::table::{flag, set, value};
+use super::verify::CLIENTS_MAX;
 
 /// A command about a whole cluster.
 #[derive(Clone, Debug)]
@@ -60,6 +66,12 @@ pub(crate) struct ClusterOptions {
     pub(crate) ignores_unreachable: bool,
     pub(crate) only_primaries: bool,
     pub(crate) only_replicas: bool,
+    /// How long `verify` runs its clients.
+    pub(crate) duration: Duration,
+    /// How many clients it runs; `None`: the number of nodes decides.
+    pub(crate) clients: Option<usize>,
+    /// How many keys they use.
+    pub(crate) keys: usize,
     /// Ask nothing.
     pub(crate) yes: bool,
 }
@@ -91,6 +103,9 @@ impl Default for ClusterOptions {
             ignores_unreachable: false,
             only_primaries: false,
             only_replicas: false,
+            duration: Duration::from_secs(30),
+            clients: None,
+            keys: 64,
             yes: false,
         }
     }
@@ -267,4 +282,39 @@ pub(crate) static CLUSTER: &[Choice] = &[
         "fix: go on although primaries are missing; their slots and data may be lost",
         set!(options => options.cluster_options.ignores_unreachable = true),
     ),
+    value(
+        &["--duration"],
+        "seconds",
+        "verify: how long the clients run (30); Ctrl-C ends them sooner",
+        |options, value| {
+            let seconds = text(value).parse().ok().filter(|seconds| *seconds > 0.0);
+            let duration = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+            let wrong = UsageError::Invalid("--duration: it takes a number of seconds above 0");
+            options.cluster_options.duration = duration.ok_or(wrong)?;
+            Ok(())
+        },
+    ),
+    value(
+        &["--clients"],
+        "number",
+        "verify: how many clients (4 for each node)",
+        |options, value| {
+            options.cluster_options.clients = Some(count("--clients", value, 1..=CLIENTS_MAX)?);
+            Ok(())
+        },
+    ),
+    value(&["--keys"], "number", "verify: how many keys they use (64)", |options, value| {
+        options.cluster_options.keys = count("--keys", value, 1..=SLOT_COUNT)?;
+        Ok(())
+    }),
 ];
+
+/// The value of an option that takes a whole number in a range.
+fn count(
+    option: &'static str,
+    value: &[u8],
+    range: RangeInclusive<usize>,
+) -> Result<usize, UsageError> {
+    let count = text(value).parse().ok().filter(|count| range.contains(count));
+    count.ok_or(UsageError::OutOfRange { option, range })
+}

@@ -1,0 +1,152 @@
+//! `verify`: runs clients against a cluster or a single server, and checks what they were told.
+//!
+//! [`workload`] has the keys and their commands, [`client`] sends them, and [`verdict`] shows the
+//! result. The history and its checker are in [`tessera_admin::verify`].
+
+mod client;
+mod topology;
+mod verdict;
+mod workload;
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use tessera_admin::verify::{History, Key, check};
+
+use client::{Client, Habit, Record};
+use topology::{Addresses, Topology};
+use verdict::Verdict;
+use workload::Target;
+
+use super::Manager;
+use crate::console::options::Options;
+use crate::console::screen;
+use crate::console::session::Failure;
+use crate::console::stop::Stop;
+
+/// The most clients of a run. Each is a thread.
+pub(super) const CLIENTS_MAX: usize = 1000;
+
+/// A client's pause between two operations, unless `-i` sets it. It limits the history's growth.
+const PAUSE: Duration = Duration::from_millis(1);
+
+/// The state that all clients of a run share.
+struct Run {
+    connecting: Options,
+    /// All keys of the run begin with this.
+    prefix: String,
+    targets: Vec<Target>,
+    addresses: Addresses,
+    /// The cluster at the start.
+    topology: Topology,
+    start: Instant,
+    /// The value of the next write.
+    next_value: AtomicU64,
+    is_over: AtomicBool,
+}
+
+/// Verifies a cluster. The exit code is 1 for an anomaly, and 2 if there is no verdict.
+pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failure> {
+    let verdict = verify(manager, words).map_err(|failure| {
+        if manager.wants_json() {
+            let all = serde_json::json!({ "ok": false, "problems": [failure.to_string()] });
+            screen::print(format!("{all:#}\n"));
+        }
+        Failure::NoVerdict(failure.to_string())
+    })?;
+    verdict.show(manager)
+}
+
+fn verify(manager: &mut Manager, words: &[Vec<u8>]) -> Result<Verdict, Failure> {
+    manager.limit_waits();
+    let run = Run::prepare(manager, words)?;
+    let stop = Stop::at_interrupt()?;
+    let nodes = run.topology.nodes();
+    let count = manager.options.clients.unwrap_or((4 * nodes.len()).clamp(8, 256));
+    let duration = manager.options.duration;
+    manager.step(&format!(
+        "Running clients for {} s: {count} of them, with keys under {}",
+        duration.as_secs_f64(),
+        run.prefix
+    ));
+    let habits = (0..count).map(|number| Habit::of(number, &nodes));
+    let mut records = run.work(habits, || stop.is_wanted() || run.start.elapsed() >= duration)?;
+    let elapsed = run.start.elapsed();
+
+    manager.step("Reading all keys a last time");
+    let mut last = Client::new(&run, Habit::Finishes, 0);
+    let unread = last.read_all();
+    if last.delete_all() > 0 {
+        manager.warn(&format!("Some keys under {} could not be deleted.", run.prefix));
+    }
+    records.push(last.record);
+    let (history, errors) = run.history(records);
+    Ok(Verdict::new(&history, check(&history), errors, unread, elapsed))
+}
+
+impl Run {
+    /// Asks the named node about its cluster, and chooses the keys.
+    fn prepare(manager: &Manager, words: &[Vec<u8>]) -> Result<Run, Failure> {
+        let connecting = manager.connecting.clone();
+        let (host, port) = match words {
+            [] => (connecting.host.clone(), connecting.port),
+            words => super::place(words)?,
+        };
+        let addresses = Addresses::default();
+        let topology = Topology::discover(&mut manager.connect(&host, port)?, &addresses)?;
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let prefix = format!("verify:{:x}-{:x}:", now.as_micros(), std::process::id());
+        Ok(Run {
+            targets: workload::targets(&prefix, manager.options.keys, &topology),
+            connecting,
+            prefix,
+            addresses,
+            topology,
+            start: Instant::now(),
+            next_value: AtomicU64::new(1),
+            is_over: AtomicBool::new(false),
+        })
+    }
+
+    /// Runs a client for each habit, until `is_due` says so.
+    fn work(
+        &self,
+        habits: impl Iterator<Item = Habit>,
+        is_due: impl Fn() -> bool,
+    ) -> Result<Vec<Record>, Failure> {
+        let pause = Some(self.connecting.interval).filter(|pause| !pause.is_zero());
+        thread::scope(|scope| {
+            let spawn = |(seed, habit)| {
+                let work = move || Client::new(self, habit, seed).work(pause.unwrap_or(PAUSE));
+                thread::Builder::new().spawn_scoped(scope, work)
+            };
+            let clients: Result<Vec<_>, _> = (1..).zip(habits).map(spawn).collect();
+            while clients.is_ok() && !is_due() {
+                thread::sleep(Duration::from_millis(20));
+            }
+            self.is_over.store(true, Ordering::Relaxed);
+            Ok(clients?.into_iter().map(|one| one.join().expect("no client panics")).collect())
+        })
+    }
+
+    /// Joins the records of all clients.
+    fn history(&self, records: Vec<Record>) -> (History, client::Errors) {
+        let key = |target: &Target| Key {
+            name: target.names[0].clone(),
+            shape: target.shape,
+            operations: Vec::new(),
+        };
+        let mut keys: Vec<Key> = self.targets.iter().map(key).collect();
+        let mut errors = client::Errors::new();
+        for record in records {
+            for (target, operation) in record.operations {
+                keys[target].operations.push(operation);
+            }
+            for (error, count) in record.errors {
+                *errors.entry(error).or_default() += count;
+            }
+        }
+        (History { nodes: self.addresses.names(), keys }, errors)
+    }
+}
