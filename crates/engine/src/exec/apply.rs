@@ -428,3 +428,36 @@ fn omission(args: Args<'_>, start: usize, len: usize, is_skipped: bool) -> Optio
 fn skipped(start: usize, len: usize) -> Omission {
     Omission::of::<&[u8]>(&[], start as u64..(start + len) as u64)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ClientInfo, EngineOptions};
+    use tessera_log::ReplId;
+    use tessera_slot::Offset;
+
+    struct Untimed;
+
+    impl ApplyHooks for Untimed {
+        fn before(&mut self, _: &Session, _: &StreamCommand<'_>) {}
+        fn after(&mut self, _: &mut Session, _: &StreamCommand<'_>) {}
+        fn pause(&mut self) {}
+        fn complain(&mut self, complaint: &str) {
+            panic!("{complaint}");
+        }
+    }
+
+    #[test]
+    fn an_empty_line_of_the_stream_counts_for_the_offset_and_does_nothing() {
+        let (config, replication_id) = (Config::default(), ReplId::from_random([1; 20]));
+        let options = EngineOptions { config, threads: 1, seed: 0, replication_id, now: Millis(0) };
+        let engine = Engine::new(options);
+        engine.log.activate(replication_id);
+        let info = ClientInfo::new(1, String::new(), String::new(), -1, 0, 0);
+        let (mut applier, mut session) = (Applier::default(), Session::new(Arc::new(info), true));
+        applier.receive(b"\r\n*1\r\n$4\r\nPING\r\n");
+        let applied = applier.apply(&engine, &mut session, (0, Millis(0)), &mut Untimed);
+        assert!(applied.halt.is_none() && !applied.is_broken);
+        assert_eq!(engine.log.offset(), Offset(16));
+    }
+}

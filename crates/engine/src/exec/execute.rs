@@ -66,7 +66,9 @@ impl Engine {
     /// As [`Engine::prepare`], for a command that a primary has sent: it is found by its name in
     /// the table too, whatever that is called here.
     pub fn prepare_replicated(&self, args: Args<'_>) -> Prepared {
-        self.prepare_found(self.find(args).or_else(|| index::find(args)), args)
+        // An empty line in the stream has no name.
+        let found = args.get(0).and_then(|_| self.find(args).or_else(|| index::find(args)));
+        self.prepare_found(found, args)
     }
 
     #[inline]
