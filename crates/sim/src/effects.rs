@@ -2,7 +2,7 @@
 
 use crate::net::{self, HostId};
 use crate::process::SaveFault;
-use crate::simulation::{Happening, MONO_START, Simulation};
+use crate::simulation::{Happening, Simulation};
 use tessera_cluster::{Batch, ClusterState, Effect, Event, LogLevel, PrimaryLink};
 use tessera_slot::{Offset, SlotSet};
 
@@ -28,7 +28,7 @@ impl Simulation {
         self.invariants.after_step(host, &self.hosts[host], self.now, self.seed);
         let generation = self.hosts[host].generation;
         let Some(process) = &self.hosts[host].process else { return };
-        let due = process.cluster.next_timeout().0 - MONO_START;
+        let due = self.moment_of(host, process.cluster.next_timeout());
         if due < process.tick_at {
             self.schedule_tick(host, generation, due);
         }

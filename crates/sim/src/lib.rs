@@ -27,7 +27,7 @@ mod setup;
 mod simulation;
 
 pub use data::oracle::{Counts, Cutover, Rule, Violation};
-pub use data::{Bug, DataOptions};
+pub use data::{Bug, DataOptions, Workload};
 pub use net::HostId;
 pub use process::SaveFault;
 pub use rng::Rng;

@@ -1,6 +1,6 @@
 //! A host: its disk, and the process that runs on it.
 
-use crate::data::Node;
+use crate::data::{DataFile, Node};
 use crate::net::HostId;
 use std::ops::{Deref, DerefMut};
 use tessera_cluster::{Batch, Cluster, Event, PrimaryLink};
@@ -13,6 +13,8 @@ pub(crate) struct Disk {
     pub(crate) file: Option<String>,
     /// The file as a power cut leaves it.
     pub(crate) synced: Option<String>,
+    /// The append-only file.
+    pub(crate) data: Option<DataFile>,
 }
 
 /// The point at which the next durable save is interrupted.
@@ -42,6 +44,8 @@ pub(crate) struct Host {
     pub(crate) troubled_at: u64,
     /// The error of the wall clock, in milliseconds.
     pub(crate) clock_error: i64,
+    /// How much faster the clocks run than they should, in thousandths.
+    pub(crate) drift: u64,
     /// How much a replica's copy lags, in ticks.
     pub(crate) lag: u64,
 }

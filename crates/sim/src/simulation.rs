@@ -1,6 +1,6 @@
 //! Hosts, network and time: what happens next, and what follows from it.
 
-use crate::data::Data;
+use crate::data::{Data, DataFile, Node};
 use crate::invariants::Invariants;
 use crate::net::{self, CLIENTS, End, HostId, Network};
 use crate::process::{Core, Host, Process};
@@ -17,7 +17,7 @@ use tessera_slot::{Millis, NodeId, Offset, Slot, SlotSet};
 /// The wall clock when a run begins, in milliseconds since 1970.
 const EPOCH_START: u64 = 1_700_000_000_000;
 /// The first value of the monotonic clocks.
-pub(crate) const MONO_START: u64 = 1_000_000;
+const MONO_START: u64 = 1_000_000;
 
 /// Something that will happen.
 #[derive(Debug)]
@@ -38,6 +38,8 @@ pub(crate) enum Happening {
     },
     /// A process looks at the timers of its data.
     DataTick,
+    /// The append-only file is written or synced.
+    FileStep,
     /// The data has wanted something of the core.
     CoreActed,
     /// A client's alarm rings.
@@ -165,8 +167,20 @@ impl Simulation {
     }
 
     pub(crate) fn clock(&self, host: HostId) -> Now {
-        let unix = (EPOCH_START + self.now).saturating_add_signed(self.hosts[host].clock_error);
-        Now { mono: Millis(MONO_START + self.now), unix: Millis(unix) }
+        let passed = self.now * (1000 + self.hosts[host].drift) / 1000;
+        let unix = (EPOCH_START + passed).saturating_add_signed(self.hosts[host].clock_error);
+        Now { mono: Millis(MONO_START + passed), unix: Millis(unix) }
+    }
+
+    /// The moment of the run at which a host's monotonic clock shows this time.
+    pub(crate) fn moment_of(&self, host: HostId, mono: Millis) -> u64 {
+        (mono.0 - MONO_START).saturating_mul(1000).div_ceil(1000 + self.hosts[host].drift)
+    }
+
+    /// A host's clocks run fast by so many thousandths. They jump ahead by what they would have
+    /// gained so far, so this is for the beginning of a run.
+    pub fn set_drift(&mut self, host: HostId, thousandths: u64) {
+        self.hosts[host].drift = thousandths;
     }
 
     pub(crate) fn schedule(
@@ -232,6 +246,9 @@ impl Simulation {
             Some(Happening::CoreActed) if generation == self.hosts[host].generation => {
                 self.carry_out(host);
             }
+            Some(Happening::FileStep) if generation == self.hosts[host].generation => {
+                self.file_step(host);
+            }
             Some(Happening::Client { number, alarm }) => self.client_alarm(number, alarm),
             Some(Happening::Saved) if generation == self.hosts[host].generation => self.saved(host),
             Some(Happening::Syn { opener, target }) => self.syn_arrives(opener, target),
@@ -283,9 +300,9 @@ impl Simulation {
         });
         self.invariants.process_started(host, &self.hosts[host], self.seed);
         self.trouble(host);
-        // No data survives a process here. The core knows before anybody can connect, however long
-        // its first save takes.
-        self.report_at_once(host, Event::Loaded { offset: Offset(0) });
+        self.with_node(host, Node::load_file);
+        // The core knows of the data before anybody can connect, however long its first save takes.
+        self.report_at_once(host, Event::Loaded { offset: Offset(self.offset(host)) });
         let first = self.now + self.rng.below(100);
         self.schedule_tick(host, generation, first);
         if self.data.is_some() {
@@ -325,10 +342,11 @@ impl Simulation {
     }
 
     /// A power cut: data that was not synced is lost too.
-    pub(crate) fn cut_power(&mut self, host: HostId) {
+    pub fn cut_power(&mut self, host: HostId) {
         self.kill(host);
         let disk = &mut self.hosts[host].disk;
         disk.file = disk.synced.clone();
+        disk.data.iter_mut().for_each(DataFile::lose_unsynced);
     }
 
     /// The host's disk is replaced by an old copy of itself, with everything the node has promised

@@ -3,19 +3,22 @@
 //!
 //! A client has a home, which is a host: its packets take that host's ways, so that some clients
 //! are on the side of a primary that is cut off. Its process' troubles are not the client's. A
-//! client has one request under way. It never sends one again: what it does not know stays unknown.
+//! client has one request or pipeline under way. It never sends one again: what it does not know
+//! stays unknown.
 
 use super::oracle::{Kind, Outcome};
-use super::{DataOptions, encoded};
+use super::workload::{self, ClientReply, Workload};
+use super::{Data, DataOptions, encoded};
 use crate::Setup;
 use crate::net::{CLIENTS, DATA_LINKS, End, HostId, addr_of, host_at};
 use crate::rng::Rng;
 use crate::simulation::{Happening, Simulation};
+use std::collections::VecDeque;
 use tessera_cluster::{Event, LinkId};
 use tessera_slot::Slot;
 
-/// Keys of each shard: registers, counters, lists of tokens.
-const KEYS: [(char, usize); 3] = [('r', 3), ('c', 1), ('a', 2)];
+/// The most requests in a pipeline.
+const PIPELINE: u64 = 3;
 /// How long a client waits for a reply, in milliseconds: at least, and up to so much more.
 const REPLY_TIMEOUT: (u64, u64) = (300, 1200);
 /// How long a client does nothing between two requests, in milliseconds.
@@ -23,18 +26,12 @@ const PAUSE: u64 = 60;
 /// WAIT's own time-out, in milliseconds.
 const WAIT: &[u8] = b"500";
 
-/// A key that clients use.
-#[derive(Clone, Debug)]
-struct Key {
-    name: Vec<u8>,
-    number: usize,
-}
-
-/// A request that is to be sent.
+/// The requests that are to be sent together.
 #[derive(Clone, Debug)]
 struct Plan {
-    key: Key,
-    kind: Kind,
+    /// The number of their key.
+    key: usize,
+    kinds: Vec<Kind>,
     /// A read of whatever node.
     readonly: bool,
     /// It follows an ASK redirection.
@@ -47,8 +44,9 @@ enum Doing {
     #[default]
     Nothing,
     Connecting(Plan),
-    Operation {
-        number: usize,
+    /// The operations that await their replies, each behind so many that mean nothing.
+    Operations {
+        pending: VecDeque<(usize, usize)>,
         plan: Plan,
     },
     /// WAIT for the operation with this number.
@@ -59,15 +57,12 @@ enum Doing {
 
 #[derive(Clone, Debug)]
 struct Client {
-    number: usize,
     home: HostId,
     /// The connection, and the host that it leads to.
     link: Option<(LinkId, HostId)>,
     is_connected: bool,
     doing: Doing,
     received: Vec<u8>,
-    /// Answers that mean nothing.
-    skip: usize,
     /// By key, the host that owns it.
     belief: Vec<HostId>,
     /// By key, the host to which ASK has sent the next request.
@@ -80,23 +75,25 @@ struct Client {
 /// All clients.
 pub(crate) struct Clients {
     clients: Vec<Client>,
-    keys: Vec<Key>,
+    keys: Vec<Vec<u8>>,
+    /// The keys that are still to be read, while clients do nothing else.
+    unread: Vec<usize>,
+    /// The number of the first operation that counts as such a read.
+    last_reads: usize,
     setup: Setup,
-    value_bytes: usize,
+    options: DataOptions,
     are_stopped: bool,
 }
 
 impl Clients {
     pub(crate) fn new(setup: Setup, options: DataOptions) -> Clients {
-        let (keys, owners) = keys(setup);
-        let client = |number| Client {
-            number,
+        let (keys, owners) = options.workload.keys(setup);
+        let client = |number: usize| Client {
             home: number % setup.nodes(),
             link: None,
             is_connected: false,
             doing: Doing::Nothing,
             received: Vec::new(),
-            skip: 0,
             belief: owners.clone(),
             detour: vec![None; owners.len()],
             alarm: 0,
@@ -107,97 +104,52 @@ impl Clients {
             clients: (0..options.clients).map(client).collect(),
             keys,
             setup,
-            value_bytes: options.value_bytes,
+            unread: Vec::new(),
+            last_reads: 0,
+            options,
             are_stopped: false,
         }
     }
 
     /// The slots of all keys.
     pub(crate) fn slots(&self) -> Vec<Slot> {
-        self.keys.iter().map(|key| Slot::of_key(&key.name)).collect()
+        self.keys.iter().map(|key| Slot::of_key(key)).collect()
     }
 
     /// The keys that no client deletes, and that are alone in their slots.
     pub(crate) fn lasting_keys(&self) -> Vec<Vec<u8>> {
         let slots = self.slots();
-        let is_alone = |key: &Key| slots.iter().filter(|&&of| of == slots[key.number]).count() == 1;
-        let lasting = self.keys.iter().filter(|key| key.name[0] != b'r' && is_alone(key));
-        lasting.map(|key| key.name.clone()).collect()
+        let is_alone =
+            |key: &[u8]| slots.iter().filter(|&&of| of == Slot::of_key(key)).count() == 1;
+        self.keys.iter().filter(|key| key[0] != b'r' && is_alone(key)).cloned().collect()
     }
 
     pub(crate) fn stop(&mut self) {
         self.are_stopped = true;
     }
-}
 
-/// The same number of keys for each shard, and the host of the primary that owns each.
-fn keys(setup: Setup) -> (Vec<Key>, Vec<HostId>) {
-    let (mut all, mut owners) = (Vec::new(), Vec::new());
-    for (family, count) in KEYS {
-        let mut missing = vec![count; setup.shards];
-        for number in 0.. {
-            let name = format!("{family}{number}").into_bytes();
-            let slot = Slot::of_key(&name).index();
-            let of = |shard: &usize| {
-                let (first, last) = setup.slots_of(*shard);
-                (first..=last).contains(&slot)
-            };
-            let shard = (0..setup.shards).find(of).expect("every slot is a shard's");
-            if missing[shard] > 0 {
-                missing[shard] -= 1;
-                all.push(Key { name, number: all.len() });
-                owners.push(shard);
-            }
-            if missing.iter().all(|missing| *missing == 0) {
-                break;
-            }
+    /// Chooses a client's next requests.
+    fn plan(&mut self, number: usize, rng: &mut Rng) -> Plan {
+        if !self.unread.is_empty() {
+            let key = self.unread[rng.below(self.unread.len() as u64) as usize];
+            return Plan { key, kinds: vec![Kind::Get], readonly: false, asking: false };
         }
-    }
-    (all, owners)
-}
-
-/// A reply: a value, or an error's text.
-type ClientReply = Result<Option<Vec<u8>>, String>;
-
-/// The first reply in these bytes, and its length.
-fn parse(bytes: &[u8]) -> Option<(ClientReply, usize)> {
-    let end = bytes.windows(2).position(|pair| pair == b"\r\n")?;
-    let (line, next) = (&bytes[1..end], end + 2);
-    match bytes[0] {
-        b'+' => Some((Ok(None), next)),
-        b'-' => Some((Err(String::from_utf8_lossy(line).into_owned()), next)),
-        b':' => Some((Ok(Some(line.to_vec())), next)),
-        b'$' if line == b"-1" => Some((Ok(None), next)),
-        b'$' => {
-            let len: usize = std::str::from_utf8(line).ok()?.parse().ok()?;
-            let value = bytes.get(next..next + len)?.to_vec();
-            (bytes.len() >= next + len + 2).then_some((Ok(Some(value)), next + len + 2))
-        }
-        other => unreachable!("no client asks for {other}"),
+        let (key, client) = (rng.below(self.keys.len() as u64) as usize, &mut self.clients[number]);
+        let is_pipeline = self.options.workload == Workload::Strict && rng.one_in(3);
+        let count = if is_pipeline { 2 + rng.below(PIPELINE - 1) } else { 1 };
+        let mut choose = |_| {
+            let token = format!("{:02}.{:07}", number % 100, client.written).into_bytes();
+            client.written += 1;
+            workload::choose(&self.keys[key], token, self.options.value_bytes, rng)
+        };
+        let kinds: Vec<Kind> = (0..count).map(&mut choose).collect();
+        let readonly = kinds == [Kind::Get]
+            && rng.one_in(if self.options.workload == Workload::Strict { 3 } else { 8 });
+        Plan { key, kinds, readonly, asking: false }
     }
 }
 
 impl Client {
-    fn plan(&mut self, keys: &[Key], value_bytes: usize, rng: &mut Rng) -> Plan {
-        let key = keys[rng.below(keys.len() as u64) as usize].clone();
-        let chance = rng.below(100);
-        let id = format!("{:02}.{:07}", self.number % 100, self.written);
-        let kind = match key.name[0] {
-            b'r' if chance < 45 => {
-                let mut value = id.into_bytes();
-                value.resize(value_bytes.max(value.len()), b'.');
-                Kind::Set(value)
-            }
-            b'r' if chance < 55 => Kind::Del,
-            b'c' if chance < 60 => Kind::Incr,
-            b'a' if chance < 50 => Kind::Append(id.into_bytes()),
-            _ => Kind::Get,
-        };
-        self.written += 1;
-        let readonly = kind == Kind::Get && rng.one_in(8);
-        Plan { key, kind, readonly, asking: false }
-    }
-
     /// The connection's end here.
     fn end(&self, link: LinkId) -> End {
         End { host: self.home, generation: CLIENTS, link }
@@ -234,9 +186,7 @@ impl Simulation {
         match std::mem::take(&mut client.doing) {
             Doing::Nothing => return self.begin(number),
             Doing::Connecting(_) | Doing::Wait { .. } => {}
-            Doing::Operation { number: operation, .. } => {
-                self.settle(operation, Outcome::Unknown);
-            }
+            Doing::Operations { pending, .. } => self.give_up(pending),
         }
         self.believe_somebody(number);
         self.hang_up_client(number);
@@ -248,6 +198,10 @@ impl Simulation {
         if let Some(data) = &mut self.data {
             data.oracle.replied(operation, outcome, now);
         }
+    }
+
+    fn give_up(&mut self, pending: VecDeque<(usize, usize)>) {
+        pending.into_iter().for_each(|(_, operation)| self.settle(operation, Outcome::Unknown));
     }
 
     /// The client's beliefs have led nowhere.
@@ -267,7 +221,6 @@ impl Simulation {
         let Some(client) = self.client(number) else { return };
         client.is_connected = false;
         client.received.clear();
-        client.skip = 0;
         if let Some((link, _)) = client.link.take() {
             let end = client.end(link);
             self.close(end);
@@ -279,17 +232,22 @@ impl Simulation {
         let mut rng = self.rng.clone();
         let hosts = self.hosts.len() as u64;
         let Some(data) = &mut self.data else { return };
-        if data.clients.are_stopped {
+        if data.clients.are_stopped && data.clients.unread.is_empty() {
             return;
         }
-        let Clients { clients, keys, value_bytes, .. } = &mut data.clients;
-        let client = &mut clients[number];
-        let mut plan = client.plan(keys, *value_bytes, &mut rng);
-        let detour = client.detour[plan.key.number].take().filter(|_| !plan.readonly);
+        let mut plan = data.clients.plan(number, &mut rng);
+        let (is_strict, setup) = (data.oracle.is_strict, data.clients.setup);
+        let (shards, nodes) = (setup.shards, setup.nodes());
+        let client = &mut data.clients.clients[number];
+        let detour = client.detour[plan.key].take().filter(|_| !plan.readonly);
         plan.asking = detour.is_some();
         let target = match plan.readonly {
+            // The hosts of a shard are those with one remainder, as long as no slot has moved.
+            true if is_strict && !rng.one_in(4) => {
+                (client.belief[plan.key] + shards * rng.below(hosts) as HostId) % nodes
+            }
             true => rng.below(hosts) as HostId,
-            false => detour.unwrap_or(client.belief[plan.key.number]),
+            false => detour.unwrap_or(client.belief[plan.key]),
         };
         let is_there = client.is_connected && !plan.readonly;
         let is_there = is_there && client.link.is_some_and(|(_, host)| host == target);
@@ -314,7 +272,6 @@ impl Simulation {
         let Some(client) = self.client(number) else { return };
         let Some((link, _)) = client.link else { return };
         let near = client.end(link);
-        client.skip = usize::from(plan.readonly || plan.asking);
         let Some((connection, _)) = self.net.find(near.host, near.generation, link) else {
             return;
         };
@@ -325,24 +282,24 @@ impl Simulation {
             && node.is_some_and(|node| !node.is_replica());
         let now = self.now;
         let Some(data) = &mut self.data else { return };
-        let what = (plan.key.name.clone(), plan.kind.clone());
-        let operation = data.oracle.asked(what, process, is_primary, now);
-        if plan.readonly {
-            self.send(near, encoded(&[b"READONLY"]));
-        } else if plan.asking {
-            self.send(near, encoded(&[b"ASKING"]));
+        let key = &data.clients.keys[plan.key];
+        let (mut pending, mut bytes, mut pipeline) = (VecDeque::new(), Vec::new(), None);
+        for kind in &plan.kinds {
+            let at = data.oracle.asked((key.clone(), kind.clone()), process, is_primary, now);
+            let operation = &mut data.oracle.operations[at];
+            operation.pipeline = *pipeline.get_or_insert(operation.asked);
+            operation.is_readonly = plan.readonly;
+            let first: Option<&[u8]> = match (plan.readonly, plan.asking) {
+                (true, _) => Some(b"READONLY"),
+                (false, asking) => asking.then_some(b"ASKING"),
+            };
+            first.inspect(|word| bytes.extend_from_slice(&encoded(&[word])));
+            let commands = workload::encode(key, kind, &mut bytes);
+            pending.push_back((usize::from(first.is_some()) + commands - 1, at));
         }
-        let key = &plan.key.name[..];
-        let bytes = match &plan.kind {
-            Kind::Set(value) => encoded(&[b"SET", key, value]),
-            Kind::Get => encoded(&[b"GET", key]),
-            Kind::Del => encoded(&[b"DEL", key]),
-            Kind::Incr => encoded(&[b"INCR", key]),
-            Kind::Append(token) => encoded(&[b"APPEND", key, token]),
-        };
-        self.send(near, bytes);
+        self.send(near, bytes.into());
         if let Some(client) = self.client(number) {
-            client.doing = Doing::Operation { number: operation, plan };
+            client.doing = Doing::Operations { pending, plan };
         }
     }
 
@@ -371,9 +328,7 @@ impl Simulation {
                 match std::mem::take(&mut client.doing) {
                     Doing::Nothing => return,
                     Doing::Connecting(_) | Doing::Wait { .. } => {}
-                    Doing::Operation { number: operation, .. } => {
-                        self.settle(operation, Outcome::Unknown);
-                    }
+                    Doing::Operations { pending, .. } => self.give_up(pending),
                 }
                 self.believe_somebody(number);
                 self.rest(number);
@@ -385,17 +340,11 @@ impl Simulation {
     fn read_replies(&mut self, number: usize) {
         while let Some(client) = self.client(number)
             && !client.received.is_empty()
-            && let Some((reply, len)) = parse(&client.received)
+            && let Some((reply, len)) = workload::parse(&client.received)
         {
             client.received.drain(..len);
-            if client.skip > 0 {
-                client.skip -= 1;
-                continue;
-            }
             match std::mem::take(&mut client.doing) {
-                Doing::Operation { number: operation, plan } => {
-                    self.operation_completed(number, operation, plan, reply);
-                }
+                Doing::Operations { pending, plan } => self.replied(number, pending, plan, reply),
                 Doing::Wait { number: operation } => {
                     if let Ok(Some(count)) = reply {
                         self.wait_completed(number, operation, &count);
@@ -407,34 +356,71 @@ impl Simulation {
         }
     }
 
-    fn operation_completed(
+    /// The next reply to a client's requests has come.
+    fn replied(
         &mut self,
         number: usize,
-        operation: usize,
+        mut pending: VecDeque<(usize, usize)>,
         plan: Plan,
         reply: ClientReply,
     ) {
-        let key = plan.key.number;
-        let error = match reply {
+        let (skip, operation) = pending.pop_front().expect("nobody replies unasked");
+        let is_done = reply.is_ok();
+        // The reason for EXECABORT is in an earlier reply.
+        if let Some(error) = reply.as_ref().err().filter(|error| !error.starts_with("EXECABORT")) {
+            self.learn(number, plan.key, error);
+        }
+        let Some(data) = &mut self.data else { return };
+        let (kind, is_strict) =
+            (data.oracle.operations[operation].kind.clone(), data.oracle.is_strict);
+        match reply {
+            _ if skip > 0 => pending.push_front((skip - 1, operation)),
             Ok(value) => {
-                self.settle(operation, Outcome::Acknowledged(value));
-                None
+                let is_last_read =
+                    kind == Kind::Get && !plan.readonly && operation >= data.clients.last_reads;
+                data.clients.unread.retain(|key| !is_last_read || *key != plan.key);
+                self.settle(operation, Outcome::Acknowledged(workload::judged(&kind, value)));
             }
-            Err(error) => {
-                self.settle(operation, Outcome::Refused);
-                Some(error)
+            Err(error) if error.starts_with("UNCOMMITTED") => {
+                self.settle(operation, Outcome::Unknown)
             }
-        };
-        if let Some(error) = &error {
-            self.learn(number, key, error);
+            Err(_) => self.settle(operation, Outcome::Refused),
+        }
+        if let Some(client) = self.client(number).filter(|_| !pending.is_empty()) {
+            client.doing = Doing::Operations { pending, plan };
+            return;
         }
         if plan.readonly {
             self.hang_up_client(number);
         }
-        if error.is_none() && plan.kind != Kind::Get && self.rng.one_in(3) {
+        if is_done && kind != Kind::Get && !is_strict && self.rng.one_in(3) {
             return self.ask_wait(number, operation);
         }
         self.rest(number);
+    }
+
+    /// The clients read each key from its primary, and then stop. Gives the keys that they could
+    /// not read within this time, in milliseconds.
+    pub fn read_all_keys(&mut self, limit: u64) -> Vec<String> {
+        let Some(Data { clients, oracle, .. }) = &mut self.data else { return Vec::new() };
+        (clients.unread, clients.last_reads) =
+            ((0..clients.keys.len()).collect(), oracle.operations.len());
+        clients.stop();
+        let unread = |sim: &Simulation| -> Vec<String> {
+            let clients = sim.data.iter().map(|data| &data.clients);
+            let keys = clients.flat_map(|all| all.unread.iter().map(|&key| &all.keys[key]));
+            keys.map(|key| key.escape_ascii().to_string()).collect()
+        };
+        self.run_while_looking_every(100, limit, |sim| !unread(sim).is_empty());
+        unread(self)
+    }
+
+    /// The promise of durable writes begins or ends for the oracle. The clients go on with new keys
+    /// in the same slots.
+    pub fn expect_durable(&mut self, is_promised: bool) {
+        let Some(data) = &mut self.data else { return };
+        data.oracle.is_promised = is_promised;
+        data.clients.keys.iter_mut().for_each(|key| key.push(b'.'));
     }
 
     /// An error says who owns the key, or that this node does not know.

@@ -9,7 +9,7 @@ use super::sender::ReplicaSender;
 use super::{Bug, Ctx, Output};
 use std::sync::Arc;
 use tessera_cluster::LinkId;
-use tessera_engine::{Args, ClientInfo, Flags, Mode, Outcome, Park, Session};
+use tessera_engine::{Args, ClientInfo, DelayedReply, Flags, Mode, Outcome, Park, Session};
 use tessera_log::ReplId;
 use tessera_resp::{Limits, Reply, RequestParser, Step};
 use tessera_slot::Offset;
@@ -26,6 +26,8 @@ pub(crate) struct Conn {
     pub(crate) sender: Option<ReplicaSender>,
     /// Where in which replication log this client's last write stands.
     last_write: Option<(ReplId, Offset)>,
+    /// The keys of the transaction that is being queued.
+    touched: Touched,
 }
 
 impl Conn {
@@ -38,6 +40,7 @@ impl Conn {
             parked: None,
             sender: None,
             last_write: None,
+            touched: Touched::default(),
         }
     }
 
@@ -146,7 +149,11 @@ impl Node {
     fn go_on(&mut self, link: LinkId, args: Args<'_>, outcome: Outcome, ctx: &mut Ctx<'_>) {
         match outcome {
             Outcome::Next => {}
-            Outcome::Wait(park) => {
+            Outcome::Wait(mut park) => {
+                // A time-out is told by the wall clock, and kept by the other.
+                if let Park::Blocked { deadline: Some(deadline) } = &mut park {
+                    *deadline = ctx.now.mono.plus(deadline.since(ctx.now.unix));
+                }
                 if let Some(conn) = self.conns.get_mut(&link) {
                     conn.parked = Some(park);
                 }
@@ -178,9 +185,10 @@ impl Node {
             let mut global = Some(engine.keyspace.enter(0));
             engine.execute(&mut global, iteration, &mut conn.session, prepared, args, reply)
         });
-        let mut touched = Touched::default();
-        touched.note(&prepared, args);
-        self.digest.look_after(&engine.keyspace, touched);
+        conn.touched.note(&prepared, args);
+        if !conn.session.is_in_transaction() {
+            self.digest.look_after(&engine.keyspace, std::mem::take(&mut conn.touched));
+        }
         if args.is(0, "flushall") && outcome == Outcome::Next {
             ctx.oracle.flushed(ctx.me);
         }
@@ -230,6 +238,12 @@ impl Node {
                         self.wait_ends(link, reply, ctx);
                     }
                 }
+                Park::Blocked { deadline: Some(deadline) } if deadline <= ctx.now.mono => {
+                    let info = self.conns.get(&link).map(|conn| &conn.session.info);
+                    if let Some(reply) = info.and_then(|info| self.engine.time_out(0, info)) {
+                        self.unblock(link, reply, ctx);
+                    }
+                }
                 Park::Locked(_) => self.unpark(link, Reply::default(), ctx),
                 Park::WritesPaused if !self.engine.mode().intersects(Mode::WRITES_PAUSED) => {
                     self.unpark(link, Reply::default(), ctx);
@@ -237,6 +251,33 @@ impl Node {
                 _ => {}
             }
         }
+    }
+
+    /// Gives blocked clients the replies that the engine has for them.
+    pub(crate) fn deliver_replies(&mut self, ctx: &mut Ctx<'_>) {
+        loop {
+            let replies = std::mem::take(&mut self.host.noted().replies);
+            if replies.is_empty() {
+                return;
+            }
+            for (client, reply) in replies {
+                if let Some(link) =
+                    self.conns.keys().copied().find(|link| number_of(*link) == client)
+                {
+                    self.unblock(link, reply, ctx);
+                }
+            }
+        }
+    }
+
+    fn unblock(&mut self, link: LinkId, delayed: DelayedReply, ctx: &mut Ctx<'_>) {
+        let mut reply = Reply::default();
+        reply.buf = delayed.bytes;
+        if delayed.close {
+            self.send_reply(link, reply, ctx);
+            return self.close(link, ctx);
+        }
+        self.unpark(link, reply, ctx);
     }
 
     fn wait_ends(&mut self, link: LinkId, reply: Reply, ctx: &mut Ctx<'_>) {

@@ -9,12 +9,16 @@ use tessera_engine::{Args, Flags, Prepared};
 use tessera_slot::Slot;
 use tessera_store::{Keyspace, StringRef};
 
-/// The value of a key, if it has one and that is a string.
+/// The value of a key, if it has one. A list stands for its length. A key that expires has none
+/// here, since nodes drop it at different times.
 pub(crate) fn value_of(keyspace: &Keyspace, key: &[u8]) -> Option<Vec<u8>> {
     let place = keyspace.locate(key);
     let mut global = keyspace.enter(0);
     let guard = global.lock(place.slot());
-    let entry = guard.entry(0, key, place)?;
+    let entry = guard.entry(0, key, place).filter(|entry| entry.expiry().is_none())?;
+    if let Some(list) = entry.any_collection() {
+        return Some(list.len().to_string().into_bytes());
+    }
     Some(match entry.string()? {
         StringRef::Integer(number) => number.to_string().into_bytes(),
         StringRef::Bytes(bytes) => bytes.to_vec(),

@@ -49,6 +49,8 @@ pub(crate) struct Noted {
     pub(crate) failed: Vec<Arc<SlotMigration>>,
     /// Clients whose connections are to be closed.
     pub(crate) killed: Vec<u64>,
+    /// The replies to clients that were blocked.
+    pub(crate) replies: Vec<(u64, DelayedReply)>,
     /// For names that nobody can guess.
     pub(crate) names: Option<Rng>,
 }
@@ -318,7 +320,9 @@ impl ThreadHost for SimHost {
 
     fn wake_for_cleanup(&self) {}
 
-    fn send_reply(&self, _: &ClientInfo, _: DelayedReply) {}
+    fn send_reply(&self, client: &ClientInfo, reply: DelayedReply) {
+        self.noted().replies.push((client.id, reply));
+    }
 
     fn end_wait(&self, _: &ClientInfo) {}
 

@@ -33,12 +33,18 @@ pub(crate) struct Receiver {
     loading: Option<Position>,
 }
 
+/// The session of the client that may write on a replica.
+pub(super) fn primary_session() -> Session {
+    let info = ClientInfo::new(1, String::new(), String::new(), -1, 0, 0);
+    info.set_kind(ClientKind::Primary);
+    let mut session = Session::new(Arc::new(info), true);
+    session.is_primary = true;
+    session
+}
+
 impl Receiver {
     pub(crate) fn new(node: &Node, primary: HostId, now: Millis) -> Receiver {
-        let info = ClientInfo::new(1, String::new(), String::new(), -1, 0, 0);
-        info.set_kind(ClientKind::Primary);
-        let mut session = Session::new(Arc::new(info), true);
-        session.is_primary = true;
+        let mut session = primary_session();
         let log = &node.engine.log;
         session.db = log.stream_db() as usize;
         let position =
@@ -83,7 +89,7 @@ impl Receiver {
 
 /// The observations of one round of applying.
 #[derive(Default)]
-struct Seen {
+pub(super) struct Seen {
     touched: Touched,
     complaints: Vec<String>,
 }
@@ -113,6 +119,11 @@ impl Node {
 
     pub(crate) fn request_ack(&mut self, ctx: &mut Ctx<'_>) {
         self.link_event(LinkEvent::AckRequested, &[], ctx);
+    }
+
+    /// More of the log is on disk.
+    pub(crate) fn note_synced(&mut self, ctx: &mut Ctx<'_>) {
+        self.link_event(LinkEvent::Synced(self.synced(ctx)), &[], ctx);
     }
 
     pub(crate) fn connected_to_primary(&mut self, ctx: &mut Ctx<'_>) {
@@ -220,6 +231,7 @@ impl Node {
     /// Drops the data, and the replication log with it: no replica may continue from it.
     fn forget_all(&mut self, ctx: &mut Ctx<'_>) {
         self.flush();
+        self.appender = None;
         ctx.oracle.data_replaced(ctx.me);
         self.engine.log.adopt(ctx.random_id(), Offset(0), 0);
         self.disconnect_replicas(ctx);
@@ -255,6 +267,7 @@ impl Node {
         self.host.with_core(|core, now| core.handle(now, event));
         engine.adopt_imports(loaded.origin.slot_imports.as_deref().unwrap_or_default());
         self.digest.compute(&engine.keyspace);
+        self.replace_file(Some(payload), ctx);
         self.incomplete = false;
         engine.set_mode(Mode::LOADING, false);
         ctx.oracle.counts.loads += 1;
@@ -279,7 +292,7 @@ impl Node {
         self.digest.look_after(&self.engine.keyspace, seen.touched);
         self.note_moment(ctx);
         let offset = self.engine.log.offset();
-        self.link_event(LinkEvent::Applied { offset, fsynced: None }, &[], ctx);
+        self.link_event(LinkEvent::Applied { offset, fsynced: self.synced(ctx) }, &[], ctx);
         if applied.ack_requested {
             self.request_ack(ctx);
         }

@@ -13,18 +13,20 @@
 //! | `link.rs` | the replica's side |
 //! | `slots.rs` | the source's side of slots that move as a whole |
 //! | `keys.rs` | keys that move one by one |
-//! | `client.rs` | simulated clients |
+//! | `file.rs` | the append-only file |
+//! | `client.rs`, `workload.rs` | simulated clients, and their requests |
 //! | `oracle/` | what clients were promised, compared with what they saw |
 //!
 //! A full synchronisation takes as long as chance says, and its primary may die in the middle of
 //! it. A replica lags when its network is slow. A backlog is too small when `DataOptions` says so.
 //!
-//! Deliberately not here: threads, so a command never meets a locked slot; expiry and eviction;
-//! transactions; the connection of MIGRATE.
+//! Deliberately not here: threads, so a command never meets a locked slot; eviction; the
+//! connection of MIGRATE.
 
 mod client;
 mod conn;
 mod digest;
+mod file;
 mod host;
 mod keys;
 mod link;
@@ -33,19 +35,23 @@ pub(crate) mod oracle;
 mod sender;
 mod slots;
 mod sync;
+mod workload;
 
 use crate::net::{self, End, HostId, Network, addr_of};
 use crate::rng::Rng;
 use crate::simulation::{Happening, Simulation};
 use client::Clients;
+pub(crate) use file::DataFile;
 pub(crate) use node::Node;
 use oracle::promises::Candidate;
 use oracle::{Counts, Cutover, Oracle, Rule, Violation};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use tessera_cluster::{Effect, Event, LinkId, Now, PrimaryLink, ViewRole};
+use tessera_config::table::persistence::AppendFsync;
 use tessera_log::ReplId;
 use tessera_slot::{NodeId, Offset, Slot, SlotSet};
+pub use workload::Workload;
 
 /// How often a node looks at its timers, in milliseconds.
 const TICK: u64 = 20;
@@ -88,13 +94,25 @@ pub struct DataOptions {
     pub value_bytes: usize,
     /// `repl-timeout`, in milliseconds.
     pub repl_timeout: u64,
+    /// The clients' requests, and the oracle that judges them.
+    pub workload: Workload,
+    /// `appendfsync`; `None`: nodes have no append-only file.
+    pub append_fsync: Option<AppendFsync>,
     /// The fault of the system under test.
     pub bug: Option<Bug>,
 }
 
 impl Default for DataOptions {
     fn default() -> DataOptions {
-        DataOptions { clients: 5, backlog: 1 << 20, value_bytes: 20, repl_timeout: 5000, bug: None }
+        DataOptions {
+            clients: 5,
+            backlog: 1 << 20,
+            value_bytes: 20,
+            repl_timeout: 5000,
+            workload: Workload::Basic,
+            append_fsync: None,
+            bug: None,
+        }
     }
 }
 
@@ -129,6 +147,7 @@ pub(crate) struct Ctx<'a> {
     /// The node timeout, in milliseconds.
     pub(crate) node_timeout: u64,
     pub(crate) bug: Option<Bug>,
+    pub(crate) file: &'a mut Option<DataFile>,
     net: &'a Network,
 }
 
@@ -160,7 +179,7 @@ impl Simulation {
     }
 
     /// Lets a node do something, and carries out what it wants of the network.
-    fn with_node(&mut self, host: HostId, act: impl FnOnce(&mut Node, &mut Ctx<'_>)) {
+    pub(crate) fn with_node(&mut self, host: HostId, act: impl FnOnce(&mut Node, &mut Ctx<'_>)) {
         let now = self.clock(host);
         let machine = &mut self.hosts[host];
         let (Some(data), Some(process)) = (&mut self.data, &mut machine.process) else { return };
@@ -180,11 +199,17 @@ impl Simulation {
             may_lose_data,
             node_timeout: self.config.node_timeout,
             bug: data.options.bug,
+            file: &mut machine.disk.data,
             net: &self.net,
         };
         act(node, &mut ctx);
+        node.deliver_replies(&mut ctx);
         node.begin_exports(&mut ctx);
         node.close_killed(&mut ctx);
+        let is_idle = !node.has_file_step;
+        let file_step =
+            is_idle.then(|| node.next_file_step(machine.disk_delay, &mut ctx)).flatten();
+        node.has_file_step |= file_step.is_some();
         let outputs = ctx.out;
         let (core, has_acted, claimed) = node.host.take_back();
         process.cluster.0 = core;
@@ -200,8 +225,11 @@ impl Simulation {
         for (migration, slots) in claimed {
             self.judge_claim(host, migration, &slots);
         }
+        let generation = self.hosts[host].generation;
+        if let Some(delay) = file_step {
+            self.schedule(self.now + delay, host, generation, Happening::FileStep);
+        }
         if has_acted {
-            let generation = self.hosts[host].generation;
             self.schedule(self.now, host, generation, Happening::CoreActed);
         }
     }
@@ -463,7 +491,9 @@ impl Simulation {
     /// A run with data begins.
     pub(crate) fn give_data(&mut self, setup: crate::Setup, options: DataOptions) {
         let clients = Clients::new(setup, options);
-        self.data = Some(Data { options, oracle: Oracle::default(), clients });
+        let mut oracle = Oracle::default();
+        oracle.is_strict = options.workload == Workload::Strict;
+        self.data = Some(Data { options, oracle, clients });
         for number in 0..options.clients {
             let at = 2000 + self.rng.below(500);
             self.schedule(at, 0, net::CLIENTS, Happening::Client { number, alarm: 0 });

@@ -8,22 +8,23 @@
 //! (`conn.rs`), the primary's stream is applied when it arrives (`link.rs`), and a snapshot goes on
 //! with every tick (`sync.rs`).
 //!
-//! Deliberately not here: expiry, eviction and files.
+//! Deliberately not here: eviction.
 
 use super::conn::Conn;
 use super::digest::Digest;
+use super::file::Appender;
 use super::host::SimHost;
 use super::link::Receiver;
 use super::slots::Export;
 use super::sync::{Job, Pipe};
-use super::{Bug, Ctx, DataOptions, Output};
+use super::{Bug, Ctx, DataOptions, Output, Workload};
 use crate::net::{DATA_LINKS, HostId};
 use crate::rng::Rng;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tessera_cluster::{ClusterState, Effect, FailReason, LinkId, PrimaryLink, RoutingView};
 use tessera_config::Config;
-use tessera_engine::{Engine, EngineOptions, Hooks, Iteration, Mode};
+use tessera_engine::{Engine, EngineOptions, ExpireCursor, Hooks, Iteration, Mode, expire_cycle};
 use tessera_log::ReplId;
 use tessera_replication::PingSchedule;
 use tessera_slot::{Millis, Offset, Slot, SlotSet, SlotState};
@@ -31,6 +32,8 @@ use tessera_store::{Flushed, WaitBudget};
 
 /// How often a primary's stream has a PING, in milliseconds (`repl-ping-replica-period`).
 const PING_PERIOD: u64 = 1000;
+/// The mean number of ticks between two rounds of active expiry.
+const EXPIRY_TICKS: u64 = 250;
 
 /// The data of a process.
 pub(crate) struct Node {
@@ -53,6 +56,9 @@ pub(crate) struct Node {
     /// When something last came from a primary.
     pub(crate) last_io: Option<Millis>,
     pub(crate) digest: Digest,
+    /// The writer of the append-only file, and whether its next step is scheduled.
+    pub(crate) appender: Option<Appender>,
+    pub(crate) has_file_step: bool,
     pings: PingSchedule,
     /// When the core last had its turn. If that is long ago, nobody is served until it has: the
     /// process was stopped, and may have been replaced.
@@ -80,6 +86,9 @@ impl Node {
         let mut config = Config::default();
         config.cluster.enabled = true;
         config.replication.repl_backlog_size.0 = options.backlog;
+        config.persistence.appendonly = options.append_fsync.is_some();
+        config.persistence.appendfsync =
+            options.append_fsync.unwrap_or(config.persistence.appendfsync);
         let engine = Arc::new(Engine::new(EngineOptions {
             config,
             threads: 1,
@@ -114,6 +123,8 @@ impl Node {
             has_other_data: false,
             last_io: None,
             digest: Digest::default(),
+            appender: None,
+            has_file_step: false,
             pings: PingSchedule::new(now.mono, PING_PERIOD),
             beat_at: now.mono,
             resume_at: None,
@@ -197,11 +208,21 @@ impl Node {
         self.host.noted().core.iter_mut().for_each(|core| core.forget_empty_slots(&is_empty));
         drop(is_empty);
         self.clean_up(ctx);
+        self.expire(ctx);
         self.walk(ctx);
         self.tick_exports(ctx);
         self.pump_senders(ctx);
         self.look_at_parked(ctx);
         self.send_to_all(ctx);
+    }
+
+    /// Now and then the engine looks through all slots for keys whose time has come.
+    fn expire(&mut self, ctx: &mut Ctx<'_>) {
+        if self.options.workload == Workload::Strict && ctx.rng.one_in(EXPIRY_TICKS) {
+            let before = self.engine.log.offset();
+            expire_cycle(&self.engine, 0, ctx.now.unix, &mut ExpireCursor::default(), || true);
+            self.note_append(before, ctx);
+        }
     }
 
     /// Shows replicas that their link is alive, and at once that there is a replication log.
@@ -211,7 +232,10 @@ impl Node {
         if !self.pings.poll(ctx.now.mono) && !is_unproven {
             return;
         }
-        if log.reader_count() > 0 && !self.is_replica() && !self.host.noted().log_closed {
+        if log.reader_count() > usize::from(self.appender.is_some())
+            && !self.is_replica()
+            && !self.host.noted().log_closed
+        {
             let before = log.offset();
             log.append_control(&["PING"]);
             self.note_append(before, ctx);
@@ -257,11 +281,13 @@ impl Node {
                 self.engine.set_states(
                     slots.flat_map(|(range, state)| range.slots().map(move |slot| (slot, *state))),
                 );
+                self.engine.redirect_blocked(0);
             }
             Effect::Routing(view) => {
                 self.said = Some(Arc::clone(view));
                 self.show(Arc::clone(view), ctx);
                 self.engine.settle_claims(view);
+                self.engine.redirect_blocked(0);
                 self.end_inherited_imports(&SlotSet::EMPTY, ctx);
             }
             Effect::Follow { host, from_elsewhere, .. } => {
@@ -274,7 +300,10 @@ impl Node {
                 self.drop_keys(&slots, ctx);
                 self.end_inherited_imports(&slots, ctx);
             }
-            Effect::DropAllKeys => self.flush(),
+            Effect::DropAllKeys => {
+                self.flush();
+                self.replace_file(None, ctx);
+            }
             Effect::PauseWrites { until } => {
                 self.engine.set_mode(Mode::WRITES_PAUSED, true);
                 self.host.noted().log_closed = true;
@@ -302,6 +331,7 @@ impl Node {
         self.engine.set_mode(Mode::REPLICA, true);
         self.engine.set_mode(Mode::READ_ONLY, true);
         self.host.noted().is_replica = true;
+        self.engine.unblock_all(0);
         self.engine.leave_imports_to_primary();
         ctx.oracle.reign_ends(ctx.me);
         self.look_at_parked(ctx);
@@ -321,6 +351,9 @@ impl Node {
             self.engine.log.shift_replication_id(ctx.random_id());
             ctx.oracle.logs.continued(self.engine.log.identity().id, before, at);
             self.note_moment(ctx);
+        }
+        if self.appender.is_none() {
+            self.replace_file(None, ctx);
         }
         for mode in [Mode::REPLICA, Mode::READ_ONLY, Mode::STALE] {
             self.engine.set_mode(mode, false);

@@ -5,7 +5,7 @@ use crate::closed_log::{KEY, SOURCE, begin_move, wait};
 use crate::night::seeds;
 use tessera_cluster::ClusterConfig;
 use tessera_sim::{DataOptions, HostId, SaveFault, Setup, Simulation};
-use tessera_slot::Slot;
+use tessera_slot::{Slot, SlotSet};
 
 /// Five shards keep a majority without source and target.
 const SHARDS: usize = 5;
@@ -285,12 +285,19 @@ fn slots_that_move_at_the_same_time_all_arrive() {
     let moves = [(0, 1), (1, 0), (1, 2), (2, 0), (3, 0), (4, 0), (0, 3), (2, 1)];
     for seed in seeds(8) {
         let mut sim = with_key(seed);
+        let mut left: Vec<(usize, usize, SlotSet)> = Vec::new();
         for (from, to) in moves {
             let owned = sim.cluster(from).expect("it runs").claims().slots;
-            let slots = owned.iter().skip(to).take(1).collect();
-            assert!(sim.move_slots(from, &slots, sim.id(to).expect("it runs")));
+            left.push((from, to, owned.iter().skip(to).take(1).collect()));
         }
-        sim.run_for(4000);
-        assert_eq!(sim.cutovers().len(), moves.len(), "seed {seed}");
+        // A target gives slots back if it needs a new epoch to defend others. That is rare.
+        for most_left in [1, 0] {
+            for (from, to, slots) in &left {
+                assert!(sim.move_slots(*from, slots, sim.id(*to).expect("it runs")));
+            }
+            sim.run_for(4000);
+            left.retain(|(.., slots)| sim.cutovers().iter().all(|done| done.slots != *slots));
+            assert!(left.len() <= most_left, "seed {seed}: {left:?}");
+        }
     }
 }

@@ -209,6 +209,21 @@ fn a_primary_that_was_stopped_and_replaced_answers_nothing_more() {
     assert!(found(Some(Bug::IgnoresThatItWasStopped)).is_some());
 }
 
+#[test]
+fn a_primary_that_is_cut_off_and_replaced_answers_nothing_more() {
+    let is_stale = |seed, bug| {
+        let config = ClusterConfig { node_timeout: 2000, ..ClusterConfig::default() };
+        let options = DataOptions { clients: 12, bug, ..DataOptions::default() };
+        let mut sim = Setup { shards: 3, replicas: 1 }.resumed_with_data(seed, config, options);
+        sim.run_for(5000);
+        (1..6).for_each(|other| sim.cut(0, other));
+        sim.run_for(20_000);
+        sim.verdict().iter().any(|violation| violation.rule == Rule::Stale)
+    };
+    assert!(!(0..3).any(|seed| is_stale(seed, None)));
+    assert!((0..SOON).any(|seed| is_stale(seed, Some(Bug::ServesWhenDown))));
+}
+
 /// The oracle finds a fault of the system within this many seeds.
 const SOON: u64 = 40;
 
@@ -218,7 +233,6 @@ fn the_oracle_finds_what_is_wrong() {
         (Bug::WaitsForNobody, Rule::Wait),
         (Bug::LosesKeys, Rule::Fork),
         (Bug::KeepsReplicationId, Rule::Fork),
-        (Bug::ServesWhenDown, Rule::Stale),
         (Bug::RefusesWhatItDoes, Rule::Invented),
         (Bug::ForgetsWrites, Rule::Reign),
         (Bug::ResumesAnyLog, Rule::Fork),

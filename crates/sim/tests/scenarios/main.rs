@@ -6,6 +6,7 @@ mod better_replica;
 mod closed_log;
 mod cutover;
 mod data;
+mod durable;
 mod failover;
 mod formation;
 mod key_by_key;

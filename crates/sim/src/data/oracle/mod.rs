@@ -16,6 +16,7 @@
 //! | [`Rule::Wait`] | See below. |
 //! | [`Rule::Stale`] | Once a later reign has answered for a shard, an older one acknowledges nothing that was asked a moment later. |
 //! | [`Rule::Converges`] | After all faults, the nodes of a shard come to the same data and offset in time. |
+//! | [`Rule::Durable`] | The promise of durable writes (`strict.rs`). With it, only `Fork` and `Converges` are checked too. |
 //!
 //! The rule of WAIT: a write is *promised* when WAIT is answered with at least as many replicas as
 //! there are processes that follow the primary, and with one at least. Those processes and the
@@ -39,12 +40,14 @@ pub(crate) mod logs;
 pub(crate) mod promises;
 mod reads;
 mod register;
+mod strict;
 
 use crate::net::HostId;
 pub use cutover::Cutover;
 use cutover::Exceptions;
 use logs::Logs;
 use promises::Promises;
+pub(crate) use reads::TOKEN;
 use std::collections::BTreeMap;
 use tessera_cluster::LinkId;
 use tessera_log::ReplId;
@@ -74,6 +77,8 @@ pub enum Rule {
     Stale,
     /// The data comes to be the same everywhere.
     Converges,
+    /// Operations are linearizable through all faults.
+    Durable,
 }
 
 /// A rule that was broken.
@@ -125,11 +130,15 @@ pub struct Counts {
 pub(crate) enum Kind {
     /// SET of a value that nobody else writes.
     Set(Vec<u8>),
+    /// The same with PX.
+    SetExpiring(Vec<u8>),
     Get,
     Del,
     Incr,
-    /// APPEND of a token that nobody else writes.
+    /// APPEND or RPUSH of a token that nobody else writes.
     Append(Vec<u8>),
+    /// BLPOP.
+    Pop,
 }
 
 /// The reply that the client got.
@@ -155,9 +164,59 @@ pub(crate) struct Operation {
     pub(crate) done: u64,
     pub(crate) outcome: Outcome,
     asked_at: u64,
+    /// The step of the first operation that was sent together with it.
+    pub(crate) pipeline: u64,
+    /// It is a read that a replica may answer.
+    pub(crate) is_readonly: bool,
+    /// The promise of durable writes covers it.
+    pub(crate) is_promised: bool,
+}
+
+impl std::fmt::Display for Operation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let end = |bytes: &[u8]| {
+            bytes[bytes.len().saturating_sub(4 * TOKEN)..].escape_ascii().to_string()
+        };
+        let Operation { asked_at, asked, process: (host, _), .. } = self;
+        write!(f, "at {asked_at} ms, step {asked}, host {host}: ")?;
+        match &self.kind {
+            Kind::Set(token) => write!(f, "Set {}", token[..TOKEN].escape_ascii())?,
+            Kind::SetExpiring(token) => write!(f, "SetExpiring {}", end(token))?,
+            Kind::Append(token) => write!(f, "Append {}", end(token))?,
+            kind => write!(f, "{kind:?}{}", if self.is_readonly { " READONLY" } else { "" })?,
+        }
+        match &self.outcome {
+            Outcome::Acknowledged(value) => {
+                write!(
+                    f,
+                    " gives '{}' at step {}",
+                    end(value.as_deref().unwrap_or_default()),
+                    self.done
+                )
+            }
+            outcome => write!(f, ": {outcome:?}"),
+        }
+    }
 }
 
 impl Operation {
+    /// An operation that is sent at this step and time.
+    fn new(key: Vec<u8>, kind: Kind, process: ProcessId, asked: u64, asked_at: u64) -> Operation {
+        Operation {
+            key,
+            kind,
+            process,
+            reign: None,
+            asked,
+            done: u64::MAX,
+            outcome: Outcome::Unknown,
+            asked_at,
+            pipeline: asked,
+            is_readonly: false,
+            is_promised: false,
+        }
+    }
+
     pub(crate) fn is_acknowledged(&self) -> bool {
         matches!(self.outcome, Outcome::Acknowledged(_))
     }
@@ -202,6 +261,10 @@ pub(crate) struct Oracle {
     /// The step of each process's last FLUSHALL.
     flushes: BTreeMap<ProcessId, u64>,
     forced_at: Option<u64>,
+    /// The clients' workload is the strict one.
+    pub(crate) is_strict: bool,
+    /// The promise of durable writes covers what is asked now.
+    pub(crate) is_promised: bool,
     pub(crate) counts: Counts,
     violations: Vec<Violation>,
 }
@@ -264,16 +327,8 @@ impl Oracle {
         let slot = Slot::of_key(&key);
         let reign = if is_primary { self.reign_over(process, slot) } else { None };
         let asked = self.next_step();
-        self.operations.push(Operation {
-            key,
-            kind,
-            process,
-            reign,
-            asked,
-            done: u64::MAX,
-            outcome: Outcome::Unknown,
-            asked_at: now,
-        });
+        let operation = Operation::new(key, kind, process, asked, now);
+        self.operations.push(Operation { reign, is_promised: self.is_promised, ..operation });
         self.operations.len() - 1
     }
 
@@ -286,12 +341,17 @@ impl Oracle {
             Outcome::Refused => self.counts.refused += 1,
             Outcome::Acknowledged(_) => self.counts.acknowledged += 1,
         }
-        operation.outcome = outcome;
+        // A reply that comes after the promise has ended promises nothing.
+        let is_late = operation.is_promised && !self.is_promised;
+        operation.outcome = if is_late { Outcome::Unknown } else { outcome };
         if operation.outcome == Outcome::Unknown {
             operation.reign = None;
             return;
         }
         operation.done = step;
+        if self.is_strict {
+            return;
+        }
         let (mut operation, slot) = (operation.clone(), Slot::of_key(&operation.key));
         if operation.is_acknowledged() {
             self.check_given(&operation, slot, now);
@@ -351,6 +411,11 @@ impl Oracle {
     pub(crate) fn verdict(&mut self, now: u64) -> Vec<Violation> {
         let mut all = self.violations.clone();
         all.append(&mut self.logs.violations.clone());
+        if self.is_strict {
+            let found = strict::check(&self.operations).into_iter();
+            all.extend(found.map(|text| Violation { rule: Rule::Durable, at: now, text }));
+            return all;
+        }
         let found = reads::check(&self.operations).into_iter();
         all.extend(found.map(|text| Violation { rule: Rule::Invented, at: now, text }));
         let found = register::check(&self.operations, &self.reigns).into_iter();
