@@ -143,6 +143,7 @@ impl Network {
 
     fn form(&self) {
         for node in self.nodes() {
+            eventually("the node has loaded its files", || self.ask(node, "PING"));
             assert_eq!(self.say(node, &format!("CLUSTER SET-CONFIG-EPOCH {node}")).text(), "OK");
         }
         for (node, slots) in [(1, "0 5460"), (2, "5461 10922"), (3, "10923 16383")] {
