@@ -21,11 +21,14 @@ use crate::network::{Block, Direction, Network, SHARDS, signal, tessera};
 const NODE_TIMEOUT: u64 = 1000;
 
 /// The directives of all nodes. Shards keep their members, and serve while another one is down.
-pub(super) const CONFIG: [&str; 4] = [
+pub(super) const CONFIG: [&str; 6] = [
     "cluster-node-timeout 1000",
     "cluster-allow-replica-migration no",
     "cluster-require-full-coverage no",
     "repl-diskless-sync-delay 0",
+    // A reset that reaches only the primary can leave its replica waiting for this timeout.
+    "repl-timeout 5",
+    "repl-ping-replica-period 1",
 ];
 
 /// How many rounds one run of `cluster verify` covers. A test stops at the first bad verdict.
