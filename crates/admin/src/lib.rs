@@ -10,6 +10,7 @@
 
 pub mod create;
 pub mod doctor;
+pub mod durability;
 pub mod migration;
 pub mod plan;
 pub mod size;

@@ -1,11 +1,12 @@
 //! Collects each node's report about itself, for `status`, `doctor` and `watch`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use tessera_client::{Reply, info_field};
 use tessera_slot::SlotSet;
 
+use crate::durability::{Durability, SyncSettings};
 use crate::view::{SeenNode, parse_nodes};
 use crate::{Query, Refusal};
 
@@ -48,6 +49,19 @@ pub struct NodeStatus {
     pub unreached: Vec<String>,
     /// Why it refuses writes; `None`: it takes them. Only `status` and `doctor` ask.
     pub refusal: Option<String>,
+    /// Whether it writes an append-only file.
+    pub has_append_only_file: bool,
+    /// The state of durable writes; `None`: it does not know them.
+    pub durability: Option<Durability>,
+    /// Its directives for them; `None`: it does not say. Only `status` and `doctor` ask.
+    pub sync_settings: Option<SyncSettings>,
+}
+
+impl NodeStatus {
+    /// The id of its shard's primary, which may be its own.
+    pub(crate) fn primary_id(&self) -> &str {
+        self.replica_of.as_ref().unwrap_or(&self.id)
+    }
 }
 
 /// A node that cannot be reached.
@@ -97,6 +111,40 @@ impl Survey {
         };
         primaries.map(|primary| (primary, replicas(&primary.id))).collect()
     }
+
+    /// Whether durable writes are on in any shard.
+    pub fn is_durable(&self) -> bool {
+        self.nodes.iter().filter_map(|node| node.durability.as_ref()).any(Durability::is_on)
+    }
+
+    /// The ids of the nodes that shards wait for, by the id of each shard's primary. Only the
+    /// reports of the chosen nodes count.
+    pub(crate) fn waiting_shards(
+        &self,
+        is_chosen: impl Fn(&NodeStatus) -> bool,
+    ) -> BTreeMap<&str, BTreeSet<&String>> {
+        let mut shards: BTreeMap<&str, BTreeSet<&String>> = BTreeMap::new();
+        for node in self.nodes.iter().filter(|node| is_chosen(node)) {
+            for awaited in node.durability.iter().flat_map(|report| &report.waiting_for) {
+                shards.entry(node.primary_id()).or_default().insert(awaited);
+            }
+        }
+        shards
+    }
+
+    /// The address of the node with this id, or the id itself if no node has it.
+    pub(crate) fn place_of<'a>(&'a self, id: &'a str) -> &'a str {
+        let replying = self.nodes.iter().map(|node| (&node.id, &node.place));
+        let mut all = replying.chain(self.missing.iter().map(|node| (&node.id, &node.place)));
+        all.find(|(known, _)| *known == id).map_or(id, |(_, place)| place)
+    }
+
+    /// The addresses of the nodes with these ids, in order and with commas between them.
+    pub fn places_of<'a>(&'a self, ids: impl IntoIterator<Item = &'a String>) -> String {
+        let mut places: Vec<&str> = ids.into_iter().map(|id| self.place_of(id)).collect();
+        places.sort_unstable();
+        places.join(", ")
+    }
 }
 
 /// Asks a node about itself; gives how it sees the cluster, too.
@@ -133,6 +181,15 @@ pub fn ask<Q: Query>(
 /// A directive's value; `None`: the node does not report it.
 fn setting<Q: Query>(session: &mut Q, name: &str) -> Result<Option<String>, Q::Error> {
     Ok(session.ask(&["CONFIG", "GET", name])?.field(name).and_then(Reply::text))
+}
+
+/// A node's directives for durable writes; `None`: it does not report them.
+pub fn sync_settings<Q: Query>(session: &mut Q) -> Result<Option<SyncSettings>, Q::Error> {
+    let target = setting(session, "target-sync-replicas")?.and_then(|count| count.parse().ok());
+    let Some(target) = target else { return Ok(None) };
+    let minimum = setting(session, "min-sync-replicas")?.and_then(|count| count.parse().ok());
+    let is_eligible = setting(session, "sync-eligible")?.is_none_or(|value| value == "yes");
+    Ok(Some(SyncSettings { target, minimum: minimum.unwrap_or(0), is_eligible }))
 }
 
 /// The `min-replicas-to-write` of a primary that has fewer good replicas than that.
@@ -184,7 +241,7 @@ pub fn nodes_json(survey: &Survey) -> serde_json::Value {
 
 fn json(survey: &Survey, node: &NodeStatus) -> serde_json::Value {
     let ranges: Vec<String> = node.slots.ranges().map(|range| range.to_string()).collect();
-    serde_json::json!({
+    let mut all = serde_json::json!({
         "id": node.id,
         "address": node.place,
         "follows": node.replica_of,
@@ -197,7 +254,11 @@ fn json(survey: &Survey, node: &NodeStatus) -> serde_json::Value {
         "linked": node.replica_of.as_ref().map(|_| node.is_linked),
         "version": node.version,
         "zone": node.zone,
-    })
+    });
+    if survey.is_durable() {
+        all["durability"] = node.durability.as_ref().map(Durability::json).into();
+    }
+    all
 }
 
 fn first_slot(node: &NodeStatus) -> usize {
@@ -229,6 +290,8 @@ fn read(info: &str, now: i64) -> NodeStatus {
         // Old servers do not tell the time here.
         clock: if clock == 0 { 0 } else { clock - now },
         zone: text("availability_zone"),
+        has_append_only_file: number("aof_enabled") == 1,
+        durability: Durability::read(info),
         ..NodeStatus::default()
     }
 }

@@ -85,6 +85,32 @@ pub enum Event<K = u16> {
         /// The slots that it serves now.
         ranges: Vec<(u16, u16)>,
     },
+    /// A replica has joined the in-sync set of its shard.
+    InSync {
+        /// The replica.
+        port: K,
+        /// Its primary.
+        primary: K,
+    },
+    /// A replica has left the in-sync set of its shard.
+    OutOfSync {
+        /// The replica.
+        port: K,
+        /// Its primary.
+        primary: K,
+    },
+    /// A shard with durable writes does not go on without certain nodes.
+    ShardWaits {
+        /// The shard's primary.
+        primary: K,
+        /// The addresses of those nodes.
+        awaited: String,
+    },
+    /// A shard waits for no node any more.
+    ShardGoesOn {
+        /// The shard's primary while it waited.
+        primary: K,
+    },
 }
 
 impl<K: fmt::Display> fmt::Display for Event<K> {
@@ -118,6 +144,16 @@ impl<K: fmt::Display> fmt::Display for Event<K> {
             Event::Slots { port, ranges } => {
                 write!(f, "node {port} now serves slots {}", show_ranges(ranges))
             }
+            Event::InSync { port, primary } => {
+                write!(f, "node {port} has joined the in-sync set of {primary}")
+            }
+            Event::OutOfSync { port, primary } => {
+                write!(f, "node {port} has left the in-sync set of {primary}")
+            }
+            Event::ShardWaits { primary, awaited } => {
+                write!(f, "the shard of {primary} waits for {awaited}")
+            }
+            Event::ShardGoesOn { primary } => write!(f, "the shard of {primary} waits no more"),
         }
     }
 }

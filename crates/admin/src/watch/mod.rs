@@ -3,6 +3,7 @@
 //! A [`Poller`] asks all nodes at once. [`Past`] turns each [`Look`] into a [`Scene`], with the
 //! [`Event`]s that a [`Watcher`] finds between two looks.
 
+mod durable;
 mod events;
 mod poll;
 mod scene;

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tessera_slot::Slot;
 
+use super::durable::SyncWatcher;
 use super::events::{Event, NodeState, Watcher};
 use super::poll::{Look, Outcome, Report};
 use crate::survey::{NodeStatus, Survey, nodes_json};
@@ -87,6 +88,7 @@ impl Scene {
 #[derive(Debug, Default)]
 pub struct Past {
     watcher: Watcher<String>,
+    sync_watcher: SyncWatcher,
     events: VecDeque<(Instant, Event<String>)>,
     /// The last report of each node.
     status: BTreeMap<String, NodeStatus>,
@@ -133,12 +135,17 @@ impl Past {
         for node in nodes.iter().filter(|node| !down.contains_key(&node.id)) {
             self.status.insert(node.id.clone(), node.clone());
         }
+        let survey = Survey::of(nodes, Vec::new(), true);
+        for event in self.sync_watcher.see(&survey, |node| !down.contains_key(&node.id)) {
+            self.events.push_front((at, event));
+        }
+        self.events.truncate(EVENTS);
         let events = self
             .events
             .iter()
             .map(|(when, event)| (at.saturating_duration_since(*when), event.to_string()));
         let events = events.collect();
-        Scene { survey: Survey::of(nodes, Vec::new(), true), down, moving, hot, events }
+        Scene { survey, down, moving, hot, events }
     }
 
     /// Describes a node that does not reply, from its last report and the other nodes' view.
@@ -178,7 +185,6 @@ impl Past {
             }
             self.events.push_front((at, event));
         }
-        self.events.truncate(EVENTS);
     }
 
     /// The slots that take most of a processor since the last look.

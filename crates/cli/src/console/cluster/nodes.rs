@@ -247,6 +247,9 @@ impl Cluster {
             if !status.slots.is_empty() {
                 status.refusal = survey::write_refusal(session)?;
             }
+            if status.durability.is_some() {
+                status.sync_settings = survey::sync_settings(session)?;
+            }
             nodes.push(status);
         }
         Ok(Survey::of(nodes, self.missing.clone(), agrees))

@@ -28,6 +28,9 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
         return Ok(());
     }
     screen::print(format!("{}\n{}\n", picture(&survey), table(&survey)));
+    if survey.is_durable() {
+        screen::print(format!("{}\n", columns(&durable_rows(&survey, |_| true))));
+    }
     show_findings(manager, &findings);
     Ok(())
 }
@@ -88,6 +91,42 @@ pub(super) fn rows(
                 last(node),
             ]);
         }
+    }
+    rows
+}
+
+/// A row with the durable writes of each shard, behind one with the titles.
+pub(super) fn durable_rows(
+    survey: &Survey,
+    replies: impl Fn(&NodeStatus) -> bool,
+) -> Vec<[String; 7]> {
+    let titles = ["shard", "durable", "term", "committed", "held", "latency", "in sync"];
+    let mut rows = vec![titles.map(str::to_owned)];
+    for (number, (primary, _)) in survey.shards().into_iter().enumerate() {
+        let number = (number + 1).to_string();
+        let without_figures = |word: &str| {
+            let mut row: [String; 7] = Default::default();
+            (row[0], row[1]) = (number.clone(), word.to_owned());
+            row
+        };
+        rows.push(match primary.durability.as_ref().filter(|report| report.is_on()) {
+            _ if !replies(primary) => without_figures("unknown"),
+            None => without_figures("off"),
+            Some(report) => [
+                number,
+                match report.holds {
+                    _ if !report.waiting_for.is_empty() => "waits",
+                    true => "yes",
+                    false => "no",
+                }
+                .to_owned(),
+                report.term.to_string(),
+                report.commit_offset.to_string(),
+                report.held_replies.to_string(),
+                format!("{:.2} ms", report.commit_latency as f64 / 1000.0),
+                survey.places_of(&report.members),
+            ],
+        });
     }
     rows
 }

@@ -9,11 +9,14 @@ use ratatui::text::Line;
 use ratatui::widgets::Paragraph;
 use tessera_admin::watch::{Hot, Moving, Scene};
 
-use super::super::status::{picture, rows};
+use super::super::status::{durable_rows, picture, rows};
 use crate::table::columns;
 
 /// How many lines slots on their way have at most.
 const MOVING: usize = 5;
+
+/// How many shards have a line about durable writes at most.
+const DURABLE: usize = 6;
 
 /// How many events are shown if there is room.
 const EVENTS: usize = 8;
@@ -21,7 +24,7 @@ const EVENTS: usize = 8;
 /// Draws the scene. `top`: how many nodes are scrolled over. Gives how many that may be.
 pub(super) fn draw(frame: &mut Frame<'_>, scene: &Scene, top: usize) -> usize {
     let nodes = nodes(scene);
-    let parts = [moving(scene), hot(scene), events(scene)];
+    let parts = [durable(scene), moving(scene), hot(scene), events(scene)];
     let heights = parts.iter().map(|lines| Constraint::Length(lines.len() as u16));
     let table = Constraint::Min(4);
     let constraints = [Constraint::Length(3), table].into_iter().chain(heights);
@@ -86,6 +89,24 @@ fn part(title: String, lines: Vec<String>) -> Vec<Line<'static>> {
     all
 }
 
+/// Where not all shards have room, those that are not durable or hold most replies are shown.
+fn durable(scene: &Scene) -> Vec<Line<'static>> {
+    if !scene.survey.is_durable() {
+        return Vec::new();
+    }
+    let mut rows = durable_rows(&scene.survey, |node| !scene.down.contains_key(&node.id));
+    let hidden = rows.len().saturating_sub(1 + DURABLE);
+    if hidden > 0 {
+        rows[1..].sort_by_key(|[_, durable, _, _, held, ..]| {
+            (durable == "yes", std::cmp::Reverse(held.parse::<u64>().ok()))
+        });
+        rows.truncate(1 + DURABLE);
+    }
+    let mut lines: Vec<String> = columns(&rows).lines().map(str::to_owned).collect();
+    lines.extend((hidden > 0).then(|| format!("  and {hidden} more")));
+    part(lines.remove(0), lines)
+}
+
 fn moving(scene: &Scene) -> Vec<Line<'static>> {
     if scene.moving.is_empty() {
         return Vec::new();
@@ -141,6 +162,7 @@ mod tests {
 
     use ratatui::Terminal;
     use ratatui::backend::TestBackend;
+    use tessera_admin::durability::Durability;
     use tessera_admin::survey::{NodeStatus, Survey};
     use tessera_slot::{Slot, SlotSet};
 
@@ -241,6 +263,34 @@ mod tests {
                 "  events",
                 "  2 min ago  node x is down",
                 "",
+            ]
+        );
+    }
+
+    #[test]
+    fn durable_writes_have_a_line_for_each_shard() {
+        let mut scene = scene();
+        let report = Durability {
+            holds: true,
+            state: "leading".to_owned(),
+            term: 2,
+            members: vec!["d".to_owned(), "a".to_owned()],
+            commit_offset: 5000,
+            held_replies: 3,
+            commit_latency: 120,
+            ..Durability::default()
+        };
+        scene.survey.nodes[0].durability = Some(report.clone());
+        scene.survey.nodes[2].durability = Some(report);
+        scene.down.insert("b".to_owned(), "failed");
+        let (lines, _) = shown(&scene, (100, 25), 0);
+        assert_eq!(
+            lines[11..15],
+            [
+                "  shard  durable  term  committed  held  latency  in sync",
+                "  1      yes      2     5000       3     0.12 ms  10.0.0.1:7000, 10.0.0.4:7000",
+                "  2      unknown",
+                "  3      off",
             ]
         );
     }

@@ -1,5 +1,7 @@
 //! Finds the problems of a cluster in its survey, each with advice.
 
+mod durable;
+
 use std::collections::BTreeSet;
 
 use tessera_slot::{SLOT_COUNT, SlotSet};
@@ -46,7 +48,9 @@ pub fn examine(survey: &Survey) -> Vec<Finding> {
     slots(survey, &mut find);
     writes(survey, &mut find);
     links(survey, &mut find);
+    voters(survey, &mut find);
     replicas(survey, &mut find);
+    durable::examine(survey, &mut find);
     settings(survey, &mut find);
     findings.sort_by_key(|finding| !finding.is_urgent);
     findings
@@ -154,17 +158,24 @@ fn links(survey: &Survey, find: &mut Find<'_>) {
     }
 }
 
-fn replicas(survey: &Survey, find: &mut Find<'_>) {
+fn voters(survey: &Survey, find: &mut Find<'_>) {
     let shards = survey.shards();
     let serving = shards.iter().filter(|(primary, _)| !primary.slots.is_empty());
     let down = survey.missing.iter().filter(|node| !node.slots.is_empty());
-    if serving.count() + down.count() < 3 {
-        find(
-            false,
-            "There are fewer than three primaries with slots".to_owned(),
-            "Without a majority nobody takes over for a node that fails. Add nodes.",
-        );
+    if serving.count() + down.count() >= 3 {
+        return;
     }
+    let advice = match survey.is_durable() {
+        false => "Without a majority nobody takes over for a node that fails. Add nodes.",
+        true => {
+            "Without a majority nobody takes over for a node that fails, and writes wait for a \
+             replica that cannot leave its in-sync set. Add nodes."
+        }
+    };
+    find(false, "There are fewer than three primaries with slots".to_owned(), advice);
+}
+
+fn replicas(survey: &Survey, find: &mut Find<'_>) {
     if let (alone, false) = without_replica(survey)
         && !alone.is_empty()
     {
@@ -182,7 +193,7 @@ fn replicas(survey: &Survey, find: &mut Find<'_>) {
             "That is fine for trying things out. If the host fails, everything does.",
         );
     }
-    for (primary, replicas) in shards {
+    for (primary, replicas) in survey.shards() {
         let mut own: Vec<&String> = replicas.iter().map(|node| &node.host).collect();
         own.push(&primary.host);
         let different: BTreeSet<&String> = own.iter().copied().collect();
@@ -268,7 +279,7 @@ mod tests {
         }
     }
 
-    fn healthy() -> Survey {
+    pub(super) fn healthy() -> Survey {
         let slots = |third: usize| {
             tessera_slot::Slot::all().filter(|slot| slot.index() % 3 == third).collect()
         };
@@ -283,7 +294,7 @@ mod tests {
     }
 
     /// The node at this place stops replying, and the others notice.
-    fn kill(survey: &mut Survey, at: usize) {
+    pub(super) fn kill(survey: &mut Survey, at: usize) {
         let NodeStatus { place, host, id, replica_of, slots, .. } = survey.nodes.remove(at);
         for node in &mut survey.nodes {
             node.unreached.push(place.clone());
