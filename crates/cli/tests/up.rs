@@ -57,6 +57,7 @@ fn options(dir: &Path) -> Options {
         persistence: false,
         metrics: false,
         tls: false,
+        durable: None,
         program_args: Vec::new(),
         masters: None,
         replicas: None,

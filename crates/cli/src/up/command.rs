@@ -48,6 +48,13 @@ pub struct UpArgs {
     /// Keep the data in memory only, and start without what is on disk
     #[arg(long, overrides_with = "persistence")]
     pub no_persistence: bool,
+    /// Acknowledge a write only when the replicas have it, so that no failover loses it; the
+    /// directory remembers this
+    #[arg(long, overrides_with = "no_durable")]
+    pub durable: bool,
+    /// Turn durable writes off for a directory that has them
+    #[arg(long, overrides_with = "durable")]
+    pub no_durable: bool,
     /// Do not ask before many processes are started
     #[arg(long, global = true)]
     pub yes: bool,
@@ -128,6 +135,7 @@ impl UpArgs {
             persistence: !self.no_persistence,
             metrics: true,
             tls: self.tls,
+            durable: (self.durable || self.no_durable).then_some(self.durable),
             config: self.password.into_iter().flat_map(secret).collect(),
         }
     }
@@ -286,6 +294,9 @@ fn greet(
     say(out, format_args!("{}", show_shards(&shards)));
     if cluster.resumed && cluster.unsaved_keys() == Some(0) {
         say(out, format_args!("The cluster is empty, and keeps its data in memory only."));
+    }
+    if cluster.plan.durable {
+        say(out, format_args!("Writes are durable: no failover loses an acknowledged write."));
     }
     say(out, format_args!("Connect with: {}", client_for(cluster)));
     if let Some(port) = cluster.metrics_port() {

@@ -25,7 +25,7 @@ use std::time::SystemTime;
 use super::certificates::Certificates;
 use super::plan::Plan;
 use super::process::Node;
-use super::{Options, UpError};
+use super::{Options, UpError, durable};
 
 const MARKER: &str = "tessera-up.conf";
 const LOCK: &str = "tessera-up.lock";
@@ -166,11 +166,15 @@ impl Directory {
             Certificates::in_directory(&self.root).make(SystemTime::now())?;
         }
         let secret = if options.metrics { Some(random_secret()?) } else { None };
+        let mut more = options.config.clone();
+        if plan.durable {
+            more.insert(0, format!("{} {}", durable::DIRECTIVE, durable::ALL_REPLICAS));
+        }
         for port in plan.ports() {
             let files = self.node(port);
             fs::create_dir_all(&files.dir).map_err(UpError::file(&files.dir))?;
             let metrics = plan.metrics_port(port).filter(|_| options.metrics);
-            let text = node_config(port, metrics, secret.as_deref(), &files, &options.config);
+            let text = node_config(port, metrics, secret.as_deref(), &files, &more);
             write_config(&files.config, text.as_bytes())?;
         }
         Ok(())
@@ -203,9 +207,27 @@ impl Directory {
 }
 
 /// Writes a new node's redis.conf. It holds secrets, so only its owner may read it.
-pub(super) fn write_config(path: &Path, text: &[u8]) -> Result<(), UpError> {
+fn write_config(path: &Path, text: &[u8]) -> Result<(), UpError> {
     let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
     file.and_then(|mut file| file.write_all(text)).map_err(UpError::file(path))
+}
+
+/// Replaces a directive's lines in a redis.conf by one at its end, or by none. A crash leaves the
+/// old file or the new one.
+pub(super) fn set_directive(path: &Path, name: &str, value: Option<&str>) -> Result<(), UpError> {
+    let text = read_text(path).map_err(UpError::file(path))?;
+    let lines = text.trim_ascii_end().split(|&byte| byte == b'\n');
+    let mut lines: Vec<&[u8]> = lines.filter(|line| !is_directive(line, name)).collect();
+    let last = value.map_or(String::new(), |value| format!("{name} {value}\n"));
+    lines.push(last.as_bytes());
+    let aside = path.with_extension("conf.new");
+    write_config(&aside, &lines.join(&b'\n'))?;
+    let replace = || {
+        fs::set_permissions(&aside, fs::metadata(path)?.permissions())?;
+        File::open(&aside)?.sync_all()?;
+        fs::rename(&aside, path)
+    };
+    replace().map_err(UpError::file(path))
 }
 
 /// Removes a directory, if it is there.
@@ -521,6 +543,7 @@ mod tests {
             persistence: true,
             metrics: true,
             tls: false,
+            durable: None,
             masters: None,
             replicas: Some(0),
             // Bus ports stay below those that the system gives to outgoing connections.
@@ -586,7 +609,7 @@ mod tests {
     #[test]
     fn files_that_an_editor_has_saved_mean_the_same() {
         let temp = tempfile::tempdir().expect("a directory");
-        let plan = Plan { masters: 3, replicas: 0, port: 7000 };
+        let plan = Plan { masters: 3, replicas: 0, port: 7000, durable: true };
         let marker = format!("\u{feff}{FIRST_LINE}\n{}formed yes\n", plan.to_text());
         let config = "\u{feff}PORT\t7000\nrequirepass old\n RequirePass \"a b\"\n";
         let files = files_of(temp.path(), 7001);

@@ -13,7 +13,7 @@ use tessera_client::{ClientError, Reply, info_field, restore_functions};
 
 use super::plan::Plan;
 use super::process::Node;
-use super::{UpError, WAIT_TIMEOUT};
+use super::{UpError, WAIT_TIMEOUT, durable};
 
 /// How often nodes are asked whether something has come about.
 const ASK_EVERY: Duration = Duration::from_millis(50);
@@ -205,7 +205,8 @@ impl<'a> Formation<'a> {
     }
 
     /// Waits until every node says `cluster_state:ok`, sees all nodes well and as many replicas as
-    /// planned, and every replica is connected to its primary.
+    /// planned, and every replica is connected to its primary. With durable writes it also waits
+    /// until the promise holds in every shard and the replicas are in sync.
     pub fn await_ok(&mut self, plan: &Plan) -> Result<(), UpError> {
         let count = usize::from(plan.node_count());
         let replicas = usize::from(plan.node_count() - plan.masters);
@@ -229,7 +230,13 @@ impl<'a> Formation<'a> {
                 return Ok((link != "up").then(|| format!("its link to its primary is {link}")));
             }
             Ok(None)
-        })
+        })?;
+        if !plan.durable {
+            return Ok(());
+        }
+        let ineligible: Vec<String> =
+            self.nodes.iter_mut().filter_map(durable::id_if_ineligible).collect();
+        self.until("writes are durable", |node| durable::lacking(node, &ineligible))
     }
 
     /// Asks each node in turn until it has nothing missing; a time-out's error says what is
@@ -369,7 +376,7 @@ mod tests {
         };
         let text: Vec<String> = nodes.iter().enumerate().map(line).collect();
         let seen = view::parse_nodes(&text.join("\n")).expect("nodes");
-        let plan = Plan { masters, replicas: 1, port: 0 };
+        let plan = Plan { masters, replicas: 1, port: 0, durable: false };
         share_replicas(&seen.iter().collect::<Vec<_>>(), &plan)
     }
 

@@ -13,6 +13,7 @@ mod act;
 pub mod certificates;
 pub mod command;
 pub mod directory;
+mod durable;
 pub mod form;
 mod live;
 mod persistence;
@@ -63,6 +64,8 @@ pub struct Options {
     pub metrics: bool,
     /// A new cluster speaks TLS with everybody.
     pub tls: bool,
+    /// Whether writes are durable; `None`: what the directory says, or no.
+    pub durable: Option<bool>,
     /// More lines for each node's redis.conf, when it is written.
     pub config: Vec<String>,
 }
@@ -318,11 +321,20 @@ impl Checked {
         interrupted: &dyn Fn() -> bool,
         progress: &mut dyn FnMut(&str),
     ) -> Result<RunningCluster, UpError> {
-        let Checked { plan, resumed, mut left, directory } = self;
+        let Checked { mut plan, resumed, mut left, mut directory } = self;
         if !resumed {
             directory.prepare(&plan, options)?;
         } else if left.is_empty() && directory.renew_certificates()? {
             progress("The certificates would have run out. Clients need the new ca.crt.");
+        }
+        // The files are written even if the plan agrees, since a run may have ended half-way.
+        if let Some(is_on) = options.durable.filter(|_| resumed) {
+            for port in plan.ports() {
+                let running = left.iter_mut().find(|node| node.port == port);
+                durable::switch(&directory.node(port), running, is_on)?;
+            }
+            plan.durable = is_on;
+            directory.mark_formed(&plan)?;
         }
         let mut cluster = RunningCluster { nodes: Vec::new(), plan, resumed, directory };
         for port in cluster.plan.ports() {

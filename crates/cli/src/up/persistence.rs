@@ -3,14 +3,14 @@
 //! A node that starts with `appendonly yes` and has no such file may start empty. So the running
 //! node writes the file first, and its redis.conf is changed only then.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::Write;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use tessera_client::ClientError;
 
 use super::command::say;
-use super::directory::{is_directive, read_text, write_config};
+use super::directory::set_directive;
 use super::form::Formation;
 use super::process::Node;
 use super::{UpError, WAIT_TIMEOUT, listed};
@@ -68,18 +68,5 @@ fn turn_on(
         return Err(UpError::Node { port, source });
     }
     Formation::new(std::slice::from_mut(node), WAIT_TIMEOUT, interrupted).await_rewrites()?;
-
-    let path = &node.files.config;
-    let text = read_text(path).map_err(UpError::file(path))?;
-    let lines = text.trim_ascii_end().split(|&byte| byte == b'\n');
-    let mut lines: Vec<&[u8]> = lines.filter(|line| !is_directive(line, "appendonly")).collect();
-    lines.push(b"appendonly yes\n");
-    let aside = path.with_extension("conf.new");
-    write_config(&aside, &lines.join(&b'\n'))?;
-    let replace = || {
-        fs::set_permissions(&aside, fs::metadata(path)?.permissions())?;
-        File::open(&aside)?.sync_all()?;
-        fs::rename(&aside, path)
-    };
-    replace().map_err(UpError::file(path))
+    set_directive(&node.files.config, "appendonly", Some("yes"))
 }

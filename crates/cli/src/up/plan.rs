@@ -27,18 +27,21 @@ pub struct Plan {
     pub replicas: u16,
     /// The first port.
     pub port: u16,
+    /// Whether the nodes are configured for durable writes.
+    pub durable: bool,
 }
 
 impl Plan {
     /// The plan that the options ask for, if it is possible at all. Options that are not given are
     /// as in `before`, the cluster that is to be replaced.
     pub fn asked(options: &Options, before: Option<&Plan>) -> Result<Plan, UpError> {
-        let usual = Plan { masters: 3, replicas: 1, port: 7000 };
+        let usual = Plan { masters: 3, replicas: 1, port: 7000, durable: false };
         let before = before.unwrap_or(&usual);
         let plan = Plan {
             masters: options.masters.unwrap_or(before.masters),
             replicas: options.replicas.unwrap_or(before.replicas),
             port: options.port.unwrap_or(before.port),
+            durable: options.durable.unwrap_or(before.durable),
         };
         plan.check_size()?;
         Ok(plan)
@@ -117,14 +120,17 @@ impl Plan {
 
     /// The text that the directory keeps.
     pub(super) fn to_text(&self) -> String {
-        format!("masters {}\nreplicas {}\nport {}\n", self.masters, self.replicas, self.port)
+        let Plan { masters, replicas, port, durable } = self;
+        let durable = if *durable { "durable yes\n" } else { "" };
+        format!("masters {masters}\nreplicas {replicas}\nport {port}\n{durable}")
     }
 
     /// Reads [`Plan::to_text`] back; lines of other names are passed over.
     pub(super) fn from_text(text: &str) -> Option<Plan> {
         let field = |name: &str| super::directory::marker_value(text, name)?.parse::<u16>().ok();
         let (masters, replicas, port) = (field("masters")?, field("replicas")?, field("port")?);
-        let plan = Plan { masters, replicas, port };
+        let durable = super::directory::marker_value(text, "durable") == Some("yes");
+        let plan = Plan { masters, replicas, port, durable };
         plan.check_size().is_ok().then_some(plan)
     }
 }
@@ -149,7 +155,7 @@ mod tests {
     use super::*;
 
     fn plan(masters: u16, replicas: u16, port: u16) -> Plan {
-        Plan { masters, replicas, port }
+        Plan { masters, replicas, port, durable: false }
     }
 
     #[test]
@@ -191,6 +197,9 @@ mod tests {
     #[test]
     fn a_plan_reads_back() {
         let plan = plan(5, 2, 7100);
+        let durable = Plan { durable: true, ..plan };
+        assert_eq!(Plan::from_text(&durable.to_text()), Some(durable));
+        assert_eq!(plan.to_text(), "masters 5\nreplicas 2\nport 7100\n");
         assert_eq!(Plan::from_text(&plan.to_text()), Some(plan));
         assert_eq!(Plan::from_text("masters 1\nreplicas 0\nport 1\n"), None);
         assert_eq!(Plan::from_text("something else"), None);

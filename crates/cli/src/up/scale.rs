@@ -138,7 +138,7 @@ mod tests {
             primary,
             replicas: replicas.to_vec(),
         };
-        let plan = |masters, replicas| Plan { masters, replicas, port: 0 };
+        let plan = |masters, replicas| Plan { masters, replicas, port: 0, durable: false };
         // As 3 -> 4 has made it: the last shard is what is too much.
         let grown = [shard(0, &[3]), shard(1, &[4]), shard(2, &[5]), shard(6, &[7])];
         assert_eq!(leaving(&grown, &plan(3, 1)), [6]);

@@ -36,6 +36,7 @@ impl Cluster {
             persistence: false,
             metrics: false,
             tls: false,
+            durable: None,
             masters: Some(3),
             replicas: Some(replicas),
             port: Some(free_ports(count)),

@@ -1,0 +1,65 @@
+//! `up --durable`: the directive in the nodes' files, and whether a shard is ready.
+
+use tessera_admin::durability::Durability;
+use tessera_client::{ClientError, Reply};
+
+use super::UpError;
+use super::directory::{NodeFiles, set_directive};
+use super::process::Node;
+
+/// The directive that turns durable writes on.
+pub(super) const DIRECTIVE: &str = "target-sync-replicas";
+
+/// Its value for all replicas.
+pub(super) const ALL_REPLICAS: &str = "-1";
+
+/// Turns the mode on or off in a node's redis.conf, and in the node if it runs.
+pub(super) fn switch(
+    files: &NodeFiles,
+    running: Option<&mut Node>,
+    is_on: bool,
+) -> Result<(), UpError> {
+    if let Some(node) = running {
+        let set = node.ask(&["CONFIG", "SET", DIRECTIVE, if is_on { ALL_REPLICAS } else { "0" }]);
+        set.map_err(|source| UpError::Node { port: node.port, source })?;
+    }
+    // Without the line, a version that does not know the directive starts too.
+    set_directive(&files.config, DIRECTIVE, is_on.then_some(ALL_REPLICAS))
+}
+
+/// The id of a node whose user has edited its redis.conf to keep it out of the in-sync set.
+pub(super) fn id_if_ineligible(node: &mut Node) -> Option<String> {
+    setting(node, "sync-eligible").ok()?.filter(|value| value == "no")?;
+    node.ask(&["CLUSTER", "MYID"]).ok()?.text()
+}
+
+/// The reason why a node's shard is not ready yet; `None` if it is, or if the node leads none.
+pub(super) fn lacking(
+    node: &mut Node,
+    ineligible: &[String],
+) -> Result<Option<String>, ClientError> {
+    let seen = node.cluster_nodes()?;
+    let Some(own) = seen.iter().find(|one| one.myself && !one.ranges.is_empty()) else {
+        return Ok(None);
+    };
+    let info = node.ask(&["INFO", "replication"])?.text().unwrap_or_default();
+    let report = Durability::read(&info)
+        .ok_or_else(|| ClientError::Refused("it does not know durable writes".to_owned()))?;
+    let target = setting(node, DIRECTIVE)?.and_then(|target| target.parse::<usize>().ok());
+    if target == Some(0) {
+        let why = format!("its redis.conf lacks `{DIRECTIVE} {ALL_REPLICAS}`; add the line");
+        return Err(ClientError::Refused(format!("{why}, or run `up --no-durable`")));
+    }
+    if !report.holds {
+        return Ok(Some(report.reason));
+    }
+    let replicas = seen.iter().filter(|one| one.primary.as_ref() == Some(&own.id));
+    let eligible = replicas.filter(|replica| !ineligible.contains(&replica.id)).count();
+    let wanted = target.map_or(eligible, |target| target.min(eligible));
+    let in_sync = report.members.len().saturating_sub(1);
+    Ok((in_sync < wanted).then(|| format!("{in_sync} of its {wanted} replicas are in sync")))
+}
+
+fn setting(node: &mut Node, name: &str) -> Result<Option<String>, ClientError> {
+    Ok(node.ask(&["CONFIG", "GET", name])?.field(name).and_then(Reply::text))
+}
