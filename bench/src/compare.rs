@@ -138,13 +138,22 @@ pub(crate) fn measure_both(
     load: &Load,
     duration: Duration,
 ) -> Result<[Sample; 2]> {
+    measure_each(servers.each_ref(), [load; 2], duration)
+}
+
+/// The same with a load of its own for each server.
+pub(crate) fn measure_each(
+    servers: [&Server; 2],
+    loads: [&Load; 2],
+    duration: Duration,
+) -> Result<[Sample; 2]> {
     let slices = (duration.div_duration_f64(SLICE).round() as u32).max(1);
     let cpu_before = [servers[0].cpu_time()?, servers[1].cpu_time()?];
     let mut outcomes = [Vec::new(), Vec::new()];
     for slice in 0..u64::from(slices) {
-        let seed = load.seed ^ (slice << 48);
-        let load = Load { duration: Some(duration / slices), seed, ..load.clone() };
         for side in order_of(slice) {
+            let seed = loads[side].seed ^ (slice << 48);
+            let load = Load { duration: Some(duration / slices), seed, ..loads[side].clone() };
             outcomes[side].push(load::run(std::slice::from_ref(servers[side].node()), &load)?);
         }
     }

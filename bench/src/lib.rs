@@ -3,8 +3,9 @@
 //! `compare` starts two servers in turn and sets their figures side by side; `families` does so for
 //! every family of commands and `memory` for every type. `growth` loads millions of keys and looks
 //! for a slow command. `lru` compares hit rates under `maxmemory`. `saving`, `appendfsync` and
-//! `loading` measure the data on disk, `staleness` and `applying` replicas, `moving` a cluster
-//! whose slots move. How to read the figures stands in this folder's README.md.
+//! `loading` measure the data on disk, `staleness` and `applying` replicas, `durable` the price of
+//! durable writes, `moving` a cluster whose slots move. How to read the figures stands in this
+//! folder's README.md.
 //!
 //! The load itself is made by `tessera_cli::load`, as in `tessera bench`. Deliberately not here:
 //! any shortcut for our own server. Both sides get the same bytes.
@@ -13,6 +14,7 @@ pub mod appendfsync;
 pub mod applying;
 pub mod awake;
 pub mod compare;
+pub mod durable;
 pub mod families;
 pub mod growth;
 pub mod listeners;

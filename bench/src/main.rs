@@ -9,7 +9,8 @@ use clap::{Args, Parser, Subcommand};
 use tessera_bench::server::{self, Program};
 use tessera_bench::workload::Workload;
 use tessera_bench::{
-    appendfsync, applying, compare, families, growth, loading, lru, moving, saving, staleness,
+    appendfsync, applying, compare, durable, families, growth, loading, lru, moving, saving,
+    staleness,
 };
 
 #[derive(Parser)]
@@ -41,6 +42,8 @@ enum Command {
     Staleness(StalenessArgs),
     /// Compare how fast a replica applies writes with how fast its primary takes them.
     Applying(DiskArgs),
+    /// Measure what durable writes cost, and how soon they go on after a fault.
+    Durable(DurableArgs),
     /// Move hash slots between the nodes of a cluster, and see what clients notice.
     Moving(MovingArgs),
 }
@@ -211,6 +214,23 @@ struct DiskArgs {
 }
 
 #[derive(Args)]
+struct DurableArgs {
+    #[command(flatten)]
+    servers: Servers,
+    #[command(flatten)]
+    shape: Shape,
+    /// How many keys.
+    #[arg(short = 'r', long, default_value_t = 1_000_000)]
+    keys: u64,
+    /// How often each is measured.
+    #[arg(long, default_value_t = 3)]
+    rounds: usize,
+    /// How many seconds each measurement takes.
+    #[arg(short = 's', long, default_value_t = 1.5)]
+    seconds: f64,
+}
+
+#[derive(Args)]
 struct MovingArgs {
     #[command(flatten)]
     servers: Servers,
@@ -272,6 +292,7 @@ fn main() -> Result<()> {
             rounds: args.rounds.max(1),
         }),
         Command::Applying(args) => run_applying(args),
+        Command::Durable(args) => run_durable(&args),
         Command::Moving(args) => run_moving(args),
     }
 }
@@ -400,6 +421,20 @@ fn run_applying(args: DiskArgs) -> Result<()> {
         connections: args.shape.connections,
         value_size: args.shape.value_size,
         pipelines: args.pipelines,
+        duration: seconds(args.seconds)?,
+        rounds: args.rounds.max(1),
+    })
+}
+
+fn run_durable(args: &DurableArgs) -> Result<()> {
+    ensure!(args.keys > 0 && args.shape.connections > 0, "there must be keys and connections");
+    let load_core = args.servers.load_core;
+    durable::run(&durable::Plan {
+        cores: args.servers.pin()?.map(|server_core| [server_core, load_core]),
+        programs: pair(&args.servers)?,
+        keys: args.keys,
+        connections: args.shape.connections,
+        value_size: args.shape.value_size,
         duration: seconds(args.seconds)?,
         rounds: args.rounds.max(1),
     })

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use rustix::process::{Pid, Signal};
+use rustix::process::{Pid, Signal, WaitOptions};
 use rustix::thread::CpuSet;
 use tempfile::TempDir;
 use tessera_cli::load::{self, Node};
@@ -64,6 +64,26 @@ impl Server {
         Ok(nodes)
     }
 
+    /// Starts a replica of this node of a cluster, and waits until it has synchronised.
+    pub(crate) fn start_replica(&self, core: Option<usize>) -> Result<Server> {
+        let replica = Server::start_node(&self.program, core, true)?;
+        let address = self.node.address;
+        replica.say(&format!("CLUSTER MEET {} {}", address.ip(), address.port()))?;
+        let id = self.client()?.command(&["CLUSTER", "MYID"])?.text().unwrap_or_default();
+        eventually(|| replica.say(&format!("CLUSTER REPLICATE {id}")))?;
+        replica.await_info("master_link_status", "up")?;
+        Ok(replica)
+    }
+
+    /// Waits until a field of INFO replication has this value.
+    pub(crate) fn await_info(&self, field: &str, wanted: &str) -> Result<()> {
+        eventually(|| {
+            let value = self.info("replication", field)?;
+            ensure!(value == wanted, "{} says {field}:{value}, not {wanted}", self.program.name);
+            Ok(())
+        })
+    }
+
     fn start_node(program: &Program, core: Option<usize>, cluster: bool) -> Result<Server> {
         let dir = TempDir::new()?;
         let port = free_port(cluster)?;
@@ -79,14 +99,25 @@ impl Server {
     pub(crate) fn set_halted(&self, halted: bool) -> Result<()> {
         let signal = if halted { Signal::STOP } else { Signal::CONT };
         let pid = Pid::from_child(&self.process);
-        rustix::process::kill_process(pid, signal).context("the server cannot be halted")
+        rustix::process::kill_process(pid, signal).context("the server cannot be halted")?;
+        if halted {
+            // Its threads go on for a moment after the signal is sent.
+            rustix::process::waitpid(Some(pid), WaitOptions::UNTRACED)?;
+        }
+        Ok(())
+    }
+
+    /// Kills it as `kill -9` does, and waits until it has ended.
+    pub(crate) fn kill(&mut self) -> Result<()> {
+        self.process.kill()?;
+        self.process.wait()?;
+        Ok(())
     }
 
     /// Kills it, and starts it again with the files that it left and more arguments; how long that
     /// takes until it has loaded its data.
     pub fn restart(&mut self, more: &[&str]) -> Result<Duration> {
-        self.process.kill()?;
-        self.process.wait()?;
+        self.kill()?;
         let started = Instant::now();
         let port = self.node.address.port();
         self.process = spawn(&self.program, self.core, self.dir.path(), port, more)?;
@@ -155,6 +186,17 @@ impl Server {
         let path = format!("/proc/{}/stat", self.process.id());
         let stat = std::fs::read_to_string(&path).with_context(|| path.clone())?;
         cpu_ticks(&stat).map(ticks_to_time).with_context(|| format!("{path} is not understood"))
+    }
+}
+
+/// Tries something every few milliseconds until it succeeds; gives its error if it never does.
+pub(crate) fn eventually(mut attempt: impl FnMut() -> Result<()>) -> Result<()> {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        match attempt() {
+            Err(_) if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(5)),
+            outcome => return outcome,
+        }
     }
 }
 
