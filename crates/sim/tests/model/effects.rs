@@ -25,7 +25,7 @@ impl Model {
                 state.node_mut(node).candidacy = Some(Candidacy { ballot, ..Candidacy::default() });
             }
             Step::Promise { witness } => self.promise(state, node, witness),
-            Step::Win { basis, members } => win(state, node, state.record(basis), members),
+            Step::Win { basis, members } => self.win(state, node, state.record(basis), members),
             Step::Confirm { witness, record } => self.confirm(state, node, witness, record),
             Step::Admit { copy } => primary_mut(state, node).admitted = Set::EMPTY.with(copy),
             Step::ChangeMembers { members } => {
@@ -88,6 +88,24 @@ impl Model {
         state.node_mut(node).candidacy = Some(candidacy);
     }
 
+    /// A primary that is elected again goes on committing, unless it has heard of another.
+    fn win(&self, state: &mut State, node: u8, basis: Record, members: Set) {
+        let ballot = state.node_mut(node).candidacy.take().expect("only a candidate wins").ballot;
+        for witness in &mut state.witnesses {
+            witness.candidates = witness.candidates.without(node);
+        }
+        let primary = match state.node(node).primary {
+            Some(primary) if primary.is_established && basis == state.record_of(node) => {
+                let carried = self.counted_replicas(state, node, &primary);
+                Primary { committed: 0, carried, ..primary }
+            }
+            _ => Primary { inherited: state.node(node).log, ..Primary::default() },
+        };
+        step_down(state, node);
+        state.node_mut(node).primary = Some(primary);
+        write_record(state, node, Record { ballot, version: 1, members, ..basis });
+    }
+
     /// The reply arrives at once. A late one would only let the primary do less meanwhile.
     fn confirm(&self, state: &mut State, node: u8, witness: u8, index: RecordIndex) {
         let record = state.record(index);
@@ -96,7 +114,9 @@ impl Model {
         stored.record = index;
         stored.confirmed = stored.confirmed.with(index);
         if self.is_quorum(state.witnesses_with(|witness| witness.confirmed.has(index)), &record) {
-            primary_mut(state, node).committed = record.version;
+            let primary = primary_mut(state, node);
+            primary.committed = record.version;
+            (primary.is_established, primary.carried) = (true, Set::EMPTY);
             drop_confirmations(state, record);
         }
     }
@@ -144,7 +164,7 @@ impl Model {
         let restarted = state.node_mut(node);
         restarted.log = log;
         if resumes {
-            restarted.primary = Some(Primary { committed, inherited: log, ..Primary::default() });
+            restarted.primary = Some(Primary::established(committed, log));
         }
         if !self.keeps(Rule::WaitAfterRestart) {
             restarted.leased_to = Set::EMPTY;
@@ -154,19 +174,6 @@ impl Model {
 
 fn primary_mut(state: &mut State, node: u8) -> &mut Primary {
     state.node_mut(node).primary.as_mut().expect("only a primary takes this step")
-}
-
-/// A primary that is elected again keeps its offsets and leases, unless it has heard of another.
-fn win(state: &mut State, node: u8, basis: Record, members: Set) {
-    let ballot = state.node_mut(node).candidacy.take().expect("only a candidate wins").ballot;
-    for witness in &mut state.witnesses {
-        witness.candidates = witness.candidates.without(node);
-    }
-    let goes_on = state.node(node).primary.filter(|_| basis == state.record_of(node));
-    let fresh = Primary { inherited: state.node(node).log, ..Primary::default() };
-    step_down(state, node);
-    state.node_mut(node).primary = Some(Primary { committed: 0, ..goes_on.unwrap_or(fresh) });
-    write_record(state, node, Record { ballot, version: 1, members, ..basis });
 }
 
 fn write_record(state: &mut State, node: u8, record: Record) {

@@ -33,6 +33,7 @@ const BASE: Model = Model {
     witnesses: &[Set(0b1)],
     joining: Set::EMPTY,
     elections: 2,
+    winners_remove: true,
     member_changes: 0,
     witness_changes: 0,
     writes: 1,
@@ -46,6 +47,7 @@ const LOSS: Model = Model { member_changes: 1, writes: 2, losses: 1, ..BASE };
 const THREE_ELECTIONS: Model = Model { elections: 3, writes: 2, ..BASE };
 const TWO_REPLICAS: Model = Model { nodes: 3, members: 3, writes: 2, ..BASE };
 const SPARE: Model = Model { nodes: 3, member_changes: 1, ..BASE };
+const REELECTION: Model = Model { elections: 3, winners_remove: false, ..SPARE };
 const DISJOINT: Model =
     Model { witnesses: &[Set(0b111), Set(0b111_000)], elections: 1, witness_changes: 2, ..BASE };
 const BOTH_CHANGES: Model =
@@ -121,6 +123,14 @@ fn a_replica_that_a_new_primary_has_added_takes_over() {
 }
 
 #[test]
+fn a_primary_that_is_elected_again_commits_before_its_new_record_does() {
+    assert_safe_and_reaches(REELECTION, |state| {
+        let is_pending = state.node(0).primary.is_some_and(|primary| primary.committed == 0);
+        is_pending && state.told_in > 0 && state.told_in == state.record_of(0).ballot
+    });
+}
+
+#[test]
 fn three_witnesses_are_replaced_by_three_others() {
     assert_safe_and_reaches(DISJOINT, |state| {
         has_committed_all(state, DISJOINT, 1, |record| record.witnesses == DISJOINT.witnesses[1])
@@ -177,6 +187,7 @@ fn every_rule_is_needed() {
         (Rule::AddAtInheritedEnd, SPARE, LostWrite),
         (Rule::ReadAtInheritedEnd, SPARE, LostWrite),
         (Rule::FirstRecordBeforeWrites, SPARE, LostWrite),
+        (Rule::FirstRecordBeforeAdding, REELECTION, LostWrite),
         (Rule::FirstRecordBeforeWitnesses, JOINT, LostWrite),
         (Rule::JointQuorum, BOTH_CHANGES, LostWrite),
         (Rule::SwitchAfterCommit, BOTH_CHANGES, LostWrite),

@@ -43,7 +43,7 @@ impl Model {
         let members = Set((1 << self.members) - 1);
         let (witnesses, joining) = (self.witnesses[0], self.joining);
         state.records[0] = Record { ballot: 0, version: 1, members, witnesses, joining };
-        state.nodes[0].primary = Some(Primary { committed: 1, ..Primary::default() });
+        state.nodes[0].primary = Some(Primary::established(1, Log::EMPTY));
         state
     }
 
@@ -94,8 +94,12 @@ impl Model {
                 && self.is_quorum(promises, &record)
                 && (is_member(&record) || !must_be_member)
             {
-                let all = record.members.with(me);
-                let choices = (0..=all.0).map(Set).filter(|set| all.includes(*set) && set.has(me));
+                let continued = state.node(node).primary.filter(|_| record == own);
+                let admitted = continued.map_or(Set::EMPTY, |primary| primary.admitted);
+                let all = record.members.with(me).union(admitted);
+                let least = if self.winners_remove { Set::EMPTY.with(me) } else { all };
+                let choices = (least.0..=all.0).map(Set);
+                let choices = choices.filter(|set| all.includes(*set) && set.includes(least));
                 steps.extend(choices.map(|members| Step::Win { basis, members }));
             }
         }
@@ -193,7 +197,9 @@ impl Model {
         if primary.admitted != Set::EMPTY {
             return steps.push(Step::ChangeMembers { members: members.union(primary.admitted) });
         }
-        if state.node(node).leased_to != Set::EMPTY && self.keeps(Rule::WaitBeforeAdding) {
+        if (state.node(node).leased_to != Set::EMPTY && self.keeps(Rule::WaitBeforeAdding))
+            || (!primary.is_established && self.keeps(Rule::FirstRecordBeforeAdding))
+        {
             return;
         }
         for replica in (0..self.nodes).filter(|replica| *replica != node) {
@@ -243,7 +249,7 @@ impl Model {
 
     /// Whether a primary may send replies.
     pub(crate) fn serves(&self, state: &State, node: u8, primary: &Primary) -> bool {
-        (primary.committed > 0 || !self.keeps(Rule::FirstRecordBeforeWrites))
+        (primary.is_established || !self.keeps(Rule::FirstRecordBeforeWrites))
             && (state.node(node).leased_to == Set::EMPTY || !self.keeps(Rule::WaitBeforeServing))
     }
 
@@ -255,6 +261,7 @@ impl Model {
         let admitted =
             if self.keeps(Rule::CountBeforeAdding) { primary.admitted } else { Set::EMPTY };
         let records = state.records_since(node, from).filter(|record| record.version <= to);
-        records.fold(admitted, |all, record| all.union(record.members)).without(state.copy_of(node))
+        let all = records.fold(admitted.union(primary.carried), |all, one| all.union(one.members));
+        all.without(state.copy_of(node))
     }
 }

@@ -25,9 +25,11 @@ pub(crate) enum Rule {
     AddAtCommitOffset,
     /// A replica is added only when it has acknowledged the log that the primary inherited.
     AddAtInheritedEnd,
+    /// A new primary adds a replica only after its first record is committed.
+    FirstRecordBeforeAdding,
     /// A read waits until the log that the primary inherited is committed.
     ReadAtInheritedEnd,
-    /// A primary commits no write before the first record of its ballot is committed.
+    /// A new primary commits no write before its first record is committed.
     FirstRecordBeforeWrites,
     /// A primary keeps its witnesses until the first record of its ballot is committed.
     FirstRecordBeforeWitnesses,
@@ -70,6 +72,8 @@ pub(crate) struct Model {
     pub(crate) joining: Set,
     /// How many ballots candidates can take.
     pub(crate) elections: u8,
+    /// Whether the first record of a ballot may leave members out.
+    pub(crate) winners_remove: bool,
     /// How many records can change the members, besides the first record of each ballot.
     pub(crate) member_changes: u8,
     /// How many records can change the witnesses.

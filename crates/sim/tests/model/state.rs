@@ -114,8 +114,12 @@ pub(crate) struct Candidacy {
 /// The state of a node that takes itself for the primary.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct Primary {
-    /// The version of its last committed record; 0 before the first.
+    /// The version of the last committed record of its ballot; 0 before the first.
     pub(crate) committed: u8,
+    /// Whether it has committed a record since its promotion, in this ballot or an earlier one.
+    pub(crate) is_established: bool,
+    /// The copies that it counted in its earlier ballots, until it commits a record in this one.
+    pub(crate) carried: Set,
     /// The log with which it was promoted.
     pub(crate) inherited: Log,
     pub(crate) commit_offset: Log,
@@ -125,6 +129,13 @@ pub(crate) struct Primary {
     pub(crate) admitted: Set,
     /// The copies whose leases it holds.
     pub(crate) leases: Set,
+}
+
+impl Primary {
+    /// A primary whose record of this version is committed, and that has no acknowledgement yet.
+    pub(crate) fn established(committed: u8, inherited: Log) -> Primary {
+        Primary { committed, is_established: true, inherited, ..Primary::default() }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, Hash)]
