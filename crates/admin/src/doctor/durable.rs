@@ -53,8 +53,8 @@ fn broken_promises(survey: &Survey, find: &mut Find<'_>) {
         find(
             true,
             format!("Writes to {primaries} are not durable: {reason}"),
-            "Upgrade or remove replicas and primaries that run Redis, Valkey or an older Tessera. \
-             If there are none, look again in some seconds.",
+            "Upgrade or remove a node that the reason names, or change a directive that it names. \
+             A new primary needs a moment.",
         );
     }
 }
