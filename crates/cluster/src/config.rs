@@ -70,6 +70,10 @@ pub struct ClusterConfig {
     pub blacklist_ttl: u64,
     /// `cluster-fast-failover`: a process that its host reports as gone is failed at once.
     pub fast_failover: bool,
+    /// `target-sync-replicas` is not 0: as a primary, this node makes its shard's writes durable.
+    pub is_durable: bool,
+    /// Tells this start of the machine from any other; 0 if it is unknown.
+    pub boot_id: u64,
 }
 
 impl Default for ClusterConfig {
@@ -101,6 +105,8 @@ impl Default for ClusterConfig {
             manual_failover_timeout: 5000,
             blacklist_ttl: 60_000,
             fast_failover: true,
+            is_durable: false,
+            boot_id: 0,
         }
     }
 }

@@ -16,6 +16,8 @@ pub(crate) enum Step {
     State,
     /// The election is looked at.
     Election,
+    /// The in-sync set of this node's shard is looked at.
+    InSync,
     /// The driver is informed what has changed for commands.
     View,
     /// Others hear of a change by command. May stay for the next tick.
@@ -38,7 +40,7 @@ pub(crate) struct Context {
     rng: Rng,
     out: Outbox,
     /// One for each [`Step`].
-    wanted: [bool; 8],
+    wanted: [bool; 9],
     /// A change of nodes.conf that may be written at leisure waits for the next tick: the file
     /// names all nodes, and must not be made anew for each packet.
     unsaved: bool,
@@ -48,7 +50,7 @@ pub(crate) struct Context {
 
 impl Context {
     pub(crate) fn new(config: ClusterConfig, now: Now, rng: Rng) -> Context {
-        let (out, wanted) = (Outbox::default(), [false; 8]);
+        let (out, wanted) = (Outbox::default(), [false; 9]);
         Context { config, now, rng, out, wanted, unsaved: false, unverified_saves: (now.mono, 0) }
     }
 
@@ -99,6 +101,7 @@ impl Context {
     /// Notes that something shown or stored has changed.
     pub(crate) fn changed(&mut self) {
         self.save_lazily();
+        self.want(Step::InSync);
         self.want(Step::State);
         self.want(Step::View);
     }

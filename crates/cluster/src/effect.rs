@@ -3,7 +3,7 @@
 use crate::{LinkId, RoutingView};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use tessera_slot::{Millis, NodeId, SlotRange, SlotSet, SlotState};
+use tessera_slot::{Millis, NodeId, SlotRange, SlotSet, SlotState, SyncDuty};
 
 /// The content of nodes.conf.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -140,6 +140,9 @@ pub enum Effect {
     },
     /// Stop replicating and serve as a primary with the data at hand.
     Promote,
+    /// This node's part in the durable writes of its shard has changed. Before the first of these,
+    /// they are off.
+    InSync(SyncDuty),
     /// The view by which commands are routed has changed.
     Routing(Arc<RoutingView>),
     /// Stop accepting writes (clients wait) and then send `WritesPaused` with the final offset.

@@ -2,7 +2,7 @@
 
 use crate::ClusterConfig;
 use std::net::SocketAddr;
-use tessera_slot::{Millis, NodeId, Offset};
+use tessera_slot::{Millis, NodeId, Offset, SyncRequest};
 
 /// The two clocks, read by the driver at the moment of a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -118,6 +118,12 @@ pub enum Event {
     PrimaryLink(PrimaryLink),
     /// This node has just started, and its data is still to be loaded. Comes before anything else.
     Loading,
+    /// The data has come from the append-only file. Comes before [`Event::Loaded`].
+    Replayed,
+    /// The commit of writes wants something ([`Effect::InSync`](crate::Effect::InSync)).
+    InSync(SyncRequest),
+    /// This node ends. It acknowledges nothing beyond this offset, and its files reach it.
+    ShuttingDown(Offset),
     /// This node has loaded its data files. Without files, or if they were lost, the offset is 0.
     Loaded {
         /// Its place in the replication replication log.

@@ -7,7 +7,7 @@
 //! - [`Cluster::next_timeout`] says when to call `handle` with [`Event::Tick`] at the latest.
 //!
 //! Here are membership and gossip, failure detection, elections, slot ownership by config epochs,
-//! manual failover, the CLUSTER commands, the bus codec ([`bus`]) and nodes.conf.
+//! manual failover, in-sync sets, the CLUSTER commands, the bus codec ([`bus`]) and nodes.conf.
 //!
 //! Each of these concerns is a module that keeps its own state, and whose handlers borrow what they
 //! change. They neither send packets nor call each other. Only `core/` has the whole node: it takes
@@ -29,6 +29,7 @@ mod event;
 mod failure;
 mod forgotten;
 mod gossip;
+mod in_sync;
 mod links;
 mod lost_data;
 mod manual_failover;
@@ -64,5 +65,6 @@ pub use client_address::{ClientAddress, ClientWay};
 pub use config::{ClusterConfig, PreferredEndpoint};
 pub use effect::{Batch, Effect, LogLevel, LogTopic, NodesConf, SaveWay};
 pub use event::{Event, LinkDownReason, LinkId, Now, PrimaryLink};
+pub use in_sync::{SyncFlaw, SyncState, SyncStatus};
 pub use nodes_conf::NodesConfError;
 pub use view::{ClusterState, FailReason, NodeView, RoutingView, ViewRole};

@@ -11,6 +11,8 @@
 //! lost their data must serve. Two kinds of replica are awaited for as long as they answer
 //! ([`Awaited`]). The time does not run before a majority of the primaries has spoken: all nodes
 //! may have new addresses, and this node could not serve before that anyway.
+//!
+//! In a shard with durable writes, a primary that is not in sync gives way without a time limit.
 
 use crate::LogLevel;
 use crate::context::Context;
@@ -42,7 +44,9 @@ pub(crate) enum LostData {
     /// Replicas are yet to show whether they have more than this.
     Asking { until: Millis, have: Offset, awaited: Option<Awaited> },
     /// A replica has more, and is to take over.
-    GivesWay { since: Millis, until: Millis, announce_at: Millis },
+    GivesWay { since: Millis, until: Millis, announce_at: Millis, have: Offset },
+    /// This node may lack durable writes. Only an in-sync replica or an operator ends that.
+    OutOfSync { since: Millis, announce_at: Millis },
 }
 
 /// A replica that is awaited without a time limit.
@@ -102,7 +106,7 @@ impl LostData {
     /// Since when this node wants to be replaced.
     pub(crate) fn gives_way_since(self) -> Option<Millis> {
         match self {
-            LostData::GivesWay { since, .. } => Some(since),
+            LostData::GivesWay { since, .. } | LostData::OutOfSync { since, .. } => Some(since),
             LostData::No | LostData::Loading | LostData::Asking { .. } => None,
         }
     }
@@ -111,6 +115,23 @@ impl LostData {
     /// that it has lost.
     pub(crate) fn withholds_data(self, nodes: &Nodes) -> bool {
         self != LostData::No && nodes.me().is_voter()
+    }
+
+    /// Whether this primary waits for a replica that may have more data.
+    pub(crate) fn defers_to_replicas(self, nodes: &Nodes) -> bool {
+        self.withholds_data(nodes) && !matches!(self, LostData::OutOfSync { .. })
+    }
+
+    /// Notes whether this node is a primary that may lack durable writes. True if that is news.
+    pub(crate) fn set_out_of_sync(&mut self, is_out: bool, now: Millis) -> bool {
+        let is_news = is_out != matches!(self, LostData::OutOfSync { .. });
+        if is_news {
+            *self = match is_out {
+                true => LostData::OutOfSync { since: now, announce_at: now },
+                false => LostData::No,
+            };
+        }
+        is_news
     }
 
     /// Whether the data is being loaded.
@@ -142,18 +163,28 @@ impl LostData {
             *self = LostData::No;
         }
         self.ask(nodes, context);
-        match *self {
-            LostData::GivesWay { until, .. } if now >= until => {
+        match self {
+            LostData::GivesWay { until, .. } if now >= *until => {
                 let text = "No replica has taken over. I serve without the data that I had.";
                 context.log(LogLevel::Warning, text);
                 *self = LostData::No;
                 OwnFailure::Unannounced
             }
-            LostData::GivesWay { since, until, announce_at } if now >= announce_at => {
-                *self = LostData::GivesWay { since, until, announce_at: now.plus(ANNOUNCE_EVERY) };
+            // The replica's further writes were never committed, or it has lost others.
+            LostData::GivesWay { have, .. }
+                if nodes.me().failover.is_durable && replica_with_more(nodes, *have).is_none() =>
+            {
+                *self = LostData::No;
+                OwnFailure::Unannounced
+            }
+            LostData::GivesWay { announce_at, .. } | LostData::OutOfSync { announce_at, .. }
+                if now >= *announce_at =>
+            {
+                *announce_at = now.plus(ANNOUNCE_EVERY);
                 OwnFailure::Announce
             }
             LostData::GivesWay { .. }
+            | LostData::OutOfSync { .. }
             | LostData::No
             | LostData::Loading
             | LostData::Asking { .. } => OwnFailure::Unannounced,
@@ -170,7 +201,7 @@ impl LostData {
         if !is_one_loading && let Some(replica) = replica_with_more(nodes, have) {
             // The replica's time would run out while no majority can elect it.
             if has_heard_majority(nodes) {
-                self.give_way_to(replica, nodes, context);
+                self.give_way_to(replica, have, nodes, context);
             }
         } else if let Some(awaited) = awaited {
             if before != Some(awaited) {
@@ -182,9 +213,9 @@ impl LostData {
             let until = now.plus(time_for_replicas(context));
             *self = LostData::Asking { until, have, awaited: None };
         } else if now >= until || no_replica_has_more(nodes, have) {
-            for replica in
-                nodes.replicas_of(nodes.my_id()).filter(|node| node.reported.offset > have)
-            {
+            let has_more =
+                |node: &&Node| node.reported.offset > have && !nodes.me().failover.is_durable;
+            for replica in nodes.replicas_of(nodes.my_id()).filter(has_more) {
                 let (name, lost) = (nodes.name_of(replica.id), replica.reported.offset.0 - have.0);
                 let text = format!(
                     "Replica {name} does not take over. It will lose the last {lost} bytes of \
@@ -196,7 +227,7 @@ impl LostData {
         }
     }
 
-    fn give_way_to(&mut self, replica: NodeId, nodes: &Nodes, context: &mut Context) {
+    fn give_way_to(&mut self, replica: NodeId, have: Offset, nodes: &Nodes, context: &mut Context) {
         let now = context.now();
         let name = nodes.name_of(replica);
         let text = format!(
@@ -207,7 +238,7 @@ impl LostData {
         context.log(LogLevel::Warning, text);
         let timeout = context.config().node_timeout;
         let limit = timeout.saturating_mul(GIVES_WAY_FOR).max(MIN_GIVES_WAY);
-        *self = LostData::GivesWay { since: now, until: now.plus(limit), announce_at: now };
+        *self = LostData::GivesWay { since: now, until: now.plus(limit), announce_at: now, have };
     }
 }
 
@@ -236,9 +267,7 @@ fn is_cut_off(nodes: &Nodes) -> bool {
 /// A replica that has spoken since this node started, and has more than this.
 fn replica_with_more(nodes: &Nodes, have: Offset) -> Option<NodeId> {
     let has_more = |node: &&Node| {
-        node.heartbeat.data_received.is_some()
-            && node.reported.offset > have
-            && !node.failover.no_failover
+        node.heartbeat.data_received.is_some() && node.reported.offset > have && node.may_stand()
     };
     nodes.replicas_of(nodes.my_id()).find(has_more).map(|node| node.id)
 }
@@ -247,7 +276,8 @@ fn replica_with_more(nodes: &Nodes, have: Offset) -> Option<NodeId> {
 fn no_replica_has_more(nodes: &Nodes, have: Offset) -> bool {
     let has_no_more = |node: &Node| {
         let may_be_loading = node.failover.no_failover && node.reported.offset == Offset(0);
-        node.heartbeat.data_received.is_some() && node.reported.offset <= have && !may_be_loading
+        let has_no_more = node.reported.offset <= have && !may_be_loading;
+        node.heartbeat.data_received.is_some() && (has_no_more || node.reported.is_out_of_sync)
     };
     let mut replicas = nodes.replicas_of(nodes.my_id()).peekable();
     replicas.peek().is_some() && replicas.all(has_no_more)

@@ -190,6 +190,8 @@ pub(crate) struct Reported {
     pub(crate) is_loading: bool,
     /// Whether its claim was provisional when it sent its last ping or pong.
     pub(crate) is_provisional: bool,
+    /// Whether the node may lack durable writes of its shard, by its own word.
+    pub(crate) is_out_of_sync: bool,
     /// The current epoch in its last packet.
     pub(crate) current_epoch: Epoch,
     pub(crate) offset: Offset,
@@ -204,6 +206,8 @@ pub(crate) struct Dialect {
     /// The node's pings name no shard, as those of Redis 7.0. Every node then makes up an id of its
     /// own for that shard.
     pub(crate) names_no_shard: bool,
+    /// Whether the node knows durable writes.
+    pub(crate) durable_writes: bool,
 }
 
 /// The member's part in failovers and in replica migration.
@@ -211,6 +215,12 @@ pub(crate) struct Dialect {
 pub(crate) struct Failover {
     /// In this node's own record: the epoch of the last election that this process has won.
     pub(crate) elected_in: Option<Epoch>,
+    /// In this node's own record: its shard has durable writes.
+    pub(crate) is_durable: bool,
+    /// In this node's own record: it has the highest ballot and the newest record of its shard.
+    pub(crate) is_latest_primary: bool,
+    /// In this node's own record: a node of an older term has claimed its slots.
+    pub(crate) is_challenged: bool,
     pub(crate) no_failover: bool,
     /// When the node last announced its own failure, because it had lost data.
     pub(crate) gave_way_at: Option<Millis>,
@@ -270,6 +280,7 @@ impl Node {
             reported: Reported {
                 is_loading: false,
                 is_provisional: false,
+                is_out_of_sync: false,
                 current_epoch: Epoch(0),
                 offset: Offset(0),
             },
@@ -315,6 +326,16 @@ impl Node {
     /// version 8, together with light headers. Redis has neither.
     pub(crate) fn replicates_open_slots(&self) -> bool {
         self.dialect.light_headers
+    }
+
+    /// Whether the node has shown that it does not know durable writes.
+    pub(crate) fn lacks_durable_writes(&self) -> bool {
+        self.heartbeat.data_received.is_some() && !self.dialect.durable_writes
+    }
+
+    /// Whether the node stands for election when its primary fails.
+    pub(crate) fn may_stand(&self) -> bool {
+        !self.failover.no_failover && !self.reported.is_out_of_sync
     }
 
     /// A primary that serves slots: one of those whose majority decides.

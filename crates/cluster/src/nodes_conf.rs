@@ -5,6 +5,7 @@ use crate::ClusterConfig;
 use crate::Now;
 use crate::describe::{Reader, Register};
 use crate::epochs::Epochs;
+use crate::in_sync::{self, InSync, Kept};
 use crate::node::{self, FLAG_NAMES, Health, Node, Role, ShardId};
 use crate::nodes::Nodes;
 use crate::open_slots::OpenSlots;
@@ -34,6 +35,7 @@ pub(crate) struct Loaded {
     pub(crate) open: OpenSlots,
     pub(crate) voting: Voting,
     pub(crate) orphans: OrphanedKeys,
+    pub(crate) in_sync: in_sync::Saved,
     pub(crate) fresh: bool,
 }
 
@@ -44,8 +46,8 @@ impl Loaded {
         me.role = Role::Primary;
         me.dialect.extensions = true;
         let epochs = Epochs::new(now, Epoch(0), Epoch(0));
-        let (open, voting, orphans) = Default::default();
-        Loaded { nodes: Nodes::new(me), epochs, open, voting, orphans, fresh: true }
+        let (open, voting, orphans, in_sync) = Default::default();
+        Loaded { nodes: Nodes::new(me), epochs, open, voting, orphans, in_sync, fresh: true }
     }
 }
 
@@ -56,6 +58,7 @@ pub(crate) fn write(
     epochs: &Epochs,
     votes: &str,
     orphans: &OrphanedKeys,
+    in_sync: &InSync,
 ) -> String {
     let mut text = String::new();
     for node in register.nodes.iter().filter(|node| !node.in_handshake()) {
@@ -82,7 +85,7 @@ pub(crate) fn write(
     if register.open.has_successor && !register.open.importing().is_empty() {
         text.push_str(" hasSuccessor 1");
     }
-    text + "\n"
+    text + &in_sync.to_vars() + "\n"
 }
 
 type Problem = String;
@@ -101,6 +104,7 @@ struct Parser<'a> {
     voting: Voting,
     open: OpenSlots,
     orphans: OrphanedKeys,
+    in_sync: in_sync::Saved,
 }
 
 /// Reads the content of nodes.conf.
@@ -123,6 +127,7 @@ pub(crate) fn parse(
         voting: Voting::default(),
         open: OpenSlots::default(),
         orphans: OrphanedKeys::default(),
+        in_sync: in_sync::Saved::default(),
     };
     let mut last = 0;
     for (index, line) in text.lines().enumerate() {
@@ -176,6 +181,10 @@ impl Parser<'_> {
                 }
                 "sparedslots" => {
                     self.orphans = OrphanedKeys::parse(value).ok_or("sparedSlots is malformed")?;
+                }
+                "insync" => self.in_sync.read_registers(value).ok_or("inSync is malformed")?,
+                "keptcopy" => {
+                    self.in_sync.kept = Some(Kept::parse(value).ok_or("keptCopy is malformed")?);
                 }
                 "slotrivals" => {
                     self.open.claimants =
@@ -387,7 +396,7 @@ impl Parser<'_> {
         let current = self.current_epoch.max(nodes.max_epoch()).max(self.last_vote);
         let epochs = Epochs::new(self.now.mono, current, self.last_vote);
         let (open, voting, orphans) = (self.open, self.voting, self.orphans);
-        Ok(Loaded { nodes, epochs, open, voting, orphans, fresh: false })
+        Ok(Loaded { nodes, epochs, open, voting, orphans, in_sync: self.in_sync, fresh: false })
     }
 
     /// A replica whose line names no shard is in its primary's.

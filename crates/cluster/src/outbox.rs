@@ -2,6 +2,7 @@
 
 use crate::{Batch, Effect, LogLevel, LogTopic, NodesConf};
 use std::collections::VecDeque;
+use tessera_slot::{SyncDuty, SyncRole};
 
 /// How urgently nodes.conf must be written.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
@@ -35,6 +36,13 @@ impl Outbox {
             | Effect::Promote
             | Effect::PauseWrites { .. }
             | Effect::Published { .. } => &mut self.before,
+            // Replies wait before a new primary serves. Any other duty needs the new role.
+            Effect::InSync(SyncDuty { role: SyncRole::Starting, .. }) => {
+                // A duty from earlier in this call would come after this one.
+                self.last.retain(|earlier| !matches!(earlier, Effect::InSync(_)));
+                &mut self.before
+            }
+            Effect::InSync(_) => &mut self.last,
             Effect::SetSlots(_) | Effect::Routing(_) => &mut self.rights,
             Effect::DropKeys(_) | Effect::DropAllKeys | Effect::Follow { .. } => &mut self.after,
             // A former primary must be a replica before the writes that waited are looked at again.

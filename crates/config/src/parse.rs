@@ -497,6 +497,12 @@ impl Loader {
         if config.cluster.enabled && config.replication.replicaof.0.is_some() {
             return refused("replicaof", "replicaof directive not allowed in cluster mode");
         }
+        if !config.cluster.enabled && config.replication.target_sync_replicas != 0 {
+            return refused(
+                "target-sync-replicas",
+                crate::table::replication::Replication::NEEDS_CLUSTER,
+            );
+        }
         if !config.general.aclfile.is_empty() && !config.users.is_empty() {
             let reason = "users are defined in the ACL file or in 'user' lines, but not in both";
             return refused("aclfile", reason);

@@ -44,10 +44,10 @@ pub use exec::iteration::{Hooks, Iteration, Stopwatch};
 pub use exec::not_applied::{Cause, NotApplied};
 pub use host::{
     AofStatus, BackgroundSave, CertificateStatus, ClusterHost, ConfigChange, CpuTime, DebugRequest,
-    FailoverPhase, FailoverRequest, Health, Host, HostStatus, LoadStatus, MigrationHost,
-    PersistenceHost, PersistenceStatus, PrimaryStatus, ProcessHost, Rates, ReplicaStatus,
-    Replication, ReplicationHost, SaveStatus, SettingsError, SettingsHost, ShutdownMode,
-    ThreadHost,
+    DurableStatus, FailoverPhase, FailoverRequest, Health, Host, HostStatus, LoadStatus,
+    MigrationHost, PersistenceHost, PersistenceStatus, PrimaryStatus, ProcessHost, Rates,
+    ReplicaStatus, Replication, ReplicationHost, SaveStatus, SettingsError, SettingsHost,
+    ShutdownMode, ThreadHost,
 };
 pub use keys::KeyRemoval;
 pub use keys::db::{Db, Key, deletion};

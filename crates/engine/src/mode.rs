@@ -27,7 +27,7 @@ bitflags::bitflags! {
         const DISK_ERROR = 1 << 9;
         /// The disk does not keep up with what is to be kept: writes wait.
         const DISK_BEHIND = 1 << 10;
-        /// Replies wait until what they depend on is on disk (`appendfsync always`).
+        /// Replies wait until what they depend on is committed: on disk, or on replicas.
         const DURABLE = 1 << 11;
         /// A script has been running for longer than `busy-reply-threshold`.
         const SCRIPT_BUSY = 1 << 12;
@@ -49,6 +49,12 @@ bitflags::bitflags! {
         /// This node waits for news of its cluster, and removes no keys meanwhile. The deletions
         /// would raise its offset, and hide that a replica has more data.
         const SETTLING = 1 << 19;
+        /// The shard has durable writes. [`Mode::DURABLE`] is set too.
+        const IN_SYNC = 1 << 20;
+        /// Fewer in-sync replicas than `min-sync-replicas`.
+        const FEW_IN_SYNC = 1 << 21;
+        /// Writes cannot be committed, since the witnesses do not confirm a change of the set.
+        const NO_WITNESSES = 1 << 22;
     }
 }
 
@@ -59,12 +65,27 @@ impl Mode {
     /// The modes that do not restrict the commands of every client.
     const PLAIN: Mode = Mode::CLUSTER
         .union(Mode::DURABLE)
+        .union(Mode::IN_SYNC)
         .union(Mode::HOLDS_KEYS)
         .union(Mode::HOLDS_SLOTS)
         .union(Mode::RESTRICTED)
         .union(Mode::MONITORED)
         .union(Mode::IMPORTS)
         .union(Mode::SETTLING);
+
+    /// The error for a write, if a primary in this mode lacks replicas for it.
+    pub(crate) fn lack_of_replicas(self) -> Option<&'static str> {
+        let errors = [
+            (Mode::FEW_REPLICAS, "NOREPLICAS Not enough good replicas to write."),
+            (Mode::FEW_IN_SYNC, "CLUSTERDOWN Fewer replicas are in sync than min-sync-replicas"),
+            (
+                Mode::NO_WITNESSES,
+                "CLUSTERDOWN The in-sync set cannot be changed without a majority",
+            ),
+        ];
+        let found = errors.into_iter().find(|(mode, _)| self.intersects(*mode));
+        found.filter(|_| !self.intersects(Mode::REPLICA)).map(|(_, error)| error)
+    }
 
     /// Whether no command is refused, or held back, because of the node's state. Its slots, and
     /// what users may do, are another matter.

@@ -6,6 +6,7 @@
 //!   progress of its resync, the offset that it has acknowledged.
 //! - [`Sender`] drives a session, and sends its replies, its payload and its [`LogStream`].
 //! - [`PingSchedule`] says when the stream wants a PING.
+//! - [`Commit`] says how far writes are committed, and [`HeldReplies`] keeps replies until then.
 //!
 //! Both machines take the time and an event and give effects; the driver carries the effects out
 //! and reports back by further events. Effects are plain data. Bytes that were received are passed
@@ -15,15 +16,20 @@
 //! (`tessera-log`) and the format of the payload (`tessera-rdb`). Falling back to SYNC (before
 //! Redis 2.8) as a replica is not supported.
 
+mod commit;
 mod link;
 mod ping;
 mod sender;
 mod session;
 mod stream;
 
+pub use commit::{
+    Acknowledgement, Commit, CommitConfig, FileProgress, Gate, Held, HeldReplies, Local, Notice,
+    Obstacle, Release,
+};
 pub use link::{
-    LinkConfig, LinkEffect, LinkEvent, LinkFault, LinkPhase, LinkStatus, Position, ReplicaLink,
-    Transfer,
+    LinkConfig, LinkEffect, LinkEvent, LinkFault, LinkPhase, LinkStatus, PROMPT_FOR, Position,
+    ReplicaLink, Transfer,
 };
 pub use ping::PingSchedule;
 pub use sender::{Payload, PayloadPiece, PayloadStart, Sender};

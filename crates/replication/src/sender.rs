@@ -6,7 +6,7 @@
 //!
 //! Not here: snapshots, and who may synchronise. The driver gets those effects of the session.
 
-use crate::{Framing, LogStream, Progress, ReplicaSession, SendError, Sent};
+use crate::{Framing, LogStream, Notice, Progress, ReplicaSession, SendError, Sent};
 use crate::{SessionEffect, SessionEvent};
 use std::sync::Arc;
 use tessera_log::{CannotServe, Log, Reader, ReplId};
@@ -161,6 +161,13 @@ impl<P: Payload> Sender<P> {
             }
         }
         self.handle(now, SessionEvent::Tick, effects);
+    }
+
+    /// As [`LogStream::notify`], if the stream has begun and was not given away.
+    pub fn notify(&mut self, notice: Notice) {
+        if let Stage::Stream(stream) = &mut self.stage {
+            stream.notify(notice);
+        }
     }
 
     /// Gives the stream away if it has begun, so that several threads can send it.

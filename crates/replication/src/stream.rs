@@ -1,7 +1,8 @@
 //! A replica's stream: the part of the log that it has not been sent yet.
 
-use crate::SessionFault;
+use crate::{Notice, SessionFault};
 use tessera_log::{LogReplaced, Reader};
+use tessera_slot::Offset;
 
 /// Why a replica's connection is to be closed. `E` is the error of its socket.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -58,6 +59,8 @@ pub enum Progress {
 #[derive(Debug)]
 pub struct LogStream {
     reader: Reader,
+    /// The unsent bytes of a notice, and its place: the end of an append.
+    notice: (Vec<u8>, Offset),
     is_full: bool,
     sent: Sent,
 }
@@ -65,7 +68,21 @@ pub struct LogStream {
 impl LogStream {
     /// The stream from where this reader stands.
     pub fn new(reader: Reader) -> LogStream {
-        LogStream { reader, is_full: false, sent: Sent::default() }
+        let notice = (Vec::new(), Offset(0));
+        LogStream { reader, notice, is_full: false, sent: Sent::default() }
+    }
+
+    /// Has a notice sent behind what the log holds now. It replaces one that is still far ahead.
+    pub fn notify(&mut self, notice: Notice) {
+        let ((bytes, place), at) = (&mut self.notice, self.reader.offset());
+        if bytes.is_empty() {
+            *place = at.plus(self.reader.lag());
+        } else if *place > at {
+            bytes.clear();
+        } else {
+            return;
+        }
+        notice.encode(bytes);
     }
 
     /// Bytes that are not sent.
@@ -97,7 +114,19 @@ impl LogStream {
         mut budget: usize,
     ) -> Result<Progress, SendError<E>> {
         let progress = loop {
-            let found = self.reader.peek()?.len();
+            let mut found = self.reader.peek()?.len();
+            if let (notice, place) = &mut self.notice
+                && !notice.is_empty()
+            {
+                found = found.min((place.0 - self.reader.offset().0) as usize);
+                if *place == self.reader.offset() {
+                    let taken = send(notice).map_err(SendError::Socket)?;
+                    let Some(count) = taken else { break Progress::Full };
+                    self.sent.add(count);
+                    notice.drain(..count);
+                    continue;
+                }
+            }
             if found == 0 {
                 break Progress::All;
             }

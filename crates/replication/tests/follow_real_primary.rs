@@ -147,7 +147,7 @@ impl Receiver {
                 _ => {}
             }
         }
-        let event = LinkEvent::Applied { offset: self.log.offset(), fsynced: None };
+        let event = LinkEvent::Applied { offset: self.log.offset(), stamp: None };
         if !ack_requested {
             return event;
         }

@@ -1,5 +1,7 @@
 //! The state that the threads of the server share.
 
+pub(crate) mod commit;
+
 use crate::bus::ClusterHandle;
 use crate::io::{Mailbox, Message};
 use crate::persistence::Persistence;
@@ -16,7 +18,7 @@ use std::time::Duration;
 use tessera_config::special::{PrimaryAddress, ReplicaOf};
 use tessera_engine::{ClientInfo, ClientKind, Engine, Level, Mode, Promise};
 use tessera_log::ReplId;
-use tessera_replication::SessionStatus;
+use tessera_replication::{PROMPT_FOR, SessionStatus};
 use tessera_slot::{Millis, Offset};
 use tessera_store::WaitBudget;
 
@@ -43,6 +45,7 @@ pub(crate) struct Server {
     pub(crate) admin_places: Arc<crate::net::accept::Places>,
     pub(crate) replicas: Replicas,
     pub(crate) streams: Streams,
+    pub(crate) commits: commit::Commits,
     pub(crate) tls: crate::net::tls::Encryption,
     pub(crate) snapshots: SnapshotService,
     pub(crate) persistence: Persistence,
@@ -61,6 +64,8 @@ pub(crate) struct Server {
     /// The end of the last REPLCONF GETACK in the log: asking again before more was written is of
     /// no use.
     asked_until: AtomicU64,
+    /// When that was, by the monotonic clock.
+    asked_at: AtomicU64,
     /// A replica is about to take over from this node: nothing more may be appended to the log, not
     /// even a PING, so that the replica can have all of it, and this node follow it without a full
     /// synchronisation. The only exception is the end of an import of slots, with its deletions.
@@ -99,6 +104,7 @@ impl Server {
             engine,
             feeders: mailboxes.iter().map(|_| AtomicBool::new(false)).collect(),
             parked: mailboxes.iter().map(|_| AtomicUsize::new(0)).collect(),
+            commits: commit::Commits::new(mailboxes.len()),
             mailboxes,
             has_import_thread: AtomicBool::new(false),
             places: Arc::default(),
@@ -116,6 +122,7 @@ impl Server {
             unread_since: Mutex::default(),
             paths,
             asked_until: AtomicU64::new(0),
+            asked_at: AtomicU64::new(0),
             log_closed: AtomicBool::new(false),
             deferred: Default::default(),
             migrations: Default::default(),
@@ -182,6 +189,9 @@ impl Server {
     pub(crate) fn wake_senders(&self, own: usize) {
         self.persistence.aof.note_growth(self);
         self.streams.send(own, |thread| self.mailboxes[thread].wake());
+        if self.commits.awaits_nobody() {
+            self.change_commit(own, |_, _| {});
+        }
     }
 
     /// This many clients of this I/O thread wait for something.
@@ -207,11 +217,26 @@ impl Server {
 
     /// Wakes the I/O threads some of whose clients wait.
     pub(crate) fn wake_waiting(&self) {
+        self.wake_threads(usize::MAX, |_| false);
+    }
+
+    /// As [`Server::wake_waiting`], but for the thread `own`. `also` chooses further threads, by
+    /// whether they serve replicas.
+    pub(crate) fn wake_threads(&self, own: usize, also: impl Fn(bool) -> bool) {
         fence(Ordering::SeqCst);
-        for (mailbox, parked) in self.mailboxes.iter().zip(&self.parked) {
-            if parked.load(Ordering::Relaxed) > 0 {
+        for (thread, mailbox) in self.mailboxes.iter().enumerate().filter(|(at, _)| *at != own) {
+            let feeds = self.feeders[thread].load(Ordering::Acquire);
+            if self.parked[thread].load(Ordering::Relaxed) > 0 || also(feeds) {
                 mailbox.wake();
             }
+        }
+    }
+
+    /// At how many replicas a client's writes are.
+    pub(crate) fn reached(&self, promise: Promise) -> usize {
+        match promise.level {
+            Level::Committed => usize::from(self.commits.gate.get().offset >= Some(promise.offset)),
+            _ => self.replicas.reached(promise),
         }
     }
 
@@ -219,7 +244,7 @@ impl Server {
     /// under the global lock: the question goes into the log, which must still be this node's own
     /// to write.
     pub(crate) fn acknowledged(&self, promise: Promise) -> usize {
-        let reached = self.replicas.reached(promise);
+        let reached = self.reached(promise);
         if reached < promise.replicas {
             self.ask_acknowledgements(promise.offset);
         }
@@ -237,15 +262,19 @@ impl Server {
         let asked = Offset(self.asked_until.load(Ordering::Acquire));
         // Beyond the end: that was asked in another replication log.
         let is_asked = asked > offset && asked <= self.engine.log.offset();
-        if !is_asked {
+        let now = crate::system::time::monotonic();
+        let is_recent = now.since(Millis(self.asked_at.load(Ordering::Acquire))) < PROMPT_FOR / 2;
+        if !(is_asked || is_recent && self.replicas.are_prompt()) {
+            self.asked_at.store(now.0, Ordering::Release);
             let end = self.engine.log.append_control(&["REPLCONF", "GETACK", "*"]);
             self.asked_until.store(end.0, Ordering::Release);
             self.wake_senders(usize::MAX);
         }
     }
 
-    /// This node's replication log ends: what was asked about it says nothing about the next one.
+    /// The next wait asks the replicas anew: the replication log ends, or a replica is new.
     pub(crate) fn forget_asking(&self) {
+        self.asked_at.store(0, Ordering::Release);
         self.asked_until.store(0, Ordering::Release);
     }
 
@@ -318,6 +347,7 @@ impl Server {
         let remembered = config.cluster.slot_migration_log_max_len;
         self.engine.migration.slots.trim(usize::try_from(remembered).unwrap_or(usize::MAX));
         self.count_good_replicas(&config);
+        self.commits.sample();
         self.engine.log.trim();
         self.expire_log(
             config.replication.repl_backlog_ttl * 1000,
@@ -334,7 +364,9 @@ impl Server {
             let is_primary = !self.engine.mode().intersects(Mode::REPLICA);
             is_primary && log.is_active() && self.replicas.count() == 0
         };
-        let is_unread = || is_alone() && log.reader_count() == 0;
+        // Durable writes count by the log's offsets, also without a replica.
+        let is_needed = || self.engine.mode().intersects(Mode::IN_SYNC);
+        let is_unread = || is_alone() && log.reader_count() == 0 && !is_needed();
         let mut since = self.unread_since.lock();
         if ttl == 0 || !is_alone() {
             *since = None;
@@ -402,6 +434,7 @@ impl ReplicaEntry {
         match level {
             Level::Received => Some(status.offset),
             Level::OnDisk | Level::OnDiskHereToo => status.fsynced,
+            Level::Committed => None,
         }
     }
 
@@ -436,6 +469,11 @@ impl Replicas {
 
     pub(crate) fn all(&self) -> Vec<ReplicaEntry> {
         self.0.lock().values().cloned().collect()
+    }
+
+    /// Whether all acknowledge each batch for a while after a question.
+    fn are_prompt(&self) -> bool {
+        self.0.lock().values().all(|entry| entry.status.is_prompt)
     }
 
     /// How many replicas there are that carry out their primary's CLUSTER SETSLOT.

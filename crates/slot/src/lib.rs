@@ -2,12 +2,14 @@
 //!
 //! Here are CRC16 and hash tags ([`Slot::of_key`]), sets and ranges of slots ([`SlotSet`],
 //! [`SlotRange`]), a node's rights on a slot ([`SlotState`]), and the small newtypes that keep
-//! unlike numbers apart ([`NodeId`], [`Epoch`], [`Offset`], [`Millis`]).
+//! unlike numbers apart ([`NodeId`], [`Epoch`], [`Offset`], [`Millis`]). The cluster core and
+//! replication also share the terms of durable writes ([`SyncDuty`]).
 //!
 //! Deliberately not here: keys, tables, clocks, sockets. This crate has no dependencies.
 
 mod crc16;
 mod ids;
+mod in_sync;
 mod set;
 mod state;
 mod tag;
@@ -15,6 +17,7 @@ mod tag;
 pub use crc16::crc16;
 use crc16::hash_tag;
 pub use ids::{Epoch, Millis, NodeId, Offset, ParseNodeIdError};
+pub use in_sync::{DataCopy, InSyncSet, Incarnation, Stored, SyncDuty, SyncRequest, SyncRole};
 pub use set::{SlotRange, SlotSet};
 pub use state::SlotState;
 

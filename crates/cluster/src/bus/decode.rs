@@ -139,8 +139,13 @@ fn read_header(bytes: &[u8]) -> Result<Header, DecodeError> {
         bus_port: at(bytes, layout::BUS_PORT)?.u16()?,
         flags: NodeFlags::from_bits_retain(at(bytes, layout::FLAGS)?.u16()?),
         cluster_ok: bytes[layout::STATE] == 0,
-        message_flags: MessageFlags::from_bits_retain(bytes[layout::MESSAGE_FLAGS]),
+        message_flags: message_flags(bytes)?,
     })
+}
+
+fn message_flags(bytes: &[u8]) -> Result<MessageFlags, DecodeError> {
+    let bits = u16::from_le_bytes(at(bytes, layout::MESSAGE_FLAGS)?.array()?);
+    Ok(MessageFlags::from_bits_retain(bits))
 }
 
 fn read_body(bytes: &[u8], kind: Option<MessageType>, number: u16) -> Result<Body, DecodeError> {
@@ -180,8 +185,7 @@ fn read_ping(bytes: &[u8], kind: PingKind) -> Result<Body, DecodeError> {
     let section = reader.bytes(count * GOSSIP_LEN)?;
     let gossip = section.chunks_exact(GOSSIP_LEN).map(read_gossip).collect::<Result<_, _>>()?;
     let mut extensions = Vec::new();
-    if MessageFlags::from_bits_retain(bytes[layout::MESSAGE_FLAGS]).contains(MessageFlags::EXT_DATA)
-    {
+    if message_flags(bytes)?.contains(MessageFlags::EXT_DATA) {
         for _ in 0..at(bytes, layout::EXTENSIONS)?.u16()? {
             extensions.push(Extension::read(&mut reader)?);
         }

@@ -80,7 +80,7 @@ fn header_bytes(header: &Header) -> Vec<u8> {
     put(&mut out, layout::BUS_PORT, &header.bus_port.to_be_bytes());
     put(&mut out, layout::FLAGS, &header.flags.bits().to_be_bytes());
     out[layout::STATE] = u8::from(!header.cluster_ok);
-    out[layout::MESSAGE_FLAGS] = header.message_flags.bits();
+    put(&mut out, layout::MESSAGE_FLAGS, &header.message_flags.bits().to_le_bytes());
     out
 }
 

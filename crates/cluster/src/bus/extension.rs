@@ -14,6 +14,8 @@ const CLIENT_IPV6: u16 = 5;
 const CLIENT_PORT: u16 = 6;
 const CLIENT_TLS_PORT: u16 = 7;
 const AVAILABILITY_ZONE: u16 = 8;
+/// Tessera's own types begin here, far from those of Redis and Valkey.
+const IN_SYNC: u16 = 0x5400;
 
 /// Length (4), type (2), padding (2).
 const EXTENSION_HEADER: usize = 8;
@@ -51,6 +53,9 @@ pub enum Extension {
     ClientTlsPort(u16),
     /// Type 8 of Valkey 9.1: the sender's zone of the data centre.
     AvailabilityZone(String),
+    /// Type 0x5400: a shard's register of durable writes, as text. Only nodes that have announced
+    /// [`MessageFlags::DURABLE_WRITES`](super::MessageFlags::DURABLE_WRITES) get it.
+    InSync(String),
     /// Any other type.
     Other(u16),
 }
@@ -85,6 +90,10 @@ impl Extension {
             CLIENT_TLS_PORT => Extension::ClientTlsPort(data_reader.u16()?),
             AVAILABILITY_ZONE => {
                 text(data).map_or(Extension::Other(kind), Extension::AvailabilityZone)
+            }
+            IN_SYNC => {
+                let text = data.split(|&byte| byte == 0).next().unwrap_or_default();
+                Extension::InSync(str::from_utf8(text).map_err(|_| DecodeError::Extension)?.into())
             }
             other => Extension::Other(other),
         })
@@ -128,6 +137,10 @@ impl Extension {
                 data.extend_from_slice(&zone.as_bytes()[..zone.floor_char_boundary(MAX_TEXT)]);
                 data.push(0);
                 AVAILABILITY_ZONE
+            }
+            Extension::InSync(text) => {
+                data.extend_from_slice(text.as_bytes());
+                IN_SYNC
             }
             Extension::Other(kind) => *kind,
         };

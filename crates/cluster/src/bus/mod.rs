@@ -55,9 +55,9 @@ bitflags::bitflags! {
 }
 
 bitflags::bitflags! {
-    /// The first byte of a header's message flags.
+    /// The first two bytes of a header's message flags. The first one has the low bits.
     #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-    pub struct MessageFlags: u8 {
+    pub struct MessageFlags: u16 {
         /// The sender, a primary, has paused writes for a manual failover.
         const PAUSED = 1;
         /// Vote for the sender although its primary has not failed.
@@ -75,6 +75,10 @@ bitflags::bitflags! {
         const PROVISIONAL = 1 << 6;
         /// The sender is loading its files, so its offset does not count yet.
         const LOADING = 1 << 7;
+        /// The sender knows durable writes, and takes [`Extension::InSync`].
+        const DURABLE_WRITES = 1 << 14;
+        /// The sender's shard has durable writes, and the sender may lack some of them.
+        const OUT_OF_SYNC = 1 << 15;
     }
 }
 

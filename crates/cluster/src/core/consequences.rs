@@ -12,7 +12,9 @@ use crate::node::{Node, Source};
 use crate::ownership::Outcome;
 use crate::unverified::{handshake_timeout, place_for};
 use crate::vote::{Deferred, Verdict};
-use crate::{ClusterState, Effect, FailReason, LinkDownReason, LinkId, PrimaryLink};
+use crate::{
+    ClusterState, Effect, FailReason, LinkDownReason, LinkId, LogLevel, LogTopic, PrimaryLink,
+};
 use std::net::SocketAddr;
 use tessera_slot::{Epoch, Millis, NodeId, Offset};
 
@@ -70,6 +72,7 @@ impl Cluster {
             return;
         }
         self.open.forget(id);
+        self.in_sync.forget(id, &mut self.context);
         if self.manual.replica() == Some(id) {
             self.manual.reset(&mut self.context);
         }
@@ -186,6 +189,11 @@ impl Cluster {
             Move::NotifyReplicasOf(primary) => {
                 self.broadcast_pong(|node| node.is_replica_of(primary));
             }
+            Move::Stand => {
+                self.lead().stand();
+                // The voters that are no witnesses must know the record that admits this node.
+                self.broadcast_pong(|node| node.is_voter() && node.dialect.durable_writes);
+            }
             Move::AskForVotes => {
                 let mut flags = MessageFlags::default();
                 if self.manual.is_under_way() {
@@ -206,6 +214,9 @@ impl Cluster {
             let timeout = self.context.config().manual_failover_timeout;
             self.contested_until = self.context.now().plus(timeout);
         }
+        if self.nodes.me().is_voter() && self.is_out_of_sync(candidate) {
+            return;
+        }
         let reply = self.voter().take_request(candidate, header);
         // A refused candidate is corrected too, since the new owner may be unable to tell it.
         if reply != Verdict::Deferred && self.nodes.me().is_voter() {
@@ -215,6 +226,18 @@ impl Cluster {
         if reply == Verdict::Granted {
             self.send_to(candidate, Body::AuthAck);
         }
+    }
+
+    /// Whether a candidate may lack durable writes of its shard. It is told so by a pong.
+    fn is_out_of_sync(&mut self, candidate: NodeId) -> bool {
+        let is_barred = self.nodes.get(candidate).is_some_and(|node| self.in_sync.bars(node));
+        if is_barred {
+            let name = self.nodes.name_of(candidate);
+            let text = format!("Failover auth denied to {name}: it is not in the in-sync set");
+            self.context.log_limited(LogTopic::Vote, LogLevel::Warning, text);
+            self.broadcast_pong(|node| node.id == candidate);
+        }
+        is_barred
     }
 
     /// Looks again at the requests that wait.
@@ -285,6 +308,8 @@ impl Cluster {
 
     pub(super) fn loaded(&mut self, offset: Offset) {
         self.lost_data.loaded(offset, &self.nodes, &self.context);
+        self.in_sync.copy.loaded(offset, &mut self.context);
+        self.context.want(Step::InSync);
         self.progress.set_link(PrimaryLink::Down { since: None });
         self.orphans.look(self.context.now());
         self.apply_own_config();
@@ -297,7 +322,7 @@ impl Cluster {
 
     /// Has the keys deleted that this node holds in slots of others, as soon as it is sure of them.
     pub(super) fn drop_orphans(&mut self) {
-        if !self.orphans.is_looking() || self.may_be_replaced() {
+        if !self.orphans.is_looking() || self.may_be_replaced() || self.in_sync.is_unsure() {
             return;
         }
         let found = self.orphans.take_found(&self.nodes, &self.open);

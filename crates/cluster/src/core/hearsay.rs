@@ -91,7 +91,7 @@ impl Cluster {
                 Extension::ClientPort(port) => for_clients.port = port,
                 Extension::ClientTlsPort(port) => for_clients.tls_port = port,
                 Extension::AvailabilityZone(text) => zone = text,
-                Extension::Other(_) => {}
+                Extension::InSync(_) | Extension::Other(_) => {}
             }
         }
         let Some(node) = self.nodes.get_mut(sender) else { return };

@@ -11,6 +11,7 @@ mod consequences;
 mod cutover;
 mod figures;
 mod hearsay;
+mod in_sync;
 mod inspect;
 mod receive;
 mod send;
@@ -23,6 +24,7 @@ use crate::election::{Candidacy, Election};
 use crate::epochs::Epochs;
 use crate::failure::FailureDetection;
 use crate::forgotten::Forgotten;
+use crate::in_sync::InSync;
 use crate::links::Links;
 use crate::lost_data::LostData;
 use crate::manual_failover::ManualFailover;
@@ -63,6 +65,9 @@ pub struct Cluster {
     manual: ManualFailover,
     voting: Voting,
     lost_data: LostData,
+    in_sync: InSync,
+    /// The nodes that this shard was last logged to wait for.
+    awaited_copies: Option<Vec<NodeId>>,
     orphans: OrphanedKeys,
     published: Published,
     search: Search,
@@ -94,6 +99,8 @@ impl Cluster {
         };
         let mut cluster = Cluster {
             context: Context::new(config, now, rng),
+            in_sync: InSync::new(loaded.in_sync, loaded.nodes.me().shard, now.mono, seed),
+            awaited_copies: None,
             nodes: loaded.nodes,
             links: Links::default(),
             forgotten: Forgotten::default(),
@@ -150,7 +157,10 @@ impl Cluster {
                 self.progress.set_link(state);
             }
             Event::Loading => self.loading(),
+            Event::Replayed => self.in_sync.copy.note_replayed(),
             Event::Loaded { offset } => self.loaded(offset),
+            Event::InSync(request) => self.take_sync_request(request),
+            Event::ShuttingDown(offset) => self.shutting_down(offset),
             Event::Synchronised { open_slots, claimants, retained } => {
                 if self.nodes.me().is_replica() {
                     self.open.take_field(&open_slots);
@@ -209,9 +219,17 @@ impl Cluster {
     /// Takes the steps that a call has made necessary, then closes the batch. Every call but
     /// [`Cluster::command_unsettled`] ends so by itself.
     pub fn settle(&mut self) {
-        if self.context.take_wanted(Step::Election) {
-            self.run_election();
+        // A ballot and an election each take a step when the other has.
+        loop {
+            if self.context.take_wanted(Step::InSync) {
+                self.run_in_sync();
+            } else if self.context.take_wanted(Step::Election) {
+                self.run_election();
+            } else {
+                break;
+            }
         }
+        self.in_sync.publish(self.nodes.me(), &mut self.context);
         if self.context.take_wanted(Step::State) {
             self.update_state();
         }
@@ -250,7 +268,8 @@ impl Cluster {
 
     fn nodes_conf(&self, durable: bool) -> NodesConf {
         let votes = self.voting.to_text(&self.nodes, self.context.now());
-        let text = nodes_conf::write(self.register(), &self.epochs, &votes, &self.orphans);
+        let text =
+            nodes_conf::write(self.register(), &self.epochs, &votes, &self.orphans, &self.in_sync);
         NodesConf { text, durable, way: SaveWay::Either }
     }
 
@@ -319,6 +338,7 @@ impl Cluster {
 
     fn candidacy(&mut self) -> Candidacy<'_> {
         Candidacy {
+            eligibility: self.in_sync.eligibility(self.nodes.my_id()),
             election: &mut self.election,
             epochs: &mut self.epochs,
             context: &mut self.context,

@@ -129,6 +129,9 @@ impl Cluster {
         }
         match (body, sender) {
             (Body::Ping { kind, gossip, extensions }, _) => {
+                if let Some(sender) = sender {
+                    self.take_registers(sender, &extensions);
+                }
                 if let (Go::On, Some(sender)) = (self.take_ping(link, sender, header, kind), sender)
                 {
                     self.take_claims(sender, header);
@@ -204,9 +207,11 @@ impl Cluster {
         node.heard(heard);
         node.dialect.extensions |= header.message_flags.contains(MessageFlags::EXT_DATA);
         node.dialect.light_headers = header.flags.contains(NodeFlags::LIGHT_HEADERS);
+        node.dialect.durable_writes = header.message_flags.contains(MessageFlags::DURABLE_WRITES);
         if node.in_handshake() {
             return;
         }
+        node.reported.is_out_of_sync = header.message_flags.contains(MessageFlags::OUT_OF_SYNC);
         node.reported.offset = header.offset;
         self.ownership().take_epochs(sender, header);
         if header.message_flags.contains(MessageFlags::PAUSED) {

@@ -24,12 +24,12 @@ impl Cluster {
         let extensions = match node.and_then(|id| self.nodes.get(id)) {
             Some(node) if node.dialect.extensions => {
                 // A node that supports light headers speaks Valkey's dialect.
-                gossip::extensions(
-                    self.nodes.me(),
-                    &self.forgotten,
-                    now,
-                    node.dialect.light_headers,
-                )
+                let (me, knows_clients) = (self.nodes.me(), node.dialect.light_headers);
+                let mut extensions = gossip::extensions(me, &self.forgotten, now, knows_clients);
+                if node.dialect.durable_writes {
+                    extensions.extend(self.in_sync.texts_for(node.shard).map(Extension::InSync));
+                }
+                extensions
             }
             _ => Vec::new(),
         };
@@ -173,7 +173,8 @@ impl Cluster {
         let config = self.context.config();
         let speaks_for = me.primary().and_then(|id| self.nodes.get(id)).unwrap_or(me);
         let (port, secondary_port) = me.address.wire_ports(config.base_port_is_tls());
-        let mut message_flags = MessageFlags::EXT_DATA;
+        let mut message_flags = MessageFlags::EXT_DATA | MessageFlags::DURABLE_WRITES;
+        message_flags.set(MessageFlags::OUT_OF_SYNC, me.reported.is_out_of_sync);
         if me.is_primary() && self.manual.has_paused_writes() {
             message_flags |= MessageFlags::PAUSED;
         }

@@ -40,6 +40,8 @@ impl Cluster {
         self.drop_orphans();
         self.retry_deferred_votes();
         self.migrate_to_orphan();
+        self.in_sync.sweep(&self.nodes, &mut self.context);
+        self.context.want(Step::InSync);
         self.context.want(Step::Election);
         self.context.want(Step::Write);
         // Silence is no event, and a node that hears no other must not serve.
@@ -84,7 +86,9 @@ impl Cluster {
     }
 
     fn migrate_to_orphan(&mut self) {
-        let is_ok = self.state.is_ok();
+        // A shard whose primary is silent may need this node's copy.
+        let is_needed = self.in_sync.is_member(self.id()) && self.suspects_primary();
+        let is_ok = self.state.is_ok() && !is_needed;
         if let Some(orphan) = orphan_to_join(&mut self.nodes, &mut self.context, is_ok) {
             self.become_replica_of(orphan);
         }

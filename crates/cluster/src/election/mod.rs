@@ -7,6 +7,7 @@ mod tests;
 use crate::LogLevel;
 use crate::context::{Context, Step};
 use crate::epochs::Epochs;
+use crate::in_sync::Eligibility;
 use crate::lost_data::gives_way;
 use crate::manual_failover::ManualFailover;
 use crate::node::{Health, Node};
@@ -53,6 +54,8 @@ enum Phase {
     Idle,
     /// Votes will be asked for at this time.
     Waiting { at: Millis, rank: u64, per_rank: u64 },
+    /// The witnesses of a shard with durable writes have been asked for a ballot.
+    Standing { until: Millis },
     /// Votes have been asked for.
     Asking { epoch: Epoch, until: Millis, votes: BTreeSet<NodeId> },
 }
@@ -71,7 +74,7 @@ impl Election {
         match self.phase {
             Phase::Idle => None,
             Phase::Waiting { at, .. } => Some(at),
-            Phase::Asking { until, .. } => Some(until),
+            Phase::Standing { until } | Phase::Asking { until, .. } => Some(until),
         }
     }
 }
@@ -84,6 +87,8 @@ pub(crate) enum Move {
     Wait,
     /// The other replicas of this primary must know this one's offset to know their ranks.
     NotifyReplicasOf(NodeId),
+    /// The witnesses are to be asked for a ballot.
+    Stand,
     /// The voters are to be asked.
     AskForVotes,
     /// A majority has voted for this node, in this epoch.
@@ -98,6 +103,7 @@ pub(crate) struct Candidacy<'a> {
     pub(crate) nodes: &'a Nodes,
     pub(crate) progress: &'a Progress,
     pub(crate) manual: &'a ManualFailover,
+    pub(crate) eligibility: Eligibility,
 }
 
 impl Candidacy<'_> {
@@ -112,6 +118,18 @@ impl Candidacy<'_> {
         match self.election.phase.clone() {
             Phase::Idle => self.schedule(primary),
             Phase::Waiting { at, rank, per_rank } => self.wait(primary, at, rank, per_rank),
+            Phase::Standing { .. } if self.eligibility != Eligibility::InSync => {
+                self.ask_for_votes()
+            }
+            Phase::Standing { until } if self.context.now() < until => Move::Wait,
+            Phase::Standing { .. } => {
+                self.election.attempts = self.election.attempts.saturating_add(1);
+                self.schedule(primary)
+            }
+            // Another node has got a higher ballot since.
+            Phase::Asking { .. } if self.eligibility == Eligibility::InSync => {
+                self.schedule(primary)
+            }
             Phase::Asking { epoch, votes, .. } if votes.len() >= self.nodes.quorum() => {
                 self.context.log(LogLevel::Notice, "Failover election won: I'm the new primary.");
                 Move::Won(epoch)
@@ -144,6 +162,12 @@ impl Candidacy<'_> {
             }
             return None;
         }
+        if self.eligibility == Eligibility::OutOfSync {
+            if node.has_failed() || self.manual.can_start() {
+                self.complain("This replica is not in the in-sync set of its shard.");
+            }
+            return None;
+        }
         if self.manual.can_start() {
             return Some(primary);
         }
@@ -154,7 +178,8 @@ impl Candidacy<'_> {
         // Old data is better than what a primary has that asks to be replaced.
         let is_wanted =
             gives_way(node, self.context.now()) && self.progress.offset() > node.reported.offset;
-        if self.data_is_too_old() && !is_wanted {
+        // An in-sync replica has every committed write, however long ago it heard the last one.
+        if self.data_is_too_old() && !is_wanted && self.eligibility == Eligibility::Anyone {
             self.complain(
                 "Disconnected from primary for longer than allowed. Please check the \
                  'cluster-replica-validity-factor' configuration option.",
@@ -219,7 +244,7 @@ impl Candidacy<'_> {
         let mine = (std::cmp::Reverse(self.progress.offset()), me);
         let better = |node: &&Node| {
             node.id != me
-                && !node.failover.no_failover
+                && node.may_stand()
                 && !node.has_failed()
                 && (std::cmp::Reverse(node.reported.offset), node.id) < mine
         };
@@ -246,7 +271,11 @@ impl Candidacy<'_> {
             self.election.phase = Phase::Waiting { at, rank, per_rank };
             return Move::Wait;
         }
-        self.ask_for_votes()
+        if self.eligibility == Eligibility::Anyone {
+            return self.ask_for_votes();
+        }
+        self.election.phase = Phase::Standing { until: now.plus(self.attempt_length()) };
+        Move::Stand
     }
 
     fn waits_for_better(&self, primary: NodeId) -> bool {
@@ -309,7 +338,7 @@ pub(crate) fn better_replica(
             && node.id != nodes.my_id()
             && node.reported.offset > offset
             && node.is_healthy()
-            && !node.failover.no_failover
+            && node.may_stand()
             && node.heartbeat.data_received.is_some_and(|heard| heard >= since)
     };
     nodes.replicas_of(primary).find(better).map(|node| node.id)

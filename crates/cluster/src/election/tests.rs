@@ -43,6 +43,7 @@ impl Replica {
 
     fn borrow(&mut self) -> Candidacy<'_> {
         Candidacy {
+            eligibility: Eligibility::Anyone,
             election: &mut self.election,
             epochs: &mut self.epochs,
             context: &mut self.context,

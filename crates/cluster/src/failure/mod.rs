@@ -158,6 +158,15 @@ impl FailureDetection<'_> {
         }
     }
 
+    /// A primary has shown that it leads a shard with durable writes, or that no other node can.
+    /// Waiting for its replacement would keep the shard down for nothing.
+    pub(crate) fn clear_failure_of_leader(&mut self, id: NodeId) {
+        let is_back = |node: &Node| node.has_failed() && !node.reported.is_out_of_sync;
+        if self.nodes.get(id).is_some_and(is_back) {
+            self.clear_failure(id, "it leads its shard again.");
+        }
+    }
+
     /// A failed node has replied. A replica or a primary without slots is back at once; a primary
     /// with slots only if no other node has taken them over for a while.
     fn clear_failure_if_due(&mut self, id: NodeId, since: Millis) {
@@ -170,6 +179,10 @@ impl FailureDetection<'_> {
             (false, true) => "replica is reachable again.",
             (false, false) => "primary without slots is reachable again.",
         };
+        self.clear_failure(id, reason);
+    }
+
+    fn clear_failure(&mut self, id: NodeId, reason: &str) {
         let name = self.nodes.name_of(id);
         self.context.log(LogLevel::Notice, format!("Clear FAIL state for node {name}: {reason}"));
         self.nodes.set_health(id, Health::Ok);

@@ -3,6 +3,7 @@
 use super::{Outcome, Ownership};
 use crate::LogLevel;
 use crate::bus::Header;
+use crate::context::Step;
 use crate::node::Node;
 use crate::slot_sets::{common, minus};
 use tessera_slot::{Epoch, NodeId, SlotSet};
@@ -28,6 +29,31 @@ impl Ownership<'_> {
         let epoch = self.raise_own_epoch();
         self.context.log(LogLevel::Notice, format!("Imported slots stay mine, by epoch {epoch}"));
         Some(Outcome::AnnounceToAll)
+    }
+
+    /// Takes an epoch above those of this shard's former primaries. The witnesses have just shown
+    /// that this node leads the shard.
+    pub(crate) fn outbid_own_shard(&mut self) -> Option<Outcome> {
+        let me = self.nodes.me();
+        let is_beaten = self.nodes.others().any(|node| node.shard == me.shard && beats(node, me));
+        if !is_beaten || self.is_behind || self.epochs.current() >= Epoch::HIGHEST {
+            return None;
+        }
+        let epoch = self.raise_own_epoch();
+        let text = format!("My slots stay mine against an older term, by epoch {epoch}");
+        self.context.log(LogLevel::Notice, text);
+        Some(Outcome::AnnounceToAll)
+    }
+
+    /// This primary was deposed, and still has slots that its successor does not claim. It could
+    /// never commit a write to them, so it gives them up.
+    pub(crate) fn yield_to(&mut self, successor: NodeId) -> Outcome {
+        let (slots, name) = (self.nodes.me().slots.set().clone(), self.nodes.name_of(successor));
+        let text =
+            format!("Node {name} leads my shard. I follow it, and give up {} slot(s)", slots.len());
+        self.context.log(LogLevel::Warning, text);
+        self.nodes.assign(&slots, None);
+        self.replicate(successor, false)
     }
 
     /// Whether a stale claimant's epoch is as high as this node's.
@@ -76,6 +102,15 @@ impl Ownership<'_> {
 
     /// The slots of this node that a claim would take, but for those that are defended.
     pub(super) fn undefended(&mut self, sender: NodeId, lost: SlotSet) -> SlotSet {
+        let knows_terms = self.nodes.get(sender).is_some_and(|node| node.dialect.durable_writes);
+        let is_sibling = self.nodes.same_shard(sender, self.nodes.my_id());
+        let me = &mut self.nodes.me_mut().failover;
+        if me.is_latest_primary && is_sibling && knows_terms {
+            // A claim from an older term loses, whatever its config epoch.
+            me.is_challenged = true;
+            self.context.want(Step::InSync);
+            return SlotSet::EMPTY;
+        }
         let rest = minus(&lost, self.open.claimants.slots_of(sender).unwrap_or(&SlotSet::EMPTY));
         if !rest.is_empty() && self.nodes.same_shard(sender, self.nodes.my_id()) {
             // This node was replaced. Its successor has the keys.

@@ -146,7 +146,8 @@ impl Ownership<'_> {
         {
             return outcomes;
         }
-        if !taken.mine.is_empty() && same_shard && self.is_behind {
+        let is_behind = self.is_behind || self.nodes.me().failover.is_durable;
+        if !taken.mine.is_empty() && same_shard && is_behind {
             // This node was replaced, and is yet to hear that its other slots have moved away.
             // Without its keys it would become a replica whose offset promises data that it lacks.
             return vec![Outcome::HasOrphans];

@@ -87,6 +87,8 @@ pub enum Effect {
     ReadOnly,
     /// It counts anew whether there are enough good replicas for writes.
     GoodReplicas,
+    /// It decides anew which replicas a write waits for.
+    DurableWrites,
     /// The cluster's core is given its directives anew.
     Cluster,
     /// It decides anew whether writes are refused, since the disk takes no snapshots.

@@ -22,6 +22,12 @@ choices! {
     }
 }
 
+impl Replication {
+    /// Why `target-sync-replicas` is refused outside cluster mode.
+    pub const NEEDS_CLUSTER: &str = "durable writes need cluster mode: the cluster's primaries \
+                                     store which replicas are in sync";
+}
+
 family! {
     /// Primary and replica.
     Replication in replication {
@@ -106,5 +112,16 @@ family! {
         /// Seconds of silence after which a replica does not count for that.
         min_replicas_max_lag: u32 = 10,
             "min-replicas-max-lag", COUNT.also(&["min-slaves-max-lag"]).takes(Effect::GoodReplicas);
+        /// Replicas that have a write before it is acknowledged; -1: all eligible ones; 0: writes
+        /// are not durable. Only in cluster mode.
+        target_sync_replicas: i64 = 0,
+            "target-sync-replicas", integer(-1, INT_MAX).takes(Effect::DurableWrites);
+        /// In-sync replicas without which durable writes are refused; 0: the primary goes on alone.
+        min_sync_replicas: u32 = 0, "min-sync-replicas", COUNT.takes(Effect::DurableWrites);
+        /// This replica may be in the in-sync set of its shard.
+        sync_eligible: bool = true, "sync-eligible", FLAG.takes(Effect::DurableWrites);
+        /// Milliseconds after which a silent replica leaves the in-sync set.
+        sync_replica_timeout: u32 = 2000,
+            "sync-replica-timeout", integer(300, INT_MAX).takes(Effect::DurableWrites);
     }
 }

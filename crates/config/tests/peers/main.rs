@@ -39,6 +39,10 @@ const OURS_ONLY: &[&str] = &[
     "tls-groups",
     "aof-manifest-offsets",
     "rdb-save-version",
+    "target-sync-replicas",
+    "min-sync-replicas",
+    "sync-eligible",
+    "sync-replica-timeout",
 ];
 
 /// Differences to Redis 7.0: the name and the reason.

@@ -58,9 +58,9 @@ pub struct Session {
     pub(crate) lacks_memory: bool,
     /// The log's offset after this client's last write, for WAIT.
     pub last_write: tessera_slot::Offset,
-    /// The offset in the replication log that the client's replies so far depend on. It is used
-    /// only when replies wait for the disk.
-    pub depends: tessera_slot::Offset,
+    /// The last reply must wait until the replication log is committed up to here. The driver takes
+    /// it after each reply.
+    pub depends: Option<tessera_slot::Offset>,
     /// The commands since MULTI.
     pub(crate) transaction: Option<Box<crate::exec::transaction::Transaction>>,
     /// See [`Session::take_failed_in_exec`].
@@ -111,7 +111,7 @@ impl Session {
             import: None,
             lacks_memory: false,
             last_write: tessera_slot::Offset(0),
-            depends: tessera_slot::Offset(0),
+            depends: None,
             transaction: None,
             failed_in_exec: Vec::new(),
             undo: None,

@@ -251,7 +251,7 @@ fn unsubscribe(cx: &mut Cx<'_>, args: Args<'_>, space: Space) -> Done {
         counts.push(cx.session.subscription_count(space));
     }
     if cx.may_block {
-        cx.engine.push.pubsub.catch_up(cx.session, cx.reply);
+        cx.engine.catch_up(cx.session, cx.reply);
     }
     for (name, &count) in names().zip(&counts) {
         confirm(cx.reply, words(space).1, Some(name), count);

@@ -102,6 +102,8 @@ pub(crate) fn check_mode(
         return Err(Fail::text(engine.host().disk_error()).into());
     } else if flags.intersects(PROPAGATED)
         && mode.intersects(Mode::WRITES_PAUSED.union(Mode::DISK_BEHIND))
+        // A read that is under way when the successor takes over would fail.
+        || flags.contains(Flags::READONLY) && mode.contains(Mode::WRITES_PAUSED.union(Mode::IN_SYNC))
     {
         return Err(Refusal::Wait(Park::WritesPaused));
     } else if flags.contains(Flags::WRITE)
@@ -111,12 +113,11 @@ pub(crate) fn check_mode(
         // In a cluster a command with keys is redirected to the primary instead.
         "READONLY You can't write against a read only replica."
     } else if flags.contains(Flags::WRITE)
-        && mode.intersects(Mode::FEW_REPLICAS)
-        && !mode.intersects(Mode::REPLICA)
+        && let Some(error) = mode.lack_of_replicas()
         // The source of a slot migration has accepted these writes already.
         && !session.brings_slots()
     {
-        "NOREPLICAS Not enough good replicas to write."
+        error
     } else if mode.intersects(Mode::PAUSED)
         && session.info.kind() != ClientKind::Replica
         && !session.info.socket.admin

@@ -13,8 +13,9 @@ use std::sync::Arc;
 use tessera_config::Config;
 use tessera_config::table::general::PropagationErrorBehavior as Behavior;
 use tessera_log::{Omission, is_for_nodes};
+use tessera_replication::Notice;
 use tessera_resp::{ArgRange, Limits, ProtocolError, Reply, RequestParser, Span, Step};
-use tessera_slot::{Millis, Slot};
+use tessera_slot::{Millis, Offset, Slot};
 use tessera_store::{KeyHash, SharedGuard, WaitBudget};
 
 /// A primary is trusted with any length that fits the parser.
@@ -65,6 +66,10 @@ pub struct StreamCommand<'a> {
 pub struct Applied {
     /// The primary has asked for an acknowledgement.
     pub ack_requested: bool,
+    /// The primary's last notice, for [`tessera_replication::Commit::noticed`].
+    pub notice: Option<Notice>,
+    /// A CLUSTER command has run. It counts as stored only when its effects are carried out.
+    pub concerns_cluster: bool,
     /// The bytes were no commands. The driver must reconnect, and resynchronise from here.
     pub is_broken: bool,
     /// The command before which this replica stops.
@@ -258,7 +263,12 @@ impl Applier {
             }
         } else if args.is(0, "multi") {
             self.transaction = Some(vec![raw.to_vec()]);
+        } else if args.is(0, "replconf")
+            && let Some(notice) = Notice::parse(&args.to_vec()[1..])
+        {
+            run.applied.notice = Some(notice);
         } else {
+            run.begin(raw);
             // Without releasing the global lock in between.
             let verdict = run.execute(command).map(|failure| run.judge(failure, false));
             let omission = omission(args, 0, raw.len(), verdict == Some(Verdict::Skip));
@@ -314,8 +324,18 @@ impl<'a, H: ApplyHooks> Run<'a, H> {
     /// Releases the global lock, and logs what has gone wrong.
     fn release(&mut self) {
         self.hooks.pause();
+        self.engine.waits.slot_offsets.note_applying(Offset(0));
         self.global = None;
         self.complaints.drain(..).for_each(|complaint| self.hooks.complain(&complaint));
+    }
+
+    /// These bytes are about to run. Readers of their keys wait until they are committed.
+    #[inline]
+    fn begin(&self, raw: &[u8]) {
+        if self.engine.mode().intersects(Mode::IN_SYNC) {
+            let end = self.engine.log.offset().plus(raw.len() as u64);
+            self.engine.waits.slot_offsets.note_applying(end);
+        }
     }
 
     /// Whether this command, and what follows, waits for the end of CLIENT PAUSE, or for the disk.
@@ -346,6 +366,7 @@ impl<'a, H: ApplyHooks> Run<'a, H> {
     /// stands in between, and the engine runs them as one.
     fn transaction(&mut self, mut commands: Vec<Vec<u8>>) {
         let (bytes, last) = (commands.concat(), commands.len() - 1);
+        self.begin(&bytes);
         let (mut spans, mut start) = (Vec::new(), 0);
         let (mut queued, mut omissions) = (Vec::new(), Vec::new());
         for (at, command) in commands.iter_mut().enumerate() {
@@ -407,6 +428,7 @@ impl<'a, H: ApplyHooks> Run<'a, H> {
         let mut iteration =
             Iteration::apart(self.thread, self.now, &self.config, &wait_budget, hashes, slots);
         iteration.hooks = &hooks;
+        self.applied.concerns_cluster |= args.is(0, "cluster");
         self.reply.buf.clear();
         self.hooks.before(self.session, command);
         let (global, reply) = (&mut self.global, &mut self.reply);

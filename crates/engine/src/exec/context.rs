@@ -53,6 +53,8 @@ pub enum Level {
     OnDisk,
     /// On the disks of replicas and of this node: WAITAOF.
     OnDiskHereToo,
+    /// On all in-sync replicas, which count as one: changes of slots with durable writes.
+    Committed,
 }
 
 /// The point that the replication log must have reached.

@@ -12,10 +12,10 @@ use crate::keys::evict;
 use crate::observe::slot_use;
 use crate::observe::stats::CommandStats;
 use crate::push::events::Notifier;
+use crate::push::outbox;
 use crate::script::{Reach, reach, slow};
 use crate::table::command::{Command, Flags, Keys, Role, Touches, range_end};
 use crate::wait::blocking::{After, Unserved};
-use crate::wait::durable;
 use crate::{Args, Engine, Fail, Mode, ReplyMode, Session, ThreadStats};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
@@ -107,18 +107,16 @@ impl Engine {
         if let (Outcome::Wait(Park::Locked(busy)), Some(command)) = (outcome, prepared.command)
             && let Some(fail) = slow::busy_error(self, busy)
         {
-            outcome = match self.give_up_exec(global, iteration, session, command, fail.into()) {
-                Refusal::Fail(fail) => {
-                    self.refuse(session, reply, iteration, Some(prepared.index), fail)
-                }
-                Refusal::Wait(park) => Outcome::Wait(park),
-            };
+            let refusal = self.give_up_exec(global, iteration, session, command, fail.into());
+            outcome = self.refuse_or_wait(session, reply, iteration, prepared, refusal);
         }
         if !matches!(outcome, Outcome::Wait(_)) {
             if session.reply_mode != ReplyMode::On && self.judge_import(session, reply, start) {
                 outcome = Outcome::Close;
             }
             session.settle_reply(reply, start);
+        } else if outcome != Outcome::Wait(Park::Elsewhere) {
+            session.depends = None;
         }
         if !matches!(outcome, Outcome::Wait(park) if park.runs_again()) {
             let is_asking = |command: &Command| command.role == Role::Asking;
@@ -200,9 +198,8 @@ impl Engine {
     ) -> Outcome {
         let locks = match self.locks_of(global, iteration, session, prepared, command, args) {
             Ok(locks) => locks,
-            Err(Refusal::Wait(park)) => return Outcome::Wait(park),
-            Err(Refusal::Fail(fail)) => {
-                return self.refuse(session, reply, iteration, Some(prepared.index), fail);
+            Err(refusal) => {
+                return self.refuse_or_wait(session, reply, iteration, prepared, refusal);
             }
         };
         let mode = self.mode();
@@ -210,16 +207,16 @@ impl Engine {
         if mode.intersects(GUARDED)
             && let Some(redirect) = self.redirect(&mut db, session, command, args, Holds::Await)
         {
+            self.note_redirection(&mut db.locks, session);
             drop(db);
-            return match redirect.into() {
-                Refusal::Wait(park) => Outcome::Wait(park),
-                Refusal::Fail(fail) => {
-                    self.refuse(session, reply, iteration, Some(prepared.index), fail)
-                }
-            };
+            return self.refuse_or_wait(session, reply, iteration, prepared, redirect.into());
         }
         let (may_block, start) = (!session.is_primary, reply.buf.len());
         let context = iteration.context(self);
+        let has_events = || !iteration.config.observe.notify_keyspace_events.is_empty();
+        if mode.intersects(Mode::IN_SYNC) && (has_events() || command.role.is_script()) {
+            outbox::open();
+        }
         let called =
             self.call(&mut db, context, session, (command, prepared.index), args, reply, may_block);
         if called.has_changed && mode.intersects(Mode::REPLICA) && !session.is_primary {
@@ -237,7 +234,9 @@ impl Engine {
             // WAIT covers what this client was told, which others may have written.
             session.last_write = self.log.offset();
         }
-        self.note_dependence(&mut db.locks, session, command.flags, called.has_changed);
+        if mode.intersects(Mode::DURABLE.union(Mode::IN_SYNC)) {
+            self.note_dependence(&mut db.locks, session, command.flags, called.has_changed);
+        }
         if iteration.config.cluster.slot_stats_enabled.is_on() {
             let lens = (args.wire_len(), reply.buf.len().saturating_sub(start));
             slot_use::meter(self, &db, session, lens, called.outcome);
@@ -361,6 +360,7 @@ impl Engine {
     ) -> Observers<'w> {
         Observers {
             log: &self.log,
+            slot_offsets: &self.waits.slot_offsets,
             stats,
             notifier: Notifier::new(config.observe.notify_keyspace_events, &self.push.events),
             lazy_expire: config.memory.lazyfree_lazy_expire,
@@ -642,7 +642,21 @@ impl Engine {
         {
             fail = other;
         }
-        match self.give_up_exec(global, iteration, session, command, fail.into()) {
+        let refusal = self.give_up_exec(global, iteration, session, command, fail.into());
+        self.refuse_or_wait(session, reply, iteration, prepared, refusal)
+    }
+
+    /// Replies with the refusal's error, or has the command wait.
+    #[cold]
+    fn refuse_or_wait(
+        &self,
+        session: &mut Session,
+        reply: &mut Reply,
+        iteration: &Iteration<'_>,
+        prepared: Prepared,
+        refusal: Refusal,
+    ) -> Outcome {
+        match refusal {
             Refusal::Fail(fail) => {
                 self.refuse(session, reply, iteration, Some(prepared.index), fail)
             }
@@ -703,23 +717,6 @@ impl Engine {
             transaction.spoil();
         }
         Outcome::Next
-    }
-
-    /// Notes what the reply of a command, or a transaction, with these flags depends on. Its slots
-    /// are locked still.
-    #[inline]
-    pub(crate) fn note_dependence(
-        &self,
-        locks: &mut Locks<'_, '_>,
-        session: &mut Session,
-        flags: Flags,
-        has_changed: bool,
-    ) {
-        // An administrator is told how things are, also if the disk takes nothing.
-        if self.mode().intersects(Mode::DURABLE) && !session.info.socket.admin {
-            let offset = durable::dependence(self, locks, flags, has_changed);
-            session.depends = session.depends.max(offset);
-        }
     }
 }
 

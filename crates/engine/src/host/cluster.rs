@@ -4,7 +4,7 @@ use crate::{Args, ClientInfo, Fail, Outcome};
 use std::sync::Arc;
 use tessera_cluster::{ClusterFigures, RoutingView};
 use tessera_resp::Reply;
-use tessera_slot::{NodeId, SlotSet};
+use tessera_slot::{NodeId, Offset, SlotSet};
 
 /// The cluster core and its bus.
 pub trait ClusterHost {
@@ -56,8 +56,9 @@ pub trait ClusterHost {
     /// The cluster in numbers; `None` outside cluster mode. Called with no slot locked.
     fn cluster_figures(&self) -> Option<ClusterFigures>;
     /// Passes a message on to the subscribers of the other nodes of the cluster, or with `sharded`
-    /// of this shard. Called with slots locked: it only leaves it for another thread.
-    fn broadcast(&self, channel: &[u8], message: &[u8], sharded: bool);
+    /// of this shard. Called with slots locked: it only leaves it for another thread. The message
+    /// waits until the log is committed up to `depends`.
+    fn broadcast(&self, channel: &[u8], message: &[u8], sharded: bool, depends: Option<Offset>);
     /// This thread's calls of [`Host::broadcast`] may wait from here on. Their order stays.
     fn hold_broadcasts(&self);
     /// Passes on the messages that wait since [`Host::hold_broadcasts`], if there are any.

@@ -16,7 +16,8 @@ pub use persistence::{
     AofStatus, BackgroundSave, Health, LoadStatus, PersistenceHost, PersistenceStatus, SaveStatus,
 };
 pub use process::{
-    CertificateStatus, CpuTime, DebugRequest, HostStatus, ProcessHost, Rates, ShutdownMode,
+    CertificateStatus, CpuTime, DebugRequest, DurableStatus, HostStatus, ProcessHost, Rates,
+    ShutdownMode,
 };
 pub use replication::{
     FailoverPhase, FailoverRequest, PrimaryStatus, ReplicaStatus, Replication, ReplicationHost,

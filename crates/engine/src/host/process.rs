@@ -122,8 +122,25 @@ pub struct HostStatus {
     pub shutdown_in_ms: Option<u64>,
     /// How many links the cluster bus has, and the bytes of its buffers.
     pub cluster_links: (usize, usize),
+    /// The state of durable writes; `None` outside cluster mode.
+    pub durable: Option<DurableStatus>,
     /// The certificate for clients, that for other servers, and the authorities' that ends first.
     pub certificates: [Option<CertificateStatus>; 3],
+}
+
+/// The state of durable writes on this node.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct DurableStatus {
+    /// The in-sync set, and this node's part in it.
+    pub sync: tessera_cluster::SyncStatus,
+    /// The commit offset.
+    pub commit_offset: u64,
+    /// Replies and messages that wait for a commit.
+    pub held: u64,
+    /// Replies that have become the error UNCOMMITTED.
+    pub uncommitted: u64,
+    /// The recent mean wait of a held reply, in microseconds.
+    pub latency: u64,
 }
 
 /// A certificate of TLS.

@@ -177,6 +177,7 @@ pub struct Db<'w, 'k> {
 #[derive(Clone, Copy)]
 pub(crate) struct Observers<'a> {
     pub(crate) log: &'a Log,
+    pub(crate) slot_offsets: &'a super::slot_offsets::SlotOffsets,
     pub(crate) stats: &'a ThreadStats,
     pub(crate) notifier: Notifier<'a>,
     /// `lazyfree-lazy-expire`, which decides how replicas are notified of keys whose time has come.
@@ -184,10 +185,18 @@ pub(crate) struct Observers<'a> {
 }
 
 impl Observers<'_> {
+    /// A key has changed by itself. Replies about its slot wait until that is committed.
+    pub(crate) fn note_change(self, key: &[u8]) {
+        if self.log.is_active() {
+            self.slot_offsets.note_change(Slot::of_key(key));
+        }
+    }
+
     /// Notifies of a key whose time has come. The caller removes it under the same lock.
     #[cold]
     pub(crate) fn expired(self, batch: Option<&mut AtomicBatch>, db: usize, key: &[u8]) {
         self.stats.bump(|stats| &stats.expired, 1);
+        self.note_change(key);
         let command = [deletion(self.lazy_expire), key];
         match batch {
             _ if !self.log.is_active() => {}

@@ -63,6 +63,7 @@ impl Observers<'_> {
         deleted: bool,
     ) {
         self.stats.bump(|stats| &stats.expired_fields, fields.len() as u64);
+        self.note_change(key);
         if self.log.is_active() {
             let mut command: Vec<&[u8]> = vec![b"HDEL", key];
             command.extend(fields.iter().map(AsRef::as_ref));

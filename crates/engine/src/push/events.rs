@@ -107,10 +107,10 @@ pub fn publish_event(engine: &Engine, event: &Event<'_>) {
         channel
     };
     if by_key {
-        engine.publish_here(&channel("keyspace", key), name.as_bytes(), false);
+        engine.publish_change(&channel("keyspace", key), name.as_bytes());
     }
     if by_event {
-        engine.publish_here(&channel("keyevent", name.as_bytes()), key, false);
+        engine.publish_change(&channel("keyevent", name.as_bytes()), key);
     }
     if !event.fields.is_empty() {
         publish_fields(engine, event, channel);
@@ -125,7 +125,7 @@ fn publish_fields(engine: &Engine, event: &Event<'_>, channel: impl Fn(&str, &[u
     let counted = |text: &[u8]| [text.len().to_string().as_bytes(), b":", text].concat();
     let fields = event.fields.iter().map(|field| counted(field)).collect::<Vec<_>>().join(&b',');
     let publish = |kind: &str, of: &[&[u8]], message: &[&[u8]]| {
-        engine.publish_here(&channel(kind, &of.concat()), &message.concat(), false);
+        engine.publish_change(&channel(kind, &of.concat()), &message.concat());
     };
     if asked.contains(KeyspaceEvents::FIELDS_BY_KEY) {
         publish("subkeyspace", &[key], &[name, b"|", &fields]);

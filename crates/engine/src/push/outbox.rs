@@ -3,6 +3,10 @@
 //! An undo log (`script/undo.rs`) opens its thread's outbox. All that the thread would send then
 //! waits here, in order, until the log is committed or rolled back. The log limits the size.
 //!
+//! With durable writes a command opens it too. Its messages must follow its writes in the log,
+//! since they wait for the commit of the log's end. A cluster has no undo logs, so the two never
+//! meet.
+//!
 //! The outbox belongs to the thread, so ordinary commands carry no reference to it. Only code that
 //! is about to send something looks for it.
 
@@ -47,7 +51,12 @@ impl Held {
 /// Begins to hold back what this thread sends.
 pub(crate) fn open() {
     let before = OPEN.replace(Some(Outbox::default()));
-    debug_assert!(before.is_none(), "the last undo log was committed or rolled back");
+    debug_assert!(before.is_none(), "the last outbox was sent or discarded");
+}
+
+/// Whether this thread holds back what it sends.
+pub(crate) fn is_open() -> bool {
+    OPEN.with_borrow(Option::is_some)
 }
 
 /// Keeps something for the commit. False: no outbox is open, and the caller sends it.

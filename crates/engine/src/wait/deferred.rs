@@ -196,7 +196,7 @@ impl Cx<'_> {
             return Ok(());
         }
         let offset = self.session.last_write;
-        let delayed = DelayedReply { bytes: Vec::new(), offset, close: false };
+        let delayed = DelayedReply { bytes: Vec::new(), offset, depends: None, close: false };
         // Redirections name hosts as the configuration wants it, from the reply on.
         let concerns_cluster =
             self.config.cluster.enabled && matches!(task, Task::SetConfig { .. });
@@ -235,7 +235,7 @@ pub fn carry_out(engine: &Engine, thread: usize, deferred: Deferred) -> DelayedR
         delayed.close |= task.send_reply(engine, thread, &mut reply) == Outcome::Close;
         if matches!(task, Task::Migrate(_)) {
             // The keys were deleted since the client's command ran.
-            delayed.offset = engine.log.offset();
+            (delayed.offset, delayed.depends) = (engine.log.offset(), engine.whole_dependence());
         }
         if reply.buf.get(start) == Some(&b'-') {
             let stats = engine.stats.thread(thread);

@@ -6,9 +6,11 @@ pub(crate) mod deferred;
 pub(crate) mod durable;
 pub(crate) mod pause;
 
+use crate::keys::slot_offsets::SlotOffsets;
+
 /// The clients that wait, and the work that is deferred.
 pub struct Waits {
-    pub(crate) slot_offsets: durable::SlotOffsets,
+    pub(crate) slot_offsets: SlotOffsets,
     /// The pause of CLIENT PAUSE or of a manual failover.
     pub pause: pause::Pause,
     /// The clients that wait for keys.
@@ -20,7 +22,7 @@ pub struct Waits {
 impl Waits {
     pub(crate) fn new() -> Waits {
         Waits {
-            slot_offsets: durable::SlotOffsets::new(),
+            slot_offsets: SlotOffsets::new(),
             pause: Default::default(),
             blocking: Default::default(),
             cleanups: Default::default(),

@@ -75,7 +75,13 @@ impl ClusterHost for FakeHost {
         None
     }
 
-    fn broadcast(&self, channel: &[u8], message: &[u8], sharded: bool) {
+    fn broadcast(
+        &self,
+        channel: &[u8],
+        message: &[u8],
+        sharded: bool,
+        _: Option<tessera_slot::Offset>,
+    ) {
         let text = |bytes| String::from_utf8_lossy(bytes);
         self.note(format!("broadcast {} {} {sharded}", text(channel), text(message)));
     }

@@ -1,5 +1,7 @@
 //! The words of the handshake: what is sent, and what the replies mean.
 
+use super::Progress;
+use crate::Acknowledgement;
 use tessera_log::{ReplId, encode_command};
 use tessera_slot::Offset;
 
@@ -80,7 +82,7 @@ pub(crate) fn announce(config: &LinkConfig) -> Vec<u8> {
     if let Some(ip) = &config.announce_ip {
         encode_command(&mut out, &[b"REPLCONF", &b"ip-address"[..], ip.as_bytes()]);
     }
-    encode_command(&mut out, &["REPLCONF", "capa", "eof", "capa", "psync2"]);
+    encode_command(&mut out, &["REPLCONF", "capa", "eof", "capa", "psync2", "capa", "prompt-ack"]);
     encode_command(&mut out, &["REPLCONF", "version", &config.version]);
     if let Some(id) = config.node_id {
         encode_command(&mut out, &["REPLCONF", "set-cluster-node-id", &id.to_string()]);
@@ -105,16 +107,14 @@ pub(crate) fn psync(position: Option<Position>, fails_over: bool) -> Vec<u8> {
 }
 
 /// REPLCONF ACK, with FACK if there is an append-only file.
-pub(crate) fn ack(applied: Offset, fsynced: Option<Offset>) -> Vec<u8> {
-    let mut out = Vec::new();
-    let applied = applied.to_string();
-    match fsynced {
-        Some(fsynced) => {
-            let fsynced = fsynced.to_string();
-            encode_command(&mut out, &["REPLCONF", "ACK", &applied, "FACK", &fsynced]);
-        }
-        None => encode_command(&mut out, &["REPLCONF", "ACK", &applied]),
-    }
+pub(crate) fn ack(Progress { applied, fsynced, sync }: Progress) -> Vec<u8> {
+    let mut out = Vec::with_capacity(160);
+    let (applied, fsynced) = (applied.to_string(), fsynced.map(|it| it.to_string()));
+    let sync = sync.map(Acknowledgement::to_text);
+    let mut words = vec!["REPLCONF", "ACK", &applied];
+    words.extend(fsynced.iter().flat_map(|fsynced| ["FACK", fsynced]));
+    words.extend(sync.iter().flat_map(|sync| ["SYNC", sync]));
+    encode_command(&mut out, &words);
     out
 }
 

@@ -19,6 +19,7 @@ use std::ops::Range;
 use tessera_log::{ReplId, encode_command};
 use tessera_slot::{Millis, NodeId, Offset};
 
+use crate::Acknowledgement;
 use handshake::{Awaited, PsyncReply};
 use line::{LineBuffer, LineTaken};
 use mark::MarkScanner;
@@ -26,6 +27,11 @@ pub use status::{LinkPhase, LinkStatus, Transfer};
 
 /// A replica acknowledges at least this often (milliseconds).
 const ACK_PERIOD: u64 = 1000;
+/// After a GETACK a replica acknowledges each batch for so long (milliseconds).
+pub const PROMPT_FOR: u64 = 1000;
+/// A primary with durable writes sends ten notices a second. After so long without any the
+/// connection is made anew, since it may be half open (milliseconds).
+const NOTICE_TIMEOUT: u64 = 3000;
 /// While the payload is loaded the primary gets a newline this often (milliseconds).
 const NEWLINE_PERIOD: u64 = 1000;
 /// The pause before a new attempt: the first, and the longest (milliseconds).
@@ -79,15 +85,20 @@ pub enum LinkEvent<'a> {
     Loaded,
     /// The payload could not be loaded; the data may be incomplete now.
     LoadFailed,
-    /// The stream was applied up to here.
+    /// The stream was applied up to here. [`LinkEvent::Stored`] is to follow.
     Applied {
         /// The end of what was applied.
         offset: Offset,
+        /// The stamp of its last notice, which [`crate::Commit::noticed`] has taken.
+        stamp: Option<Millis>,
+    },
+    /// How far the log is stored. It is acknowledged at once, if the primary waits for that.
+    Stored {
         /// The offset up to which the append-only file is on disk, if there is one.
         fsynced: Option<Offset>,
+        /// The result of [`crate::Commit::acknowledgement`].
+        sync: Option<Acknowledgement>,
     },
-    /// The append-only file is on disk up to here; `None`: there is none.
-    Synced(Option<Offset>),
     /// The stream said REPLCONF GETACK.
     AckRequested,
 }
@@ -175,6 +186,27 @@ pub enum LinkFault {
     LoadFailed,
 }
 
+/// The content of an acknowledgement.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Progress {
+    applied: Offset,
+    fsynced: Option<Offset>,
+    sync: Option<Acknowledgement>,
+}
+
+/// The acknowledgements of one connection.
+#[derive(Debug, Default)]
+struct Acknowledging {
+    sync: Option<Acknowledgement>,
+    /// The stamp of the last notice.
+    stamp: Option<Millis>,
+    sent: Option<Progress>,
+    /// The primary has asked for an acknowledgement here, and not all of that was on disk.
+    asked_for: Option<Offset>,
+    /// Each change is acknowledged until then, since the primary has asked lately.
+    prompt_until: Millis,
+}
+
 /// The promise of +FULLRESYNC.
 type Grant = Position;
 
@@ -221,8 +253,7 @@ pub struct ReplicaLink {
     state: State,
     position: Option<Position>,
     fsynced: Option<Offset>,
-    /// The primary has asked for an acknowledgement here, and not all of that was on disk.
-    asked_for: Option<Offset>,
+    acks: Acknowledging,
     line: LineBuffer,
     pause: u64,
     /// When the primary was last heard of, or the attempt began.
@@ -240,7 +271,7 @@ impl ReplicaLink {
             state: State::Waiting { until: now },
             position,
             fsynced: None,
-            asked_for: None,
+            acks: Acknowledging::default(),
             line: LineBuffer::default(),
             pause: FIRST_PAUSE,
             last_io: now,
@@ -272,17 +303,21 @@ impl ReplicaLink {
             LinkEvent::Received(bytes) => self.on_received(now, bytes, effects),
             LinkEvent::Loaded => self.on_loaded(now, effects),
             LinkEvent::LoadFailed => self.on_load_failed(now, effects),
-            LinkEvent::Applied { offset, fsynced } => {
+            LinkEvent::Applied { offset, stamp } => {
                 if let Some(position) = &mut self.position {
                     position.offset = offset;
                 }
-                self.fsynced = fsynced;
+                self.acks.stamp = stamp.or(self.acks.stamp);
             }
-            LinkEvent::Synced(fsynced) => self.on_synced(now, fsynced, effects),
+            LinkEvent::Stored { fsynced, sync } => {
+                (self.fsynced, self.acks.sync) = (fsynced, sync);
+                self.on_stored(now, effects);
+            }
             LinkEvent::AckRequested => {
                 self.send_ack(now, effects);
+                self.acks.prompt_until = now.plus(PROMPT_FOR);
                 let position = self.position.as_ref().map(|position| position.offset);
-                self.asked_for =
+                self.acks.asked_for =
                     position.filter(|&at| self.fsynced.is_some_and(|fsynced| fsynced < at));
             }
         }
@@ -291,7 +326,7 @@ impl ReplicaLink {
     /// When the next `Tick` is needed at the latest; `None` if only another event can change
     /// something.
     pub fn deadline(&self) -> Option<Millis> {
-        let silence = self.last_io.plus(self.config.timeout_ms);
+        let silence = self.silence_ends();
         match &self.state {
             State::Waiting { until } => Some(*until),
             // The driver may not read while it loads, so silence means nothing.
@@ -305,16 +340,28 @@ impl ReplicaLink {
         }
     }
 
-    /// Whether the primary waits for what the disk has not got yet. Then [`LinkEvent::Synced`]
-    /// should come soon after that has changed.
-    pub fn owes_acknowledgement(&self) -> bool {
-        self.asked_for.is_some()
+    /// Whether the primary may wait for the disk. Then [`LinkEvent::Stored`] should come soon after
+    /// that has got further.
+    pub fn owes_acknowledgement(&self, now: Millis) -> bool {
+        self.acks.asked_for.is_some() || self.fsynced.is_some() && now < self.acks.prompt_until
+    }
+
+    /// When the primary has been silent for too long.
+    fn silence_ends(&self) -> Millis {
+        let gets_notices = self.acks.sync.is_some() && self.acks.stamp.is_some();
+        let is_watched = gets_notices && matches!(self.state, State::Streaming { .. });
+        self.last_io.plus(self.config.timeout_ms.min(if is_watched {
+            NOTICE_TIMEOUT
+        } else {
+            u64::MAX
+        }))
     }
 
     fn on_tick(&mut self, now: Millis, effects: &mut Vec<LinkEffect>) {
         if self.deadline().is_none_or(|deadline| now < deadline) {
             return;
         }
+        let silence_ends = self.silence_ends();
         match &mut self.state {
             State::Waiting { .. } => {
                 self.state = State::Connecting;
@@ -325,7 +372,7 @@ impl ReplicaLink {
                 *newline_at = Some(now.plus(NEWLINE_PERIOD));
                 effects.push(LinkEffect::Send(b"\n".to_vec()));
             }
-            State::Streaming { .. } if now < self.last_io.plus(self.config.timeout_ms) => {
+            State::Streaming { .. } if now < silence_ends => {
                 self.send_ack(now, effects);
             }
             State::Streaming { .. } => self.fail(now, LinkFault::Silence, effects),
@@ -334,14 +381,20 @@ impl ReplicaLink {
         }
     }
 
-    /// Acknowledges once more if the primary has asked before all of that was on disk: somebody may
-    /// wait for it there.
-    fn on_synced(&mut self, now: Millis, fsynced: Option<Offset>, effects: &mut Vec<LinkEffect>) {
-        self.fsynced = fsynced;
-        if self.asked_for.is_some() && fsynced >= self.asked_for {
-            self.asked_for = None;
+    /// Acknowledges a change, if a client of the primary may wait for it.
+    fn on_stored(&mut self, now: Millis, effects: &mut Vec<LinkEffect>) {
+        let (progress, acks) = (self.progress(), &mut self.acks);
+        let is_kept = acks.asked_for.take_if(|offset| self.fsynced >= Some(*offset)).is_some();
+        let sync = |progress: Option<Progress>| progress?.sync;
+        let is_prompt = now < acks.prompt_until && progress != acks.sent;
+        if is_kept || is_prompt || sync(progress) != sync(acks.sent) {
             self.send_ack(now, effects);
         }
+    }
+
+    fn progress(&self) -> Option<Progress> {
+        let sync = self.acks.sync.map(|sync| Acknowledgement { stamp: self.acks.stamp, ..sync });
+        Some(Progress { applied: self.position?.offset, fsynced: self.fsynced, sync })
     }
 
     fn on_connected(&mut self, now: Millis, effects: &mut Vec<LinkEffect>) {
@@ -533,7 +586,7 @@ impl ReplicaLink {
     /// The link is up.
     fn stream(&mut self, now: Millis, effects: &mut Vec<LinkEffect>) {
         self.state = State::Streaming { ack_at: now };
-        self.asked_for = None;
+        self.acks = Acknowledging::default();
         self.last_io = now;
         self.pause = FIRST_PAUSE;
         self.down_since = None;
@@ -541,11 +594,13 @@ impl ReplicaLink {
     }
 
     fn send_ack(&mut self, now: Millis, effects: &mut Vec<LinkEffect>) {
-        let (State::Streaming { ack_at }, Some(position)) = (&mut self.state, self.position) else {
+        let (Some(progress), State::Streaming { ack_at }) = (self.progress(), &mut self.state)
+        else {
             return;
         };
         *ack_at = now.plus(ACK_PERIOD);
-        effects.push(LinkEffect::Send(handshake::ack(position.offset, self.fsynced)));
+        self.acks.sent = Some(progress);
+        effects.push(LinkEffect::Send(handshake::ack(progress)));
     }
 
     fn fail(&mut self, now: Millis, fault: LinkFault, effects: &mut Vec<LinkEffect>) {

@@ -116,7 +116,7 @@ fn handshake_with_everything() {
             "AUTH replica secret",
             "REPLCONF listening-port 7001",
             "REPLCONF ip-address 10.0.0.7",
-            "REPLCONF capa eof capa psync2",
+            "REPLCONF capa eof capa psync2 capa prompt-ack",
             "REPLCONF version 8.1.0",
             &format!("REPLCONF set-cluster-node-id {}", "ab".repeat(20)),
         ])]
@@ -231,39 +231,71 @@ fn full_resync_with_an_end_mark_byte_by_byte() {
 fn the_stream_is_acknowledged_every_second_and_on_request() {
     let mut trace = Trace::streaming();
     assert_eq!(trace.receive("*1\r\n$4\r\nPING\r\n"), [LinkEffect::Stream(0..14)]);
-    trace.on(LinkEvent::Applied { offset: Offset(114), fsynced: None });
+    trace.on(LinkEvent::Applied { offset: Offset(114), stamp: None });
     assert_eq!(trace.tick(), [sent(&["REPLCONF ACK 114"])]);
     assert_eq!(trace.now, 1000);
     trace.now = 1500;
-    trace.on(LinkEvent::Applied { offset: Offset(128), fsynced: Some(Offset(120)) });
+    trace.on(LinkEvent::Applied { offset: Offset(128), stamp: None });
+    trace.on(stored(120));
     assert_eq!(trace.on(LinkEvent::AckRequested), [sent(&["REPLCONF ACK 128 FACK 120"])]);
     // The next regular one counts from there.
     assert_eq!(trace.link.deadline(), Some(Millis(2500)));
     assert_eq!(trace.on(LinkEvent::Tick), []);
 }
 
+fn stored(fsynced: u64) -> LinkEvent<'static> {
+    LinkEvent::Stored { fsynced: Some(Offset(fsynced)), sync: None }
+}
+
 #[test]
 fn what_the_primary_has_asked_for_is_acknowledged_again_when_it_is_on_disk() {
     let mut trace = Trace::streaming();
-    trace.on(LinkEvent::Applied { offset: Offset(128), fsynced: Some(Offset(100)) });
+    trace.on(LinkEvent::Applied { offset: Offset(128), stamp: None });
     trace.tick();
-    assert_eq!(trace.on(LinkEvent::Synced(Some(Offset(110)))), [], "nobody has asked");
+    assert_eq!(trace.on(stored(110)), [], "nobody has asked");
     assert_eq!(trace.on(LinkEvent::AckRequested), [sent(&["REPLCONF ACK 128 FACK 110"])]);
-    assert_eq!(trace.on(LinkEvent::Synced(Some(Offset(120)))), [], "not all of it");
-    let on_disk = LinkEvent::Synced(Some(Offset(128)));
-    assert_eq!(trace.on(on_disk), [sent(&["REPLCONF ACK 128 FACK 128"])]);
-    let on_disk = LinkEvent::Synced(Some(Offset(128)));
-    assert_eq!(trace.on(on_disk), [], "once");
+    trace.now += PROMPT_FOR;
+    assert_eq!(trace.on(stored(120)), [], "not all of it");
+    assert_eq!(trace.on(stored(128)), [sent(&["REPLCONF ACK 128 FACK 128"])]);
+    assert_eq!(trace.on(stored(128)), [], "once");
     // Without a request it is said with the next regular one.
-    trace.on(LinkEvent::Applied { offset: Offset(140), fsynced: Some(Offset(128)) });
-    assert_eq!(trace.on(LinkEvent::Synced(Some(Offset(140)))), []);
+    trace.on(LinkEvent::Applied { offset: Offset(140), stamp: None });
+    assert_eq!(trace.on(stored(140)), []);
     assert_eq!(trace.tick(), [sent(&["REPLCONF ACK 140 FACK 140"])]);
+}
+
+#[test]
+fn each_batch_is_acknowledged_for_a_while_after_a_request() {
+    let mut trace = Trace::streaming();
+    trace.on(LinkEvent::AckRequested);
+    let mut apply = |offset, later| {
+        trace.now += later;
+        trace.on(LinkEvent::Applied { offset: Offset(offset), stamp: None });
+        trace.on(LinkEvent::Stored { fsynced: None, sync: None })
+    };
+    assert_eq!(apply(114, PROMPT_FOR - 1), [sent(&["REPLCONF ACK 114"])]);
+    assert_eq!(apply(114, 0), []);
+    assert_eq!(apply(128, 1), []);
+}
+
+#[test]
+fn with_durable_writes_each_change_is_acknowledged_and_silence_soon_ends_the_link() {
+    let mut trace = Trace::streaming();
+    let (incarnation, offset) = (tessera_slot::Incarnation(7), Offset(114));
+    let ack =
+        Acknowledgement { incarnation, offset, stamp: None, is_eligible: true, has_readers: false };
+    let stored = LinkEvent::Stored { fsynced: None, sync: Some(ack) };
+    trace.on(LinkEvent::Applied { offset, stamp: Some(Millis(55)) });
+    assert_eq!(trace.on(stored), [sent(&["REPLCONF ACK 114 SYNC 7,114,55,e"])]);
+    assert_eq!(trace.on(stored), []);
+    trace.now = NOTICE_TIMEOUT;
+    assert_eq!(trace.on(LinkEvent::Tick), [LinkEffect::Close(LinkFault::Silence)]);
 }
 
 #[test]
 fn partial_resync_after_a_lost_connection() {
     let mut trace = Trace::streaming();
-    trace.on(LinkEvent::Applied { offset: Offset(150), fsynced: None });
+    trace.on(LinkEvent::Applied { offset: Offset(150), stamp: None });
     trace.now = 5000;
     assert_eq!(trace.on(LinkEvent::Closed), []);
     trace.now = 8000;

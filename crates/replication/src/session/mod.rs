@@ -14,6 +14,7 @@ mod replconf;
 #[cfg(test)]
 mod tests;
 
+use crate::Acknowledgement;
 use tessera_log::ReplId;
 use tessera_slot::{Millis, NodeId, Offset};
 
@@ -109,6 +110,8 @@ pub enum SessionEffect {
     Send(Vec<u8>),
     /// The node's own primary wants an acknowledgement: tell the node's link.
     AckRequested,
+    /// A replica of this name has acknowledged in a shard with durable writes: tell the commit.
+    Acknowledged(NodeId, Acknowledgement),
     /// Open a reader at `offset` of the replication log called `id` (`Log::open_reader`) and report
     /// `Resumed` or `NotResumable`.
     TryResume {
@@ -208,6 +211,8 @@ pub struct SessionStatus {
     pub lag_seconds: u64,
     /// Its version as it said, `[major, minor, patch]`.
     pub version: Option<[u8; 3]>,
+    /// After a GETACK it acknowledges each batch for a while.
+    pub is_prompt: bool,
 }
 
 /// The software of a replica, as far as its handshake shows it.
@@ -232,6 +237,7 @@ struct Announced {
     eof: bool,
     psync2: bool,
     rdb_channel: bool,
+    prompt_ack: bool,
     version: Option<[u8; 3]>,
     rdb_only: bool,
     contents: Contents,
@@ -248,6 +254,7 @@ impl Default for Announced {
             eof,
             psync2,
             rdb_channel: false,
+            prompt_ack: false,
             version: None,
             rdb_only,
             contents,
@@ -356,6 +363,7 @@ impl ReplicaSession {
             fsynced: self.fsynced,
             lag_seconds: if self.is_online() { self.lag_seconds(now) } else { 0 },
             version: self.announced.version,
+            is_prompt: self.announced.prompt_ack,
         })
     }
 

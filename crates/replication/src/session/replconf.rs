@@ -1,5 +1,6 @@
 //! REPLCONF: pairs of option and value.
 
+use crate::Acknowledgement;
 use tessera_slot::{Millis, Offset};
 
 use super::{Contents, ReplicaSession, SessionEffect, SessionState, send, wrong};
@@ -51,6 +52,7 @@ impl ReplicaSession {
                 match value.to_ascii_lowercase().as_slice() {
                     b"eof" => self.announced.eof = true,
                     b"psync2" => self.announced.psync2 = true,
+                    b"prompt-ack" => self.announced.prompt_ack = true,
                     b"rdb-channel-repl" => self.announced.rdb_channel = true,
                     _ => {}
                 }
@@ -102,13 +104,15 @@ impl ReplicaSession {
             return;
         }
         let Some(offset) = parse_offset(args[1]) else { return };
-        let fsynced = match args {
-            [_, _, word, fsynced, ..] if word.eq_ignore_ascii_case(b"fack") => {
-                parse_offset(fsynced)
-            }
-            _ => None,
+        let value = |name: &[u8]| {
+            args.chunks_exact(2).find(|pair| pair[0].eq_ignore_ascii_case(name)).map(|pair| pair[1])
         };
-        self.on_ack(now, offset, fsynced, effects);
+        self.on_ack(now, offset, value(b"fack").and_then(parse_offset), effects);
+        if let Some(node) = self.announced.node_id.filter(|_| self.is_online())
+            && let Some(ack) = value(b"sync").and_then(Acknowledgement::parse)
+        {
+            effects.push(SessionEffect::Acknowledged(node, ack));
+        }
     }
 
     fn on_rdb_only(&mut self, value: &[u8]) -> Outcome {

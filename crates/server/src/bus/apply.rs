@@ -16,7 +16,7 @@
 use super::ClusterHandle;
 use super::deletion::Deletion;
 use crate::replication::receiver::Primary;
-use crate::server::{Flag, Server};
+use crate::server::{Flag, Server, random_id};
 use crate::system::time;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
@@ -24,11 +24,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Release};
 use tessera_cluster::{Effect, Event};
 use tessera_engine::{ClientInfo, DelayedReply, Mode, Operation, SlotMigration};
+use tessera_replication::Commit;
 use tessera_resp::Value;
-use tessera_slot::{Millis, SlotSet, SlotState};
+use tessera_slot::{Millis, Offset, SlotSet, SlotState, SyncDuty, SyncRole};
 
 /// A deletion of at most this many keys is finished before the next task.
 const FEW_KEYS: usize = 10_000;
+
+/// How long a manual failover waits for the commit of the last writes, in milliseconds.
+const LAST_COMMIT: u64 = 2500;
 
 /// One thing to do.
 pub(super) enum Task {
@@ -47,8 +51,10 @@ pub(super) enum Task {
 /// Whether an effect concerns this node's data, role or answers; all others are the control
 /// thread's.
 pub(super) fn is_for_applier(effect: &Effect) -> bool {
-    matches!(effect, Effect::SetSlots(_) | Effect::Routing(_) | Effect::ResumeWrites)
-        || needs_exclusive(effect)
+    matches!(
+        effect,
+        Effect::SetSlots(_) | Effect::Routing(_) | Effect::ResumeWrites | Effect::InSync(_)
+    ) || needs_exclusive(effect)
 }
 
 fn needs_exclusive(effect: &Effect) -> bool {
@@ -59,6 +65,7 @@ fn needs_exclusive(effect: &Effect) -> bool {
             | Effect::Follow { .. }
             | Effect::Promote
             | Effect::PauseWrites { .. }
+            | Effect::InSync(SyncDuty { role: SyncRole::Starting | SyncRole::Following(_), .. })
     )
 }
 
@@ -265,9 +272,11 @@ impl Applier {
                 drop(engine.keyspace.enter_exclusive());
                 self.pause.lock().get_or_insert_default().until = until;
                 let offset = engine.log.offset();
+                self.await_commit(offset);
                 self.cluster.event(Event::WritesPaused { offset });
             }
             Effect::ResumeWrites => self.resume_writes(),
+            Effect::InSync(duty) => self.take_duty(duty),
             Effect::OpenLink { .. }
             | Effect::CloseLink { .. }
             | Effect::LinkKnown { .. }
@@ -275,6 +284,32 @@ impl Applier {
             | Effect::Resolve { .. }
             | Effect::Published { .. }
             | Effect::Log { .. } => unreachable!("the control thread keeps it"),
+        }
+    }
+
+    /// Gives the commit its duty.
+    fn take_duty(&self, duty: SyncDuty) {
+        let (server, engine) = (&self.server, &self.server.engine);
+        // Commands that have not noted their dependence end before the log's end is taken.
+        let begins = matches!(duty.role, SyncRole::Starting | SyncRole::Following(_))
+            && !(engine.mode().intersects(Mode::IN_SYNC) && engine.log.is_active());
+        let global = begins.then(|| engine.keyspace.enter_exclusive());
+        if begins && duty.role == SyncRole::Starting {
+            engine.log.activate(random_id());
+        }
+        server.change_commit(usize::MAX, |commit, local| commit.set_duty(duty, local));
+        drop(global);
+        server.commits.note_status(self.cluster.sync_status());
+        server.receiver.wake();
+    }
+
+    /// Gives the last durable writes a moment to be committed. Their replies fail once a successor
+    /// has taken over.
+    fn await_commit(&self, offset: Offset) {
+        let deadline = time::monotonic().plus(LAST_COMMIT);
+        let is_due = |commit: &mut Commit| commit.leads() && commit.offset() < offset;
+        while self.server.commits.with(is_due) && time::monotonic() < deadline {
+            std::thread::sleep(std::time::Duration::from_millis(1));
         }
     }
 

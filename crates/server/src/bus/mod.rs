@@ -19,6 +19,7 @@ mod pulse;
 mod secret;
 mod strangers;
 
+use crate::server::commit::SharedGate;
 use arc_swap::ArcSwapOption;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
@@ -29,7 +30,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use tessera_cluster::{
     Batch, CannotTake, ClientAddress, Cluster, ClusterConfig, ClusterFigures, ClusterState,
     CommandContext, Event, FailReason, LinkId, PreferredEndpoint, PrimaryLink, RoutingView,
-    ViewRole,
+    SyncStatus,
 };
 use tessera_config::Config;
 use tessera_engine::{
@@ -226,16 +227,40 @@ impl ClusterHandle {
     }
 
     /// A full synchronisation is about to drop this node's data: the core stands for no election
-    /// from here on. False: it has won one, which the control thread has not carried out yet; then
-    /// the data must stay.
-    pub(crate) fn gives_up_data(&self) -> bool {
-        let mut core = self.core.lock();
-        let is_replica = matches!(core.role(), ViewRole::Replica(_));
-        if is_replica {
-            core.handle(crate::system::time::now(), Event::PrimaryLink(PrimaryLink::Incomplete));
+    /// from here on. False: the data must stay. The core has won an election that the control
+    /// thread has not carried out yet, or this replica is still in the in-sync set.
+    pub(crate) fn gives_up_data(&self, engine: &Engine) -> bool {
+        /// How long the primary may take to remove this replica, and the disk to take that.
+        const PATIENCE: u64 = 1000;
+        let within = |is_done: &dyn Fn() -> bool| {
+            let deadline = crate::system::time::monotonic().plus(PATIENCE);
+            while !is_done() {
+                if crate::system::time::monotonic() >= deadline || !self.is_replica() {
+                    return false;
+                }
+                std::thread::sleep(std::time::Duration::from_millis(2));
+            }
+            true
+        };
+        let gives_up = || {
+            let mut core = self.core.lock();
+            let gives_up = core.gives_up_copy(crate::system::time::now());
+            if gives_up {
+                core.handle(
+                    crate::system::time::now(),
+                    Event::PrimaryLink(PrimaryLink::Incomplete),
+                );
+            }
             self.queue_batches(&mut core);
-        }
-        is_replica
+            gives_up
+        };
+        // nodes.conf must not vouch for files that are about to be replaced.
+        within(&gives_up) && within(&|| !engine.mode().intersects(Mode::IN_SYNC) || !self.is_busy())
+    }
+
+    /// The in-sync set of this node's shard, and this node's part in it.
+    pub(crate) fn sync_status(&self) -> SyncStatus {
+        self.core.lock().sync_status()
     }
 
     /// Prepares the claim to slots that a node is about to hand over.
@@ -321,8 +346,8 @@ impl ClusterHandle {
     }
 
     /// Has the core pass on what clients of this node have published.
-    fn pass_on_published(&self) {
-        let published = self.published.take();
+    fn pass_on_published(&self, gate: &SharedGate) {
+        let published = self.published.take(|| gate.get());
         if published.is_empty() {
             return;
         }
@@ -601,5 +626,7 @@ pub(crate) fn cluster_config(config: &Config) -> ClusterConfig {
         manual_failover_timeout: u64::from(cluster.manual_failover_timeout),
         blacklist_ttl: cluster.blacklist_ttl.saturating_mul(1000),
         fast_failover: cluster.fast_failover,
+        is_durable: config.replication.target_sync_replicas != 0,
+        boot_id: crate::system::time::boot_id(),
     }
 }

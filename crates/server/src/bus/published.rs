@@ -3,21 +3,32 @@
 //!
 //! Publishers may hold slots, and so cannot wait for the core. A transaction's messages are held
 //! until it ends, so that the control thread is woken once and sends them together. Another
-//! thread's message ends the hold, since it must neither wait nor overtake them.
+//! thread's message ends the hold, since it must neither wait nor overtake them. With durable
+//! writes a transaction's messages also wait for its commit, and are dropped if that cannot come.
 
 use crate::system::logging::limited;
 use parking_lot::Mutex;
+use std::collections::VecDeque;
 use std::thread::{self, ThreadId};
 use tessera_cluster::Event;
+use tessera_replication::Gate;
+use tessera_slot::Offset;
 
 /// The limit on queued bytes. The control thread is stuck when there are more.
 const MOST_BYTES: usize = 64 << 20;
 /// The bytes that a transaction holds back. More leave before its end, so that none are dropped.
 const MOST_HELD: usize = 4 << 20;
 
+struct Message {
+    event: Event,
+    bytes: usize,
+    /// The gate's generation and the offset for which it waits.
+    depends: Option<(u64, Offset)>,
+}
+
 #[derive(Default)]
 struct Waiting {
-    messages: Vec<Event>,
+    messages: VecDeque<Message>,
     bytes: usize,
     /// The thread whose transaction has published all these messages, and is still under way.
     held_by: Option<ThreadId>,
@@ -25,9 +36,9 @@ struct Waiting {
 
 impl Waiting {
     /// True if the messages are ready to be taken.
-    fn push(&mut self, event: Event, bytes: usize) -> bool {
-        self.messages.push(event);
-        self.bytes += bytes;
+    fn push(&mut self, message: Message) -> bool {
+        self.bytes += message.bytes;
+        self.messages.push_back(message);
         self.held_by.take_if(|id| *id != thread::current().id() || self.bytes > MOST_HELD);
         self.held_by.is_none()
     }
@@ -40,7 +51,13 @@ pub(crate) struct PublishedHere(Mutex<Waiting>);
 impl PublishedHere {
     /// Adds a message. There is no promise that other nodes get it: it is dropped if the control
     /// thread has not taken any for long. True if it is ready to be taken.
-    pub(crate) fn add(&self, channel: &[u8], message: &[u8], sharded: bool) -> bool {
+    pub(crate) fn add(
+        &self,
+        channel: &[u8],
+        message: &[u8],
+        sharded: bool,
+        depends: Option<(u64, Offset)>,
+    ) -> bool {
         let mut waiting = self.0.lock();
         let bytes = channel.len() + message.len() + size_of::<Event>();
         if waiting.bytes > 0 && waiting.bytes + bytes > MOST_BYTES {
@@ -49,7 +66,11 @@ impl PublishedHere {
             return false;
         }
         let (channel, message) = (channel.to_vec(), message.to_vec());
-        waiting.push(Event::Publish { channel, message, sharded }, bytes)
+        waiting.push(Message {
+            event: Event::Publish { channel, message, sharded },
+            bytes,
+            depends,
+        })
     }
 
     /// Holds the calling thread's messages back until [`PublishedHere::release`], unless other
@@ -68,7 +89,7 @@ impl PublishedHere {
 
     /// Adds a test's wish, in its place among the messages.
     pub(super) fn add_event(&self, event: Event) {
-        self.0.lock().push(event, 0);
+        self.0.lock().push(Message { event, bytes: 0, depends: None });
     }
 
     /// Bytes that wait.
@@ -76,10 +97,28 @@ impl PublishedHere {
         self.0.lock().bytes
     }
 
+    /// Whether the next message waits for a commit.
+    pub(crate) fn awaits_commit(&self) -> bool {
+        self.0.lock().messages.front().is_some_and(|message| message.depends.is_some())
+    }
+
     /// Takes all messages that are ready.
-    pub(super) fn take(&self) -> Vec<Event> {
-        let mut waiting = self.0.lock();
-        if waiting.held_by.is_some() { Vec::new() } else { std::mem::take(&mut *waiting).messages }
+    pub(super) fn take(&self, gate: impl FnOnce() -> Gate) -> Vec<Event> {
+        let (mut waiting, mut ready) = (self.0.lock(), Vec::new());
+        let gate = gate();
+        let is_lost = |(generation, _)| generation != gate.generation;
+        let is_settled = |of: (u64, Offset)| is_lost(of) || gate.offset >= Some(of.1);
+        while waiting.held_by.is_none()
+            && let Some(next) =
+                waiting.messages.pop_front_if(|it| it.depends.is_none_or(is_settled))
+        {
+            waiting.bytes -= next.bytes;
+            ready.extend((!next.depends.is_some_and(is_lost)).then_some(next.event));
+        }
+        if waiting.messages.is_empty() {
+            waiting.messages = VecDeque::new();
+        }
+        ready
     }
 }
 
@@ -91,11 +130,24 @@ mod tests {
     fn what_nobody_takes_is_bounded() {
         let published = PublishedHere::default();
         let message = vec![0; 10 << 20];
-        assert_eq!((0..20).filter(|_| published.add(b"c", &message, false)).count(), 6);
-        assert_eq!(published.take().len(), 6);
-        published.add(b"c", &vec![0; MOST_BYTES + 1], false);
-        assert_eq!(published.take().len(), 1, "one message always has a place");
-        assert!(published.take().is_empty());
+        assert_eq!((0..20).filter(|_| published.add(b"c", &message, false, None)).count(), 6);
+        assert_eq!(published.take(|| Gate::OPEN).len(), 6);
+        published.add(b"c", &vec![0; MOST_BYTES + 1], false, None);
+        assert_eq!(published.take(|| Gate::OPEN).len(), 1, "one message always has a place");
+        assert!(published.take(|| Gate::OPEN).is_empty());
+    }
+
+    #[test]
+    fn a_message_waits_for_its_commit_and_is_dropped_without_it() {
+        let published = PublishedHere::default();
+        for depends in [Some((0, Offset(5))), None, Some((0, Offset(9))), None] {
+            published.add(b"c", b"m", false, depends);
+        }
+        let taken = |generation, offset| {
+            published.take(|| Gate { generation, offset: Some(Offset(offset)), ..Gate::OPEN }).len()
+        };
+        assert_eq!([taken(0, 4), taken(0, 5), taken(1, 9)], [0, 2, 1]);
+        assert_eq!(published.bytes(), 0);
     }
 
     #[test]
@@ -106,11 +158,11 @@ mod tests {
                 Event::Publish { message, .. } => message[0],
                 other => panic!("{other:?}"),
             };
-            published.take().into_iter().map(byte).collect::<Vec<u8>>()
+            published.take(|| Gate::OPEN).into_iter().map(byte).collect::<Vec<u8>>()
         };
         let hold = |message: &[u8]| {
             published.hold();
-            published.add(b"c", message, false);
+            published.add(b"c", message, false, None);
         };
         hold(b"1");
         assert!(taken().is_empty() && published.bytes() > 0);
@@ -118,7 +170,7 @@ mod tests {
         assert_eq!(taken(), b"1");
 
         hold(b"2");
-        thread::scope(|scope| drop(scope.spawn(|| published.add(b"c", b"x", false))));
+        thread::scope(|scope| drop(scope.spawn(|| published.add(b"c", b"x", false, None))));
         assert_eq!(taken(), b"2x");
 
         hold(&vec![b'3'; MOST_HELD]);

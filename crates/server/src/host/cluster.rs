@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tessera_cluster::{ClusterFigures, RoutingView};
 use tessera_engine::{Args, ClientInfo, ClusterHost, DelayedReply, Fail, Outcome};
 use tessera_resp::Reply;
-use tessera_slot::{NodeId, SlotSet};
+use tessera_slot::{NodeId, Offset, SlotSet};
 
 impl ClusterHost for ServerHost {
     fn cluster(
@@ -47,7 +47,8 @@ impl ClusterHost for ServerHost {
         let checked = cluster.check_set_slot(&server.engine, client, &argv);
         let timeout = checked.map_err(|error| Fail::text(error.to_string()))?;
         let replicas = server.replicas.that_take_setslot();
-        Ok((replicas > 0).then_some((replicas, timeout)))
+        let is_durable = server.engine.mode().intersects(tessera_engine::Mode::IN_SYNC);
+        Ok((replicas > 0 || is_durable).then_some((replicas, timeout)))
     }
 
     fn open_slots(&self) -> String {
@@ -91,10 +92,11 @@ impl ClusterHost for ServerHost {
         Some(self.server().cluster.as_ref()?.figures())
     }
 
-    fn broadcast(&self, channel: &[u8], message: &[u8], sharded: bool) {
+    fn broadcast(&self, channel: &[u8], message: &[u8], sharded: bool, depends: Option<Offset>) {
         let server = self.server();
+        let depends = depends.map(|offset| (server.commits.gate.get().generation, offset));
         if let Some(cluster) = &server.cluster
-            && cluster.published.add(channel, message, sharded)
+            && cluster.published.add(channel, message, sharded, depends)
         {
             cluster.look();
         }

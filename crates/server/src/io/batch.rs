@@ -4,6 +4,7 @@
 use super::conn::{Conn, State};
 use super::conns::ConnId;
 use super::input::Parsed;
+use super::output::Sending;
 use super::thread::{IoThread, Lists};
 use super::timing::{charge, finish};
 use crate::server::Server;
@@ -282,8 +283,7 @@ impl IoThread {
             // CLIENT KILL earlier in this batch counts.
             let may_run = |conn: &&mut Conn| conn.may_run() && !conn.info().killed.load(Relaxed);
             let Some(conn) = self.conns.get_mut(request.conn).filter(may_run) else { continue };
-            conn.output.take_buffer(&mut self.spare);
-            engine.push.pubsub.write_pushes(&mut conn.session, &mut conn.output.reply);
+            conn.begin_reply(engine, &mut self.spare);
             if request.prepared.yields() && conn.session.runs_now(&request.prepared) {
                 run += 1;
                 if self.run_long(server, &mut global, at - 1, &stopwatch) {
@@ -318,12 +318,13 @@ impl IoThread {
             }
             conn.mark_dirty(request.conn, &mut self.lists.dirty);
             if !matches!(outcome, Outcome::Next) {
-                if matches!(outcome, Outcome::Close | Outcome::Foreign) {
-                    global = None; // nothing is locked while it is logged
-                }
+                // Nothing is locked while the end of a connection is logged.
+                global.take_if(|_| matches!(outcome, Outcome::Close | Outcome::Foreign));
                 self.lists.follow_up(request, conn, outcome, spans);
+                conn.hold_reply(before, &mut self.spare);
                 continue;
             }
+            conn.hold_reply(before, &mut self.spare);
             conn.executed(request.end());
             if conn.output.is_much() {
                 row.stop();
@@ -347,7 +348,11 @@ impl IoThread {
             self.server.wake_senders(usize::MAX);
             // A broken connection is found again at the end of the iteration: what it has asked for
             // is run.
-            let _ = conn.send_replies(&mut self.spare);
+            if conn.send_replies(&mut self.spare) == Ok(Sending::Failed) {
+                conn.output.discard();
+                conn.hold_up(State::Closing);
+                return;
+            }
             self.server.engine.clients.account(conn.info());
         }
         self.budget.shares = self.budget.shares.saturating_sub(1);

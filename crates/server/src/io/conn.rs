@@ -16,9 +16,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
 use tessera_engine::{ClientInfo, ClientKind, Engine, Kept, Park, Session};
-use tessera_log::Log;
+use tessera_replication::Held;
 use tessera_resp::{Limits, ProtocolError, Reply, Span};
-use tessera_slot::{Millis, Offset};
+use tessera_slot::Millis;
 use tessera_tls::{Fault, Names};
 
 /// One client may have this many times `MUCH_OUTPUT` answered in a loop iteration, 2 MiB, so that
@@ -32,6 +32,8 @@ pub(crate) enum State {
     Open,
     /// The client has had its share of this iteration: what follows waits for the next one.
     Resting,
+    /// Too many of its replies wait for their commit. It is not read from meanwhile.
+    Throttled,
     /// A command of this connection is about to be carried out outside the batch; what follows
     /// waits for it.
     Held,
@@ -68,6 +70,8 @@ pub(crate) struct Conn {
     pub(super) ignores_input: bool,
     /// Among the connections that the iteration flushes.
     pub(crate) dirty: bool,
+    /// Among the connections whose replies wait for a commit.
+    pub(super) is_listed_held: bool,
     /// When the client last sent or took something, by the monotonic clock.
     pub(crate) active_at: Millis,
     /// The call whose answer the client waits for, if it may have to be logged.
@@ -91,6 +95,7 @@ impl Conn {
             wants_write: false,
             ignores_input: false,
             dirty: false,
+            is_listed_held: false,
             active_at: now,
             pending_call: None,
             kept: Vec::new(),
@@ -306,20 +311,44 @@ impl Conn {
         let stream = self.sender.as_ref().and_then(|sender| sender.stream());
         // No thread sends a replica its stream in the middle of a reply.
         let _held = stream.as_ref().map(|stream| stream.hold());
-        self.output.send(&mut self.socket, &self.session.info, spare, self.session.depends)
+        self.output.send(&mut self.socket, &self.session.info, spare)
     }
 
-    /// The offset that must be on disk before more may leave. What depends on more than the log has
-    /// belongs to a replication log that was replaced by a shorter one, and waits for all of this
-    /// one.
-    pub(crate) fn waits_for_disk(&mut self, log: &Log) -> Option<Offset> {
-        let offset = self.output.waits_for()?;
-        let end = log.offset();
-        if offset > end {
-            self.session.depends = self.session.depends.min(end);
-            self.output.shorten_log(end);
+    /// Prepares for a command's reply. The client's queued messages come before it.
+    #[inline]
+    pub(super) fn begin_reply(&mut self, engine: &Engine, spare: &mut Spare) {
+        self.output.take_buffer(spare);
+        self.write_messages(engine, spare, |to, reply| engine.push.pubsub.write_pushes(to, reply));
+    }
+
+    /// Holds the reply that begins at `start`, if it depends on the replication log.
+    #[inline]
+    pub(super) fn hold_reply(&mut self, start: usize, spare: &mut Spare) {
+        // A parked command keeps its dependence until its reply comes.
+        if self.session.depends.is_some()
+            && !matches!(self.state, State::Waiting(_))
+            && let Some(offset) = self.session.depends.take()
+        {
+            self.output.hold(Held::Reply, start, offset, &mut spare.holding);
         }
-        Some(offset.min(end))
+    }
+
+    /// Writes messages among the replies. `write` says whether they tell of a write: they are held
+    /// then.
+    #[inline]
+    pub(super) fn write_messages(
+        &mut self,
+        engine: &Engine,
+        spare: &mut Spare,
+        write: impl FnOnce(&mut Session, &mut Reply) -> bool,
+    ) {
+        let start = self.output.reply.buf.len();
+        if write(&mut self.session, &mut self.output.reply)
+            && let Some(offset) = engine.message_dependence()
+            && self.output.reply.buf.len() > start
+        {
+            self.output.hold(Held::Message, start, offset, &mut spare.holding);
+        }
     }
 
     /// Sends replies, and then, to a replica, the stream.
@@ -337,11 +366,11 @@ impl Conn {
     fn send_all(&mut self, spare: &mut Spare, now: Millis) -> Flushed {
         let stream = self.sender.as_ref().and_then(|sender| sender.stream());
         let mut held = stream.as_ref().map(|stream| stream.hold());
-        match self.output.send(&mut self.socket, &self.session.info, spare, self.session.depends) {
+        match self.output.send(&mut self.socket, &self.session.info, spare) {
             Ok(Sending::Done) => {}
             Ok(Sending::Held) => return Flushed::All,
             Ok(Sending::Full) => return Flushed::Part,
-            Err(_) => return Flushed::End,
+            Ok(Sending::Failed) | Err(_) => return Flushed::End,
         }
         // A replica that was killed gets nothing that is written after that.
         if self.state == State::Closing || self.sender.is_some() && self.info().is_killed() {

@@ -6,7 +6,7 @@
 //!
 //! Not here: who gets what, and the queue (`tessera_engine::PubSub`).
 
-use super::conn::{Conn, State};
+use super::conn::State;
 use super::conns::ConnId;
 use super::thread::IoThread;
 use std::cell::Cell;
@@ -81,8 +81,9 @@ impl IoThread {
         }
         conn.output.take_buffer(&mut self.spare);
         let before = conn.output.reply.buf.len();
-        let Conn { session, output, .. } = conn;
-        delivery.write(session, &mut output.reply);
+        conn.write_messages(&self.server.engine, &mut self.spare, |to, reply| {
+            delivery.write(to, reply)
+        });
         let written = conn.output.reply.buf.len() - before;
         conn.mark_dirty(index, &mut self.lists.dirty);
         written

@@ -22,6 +22,7 @@ impl Conn {
     fn may_change_thread(&self) -> bool {
         self.state == State::Open
             && self.sender.is_none()
+            && !self.is_listed_held
             && !(self.dirty || self.wants_write)
             && self.input_bytes() + self.output.pending() == 0
             && self.session.may_change_thread()

@@ -91,14 +91,21 @@ impl IoThread {
         }
         conn.output.take_buffer(&mut self.spare);
         self.long.away.push(Away { client: conn.info().id, ..Away::default() });
+        let (start, generation) = (conn.output.reply.buf.len(), self.spare.holding.generation);
         let (outcome, was_interrupted) =
             self.run_one_long(server, global, &mut conn, &mut batch, at, stopwatch);
+        self.lists.follow_up(&batch.requests[at], &mut conn, outcome, &batch.spans);
+        // The iterations for others may have seen a later one.
+        let later = std::mem::replace(&mut self.spare.holding.generation, generation);
+        conn.hold_reply(start, &mut self.spare);
         let away = self.long.away.pop().expect("it was pushed above");
         for message in away.kept {
-            message.write(&mut conn.session, &mut conn.output.reply);
+            conn.write_messages(&server.engine, &mut self.spare, |to, reply| {
+                message.write(to, reply)
+            });
         }
+        self.spare.holding.generation = later;
         let is_killed = conn.info().is_killed();
-        self.lists.follow_up(&batch.requests[at], &mut conn, outcome, &batch.spans);
         if was_interrupted {
             batch.row.stop();
             if conn.may_run() {
@@ -108,6 +115,9 @@ impl IoThread {
             }
             // A loop iteration that others were given did not find the connection.
             conn.dirty = false;
+            if std::mem::take(&mut conn.is_listed_held) {
+                self.forget_held(index);
+            }
             self.lists.touched.push(index);
             batch.requests.clear();
         }

@@ -17,6 +17,7 @@ mod conns;
 mod deliver;
 mod gates;
 mod handshake;
+mod held;
 mod import;
 mod input;
 mod linger;

@@ -1,10 +1,11 @@
 //! A connection's replies, from when they are written until they have left.
 //!
-//! All replies leave by [`Output::send`]. A gate ([`super::gates`]) holds what is written after it;
-//! what was written before leaves.
+//! All replies leave by [`Output::send`]. A gate ([`super::gates`]) holds what is written after it,
+//! and so does a reply that waits for its commit ([`super::held`]). What was written before leaves.
 //!
 //! Not here: the stream of a replica (`sender.rs`), which follows the replies.
 
+use super::held::Holding;
 use super::spare::{PIECE, Spare};
 use crate::net::output_limit::Excess;
 use crate::net::socket::ClientSocket;
@@ -14,6 +15,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
 use tessera_config::special::OutputLimit;
 use tessera_engine::{ClientInfo, ClientKind};
+use tessera_replication::{Held, HeldReplies, Release};
 use tessera_resp::Reply;
 use tessera_slot::{Millis, Offset};
 
@@ -36,10 +38,13 @@ pub(crate) struct Output {
     queue_room: usize,
     /// Bytes of the first piece, or of `reply` if there is none, that were sent.
     sent: usize,
-    /// Closed gates, in their order.
-    gates: VecDeque<Gate>,
-    /// Bytes that had not left when sending was last tried, and have not since.
-    tried: usize,
+    /// All bytes that have left. Gates and holds stand at positions that count from the first one.
+    gone: u64,
+    /// The position of the gate of WAIT, while it is closed.
+    gate: Option<u64>,
+    pub(super) held: HeldReplies,
+    /// The position up to which the holds let output leave when they were last looked at.
+    released: Release,
     /// Whether too much of it is pending.
     excess: Excess,
     /// How much output is sent before the iteration ends.
@@ -56,30 +61,15 @@ impl Default for Output {
             queued: 0,
             queue_room: 0,
             sent: 0,
-            gates: VecDeque::new(),
-            tried: 0,
+            gone: 0,
+            gate: None,
+            held: HeldReplies::default(),
+            released: Release::All,
             excess: Excess::default(),
             much_output: MUCH_OUTPUT,
             has_taken: false,
         }
     }
-}
-
-/// A closed gate.
-#[derive(Clone, Copy, Debug)]
-struct Gate {
-    /// How many bytes stand before it, of those that have not left.
-    before: usize,
-    until: Until,
-}
-
-/// The condition that opens a gate.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Until {
-    /// Whoever has closed it.
-    Opened,
-    /// The replication log up to here is on disk.
-    Durable(Offset),
 }
 
 /// How far sending came.
@@ -91,6 +81,8 @@ pub(crate) enum Sending {
     Held,
     /// The socket takes no more for now.
     Full,
+    /// A hold has failed in a way that no reply can tell. The connection is to be closed.
+    Failed,
 }
 
 impl Output {
@@ -119,47 +111,65 @@ impl Output {
 
     /// Closes a gate behind what was written so far: what follows stays until it is opened.
     pub(super) fn close_gate(&mut self) {
-        self.gates.push_back(Gate { before: self.pending(), until: Until::Opened });
+        self.gate = Some(self.end());
     }
 
     /// Opens the gate that was closed by [`Output::close_gate`].
     pub(super) fn open_gate(&mut self) {
-        if let Some(at) = self.gates.iter().position(|gate| gate.until == Until::Opened) {
-            self.gates.remove(at);
-        }
+        self.gate = None;
     }
 
-    /// Holds the output written since the last attempt to send, until the replication log up to
-    /// `depends` is on disk.
-    #[cold]
-    fn hold_new(&mut self, depends: Offset) {
-        if self.pending() > self.tried {
-            let gate = Gate { before: self.tried, until: Until::Durable(depends) };
-            let behind = self.gates.partition_point(|other| other.before <= gate.before);
-            self.gates.insert(behind, gate);
-        }
+    /// The position behind all that was written.
+    fn end(&self) -> u64 {
+        self.gone + self.pending() as u64
     }
 
-    /// The offset that must be on disk before more may leave; `None`: nothing waits for the disk.
-    pub(super) fn waits_for(&self) -> Option<Offset> {
-        match self.gates.front()?.until {
-            Until::Durable(offset) => Some(offset),
-            Until::Opened => None,
-        }
+    /// Holds what was written behind `start` in `reply`, until the log is committed up to `offset`.
+    #[inline(never)]
+    pub(super) fn hold(&mut self, kind: Held, start: usize, offset: Offset, holding: &mut Holding) {
+        let (end, len) = (self.end(), self.reply.buf.len().saturating_sub(start));
+        self.held.hold(kind, end - len as u64..end, offset, holding.generation);
+        holding.forget_time();
     }
 
-    /// No gate waits for more than a replication log that ends at `end`.
-    #[cold]
-    pub(super) fn shorten_log(&mut self, end: Offset) {
-        for gate in &mut self.gates {
-            if let Until::Durable(offset) = &mut gate.until {
-                *offset = (*offset).min(end);
+    /// Lets go of the holds that the gate admits. True if more may leave, or one has failed.
+    pub(super) fn is_moved_by(&mut self, holding: &mut Holding) -> bool {
+        let (gate, now) = holding.look();
+        let waits = &mut holding.waits;
+        let released = self.held.release(&gate, now, |wait| *waits = (waits.0 + 1, waits.1 + wait));
+        std::mem::replace(&mut self.released, released) != released || released == Release::Failed
+    }
+
+    /// The position up to which the holds let output leave; `None`: the connection must end.
+    #[inline(never)]
+    fn release(&mut self, holding: &mut Holding) -> Option<u64> {
+        loop {
+            self.is_moved_by(holding);
+            match self.released {
+                Release::All => return Some(u64::MAX),
+                Release::Until(position) => return Some(position),
+                Release::Failed => self.fail(holding)?,
             }
         }
     }
 
-    /// Sends what may leave. `depends`: what was written since the last call depends on the
-    /// replication log up to here.
+    /// Replaces the replies that have failed by errors; `None`: the connection must end instead.
+    #[cold]
+    fn fail(&mut self, holding: &mut Holding) -> Option<()> {
+        let mut bytes: Vec<u8> = self.queue.drain(..).flatten().collect();
+        bytes.append(&mut self.reply.buf);
+        bytes.drain(..std::mem::take(&mut self.sent));
+        (self.queued, self.queue_room) = (0, 0);
+        let behind_gate = self.gate.map(|gate| self.gone + bytes.len() as u64 - gate);
+        let (gate, now) = holding.look();
+        let (errors, must_close) = self.held.fail(&mut bytes, self.gone, &gate, now);
+        holding.failed += errors;
+        self.reply.buf = bytes;
+        self.gate = behind_gate.map(|behind| self.end().saturating_sub(behind));
+        (!must_close).then_some(())
+    }
+
+    /// Sends what may leave.
     ///
     /// # Errors
     /// If the connection is broken.
@@ -168,15 +178,12 @@ impl Output {
         socket: &mut ClientSocket,
         info: &ClientInfo,
         spare: &mut Spare,
-        depends: Offset,
     ) -> Result<Sending, Errno> {
         spare.sent.largest = spare.sent.largest.max(self.pending());
-        if depends > spare.durable {
-            self.hold_new(depends);
-        }
-        while self.waits_for().is_some_and(|offset| offset <= spare.durable) {
-            self.gates.pop_front();
-        }
+        let released =
+            if self.held.is_empty() { Some(u64::MAX) } else { self.release(&mut spare.holding) };
+        let Some(released) = released else { return Ok(Sending::Failed) };
+        let until = self.gate.map_or(released, |gate| gate.min(released));
         loop {
             let piece = self.queue.front().unwrap_or(&self.reply.buf);
             if self.sent == piece.len() {
@@ -188,9 +195,9 @@ impl Output {
                 continue;
             }
             let bytes = &piece[self.sent..];
-            let may_leave =
-                self.gates.front().map_or(bytes.len(), |gate| gate.before.min(bytes.len()));
+            let may_leave = until.saturating_sub(self.gone).min(bytes.len() as u64) as usize;
             if may_leave == 0 {
+                self.put_by();
                 return Ok(self.stop(Sending::Held, info));
             }
             let Some(count) = socket.send(&bytes[..may_leave])? else {
@@ -199,19 +206,18 @@ impl Output {
             };
             self.count(count, info, spare);
         }
-        (self.sent, self.tried) = (0, 0);
+        self.sent = 0;
         self.much_output = MUCH_OUTPUT;
         if self.reply.buf.capacity() > 0 {
             spare.give_back(std::mem::take(&mut self.reply.buf));
         }
         self.note(info);
-        Ok(Sending::Done)
+        Ok(if self.held.is_empty() { Sending::Done } else { Sending::Held })
     }
 
     /// Why some output stays unsent.
     fn stop(&mut self, sending: Sending, info: &ClientInfo) -> Sending {
         self.much_output = self.reply.buf.len() + MUCH_OUTPUT;
-        self.tried = self.pending();
         self.note(info);
         sending
     }
@@ -219,7 +225,7 @@ impl Output {
     /// Records that `bytes` bytes were sent.
     fn count(&mut self, bytes: usize, info: &ClientInfo, spare: &mut Spare) {
         self.sent += bytes;
-        self.gates.iter_mut().for_each(|gate| gate.before -= bytes);
+        self.gone += bytes as u64;
         self.has_taken = true;
         // Only the connection's thread counts, so no atomic addition is needed.
         info.activity
@@ -231,7 +237,7 @@ impl Output {
         }
     }
 
-    /// The peer takes no more for now. A large buffer becomes a piece of the queue, so that no
+    /// No more leaves for now. A large buffer becomes a piece of the queue, so that no
     /// reply ever has to move what waits before it, and the room of a piece that is sent is free.
     fn put_by(&mut self) {
         if self.reply.buf.len() >= PIECE {
@@ -296,6 +302,11 @@ impl Output {
         is_little
     }
 
+    /// Drops all output: the connection is about to be closed.
+    pub(super) fn discard(&mut self) {
+        *self = Output::default();
+    }
+
     /// Takes all buffers: the connection is closed.
     pub(super) fn take_buffers(&mut self) -> impl Iterator<Item = Vec<u8>> {
         [std::mem::take(&mut self.reply.buf)].into_iter().chain(std::mem::take(&mut self.queue))
@@ -308,13 +319,13 @@ mod tests {
     use std::io::{ErrorKind, Read};
     use std::os::fd::OwnedFd;
     use std::os::unix::net::UnixStream;
+    use tessera_replication::Gate;
 
     struct Peer {
         output: Output,
         socket: ClientSocket,
         info: ClientInfo,
         spare: Spare,
-        depends: Offset,
         far: UnixStream,
     }
 
@@ -326,7 +337,6 @@ mod tests {
             socket: OwnedFd::from(near).into(),
             info: ClientInfo::new(1, String::new(), String::new(), 0, 0, 0),
             spare: Spare::default(),
-            depends: Offset(0),
             far,
         }
     }
@@ -336,9 +346,24 @@ mod tests {
             self.output.reply.buf.extend_from_slice(text.as_bytes());
         }
 
+        fn write_held(&mut self, text: &str, offset: u64) {
+            let start = self.output.reply.buf.len();
+            self.write(text);
+            self.output.hold(Held::Reply, start, Offset(offset), &mut self.spare.holding);
+        }
+
+        fn commit(&mut self, generation: u64, offset: u64) {
+            self.spare.holding.shared.set(Gate {
+                generation,
+                offset: Some(Offset(offset)),
+                ..Gate::OPEN
+            });
+            self.spare.holding.forget_time();
+        }
+
         fn send(&mut self) -> Sending {
             self.output
-                .send(&mut self.socket, &self.info, &mut self.spare, self.depends)
+                .send(&mut self.socket, &self.info, &mut self.spare)
                 .expect("it is connected")
         }
 
@@ -411,57 +436,41 @@ mod tests {
     }
 
     #[test]
-    fn what_depends_on_a_longer_log_waits_for_all_of_this_one() {
+    fn a_reply_leaves_when_what_it_depends_on_is_committed() {
         let mut peer = a_peer();
-        peer.spare.durable = Offset(5);
-        peer.depends = Offset(100);
-        peer.write("answer");
-        assert_eq!((peer.send(), peer.received().as_str()), (Sending::Held, ""));
-        peer.output.shorten_log(Offset(7));
-        peer.depends = Offset(7);
-        assert_eq!((peer.send(), peer.received().as_str()), (Sending::Held, ""));
-        peer.spare.durable = Offset(7);
-        assert_eq!((peer.send(), peer.received().as_str()), (Sending::Done, "answer"));
-    }
-
-    #[test]
-    fn what_depends_on_the_disk_leaves_when_that_is_there() {
-        let mut peer = a_peer();
-        peer.spare.durable = Offset(5);
-        peer.depends = Offset(5);
-        peer.write("old");
+        peer.commit(0, 5);
+        peer.write_held("old", 5);
         assert_eq!((peer.send(), peer.received().as_str()), (Sending::Done, "old"));
-        peer.depends = Offset(10);
-        peer.write("ten");
+        peer.write_held("ten", 10);
         assert_eq!((peer.send(), peer.received().as_str()), (Sending::Held, ""));
-        peer.depends = Offset(12);
-        peer.write("twelve");
-        assert_eq!(peer.output.waits_for(), Some(Offset(10)));
+        peer.write_held("twelve", 12);
         // WAIT, which is answered behind all of it.
         peer.output.close_gate();
-        peer.spare.durable = Offset(10);
+        peer.commit(0, 10);
         assert_eq!((peer.send(), peer.received().as_str()), (Sending::Held, "ten"));
         peer.output.open_gate();
         peer.write("waited");
         assert_eq!((peer.send(), peer.received().as_str()), (Sending::Held, ""));
-        assert_eq!(peer.output.waits_for(), Some(Offset(12)));
-        peer.spare.durable = Offset(12);
+        peer.commit(0, 12);
         assert_eq!((peer.send(), peer.received().as_str()), (Sending::Done, "twelvewaited"));
     }
 
     #[test]
-    fn gates_are_opened_in_their_order() {
+    fn a_reply_of_a_replaced_log_becomes_an_error_and_the_others_stay() {
         let mut peer = a_peer();
-        for text in ["one", "two", "three"] {
-            peer.write(text);
-            peer.output.close_gate();
-        }
-        for (text, sending) in [("one", Sending::Held), ("two", Sending::Held)] {
-            assert_eq!((peer.send(), peer.received().as_str()), (sending, text));
-            peer.output.open_gate();
-        }
-        // Nothing stands behind the last one.
-        assert_eq!((peer.send(), peer.received().as_str()), (Sending::Done, "three"));
+        peer.commit(0, 5);
+        peer.write("+first\r\n");
+        peer.write_held("+OK\r\n", 10);
+        peer.write("+PONG\r\n");
+        assert_eq!((peer.send(), peer.received().as_str()), (Sending::Held, "+first\r\n"));
+        peer.commit(1, 100);
+        assert_eq!(peer.send(), Sending::Done);
+        let received = peer.received();
+        let lines: Vec<&str> = received.lines().collect();
+        assert!(
+            matches!(lines[..], [error, "+PONG"] if error.starts_with("-UNCOMMITTED ")),
+            "{lines:?}"
+        );
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! The state that the connections of a thread share: its empty buffers, how much was sent, and
 //! which answers may leave.
 
+use super::held::Holding;
 use tessera_replication::Sent;
-use tessera_slot::Offset;
 
 /// A buffer of so many bytes that a peer does not take is put by as it is, and is freed by another
 /// thread.
@@ -28,11 +28,14 @@ pub(crate) struct Spare {
     small: Vec<Vec<u8>>,
     large: Vec<Vec<u8>>,
     pub(crate) sent: UncountedTraffic,
-    /// Replies that depend on the replication log up to here may leave.
-    pub(crate) durable: Offset,
+    pub(super) holding: Holding,
 }
 
 impl Spare {
+    pub(super) fn new(holding: Holding) -> Spare {
+        Spare { holding, ..Spare::default() }
+    }
+
     /// An empty buffer, if there is one.
     pub(super) fn pop(&mut self) -> Option<Vec<u8>> {
         self.small.pop()

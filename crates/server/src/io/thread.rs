@@ -3,6 +3,7 @@
 use super::batch::Batch;
 use super::conn::{Conn, Flushed, State};
 use super::conns::{ConnId, Conns};
+use super::held::Holding;
 use super::linger::Lingering;
 use super::long::LongCommands;
 use super::mailbox::{Mailbox, Message};
@@ -201,6 +202,7 @@ impl IoThread {
         let lingering = Lingering::of_one_of(server.io_threads);
         let budget = Budget { shares: SHARES, read: READ_BUDGET, ..Budget::default() };
         let accepting = Accepting { listeners: Vec::new(), next_thread: index, resume_at: None };
+        let spare = Spare::new(Holding::at(Arc::clone(&server.commits.gate)));
         let mut thread = IoThread {
             index,
             settings: Settings::of(&server),
@@ -216,7 +218,7 @@ impl IoThread {
             batch: Batch::default(),
             long: LongCommands::default(),
             lingering,
-            spare: Spare::default(),
+            spare,
             pace: Pace::default(),
         };
         thread.listen(Transport::Tcp, listeners)?;
@@ -293,7 +295,7 @@ impl IoThread {
         let began = crate::system::ticks::now();
         self.clock.now = time::unix();
         self.clock.steady = time::monotonic();
-        self.note_durable();
+        self.note_generation();
         self.waiting.wait_budget.renew();
         self.load_config();
         if let Some(cluster) = &self.server.cluster {
@@ -338,7 +340,7 @@ impl IoThread {
         self.deliver();
         self.run_ready();
         // Before the look: whoever changes after it what is waited for knows that somebody waits.
-        self.server.note_parked(self.index, self.waiting.count());
+        self.server.note_parked(self.index, self.parked_count());
         self.look_at_waiting();
         let mut touched = std::mem::take(&mut self.lists.touched);
         for index in touched.drain(..) {
@@ -356,11 +358,11 @@ impl IoThread {
         // Replicas first: whoever has read a reply here and asks a replica next is to find it
         // there.
         self.pump_senders();
-        self.note_durable();
+        self.spare.holding.forget_time();
         self.deliver();
         self.flush_dirty();
-        self.server.note_parked(self.index, self.waiting.count());
-        self.look_at_durable();
+        self.server.note_parked(self.index, self.parked_count());
+        self.look_at_held();
         self.look_at_client_memory();
         if self.clock.steady >= self.pace.next_scan {
             self.scan();
@@ -439,7 +441,10 @@ impl IoThread {
         if is_import && self.detach_import(index) {
             return;
         }
-        if flags.intersects(EventFlags::IN | EventFlags::HUP | EventFlags::ERR) {
+        let is_throttled = self.conns.get_mut(index).is_some_and(|it| it.state == State::Throttled);
+        if is_throttled && flags.intersects(EventFlags::HUP | EventFlags::ERR) {
+            self.close(index);
+        } else if flags.intersects(EventFlags::IN | EventFlags::HUP | EventFlags::ERR) {
             self.on_input(index);
         }
     }
@@ -448,7 +453,9 @@ impl IoThread {
         let Some(conn) = self.conns.get_mut(index) else { return };
         // Without this limit the queue would grow without bound. epoll reports unread bytes again.
         let is_large = conn.has_much_input();
-        if conn.state == State::Resting || is_large && self.budget.read == 0 {
+        if matches!(conn.state, State::Resting | State::Throttled)
+            || is_large && self.budget.read == 0
+        {
             return;
         }
         let is_new = conn.is_handshaking();
@@ -511,6 +518,10 @@ impl IoThread {
             }
             // Its reply has come in this iteration. The next iteration finds the end again.
             State::Open if self.lists.ready.contains(&index) => {}
+            State::Open | State::Closing if !conn.output.held.is_empty() && !conn.ignores_input => {
+                (conn.state, conn.ignores_input) = (State::Closing, true);
+                self.watch(index);
+            }
             _ => self.close(index),
         }
     }
@@ -519,7 +530,7 @@ impl IoThread {
     pub(super) fn watch(&mut self, index: ConnId) {
         let Some(conn) = self.conns.get_mut(index) else { return };
         let mut flags = EventFlags::empty();
-        flags.set(EventFlags::IN, !conn.ignores_input);
+        flags.set(EventFlags::IN, !conn.ignores_input && conn.state != State::Throttled);
         flags.set(EventFlags::OUT, conn.wants_write);
         let token = EventData::new_u64(index.token());
         if let Err(error) = epoll::modify(&self.epoll, conn.fd(), token, flags) {
@@ -558,7 +569,7 @@ impl IoThread {
         }
     }
 
-    fn on_mail(&mut self) {
+    pub(super) fn on_mail(&mut self) {
         let mut somebody_is_killed = false;
         for message in self.inbox.mailbox.clone().take() {
             match message {
@@ -648,10 +659,6 @@ impl IoThread {
             return self.close_over_limit(index);
         }
         let mut flushed = conn.flush(&mut self.spare, self.clock.steady);
-        if let Some(offset) = conn.waits_for_disk(&self.server.engine.log) {
-            let epoch = self.server.persistence.aof.epoch();
-            self.waiting.wait_for_disk(offset, index, epoch);
-        }
         conn.note_sender(&mut self.spare);
         conn.note_taken(self.clock.now, self.clock.steady);
         match conn.share_stream(&self.server, self.index) {
@@ -672,9 +679,13 @@ impl IoThread {
         }
         self.server.engine.clients.account(conn.info());
         let wants_write = flushed == Flushed::Part;
+        let has_holds = !conn.output.held.is_empty() || conn.state == State::Throttled;
         if wants_write != conn.wants_write {
             conn.wants_write = wants_write;
             self.watch(index);
+        }
+        if has_holds {
+            self.note_held(index);
         }
     }
 
@@ -719,13 +730,17 @@ impl IoThread {
         self.server.engine.clients.remove(conn.info());
         match conn.state {
             State::Waiting(park) => self.unpark(park, index),
-            State::Open | State::Held | State::Resting | State::Closing => {}
+            State::Open | State::Held | State::Resting | State::Throttled | State::Closing => {}
+        }
+        if conn.is_listed_held {
+            self.forget_held(index);
         }
         self.server.engine.forget(self.index, &mut conn.session);
         if conn.sender.is_some() {
             self.lists.senders.retain(|&sender| sender != index);
             self.server.replicas.remove(conn.info().id);
             self.server.streams.remove(conn.info().id);
+            self.server.commits.with(|commit| commit.lost(conn.info().id, time::boot()));
             self.server.note_sender_thread(self.index, !self.lists.senders.is_empty());
             conn.note_sender(&mut self.spare);
         }

@@ -34,10 +34,6 @@ pub(super) struct Waiting {
     parked: Vec<ConnId>,
     /// The clients that wait for replicas.
     gates: Gates,
-    /// For the disk, with some of their replies.
-    for_disk: BTreeSet<(Offset, ConnId)>,
-    /// The append-only file's replication log that those replies belong to.
-    disk_epoch: u64,
     /// Not for ever, only until their timeout.
     deadlines: BTreeSet<(Millis, ConnId)>,
     /// When commands that need the exclusive global lock try again.
@@ -51,8 +47,6 @@ impl Default for Waiting {
         Waiting {
             parked: Vec::new(),
             gates: Gates::default(),
-            for_disk: BTreeSet::new(),
-            disk_epoch: 0,
             deadlines: BTreeSet::new(),
             retry_global_at: Millis(0),
             wait_budget: WaitBudget::for_iteration(),
@@ -61,17 +55,9 @@ impl Default for Waiting {
 }
 
 impl Waiting {
-    /// A connection has answers that wait for the disk, in this epoch of the replication log.
-    pub(super) fn wait_for_disk(&mut self, offset: Offset, conn: ConnId, epoch: u64) {
-        if self.for_disk.is_empty() {
-            self.disk_epoch = epoch;
-        }
-        self.for_disk.insert((offset, conn));
-    }
-
     /// How many wait for something else than keys.
     pub(super) fn count(&self) -> usize {
-        self.parked.len() + self.gates.len() + self.for_disk.len()
+        self.parked.len() + self.gates.len()
     }
 
     /// When the first one is answered at the latest.
@@ -160,6 +146,7 @@ impl IoThread {
         if !park.runs_again() {
             conn.session.settle_reply(&mut conn.output.reply, start);
             conn.info().activity.commands.fetch_add(1, Relaxed);
+            conn.hold_reply(start, &mut self.spare);
         }
         let ignored_input = std::mem::take(&mut conn.ignores_input);
         self.unpark(park, index);
@@ -172,12 +159,12 @@ impl IoThread {
 
     /// Gives a client that waited in a blocking command its reply.
     pub(super) fn send_reply(&mut self, index: ConnId, reply: DelayedReply) {
-        let waits_for_disk = !self.is_admin();
+        let waits_for_commit = !self.is_admin();
         self.complete(index, |conn| {
             conn.output.reply.buf.extend_from_slice(&reply.bytes);
             conn.session.last_write = reply.offset;
-            if waits_for_disk {
-                conn.session.depends = conn.session.depends.max(reply.offset);
+            if waits_for_commit {
+                conn.session.depends = conn.session.depends.max(reply.depends);
             }
             if reply.close {
                 conn.state = State::Closing;
@@ -185,7 +172,9 @@ impl IoThread {
         });
         let Some(conn) = self.conns.get_mut(index) else { return };
         for message in std::mem::take(&mut conn.kept) {
-            message.write(&mut conn.session, &mut conn.output.reply);
+            conn.write_messages(&self.server.engine, &mut self.spare, |to, reply| {
+                message.write(to, reply)
+            });
         }
     }
 
@@ -201,7 +190,7 @@ impl IoThread {
         let State::Waiting(Park::Acknowledged { promise, runs_again, .. }) = conn.state else {
             return;
         };
-        let reached = self.server.replicas.reached(promise);
+        let reached = self.server.reached(promise);
         let synced = self.server.persistence.aof.synced();
         let is_here = synced.is_some_and(|synced| synced >= promise.offset);
         if !is_kept(reached, is_here) && conn.info().wait.ack_wait() == AckWait::Waiting {
@@ -233,7 +222,7 @@ impl IoThread {
     /// How long the thread may sleep for the sake of the clients that wait, in milliseconds.
     pub(super) fn wait_for_waiting(&mut self, now: Millis) -> Option<u64> {
         let deadline = self.waiting.next_deadline().map(|deadline| deadline.since(now));
-        let mut waits = [deadline, (self.waiting.count() > 0).then_some(PARKED_WAIT), None, None];
+        let mut waits = [deadline, (self.parked_count() > 0).then_some(PARKED_WAIT), None, None];
         if !self.waiting.parked.is_empty() {
             let unix = crate::system::time::unix();
             waits[2] = self.server.engine.pause_end(unix).map(|end| end.since(unix));
@@ -253,41 +242,9 @@ impl IoThread {
         waits.into_iter().flatten().min()
     }
 
-    /// Learns which answers may leave.
-    pub(super) fn note_durable(&mut self) {
-        let is_waited_for = self.server.engine.mode().intersects(Mode::DURABLE);
-        let aof = &self.server.persistence.aof;
-        self.spare.durable = if is_waited_for { aof.durable() } else { Offset(u64::MAX) };
-    }
-
-    /// Releases the replies that have waited for the disk.
-    pub(super) fn look_at_durable(&mut self) {
-        if self.waiting.for_disk.is_empty() {
-            return;
-        }
-        self.note_durable();
-        let epoch = self.server.persistence.aof.epoch();
-        if self.waiting.disk_epoch != epoch {
-            // The replication log that they belong to is no more: nobody will ever know.
-            self.waiting.disk_epoch = epoch;
-            for (_, index) in std::mem::take(&mut self.waiting.for_disk) {
-                self.close_if_held(index);
-            }
-            return;
-        }
-        while let Some(&(offset, index)) = self.waiting.for_disk.first()
-            && offset <= self.spare.durable
-        {
-            self.waiting.for_disk.pop_first();
-            self.flush(index);
-        }
-    }
-
-    /// Whatever is on disk by now is of another replication log, also if it has gone as far.
-    fn close_if_held(&mut self, index: ConnId) {
-        if self.conns.get_mut(index).is_some_and(|conn| conn.output.waits_for().is_some()) {
-            self.close(index);
-        }
+    /// The clients that wait for something else than keys.
+    pub(super) fn parked_count(&self) -> usize {
+        self.waiting.count() + self.spare.holding.count()
     }
 
     /// Lets clients go on whose condition has come true.
@@ -348,11 +305,14 @@ impl IoThread {
         let synced = self.server.persistence.aof.synced();
         let replicas = &self.server.replicas;
         let kept = self.waiting.gates.kept(|level, count| {
-            let reached = replicas.reached_by(level, count)?;
+            let reached = || replicas.reached_by(level, count);
             match level {
-                Level::Received | Level::OnDisk => Some(reached),
+                Level::Committed => self.server.commits.gate.get().offset,
+                Level::Received | Level::OnDisk => reached(),
                 // Where the file was turned off they wait in vain.
-                Level::OnDiskHereToo => Some(synced.map_or(Offset(u64::MAX), |at| at.min(reached))),
+                Level::OnDiskHereToo => {
+                    reached().map(|reached| synced.map_or(Offset(u64::MAX), |at| at.min(reached)))
+                }
             }
         });
         for (promise, index) in kept {

@@ -43,6 +43,7 @@ pub(crate) fn load(server: &Arc<Server>, thread: usize) -> Result<()> {
             .context("Fatal error loading the DB from the append only file")?,
         false => None,
     };
+    let is_replayed = replayed.is_some();
     let writer = match replayed {
         Some(replayed) => Some(go_on(server, replayed)?),
         None => {
@@ -81,6 +82,9 @@ pub(crate) fn load(server: &Arc<Server>, thread: usize) -> Result<()> {
         }
     }
     if let Some(cluster) = &server.cluster {
+        if is_replayed {
+            cluster.event(Event::Replayed);
+        }
         cluster.event(Event::Loaded { offset: engine.log.offset() });
     }
     // The order to follow is carried out only after the load. No command may come before it.

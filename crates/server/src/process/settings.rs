@@ -63,6 +63,8 @@ enum EffectError {
     TooManyClients(u32),
     #[error("a slow script is running. Try again when it has ended")]
     SlowScript,
+    #[error("{}", tessera_config::table::replication::Replication::NEEDS_CLUSTER)]
+    NeedsCluster,
     #[error("the directory {} cannot be made: {}", dir.display(), words(error))]
     AofDirectory { dir: PathBuf, error: io::Error },
 }
@@ -157,6 +159,11 @@ impl Change {
                 if config.persistence.appendonly {
                     aof_directory(config)?;
                     await_scripts(&self.server.engine)?;
+                }
+            }
+            Effect::DurableWrites => {
+                if config.replication.target_sync_replicas != 0 && !config.cluster.enabled {
+                    return Err(EffectError::NeedsCluster);
                 }
             }
             Effect::Read
@@ -315,6 +322,7 @@ impl Change {
                 }
             }
             Effect::GoodReplicas => self.server.count_good_replicas(config),
+            Effect::DurableWrites => self.server.look_at_commit(),
             Effect::Cluster => {}
             Effect::Disk => self.server.persistence.note_disk(&self.server),
             Effect::AppendFsync => self.server.persistence.aof.note_policy(&self.server),
@@ -341,9 +349,9 @@ impl ConfigChange for Change {
         }
         // The core takes all of its directives at once, and the port that is announced to clients.
         let is_for_core = |directive: &Directive| {
-            use Effect::{Cluster, Encryption, Listen, ListenEncrypted};
+            use Effect::{Cluster, DurableWrites, Encryption, Listen, ListenEncrypted};
             let effect = directive.spec.effect;
-            matches!(effect, Some(Cluster | Encryption | Listen | ListenEncrypted))
+            matches!(effect, Some(Cluster | DurableWrites | Encryption | Listen | ListenEncrypted))
         };
         if let Some(cluster) = &self.server.cluster
             && self.changed.iter().copied().any(is_for_core)

@@ -17,6 +17,7 @@ use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
+use tessera_cluster::Event;
 use tessera_config::special::ShutdownOptions;
 use tessera_engine::{ClientInfo, Level, Mode, Promise, ShutdownMode};
 use tessera_resp::Value;
@@ -178,8 +179,12 @@ fn prepare(server: &Arc<Server>) -> Option<Ending> {
     if let Some(ending) = await_commands(server)
         && await_replicas(server, ending)
         && leave_cluster(server, ending)
-        && bring_to_disk(server, ending)
+        && let limit = stop_acknowledging(server)
+        && let Some(files) = bring_to_disk(server, ending)
     {
+        if let Some(cluster) = server.cluster.as_ref().filter(|_| files == Files::Whole) {
+            cluster.event(Event::ShuttingDown(limit));
+        }
         server.stop.set_over();
         return Some(ending);
     }
@@ -193,12 +198,21 @@ fn prepare(server: &Arc<Server>) -> Option<Ending> {
             "Errors trying to shut down the server. Check the logs for more information."
         );
     }
+    server.change_commit(usize::MAX, |commit, _| commit.set_limit(None));
     engine.set_mode(Mode::WRITES_PAUSED, false);
     server.wake_waiting();
     for client in clients {
         server.complete(&client, Value::Error(REFUSED.to_owned()));
     }
     None
+}
+
+/// Makes the log's present end the last offset that this node acknowledges, and gives it.
+fn stop_acknowledging(server: &Server) -> Offset {
+    server.change_commit(usize::MAX, |commit, local| {
+        commit.set_limit(Some(local.end));
+        local.end
+    })
 }
 
 /// Waits for the commands that are under way. `None`: the shutdown was taken back.
@@ -282,13 +296,14 @@ fn fail_over_to_replica(server: &Server, cluster: &ClusterHandle) -> bool {
     let mut replicas = server.replicas.all();
     replicas.retain(|replica| replica.online);
     replicas.sort_by_key(|replica| std::cmp::Reverse(replica.status.offset));
+    let in_sync = cluster.sync_status().set;
     let heir = replicas.iter().find_map(|replica| {
         let (ip, port) = replica.endpoint();
         let named = replica.status.node_id.filter(|&id| cluster.has_replica(id));
         // Replicas before Valkey 9 do not say their name.
         let id = named.or_else(|| cluster.replica_at(ip.parse().ok()?, port))?;
         // A barred replica would ignore the request, and writes would wait for nothing.
-        (!cluster.is_barred(id)).then_some(id)
+        (!cluster.is_barred(id) && (in_sync.is_empty() || in_sync.contains(&id))).then_some(id)
     });
     let Some(heir) = heir.map(|id| id.to_string()) else { return false };
     tracing::info!("Perform auto failover to replica {heir} on shutdown.");
@@ -324,28 +339,40 @@ fn warn_of_lagging(server: &Server, offset: Offset) {
     }
 }
 
-/// Writes the last snapshot, if the request or the configuration wants one. False: it cannot be
+/// Whether the next start finds all data in the files.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Files {
+    Whole,
+    Partial,
+}
+
+/// Writes the last snapshot, if the request or the configuration wants one. `None`: it cannot be
 /// written, and the server is not to end without it.
-fn bring_to_disk(server: &Arc<Server>, ending: Ending) -> bool {
-    let Some(request) = server.stop.current() else { return false };
+fn bring_to_disk(server: &Arc<Server>, ending: Ending) -> Option<Files> {
+    let request = server.stop.current()?;
     if server.receiver.is_incomplete() {
         tracing::warn!(
             "The data of a full synchronisation is not whole: the files stay as they are."
         );
-        return true;
+        return Some(Files::Partial);
     }
+    // A start prefers the append-only file to the snapshot.
+    let mut appended = None;
     if server.persistence.aof.is_without_base() {
         // The files on disk are still incomplete, or hold other data.
         if !request.force {
             tracing::warn!("Writing initial AOF, can't exit.");
-            return false;
+            return None;
         }
         tracing::warn!("Writing initial AOF. Exit anyway.");
+        appended = Some(Files::Partial);
     } else if server.persistence.aof.is_on() {
         tracing::info!("Calling fsync() on the AOF file.");
-        if !server.persistence.aof.flush(server, DISK_TIMEOUT) && !request.force {
+        let is_flushed = server.persistence.aof.flush(server, DISK_TIMEOUT);
+        appended = Some(if is_flushed { Files::Whole } else { Files::Partial });
+        if !is_flushed && !request.force {
             tracing::warn!("The append-only file cannot be written, can't exit.");
-            return false;
+            return None;
         }
     }
     let saves = &server.persistence.saves;
@@ -355,20 +382,20 @@ fn bring_to_disk(server: &Arc<Server>, ending: Ending) -> bool {
             tracing::warn!("A snapshot is being written. It is given up.");
             saves.wait();
         }
-        return true;
+        return appended.or(Some(Files::Partial));
     }
     tracing::info!("Saving the final RDB snapshot before exiting.");
     match saves.save_and_wait(server) {
-        Saved::Yes => true,
+        Saved::Yes => appended.or(Some(Files::Whole)),
         // A full synchronisation has begun meanwhile.
-        Saved::No if server.receiver.is_incomplete() => true,
+        Saved::No if server.receiver.is_incomplete() => Some(Files::Partial),
         Saved::No if request.force => {
             tracing::warn!("Error trying to save the DB. Exit anyway.");
-            true
+            appended.or(Some(Files::Partial))
         }
         Saved::No => {
             tracing::warn!("Error trying to save the DB, can't exit.");
-            false
+            None
         }
     }
 }

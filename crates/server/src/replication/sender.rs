@@ -10,12 +10,13 @@ use crate::persistence::snapshots::{Pipe, versions_for};
 use crate::replication::stream::{Stream, StreamState};
 use crate::server::Server;
 use crate::system::logging::limited;
+use crate::system::time;
 use rustix::io::Errno;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::{Acquire, Release};
 use tessera_config::Config;
-use tessera_engine::{ClientInfo, ClientKind, Engine};
+use tessera_engine::{ClientInfo, ClientKind, Engine, Mode};
 use tessera_log::{CannotServe, ReplId};
 use tessera_replication::{
     Progress, ReplicaSession, SendError, Sender, Sent, SessionEffect, SessionEvent, SessionState,
@@ -184,9 +185,14 @@ pub(crate) fn pump(
         sender.inner.handle(now, SessionEvent::TookOver(Ok(())), &mut effects);
     }
     sender.inner.tick(now, crate::server::random_mark, &mut effects);
-    let next = carry_out(server, conn, thread, now, effects);
-    note_status(server, conn, now);
-    next
+    if server.engine.mode().intersects(Mode::IN_SYNC)
+        && let Some(stream) = &sender.stream
+        && let Some(notice) =
+            server.commits.with(|it| it.notice(conn.session.info.id, time::boot()))
+    {
+        stream.notify(notice);
+    }
+    carry_out(server, conn, thread, now, effects)
 }
 
 fn carry_out(
@@ -199,11 +205,18 @@ fn carry_out(
     let mut next = Next::Stay;
     let mut effects = std::collections::VecDeque::from(effects);
     while let Some(effect) = effects.pop_front() {
+        if let SessionEffect::Acknowledged(node, ack) = effect {
+            let link = conn.info().id;
+            server
+                .change_commit(thread, |commit, local| commit.acknowledged(link, node, ack, local));
+            continue;
+        }
         let addr = conn.info().socket.addr.clone();
         let Some(sender) = &mut conn.sender else { return next };
         let mut more = Vec::new();
         match effect {
             SessionEffect::Send(_) => unreachable!("the sender keeps what it is to send"),
+            SessionEffect::Acknowledged(..) => unreachable!("it is carried out above"),
             SessionEffect::AckRequested => server.receiver.request_ack(),
             SessionEffect::TryResume { id, offset } => {
                 let resumed = sender.inner.resume(now, &server.engine.log, (id, offset), &mut more);
@@ -219,6 +232,9 @@ fn carry_out(
             SessionEffect::StartFullSync { eof_capable, contents } => {
                 server.engine.stats.thread(thread).bump(|stats| &stats.full_syncs, 1);
                 limited!(info, "Full resync requested by replica {addr}");
+                if let Some(node) = sender.inner.session.node_id() {
+                    server.change_commit(thread, |commit, _| commit.needs_resync(node));
+                }
                 let mailbox = Arc::clone(&server.mailboxes[thread]);
                 // Without a mark at its end the payload goes through a file.
                 let config = server.engine.config();
@@ -231,6 +247,7 @@ fn carry_out(
             }
             SessionEffect::StartStream => {
                 limited!(info, "Synchronization with replica {addr} succeeded");
+                server.forget_asking();
             }
             SessionEffect::Close(fault) => {
                 limited!(warn, "Disconnecting replica {addr}: {fault}");
@@ -239,7 +256,7 @@ fn carry_out(
         }
         effects.extend(more);
     }
-    note_status(server, conn, now);
+    note_status(server, conn, thread, now);
     next
 }
 
@@ -331,16 +348,16 @@ fn become_replica(server: &Server, conn: &mut Conn, thread: usize) {
 }
 
 /// Tells WAIT, INFO and min-replicas-to-write how far the replica is.
-fn note_status(server: &Server, conn: &Conn, now: Millis) {
+fn note_status(server: &Server, conn: &Conn, thread: usize, now: Millis) {
     let Some(sender) = &conn.sender else { return };
     if let Some(status) = sender.inner.session.status(now) {
         let online = sender.inner.session.state() == SessionState::Online;
         if server.replicas.update(conn.info(), status, online) {
-            if server.engine.mode().intersects(tessera_engine::Mode::FEW_REPLICAS) {
+            if server.engine.mode().intersects(Mode::FEW_REPLICAS) {
                 server.count_good_replicas(&server.engine.config());
             }
-            // Somebody may be waiting for this very acknowledgement.
-            server.wake_waiting();
+            // Somebody may be waiting for this very acknowledgement. This thread looks by itself.
+            server.wake_threads(thread, |_| false);
         }
     }
 }

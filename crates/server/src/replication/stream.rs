@@ -20,7 +20,7 @@ use parking_lot::{Mutex, MutexGuard};
 use rustix::io::Errno;
 use std::sync::Arc;
 use tessera_engine::ClientInfo;
-use tessera_replication::{LogStream, Progress, Sent};
+use tessera_replication::{LogStream, Notice, Progress, Sent};
 
 /// Bytes that a thread sends of a stream that belongs to another one, so that its own clients need
 /// not wait.
@@ -57,6 +57,11 @@ impl Stream {
     /// Bytes that are not sent.
     pub(crate) fn lag(&self) -> u64 {
         self.state.lock().log.lag()
+    }
+
+    /// Has a notice sent behind what the log holds now.
+    pub(crate) fn notify(&self, notice: Notice) {
+        self.state.lock().log.notify(notice);
     }
 
     /// The traffic sent since the last call.

@@ -178,7 +178,7 @@ impl ClusterHost for SimHost {
         None
     }
 
-    fn broadcast(&self, _: &[u8], _: &[u8], _: bool) {}
+    fn broadcast(&self, _: &[u8], _: &[u8], _: bool, _: Option<tessera_slot::Offset>) {}
 
     fn hold_broadcasts(&self) {}
 

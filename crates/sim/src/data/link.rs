@@ -123,7 +123,7 @@ impl Node {
 
     /// More of the log is on disk.
     pub(crate) fn note_synced(&mut self, ctx: &mut Ctx<'_>) {
-        self.link_event(LinkEvent::Synced(self.synced(ctx)), &[], ctx);
+        self.link_event(LinkEvent::Stored { fsynced: self.synced(ctx), sync: None }, &[], ctx);
     }
 
     pub(crate) fn connected_to_primary(&mut self, ctx: &mut Ctx<'_>) {
@@ -292,10 +292,11 @@ impl Node {
         self.digest.look_after(&self.engine.keyspace, seen.touched);
         self.note_moment(ctx);
         let offset = self.engine.log.offset();
-        self.link_event(LinkEvent::Applied { offset, fsynced: self.synced(ctx) }, &[], ctx);
+        self.link_event(LinkEvent::Applied { offset, stamp: None }, &[], ctx);
         if applied.ack_requested {
             self.request_ack(ctx);
         }
+        self.note_synced(ctx);
     }
 
     /// The name of the node's replication log, and its end.

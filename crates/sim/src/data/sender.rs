@@ -67,6 +67,7 @@ impl Node {
             let log = Arc::clone(&self.engine.log);
             let Some(sender) = self.sender(link) else { return };
             match effect {
+                SessionEffect::Acknowledged(..) => {}
                 SessionEffect::AckRequested => self.request_ack(ctx),
                 SessionEffect::TryResume { id, offset } => {
                     let is_any = ctx.bug == Some(Bug::ResumesAnyLog);

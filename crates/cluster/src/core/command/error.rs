@@ -64,6 +64,11 @@ pub enum CommandError {
     SlotBusy(Slot),
     #[error("ERR Slot {0} specified multiple times")]
     SlotRepeated(Slot),
+    #[error(
+        "ERR This replica is not in sync, and may lack acknowledged writes. CLUSTER FAILOVER \
+         TAKEOVER accepts their loss."
+    )]
+    OutOfSync,
     #[error("ERR A replica can't own slots")]
     SlotsOnReplica,
     #[error("ERR DB must be empty to perform CLUSTER FLUSHSLOTS.")]

@@ -108,6 +108,10 @@ pub(super) fn failover(
         _ => return Err(CommandError::Syntax),
     };
     if cluster.nodes.me().is_primary() {
+        if mode == FailoverMode::Takeover && cluster.in_sync.is_unsure() {
+            cluster.take_shard_over();
+            return ok();
+        }
         return Err(CommandError::FailoverOnPrimary);
     }
     let primary = cluster.nodes.me().primary().and_then(|id| cluster.nodes.get(id));
@@ -118,7 +122,20 @@ pub(super) fn failover(
     if mode == FailoverMode::Plain && (failed || cluster.link_to(id).is_none()) {
         return Err(CommandError::PrimaryDown);
     }
-    let client = context.client;
+    if mode == FailoverMode::Force && failed && cluster.in_sync.is_out_of_sync(cluster.id()) {
+        return Err(CommandError::OutOfSync);
+    }
+    begin_failover(cluster, mode, id, (by, context.client));
+    ok()
+}
+
+/// Begins to replace the primary `id`. `by` and `client` say who has asked, for the log.
+fn begin_failover(
+    cluster: &mut Cluster,
+    mode: FailoverMode,
+    id: NodeId,
+    (by, client): (&str, &str),
+) {
     match mode {
         FailoverMode::Plain => {
             let text =
@@ -137,9 +154,9 @@ pub(super) fn failover(
         FailoverMode::Takeover => {
             let text = format!("Taking over the primary (user request from '{client}').");
             cluster.context.log(LogLevel::Notice, text);
+            cluster.take_shard_over();
             cluster.ownership().bump_epoch();
             cluster.replace_primary(None);
         }
     }
-    ok()
 }

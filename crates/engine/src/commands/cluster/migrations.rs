@@ -274,6 +274,11 @@ pub(super) fn syncslots(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> 
                 request_pause_if_due(cx, &job);
             }
         }
+        ("paused", Phase::WaitingForPaused)
+            if cx.engine.mode().intersects(crate::Mode::IN_SYNC) =>
+        {
+            request_once_committed(cx, &job);
+        }
         ("paused", Phase::WaitingForPaused) => {
             if !awaits_replicas(cx, REPLICAS_TIMEOUT) {
                 job.enter(Phase::Requested, cx.now);
@@ -284,6 +289,24 @@ pub(super) fn syncslots(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> 
         _ => return Err(Fail::text("ERR the source is out of step")),
     }
     Ok(())
+}
+
+/// Asks for the slots when all their keys are committed here.
+fn request_once_committed(cx: &mut Cx<'_>, job: &Arc<SlotMigration>) {
+    match cx.session.replicas_confirmed.take() {
+        None => {
+            let offset = cx.engine.log.offset();
+            let promise = Promise { level: Level::Committed, replicas: 1, offset };
+            let timeout = u64::from(cx.config.replication.sync_replica_timeout);
+            let deadline = Some(cx.now.plus(2 * timeout));
+            cx.outcome = Outcome::Wait(Park::Acknowledged { promise, deadline, runs_again: true });
+        }
+        Some(true) => {
+            job.enter(Phase::Requested, cx.now);
+            say(cx, "REQUEST-FAILOVER");
+        }
+        Some(false) => cx.engine.fail_import(job, "The keys could not be committed in my shard"),
+    }
 }
 
 /// Asks the source to hold writes back, if the snapshot has ended and no replica is awaited.

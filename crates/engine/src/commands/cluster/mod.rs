@@ -344,13 +344,16 @@ fn setslot(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let Some((replicas, timeout)) = host.replicas_for_setslot(&cx.session.info, args)? else {
         return to_the_core(db, cx, args);
     };
+    let is_durable = cx.engine.mode().intersects(crate::Mode::IN_SYNC);
+    let (level, replicas) =
+        if is_durable { (Level::Committed, 1) } else { (Level::Received, replicas) };
     if !cx.may_block {
         // In a transaction nobody waits for replicas.
         cx.force_propagation();
         return to_the_core(db, cx, args);
     }
     let offset = cx.engine.log.append_command(cx.session.db as u32, &args.to_vec());
-    let promise = Promise { level: Level::Received, replicas, offset };
+    let promise = Promise { level, replicas, offset };
     host.acknowledged(promise);
     let deadline = (timeout > 0).then(|| cx.now.plus(timeout));
     cx.outcome = Outcome::Wait(Park::Acknowledged { promise, deadline, runs_again: true });

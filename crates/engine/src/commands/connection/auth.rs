@@ -202,7 +202,7 @@ fn reset(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
     cx.engine.push.pubsub.unsubscribe_all(cx.session);
     tracking::untrack(cx.engine, cx.session);
     cx.engine.end_monitoring(cx.session);
-    cx.engine.push.pubsub.catch_up(cx.session, cx.reply);
+    cx.engine.catch_up(cx.session, cx.reply);
     set_protocol(cx, Protocol::Resp2);
     cx.engine.acl.be_nobody(cx.session);
     let session = &mut *cx.session;

@@ -56,7 +56,7 @@ pub(crate) fn exec<'k>(
     let Some(transaction) = session.transaction.take() else { return Outcome::Next };
     if session.subscriptions.is_some() {
         // No message can stand among the replies of the transaction.
-        engine.push.pubsub.catch_up(session, reply);
+        engine.catch_up(session, reply);
     }
     let start = reply.buf.len();
     session.set_transaction(None);
@@ -109,6 +109,7 @@ fn reply_to_exec(
     let response = DelayedReply {
         bytes: reply.buf.split_off(start),
         offset: session.last_write,
+        depends: None,
         close: outcome == Outcome::Close,
     };
     let response = if gaps.is_empty() {
@@ -167,9 +168,11 @@ fn try_exec<'k>(
         && !session.is_primary
         && let Some(fail) = redirect_plan(engine, &mut db, iteration, session, transaction, &plan)
     {
+        engine.note_redirection(&mut db.locks, session);
         return Err(fail.into());
     }
     if db.has_watched_change(session) {
+        session.depends = engine.whole_dependence();
         db.unwatch_all(session);
         reply.null_array();
         *global = give_back(db, iteration).or(global.take());
@@ -181,18 +184,14 @@ fn try_exec<'k>(
         run_whole(engine, &mut db, iteration, session, plan, reply, mode);
     db.index = session.db;
     let gaps = std::mem::take(&mut after.gaps);
-    let left = engine.serve_after(
-        &mut db,
-        iteration,
-        session,
-        reply.protocol,
-        has_changed,
-        Some(Box::new(after)),
-    );
+    let after = Some(Box::new(after));
+    let left = engine.serve_after(&mut db, iteration, session, reply.protocol, has_changed, after);
     if engine.log.is_active() {
         session.last_write = engine.log.offset();
     }
-    engine.note_dependence(&mut db.locks, session, transaction.flags(), has_changed);
+    if mode.intersects(Mode::DURABLE.union(Mode::IN_SYNC)) {
+        engine.note_dependence(&mut db.locks, session, transaction.flags(), has_changed);
+    }
     if iteration.config.cluster.slot_stats_enabled.is_on() {
         // In a cluster all keys are in one slot.
         session.metered.slot = iteration.hashes.first().map(|hash| hash.slot());
@@ -220,6 +219,9 @@ fn run_whole<'w>(
     let (start, savepoint) = (reply.buf.len(), Savepoint::of(session));
     if session.undo.is_none() {
         db.unwatch_all(session);
+    }
+    if mode.intersects(Mode::IN_SYNC) {
+        crate::push::outbox::open();
     }
     let (outcome, has_changed, mut after) =
         run_plan(engine, db, iteration, session, plan, reply, mode);

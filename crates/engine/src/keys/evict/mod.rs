@@ -324,6 +324,7 @@ fn notify_evicted(engine: &Engine, thread: usize, config: &Config, victim: &Vict
     } else if engine.log.is_active() {
         let command = [deletion(config.memory.lazyfree_lazy_eviction), &victim.key];
         engine.log.append_command(victim.db as u32, &command);
+        engine.waits.slot_offsets.note_change(tessera_slot::Slot::of_key(&victim.key));
     }
     Notifier::new(config.observe.notify_keyspace_events, &engine.push.events).happened(
         victim.db,

@@ -244,7 +244,7 @@ impl Engine {
             db.observers.notifier.happened(parcel.db, EventClass::Generic, "del", &parcel.key);
         }
         let left = self.serve_after(&mut db, &iteration, &mut session, Protocol::Resp2, true, None);
-        self.note_dependence(&mut db.locks, &mut session, Flags::WRITE, true);
+        self.waits.slot_offsets.note_change(hash.slot());
         drop(db);
         if let Some(left) = left {
             self.serve_left(&mut global, &iteration, left);
@@ -264,7 +264,9 @@ impl Engine {
         admitted: Option<Slot>,
     ) -> Option<Busy> {
         let flags = self.flags_of(command, args);
-        if flags.intersects(Flags::READONLY.union(Flags::PUBSUB)) {
+        let only_reads = flags.contains(Flags::READONLY);
+        // With durable writes no read may be stale, and the target may serve a held slot already.
+        if flags.contains(Flags::PUBSUB) || only_reads && !self.mode().intersects(Mode::IN_SYNC) {
             return None;
         }
         let held_slots = &self.migration.slots.held;
@@ -272,7 +274,7 @@ impl Engine {
         if let Some(hash) = hashes.iter().find(|hash| is_held(hash.slot())) {
             return Some(Busy::slot(hash.slot()));
         }
-        let keys = command.keys.positions(args).unwrap_or_default();
+        let keys = command.keys.positions(args).ok().filter(|_| !only_reads)?;
         let held =
             |&(at, &hash): &(usize, &KeyHash)| self.migration.held_keys.has(args.at(at), hash);
         let (_, hash) = keys.into_iter().zip(hashes).find(held)?;

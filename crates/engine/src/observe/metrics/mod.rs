@@ -7,6 +7,7 @@
 //! Not here: counters of single commands and error codes, whose number is not known before
 //! (`metrics/families.rs`), and what INFO says in words.
 
+mod durable;
 mod exposition;
 pub(crate) mod families;
 mod stats;
@@ -16,6 +17,7 @@ use super::slot_use;
 use crate::client::registry::ClientKind;
 use crate::observe::stats::ThreadStats;
 use crate::{Engine, Health, HostStatus, Replication};
+pub(crate) use durable::DURABLE;
 pub use exposition::Exposition;
 pub(crate) use stats::STATS;
 use std::cell::OnceCell;

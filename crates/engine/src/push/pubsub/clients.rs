@@ -8,6 +8,7 @@ use crate::table::command::Command;
 use crate::{ClientInfo, ClientKind, Engine, Fail, Session};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_resp::Reply;
+use tessera_slot::Offset;
 
 /// Fails if a client with subscriptions may not run a command: under RESP2 it could not tell
 /// replies from messages.
@@ -103,27 +104,27 @@ impl PubSub {
     }
 
     /// Writes a client's queued messages and invalidations, so that they come before its next
-    /// reply. Its own thread calls this before each of its commands.
+    /// reply. Its own thread calls this before each of its commands. The result is that of
+    /// [`super::Delivery::write`].
     #[inline]
-    pub fn write_pushes(&self, session: &mut Session, reply: &mut Reply) {
-        if session.takes_pushes() {
-            self.catch_up(session, reply);
-        }
-    }
-
-    /// Writes the messages that a client was sent before among its replies: what follows there
-    /// comes after them.
-    pub(crate) fn catch_up(&self, session: &mut Session, reply: &mut Reply) {
-        self.queue(session.info.thread()).catch_up(session, reply);
+    pub fn write_pushes(&self, session: &mut Session, reply: &mut Reply) -> bool {
+        session.takes_pushes() && self.queue(session.info.thread()).catch_up(session, reply)
     }
 }
 
 impl Engine {
-    /// Publishes a message to this node's subscribers, and to those of the cluster; gives how many
-    /// there are here. `sharded`: to a shard channel.
+    /// Writes the messages that a client was sent before into its present reply.
+    pub(crate) fn catch_up(&self, session: &mut Session, reply: &mut Reply) {
+        if self.push.pubsub.queue(session.info.thread()).catch_up(session, reply) {
+            session.depends = session.depends.max(self.message_dependence());
+        }
+    }
+
+    /// Publishes a message of a transaction or script to this node's subscribers, and to those of
+    /// the cluster; gives how many there are here. `sharded`: to a shard channel.
     pub fn publish(&self, channel: &[u8], message: &[u8], sharded: bool) -> usize {
-        self.broadcast(channel, message, sharded);
-        self.publish_here(channel, message, sharded)
+        self.broadcast(channel, message, sharded, self.message_dependence());
+        self.send(Published { channel, message, sharded, kind: Kind::OfWrite }, false).unwrap_or(0)
     }
 
     /// As [`Engine::publish`], for a command that may still be undone. A message that is held back
@@ -136,26 +137,33 @@ impl Engine {
         }
     }
 
-    /// As [`Engine::publish`], if nobody has to wait for it.
+    /// Publishes a client's own message, if nobody has to wait for it.
     pub(crate) fn try_publish(
         &self,
         channel: &[u8],
         message: &[u8],
         sharded: bool,
     ) -> Result<usize, Crowded> {
-        let receivers = self.send(Published { channel, message, sharded }, true)?;
-        self.broadcast(channel, message, sharded);
+        let receivers =
+            self.send(Published { channel, message, sharded, kind: Kind::Push }, true)?;
+        self.broadcast(channel, message, sharded, None);
         Ok(receivers)
     }
 
-    /// Publishes a message to this node's subscribers alone.
+    /// Publishes another node's message to this node's subscribers.
     pub fn publish_here(&self, channel: &[u8], message: &[u8], sharded: bool) -> usize {
-        self.send(Published { channel, message, sharded }, false).unwrap_or(0)
+        self.send(Published { channel, message, sharded, kind: Kind::Push }, false).unwrap_or(0)
     }
 
-    fn broadcast(&self, channel: &[u8], message: &[u8], sharded: bool) {
+    /// Publishes a keyspace event to this node's subscribers.
+    pub(crate) fn publish_change(&self, channel: &[u8], message: &[u8]) {
+        let published = Published { channel, message, sharded: false, kind: Kind::OfWrite };
+        self.send(published, false).expect("nobody waits");
+    }
+
+    fn broadcast(&self, channel: &[u8], message: &[u8], sharded: bool, depends: Option<Offset>) {
         if self.mode().intersects(crate::Mode::CLUSTER) {
-            self.host().broadcast(channel, message, sharded);
+            self.host().broadcast(channel, message, sharded, depends);
         }
     }
 

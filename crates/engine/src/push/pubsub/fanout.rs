@@ -28,6 +28,8 @@ const KEEP_BUFFER: usize = 1 << 20;
 pub(crate) enum Kind {
     /// The parts of a push message.
     Push,
+    /// The same, where it may tell of a write: a keyspace event, or a message of a transaction.
+    OfWrite,
     /// The name of a shard channel that has left this shard: the client listens to it no more.
     Closed,
     /// An array of keys that the client is to forget.
@@ -141,10 +143,10 @@ impl Kept {
         size_of::<Kept>() + self.bytes.len()
     }
 
-    /// Writes the message among the client's replies.
-    pub fn write(&self, session: &mut Session, reply: &mut Reply) {
+    /// As [`Delivery::write`].
+    pub fn write(&self, session: &mut Session, reply: &mut Reply) -> bool {
         let Kept { number, kind, ref bytes } = *self;
-        Delivery { number, kind, bytes, to: &[] }.write(session, reply);
+        Delivery { number, kind, bytes, to: &[] }.write(session, reply)
     }
 }
 
@@ -159,23 +161,22 @@ impl Delivery<'_> {
         self.to
     }
 
-    /// Writes the message among the replies of one of them.
+    /// Writes the message among the replies of one of them. True if it tells of a write: it then
+    /// waits for [`crate::Engine::message_dependence`].
     #[inline]
-    pub fn write(&self, session: &mut Session, reply: &mut Reply) {
+    pub fn write(&self, session: &mut Session, reply: &mut Reply) -> bool {
         let is_deaf = match self.kind {
             Kind::Monitored => !session.info.options.monitors.load(Relaxed),
             // A RESP2 client without subscriptions would take a message for a reply.
             _ => session.subscriptions.is_none() && reply.protocol == Protocol::Resp2,
         };
-        if self.number >= session.mail_seen && !is_deaf {
-            self.put(session, reply);
-        }
+        self.number >= session.mail_seen && !is_deaf && self.put(session, reply)
     }
 
     #[inline]
-    fn put(&self, session: &mut Session, reply: &mut Reply) {
+    fn put(&self, session: &mut Session, reply: &mut Reply) -> bool {
         match self.kind {
-            Kind::Push => reply.encoded_push(self.bytes),
+            Kind::Push | Kind::OfWrite => reply.encoded_push(self.bytes),
             Kind::Closed => session.lose_shard_channel(self.bytes, reply),
             Kind::Invalid { redirected } => {
                 if announce_invalid(reply, redirected) {
@@ -197,6 +198,7 @@ impl Delivery<'_> {
             Kind::RedirectBroken => {}
             Kind::Monitored => reply.buf.extend_from_slice(self.bytes),
         }
+        matches!(self.kind, Kind::OfWrite | Kind::Invalid { .. } | Kind::Flushed { .. })
     }
 }
 
@@ -294,19 +296,21 @@ impl Fanout {
     }
 
     /// Writes what was sent to a client and not delivered yet among its replies now: what follows
-    /// there comes after it. To be called by the client's thread.
-    pub(crate) fn catch_up(&self, session: &mut Session, reply: &mut Reply) {
+    /// there comes after it. To be called by the client's thread. The result is that of
+    /// [`Delivery::write`].
+    pub(crate) fn catch_up(&self, session: &mut Session, reply: &mut Reply) -> bool {
         if !self.has_mail() {
-            return;
+            return false;
         }
-        let mail = self.mail.lock();
+        let (mail, mut tells) = (self.mail.lock(), false);
         let client = session.info.id;
         for delivery in mail.deliveries_from(session.mail_seen) {
             if delivery.to.binary_search_by_key(&client, |to| to.client).is_ok() {
-                delivery.put(session, reply);
+                tells |= delivery.put(session, reply);
             }
         }
         session.mail_seen = mail.next_number();
+        tells
     }
 }
 

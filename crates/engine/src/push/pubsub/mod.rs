@@ -35,6 +35,8 @@ pub(crate) struct Published<'a> {
     pub(crate) message: &'a [u8],
     /// SPUBLISH: for the subscribers of shard channels.
     pub(crate) sharded: bool,
+    /// [`Kind::Push`] or [`Kind::OfWrite`].
+    pub(crate) kind: Kind,
 }
 
 /// The result of publishing a message.
@@ -109,7 +111,7 @@ impl PubSub {
         published: Published<'_>,
         may_wait: bool,
     ) -> Result<Sent, Crowded> {
-        let Published { channel, message, sharded } = published;
+        let Published { channel, message, sharded, kind } = published;
         let channels = if sharded { &self.shard_channels } else { &self.channels };
         // Patterns have nothing to do with shard channels.
         let has_patterns = !sharded && !self.patterns.is_empty();
@@ -122,12 +124,17 @@ impl PubSub {
                 return Err(Crowded);
             }
             if let Some(subscribers) = subscribers {
-                let kind: &[u8] = if sharded { b"smessage" } else { b"message" };
-                self.send(subscribers, &[kind, channel, message], &mut sent);
+                let name: &[u8] = if sharded { b"smessage" } else { b"message" };
+                self.send(subscribers, kind, &[name, channel, message], &mut sent);
             }
             if has_patterns {
                 self.patterns.matching(channel, |pattern, subscribers| {
-                    self.send(subscribers, &[b"pmessage", pattern, channel, message], &mut sent);
+                    self.send(
+                        subscribers,
+                        kind,
+                        &[b"pmessage", pattern, channel, message],
+                        &mut sent,
+                    );
                 });
             }
             Ok(sent)
@@ -150,10 +157,10 @@ impl PubSub {
             || has_patterns && self.is_crowded()
     }
 
-    fn send(&self, subscribers: &Subscribers, parts: &[&[u8]], sent: &mut Sent) {
+    fn send(&self, subscribers: &Subscribers, kind: Kind, parts: &[&[u8]], sent: &mut Sent) {
         for (thread, clients) in subscribers.iter() {
             sent.receivers += clients.len();
-            if self.queues[thread].push(Kind::Push, clients, parts) {
+            if self.queues[thread].push(kind, clients, parts) {
                 sent.wake.push(thread);
             }
         }

@@ -503,10 +503,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         if mode.intersects(Obstacles::DISK_ERROR) {
             return Err(format!("-{}", self.cx.engine.host().disk_error()).into());
         }
-        if mode.intersects(Obstacles::FEW_REPLICAS) && !mode.intersects(Obstacles::REPLICA) {
-            return Err("-NOREPLICAS Not enough good replicas to write.".into());
-        }
-        Ok(())
+        mode.lack_of_replicas().map_or(Ok(()), |error| Err(format!("-{error}").into()))
     }
 
     /// Finds the places of the command's keys, and sees to it that their slots are locked.
@@ -651,11 +648,8 @@ fn rights(cx: &mut Cx<'_>, flags: Option<ScriptFlags>, read_only: bool) -> Resul
         "READONLY You can't write against a read only replica."
     } else if writes && read_only {
         "ERR Can not execute a script with write flag using *_ro command."
-    } else if writes
-        && mode.intersects(Obstacles::FEW_REPLICAS)
-        && !mode.intersects(Obstacles::REPLICA)
-    {
-        "NOREPLICAS Not enough good replicas to write."
+    } else if writes && let Some(error) = mode.lack_of_replicas() {
+        error
     } else if lacks_memory {
         "OOM command not allowed when used memory > 'maxmemory'."
     } else {

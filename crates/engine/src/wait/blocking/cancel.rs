@@ -76,7 +76,9 @@ impl Engine {
                 }
             }
         }
-        Some(DelayedReply { bytes: reply.buf, offset: self.log.offset(), close })
+        // A timeout tells that the keys were empty.
+        let depends = self.message_dependence().filter(|_| matches!(ending, Ending::TimedOut));
+        Some(DelayedReply { bytes: reply.buf, offset: self.log.offset(), depends, close })
     }
 
     /// Gives a waiter an error reply, and counts the error's code.

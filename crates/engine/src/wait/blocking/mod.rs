@@ -106,6 +106,8 @@ pub struct DelayedReply {
     pub bytes: Vec<u8>,
     /// The end of the log after what was written for it: what WAIT asks for.
     pub offset: Offset,
+    /// The reply waits until the log is committed up to here, as with [`crate::Session::depends`].
+    pub depends: Option<Offset>,
     /// The connection is closed once the reply is out.
     pub close: bool,
 }

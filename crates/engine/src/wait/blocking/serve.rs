@@ -3,6 +3,7 @@
 use super::{After, Blocked, DelayedReply, ReadyKey, Served, Waiter, wants_deletion};
 use crate::exec::context::Propagate;
 use crate::keys::db::{Db, Key, Locks};
+use crate::push::outbox;
 use crate::table::command::Flags;
 use crate::wait::cleanup::Cleanup;
 use crate::{Cx, Engine, Hooks, Iteration, Mode, Outcome, Session};
@@ -221,14 +222,24 @@ impl Engine {
         };
         let locked = waiter.keys.iter().filter(|key| db.locks.covers(key.hash.slot()));
         let keys: Vec<Key<'_>> = locked.map(ReadyKey::key).collect();
+        let holds_events = self.mode().intersects(Mode::IN_SYNC) && !outbox::is_open();
+        if holds_events {
+            outbox::open();
+        }
         let served = operation.serve_keys(db, &mut cx, &keys);
         let dirty = cx.dirty > 0;
         if dirty {
             self.record_served(&mut cx, db);
         }
+        if holds_events {
+            outbox::send(self);
+        }
         let mut ready = cx.after.take().map_or_else(Vec::new, |after| after.ready);
         db.touch = touch;
         for slot in keys.iter().map(|key| key.hash.slot()).chain(waiter.also) {
+            if dirty {
+                self.waits.slot_offsets.note_change(slot);
+            }
             self.settle_slot(db, slot, dirty, &mut ready);
         }
         work.extend(ready);
@@ -242,7 +253,8 @@ impl Engine {
             }
         }
         waiter.count_call(db.observers.stats, &reply);
-        Some(DelayedReply { bytes: reply.buf, offset: self.log.offset(), close: false })
+        let (offset, depends) = (self.log.offset(), self.whole_dependence());
+        Some(DelayedReply { bytes: reply.buf, offset, depends, close: false })
     }
 
     /// Takes a waiter out of the queues whose slots are locked. True: it stands in others too.

@@ -157,7 +157,9 @@ impl Control {
             self.server.halt.wait();
             if let Some(cluster) = &cluster {
                 self.close_revoked_links(cluster);
-                cluster.pass_on_published();
+                cluster.pass_on_published(&self.server.commits.gate);
+                let requests = self.server.commits.take_requests();
+                requests.into_iter().for_each(|request| cluster.event(Event::InSync(request)));
             }
             self.work();
             if let Some(seen) = self.seen.take() {
@@ -308,7 +310,7 @@ impl Control {
                 self.server.deferred.renew_certificates();
             }
         }
-        if self.ping.poll(now) || self.is_unproven() {
+        if self.ping.poll(now) && self.server.has_feeders() || self.is_unproven() {
             self.ping_replicas();
         }
         let Some(cluster) = cluster else { return };
@@ -349,6 +351,10 @@ impl Control {
             // Before the look: whatever comes between them, the core has not seen a later time.
             self.seen = Some(time::monotonic());
             cluster.event(Event::Tick);
+            self.server.commits.note_status(cluster.sync_status());
+        }
+        if self.server.engine.mode().intersects(Mode::IN_SYNC) {
+            self.server.look_at_commit();
         }
         self.save_unsaved(false);
     }
@@ -364,14 +370,14 @@ impl Control {
         }
     }
 
-    /// Whether there are replicas at offset 0. In a cluster others tell by the offset whether a
-    /// replica has data, so it does not stay there.
+    /// Whether this primary needs an offset above 0. In a cluster others tell by the offset whether
+    /// a replica has data, and with durable writes a restart tells by it whether there were files.
     fn is_unproven(&self) -> bool {
         let log = &self.server.engine.log;
         self.server.cluster.is_some()
             && log.is_active()
-            && self.server.has_feeders()
             && log.offset() == Offset(0)
+            && (self.server.has_feeders() || self.server.commits.with(|commit| commit.leads()))
             && !self.server.engine.mode().intersects(Mode::REPLICA)
     }
 
@@ -379,9 +385,6 @@ impl Control {
     /// it has promised to append no more; the global lock stays held so that this holds.
     fn ping_replicas(&self) {
         let engine = &self.server.engine;
-        if !self.server.has_feeders() {
-            return;
-        }
         let global = engine.keyspace.enter(self.thread);
         if !engine.mode().intersects(Mode::REPLICA) && !self.server.log_closed.load(Acquire) {
             engine.log.append_control(&["PING"]);
@@ -543,6 +546,7 @@ impl Control {
             | Effect::DropAllKeys
             | Effect::Follow { .. }
             | Effect::Promote
+            | Effect::InSync(_)
             | Effect::PauseWrites { .. } => unreachable!("the applier has it"),
         }
     }

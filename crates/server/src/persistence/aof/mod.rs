@@ -2,7 +2,7 @@
 //!
 //! One thread (`writing.rs`) copies the log's bytes to the last increment and has it synced
 //! (`syncing.rs`), as `appendfsync` wants it. So the threads that serve clients never wait for the
-//! disk: with `always` it is their replies that wait, for the offset that [`Aof::durable`] says. A
+//! disk: with `always` it is their replies that wait, for the offset that [`Aof::progress`] says. A
 //! rewrite (`rewrite.rs`) is a snapshot that becomes the base of a new increment.
 //!
 //! Whoever changes the replication log as a whole, or its name, does so with the exclusive global
@@ -20,16 +20,17 @@ use crate::persistence::snapshots::KeptFile;
 use crate::server::{Server, random_id};
 use crate::system::logging::limited;
 use crate::system::time;
+use crossbeam_utils::atomic::AtomicCell;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 use std::time::Duration;
 use tessera_config::Config;
-use tessera_config::table::persistence::AppendFsync;
 use tessera_engine::{AofStatus, Health, Mode};
 use tessera_log::{Identity, Reader};
 use tessera_persist::{AofDir, AofWriter, BaseKind, LogMark};
+use tessera_replication::FileProgress;
 use tessera_slot::Offset;
 use tessera_store::ExclusiveGuard;
 
@@ -79,12 +80,10 @@ pub(crate) struct Aof {
     written: AtomicU64,
     /// The log is kept from here on, since the increment is not on disk beyond.
     kept_from: AtomicU64,
-    /// Replies that depend on the replication log up to here may leave (`appendfsync always`).
-    durable: AtomicU64,
+    /// How far the file is; `None` while it is off or has no base. Changed under `orders`.
+    progress: AtomicCell<Option<FileProgress>>,
     /// The replication log up to here is on disk, whatever `appendfsync` says.
     synced: AtomicU64,
-    /// Raised whenever the replication log is replaced by another one.
-    epoch: AtomicU64,
     /// Somebody waits for the disk, whatever `appendfsync` says.
     wants_sync: AtomicBool,
     /// Without a base what is written is of no use.
@@ -124,9 +123,8 @@ impl Aof {
             is_idle: AtomicBool::new(false),
             written: AtomicU64::new(0),
             kept_from: AtomicU64::new(0),
-            durable: AtomicU64::new(0),
+            progress: AtomicCell::new(None),
             synced: AtomicU64::new(0),
-            epoch: AtomicU64::new(0),
             wants_sync: AtomicBool::new(false),
             is_without_base: AtomicBool::new(false),
             sleep: AtomicU64::new(0),
@@ -153,16 +151,10 @@ impl Aof {
         self.sleep.store(micros, Ordering::Relaxed);
     }
 
-    /// Replies that depend on the replication log up to here may leave.
-    #[inline]
-    pub(crate) fn durable(&self) -> Offset {
-        Offset(self.durable.load(Ordering::Acquire))
-    }
-
-    /// Raised whenever the replication log is replaced by another one: replies that wait for the
-    /// old one would wait for ever.
-    pub(crate) fn epoch(&self) -> u64 {
-        self.epoch.load(Ordering::Acquire)
+    /// How far the file is. Without a base a restart finds nothing, whatever is on disk: so it is
+    /// `None` then, as for a file that is off.
+    pub(crate) fn progress(&self) -> Option<FileProgress> {
+        self.progress.load().filter(|_| self.is_on())
     }
 
     /// The replication log up to here is on disk; `None`: the file is off.
@@ -245,14 +237,13 @@ impl Aof {
         let durable = writer.as_ref().and_then(AofWriter::durable).unwrap_or(Offset(0));
         // With the order: the thread tells nothing of the replication log before from here on.
         let mut orders = self.orders.lock();
-        for (number, value) in [
-            (&self.written, mark.offset),
-            (&self.kept_from, mark.offset),
-            (&self.durable, durable),
-            (&self.synced, durable),
-        ] {
+        for (number, value) in
+            [(&self.written, mark.offset), (&self.kept_from, mark.offset), (&self.synced, durable)]
+        {
             number.store(value.0, Ordering::Release);
         }
+        let progress = FileProgress { written: mark.offset, synced: durable, durable };
+        self.progress.store(writer.is_some().then_some(progress));
         self.is_without_base.store(writer.is_none(), Ordering::Release);
         self.is_on.store(true, Ordering::Release);
         let beginning = Beginning { writer, mark, reader, base };
@@ -273,15 +264,9 @@ impl Aof {
         server.wake_waiting();
     }
 
-    /// Has commands know whether their replies wait for the disk. Without a base a restart finds
-    /// nothing, whatever is on disk: so there is nothing to wait for then.
+    /// Has commands know whether their replies wait for the disk.
     pub(crate) fn note_policy(&self, server: &Server) {
-        let policy = server.engine.config().persistence.appendfsync;
-        // Under the mutex: nobody says so about a replication log that was replaced since.
-        let orders = self.orders.lock();
-        let waits = self.is_on() && policy == AppendFsync::Always && !self.is_without_base();
-        server.engine.set_mode(Mode::DURABLE, waits);
-        drop(orders);
+        server.look_at_commit();
         self.wake();
     }
 
@@ -294,12 +279,12 @@ impl Aof {
         _: &mut ExclusiveGuard<'_>,
         base: Option<KeptFile>,
     ) -> bool {
+        server.note_log_replaced();
         if !self.is_on() {
             return false;
         }
         // It is one of the old data.
         self.rewrites.cancel();
-        self.epoch.fetch_add(1, Ordering::AcqRel);
         let needs_base = base.is_none();
         let log = &server.engine.log;
         log.activate(random_id());
@@ -322,7 +307,8 @@ impl Aof {
         self.wake();
     }
 
-    fn wake(&self) {
+    /// Has the thread look at its work.
+    pub(crate) fn wake(&self) {
         self.is_idle.store(false, Ordering::Release);
         drop(self.orders.lock());
         self.changed.notify_all();

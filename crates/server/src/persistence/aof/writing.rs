@@ -16,7 +16,8 @@ use tessera_config::table::persistence::AppendFsync;
 use tessera_engine::Mode;
 use tessera_log::{LogReplaced, Reader};
 use tessera_persist::{AofWriter, BaseKind, Fault};
-use tessera_slot::{Millis, Offset};
+use tessera_replication::FileProgress;
+use tessera_slot::{Millis, Offset, Stored};
 
 /// How long the thread rests after it has written, if nobody waits for the disk: what comes
 /// meanwhile is written at once. A process that is killed loses so much.
@@ -151,7 +152,10 @@ impl Writing {
         }
         let written = file.writer.written().0.saturating_sub(before.0);
         let policy = config.persistence.appendfsync;
+        let level = server.commits.level();
+        let policy = if level == Stored::Synced { AppendFsync::Always } else { policy };
         let skips_sync = config.persistence.no_appendfsync_on_rewrite
+            && level != Stored::Synced
             && server.snapshots.progress.keys().is_some();
         if is_quit || policy == AppendFsync::Always && !skips_sync {
             self.sync()?;
@@ -172,6 +176,8 @@ impl Writing {
             aof.rewrites.ask_again(&server);
         }
         Ok(Next::Rest(match (policy, written) {
+            // Replies wait for the next write, so whoever appends wakes the thread.
+            _ if level != Stored::Memory => LONGEST_REST,
             (AppendFsync::Always, _) | (_, 0) => LONGEST_REST,
             (_, ..MUCH) => REST,
             _ => REST_AFTER_MUCH,
@@ -412,7 +418,7 @@ impl Writing {
     /// A sync has ended, which took so long.
     fn note_sync(&mut self, took: Duration) {
         self.synced_at = time::monotonic();
-        if self.server.engine.mode().intersects(Mode::DURABLE) {
+        if self.server.engine.config().persistence.appendfsync == AppendFsync::Always {
             self.server.note_delay("aof-fsync-always", took);
         }
         let mut writer_status = self.server.persistence.aof.writer_status.lock();
@@ -440,23 +446,22 @@ impl Writing {
         }
         aof.kept_from.store(file.writer.synced().0, Ordering::Relaxed);
         aof.writer_status.lock().size = file.writer.total_size();
-        let is_without_base = file.writer.is_without_base();
-        let has_new_base =
-            aof.is_without_base.swap(is_without_base, Ordering::AcqRel) && !is_without_base;
-        aof.synced.store(file.writer.durable().unwrap_or(Offset(0)).0, Ordering::Release);
-        let durable = match file.writer.durable() {
-            None => None,
-            // The operator has chosen so.
-            Some(_) if skips_sync => Some(file.writer.written()),
-            durable => durable,
-        };
-        let has_news = durable
-            .is_some_and(|durable| aof.durable.swap(durable.0, Ordering::AcqRel) != durable.0);
+        let (written, synced) = (file.writer.written(), file.writer.durable());
+        aof.synced.store(synced.unwrap_or(Offset(0)).0, Ordering::Release);
+        // The operator has chosen to skip syncs.
+        let durable = |synced| if skips_sync { written } else { synced };
+        let progress =
+            synced.map(|synced| FileProgress { written, synced, durable: durable(synced) });
+        let before = aof.progress.swap(progress);
+        aof.is_without_base.store(file.writer.is_without_base(), Ordering::Release);
         drop(orders);
-        if has_new_base {
-            aof.note_policy(&self.server);
+        let has_synced = before.map(|it| it.synced) != synced;
+        if before != progress && (has_synced || self.server.engine.mode().intersects(Mode::DURABLE))
+        {
+            self.server.look_at_commit();
+            self.server.receiver.note_stored();
         }
-        if has_news {
+        if has_synced {
             self.server.wake_waiting();
         }
         if self.server.engine.mode().intersects(Mode::DISK_BEHIND)

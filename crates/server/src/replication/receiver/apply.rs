@@ -5,12 +5,14 @@ use super::Receiver;
 use crate::system::ticks::{self, Last, Row};
 use crate::system::time;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 use tessera_config::Config;
 use tessera_engine::{
-    ApplyHooks, Engine, FinishedCall, Session, SlotCall, Stopwatch, StreamCommand, ThreadStats,
+    ApplyHooks, Engine, FinishedCall, Mode, Session, SlotCall, Stopwatch, StreamCommand,
+    ThreadStats,
 };
 use tessera_replication::LinkEvent;
-use tessera_slot::Millis;
+use tessera_slot::{Millis, Stored};
 
 /// The timing of the primary's commands.
 struct Timing<'a> {
@@ -88,6 +90,24 @@ fn charge(session: &mut Session, stats: &ThreadStats, len: usize, nanos: u64) {
 }
 
 impl Receiver {
+    /// Tells the link how far the log is stored.
+    pub(super) fn acknowledge(&mut self) {
+        let (server, primary) = (&self.server, self.link.config_mut().primary_id);
+        let is_durable = server.engine.mode().intersects(Mode::IN_SYNC);
+        self.awaits_core &= is_durable && server.cluster.as_ref().is_some_and(|it| it.is_busy());
+        let awaits_file = server.commits.level() != Stored::Memory
+            || self.link.owes_acknowledgement(time::monotonic());
+        server.receiver.awaits_file.store(awaits_file, SeqCst);
+        if self.awaits_core {
+            return;
+        }
+        let sync = primary.filter(|_| is_durable).and_then(|primary| {
+            server.change_commit(usize::MAX, |commit, local| commit.acknowledgement(primary, local))
+        });
+        let fsynced = server.persistence.aof.synced();
+        self.event(LinkEvent::Stored { fsynced, sync }, &[]);
+    }
+
     /// Runs the whole commands that have come, and reports how far the replication log is applied.
     pub(super) fn apply(&mut self) {
         let is_synchronising = self.full_sync.is_some() || self.is_receiving || self.is_loading;
@@ -105,13 +125,21 @@ impl Receiver {
         if applied.is_broken {
             self.server.receiver.state.lock().hang_up();
         }
-        let offset = engine.log.offset();
-        let fsynced = self.server.persistence.aof.synced();
-        self.event(LinkEvent::Applied { offset, fsynced }, &[]);
+        let (offset, primary) = (engine.log.offset(), self.link.config_mut().primary_id);
+        let stamp = applied.notice.zip(primary).map(|(notice, primary)| {
+            // A promotion waits for this call, so it knows of the lease before that is granted.
+            self.server.change_commit(usize::MAX, |commit, local| {
+                commit.noticed(notice, primary, local.now, local.end);
+            });
+            notice.stamp
+        });
+        self.awaits_core |= applied.concerns_cluster;
+        self.server.wake_senders(usize::MAX);
+        self.event(LinkEvent::Applied { offset, stamp }, &[]);
         if applied.ack_requested {
             self.event(LinkEvent::AckRequested, &[]);
         }
-        self.server.wake_senders(usize::MAX);
+        self.acknowledge();
         if let Some(halt) = applied.halt {
             self.halt(halt);
         }

@@ -8,12 +8,13 @@ use crate::server::Server;
 use crate::system::logging::{Limit, limited};
 use crate::system::ticks::Rate;
 use crate::system::time;
-use rustix::event::{PollFd, PollFlags};
+use rustix::event::{EventfdFlags, PollFd, PollFlags, eventfd};
 use rustix::io::Errno;
 use rustix::time::Timespec;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Write};
 use std::net::ToSocketAddrs;
+use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -26,6 +27,8 @@ use tessera_slot::{Millis, NodeId};
 const READ_WAIT: Duration = Duration::from_millis(250);
 /// The same while what has come waits for the end of CLIENT PAUSE.
 const HELD_WAIT: Duration = Duration::from_millis(50);
+/// The same while an acknowledgement waits for the cluster core.
+const CORE_WAIT: Duration = Duration::from_millis(1);
 /// How long a connection may take to be made, or a write to be taken.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const READ_BUFFER: usize = 256 << 10;
@@ -63,6 +66,8 @@ pub(crate) struct Receiver {
     pub(super) is_halted: bool,
     /// It can go on behind that command without a full resync.
     pub(super) can_skip: bool,
+    /// A CLUSTER command of the primary has run, and nodes.conf may lack it still.
+    pub(super) awaits_core: bool,
     /// No connection is made before this time, and the wait after the next load that fails.
     pub(super) retry_at: Millis,
     pub(super) retry_delay_ms: u64,
@@ -141,6 +146,7 @@ impl Receiver {
             is_loading: false,
             is_halted: false,
             can_skip: false,
+            awaits_core: false,
             retry_at: Millis(0),
             retry_delay_ms: 0,
             purged: 0,
@@ -172,6 +178,11 @@ impl Receiver {
 
     fn replicate(mut self) {
         tracing::info!("Connecting to PRIMARY {}:{}", self.primary.host, self.primary.port);
+        if self.handle().event.get().is_none()
+            && let Ok(event) = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)
+        {
+            self.handle().event.get_or_init(|| event);
+        }
         while self.is_wanted() {
             self.step();
             if let Some(grant) = self.full_sync.take() {
@@ -189,7 +200,7 @@ impl Receiver {
         let config = self.link.config_mut();
         *config = link_config(&self.server, config.node_id, config.primary_id);
         self.server.purge.take_part(&mut self.purged);
-        self.event(LinkEvent::Synced(self.server.persistence.aof.synced()), &[]);
+        self.acknowledge();
         let is_backing_off = self.socket.is_none() && time::monotonic() < self.retry_at;
         if self.is_halted {
             self.resume_if_asked();
@@ -222,8 +233,12 @@ impl Receiver {
             return;
         }
         // Woken, or late: the read itself does not wait then.
-        let is_urgent = self.applier.is_held_back() || self.link.owes_acknowledgement();
-        if !is_readable(socket, if is_urgent { HELD_WAIT } else { READ_WAIT }) {
+        let wait = match (self.awaits_core, self.applier.is_held_back()) {
+            (true, _) => CORE_WAIT,
+            (false, true) => HELD_WAIT,
+            (false, false) => READ_WAIT,
+        };
+        if !is_readable(socket, self.server.receiver.event.get(), wait) {
             self.note_level();
             return;
         }
@@ -459,15 +474,20 @@ impl ReceiverHandle {
     }
 }
 
-/// Waits until there is something to read, or the time is up.
-fn is_readable(socket: &Link, wait: Duration) -> bool {
+/// Waits until there is something to read, the thread is woken, or the time is up.
+fn is_readable(socket: &Link, event: Option<&OwnedFd>, wait: Duration) -> bool {
     if socket.has_read_ahead() {
         return true;
     }
-    let mut polled = [PollFd::new(socket, PollFlags::IN)];
+    let watch = |fd| PollFd::from_borrowed_fd(fd, PollFlags::IN);
+    let mut polled = [watch(socket.as_fd()), watch(event.map_or(socket.as_fd(), AsFd::as_fd))];
     let wait = Timespec { tv_sec: 0, tv_nsec: wait.subsec_nanos().into() };
+    let outcome = rustix::event::poll(&mut polled, Some(&wait));
+    if let Some(event) = event.filter(|_| !polled[1].revents().is_empty()) {
+        let _ = rustix::io::read(event, &mut [0; 8]);
+    }
     // An error shows in the read.
-    !matches!(rustix::event::poll(&mut polled, Some(&wait)), Ok(0) | Err(Errno::INTR))
+    !polled[0].revents().is_empty() || outcome.is_err_and(|error| error != Errno::INTR)
 }
 
 fn link_config(server: &Server, node_id: Option<NodeId>, primary_id: Option<NodeId>) -> LinkConfig {

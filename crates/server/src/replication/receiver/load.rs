@@ -31,7 +31,7 @@ use tessera_store::ExclusiveGuard;
 const PIECE: usize = 256 << 10;
 
 const NOT_WANTED: &str = "another primary is to be followed";
-const ELECTED: &str = "this node has been elected in its place";
+const ELECTED: &str = "this node has been elected in its place, or may have the last in-sync copy";
 
 /// How a payload is taken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -405,11 +405,12 @@ fn is_own_log(log: &Log, grant: Position) -> bool {
 }
 
 /// Says that the data is about to be replaced: such a replica must not be elected. False: it has
-/// been, and keeps its data.
+/// been, or is still in the in-sync set, and keeps its data.
 fn gives_up_data(server: &Server) -> bool {
     let was_incomplete = server.receiver.is_incomplete();
     server.receiver.set_incomplete(true);
-    let gives_up = server.cluster.as_ref().is_none_or(|cluster| cluster.gives_up_data());
+    let gives_up =
+        server.cluster.as_ref().is_none_or(|cluster| cluster.gives_up_data(&server.engine));
     if !gives_up {
         server.receiver.set_incomplete(was_incomplete);
     } else if let keys @ 1.. = count_keys(server, server.mailboxes.len()) {
@@ -431,6 +432,7 @@ fn drop_data(server: &Server) {
     engine.invalidate_all(&mut global);
     engine.scripting.functions.flush_libraries();
     engine.log.adopt(random_id(), Offset(0), 0);
+    server.note_log_replaced();
     drop(global);
     engine.keyspace.discards().flushed(flushed);
     server.disconnect_replicas();

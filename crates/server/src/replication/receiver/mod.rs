@@ -15,6 +15,8 @@ mod load;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
 use std::net::{Shutdown, TcpStream};
+use std::os::fd::OwnedFd;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use tessera_engine::{ClientInfo, Engine, Mode};
 use tessera_replication::{LinkPhase, LinkStatus};
@@ -122,6 +124,10 @@ pub(crate) struct ReceiverHandle {
     engine: OnceLock<Arc<Engine>>,
     /// Held while an order is carried out.
     carrying_out: Mutex<()>,
+    /// Ends the thread's wait for its primary. Without this event it looks again after a while.
+    event: OnceLock<OwnedFd>,
+    /// The primary may wait for this replica's append-only file.
+    awaits_file: AtomicBool,
 }
 
 impl State {
@@ -267,6 +273,21 @@ impl ReceiverHandle {
     /// A replica of this replica wants to know how far everybody is: passed on upwards.
     pub(crate) fn request_ack(&self) {
         self.state.lock().ack_requested = true;
+    }
+
+    /// Has the thread look at its acknowledgement.
+    pub(crate) fn wake(&self) {
+        if let Some(event) = self.event.get() {
+            // It fails only if the thread has many events already.
+            let _ = rustix::io::write(event, &1u64.to_ne_bytes());
+        }
+    }
+
+    /// The append-only file has got further.
+    pub(crate) fn note_stored(&self) {
+        if self.awaits_file.load(Ordering::SeqCst) {
+            self.wake();
+        }
     }
 
     fn is_current(&self, version: u64) -> bool {

@@ -1,5 +1,6 @@
 //! `tessera cluster verify`, against single servers and against clusters under faults.
 
+mod durable;
 mod moves;
 mod rounds;
 mod verifier;

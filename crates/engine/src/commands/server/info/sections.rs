@@ -173,6 +173,24 @@ fn replication(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
     let second = identity.second.map(|second| second.id.to_string());
     lines.add("master_replid2", second.unwrap_or_else(|| "0".repeat(40)));
     lines.metrics(metrics::REPLICATION, source);
+    if let Some(durable) = &source.status.durable {
+        durable_lines(&durable.sync, lines);
+        lines.metrics(metrics::DURABLE, source);
+    }
+}
+
+/// Whether writes are durable, and the in-sync set.
+fn durable_lines(sync: &tessera_cluster::SyncStatus, lines: &mut Lines) {
+    lines.add("durable_writes", if sync.flaw.is_none() { "yes" } else { "no" });
+    if let Some(flaw) = sync.flaw {
+        lines.add("durable_writes_reason", flaw);
+    }
+    lines.add("sync_state", sync.state.word());
+    for (name, nodes) in [("sync_set", &sync.set), ("sync_waiting_for", &sync.waiting_for)] {
+        if !nodes.is_empty() {
+            lines.add(name, nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(","));
+        }
+    }
 }
 
 /// The link to the primary.

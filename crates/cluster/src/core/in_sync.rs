@@ -1,0 +1,156 @@
+//! Durable writes: passes registers between pings and `in_sync/`, and acts on what follows.
+
+use super::Cluster;
+use crate::bus::Extension;
+use crate::context::Step;
+use crate::in_sync::{Lead, SyncStatus};
+use crate::{LogLevel, Now};
+use tessera_slot::{NodeId, Offset, SyncRequest};
+
+impl Cluster {
+    /// The state of durable writes in this node's shard.
+    pub fn sync_status(&self) -> SyncStatus {
+        self.in_sync.status(&self.nodes, &self.context)
+    }
+
+    /// Asks whether a full resync may drop this node's data, and takes a new incarnation if so. An
+    /// in-sync replica must be taken out of the set first, since it may have the last copy. Drain
+    /// [`Cluster::poll_batch`], and carry the batches out, before the data is dropped.
+    pub fn gives_up_copy(&mut self, now: Now) -> bool {
+        self.context.set_now(now);
+        let may_drop = self.nodes.me().is_replica() && !self.in_sync.is_member(self.id());
+        if may_drop {
+            self.in_sync.copy.renew(&mut self.context);
+            self.context.want(Step::InSync);
+        }
+        self.settle();
+        may_drop
+    }
+
+    pub(super) fn lead(&mut self) -> Lead<'_> {
+        Lead {
+            defers: self.is_contested() || self.lost_data.defers_to_replicas(&self.nodes),
+            is_importing: !self.open.importing().is_empty(),
+            in_sync: &mut self.in_sync,
+            nodes: &self.nodes,
+            context: &mut self.context,
+        }
+    }
+
+    /// Merges the registers of a known node's ping, before that is answered.
+    pub(super) fn take_registers(&mut self, sender: NodeId, extensions: &[Extension]) {
+        let texts = extensions.iter().filter_map(|extension| match extension {
+            Extension::InSync(text) => Some(text),
+            _ => None,
+        });
+        let mut leads = false;
+        for text in texts.take(2) {
+            leads |= self.in_sync.take(sender, text, &self.nodes, &mut self.context);
+        }
+        if leads {
+            self.detection().clear_failure_of_leader(sender);
+        }
+        self.note_own_part();
+    }
+
+    pub(super) fn take_sync_request(&mut self, request: SyncRequest) {
+        match request {
+            SyncRequest::Replicas(set) => self.in_sync.request(set),
+            SyncRequest::Stores(stored, offset) => {
+                self.in_sync.copy.store(stored, offset, &mut self.context);
+            }
+        }
+        self.context.want(Step::InSync);
+    }
+
+    pub(super) fn shutting_down(&mut self, offset: Offset) {
+        if self.in_sync.is_on() {
+            self.in_sync.copy.shut_down(offset, &mut self.context);
+        }
+    }
+
+    /// Takes the steps of the in-sync set that are due.
+    pub(super) fn run_in_sync(&mut self) {
+        let is_challenged = std::mem::take(&mut self.nodes.me_mut().failover.is_challenged);
+        let next = self.lead().proceed(is_challenged);
+        if let Some(successor) = next.follows {
+            let outcome = self.ownership().yield_to(successor);
+            self.act_on_claims(vec![outcome]);
+            self.broadcast_pong(|_| true);
+            self.context.want(Step::InSync);
+        }
+        if next.outbids {
+            let outcome = self.ownership().outbid_own_shard();
+            self.act_on_claims(outcome.into_iter().collect());
+        }
+        self.note_own_part();
+        next.ask.into_iter().for_each(|id| self.ping(id));
+        if next.announces {
+            let shard = self.nodes.me().shard;
+            self.broadcast_pong(|node| {
+                node.dialect.durable_writes && (node.is_voter() || node.shard == shard)
+            });
+        }
+        self.note_awaited_copies();
+    }
+
+    /// Lets the other handlers see this node's part.
+    fn note_own_part(&mut self) {
+        let id = self.id();
+        let me = self.nodes.me_mut();
+        me.failover.is_durable = self.in_sync.is_on();
+        me.failover.is_latest_primary = self.in_sync.is_latest_primary(id);
+        me.reported.is_out_of_sync = self.in_sync.is_out_of_sync(id);
+    }
+
+    /// Keeps a primary without an in-sync copy from serving, and logs whom the shard waits for.
+    fn note_awaited_copies(&mut self) {
+        let awaited = self.in_sync.awaited_copies(&self.nodes);
+        let gives_way = awaited.is_some() && self.nodes.me().is_primary();
+        if self.lost_data.set_out_of_sync(gives_way, self.context.now()) {
+            self.context.want(Step::State);
+            self.broadcast_pong(|_| true);
+        }
+        if awaited == self.awaited_copies {
+            return;
+        }
+        self.awaited_copies.clone_from(&awaited);
+        let Some(awaited) = awaited else { return };
+        let text = format!(
+            "My shard is down, and I may lack writes that it has acknowledged. It waits for one of \
+             these nodes to be back with its data: {}. If none can, CLUSTER FAILOVER TAKEOVER here \
+             accepts the loss.",
+            self.names_of(&awaited)
+        );
+        self.context.log(LogLevel::Warning, text);
+    }
+
+    /// CLUSTER FAILOVER TAKEOVER: this node's data is the shard's from now on.
+    pub(super) fn take_shard_over(&mut self) {
+        if !self.in_sync.is_on() {
+            return;
+        }
+        if self.in_sync.is_out_of_sync(self.id()) {
+            let status = self.sync_status();
+            let offset = |id: &NodeId| self.nodes.get(*id).map(|node| node.reported.offset);
+            let theirs = status.set.iter().filter_map(offset).max().unwrap_or_default();
+            let text = format!(
+                "DATA LOSS: I take over without being in sync. Acknowledged writes that only {} had \
+                 in term {} may be lost. My data ends at offset {}, and they last reported {theirs}.",
+                self.names_of(&status.set),
+                status.term,
+                self.progress.offset()
+            );
+            self.context.log(LogLevel::Warning, text);
+        }
+        self.lead().take_over();
+    }
+
+    fn names_of(&self, ids: &[NodeId]) -> String {
+        let name = |id: &NodeId| match self.nodes.get(*id) {
+            Some(node) => format!("{id} at {}:{}", node.ip_text(), node.address.client_port(false)),
+            None => id.to_string(),
+        };
+        ids.iter().map(name).collect::<Vec<_>>().join(", ")
+    }
+}

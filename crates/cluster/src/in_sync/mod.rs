@@ -1,0 +1,356 @@
+//! Durable writes: who is in a shard's in-sync set, and who may lead the shard.
+//!
+//! Each shard has a register (`register.rs`), which a few named *witnesses* store. It is Paxos with
+//! reconfiguration by joint consensus. The witnesses follow the voters (`witnesses.rs`), but safety
+//! does not depend on who the voters are. Every ping carries the registers of its sender's and its
+//! receiver's shard, so there are no further packets.
+//!
+//! 1. A member of the newest record *stands* with a higher ballot. It has won when a quorum of the
+//!    witnesses has exactly its register.
+//! 2. A replica then wins the usual election, which decides where clients are sent (`election/`).
+//! 3. The new primary *leads*: it writes a record under its ballot. That record is *committed* when
+//!    a quorum has it and has promised nothing higher. Only then may the primary commit writes.
+//! 4. Each change of the members or of the witnesses is a further record.
+//!
+//! docs/protocols.md gives the reasons. Not here: the commit of writes, the lease, and which
+//! replicas should be members (`tessera_replication::Commit`); the pings (`core/in_sync.rs`).
+
+mod lead;
+mod own_copy;
+mod register;
+mod status;
+mod witnesses;
+
+use crate::context::{Context, Step};
+use crate::node::{Node, ShardId};
+use crate::nodes::Nodes;
+use crate::{Effect, LogLevel};
+pub(crate) use lead::Lead;
+pub(crate) use own_copy::{Kept, OwnCopy};
+use register::{Ballot, Record, Register};
+pub use status::{SyncFlaw, SyncState, SyncStatus};
+use std::collections::{BTreeMap, BTreeSet};
+use tessera_slot::{DataCopy, InSyncSet, Millis, NodeId, SyncDuty, SyncRole};
+
+/// The registers of shards without nodes are dropped this often, in milliseconds.
+const SWEEP_EVERY: u64 = 10_000;
+
+/// How far this node is with a ballot of its own.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+enum Stance {
+    /// It has none, or a higher one has beaten it.
+    #[default]
+    None,
+    /// It asks for promises. `first` are the witnesses, if durable writes are off so far.
+    Standing { first: Vec<NodeId> },
+    /// A quorum has promised.
+    Won { first: Vec<NodeId> },
+    /// The record is under its ballot. `request`: the request that the record carries out.
+    Leading { is_committed: bool, request: u64 },
+}
+
+/// Whether a replica may ask for the votes of the usual election.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Eligibility {
+    /// Its shard replicates asynchronously.
+    Anyone,
+    /// It may lack committed writes.
+    OutOfSync,
+    /// It must win a ballot first.
+    InSync,
+    /// It has won a ballot.
+    Won,
+}
+
+/// The registers of all shards, and this node's part in that of its own.
+#[derive(Clone, Debug)]
+pub(crate) struct InSync {
+    registers: BTreeMap<ShardId, Register>,
+    /// The shard to which the rest of the state belongs.
+    shard: ShardId,
+    pub(crate) copy: OwnCopy,
+    stance: Stance,
+    /// The nodes that have shown exactly this node's register of its shard.
+    agreed: BTreeSet<NodeId>,
+    /// When that register last changed, and when the witnesses were last asked for it.
+    changed_at: Millis,
+    asked_at: Millis,
+    /// The set that is wanted. It is there from this primary's first record until it is deposed.
+    wanted: Option<InSyncSet>,
+    /// The last committed set of that time.
+    committed: Option<InSyncSet>,
+    reigns: u64,
+    /// The version whose commit shows that this primary may outbid a claim from its own shard.
+    proof: Option<u64>,
+    /// The duty that the driver knows.
+    published: SyncDuty,
+    sweep_at: Millis,
+}
+
+impl InSync {
+    pub(crate) fn new(saved: Saved, shard: ShardId, now: Millis, seed: u64) -> InSync {
+        InSync {
+            registers: saved.registers,
+            shard,
+            copy: OwnCopy::starting(saved.kept, seed),
+            stance: Stance::None,
+            agreed: BTreeSet::new(),
+            changed_at: now,
+            asked_at: now,
+            wanted: None,
+            committed: None,
+            reigns: 0,
+            proof: None,
+            published: SyncDuty::default(),
+            sweep_at: now.plus(SWEEP_EVERY),
+        }
+    }
+
+    /// The variables for nodes.conf, each behind a blank.
+    pub(crate) fn to_vars(&self) -> String {
+        let registers: Vec<_> = self.registers.iter().map(|(of, it)| it.to_text(*of)).collect();
+        let registers = (!registers.is_empty()).then(|| format!(" inSync {}", registers.join(",")));
+        let kept = self.copy.kept().map(|kept| format!(" keptCopy {}", kept.to_text()));
+        registers.into_iter().chain(kept).collect()
+    }
+
+    /// The registers that a ping to a node of this shard carries.
+    pub(crate) fn texts_for(&self, theirs: ShardId) -> impl Iterator<Item = String> {
+        let shards = [Some(self.shard), (theirs != self.shard).then_some(theirs)];
+        shards.into_iter().flatten().filter_map(|of| Some(self.registers.get(&of)?.to_text(of)))
+    }
+
+    /// Merges a register that a node has sent. True if it shows that the sender leads its shard
+    /// now, or that nobody else can.
+    pub(crate) fn take(
+        &mut self,
+        sender: NodeId,
+        text: &str,
+        nodes: &Nodes,
+        context: &mut Context,
+    ) -> bool {
+        let Some((shard, theirs)) = Register::parse(text) else { return false };
+        if self.registers.len() > 2 * nodes.len() && !self.registers.contains_key(&shard) {
+            return false;
+        }
+        let mine = self.registers.entry(shard).or_default();
+        let (is_newer, is_higher) =
+            (mine.has_older_record_than(&theirs), theirs.promised > mine.promised);
+        let has_changed = mine.merge(&theirs);
+        let agrees = mine.agrees_with(&theirs);
+        let leads = |record: &Record| {
+            agrees && record.ballot.node == sender && (is_newer || record.members.len() == 1)
+        };
+        let leads = mine.active().is_some_and(leads);
+        // The reply of a witness is a promise. A shard without a record may ask any voter.
+        let is_witness = |record: &Record| record.all_witnesses().any(|id| id == nodes.my_id());
+        let is_promise = mine.active().is_none() || mine.record.as_ref().is_some_and(is_witness);
+        match (has_changed, is_promise || shard == self.shard) {
+            (true, true) => context.save_durably(),
+            (true, false) => context.save_lazily(),
+            (false, _) => {}
+        }
+        if shard == self.shard {
+            if has_changed {
+                self.hear_news(is_newer, is_higher, context.now());
+            }
+            self.agreed.insert(nodes.my_id());
+            if (agrees && self.agreed.insert(sender)) || has_changed {
+                context.want(Step::InSync);
+            }
+        }
+        leads
+    }
+
+    /// Another node has a higher ballot, or a newer record, of this node's shard.
+    fn hear_news(&mut self, is_newer_record: bool, is_higher_ballot: bool, now: Millis) {
+        self.agreed.clear();
+        self.changed_at = now;
+        self.stance = match std::mem::take(&mut self.stance) {
+            // The witnesses are asked again, since the record may name others.
+            Stance::Standing { first } | Stance::Won { first } if !is_higher_ballot => {
+                self.asked_at = Millis(0);
+                Stance::Standing { first }
+            }
+            _ => Stance::None,
+        };
+        if is_newer_record {
+            self.end_reign();
+        }
+    }
+
+    fn end_reign(&mut self) {
+        (self.wanted, self.committed, self.proof) = (None, None, None);
+    }
+
+    fn register(&self) -> Option<&Register> {
+        self.registers.get(&self.shard)
+    }
+
+    /// The record of this node's shard, if its writes are durable.
+    fn active(&self) -> Option<&Record> {
+        self.register()?.active()
+    }
+
+    fn own_copy(&self, me: NodeId) -> Option<DataCopy> {
+        Some(DataCopy { node: me, incarnation: self.copy.incarnation()? })
+    }
+
+    /// Whether this node's data is in the newest record.
+    pub(crate) fn is_member(&self, me: NodeId) -> bool {
+        let found = self.active().zip(self.own_copy(me));
+        found.is_some_and(|(record, copy)| record.members.contains(&copy))
+    }
+
+    /// Whether the shard's writes are durable, and this node may lack some of them.
+    pub(crate) fn is_out_of_sync(&self, me: NodeId) -> bool {
+        self.active().is_some() && self.copy.incarnation().is_some() && !self.is_member(me)
+    }
+
+    /// Whether this node's shard has, or is about to have, durable writes.
+    pub(crate) fn is_on(&self) -> bool {
+        self.published.role != SyncRole::Off
+    }
+
+    /// Whether this primary's data may differ from that of the shard's real primary.
+    pub(crate) fn is_unsure(&self) -> bool {
+        self.is_on() && self.committed.is_none()
+    }
+
+    pub(crate) fn eligibility(&self, me: NodeId) -> Eligibility {
+        match self.stance {
+            _ if self.active().is_none() => Eligibility::Anyone,
+            _ if !self.is_member(me) => Eligibility::OutOfSync,
+            Stance::Won { .. } => Eligibility::Won,
+            _ => Eligibility::InSync,
+        }
+    }
+
+    /// Whether this voter knows that a candidate may lack committed writes. That stops a candidate
+    /// which does not check it itself.
+    pub(crate) fn bars(&self, candidate: &Node) -> bool {
+        let record = self.registers.get(&candidate.shard).and_then(Register::active);
+        record.is_some_and(|it| !it.has_node(candidate.id) || !candidate.dialect.durable_writes)
+    }
+
+    /// Whether this node has written the newest record, and has not lost its data since.
+    pub(crate) fn is_latest_primary(&self, me: NodeId) -> bool {
+        self.is_member(me)
+            && self.register().is_some_and(|it| it.promised.node == me)
+            && self.active().is_some_and(|record| record.ballot.node == me)
+    }
+
+    /// The driver wants another in-sync set.
+    pub(crate) fn request(&mut self, set: InSyncSet) {
+        if let Some(wanted) = self.wanted.as_mut().filter(|wanted| wanted.reign == set.reign) {
+            *wanted = set;
+        }
+    }
+
+    /// An operator has removed a node from the cluster. It is no witness any more.
+    pub(crate) fn forget(&mut self, node: NodeId, context: &mut Context) {
+        let record = self.registers.get_mut(&self.shard).and_then(|it| it.record.as_mut());
+        if record.is_some_and(|record| record.forget(node)) {
+            context.save_durably();
+            context.want(Step::InSync);
+        }
+    }
+
+    /// Drops the registers of shards that have no nodes any more.
+    pub(crate) fn sweep(&mut self, nodes: &Nodes, context: &mut Context) {
+        if self.registers.is_empty() || context.now() < self.sweep_at {
+            return;
+        }
+        self.sweep_at = context.now().plus(SWEEP_EVERY);
+        let (shards, before) =
+            (nodes.iter().map(|node| node.shard).collect::<BTreeSet<_>>(), self.registers.len());
+        self.registers.retain(|shard, _| shards.contains(shard));
+        if self.registers.len() < before {
+            context.save_lazily();
+        }
+    }
+
+    /// Tells the driver its duty, if that has changed.
+    pub(crate) fn publish(&mut self, me: &Node, context: &mut Context) {
+        let role = self.role(me, context);
+        // A primary's replies must wait before it serves any slot.
+        let begins = matches!(self.published.role, SyncRole::Off | SyncRole::Following(_))
+            && matches!(role, SyncRole::Leading(_) | SyncRole::Waiting);
+        if begins {
+            self.publish_role(SyncRole::Starting, context);
+        }
+        self.publish_role(role, context);
+    }
+
+    fn role(&self, me: &Node, context: &Context) -> SyncRole {
+        let is_active = self.active().is_some();
+        match &self.committed {
+            _ if !me.is_primary() => {
+                self.active().map_or(SyncRole::Off, |it| SyncRole::Following(it.ballot.node))
+            }
+            Some(set) => SyncRole::Leading(set.clone()),
+            None if self.is_out_of_sync(me.id) => SyncRole::Waiting,
+            None if is_active || context.config().is_durable => SyncRole::Starting,
+            None => SyncRole::Off,
+        }
+    }
+
+    fn publish_role(&mut self, role: SyncRole, context: &mut Context) {
+        let duty = match role {
+            SyncRole::Off if self.copy.kept().is_none() => SyncDuty::default(),
+            role => {
+                SyncDuty { role, incarnation: self.copy.incarnation(), stored: self.copy.stored() }
+            }
+        };
+        if duty != self.published {
+            self.published = duty.clone();
+            context.push(Effect::InSync(duty));
+        }
+    }
+
+    /// A reign has ended without this primary's will. Its held replies must fail, also if the shard
+    /// replicates asynchronously from now on.
+    fn publish_deposition(&mut self, context: &mut Context) {
+        if self.committed.is_none() && matches!(self.published.role, SyncRole::Leading(_)) {
+            context
+                .log(LogLevel::Warning, "I do not lead my shard any more. Replies that wait fail.");
+            self.publish_role(SyncRole::Starting, context);
+        }
+    }
+
+    /// Takes a ballot above all that this node has heard of.
+    fn next_ballot(&mut self, me: NodeId, step: u64, context: &mut Context) -> Ballot {
+        let register = self.registers.entry(self.shard).or_default();
+        register.promised = Ballot { term: register.promised.term + step, node: me };
+        let ballot = register.promised;
+        self.note_own_change(me, context);
+        ballot
+    }
+
+    fn write(&mut self, record: Record, context: &mut Context) {
+        let me = record.ballot.node;
+        self.registers.entry(self.shard).or_default().record = Some(record);
+        self.note_own_change(me, context);
+    }
+
+    fn note_own_change(&mut self, me: NodeId, context: &mut Context) {
+        self.agreed = BTreeSet::from([me]);
+        (self.changed_at, self.asked_at) = (context.now(), Millis(0));
+        context.save_durably();
+    }
+}
+
+/// The variables of nodes.conf that concern durable writes.
+#[derive(Debug, Default)]
+pub(crate) struct Saved {
+    registers: BTreeMap<ShardId, Register>,
+    pub(crate) kept: Option<Kept>,
+}
+
+impl Saved {
+    /// Reads the value of `inSync`; `None` if it is malformed.
+    pub(crate) fn read_registers(&mut self, text: &str) -> Option<()> {
+        self.registers = text.split(',').map(Register::parse).collect::<Option<_>>()?;
+        Some(())
+    }
+}

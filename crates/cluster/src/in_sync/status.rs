@@ -1,0 +1,128 @@
+//! The state of durable writes in this node's shard, for INFO.
+
+use super::InSync;
+use crate::context::Context;
+use crate::node::Node;
+use crate::nodes::Nodes;
+use tessera_slot::{NodeId, SyncRole};
+
+/// Witnesses count as missed after this many milliseconds without their reply.
+const MISSED_AFTER: u64 = 1000;
+
+/// This node's part in the durable writes of its shard.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum SyncState {
+    /// The shard replicates asynchronously.
+    #[default]
+    Off,
+    /// A primary whose term is not committed yet.
+    Starting,
+    /// A primary that commits writes.
+    Leading,
+    /// A primary that lacks an in-sync copy.
+    Waiting,
+    /// A replica that has every committed write.
+    InSync,
+    /// Any other replica.
+    OutOfSync,
+}
+
+impl SyncState {
+    /// The word of INFO.
+    pub fn word(self) -> &'static str {
+        match self {
+            SyncState::Off => "off",
+            SyncState::Starting => "starting",
+            SyncState::Leading => "leading",
+            SyncState::Waiting => "waiting",
+            SyncState::InSync => "in-sync",
+            SyncState::OutOfSync => "out-of-sync",
+        }
+    }
+}
+
+/// Why a failover may lose acknowledged writes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "each variant's message says what it is")]
+pub enum SyncFlaw {
+    #[error("off")]
+    Off,
+    #[error("the witnesses have not stored the in-sync set yet")]
+    NotYet,
+    #[error("replica {0} is not a Tessera that knows durable writes")]
+    Replica(NodeId),
+    #[error("primary {0} votes but is not a Tessera that knows durable writes")]
+    Voter(NodeId),
+    #[error("cluster-config-save-behavior best-effort lets this node forget its promises")]
+    BestEffort,
+}
+
+/// The state of durable writes in this node's shard.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct SyncStatus {
+    /// This node's part.
+    pub state: SyncState,
+    /// Why the promise does not hold; `None`: it holds.
+    pub flaw: Option<SyncFlaw>,
+    /// The term of the newest record.
+    pub term: u64,
+    /// The in-sync set, with the primary.
+    pub set: Vec<NodeId>,
+    /// The nodes for want of which the shard is down, or cannot change its set.
+    pub waiting_for: Vec<NodeId>,
+}
+
+impl InSync {
+    pub(crate) fn status(&self, nodes: &Nodes, context: &Context) -> SyncStatus {
+        let me = nodes.me();
+        let state = match self.published.role {
+            SyncRole::Off => SyncState::Off,
+            SyncRole::Starting => SyncState::Starting,
+            SyncRole::Waiting => SyncState::Waiting,
+            SyncRole::Leading(_) => SyncState::Leading,
+            SyncRole::Following(_) if self.is_member(me.id) => SyncState::InSync,
+            SyncRole::Following(_) => SyncState::OutOfSync,
+        };
+        let mut set: Vec<NodeId> = match (&self.committed, self.active()) {
+            (Some(set), _) => set.replicas.iter().map(|copy| copy.node).chain([me.id]).collect(),
+            (None, Some(record)) => record.members.iter().map(|copy| copy.node).collect(),
+            (None, None) => Vec::new(),
+        };
+        set.sort_unstable();
+        let is_late = context.now().since(self.changed_at) >= MISSED_AFTER;
+        let missed = if is_late { self.awaited_witnesses(false) } else { Vec::new() };
+        SyncStatus {
+            state,
+            flaw: self.flaw(nodes, context),
+            term: self.active().map_or(0, |record| record.ballot.term),
+            waiting_for: self.awaited_copies(nodes).unwrap_or(missed),
+            set,
+        }
+    }
+
+    /// The nodes with an in-sync copy, if the shard is down and this node has none.
+    pub(crate) fn awaited_copies(&self, nodes: &Nodes) -> Option<Vec<NodeId>> {
+        let me = nodes.me();
+        let primary = me.primary().and_then(|id| nodes.get(id));
+        let is_down = me.is_voter() || primary.is_some_and(Node::has_failed);
+        let record = self.active().filter(|_| is_down && self.is_out_of_sync(me.id))?;
+        Some(record.members.iter().map(|copy| copy.node).collect())
+    }
+
+    fn flaw(&self, nodes: &Nodes, context: &Context) -> Option<SyncFlaw> {
+        let me = nodes.me();
+        let is_turned_off = self.committed.is_some() && !context.config().is_durable;
+        if !self.is_on() || is_turned_off {
+            return Some(SyncFlaw::Off);
+        }
+        let is_first = self.committed.is_none() && self.wanted.is_some();
+        if self.active().is_none() || is_first {
+            return Some(SyncFlaw::NotYet);
+        }
+        nodes.others().filter(|node| node.lacks_durable_writes()).find_map(|node| {
+            let is_sibling = node.primary() == Some(me.primary().unwrap_or(me.id));
+            let replica = is_sibling.then_some(SyncFlaw::Replica(node.id));
+            replica.or(node.is_voter().then_some(SyncFlaw::Voter(node.id)))
+        })
+    }
+}

@@ -1,0 +1,265 @@
+//! The replies of one connection that wait for a commit.
+//!
+//! The connection's output is one sequence of bytes. A *hold* is a range of it that depends on the
+//! replication log. Nothing behind a hold leaves before it. If its commit does not come, each of
+//! its replies becomes an error.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use tessera_slot::{Millis, Offset};
+
+/// The reply to a command whose outcome is unknown. Clients do not retry it.
+const UNCOMMITTED: &str =
+    "UNCOMMITTED This command could not be committed. It may or may not take effect.";
+
+/// A client that has more than this waiting is not read from: replies, bytes of replies, and bytes
+/// of the log before its last write.
+const MOST_REPLIES: u64 = 16 << 10;
+const MOST_BYTES: u64 = 4 << 20;
+const MOST_LOG: u64 = 16 << 20;
+
+/// Which replies may leave.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Gate {
+    /// Replies that were made under a lower number can never be committed.
+    pub generation: u64,
+    /// The log is committed up to here; `None`: no reply may leave.
+    pub offset: Option<Offset>,
+    /// No other node has served the shard until this time.
+    pub lease: Millis,
+    /// A reply fails after it has waited this long, in milliseconds.
+    pub longest_hold: u64,
+}
+
+impl Gate {
+    /// The gate at which nothing waits.
+    pub const OPEN: Gate = Gate {
+        generation: 0,
+        offset: Some(Offset(u64::MAX)),
+        lease: Millis(u64::MAX),
+        longest_hold: u64::MAX,
+    };
+}
+
+/// The content of a hold.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Held {
+    /// The reply to a command. It is empty under CLIENT REPLY OFF.
+    Reply,
+    /// A message that the client has not asked for.
+    Message,
+}
+
+#[derive(Debug)]
+struct Hold {
+    bytes: Range<u64>,
+    /// The number of commands or messages.
+    count: u64,
+    kind: Held,
+    offset: Offset,
+    generation: u64,
+    /// A time after the commands have run, in microseconds. The first look sets it.
+    since: Option<u64>,
+}
+
+impl Hold {
+    fn may_leave(&self, gate: &Gate, since: u64) -> bool {
+        self.generation == gate.generation
+            && gate.offset >= Some(self.offset)
+            && (self.kind == Held::Message || gate.lease.0 > since / 1000)
+    }
+
+    fn has_failed(&self, gate: &Gate, now: u64) -> bool {
+        let since = self.since.unwrap_or(now);
+        let is_late = now.saturating_sub(since) / 1000 >= gate.longest_hold;
+        self.generation != gate.generation || is_late && !self.may_leave(gate, since)
+    }
+}
+
+/// How far a connection's output may leave.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Release {
+    /// All of it.
+    All,
+    /// The bytes before this position.
+    Until(u64),
+    /// A hold has failed: [`HeldReplies::fail`] is to be called first.
+    Failed,
+}
+
+/// The holds of a connection, in their order. Times are microseconds of the commit's clock.
+#[derive(Debug, Default)]
+pub struct HeldReplies {
+    holds: VecDeque<Hold>,
+    count: u64,
+}
+
+impl HeldReplies {
+    /// Whether nothing waits.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.holds.is_empty()
+    }
+
+    /// The number of replies and messages that wait.
+    pub fn count(&self) -> u64 {
+        self.count
+    }
+
+    /// Holds bytes that depend on the log up to `offset`. `generation` is the gate's from before
+    /// the command ran.
+    #[inline]
+    pub fn hold(&mut self, kind: Held, bytes: Range<u64>, offset: Offset, generation: u64) {
+        self.count += 1;
+        if let Some(last) = self.holds.back_mut()
+            && last.since.is_none()
+            && (last.bytes.end, last.kind, last.generation) == (bytes.start, kind, generation)
+            && last.bytes.is_empty() == bytes.is_empty()
+        {
+            last.bytes.end = bytes.end;
+            last.count += 1;
+            last.offset = last.offset.max(offset);
+            return;
+        }
+        self.holds.push_back(Hold { bytes, count: 1, kind, offset, generation, since: None });
+    }
+
+    /// Lets go of the holds that the gate admits. `now` must have been read after their commands
+    /// ran: a lease that covers it shows that no other node had served by then. `waited` gets the
+    /// wait of each hold that did not pass at its first look.
+    pub fn release(&mut self, gate: &Gate, now: u64, mut waited: impl FnMut(u64)) -> Release {
+        while let Some(hold) = self.holds.front() {
+            if !hold.may_leave(gate, hold.since.unwrap_or(now)) {
+                break;
+            }
+            hold.since.into_iter().for_each(|since| waited(now.saturating_sub(since)));
+            self.count -= hold.count;
+            self.holds.pop_front();
+        }
+        let new = self.holds.iter_mut().rev().take_while(|hold| hold.since.is_none());
+        new.for_each(|hold| hold.since = Some(now));
+        match self.holds.front() {
+            None => Release::All,
+            Some(hold) if hold.has_failed(gate, now) => Release::Failed,
+            Some(hold) => Release::Until(hold.bytes.start),
+        }
+    }
+
+    /// Replaces the replies of the failed holds by errors. `output` has the bytes from position
+    /// `first` on. Gives the number of errors, and whether the connection must end after them: it
+    /// has missed a message, or a failure that no reply can tell.
+    pub fn fail(&mut self, output: &mut Vec<u8>, first: u64, gate: &Gate, now: u64) -> (u64, bool) {
+        let old = std::mem::take(output);
+        let (mut copied, mut errors, mut must_close) = (0, 0, false);
+        while let Some(hold) = self.holds.pop_front_if(|hold| hold.has_failed(gate, now)) {
+            self.count -= hold.count;
+            output.extend_from_slice(&old[copied..(hold.bytes.start - first) as usize]);
+            copied = (hold.bytes.end - first) as usize;
+            if hold.kind == Held::Message {
+                must_close = true;
+            } else if hold.bytes.is_empty() {
+                // Any later reply would pass for the acknowledgement of these commands.
+                *self = HeldReplies::default();
+                return (errors, true);
+            } else {
+                let error = format!("-{UNCOMMITTED}\r\n");
+                (0..hold.count).for_each(|_| output.extend_from_slice(error.as_bytes()));
+                errors += hold.count;
+            }
+        }
+        let moved = |at: u64| at - copied as u64 + output.len() as u64;
+        self.holds.iter_mut().for_each(|it| it.bytes = moved(it.bytes.start)..moved(it.bytes.end));
+        output.extend_from_slice(&old[copied..]);
+        (errors, must_close)
+    }
+
+    /// Whether so much waits that the client's next commands must wait too.
+    pub fn is_full(&self, gate: &Gate) -> bool {
+        let (Some(front), Some(back)) = (self.holds.front(), self.holds.back()) else {
+            return false;
+        };
+        self.count > MOST_REPLIES
+            || back.bytes.end - front.bytes.start > MOST_BYTES
+            || back.offset.0.saturating_sub(gate.offset.unwrap_or(front.offset).0) > MOST_LOG
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn gate(offset: u64, lease: u64) -> Gate {
+        Gate {
+            generation: 0,
+            offset: Some(Offset(offset)),
+            lease: Millis(lease),
+            longest_hold: 100,
+        }
+    }
+
+    #[test]
+    fn a_reply_needs_its_offset_and_a_lease_for_the_time_of_its_first_look() {
+        let mut held = HeldReplies::default();
+        held.hold(Held::Reply, 3..8, Offset(10), 0);
+        let mut waits = Vec::new();
+        let mut release = |gate, now| held.release(&gate, now, |wait| waits.push(wait));
+        assert_eq!(release(gate(9, 1000), 20_000), Release::Until(3));
+        assert_eq!(release(gate(10, 20), 30_000), Release::Until(3));
+        assert_eq!(release(gate(10, 21), 40_000), Release::All, "the lease may be over by now");
+        assert_eq!(waits, [20_000]);
+    }
+
+    #[test]
+    fn an_offset_of_another_generation_releases_nothing() {
+        let mut held = HeldReplies::default();
+        held.hold(Held::Reply, 0..5, Offset(10), 0);
+        let later = Gate { generation: 1, ..Gate::OPEN };
+        assert_eq!(held.release(&later, 0, drop), Release::Failed);
+    }
+
+    #[test]
+    fn only_the_failed_replies_become_errors() {
+        let (mut held, mut output) =
+            (HeldReplies::default(), b"+A\r\n:1\r\n:2\r\n+B\r\n:3\r\n".to_vec());
+        held.hold(Held::Reply, 104..108, Offset(1), 0);
+        held.hold(Held::Reply, 108..112, Offset(2), 0);
+        assert_eq!(held.release(&gate(0, 0), 0, drop), Release::Until(104));
+        held.hold(Held::Reply, 116..120, Offset(3), 0);
+        assert_eq!(held.release(&gate(0, 0), 100_000, drop), Release::Failed);
+        assert_eq!(held.fail(&mut output, 100, &gate(0, 0), 100_000), (2, false));
+        let error = format!("-{UNCOMMITTED}\r\n");
+        assert_eq!(output, format!("+A\r\n{error}{error}+B\r\n:3\r\n").as_bytes());
+        let last = 100 + output.len() as u64 - 4;
+        assert_eq!(
+            (held.release(&gate(0, 0), 100_000, drop), held.count()),
+            (Release::Until(last), 1)
+        );
+    }
+
+    #[test]
+    fn a_failure_that_no_reply_can_tell_ends_the_connection() {
+        let deposed = Gate { generation: 1, ..Gate::OPEN };
+        for (kind, bytes, left) in [(Held::Message, 2..4, "abef"), (Held::Reply, 2..2, "ab")] {
+            let (mut held, mut output) = (HeldReplies::default(), b"abcdef".to_vec());
+            held.hold(kind, bytes, Offset(1), 0);
+            assert_eq!(held.fail(&mut output, 0, &deposed, 0), (0, true));
+            assert_eq!(output, left.as_bytes());
+        }
+    }
+
+    #[test]
+    fn what_waits_has_limits() {
+        let is_full = |replies: u64, len: u64, offset: u64| {
+            let mut held = HeldReplies::default();
+            (0..replies)
+                .for_each(|at| held.hold(Held::Reply, at * len..(at + 1) * len, Offset(offset), 0));
+            held.is_full(&gate(0, 0))
+        };
+        assert!(!is_full(MOST_REPLIES, 5, MOST_LOG));
+        assert!(
+            is_full(MOST_REPLIES + 1, 5, 1)
+                && is_full(2, MOST_BYTES, 1)
+                && is_full(1, 5, MOST_LOG + 1)
+        );
+    }
+}

@@ -1,0 +1,336 @@
+//! The commit of writes: how far the replication log is safe, and which replies may leave.
+//!
+//! A write is *committed* when it is wherever the configuration wants it: on the disk under
+//! `appendfsync always`, and on every in-sync replica in a shard with durable writes. Commands run
+//! at once, and their replies wait at the [`Gate`] (`held.rs`).
+//!
+//! [`Commit`] takes its duty from the cluster core. A primary counts acknowledgements, and asks the
+//! core for changes of the in-sync set (`reign.rs`). A replica learns the commit offset from
+//! notices, and grants its primary a lease by echoing their stamps (`notice.rs`).
+//!
+//! Times are those of a clock that goes on while the machine sleeps. Not here: who is in the set,
+//! and who leads the shard (`tessera_cluster`).
+
+mod held;
+mod notice;
+mod reign;
+#[cfg(test)]
+mod tests;
+
+pub use held::{Gate, Held, HeldReplies, Release};
+pub use notice::{Acknowledgement, Notice};
+use reign::Reign;
+use std::mem::discriminant;
+use tessera_slot::{Millis, NodeId, Offset, Stored, SyncDuty, SyncRequest, SyncRole};
+
+/// How long a replica leaves the shard to a primary whose stamp it has echoed, in milliseconds.
+const LEASE: u64 = 500;
+/// The part of that on which the primary relies. The rest allows for clocks that differ by 10 %.
+const USED_LEASE: u64 = 450;
+/// How long a replica asks for prompt notices after a read has waited there, in milliseconds.
+const READERS_STAY: u64 = 1000;
+/// A held reply outlasts the removal of a silent replica by this much, in milliseconds.
+const HOLD_MARGIN: u64 = 2000;
+
+/// The directives of durable writes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct CommitConfig {
+    /// `target-sync-replicas`: the most replicas in the set.
+    pub most_replicas: usize,
+    /// `min-sync-replicas`.
+    pub least_replicas: usize,
+    /// `sync-replica-timeout`, in milliseconds.
+    pub timeout: u64,
+    /// `sync-eligible`, unless the data differs from the primary's.
+    pub is_eligible: bool,
+    /// `appendonly yes` and `appendfsync always`.
+    pub syncs_always: bool,
+}
+
+/// How far the append-only file is.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct FileProgress {
+    /// The log up to here is written.
+    pub written: Offset,
+    /// The log up to here is on the disk.
+    pub synced: Offset,
+    /// The same, as far as `appendfsync always` wants it. It may skip syncs during a rewrite.
+    pub durable: Offset,
+}
+
+/// The node's state at the moment of a call.
+#[derive(Clone, Copy, Debug)]
+pub struct Local {
+    /// The time.
+    pub now: Millis,
+    /// The end of the replication log.
+    pub end: Offset,
+    /// The append-only file; `None` if there is none, or it has no base yet.
+    pub file: Option<FileProgress>,
+    /// The directives.
+    pub config: CommitConfig,
+}
+
+/// Why a primary refuses writes before they run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Obstacle {
+    /// The set has fewer replicas than `min-sync-replicas`.
+    FewReplicas,
+    /// A replica is silent, and the witnesses do not confirm its removal.
+    NoWitnesses,
+}
+
+/// The leases that this node has granted by echoing stamps.
+#[derive(Clone, Copy, Debug)]
+struct Granted {
+    /// The primary whose stamp was echoed last, and the end of its lease.
+    last: Option<(NodeId, Millis)>,
+    /// The end of all other leases. A start counts as an echo to anybody.
+    earlier: Millis,
+}
+
+impl Granted {
+    fn renew(&mut self, primary: NodeId, now: Millis) {
+        if let Some((_, until)) = self.last.filter(|(node, _)| *node != primary) {
+            self.earlier = self.earlier.max(until);
+        }
+        self.last = Some((primary, now.plus(LEASE + 1)));
+    }
+
+    fn end(&self) -> Millis {
+        self.last.map_or(self.earlier, |(_, until)| until.max(self.earlier))
+    }
+}
+
+/// The commit of writes on one node.
+#[derive(Debug)]
+pub struct Commit {
+    duty: SyncDuty,
+    reign: Option<Reign>,
+    /// Raised whenever replies that wait can never be committed.
+    generation: u64,
+    /// The commit offset.
+    offset: Offset,
+    /// No reply leaves before the log is committed up to here. Slots do not know older writes.
+    base: Offset,
+    granted: Granted,
+    /// The level that the core was last told. Only one such request is under way at a time.
+    told: Stored,
+    /// The node is shutting down, and acknowledges nothing beyond this offset.
+    limit: Option<Offset>,
+    /// When a reply last waited on this replica.
+    readers_at: Option<Millis>,
+}
+
+impl Commit {
+    /// The state of a process that starts now.
+    pub fn new(now: Millis) -> Commit {
+        Commit {
+            duty: SyncDuty::default(),
+            reign: None,
+            generation: 0,
+            offset: Offset(0),
+            base: Offset(0),
+            granted: Granted { last: None, earlier: now.plus(LEASE + 1) },
+            told: Stored::Memory,
+            limit: None,
+            readers_at: None,
+        }
+    }
+
+    /// Whether the shard has durable writes.
+    pub fn is_on(&self) -> bool {
+        self.duty.role != SyncRole::Off
+    }
+
+    /// Whether this node leads a shard with durable writes.
+    pub fn leads(&self) -> bool {
+        self.reign.is_some()
+    }
+
+    /// The commit offset of a shard with durable writes.
+    pub fn offset(&self) -> Offset {
+        self.offset
+    }
+
+    /// Takes a new duty. A promotion before it must have been carried out.
+    pub fn set_duty(&mut self, duty: SyncDuty, local: &Local) {
+        use SyncRole::{Following, Leading, Off, Starting, Waiting};
+        match (&self.duty.role, &duty.role) {
+            (Leading(_), Leading(set)) if self.reign.as_mut().is_some_and(|it| it.confirm(set)) => {
+            }
+            (before, now) => {
+                let has_ended = match before {
+                    Leading(_) => *now != Off,
+                    Starting | Waiting => matches!(now, Following(_)),
+                    Off | Following(_) => false,
+                };
+                if has_ended || discriminant(before) != discriminant(now) {
+                    self.generation += u64::from(has_ended);
+                    (self.offset, self.base) = (self.offset.min(local.end), local.end);
+                }
+                self.reign = match now {
+                    Leading(set) => Some(Reign::new(set, self.granted, local)),
+                    Off | Starting | Waiting | Following(_) => None,
+                };
+            }
+        }
+        if self.duty.incarnation != duty.incarnation {
+            self.told = duty.stored;
+        }
+        self.duty = duty;
+    }
+
+    /// The data and the replication log were replaced. The new log ends at `end`.
+    pub fn replace_log(&mut self, end: Offset) {
+        self.generation += 1;
+        (self.offset, self.base) = (Offset(0), end);
+        self.reign.iter_mut().for_each(Reign::forget_acknowledgements);
+    }
+
+    /// The node acknowledges nothing beyond `limit`, since it shuts down; `None`: it goes on.
+    pub fn set_limit(&mut self, limit: Option<Offset>) {
+        self.limit = limit;
+    }
+
+    /// Moves the commit offset on, and appends the requests for the cluster core. To be called
+    /// after every other change, when the file has grown, and at least every 100 ms.
+    pub fn look(&mut self, local: &Local, requests: &mut Vec<SyncRequest>) {
+        let needed = self.offset.max(self.base);
+        let change = self.reign.as_mut().and_then(|reign| reign.look(local, needed));
+        let wanted = self.wanted_level(local);
+        if self.told == self.duty.stored && wanted != self.told && self.limit.is_none() {
+            // It goes first: a primary must have promised it by the time that it is alone.
+            self.told = wanted;
+            requests.push(SyncRequest::Stores(wanted, local.end));
+        }
+        requests.extend(change.map(SyncRequest::Replicas));
+        let own = self.own_offset(local);
+        let Some(reign) = &mut self.reign else { return };
+        if reign.take_shortfall(local) {
+            // Waiting writes would be acknowledged with fewer copies than the operator wants.
+            self.generation += 1;
+        }
+        if self.told <= self.duty.stored && reign.serves(local.now) {
+            self.offset = self.offset.max(reign.acknowledged().min(own));
+        }
+    }
+
+    /// The level at which this node must store writes before it acknowledges them.
+    pub fn level(&self) -> Stored {
+        self.told.max(self.duty.stored)
+    }
+
+    fn wanted_level(&self, local: &Local) -> Stored {
+        let is_alone = self.reign.as_ref().is_some_and(Reign::wants_to_be_alone);
+        match self.duty.role {
+            _ if local.file.is_none() || self.duty.incarnation.is_none() => Stored::Memory,
+            SyncRole::Off => Stored::Memory,
+            _ if local.config.syncs_always || is_alone => Stored::Synced,
+            SyncRole::Following(_) => Stored::Memory,
+            SyncRole::Leading(_) => Stored::Written,
+            SyncRole::Starting | SyncRole::Waiting => self.told,
+        }
+    }
+
+    /// The offset up to which this node has the log as it has promised.
+    fn own_offset(&self, local: &Local) -> Offset {
+        let stored = match (self.level(), local.file) {
+            (Stored::Memory, _) => local.end,
+            (Stored::Written, Some(file)) => file.written,
+            (Stored::Synced, Some(file)) => file.synced,
+            (_, None) => Offset(0),
+        };
+        self.limit.map_or(stored, |limit| limit.min(stored))
+    }
+
+    /// Which replies may leave.
+    pub fn gate(&self, local: &Local) -> Gate {
+        let open = Gate { generation: self.generation, ..Gate::OPEN };
+        let committed = (self.offset >= self.base).then_some(self.offset);
+        let longest_hold = local.config.timeout + HOLD_MARGIN;
+        match (&self.duty.role, &self.reign) {
+            // nodes.conf may still promise a level. That no longer concerns any client.
+            (SyncRole::Off, _) => match local.file.filter(|_| local.config.syncs_always) {
+                Some(file) => Gate { offset: Some(file.durable), ..open },
+                None => open,
+            },
+            (SyncRole::Following(_), _) => Gate { offset: committed, longest_hold, ..open },
+            (_, Some(reign)) if reign.serves(local.now) => {
+                Gate { offset: committed, lease: reign.lease(), longest_hold, ..open }
+            }
+            (SyncRole::Waiting, _) => Gate { offset: None, longest_hold: 0, ..open },
+            _ => Gate { offset: None, longest_hold, ..open },
+        }
+    }
+
+    /// Whether a write is committed once it is in the log. Writers call [`Commit::look`] then.
+    pub fn awaits_nobody(&self) -> bool {
+        self.level() == Stored::Memory && self.reign.as_ref().is_some_and(Reign::counts_nobody)
+    }
+
+    /// Why this primary refuses writes.
+    pub fn obstacle(&self, local: &Local) -> Option<Obstacle> {
+        self.reign.as_ref()?.obstacle(local)
+    }
+
+    // ---- the primary's side of a link
+
+    /// A replica has acknowledged over a link. Later links have higher numbers.
+    pub fn acknowledged(&mut self, link: u64, node: NodeId, ack: Acknowledgement, local: &Local) {
+        if let Some(reign) = &mut self.reign {
+            reign.acknowledged_by(link, node, ack, local);
+        }
+    }
+
+    /// A replica's link has ended.
+    pub fn lost(&mut self, link: u64, now: Millis) {
+        self.reign.iter_mut().for_each(|reign| reign.lost(link, now));
+    }
+
+    /// A replica needs a full resync. It refuses that as long as it is in the set.
+    pub fn needs_resync(&mut self, node: NodeId) {
+        self.reign.iter_mut().for_each(|reign| reign.dismiss(node));
+    }
+
+    /// Whether a replica wants a notice of each commit.
+    pub fn has_readers(&self) -> bool {
+        self.reign.as_ref().is_some_and(Reign::has_readers)
+    }
+
+    /// The notice that is due on a link, if any.
+    pub fn notice(&mut self, link: u64, now: Millis) -> Option<Notice> {
+        let committed = (self.offset >= self.base).then_some(self.offset);
+        self.reign.as_mut()?.notice(link, committed, now)
+    }
+
+    // ---- the replica's side
+
+    /// A notice has come from this primary, behind the stream up to `end`.
+    pub fn noticed(&mut self, notice: Notice, primary: NodeId, now: Millis, end: Offset) {
+        self.granted.renew(primary, now);
+        if self.reign.is_none() {
+            self.offset = self.offset.max(notice.committed.min(end));
+        }
+    }
+
+    /// A reply waits on this replica. True if its primary must be told so.
+    pub fn note_readers(&mut self, now: Millis) -> bool {
+        let before = self.readers_at.replace(now);
+        matches!(self.duty.role, SyncRole::Following(_))
+            && before.is_none_or(|at| now.since(at) > READERS_STAY)
+    }
+
+    /// This replica's acknowledgement to a primary; `None` unless that leads a shard with durable
+    /// writes. The link adds the stamp.
+    pub fn acknowledgement(&self, primary: NodeId, local: &Local) -> Option<Acknowledgement> {
+        let (config, is_leader) = (&local.config, self.duty.role == SyncRole::Following(primary));
+        Some(Acknowledgement {
+            incarnation: self.duty.incarnation.filter(|_| is_leader)?,
+            offset: self.own_offset(local),
+            stamp: None,
+            is_eligible: config.is_eligible && !(config.syncs_always && local.file.is_none()),
+            has_readers: self.readers_at.is_some_and(|at| local.now.since(at) <= READERS_STAY),
+        })
+    }
+}

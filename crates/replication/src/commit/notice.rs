@@ -1,0 +1,75 @@
+//! The two messages of durable writes on a replica's link.
+//!
+//! ```text
+//! replica ─► REPLCONF ACK offset [FACK offset] SYNC incarnation,offset,stamp,flags
+//! primary ─► REPLCONF COMMIT offset STAMP stamp
+//! ```
+//!
+//! A notice stands between two commands of the stream, and does not count for the offset. Only a
+//! replica that has sent `SYNC` gets one.
+
+use tessera_log::encode_command;
+use tessera_slot::{Incarnation, Millis, Offset};
+
+/// A replica's acknowledgement in a shard with durable writes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Acknowledgement {
+    /// The replica's copy.
+    pub incarnation: Incarnation,
+    /// It has the log up to here, wherever it has promised to store it.
+    pub offset: Offset,
+    /// The stamp of the last notice. The replica leaves the shard to its primary for a lease.
+    pub stamp: Option<Millis>,
+    /// It may be in the in-sync set. The flag is `e`.
+    pub is_eligible: bool,
+    /// Reads wait there, so it wants a notice of each commit. The flag is `r`.
+    pub has_readers: bool,
+}
+
+impl Acknowledgement {
+    /// The value of the option `SYNC`. Stamp 0 stands for none.
+    pub(crate) fn to_text(self) -> String {
+        let Acknowledgement { incarnation, offset, stamp, is_eligible, has_readers } = self;
+        let eligible = if is_eligible { "e" } else { "" };
+        let readers = if has_readers { "r" } else { "" };
+        format!("{},{offset},{},{eligible}{readers}", incarnation.0, stamp.unwrap_or_default().0)
+    }
+
+    /// Reads [`Acknowledgement::to_text`]; `None` if it is malformed.
+    pub(crate) fn parse(text: &[u8]) -> Option<Acknowledgement> {
+        let mut fields = text.split(|byte| *byte == b',');
+        let incarnation = Incarnation(number(fields.next()?)?);
+        let offset = Offset(number(fields.next()?)?);
+        let stamp = Some(Millis(number(fields.next()?)?)).filter(|stamp| stamp.0 != 0);
+        let flags = fields.next()?;
+        let (is_eligible, has_readers) = (flags.contains(&b'e'), flags.contains(&b'r'));
+        Some(Acknowledgement { incarnation, offset, stamp, is_eligible, has_readers })
+    }
+}
+
+/// A primary's message to a replica, outside the bytes of the log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Notice {
+    /// The commit offset.
+    pub committed: Offset,
+    /// The primary's clock.
+    pub stamp: Millis,
+}
+
+impl Notice {
+    /// Appends the command.
+    pub fn encode(self, out: &mut Vec<u8>) {
+        let (committed, stamp) = (self.committed.to_string(), self.stamp.0.to_string());
+        encode_command(out, &["REPLCONF", "COMMIT", &committed, "STAMP", &stamp]);
+    }
+
+    /// Reads the arguments of a REPLCONF in the stream; `None` if it is no notice.
+    pub fn parse(args: &[&[u8]]) -> Option<Notice> {
+        let [b"COMMIT", committed, b"STAMP", stamp, ..] = *args else { return None };
+        Some(Notice { committed: Offset(number(committed)?), stamp: Millis(number(stamp)?) })
+    }
+}
+
+fn number(digits: &[u8]) -> Option<u64> {
+    str::from_utf8(digits).ok()?.parse().ok()
+}

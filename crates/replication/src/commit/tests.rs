@@ -1,0 +1,219 @@
+use super::*;
+use tessera_slot::{DataCopy, InSyncSet, Incarnation};
+
+const CONFIG: CommitConfig = CommitConfig {
+    most_replicas: usize::MAX,
+    least_replicas: 0,
+    timeout: 2000,
+    is_eligible: true,
+    syncs_always: false,
+};
+
+fn copy(byte: u8) -> DataCopy {
+    DataCopy { node: NodeId([byte; 20]), incarnation: Incarnation(1) }
+}
+
+/// A primary that has inherited the log up to offset 100, long after its start.
+struct Primary {
+    commit: Commit,
+    local: Local,
+}
+
+impl Primary {
+    fn leading(replicas: &[u8]) -> Primary {
+        let local = Local { now: Millis(10_000), end: Offset(100), file: None, config: CONFIG };
+        let mut primary = Primary { commit: Commit::new(Millis(0)), local };
+        primary.confirm(0, replicas);
+        primary
+    }
+
+    fn confirm(&mut self, request: u64, replicas: &[u8]) {
+        let set =
+            InSyncSet { reign: 1, request, replicas: replicas.iter().copied().map(copy).collect() };
+        self.set_role(SyncRole::Leading(set));
+    }
+
+    fn set_role(&mut self, role: SyncRole) {
+        let duty = SyncDuty { role, incarnation: Some(Incarnation(9)), stored: self.commit.told };
+        self.commit.set_duty(duty, &self.local);
+    }
+
+    /// A replica acknowledges, and echoes the present time.
+    fn ack(&mut self, replica: u8, offset: u64) -> Vec<SyncRequest> {
+        let DataCopy { node, incarnation } = copy(replica);
+        let (offset, stamp) = (Offset(offset), Some(self.local.now));
+        let ack =
+            Acknowledgement { incarnation, offset, stamp, is_eligible: true, has_readers: false };
+        self.commit.acknowledged(replica.into(), node, ack, &self.local);
+        self.look()
+    }
+
+    fn look(&mut self) -> Vec<SyncRequest> {
+        let mut requests = Vec::new();
+        self.commit.look(&self.local, &mut requests);
+        requests
+    }
+
+    fn pass(&mut self, millis: u64) -> Vec<SyncRequest> {
+        let step = |_| {
+            self.local.now = self.local.now.plus(100);
+            self.look()
+        };
+        (0..millis / 100).flat_map(step).collect()
+    }
+
+    fn committed(&self) -> Option<u64> {
+        self.commit.gate(&self.local).offset.map(|offset| offset.0)
+    }
+}
+
+fn request(request: u64, replicas: &[u8]) -> SyncRequest {
+    let replicas = replicas.iter().copied().map(copy).collect();
+    SyncRequest::Replicas(InSyncSet { reign: 1, request, replicas })
+}
+
+#[test]
+fn nothing_leaves_before_all_members_have_the_inherited_log() {
+    let mut primary = Primary::leading(&[1, 2]);
+    primary.ack(1, 100);
+    primary.ack(2, 99);
+    assert_eq!(primary.committed(), None);
+    primary.ack(2, 100);
+    assert_eq!(primary.committed(), Some(100));
+    assert_eq!(primary.commit.gate(&primary.local).lease, Millis(10_000 + USED_LEASE));
+}
+
+#[test]
+fn a_silent_replica_counts_until_the_witnesses_have_stored_its_removal() {
+    let mut primary = Primary::leading(&[1]);
+    primary.ack(1, 100);
+    primary.local.end = Offset(200);
+    assert_eq!(primary.pass(1900), []);
+    assert_eq!(primary.pass(100), [request(1, &[])]);
+    primary.pass(1000);
+    assert_eq!(primary.committed(), Some(100));
+    assert_eq!(primary.commit.obstacle(&primary.local), Some(Obstacle::NoWitnesses));
+    primary.confirm(1, &[]);
+    primary.look();
+    assert_eq!(primary.committed(), Some(200));
+}
+
+#[test]
+fn a_replica_slows_the_commit_until_it_has_caught_up_and_is_counted_from_then_on() {
+    let mut primary = Primary::leading(&[]);
+    primary.ack(1, 10);
+    primary.ack(1, 20);
+    primary.local.end = Offset(1000);
+    assert_eq!((primary.ack(1, 60), primary.committed()), (Vec::new(), Some(120)));
+    assert_eq!(primary.ack(1, 130), [request(1, &[1])]);
+    assert_eq!(primary.committed(), Some(130));
+
+    // It falls silent at once. The witnesses may have stored the first request meanwhile.
+    assert_eq!(primary.pass(2000), [request(2, &[])]);
+    primary.confirm(1, &[1]);
+    primary.look();
+    assert_eq!(primary.committed(), Some(130));
+}
+
+#[test]
+fn another_incarnation_acknowledges_nothing_for_a_member() {
+    let mut primary = Primary::leading(&[1]);
+    let ack = Acknowledgement {
+        incarnation: Incarnation(2),
+        offset: Offset(100),
+        stamp: None,
+        is_eligible: true,
+        has_readers: false,
+    };
+    primary.commit.acknowledged(1, copy(1).node, ack, &primary.local);
+    assert_eq!((primary.look(), primary.committed()), (vec![request(1, &[])], None));
+}
+
+#[test]
+fn a_new_primary_waits_for_the_lease_of_the_old_one_or_for_its_acknowledgement() {
+    for is_planned in [false, true] {
+        let mut primary = Primary::leading(&[]);
+        primary.set_role(SyncRole::Following(copy(7).node));
+        let (notice, now) =
+            (Notice { committed: Offset(100), stamp: Millis(1) }, primary.local.now);
+        primary.commit.noticed(notice, copy(7).node, now, Offset(100));
+        primary.confirm(0, &[]);
+        primary.pass(LEASE);
+        assert_eq!(primary.committed(), None);
+        drop(if is_planned { primary.ack(7, 100) } else { primary.pass(100) });
+        assert_eq!(primary.committed(), Some(100));
+    }
+}
+
+#[test]
+fn a_primary_that_gives_its_lease_up_does_not_end_that_of_the_one_before() {
+    let mut primary = Primary::leading(&[]);
+    let (notice, now) = (Notice { committed: Offset(100), stamp: Millis(1) }, primary.local.now);
+    for node in [copy(6).node, copy(7).node] {
+        primary.set_role(SyncRole::Following(node));
+        primary.commit.noticed(notice, node, now, Offset(100));
+    }
+    assert_eq!(primary.commit.acknowledgement(copy(6).node, &primary.local), None);
+    assert!(primary.commit.acknowledgement(copy(7).node, &primary.local).is_some());
+    primary.confirm(0, &[]);
+    primary.ack(7, 100);
+    assert_eq!(primary.committed(), None);
+}
+
+#[test]
+fn a_primary_that_is_alone_promises_its_disk_first() {
+    let mut primary = Primary::leading(&[1]);
+    let (written, synced) = (Offset(100), Offset(50));
+    primary.local.file = Some(FileProgress { written, synced, durable: synced });
+    assert_eq!(primary.ack(1, 100), [SyncRequest::Stores(Stored::Written, Offset(100))]);
+    assert_eq!(primary.committed(), None, "nodes.conf does not say so yet");
+    primary.confirm(0, &[1]);
+    primary.commit.lost(1, primary.local.now);
+    primary.look();
+    assert_eq!(primary.committed(), Some(100));
+
+    primary.local.end = Offset(200);
+    primary.local.file = Some(FileProgress { written: Offset(200), synced, durable: synced });
+    assert_eq!(
+        primary.pass(500),
+        [SyncRequest::Stores(Stored::Synced, Offset(200)), request(1, &[])]
+    );
+    primary.confirm(1, &[]);
+    primary.look();
+    assert_eq!(primary.committed(), Some(100));
+}
+
+#[test]
+fn waiting_replies_fail_when_the_set_falls_below_its_minimum_or_the_primary_is_deposed() {
+    let mut primary = Primary::leading(&[1]);
+    primary.local.config.least_replicas = 1;
+    primary.pass(500);
+    assert_eq!(primary.commit.obstacle(&primary.local), Some(Obstacle::FewReplicas));
+    primary.confirm(1, &[]);
+    primary.look();
+    assert_eq!(primary.commit.gate(&primary.local).generation, 1);
+    primary.set_role(SyncRole::Starting);
+    assert_eq!((primary.commit.gate(&primary.local).generation, primary.committed()), (2, None));
+}
+
+#[test]
+fn a_primary_that_has_stood_still_does_not_blame_its_replicas() {
+    let mut primary = Primary::leading(&[1]);
+    primary.ack(1, 100);
+    primary.local.now = primary.local.now.plus(60_000);
+    assert_eq!(primary.pass(1000), []);
+}
+
+#[test]
+fn both_messages_are_read_as_they_were_written() {
+    let (incarnation, offset) = (Incarnation(3), Offset(4));
+    for (stamp, flag) in [(None, false), (Some(Millis(5)), true)] {
+        let ack =
+            Acknowledgement { incarnation, offset, stamp, is_eligible: flag, has_readers: !flag };
+        assert_eq!(Acknowledgement::parse(ack.to_text().as_bytes()), Some(ack));
+    }
+    assert_eq!(Acknowledgement::parse(b"1,2,x,e"), None);
+    let notice = Notice::parse(&[b"COMMIT", b"4", b"STAMP", b"5"]);
+    assert_eq!(notice, Some(Notice { committed: offset, stamp: Millis(5) }));
+    assert_eq!(Notice::parse(&[b"GETACK", b"*"]), None);
+}

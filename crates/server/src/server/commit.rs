@@ -1,0 +1,238 @@
+//! The driver of [`Commit`]: it says which replies may leave, with durable writes and under
+//! `appendfsync always`.
+//!
+//! Whoever has news takes the mutex: the thread of a replica's connection, the thread of the
+//! append-only file, the control thread. Each then publishes the [`Gate`], which I/O threads read
+//! without a lock. Requests for the cluster core wait here for the control thread.
+//!
+//! Not here: the replies that wait (`io/held.rs`), and the in-sync set (`tessera-cluster`).
+
+use crate::server::Server;
+use crate::system::time;
+use crossbeam_utils::CachePadded;
+use crossbeam_utils::atomic::AtomicCell;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use tessera_cluster::{SyncFlaw, SyncState, SyncStatus};
+use tessera_config::table::cluster::ClusterConfigSave;
+use tessera_config::table::persistence::AppendFsync;
+use tessera_engine::{DurableStatus, Mode};
+use tessera_replication::{Commit, CommitConfig, Gate, Local, Obstacle};
+use tessera_slot::{Stored, SyncRequest};
+
+/// The gate, as all threads read it.
+pub(crate) struct SharedGate(CachePadded<AtomicCell<Gate>>);
+
+impl Default for SharedGate {
+    fn default() -> SharedGate {
+        SharedGate(CachePadded::new(AtomicCell::new(Gate::OPEN)))
+    }
+}
+
+impl SharedGate {
+    #[inline]
+    pub(crate) fn get(&self) -> Gate {
+        self.0.load()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn set(&self, gate: Gate) {
+        self.0.store(gate);
+    }
+}
+
+/// The held replies of one I/O thread, which alone writes these numbers.
+#[derive(Default)]
+pub(crate) struct HeldFigures {
+    /// Replies and messages that wait now.
+    pub(crate) held: AtomicU64,
+    /// Replies that have failed.
+    pub(crate) failed: AtomicU64,
+    /// Waits that have ended well, and their microseconds.
+    pub(crate) waits: AtomicU64,
+    pub(crate) waited: AtomicU64,
+}
+
+struct State {
+    commit: Commit,
+    requests: Vec<SyncRequest>,
+    /// The core's last word on the in-sync set.
+    sync: SyncStatus,
+    /// All waits and their microseconds at the last sample, and the mean since the one before.
+    sampled: (u64, u64),
+    latency: u64,
+}
+
+/// The commit of this node's writes.
+pub(crate) struct Commits {
+    /// A leaf, but for the append-only file's numbers and the threads' mailboxes.
+    state: Mutex<State>,
+    pub(crate) gate: Arc<SharedGate>,
+    /// [`Commit::level`] and [`Commit::awaits_nobody`].
+    level: AtomicCell<Stored>,
+    awaits_nobody: AtomicBool,
+    /// By I/O thread.
+    pub(crate) figures: Box<[CachePadded<HeldFigures>]>,
+}
+
+impl Commits {
+    pub(crate) fn new(threads: usize) -> Commits {
+        let (commit, requests, sync) =
+            (Commit::new(time::boot()), Vec::new(), SyncStatus::default());
+        Commits {
+            state: Mutex::new(State { commit, requests, sync, sampled: (0, 0), latency: 0 }),
+            gate: Arc::default(),
+            level: AtomicCell::default(),
+            awaits_nobody: AtomicBool::new(false),
+            figures: (0..threads).map(|_| CachePadded::default()).collect(),
+        }
+    }
+
+    /// Where the append-only file must have writes before this node acknowledges them.
+    pub(crate) fn level(&self) -> Stored {
+        self.level.load()
+    }
+
+    /// Whether a write is committed as soon as its thread has called [`Server::look_at_commit`].
+    #[inline]
+    pub(crate) fn awaits_nobody(&self) -> bool {
+        self.awaits_nobody.load(Acquire)
+    }
+
+    /// Asks or tells the commit something that does not move the gate.
+    pub(crate) fn with<T>(&self, work: impl FnOnce(&mut Commit) -> T) -> T {
+        work(&mut self.state.lock().commit)
+    }
+
+    /// The requests for the cluster core, in their order.
+    pub(crate) fn take_requests(&self) -> Vec<SyncRequest> {
+        std::mem::take(&mut self.state.lock().requests)
+    }
+
+    /// Keeps the core's status for INFO, which may not lock the core.
+    pub(crate) fn note_status(&self, sync: SyncStatus) {
+        self.state.lock().sync = sync;
+    }
+
+    /// Once a second or so: takes the mean of the waits since the last call.
+    pub(crate) fn sample(&self) {
+        let now = (self.sum(|it| &it.waits), self.sum(|it| &it.waited));
+        let mut state = self.state.lock();
+        let before = std::mem::replace(&mut state.sampled, now);
+        state.latency = (now.1 - before.1).checked_div(now.0 - before.0).unwrap_or(state.latency);
+    }
+
+    fn sum(&self, figure: impl Fn(&HeldFigures) -> &AtomicU64) -> u64 {
+        self.figures.iter().map(|of_thread| figure(of_thread).load(Relaxed)).sum()
+    }
+}
+
+impl Server {
+    /// Moves the commit on: the log, the file, the time or a directive has changed.
+    pub(crate) fn look_at_commit(&self) {
+        self.change_commit(usize::MAX, |_, _| {});
+    }
+
+    /// Tells the commit something, and publishes what follows. The I/O thread `own` looks at the
+    /// gate by itself.
+    pub(crate) fn change_commit<T>(
+        &self,
+        own: usize,
+        change: impl FnOnce(&mut Commit, &Local) -> T,
+    ) -> T {
+        let (commits, engine) = (&self.commits, &self.engine);
+        let mut state = commits.state.lock();
+        let State { commit, requests, .. } = &mut *state;
+        let local = self.local();
+        let result = change(commit, &local);
+        commit.look(&local, requests);
+        let (gate, before) = (commit.gate(&local), commits.gate.get());
+        if gate != before {
+            commits.gate.0.store(gate);
+        }
+        let obstacle = commit.obstacle(&local);
+        for (mode, is_on) in [
+            (Mode::DURABLE, gate.offset != Gate::OPEN.offset),
+            (Mode::IN_SYNC, commit.is_on()),
+            (Mode::FEW_IN_SYNC, obstacle == Some(Obstacle::FewReplicas)),
+            (Mode::NO_WITNESSES, obstacle == Some(Obstacle::NoWitnesses)),
+        ] {
+            if engine.mode().intersects(mode) != is_on {
+                engine.set_mode(mode, is_on);
+            }
+        }
+        if commits.awaits_nobody() != commit.awaits_nobody() {
+            commits.awaits_nobody.store(commit.awaits_nobody(), Release);
+        }
+        let has_new_level = commits.level() != commit.level();
+        if has_new_level {
+            commits.level.store(commit.level());
+        }
+        let (has_requests, has_readers) = (!requests.is_empty(), commit.has_readers());
+        drop(state);
+        if has_new_level {
+            self.persistence.aof.wake();
+        }
+        if gate != before {
+            let has_ended = gate.generation != before.generation;
+            self.wake_threads(own, |feeds| has_ended || feeds && has_readers);
+        }
+        if let Some(cluster) = &self.cluster
+            && (has_requests || gate != before && cluster.published.awaits_commit())
+        {
+            cluster.look();
+        }
+        result
+    }
+
+    fn local(&self) -> Local {
+        let config = self.engine.config();
+        let (wanted, files) = (&config.replication, &config.persistence);
+        let config = CommitConfig {
+            // A primary that turns durable writes off keeps its replicas until that is stored.
+            most_replicas: match wanted.target_sync_replicas {
+                ..=0 => usize::MAX,
+                count => count as usize,
+            },
+            least_replicas: wanted.min_sync_replicas as usize,
+            timeout: wanted.sync_replica_timeout.into(),
+            is_eligible: wanted.sync_eligible && !self.engine.keys.replica.has_own_changes(),
+            syncs_always: files.appendonly && files.appendfsync == AppendFsync::Always,
+        };
+        let file = self.persistence.aof.progress();
+        Local { now: time::boot(), end: self.engine.log.offset(), file, config }
+    }
+
+    /// The data and the replication log were replaced, under the exclusive global lock.
+    pub(crate) fn note_log_replaced(&self) {
+        self.change_commit(usize::MAX, |commit, local| commit.replace_log(local.end));
+    }
+
+    /// The state of durable writes, for INFO.
+    pub(crate) fn durable_status(&self) -> DurableStatus {
+        let (commits, config) = (&self.commits, self.engine.config());
+        let state = commits.state.lock();
+        let mut sync = state.sync.clone();
+        let is_primary = matches!(sync.state, SyncState::Starting | SyncState::Leading);
+        let is_committed = state.commit.is_on() && commits.gate.get().offset.is_some();
+        let is_forgetful = config.cluster.config_save_behavior == ClusterConfigSave::BestEffort;
+        sync.flaw = match sync.flaw {
+            _ if sync.state == SyncState::Off && config.replication.target_sync_replicas == 0 => {
+                Some(SyncFlaw::Off)
+            }
+            _ if is_primary && config.replication.target_sync_replicas == 0 => Some(SyncFlaw::Off),
+            None if is_primary && !is_committed => Some(SyncFlaw::NotYet),
+            None if is_forgetful => Some(SyncFlaw::BestEffort),
+            flaw => flaw,
+        };
+        DurableStatus {
+            sync,
+            commit_offset: if state.commit.is_on() { state.commit.offset().0 } else { 0 },
+            held: commits.sum(|it| &it.held),
+            uncommitted: commits.sum(|it| &it.failed),
+            latency: state.latency,
+        }
+    }
+}

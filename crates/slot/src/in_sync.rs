@@ -1,0 +1,80 @@
+//! Durable writes: what the cluster core and the commit of writes tell each other.
+
+use crate::{NodeId, Offset};
+
+/// Names one copy of a shard's data. A node takes a new one when it loses acknowledged writes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct Incarnation(pub u64);
+
+/// A member of an in-sync set: a node, with the data that it had when it joined.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct DataCopy {
+    /// The node.
+    pub node: NodeId,
+    /// Its data.
+    pub incarnation: Incarnation,
+}
+
+impl DataCopy {
+    /// The most copies in an in-sync set.
+    pub const MOST: usize = 32;
+}
+
+/// Where a node has every write before it acknowledges it. That decides which restart it survives.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub enum Stored {
+    /// In memory. Only a clean shutdown keeps the copy.
+    #[default]
+    Memory,
+    /// In the append-only file. The copy survives the end of the process.
+    Written,
+    /// On the disk. The copy survives a loss of power.
+    Synced,
+}
+
+/// A node's part in the durable writes of its shard.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub enum SyncRole {
+    /// The shard replicates asynchronously.
+    #[default]
+    Off,
+    /// A primary whose term is not committed yet. Its replies wait.
+    Starting,
+    /// A primary that lacks an in-sync copy. Its replies fail.
+    Waiting,
+    /// A primary that commits writes. This is the in-sync set that the witnesses have stored.
+    Leading(InSyncSet),
+    /// A replica. It acknowledges only to this node, which has written the newest record.
+    Following(NodeId),
+}
+
+/// The replicas of an in-sync set, as the primary wants them or as the witnesses have stored them.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct InSyncSet {
+    /// Counts the times that this process has begun to lead.
+    pub reign: u64,
+    /// Counts the primary's requests in this reign. The inherited set has the number 0.
+    pub request: u64,
+    /// The replicas, sorted.
+    pub replicas: Vec<DataCopy>,
+}
+
+/// The cluster core's orders for the commit of writes.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct SyncDuty {
+    /// This node's part.
+    pub role: SyncRole,
+    /// This node's copy; `None` while it loads its files.
+    pub incarnation: Option<Incarnation>,
+    /// The level that nodes.conf promises. No write may be acknowledged below it.
+    pub stored: Stored,
+}
+
+/// A request to the cluster core.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum SyncRequest {
+    /// The in-sync set is to become this one. No write is committed without its replicas by now.
+    Replicas(InSyncSet),
+    /// Writes after this offset are acknowledged only when they are stored at this level.
+    Stores(Stored, Offset),
+}
