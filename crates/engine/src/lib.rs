@@ -62,7 +62,9 @@ pub use migration::atomic::{
     SlotMigration, SlotMigrations, SlotSource, SourceEnd, SourceEvent, SourceOrder, SourceView,
     Status, TargetWord, may_lack,
 };
-pub use migration::by_key::{LargeParcel, Login, Migration, Packed, Parcel, Piece, Undelivered};
+pub use migration::by_key::{
+    Doubts, LargeParcel, Login, Migration, Packed, Parcel, Piece, Undelivered,
+};
 pub use mode::Mode;
 pub use observe::metrics::families::expose;
 pub use observe::metrics::{Exposition, Metric, MetricKind, MetricValue, Metrics, Unit, metrics};

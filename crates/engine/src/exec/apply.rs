@@ -420,6 +420,7 @@ impl<'a, H: ApplyHooks> Run<'a, H> {
             return None;
         }
         if args.is(0, "ping") {
+            args.get(1).into_iter().for_each(|note| self.engine.migration.doubts.take_note(note));
             return None;
         }
         let (wait_budget, hashes, slots) =

@@ -96,7 +96,10 @@ impl Engine {
         match state {
             SlotState::Served => None,
             SlotState::Migrating { to } => {
-                presence(db, calls).at_source(|| routing.ask(slot, to, session.info.socket.way()))
+                let ask = || routing.ask(slot, to, session.info.socket.way());
+                presence(db, calls)
+                    .at_source(ask)
+                    .or_else(|| self.refuse_doubted(slot, flags, calls))
             }
             SlotState::Importing { .. } => {
                 if !session.asking && !flags.contains(Flags::ASKING) {
@@ -110,6 +113,26 @@ impl Engine {
             SlotState::Remote { .. } if routing.is_mine(slot) => Some(Busy::slot(slot).into()),
             SlotState::Remote { .. } => moved(),
         }
+    }
+
+    /// The refusal of a write to a key that the slot's target may have too.
+    fn refuse_doubted(&self, slot: Slot, flags: Flags, calls: &[Call<'_>]) -> Option<Fail> {
+        let mode = self.mode();
+        let may_write =
+            |call: &&Call<'_>| !self.flags_of(call.command, call.args).contains(Flags::READONLY);
+        let is_doubted = |call: &Call<'_>| {
+            let mut keys = call.command.keys.positions(call.args).unwrap_or_default().into_iter();
+            keys.any(|at| self.migration.doubts.has(slot, call.args.at(at)))
+        };
+        let is_refused = mode.intersects(Mode::IN_SYNC)
+            && !mode.intersects(Mode::REPLICA)
+            && !flags.contains(Flags::READONLY)
+            && calls.iter().filter(may_write).any(is_doubted);
+        is_refused.then(|| {
+            Fail::text(
+                "TRYAGAIN The move of this key was interrupted. MIGRATE with REPLACE ends it",
+            )
+        })
     }
 
     /// The wait of the first command whose keys or slot a migration holds.

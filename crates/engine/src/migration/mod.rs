@@ -7,6 +7,8 @@ pub(crate) mod by_key;
 #[derive(Default)]
 pub struct Migrations {
     pub(crate) held_keys: by_key::HeldKeys,
+    /// Keys that may be on both sides.
+    pub doubts: by_key::Doubts,
     /// Slots that move as a whole.
     pub slots: atomic::SlotMigrations,
 }

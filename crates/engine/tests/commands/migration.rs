@@ -65,8 +65,8 @@ fn a_key_on_its_way_is_read_and_not_changed_until_it_has_arrived() {
     assert!(waits(&writer));
 
     // When the other server has it, then it is deleted here and on replicas.
-    let parcel = parcel.expect("the key is there");
-    assert_eq!(client.engine.delivered(1, client.now, &parcel), Ok(()));
+    let mut parcel = parcel.expect("the key is there");
+    assert_eq!(client.engine.delivered(1, client.now, &mut parcel), Ok(()));
     drop(parcel);
     assert_eq!(logged(&mut reader), ["SELECT 0", "set other w", "UNLINK k"]);
     // And the transaction runs now.
@@ -94,7 +94,7 @@ fn a_key_that_vanishes_on_its_way_is_no_matter() {
     let mut another = client.another();
     let (parcel, _) = pack(&client, "k", false);
     another.expect(&[("flushall", "+OK")]);
-    assert_eq!(client.engine.delivered(1, client.now, &parcel.expect("it was there")), Ok(()));
+    assert_eq!(client.engine.delivered(1, client.now, &mut parcel.expect("it was there")), Ok(()));
 }
 
 #[test]
@@ -102,8 +102,8 @@ fn a_replica_deletes_nothing_by_itself() {
     let mut client = Client::new();
     client.run("set k v");
     let (parcel, _) = pack(&client, "k", false);
-    let parcel = parcel.expect("the key is there");
-    let deliver = || client.engine.delivered(1, client.now, &parcel);
+    let mut parcel = parcel.expect("the key is there");
+    let mut deliver = || client.engine.delivered(1, client.now, &mut parcel);
     client.engine.set_mode(Mode::WRITES_PAUSED, true);
     assert_eq!(deliver(), Err(Undelivered::Busy));
     client.engine.set_mode(Mode::REPLICA, true);

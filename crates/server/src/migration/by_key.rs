@@ -40,6 +40,8 @@ const KEPT_FOR: u64 = 10_000;
 const MOST_KEPT: usize = 64;
 /// How long the thread waits for a slot, or for writes, before it tries again.
 const RETRY: Duration = Duration::from_millis(1);
+/// How often it looks for a commit.
+const AWAIT_COMMIT: Duration = Duration::from_micros(100);
 
 /// The connections that are kept for the next MIGRATE.
 #[derive(Default)]
@@ -197,6 +199,7 @@ impl<'a> Way<'a> {
             None => self.connect()?,
         };
         for window in migration.keys.chunks(WINDOW) {
+            self.announce(window)?;
             let mut sent = self.send(&mut connection, window)?;
             if let Err(broken) = &sent
                 && connection.is_old
@@ -221,6 +224,26 @@ impl<'a> Way<'a> {
         }
         connections.keep(migration, connection);
         Ok(())
+    }
+
+    /// With durable writes: waits until this node's successors know that these keys are leaving.
+    fn announce(&self, keys: &[Vec<u8>]) -> Result<(), Fail> {
+        let gate = || self.server.commits.gate.get();
+        let (generation, since) = (gate().generation, time::monotonic());
+        let Some(offset) = patiently(|| self.server.engine.note_leaving(self.thread, keys)) else {
+            return Ok(());
+        };
+        self.server.wake_senders(usize::MAX);
+        loop {
+            let gate = gate();
+            if gate.generation != generation || time::monotonic().since(since) > gate.longest_hold {
+                return Err(Fail::text("IOERR error or timeout writing to the in-sync replicas"));
+            }
+            if gate.offset >= Some(offset) {
+                return Ok(());
+            }
+            std::thread::sleep(AWAIT_COMMIT);
+        }
     }
 
     fn connect(&self) -> Result<Connection, Fail> {
@@ -251,11 +274,14 @@ impl<'a> Way<'a> {
                 Err(error) => return Ok(Err(Broken::of("reading", at > 0)(error))),
             }
         }
-        for (at, parcel) in parcels.into_iter().enumerate() {
+        for (at, mut parcel) in parcels.into_iter().enumerate() {
             let refused = match connection.read_reply() {
                 Ok(refused) => greeting_refused.clone().or(refused),
                 Err(error) => return Ok(Err(Broken::of("reading", greetings + at > 0)(error))),
             };
+            let may_have =
+                |text: &String| text.starts_with("UNCOMMITTED") || text.starts_with("BUSYKEY");
+            parcel.set_in_doubt(refused.as_ref().is_none_or(may_have));
             match refused {
                 Some(text)
                     if (text.contains("payload version") || text.contains("Bad data format"))
@@ -269,7 +295,7 @@ impl<'a> Way<'a> {
                     self.refused.get_or_insert(text);
                 }
                 None if self.migration.copy => {}
-                None => self.delete(&parcel)?,
+                None => self.delete(&mut parcel)?,
             }
         }
         Ok(Ok(()))
@@ -321,7 +347,12 @@ impl<'a> Way<'a> {
 
     fn pack(&self, key: &[u8], aging: Version, out: &mut Vec<u8>) -> Packed<'a> {
         let engine = &self.server.engine;
-        patiently(|| engine.pack(self.thread, time::unix(), self.migration, key, aging, out))
+        let mut packed =
+            patiently(|| engine.pack(self.thread, time::unix(), self.migration, key, aging, out));
+        if let Packed::Whole(parcel) | Packed::Large(parcel, _) = &mut packed {
+            parcel.set_in_doubt(true);
+        }
+        packed
     }
 
     /// Writes the command for a large value. False: the value has vanished before that.
@@ -348,7 +379,7 @@ impl<'a> Way<'a> {
 
     /// Deletes a key that has arrived. However long its slot is locked, or writes are paused: both
     /// servers would have it.
-    fn delete(&self, parcel: &Parcel<'_>) -> Result<(), Fail> {
+    fn delete(&self, parcel: &mut Parcel<'_>) -> Result<(), Fail> {
         loop {
             match self.server.engine.delivered(self.thread, time::unix(), parcel) {
                 Ok(()) => return Ok(()),

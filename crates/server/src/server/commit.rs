@@ -207,6 +207,7 @@ impl Server {
 
     /// The data and the replication log were replaced, under the exclusive global lock.
     pub(crate) fn note_log_replaced(&self) {
+        self.engine.migration.doubts.forget();
         self.change_commit(usize::MAX, |commit, local| commit.replace_log(local.end));
     }
 

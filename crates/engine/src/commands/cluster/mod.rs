@@ -325,6 +325,10 @@ fn to_the_core(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 /// Replicas get the order before it is carried out here: if this primary fails then, whoever
 /// replaces it knows what this one has told the other nodes.
 fn setslot(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    if cx.engine.mode().intersects(crate::Mode::IN_SYNC) && cx.session.replicas_confirmed.is_none()
+    {
+        note_opening(db, cx, args)?;
+    }
     if cx.session.is_primary {
         if !cx.config.cluster.enabled {
             // A copy of the data that is no node.
@@ -357,6 +361,21 @@ fn setslot(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     host.acknowledged(promise);
     let deadline = (timeout > 0).then(|| cx.now.plus(timeout));
     cx.outcome = Outcome::Wait(Park::Acknowledged { promise, deadline, runs_again: true });
+    Ok(())
+}
+
+/// Notes that no key is in doubt, if SETSLOT is about to open a slot that was closed.
+fn note_opening(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    let Some(slot) = plain_slot(args.at(2)).ok().filter(|_| args.is(3, "migrating")) else {
+        return Ok(());
+    };
+    let state = match cx.session.is_primary {
+        true => cx.engine.host().routing().map(|routing| routing.replicated_state(slot)),
+        false => Some(db.lock_slot(slot)?.state()),
+    };
+    if state == Some(tessera_slot::SlotState::Served) {
+        cx.engine.migration.doubts.open(slot);
+    }
     Ok(())
 }
 

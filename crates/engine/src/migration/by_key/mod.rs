@@ -15,6 +15,7 @@
 //!
 //! [`Host::migrate`]: crate::Host::migrate
 
+mod doubts;
 mod large;
 
 use crate::commands::payload_of;
@@ -22,6 +23,7 @@ use crate::keys::db::{Key, Locks, deletion};
 use crate::push::events::EventClass;
 use crate::table::command::{Command, Flags};
 use crate::{Args, Engine, Iteration, Mode, Session};
+pub use doubts::Doubts;
 use large::Order;
 pub use large::{LargeParcel, Piece};
 use parking_lot::Mutex;
@@ -123,9 +125,16 @@ pub struct Parcel<'e> {
     db: usize,
     key: Vec<u8>,
     is_aging: bool,
+    /// The other server may have it.
+    is_in_doubt: bool,
 }
 
 impl Parcel<'_> {
+    /// Says whether the other server may have the key: from when it is sent until a clear refusal.
+    pub fn set_in_doubt(&mut self, is_in_doubt: bool) {
+        self.is_in_doubt = is_in_doubt;
+    }
+
     /// The key, if it is a hash whose fields expire. Redis and Valkey need different forms of that.
     pub fn aging_key(&self) -> Option<&[u8]> {
         self.is_aging.then_some(&self.key)
@@ -134,6 +143,9 @@ impl Parcel<'_> {
 
 impl Drop for Parcel<'_> {
     fn drop(&mut self) {
+        if self.is_in_doubt {
+            self.engine.migration.doubts.set(&self.key, true);
+        }
         let held = &self.engine.migration.held_keys;
         let mut keys = held.keys.lock();
         keys.remove(&self.key);
@@ -203,7 +215,7 @@ impl Engine {
         keys.insert(key.to_vec());
         self.migration.held_keys.slots.fetch_or(bit(hash.slot()), Relaxed);
         self.set_mode(Mode::HOLDS_KEYS, true);
-        Parcel { engine: self, db, key: key.to_vec(), is_aging: false }
+        Parcel { engine: self, db, key: key.to_vec(), is_aging: false, is_in_doubt: false }
     }
 
     /// Deletes a key that the other server has. The caller lets go of the parcel after that, and
@@ -216,7 +228,7 @@ impl Engine {
         &self,
         thread: usize,
         now: Millis,
-        parcel: &Parcel<'_>,
+        parcel: &mut Parcel<'_>,
     ) -> Result<(), Undelivered> {
         let (config, wait_budget) = (self.config(), WaitBudget::for_iteration());
         let (hashes, slots) = (&mut Vec::new(), &mut Vec::new());
@@ -245,6 +257,8 @@ impl Engine {
         }
         let left = self.serve_after(&mut db, &iteration, &mut session, Protocol::Resp2, true, None);
         self.waits.slot_offsets.note_change(hash.slot());
+        self.migration.doubts.set(&parcel.key, false);
+        parcel.is_in_doubt = false;
         drop(db);
         if let Some(left) = left {
             self.serve_left(&mut global, &iteration, left);
