@@ -30,6 +30,7 @@ fuzz!(
     bus_packets,
     sealed_links,
     nodes_conf_text,
+    commit_messages,
     config_text,
     hyperloglogs,
     aof_files,

@@ -30,6 +30,7 @@ static VALID: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
         Extension::HumanNodename("seven".to_owned()),
         Extension::ForgottenNode { node: id(5), ttl: 60 },
         Extension::ShardId(id(9)),
+        Extension::InSync(format!("{}/3/{}", id(9), id(1))),
     ];
     let slots: SlotSet = (0..5461).map(Slot::from_low_bits).collect();
     let publish = |sharded| Publish { sharded, channel: b"ch".to_vec(), message: b"msg".to_vec() };

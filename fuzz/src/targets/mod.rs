@@ -2,6 +2,7 @@
 
 mod aof;
 mod bus;
+mod commit;
 mod config;
 mod hll;
 mod http;
@@ -17,6 +18,7 @@ mod users;
 
 pub use aof::{aof_files, aof_manifests};
 pub use bus::bus_packets;
+pub use commit::commit_messages;
 pub use config::config_text;
 pub use hll::hyperloglogs;
 pub use http::http_requests;

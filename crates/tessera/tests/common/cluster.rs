@@ -33,7 +33,7 @@ impl Cluster {
         let options = Options {
             program: program.to_owned(),
             program_args: vec!["server".to_owned()],
-            persistence: false,
+            persistence: config.contains(&"appendonly yes"),
             metrics: false,
             tls: false,
             durable: None,

@@ -22,6 +22,8 @@ const IN_SERVER: &str = "crates/tessera/tests/servers/server.rs";
 const IN_START: &str = "crates/tessera/tests/servers/start.rs";
 const IN_PERSISTENCE: &str = "crates/tessera/tests/servers/persistence.rs";
 const IN_REPLICATION: &str = "crates/tessera/tests/servers/replication.rs";
+const IN_DURABLE: &str = "crates/tessera/tests/servers/durable.rs";
+const SILENT_REPLICA: &str = "a_silent_replica_leaves_the_set_and_rejoins_by_itself";
 const IN_FULL_SYNC: &str = "crates/tessera/tests/servers/full_sync.rs";
 const IN_MIGRATIONS: &str = "crates/tessera/tests/servers/slot_migrations.rs";
 const IN_SLOT_STATS: &str = "crates/tessera/tests/servers/slot_stats.rs";
@@ -257,6 +259,10 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("repl-ping-replica-period", Started(repl_ping_replica_period)),
     ("min-replicas-to-write", Running(min_replicas_to_write)),
     ("min-replicas-max-lag", Started(min_replicas_max_lag)),
+    ("target-sync-replicas", By(IN_DURABLE, "all_that_tells_of_a_write_waits_for_the_replica")),
+    ("min-sync-replicas", By(IN_DURABLE, SILENT_REPLICA)),
+    ("sync-eligible", By(IN_DURABLE, SILENT_REPLICA)),
+    ("sync-replica-timeout", By(IN_DURABLE, SILENT_REPLICA)),
     // cluster
     ("cluster-databases", By(IN_MIGRATIONS, "databases_move_with_their_slots")),
     ("cluster-slot-stats-enabled", By(IN_SLOT_STATS, "slots_are_charged_for_what_clients_do")),

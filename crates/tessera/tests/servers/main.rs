@@ -13,6 +13,7 @@ mod cluster;
 mod counters;
 mod crashes;
 mod data_files;
+mod durable;
 mod failover;
 mod faults;
 mod files;
