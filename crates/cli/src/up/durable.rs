@@ -27,17 +27,18 @@ pub(super) fn switch(
     set_directive(&files.config, DIRECTIVE, is_on.then_some(ALL_REPLICAS))
 }
 
-/// The id of a node whose user has edited its redis.conf to keep it out of the in-sync set.
-pub(super) fn id_if_ineligible(node: &mut Node) -> Option<String> {
-    setting(node, "sync-eligible").ok()?.filter(|value| value == "no")?;
-    node.ask(&["CLUSTER", "MYID"]).ok()?.text()
+/// A node's id, unless its user has edited its redis.conf to keep it out of the in-sync set.
+pub(super) fn id_if_eligible(node: &mut Node) -> Result<Option<String>, UpError> {
+    let mut ask = || match setting(node, "sync-eligible")?.as_deref() {
+        Some("no") => Ok(None),
+        _ => Ok(node.ask(&["CLUSTER", "MYID"])?.text()),
+    };
+    ask().map_err(|source| UpError::Node { port: node.port, source })
 }
 
 /// The reason why a node's shard is not ready yet; `None` if it is, or if the node leads none.
-pub(super) fn lacking(
-    node: &mut Node,
-    ineligible: &[String],
-) -> Result<Option<String>, ClientError> {
+/// Only the `eligible` nodes are expected to be in sync.
+pub(super) fn lacking(node: &mut Node, eligible: &[String]) -> Result<Option<String>, ClientError> {
     let seen = node.cluster_nodes()?;
     let Some(own) = seen.iter().find(|one| one.myself && !one.ranges.is_empty()) else {
         return Ok(None);
@@ -54,8 +55,8 @@ pub(super) fn lacking(
         return Ok(Some(report.reason));
     }
     let replicas = seen.iter().filter(|one| one.primary.as_ref() == Some(&own.id));
-    let eligible = replicas.filter(|replica| !ineligible.contains(&replica.id)).count();
-    let wanted = target.map_or(eligible, |target| target.min(eligible));
+    let replicas = replicas.filter(|replica| eligible.contains(&replica.id)).count();
+    let wanted = target.map_or(replicas, |target| target.min(replicas));
     let in_sync = report.members.len().saturating_sub(1);
     Ok((in_sync < wanted).then(|| format!("{in_sync} of its {wanted} replicas are in sync")))
 }

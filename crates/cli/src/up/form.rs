@@ -234,9 +234,33 @@ impl<'a> Formation<'a> {
         if !plan.durable {
             return Ok(());
         }
-        let ineligible: Vec<String> =
-            self.nodes.iter_mut().filter_map(durable::id_if_ineligible).collect();
-        self.until("writes are durable", |node| durable::lacking(node, &ineligible))
+        let ids =
+            self.nodes.iter_mut().filter_map(|node| durable::id_if_eligible(node).transpose());
+        let eligible = ids.collect::<Result<Vec<String>, UpError>>()?;
+        self.until("writes are durable", |node| durable::lacking(node, &eligible))
+    }
+
+    /// Waits until no primary lacks the durable writes of its shard, however long that takes. Only
+    /// the user can accept their loss, and the nodes must run for that. `accepts_loss`: the user
+    /// has done so already.
+    pub(super) fn await_in_sync_copies(&mut self, accepts_loss: bool) -> Result<(), UpError> {
+        let state = |node: &mut Node| node.field(&["INFO", "replication"], "sync_state");
+        self.until("each primary has begun its term", |node| {
+            Ok((state(node)? == "starting").then(|| "it is starting".to_owned()))
+        })?;
+        self.deadline += WITHOUT_END;
+        self.until("each shard has an in-sync copy", |node| {
+            if state(node)? != "waiting" {
+                return Ok(None);
+            }
+            if accepts_loss {
+                node.ask(&["CLUSTER", "FAILOVER", "TAKEOVER"])?;
+            }
+            let advice = "CLUSTER FAILOVER TAKEOVER on it accepts their loss";
+            Ok(Some(format!("it may lack acknowledged writes; {advice}")))
+        })?;
+        self.deadline = Instant::now() + WAIT_TIMEOUT;
+        Ok(())
     }
 
     /// Asks each node in turn until it has nothing missing; a time-out's error says what is

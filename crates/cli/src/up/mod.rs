@@ -336,6 +336,7 @@ impl Checked {
             plan.durable = is_on;
             directory.mark_formed(&plan)?;
         }
+        let starts_empty = !options.persistence && left.is_empty();
         let mut cluster = RunningCluster { nodes: Vec::new(), plan, resumed, directory };
         for port in cluster.plan.ports() {
             let node = match left.iter().position(|node| node.port == port) {
@@ -349,9 +350,12 @@ impl Checked {
         formation.await_replies()?;
         if !resumed {
             formation.form(&cluster.plan)?;
-        } else if formation.has_newcomers()? {
-            // `up scale` had not come to its end.
-            formation.settle(&cluster.plan)?;
+        } else {
+            formation.await_in_sync_copies(starts_empty)?;
+            if formation.has_newcomers()? {
+                // `up scale` had not come to its end.
+                formation.settle(&cluster.plan)?;
+            }
         }
         formation.await_ok(&cluster.plan)?;
         if !resumed {
