@@ -8,6 +8,7 @@ mod cluster;
 #[path = "../common/mod.rs"]
 mod common;
 mod connecting;
+mod durable;
 mod input;
 mod json;
 mod modes;

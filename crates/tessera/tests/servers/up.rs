@@ -514,3 +514,78 @@ fn configurations_are_private_and_a_rewrite_keeps_their_mode() {
         assert_eq!(mode(first), kept);
     }
 }
+
+/// Asserts that each of these nodes is a replica, or keeps the promise with one replica in sync.
+#[track_caller]
+fn assert_durable(ports: std::ops::Range<u16>) {
+    for port in ports {
+        let mut wire = Wire::connect(port).expect("it runs");
+        if wire.info("replication", "role") == "master" {
+            let found =
+                ["durable_writes", "sync_replicas"].map(|name| wire.info("replication", name));
+            assert_eq!(found, ["yes", "1"], "node {port}");
+        }
+    }
+}
+
+#[test]
+fn durable_writes_hold_when_it_is_ready_and_are_remembered_until_they_are_turned_off() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let first = free_ports(8);
+    let run = |name: &str, more: &[&str], inside: &dyn Fn()| {
+        let more = [&["--replicas", "1"], more].concat();
+        let mut up = Up::start_with(&[], temp.path(), Some(first), name, &more);
+        up.await_line("Connect with:");
+        inside();
+        up.signal(Signal::TERM);
+        up.await_end().contains("Writes are durable")
+    };
+    assert!(run("new", &["--durable"], &|| {
+        assert_durable(first..first + 6);
+        set_somewhere(&[first, first + 1, first + 2], "k");
+    }));
+    assert!(run("resumed", &[], &|| {
+        assert_durable(first..first + 6);
+        let text = act(temp.path(), &["scale", "4"]);
+        assert!(text.contains("\nThe cluster has 4 shards:\n"), "{text}");
+        assert_durable(first..first + 8);
+    }));
+    assert!(!run("off", &["--no-durable"], &|| {
+        for port in first..first + 8 {
+            eventually("the mode is off", || {
+                let state = Wire::connect(port).expect("it runs").info("replication", "sync_state");
+                (state == "off").then_some(()).ok_or(state)
+            });
+        }
+    }));
+    assert!(run("on", &["--durable"], &|| {
+        assert_durable(first..first + 8);
+        eventually("both copies of the key are there", || {
+            let keys: i64 = (first..first + 8).map(key_count).sum();
+            (keys == 2).then_some(()).ok_or(keys.to_string())
+        });
+    }));
+}
+
+#[test]
+fn only_the_user_accepts_the_loss_of_durable_writes() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let first = free_ports(3);
+    let start = |name, more| Up::start_with(&[], temp.path(), Some(first), name, more);
+    let write_and_stop = |mut up: Up| {
+        up.await_line("Connect with:");
+        assert!(key_is_set(first));
+        up.signal(Signal::TERM);
+        up.await_end()
+    };
+    write_and_stop(start("new", &["--durable", "--no-persistence"]));
+    assert!(write_and_stop(start("empty", &["--no-persistence"])).contains("cluster is empty"));
+
+    let up = start("from files", &[]);
+    up.await_line(&format!("node {first}: it may lack acknowledged writes; CLUSTER FAILOVER"));
+    for port in first..first + 3 {
+        let reply = Wire::connect(port).expect("it runs").say("CLUSTER FAILOVER TAKEOVER");
+        assert!(!reply.is_error(""), "{reply:?}");
+    }
+    write_and_stop(up);
+}
