@@ -185,7 +185,9 @@ impl Primary {
                 return vec![started, SessionEvent::PayloadReady(framing)];
             }
             SessionEffect::StartStream => self.streaming = true,
-            SessionEffect::AckRequested => panic!("a replica asks for no acknowledgement"),
+            SessionEffect::AckRequested | SessionEffect::Acknowledged(..) => {
+                panic!("Redis sends no {effect:?}")
+            }
             SessionEffect::Close(fault) => panic!("{fault}"),
             SessionEffect::TakeOver { .. } => panic!("nobody has asked for a failover"),
         }

@@ -20,7 +20,7 @@ fn slot_sets() -> impl Strategy<Value = SlotSet> {
 
 fn headers() -> impl Strategy<Value = Header> {
     // EXT_DATA stays set: without it the codec leaves no room for extensions.
-    let flags = (any::<u16>(), any::<u8>(), any::<bool>());
+    let flags = (any::<u16>(), any::<u16>(), any::<bool>());
     let ports = any::<(u16, u16, u16)>();
     let numbers = any::<(u64, u64, u64)>();
     // A primary of all zero bytes stands for none only in its 40 bytes of text, not as a name.

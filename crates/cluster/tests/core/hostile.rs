@@ -30,7 +30,7 @@ fn slot_sets() -> impl Strategy<Value = SlotSet> {
 
 fn headers() -> impl Strategy<Value = Header> {
     let primary = proptest::option::weighted(0.4, names());
-    (1u8..7, (epochs(), epochs()), slot_sets(), any::<bool>(), primary, any::<(u16, u8, bool)>())
+    (1u8..7, (epochs(), epochs()), slot_sets(), any::<bool>(), primary, any::<(u16, u16, bool)>())
         .prop_map(|(sender, (current, config), slots, usual, primary, (flags, message, moved))| {
             let mut made = header(sender.min(4));
             made.sender = id(sender);

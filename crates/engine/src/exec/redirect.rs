@@ -70,15 +70,15 @@ impl Engine {
                 return None;
             }
         }
-        let flags = flags();
+        let (flags, way) = (flags(), session.info.socket.way());
         let Some(routing) = self.host().routing() else { return Some(Fail::text(DOWN)) };
         if calls.iter().all(|call| call.command.flags.contains(Flags::PUBSUB)) {
-            return self.redirect_channel(&routing, slot, session.info.socket.way());
+            return self.redirect_channel(&routing, slot, way);
         }
         if let Some(refusal) = routing.refusal(slot, flags.contains(Flags::WRITE)) {
             return Some(Fail::text(refusal));
         }
-        let moved = || routing.moved(slot, session.info.socket.way()).map(Fail::text);
+        let moved = || routing.moved(slot, way).map(Fail::text);
         let is_open = matches!(state, SlotState::Migrating { .. } | SlotState::Importing { .. });
         if is_open && calls.iter().all(|call| call.command.role == Role::Migrate) {
             return None;
@@ -95,12 +95,9 @@ impl Engine {
         };
         match state {
             SlotState::Served => None,
-            SlotState::Migrating { to } => {
-                let ask = || routing.ask(slot, to, session.info.socket.way());
-                presence(db, calls)
-                    .at_source(ask)
-                    .or_else(|| self.refuse_doubted(slot, flags, calls))
-            }
+            SlotState::Migrating { to } => presence(db, calls)
+                .at_source(|| routing.ask(slot, to, way))
+                .or_else(|| self.refuse_doubted(slot, flags, calls)),
             SlotState::Importing { .. } => {
                 if !session.asking && !flags.contains(Flags::ASKING) {
                     return moved();

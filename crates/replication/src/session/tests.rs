@@ -132,6 +132,7 @@ fn partial_resync() {
         fsynced: None,
         lag_seconds: 0,
         version: None,
+        is_prompt: false,
     };
     assert_eq!(trace.session.status(Millis(0)), Some(expected));
     // A second PSYNC on the same connection is not answered.

@@ -118,6 +118,8 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "rdb",
             "dataset",
             "persist",
+            "log",
+            "replication",
             "cluster",
             "engine",
             "script",

@@ -1,8 +1,8 @@
 //! With durable writes: the keys of a migrating slot that its target may have too.
 //!
-//! A MIGRATE that breaks off, or whose source fails over, can leave a key on both sides. If a client
-//! then deleted it here, ASK would lead to the old copy. So such a key is *in doubt*: it can be read,
-//! and writes get TRYAGAIN until MIGRATE has moved it.
+//! A MIGRATE that breaks off, or whose source fails over, can leave a key on both sides. If a
+//! client then deleted it here, ASK would lead to the old copy. So such a key is *in doubt*: it can
+//! be read, and writes get TRYAGAIN until MIGRATE has moved it.
 //!
 //! Before keys leave, the source commits a note for its replicas. Each note replaces the last one.
 //! It is a PING, so servers that do not know it pass over it.
