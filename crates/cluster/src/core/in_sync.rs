@@ -55,7 +55,7 @@ impl Cluster {
 
     pub(super) fn take_sync_request(&mut self, request: SyncRequest) {
         match request {
-            SyncRequest::Replicas(set) => self.in_sync.request(set),
+            SyncRequest::Replicas(set) => self.in_sync.request(set, self.nodes.my_id()),
             SyncRequest::Stores(stored, offset) => {
                 self.in_sync.copy.store(stored, offset, &mut self.context);
             }

@@ -258,6 +258,9 @@ impl Lead<'_> {
         let Some(present) = self.in_sync.register().and_then(|it| it.record.as_ref()) else {
             return false;
         };
+        if self.in_sync.is_probing && !present.is_quorum(&self.in_sync.agreed) {
+            return false;
+        }
         let (members, request) = self.wanted_members();
         let mut record = Record { members, ..present.clone() };
         // The witnesses change in two steps. Each follows a commit, so successive quorums overlap.
@@ -270,7 +273,9 @@ impl Lead<'_> {
             }
         }
         let needs_proof = is_challenged && !next.outbids && self.in_sync.proof.is_none();
-        if record == *present && request == written && !needs_proof {
+        let is_same = record == *present && request == written && !needs_proof;
+        self.in_sync.is_probing = false;
+        if is_same {
             return false;
         }
         record.version += 1;
@@ -310,7 +315,7 @@ impl InSync {
             Stance::Standing { .. } | Stance::Leading { is_committed: false, .. } => {
                 of_record.collect()
             }
-            _ if always => of_record.collect(),
+            _ if always || self.is_probing => of_record.collect(),
             _ => Vec::new(),
         };
         awaited.retain(|id| !self.agreed.contains(id));

@@ -80,6 +80,9 @@ pub(crate) struct InSync {
     /// The last committed set of that time.
     committed: Option<InSyncSet>,
     reigns: u64,
+    /// A member is to be removed, once a quorum has replied anew. A record that cannot be committed
+    /// would still spread later, and bar a replica that has every committed write.
+    is_probing: bool,
     /// The version whose commit shows that this primary may outbid a claim from its own shard.
     proof: Option<u64>,
     /// The duty that the driver knows.
@@ -100,6 +103,7 @@ impl InSync {
             wanted: None,
             committed: None,
             reigns: 0,
+            is_probing: false,
             proof: None,
             published: SyncDuty::default(),
             sweep_at: now.plus(SWEEP_EVERY),
@@ -181,6 +185,7 @@ impl InSync {
 
     fn end_reign(&mut self) {
         (self.wanted, self.committed, self.proof) = (None, None, None);
+        self.is_probing = false;
     }
 
     fn register(&self) -> Option<&Register> {
@@ -241,9 +246,12 @@ impl InSync {
     }
 
     /// The driver wants another in-sync set.
-    pub(crate) fn request(&mut self, set: InSyncSet) {
-        if let Some(wanted) = self.wanted.as_mut().filter(|wanted| wanted.reign == set.reign) {
-            *wanted = set;
+    pub(crate) fn request(&mut self, set: InSyncSet, me: NodeId) {
+        let Some(wanted) = self.wanted.as_mut().filter(|it| it.reign == set.reign) else { return };
+        let removes = wanted.replicas.iter().any(|copy| !set.replicas.contains(copy));
+        *wanted = set;
+        if removes && !std::mem::replace(&mut self.is_probing, true) {
+            (self.agreed, self.asked_at) = (BTreeSet::from([me]), Millis(0));
         }
     }
 
