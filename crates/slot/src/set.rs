@@ -67,6 +67,7 @@ impl SlotSet {
     }
 
     /// Whether the slot is in the set.
+    #[inline]
     pub fn contains(&self, slot: Slot) -> bool {
         self.0[slot.index() / 64] & (1 << (slot.index() % 64)) != 0
     }
