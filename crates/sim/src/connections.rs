@@ -185,7 +185,7 @@ impl Simulation {
     }
 
     /// Cuts a host off from all others.
-    pub(crate) fn isolate(&mut self, host: HostId) {
+    pub fn isolate(&mut self, host: HostId) {
         for other in 0..self.hosts.len() {
             self.cut(host, other);
         }

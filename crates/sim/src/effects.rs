@@ -14,7 +14,10 @@ impl Simulation {
             if process.saving.is_some() {
                 return;
             }
-            let Some(batch) = process.cluster.poll_batch() else { break };
+            let Some(batch) = process.cluster.poll_batch() else {
+                process.has_acted = false;
+                break;
+            };
             process.link_at_decision = process.primary_link;
             let waits = disk_delay > 0 && batch.save.as_ref().is_some_and(|save| save.durable);
             if waits {
@@ -118,7 +121,10 @@ impl Simulation {
                 };
             }
             Effect::Promote => {
-                self.invariants.promoted(host, &self.hosts, self.now, self.seed);
+                // With durable writes a replica outside the set may have more, and must not win.
+                if !self.is_durable() {
+                    self.invariants.promoted(host, &self.hosts, self.now, self.seed);
+                }
                 if has_data {
                     self.data_effect(host, &Effect::Promote);
                 }
@@ -149,6 +155,7 @@ impl Simulation {
             Effect::SetSlots(_)
             | Effect::DropKeys(_)
             | Effect::DropAllKeys
+            | Effect::InSync(_)
             | Effect::PauseWrites { .. }
             | Effect::ResumeWrites => self.data_effect(host, &effect),
             _ => {}

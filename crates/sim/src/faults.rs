@@ -36,7 +36,7 @@ impl Simulation {
     }
 
     /// Ends all faults.
-    pub(crate) fn heal(&mut self) {
+    pub fn heal(&mut self) {
         self.mend_network();
         for host in 0..self.host_count() {
             self.hosts[host].save_fault = None;
@@ -47,7 +47,8 @@ impl Simulation {
         }
     }
 
-    fn one_fault(&mut self) {
+    /// Brings one fault about, or ends one.
+    pub fn one_fault(&mut self) {
         let host = self.any_host();
         match self.rng.below(19) {
             0 | 1 => self.kill(host),
@@ -63,8 +64,7 @@ impl Simulation {
                 self.break_links(host, other);
             }
             13 => {
-                self.trouble(host);
-                self.net.slow.insert(host);
+                self.slow_network(host);
                 self.hosts[host].lag = self.rng.below(20);
             }
             14 => self.hosts[host].clock_error = self.rng.below(20_000_000) as i64 - 10_000_000,
@@ -72,6 +72,12 @@ impl Simulation {
             16 | 17 => self.firewall(host),
             _ => self.rare_fault(host),
         }
+    }
+
+    /// The packets of a host take long from now on.
+    pub fn slow_network(&mut self, host: HostId) {
+        self.trouble(host);
+        self.net.slow.insert(host);
     }
 
     /// Durable saves of a host take long from now on.

@@ -44,6 +44,11 @@ pub(crate) struct Host {
     pub(crate) troubled_at: u64,
     /// The error of the wall clock, in milliseconds.
     pub(crate) clock_error: i64,
+    /// The configuration asks for durable writes.
+    pub(crate) is_durable: bool,
+    pub(crate) power_cuts: u64,
+    /// A process has ended here without saving its data.
+    pub(crate) has_crashed: bool,
     /// How much faster the clocks run than they should, in thousandths.
     pub(crate) drift: u64,
     /// How much a replica's copy lags, in ticks.
@@ -89,6 +94,8 @@ pub(crate) struct Process {
     pub(crate) writes_paused: bool,
     /// The batch that is carried out when the file is on disk.
     pub(crate) saving: Option<Batch>,
+    /// The data has wanted something of the core, whose batches are not taken yet.
+    pub(crate) has_acted: bool,
     /// The slots for which clients' writes are taken, by what has been carried out.
     pub(crate) serves: SlotSet,
     /// The data, if the run has any. Otherwise `offset` stands for it.

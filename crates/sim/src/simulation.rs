@@ -274,7 +274,7 @@ impl Simulation {
         if self.hosts[host].process.is_some() {
             return;
         }
-        let (now, config) = (self.clock(host), self.config.clone());
+        let (now, config) = (self.clock(host), self.config_of(host));
         let data = self.new_node(host);
         let machine = &mut self.hosts[host];
         machine.generation += 1;
@@ -295,6 +295,7 @@ impl Simulation {
             sync_ticks: 0,
             writes_paused: false,
             saving: None,
+            has_acted: false,
             serves: SlotSet::EMPTY,
             data,
         });
@@ -316,6 +317,7 @@ impl Simulation {
             return;
         }
         self.trouble(host);
+        self.hosts[host].has_crashed = true;
         // Bytes that a stopped process has not read make its system reset the connection.
         let stopped = self.hosts[host].paused;
         let reason = if stopped { LinkDownReason::Reset } else { LinkDownReason::Eof };
@@ -336,6 +338,19 @@ impl Simulation {
         self.invariants.stopped(host);
     }
 
+    /// Whether a process on this host has ended without saving its data.
+    pub fn has_crashed(&self, host: HostId) -> bool {
+        self.hosts[host].has_crashed
+    }
+
+    /// Adds a host, and starts a new node there.
+    pub fn add_host(&mut self) -> HostId {
+        let is_durable = self.is_durable();
+        self.hosts.push(Host { is_durable, troubled_at: self.now, ..Host::default() });
+        self.start(self.hosts.len() - 1);
+        self.hosts.len() - 1
+    }
+
     /// A fault befalls a host.
     pub(crate) fn trouble(&mut self, host: HostId) {
         self.hosts[host].troubled_at = self.now;
@@ -344,6 +359,7 @@ impl Simulation {
     /// A power cut: data that was not synced is lost too.
     pub fn cut_power(&mut self, host: HostId) {
         self.kill(host);
+        self.hosts[host].power_cuts += 1;
         let disk = &mut self.hosts[host].disk;
         disk.file = disk.synced.clone();
         disk.data.iter_mut().for_each(DataFile::lose_unsynced);

@@ -7,12 +7,14 @@ use super::digest::Touched;
 use super::node::Node;
 use super::sender::ReplicaSender;
 use super::{Bug, Ctx, Output};
+use std::ops::Range;
 use std::sync::Arc;
 use tessera_cluster::LinkId;
 use tessera_engine::{Args, ClientInfo, DelayedReply, Flags, Mode, Outcome, Park, Session};
 use tessera_log::ReplId;
+use tessera_replication::{Gate, Held, HeldReplies, Release};
 use tessera_resp::{Limits, Reply, RequestParser, Step};
-use tessera_slot::Offset;
+use tessera_slot::{Millis, Offset};
 
 /// The limits on a connection's requests.
 pub(crate) const LIMITS: Limits = Limits { max_bulk: 1 << 20, authenticated: true };
@@ -23,6 +25,10 @@ pub(crate) struct Conn {
     input: Vec<u8>,
     parser: RequestParser,
     parked: Option<Park>,
+    /// The replies that have not left, the number of bytes before them, and their holds.
+    output: Vec<u8>,
+    gone: u64,
+    pub(crate) held: HeldReplies,
     pub(crate) sender: Option<ReplicaSender>,
     /// Where in which replication log this client's last write stands.
     last_write: Option<(ReplId, Offset)>,
@@ -38,10 +44,34 @@ impl Conn {
             input: Vec::new(),
             parser: RequestParser::new(),
             parked: None,
+            output: Vec::new(),
+            gone: 0,
+            held: HeldReplies::default(),
             sender: None,
             last_write: None,
             touched: Touched::default(),
         }
+    }
+
+    /// Holds a reply that depends on the log. Its place is counted from the output's end.
+    fn hold(&mut self, place: Range<usize>, depends: Option<Offset>, gate: &Gate) {
+        let at = |at: usize| self.gone + (self.output.len() + at) as u64;
+        if let Some(offset) = depends {
+            self.held.hold(Held::Reply, at(place.start)..at(place.end), offset, gate.generation);
+        }
+    }
+
+    /// Takes the output that the gate lets go.
+    fn release(&mut self, gate: &Gate, now: Millis) -> Vec<u8> {
+        let len = loop {
+            match self.held.release(gate, now.0 * 1000, drop) {
+                Release::All => break self.output.len(),
+                Release::Until(end) => break (end - self.gone) as usize,
+                Release::Failed => self.held.fail(&mut self.output, self.gone, gate, now.0 * 1000),
+            };
+        };
+        self.gone += len as u64;
+        self.output.drain(..len).collect()
     }
 
     pub(crate) fn is_replica(&self) -> bool {
@@ -50,7 +80,7 @@ impl Conn {
 }
 
 /// The number of a client behind a link.
-fn number_of(link: LinkId) -> u64 {
+pub(crate) fn number_of(link: LinkId) -> u64 {
     let (LinkId::Outgoing(number) | LinkId::Accepted(number)) = link;
     2 * number + u64::from(matches!(link, LinkId::Outgoing(_)))
 }
@@ -85,13 +115,13 @@ impl Node {
     }
 
     /// Begins a command of an operator who waits for the reply. An earlier one is given up.
-    pub(crate) fn begin_request(&mut self, words: &[&[u8]], ctx: &mut Ctx<'_>) {
+    pub(crate) fn begin_request(&mut self, request: &[u8], ctx: &mut Ctx<'_>) {
         let link = self.fresh_link();
         if let Some((earlier, _)) = self.request.replace((link, Vec::new())) {
             self.forget(earlier);
         }
         self.accepted(link, ctx);
-        self.received(link, &super::encoded(words), ctx);
+        self.received(link, request, ctx);
     }
 
     /// Bytes have come over an accepted connection.
@@ -108,10 +138,25 @@ impl Node {
     }
 
     fn send_reply(&mut self, link: LinkId, reply: Reply, ctx: &mut Ctx<'_>) {
+        let Some(conn) = self.conns.get_mut(&link) else { return };
+        conn.output.extend(reply.buf);
+        let bytes = conn.release(&self.gate, ctx.now.mono);
         if let Some((_, response)) = self.request.as_mut().filter(|(of, _)| *of == link) {
-            response.extend(reply.buf);
-        } else if !reply.buf.is_empty() && self.conns.contains_key(&link) {
-            ctx.out.push(Output::Send { link, bytes: reply.buf });
+            response.extend(bytes);
+        } else if !bytes.is_empty() {
+            ctx.out.push(Output::Send { link, bytes });
+        }
+    }
+
+    /// Sends the held replies that may leave now, or have failed.
+    pub(crate) fn release_replies(&mut self, ctx: &mut Ctx<'_>) {
+        let holding = self.conns.iter().filter(|(_, conn)| !conn.held.is_empty());
+        for link in holding.map(|(link, _)| *link).collect::<Vec<_>>() {
+            self.send_reply(link, Reply::default(), ctx);
+        }
+        let waits = self.conns.values().any(|conn| !conn.held.is_empty());
+        if waits && self.commit.note_readers(ctx.now.mono) {
+            self.acknowledge(ctx);
         }
     }
 
@@ -203,6 +248,10 @@ impl Node {
             reply.buf.truncate(start);
             reply.error("ERR no");
         }
+        if !matches!(outcome, Outcome::Wait(_)) {
+            let depends = conn.session.depends.take();
+            conn.hold(start..reply.buf.len(), depends, &self.gate);
+        }
         self.conns.insert(link, conn);
         outcome
     }
@@ -273,6 +322,9 @@ impl Node {
     fn unblock(&mut self, link: LinkId, delayed: DelayedReply, ctx: &mut Ctx<'_>) {
         let mut reply = Reply::default();
         reply.buf = delayed.bytes;
+        if let Some(conn) = self.conns.get_mut(&link) {
+            conn.hold(0..reply.buf.len(), delayed.depends, &self.gate);
+        }
         if delayed.close {
             self.send_reply(link, reply, ctx);
             return self.close(link, ctx);

@@ -3,7 +3,7 @@
 //! The number is kept up to date key by key: after a write the written key is looked at again. It
 //! is made anew from the whole keyspace after a load, and when nodes are compared at the end.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use tessera_engine::{Args, Flags, Prepared};
 use tessera_slot::Slot;
@@ -33,11 +33,14 @@ pub(crate) struct Touched {
 }
 
 impl Touched {
-    /// A command has run, or is queued. The simulated clients' writes have one key, which is first.
+    /// A command has run, or is queued. Of the writes here, only MSET and DEL have several keys.
     pub(crate) fn note(&mut self, prepared: &Prepared, args: Args<'_>) {
         if prepared.command.is_some_and(|command| command.flags.contains(Flags::WRITE)) {
             self.is_all |= args.is(0, "flushall");
-            self.keys.extend(args.get(1).map(<[u8]>::to_vec));
+            let steps = [("mset", 2), ("del", 1), ("unlink", 1)];
+            let step =
+                steps.iter().find(|(name, _)| args.is(0, name)).map_or(args.len(), |it| it.1);
+            self.keys.extend(args.from(1).step_by(step).map(<[u8]>::to_vec));
         }
     }
 }
@@ -52,6 +55,13 @@ pub(crate) struct Digest {
 impl Digest {
     pub(crate) fn sum(&self) -> u64 {
         self.sum
+    }
+
+    /// The keys in which two nodes differ.
+    pub(crate) fn difference(&self, other: &Digest) -> Vec<String> {
+        let differs = |key: &&Vec<u8>| self.keys.get(*key) != other.keys.get(*key);
+        let keys: BTreeSet<_> = self.keys.keys().chain(other.keys.keys()).filter(differs).collect();
+        keys.iter().map(|key| key.escape_ascii().to_string()).collect()
     }
 
     /// A key may have changed.

@@ -13,11 +13,13 @@ use super::node::Node;
 use crate::net::HostId;
 use crate::simulation::{Happening, Simulation};
 use std::sync::Arc;
+use tessera_cluster::Event;
 use tessera_config::table::persistence::AppendFsync;
 use tessera_dataset::{Expired, LoadOptions, Target};
 use tessera_engine::{Applier, Mode};
 use tessera_log::{Identity, Reader};
-use tessera_slot::{Millis, Offset};
+use tessera_replication::FileProgress;
+use tessera_slot::{Millis, Offset, Stored};
 
 /// A moment of the log, up to which a file holds it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -96,9 +98,11 @@ impl Node {
         }
     }
 
-    /// The offset up to which the log is on disk; `None`: there is no file.
-    pub(crate) fn synced(&self, ctx: &Ctx<'_>) -> Option<Offset> {
-        self.appender.as_ref().and(ctx.file.as_ref()).map(|file| file.synced.offset)
+    /// How far the file is; `None`: there is none.
+    pub(crate) fn file_progress(&self, ctx: &Ctx<'_>) -> Option<FileProgress> {
+        let file = self.appender.as_ref().and(ctx.file.as_ref())?;
+        let (written, synced) = (file.written.offset, file.synced.offset);
+        Some(FileProgress { written, synced, durable: synced })
     }
 
     /// Loads the file of an earlier process, or begins one.
@@ -118,6 +122,8 @@ impl Node {
         applier.receive(&file.bytes);
         let applied = applier.apply(&engine, &mut session, (0, ctx.now.unix), &mut Seen::default());
         assert!(applied.halt.is_none() && applier.waiting() == 0, "the file cannot be loaded");
+        // The server passes over the notes in a file.
+        engine.migration.doubts.forget();
         // The server syncs what it goes on from.
         file.synced = file.written;
         let Mark { identity, offset } = file.written;
@@ -130,6 +136,7 @@ impl Node {
             ctx.oracle.logs.continued(engine.log.identity().id, identity.id, offset);
         }
         engine.set_mode(Mode::LOADING, false);
+        self.host.with_core(|core, now| core.handle(now, Event::Replayed));
         self.note_moment(ctx);
         self.begin_appending(ctx);
     }
@@ -137,6 +144,7 @@ impl Node {
     /// Whether what is written is to be synced now.
     fn wants_sync(&self, file: &DataFile, now: Millis) -> bool {
         let period = match self.options.append_fsync {
+            _ if self.commit.level() == Stored::Synced => 0,
             Some(AppendFsync::Always) => 0,
             Some(AppendFsync::Everysec) => 1000,
             // The system writes its cache back after half a minute.
@@ -162,7 +170,7 @@ impl Node {
         let (Some(appender), Some(file)) = (&mut self.appender, &mut *ctx.file) else { return };
         if let Some(mark) = appender.syncing.take() {
             file.synced = mark;
-            return self.note_synced(ctx);
+            return self.acknowledge(ctx);
         }
         file.write(&mut appender.reader, identity).expect("a replaced log has no appender");
         if self.wants_sync(file, ctx.now.mono)
@@ -172,11 +180,14 @@ impl Node {
         }
     }
 
-    /// Writes and syncs all of the log.
-    fn flush_file(&mut self, ctx: &mut Ctx<'_>) {
+    /// Writes and syncs all of the log, and tells the core that the process ends.
+    fn shut_down(&mut self, ctx: &mut Ctx<'_>) {
+        let end = self.engine.log.offset();
+        self.change_commit(ctx, |commit, _| commit.set_limit(Some(end)));
         if let (Some(appender), Some(file)) = (&mut self.appender, &mut *ctx.file) {
             file.write(&mut appender.reader, self.engine.log.identity());
             file.synced = file.written;
+            self.host.with_core(|core, now| core.handle(now, Event::ShuttingDown(end)));
         }
     }
 }
@@ -196,10 +207,18 @@ impl Simulation {
 
     /// SHUTDOWN: the process ends with all of its data on disk, if it has a file.
     pub fn shut_down(&mut self, host: HostId) {
-        if self.is_running(host) && !self.is_busy(host) {
-            self.with_node(host, Node::flush_file);
-            self.kill(host);
+        if !self.is_running(host) || self.is_busy(host) {
+            return;
         }
+        let machine = &mut self.hosts[host];
+        let has_crashed = machine.has_crashed || machine.disk.data.is_none();
+        // The process waits for its last nodes.conf.
+        let delay = std::mem::take(&mut machine.disk_delay);
+        machine.save_fault = None;
+        self.with_node(host, Node::shut_down);
+        self.carry_out(host);
+        self.kill(host);
+        (self.hosts[host].has_crashed, self.hosts[host].disk_delay) = (has_crashed, delay);
     }
 
     /// The process dies, and its data files are lost. Its nodes.conf is kept.

@@ -14,7 +14,7 @@ use tessera_config::special::ReplicaOf;
 use tessera_config::{Config, Directive, SetError};
 use tessera_engine::{
     Args, BackgroundSave, ClientInfo, ClientKind, ClusterHost, ConfigChange, DebugRequest,
-    Deferred, DelayedReply, Fail, FailoverRequest, Host, HostStatus, ImportTask, Migration,
+    Deferred, DelayedReply, Fail, FailoverRequest, Host, HostStatus, ImportTask, Level, Migration,
     MigrationHost, Outcome, PersistenceHost, ProcessHost, Promise, ReplicaStatus, Replication,
     ReplicationHost, SettingsError, SettingsHost, ShutdownMode, SlotMigration, ThreadHost, Users,
     UsersError,
@@ -49,6 +49,9 @@ pub(crate) struct Noted {
     pub(crate) failed: Vec<Arc<SlotMigration>>,
     /// Clients whose connections are to be closed.
     pub(crate) killed: Vec<u64>,
+    /// Whether the shard has durable writes, and the offset of the gate.
+    pub(crate) is_durable: bool,
+    pub(crate) committed: Option<Offset>,
     /// The replies to clients that were blocked.
     pub(crate) replies: Vec<(u64, DelayedReply)>,
     /// For names that nobody can guess.
@@ -144,8 +147,9 @@ impl ClusterHost for SimHost {
         let checked = self.with_core(|core, _| core.check_set_slot(&self.context(client), &argv));
         let checked = checked.expect("the core is lent while commands run");
         let timeout = checked.map_err(|error| Fail::text(error.to_string()))?;
-        let replicas = self.noted().acknowledged.len();
-        Ok((replicas > 0).then_some((replicas, timeout)))
+        let noted = self.noted();
+        let replicas = noted.acknowledged.len();
+        Ok((replicas > 0 || noted.is_durable).then_some((replicas, timeout)))
     }
 
     fn open_slots(&self) -> String {
@@ -178,7 +182,7 @@ impl ClusterHost for SimHost {
         None
     }
 
-    fn broadcast(&self, _: &[u8], _: &[u8], _: bool, _: Option<tessera_slot::Offset>) {}
+    fn broadcast(&self, _: &[u8], _: &[u8], _: bool, _: Option<Offset>) {}
 
     fn hold_broadcasts(&self) {}
 
@@ -258,7 +262,10 @@ impl ReplicationHost for SimHost {
     }
 
     /// As the server does it: replicas are asked, once for each end of the log.
-    fn acknowledged(&self, Promise { replicas: wanted, offset, .. }: Promise) -> usize {
+    fn acknowledged(&self, Promise { replicas: wanted, offset, level }: Promise) -> usize {
+        if level == Level::Committed {
+            return usize::from(self.noted().committed >= Some(offset));
+        }
         if self.bug == Some(Bug::WaitsForNobody) {
             return wanted;
         }

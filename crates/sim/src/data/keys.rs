@@ -1,12 +1,22 @@
-//! Keys that move one by one. The commands that MIGRATE stands for run in one step of the
-//! simulation.
+//! Keys that move one by one, and the requests of an operator who waits for replies.
 //!
-//! A client's key that moves is the only one of clients in its slot, so the oracle takes its move
-//! for a cutover of the slot.
+//! [`Simulation::migrate`] runs the engine's side of MIGRATE, while time passes. The oracle of
+//! asynchronous replication needs [`Simulation::move_key`], which takes one step. A client's key
+//! that moves is the only one of clients in its slot, so that oracle takes it for a cutover.
 
+use super::node::Node;
 use crate::net::HostId;
 use crate::simulation::Simulation;
+use std::sync::Arc;
+use tessera_engine::{Migration, Packed, Undelivered};
+use tessera_rdb::Version;
 use tessera_slot::{Slot, SlotSet};
+
+/// How long an operator waits for a reply, in milliseconds.
+const REPLY_TIMEOUT: u64 = 3000;
+
+/// Lets a millisecond pass.
+type Pass<'a> = &'a mut dyn FnMut(&mut Simulation);
 
 impl Simulation {
     /// The keys of clients that [`Simulation::move_key`] can move.
@@ -21,9 +31,112 @@ impl Simulation {
         if let Some(data) = &mut self.data {
             data.oracle.opened.insert(slot);
         }
-        let line = format!("CLUSTER SETSLOT {slot} {order}");
-        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
-        self.with_node(host, |node, ctx| node.begin_request(&words, ctx));
+        self.begin_request(host, &encoded_line(&format!("CLUSTER SETSLOT {slot} {order}")));
+    }
+
+    fn node(&self, host: HostId) -> Option<&Node> {
+        self.hosts[host].process.as_ref()?.data.as_deref()
+    }
+
+    /// Sends an operator's request. A process that is stopped does not get it.
+    fn begin_request(&mut self, host: HostId, request: &[u8]) {
+        if self.is_running(host) {
+            self.with_node(host, |node, ctx| node.begin_request(request, ctx));
+        } else if let Some(node) = self.hosts[host].process.as_mut().and_then(|it| it.data.as_mut())
+        {
+            node.request = None;
+        }
+    }
+
+    /// Waits for the reply to the last request at a host; `None`: none has come in time.
+    pub fn await_reply(&mut self, host: HostId, pass: Pass<'_>) -> Option<String> {
+        for _ in 0..REPLY_TIMEOUT {
+            pass(self);
+            let (_, reply) = self.node(host)?.request.as_ref()?;
+            if !reply.is_empty() && !self.is_busy(host) {
+                let reply = String::from_utf8_lossy(reply).into_owned();
+                if reply.starts_with('-') {
+                    self.log.push((
+                        self.now,
+                        host,
+                        format!("The operator gets {}", reply.trim_end()),
+                    ));
+                }
+                return Some(reply);
+            }
+        }
+        None
+    }
+
+    /// Runs a command at a host, and waits for its reply as a client does.
+    pub fn request(&mut self, host: HostId, line: &str, pass: Pass<'_>) -> Option<String> {
+        self.begin_request(host, &encoded_line(line));
+        self.await_reply(host, pass)
+    }
+
+    /// Waits until the source's successors know that a key is leaving.
+    fn announce(&mut self, key: &[u8], from: HostId, pass: Pass<'_>) -> Option<()> {
+        let (generation, mut noted) = (self.node(from)?.gate.generation, None);
+        self.with_node(from, |node, ctx| {
+            let before = node.engine.log.offset();
+            noted = node.engine.note_leaving(0, &[key.to_vec()]).ok();
+            node.note_append(before, ctx);
+        });
+        let offset = noted?;
+        for _ in 0..REPLY_TIMEOUT {
+            let gate =
+                self.node(from).map(|node| node.gate).filter(|it| it.generation == generation)?;
+            if gate.offset >= offset && self.is_running(from) {
+                return Some(());
+            }
+            pass(self);
+        }
+        None
+    }
+
+    /// MIGRATE with REPLACE: the key is held until the target has replied. `None`: it has failed.
+    pub fn migrate(&mut self, key: &[u8], from: HostId, to: HostId, pass: Pass<'_>) -> Option<()> {
+        (self.takes_writes(from) && self.net.is_open(from, to)).then_some(())?;
+        let engine = Arc::clone(&self.node(from)?.engine);
+        self.announce(key, from, pass)?;
+        self.node(from).filter(|node| Arc::ptr_eq(&node.engine, &engine))?;
+        let migration = Migration {
+            host: String::new(),
+            port: 0,
+            target_db: 0,
+            timeout_ms: REPLY_TIMEOUT,
+            copy: false,
+            replace: true,
+            login: None,
+            db: 0,
+            keys: Vec::new(),
+        };
+        let (now, mut restore) = (self.clock(from).unix, Vec::new());
+        let packed = engine.pack(0, now, &migration, key, Version::V80, &mut restore).ok()?;
+        let Packed::Whole(mut parcel) = packed else { return Some(()) };
+        parcel.set_in_doubt(true);
+        self.begin_request(to, &restore);
+        let reply = self.await_reply(to, pass)?;
+        self.net.is_open(from, to).then_some(())?;
+        parcel.set_in_doubt(reply.starts_with('+') || reply.starts_with("-UNCOMMITTED"));
+        reply.starts_with('+').then_some(())?;
+        for _ in 0..REPLY_TIMEOUT {
+            self.node(from).filter(|node| Arc::ptr_eq(&node.engine, &engine))?;
+            let mut outcome = Err(Undelivered::Busy);
+            if self.is_running(from) {
+                self.with_node(from, |node, ctx| {
+                    let before = engine.log.offset();
+                    outcome = engine.delivered(0, ctx.now.unix, &mut parcel);
+                    node.digest.look_at(&engine.keyspace, key);
+                    node.note_append(before, ctx);
+                });
+            }
+            if outcome != Err(Undelivered::Busy) {
+                return outcome.ok();
+            }
+            pass(self);
+        }
+        None
     }
 
     /// Whether the node's last SETSLOT has succeeded; `None`: it has not replied yet.
@@ -72,6 +185,10 @@ impl Simulation {
         self.with_node(host, |node, ctx| reply = node.order(words, ctx));
         reply
     }
+}
+
+fn encoded_line(line: &str) -> Arc<[u8]> {
+    super::encoded(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>())
 }
 
 /// The content of a reply that is a bulk string.

@@ -10,16 +10,19 @@ use super::node::Node;
 use super::{Bug, Ctx, Output};
 use crate::net::HostId;
 use std::sync::Arc;
-use tessera_cluster::{Event, LinkId};
+use tessera_cluster::{Cluster, Event, LinkId, PrimaryLink};
 use tessera_dataset::{LoadOptions, Target};
 use tessera_engine::{Applier, ApplyHooks, ClientInfo, ClientKind, Mode, Session, StreamCommand};
 use tessera_log::ReplId;
 use tessera_replication::{LinkConfig, LinkEffect, LinkEvent, LinkPhase, Position, ReplicaLink};
-use tessera_slot::{Millis, Offset};
+use tessera_slot::{Millis, NodeId, Offset};
+
+/// How long an in-sync replica waits for its removal before a full synchronisation, in ms.
+const REMOVAL_TIMEOUT: u64 = 1000;
 
 /// The replica's side of replication.
 pub(crate) struct Receiver {
-    pub(crate) primary: HostId,
+    pub(crate) primary: (HostId, NodeId),
     link: ReplicaLink,
     /// The primary as a client of this node.
     session: Session,
@@ -31,6 +34,19 @@ pub(crate) struct Receiver {
     payload_ended: bool,
     /// A full synchronisation has begun and not ended.
     loading: Option<Position>,
+    /// A full synchronisation waits until the core lets the old data go.
+    granted: Option<Grant>,
+    /// A CLUSTER command of the primary has run, and nodes.conf may lack it still.
+    awaits_core: bool,
+}
+
+/// A full synchronisation that has not dropped the old data yet.
+#[derive(Clone, Copy)]
+struct Grant {
+    position: Position,
+    until: Millis,
+    /// The core has given the copy up, and is saving that.
+    is_given_up: bool,
 }
 
 /// The session of the client that may write on a replica.
@@ -43,7 +59,7 @@ pub(super) fn primary_session() -> Session {
 }
 
 impl Receiver {
-    pub(crate) fn new(node: &Node, primary: HostId, now: Millis) -> Receiver {
+    pub(crate) fn new(node: &Node, primary: (HostId, NodeId), ctx: &Ctx<'_>) -> Receiver {
         let mut session = primary_session();
         let log = &node.engine.log;
         session.db = log.stream_db() as usize;
@@ -52,8 +68,8 @@ impl Receiver {
         let config = LinkConfig {
             listening_port: crate::net::CLIENT_PORT,
             announce_ip: None,
-            node_id: None,
-            primary_id: None,
+            node_id: Some(ctx.id),
+            primary_id: Some(primary.1),
             user: None,
             password: None,
             version: "7.2.0".to_owned(),
@@ -62,13 +78,15 @@ impl Receiver {
         };
         Receiver {
             primary,
-            link: ReplicaLink::new(config, position, now),
+            link: ReplicaLink::new(config, position, ctx.now.mono),
             session,
             socket: None,
             applier: Applier::default(),
             payload: Vec::new(),
             payload_ended: false,
             loading: None,
+            granted: None,
+            awaits_core: false,
         }
     }
 
@@ -78,7 +96,9 @@ impl Receiver {
 
     /// Whether the link is up and the data complete.
     pub(crate) fn is_up(&self, now: Millis) -> bool {
-        self.link.status(now).phase == LinkPhase::Connected && !self.is_loading()
+        self.link.status(now).phase == LinkPhase::Connected
+            && !self.is_loading()
+            && self.granted.is_none()
     }
 
     fn drop_connection(&mut self) {
@@ -115,15 +135,25 @@ impl Node {
 
     pub(crate) fn tick_receiver(&mut self, ctx: &mut Ctx<'_>) {
         self.link_event(LinkEvent::Tick, &[], ctx);
+        self.go_on_loading(ctx);
     }
 
     pub(crate) fn request_ack(&mut self, ctx: &mut Ctx<'_>) {
         self.link_event(LinkEvent::AckRequested, &[], ctx);
     }
 
-    /// More of the log is on disk.
-    pub(crate) fn note_synced(&mut self, ctx: &mut Ctx<'_>) {
-        self.link_event(LinkEvent::Stored { fsynced: self.synced(ctx), sync: None }, &[], ctx);
+    /// Tells the link how far the log is stored.
+    pub(crate) fn acknowledge(&mut self, ctx: &mut Ctx<'_>) {
+        let is_busy = ctx.is_core_busy || self.host.noted().core_acted;
+        let Some(receiver) = &mut self.receiver else { return };
+        receiver.awaits_core &= self.commit.is_on() && is_busy;
+        if receiver.awaits_core {
+            return;
+        }
+        let primary = receiver.primary.1;
+        let sync = self.change_commit(ctx, |commit, local| commit.acknowledgement(primary, local));
+        let fsynced = self.file_progress(ctx).map(|file| file.synced);
+        self.link_event(LinkEvent::Stored { fsynced, sync }, &[], ctx);
     }
 
     pub(crate) fn connected_to_primary(&mut self, ctx: &mut Ctx<'_>) {
@@ -133,10 +163,7 @@ impl Node {
     /// Bytes of the primary have come.
     pub(crate) fn primary_says(&mut self, bytes: &[u8], ctx: &mut Ctx<'_>) {
         self.link_event(LinkEvent::Received(bytes), bytes, ctx);
-        let has_payload = |receiver: &Receiver| receiver.is_loading() && receiver.payload_ended;
-        if self.receiver.as_ref().is_some_and(has_payload) {
-            self.load(ctx);
-        }
+        self.go_on_loading(ctx);
         self.apply(ctx);
         self.send_to_all(ctx);
     }
@@ -178,7 +205,7 @@ impl Node {
         match effect {
             LinkEffect::Connect => {
                 receiver.socket = Some(link);
-                ctx.out.push(Output::Connect { link, host: receiver.primary });
+                ctx.out.push(Output::Connect { link, host: receiver.primary.0 });
             }
             LinkEffect::Send(bytes) => {
                 if let Some(link) = receiver.socket {
@@ -186,7 +213,11 @@ impl Node {
                 }
             }
             LinkEffect::BeginFullSync { id, offset, .. } => {
-                self.begin_loading(Position { id, offset }, ctx);
+                let (position, until) =
+                    (Position { id, offset }, ctx.now.mono.plus(REMOVAL_TIMEOUT));
+                receiver.granted = Some(Grant { position, until, is_given_up: false });
+                receiver.payload.clear();
+                receiver.payload_ended = false;
             }
             LinkEffect::Payload(range) => receiver.payload.extend_from_slice(&received[range]),
             LinkEffect::PayloadHeld(bytes) => receiver.payload.extend(bytes),
@@ -211,21 +242,41 @@ impl Node {
         }
     }
 
-    /// Begins to load a snapshot. The old data is dropped at the start.
-    fn begin_loading(&mut self, grant: Position, ctx: &mut Ctx<'_>) {
-        let Some(receiver) = &mut self.receiver else { return };
-        if !ctx.may_lose_data && ctx.bug != Some(Bug::DropsDataWhenElected) {
-            if let Some(link) = receiver.socket {
-                ctx.out.push(Output::Close { link });
-            }
-            return self.lost_primary(ctx);
+    /// Takes a full synchronisation as far as it can go.
+    fn go_on_loading(&mut self, ctx: &mut Ctx<'_>) {
+        if let Some(grant) = self.receiver.as_ref().and_then(|receiver| receiver.granted) {
+            self.begin_loading(grant, ctx);
         }
-        receiver.payload.clear();
-        receiver.payload_ended = false;
-        receiver.loading = Some(grant);
-        self.engine.set_mode(Mode::LOADING, true);
-        self.incomplete = true;
-        self.forget_all(ctx);
+        let has_payload = |receiver: &Receiver| receiver.is_loading() && receiver.payload_ended;
+        if self.receiver.as_ref().is_some_and(has_payload) {
+            self.load(ctx);
+        }
+    }
+
+    /// Begins to load a snapshot if the core lets the old data go. That is dropped at the start.
+    fn begin_loading(&mut self, grant: Grant, ctx: &mut Ctx<'_>) {
+        let Some(receiver) = &mut self.receiver else { return };
+        let gives_up = |core: &mut Cluster, now| {
+            let gives_up = core.gives_up_copy(now);
+            gives_up
+                .then(|| core.handle(now, Event::PrimaryLink(PrimaryLink::Incomplete)))
+                .is_some()
+        };
+        let is_given_up = grant.is_given_up
+            || ctx.bug == Some(Bug::DropsDataWhenElected)
+            || self.host.with_core(gives_up) == Some(true);
+        self.incomplete |= is_given_up;
+        let is_saved = !self.commit.is_on() || grant.is_given_up && !ctx.is_core_busy;
+        if is_given_up && is_saved {
+            (receiver.granted, receiver.loading) = (None, Some(grant.position));
+            self.engine.set_mode(Mode::LOADING, true);
+            self.forget_all(ctx);
+        } else if is_given_up || ctx.may_lose_data && ctx.now.mono < grant.until {
+            receiver.granted = Some(Grant { is_given_up, ..grant });
+        } else {
+            ctx.out.extend(receiver.socket.map(|link| Output::Close { link }));
+            self.lost_primary(ctx);
+        }
     }
 
     /// Drops the data, and the replication log with it: no replica may continue from it.
@@ -234,11 +285,15 @@ impl Node {
         self.appender = None;
         ctx.oracle.data_replaced(ctx.me);
         self.engine.log.adopt(ctx.random_id(), Offset(0), 0);
+        self.note_log_replaced(ctx);
         self.disconnect_replicas(ctx);
     }
 
     /// The payload will never be whole.
     fn give_up_loading(&mut self, ctx: &mut Ctx<'_>) {
+        if self.receiver.as_mut().is_some_and(|receiver| receiver.granted.take().is_some()) {
+            self.link_event(LinkEvent::LoadFailed, &[], ctx);
+        }
         let is_loading = |receiver: &mut Receiver| receiver.loading.take().is_some();
         if self.receiver.as_mut().is_some_and(is_loading) {
             self.engine.set_mode(Mode::LOADING, false);
@@ -268,6 +323,7 @@ impl Node {
         engine.adopt_imports(loaded.origin.slot_imports.as_deref().unwrap_or_default());
         self.digest.compute(&engine.keyspace);
         self.replace_file(Some(payload), ctx);
+        self.note_log_replaced(ctx);
         self.incomplete = false;
         engine.set_mode(Mode::LOADING, false);
         ctx.oracle.counts.loads += 1;
@@ -279,12 +335,18 @@ impl Node {
     fn apply(&mut self, ctx: &mut Ctx<'_>) {
         let Some(receiver) = &mut self.receiver else { return };
         let is_deaf = ctx.bug == Some(Bug::TakesNoStream);
-        if receiver.is_loading() || receiver.applier.waiting() == 0 || is_deaf {
+        if receiver.is_loading()
+            || receiver.granted.is_some()
+            || receiver.applier.waiting() == 0
+            || is_deaf
+        {
             return;
         }
         let (engine, mut seen) = (&self.engine, Seen::default());
         let applied =
             receiver.applier.apply(engine, &mut receiver.session, (0, ctx.now.unix), &mut seen);
+        receiver.awaits_core |= applied.concerns_cluster;
+        let primary = receiver.primary.1;
         seen.complaints.iter().for_each(|text| ctx.oracle.failed_here(ctx.me, text, ctx.at));
         if ctx.bug == Some(Bug::LosesKeys) && ctx.rng.one_in(50) {
             self.flush();
@@ -292,11 +354,17 @@ impl Node {
         self.digest.look_after(&self.engine.keyspace, seen.touched);
         self.note_moment(ctx);
         let offset = self.engine.log.offset();
-        self.link_event(LinkEvent::Applied { offset, stamp: None }, &[], ctx);
+        let stamp = applied.notice.map(|notice| {
+            self.change_commit(ctx, |commit, local| {
+                commit.noticed(notice, primary, local.now, offset)
+            });
+            notice.stamp
+        });
+        self.link_event(LinkEvent::Applied { offset, stamp }, &[], ctx);
         if applied.ack_requested {
             self.request_ack(ctx);
         }
-        self.note_synced(ctx);
+        self.acknowledge(ctx);
     }
 
     /// The name of the node's replication log, and its end.

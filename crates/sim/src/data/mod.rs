@@ -13,6 +13,7 @@
 //! | `link.rs` | the replica's side |
 //! | `slots.rs` | the source's side of slots that move as a whole |
 //! | `keys.rs` | keys that move one by one |
+//! | `commit.rs` | durable writes |
 //! | `file.rs` | the append-only file |
 //! | `client.rs`, `workload.rs` | simulated clients, and their requests |
 //! | `oracle/` | what clients were promised, compared with what they saw |
@@ -24,6 +25,7 @@
 //! connection of MIGRATE.
 
 mod client;
+mod commit;
 mod conn;
 mod digest;
 mod file;
@@ -50,7 +52,7 @@ use std::sync::Arc;
 use tessera_cluster::{Effect, Event, LinkId, Now, PrimaryLink, ViewRole};
 use tessera_config::table::persistence::AppendFsync;
 use tessera_log::ReplId;
-use tessera_slot::{NodeId, Offset, Slot, SlotSet};
+use tessera_slot::{NodeId, Slot, SlotSet};
 pub use workload::Workload;
 
 /// How often a node looks at its timers, in milliseconds.
@@ -98,6 +100,12 @@ pub struct DataOptions {
     pub workload: Workload,
     /// `appendfsync`; `None`: nodes have no append-only file.
     pub append_fsync: Option<AppendFsync>,
+    /// Whether nodes begin with durable writes.
+    pub is_durable: bool,
+    /// `target-sync-replicas`, while the mode is on.
+    pub most_in_sync: usize,
+    /// `min-sync-replicas`.
+    pub least_in_sync: usize,
     /// The fault of the system under test.
     pub bug: Option<Bug>,
 }
@@ -111,6 +119,9 @@ impl Default for DataOptions {
             repl_timeout: 5000,
             workload: Workload::Basic,
             append_fsync: None,
+            is_durable: false,
+            most_in_sync: usize::MAX,
+            least_in_sync: 0,
             bug: None,
         }
     }
@@ -144,6 +155,9 @@ pub(crate) struct Ctx<'a> {
     pub(crate) withholds: bool,
     /// The core takes this node for a replica: it has won no election that is not carried out yet.
     pub(crate) may_lose_data: bool,
+    /// The core has effects that are not carried out yet.
+    pub(crate) is_core_busy: bool,
+    pub(crate) id: NodeId,
     /// The node timeout, in milliseconds.
     pub(crate) node_timeout: u64,
     pub(crate) bug: Option<Bug>,
@@ -186,6 +200,7 @@ impl Simulation {
         let withholds = process.cluster.withholds_data();
         let may_lose_data = matches!(process.cluster.role(), ViewRole::Replica(_));
         let is_saving = process.saving.is_some();
+        let id = process.cluster.id();
         let Some(node) = &mut process.data else { return };
         node.host.lend(process.cluster.0.take(), now, is_saving);
         let mut ctx = Ctx {
@@ -197,13 +212,15 @@ impl Simulation {
             out: Vec::new(),
             withholds,
             may_lose_data,
+            is_core_busy: is_saving || process.has_acted,
+            id,
             node_timeout: self.config.node_timeout,
             bug: data.options.bug,
             file: &mut machine.disk.data,
             net: &self.net,
         };
         act(node, &mut ctx);
-        node.deliver_replies(&mut ctx);
+        node.settle(&mut ctx);
         node.begin_exports(&mut ctx);
         node.close_killed(&mut ctx);
         let is_idle = !node.has_file_step;
@@ -213,6 +230,7 @@ impl Simulation {
         let outputs = ctx.out;
         let (core, has_acted, claimed) = node.host.take_back();
         process.cluster.0 = core;
+        process.has_acted |= has_acted;
         process.offset = node.offset().0;
         process.writes_paused = node.has_paused_writes();
         for output in outputs {
@@ -307,12 +325,6 @@ impl Simulation {
             self.judge_promotion(host);
         }
         self.with_node(host, |node, ctx| node.effect(effect, ctx));
-        let generation = self.hosts[host].generation;
-        if let Effect::PauseWrites { .. } = effect {
-            let offset = Offset(self.offset(host));
-            let event = Event::WritesPaused { offset };
-            self.schedule(self.now + 1, host, generation, Happening::Event(event));
-        }
     }
 
     fn judge_promotion(&mut self, host: HostId) {
@@ -410,7 +422,12 @@ impl Simulation {
             };
             let is_same = node.position() == primary.position() && node.digest == primary.digest;
             (!is_same || process.primary_link == PrimaryLink::Incomplete).then(|| {
-                format!("host {host} {:?}, primary {:?}", node.position(), primary.position())
+                let keys = node.digest.difference(&primary.digest);
+                format!(
+                    "host {host} {:?}, primary {:?}: {keys:?}",
+                    node.position(),
+                    primary.position()
+                )
             })
         })
     }
@@ -493,6 +510,7 @@ impl Simulation {
         let clients = Clients::new(setup, options);
         let mut oracle = Oracle::default();
         oracle.is_strict = options.workload == Workload::Strict;
+        self.hosts.iter_mut().for_each(|host| host.is_durable = options.is_durable);
         self.data = Some(Data { options, oracle, clients });
         for number in 0..options.clients {
             let at = 2000 + self.rng.below(500);

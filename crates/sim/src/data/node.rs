@@ -10,7 +10,8 @@
 //!
 //! Deliberately not here: eviction.
 
-use super::conn::Conn;
+use super::commit::LAST_COMMIT;
+use super::conn::{Conn, number_of};
 use super::digest::Digest;
 use super::file::Appender;
 use super::host::SimHost;
@@ -26,8 +27,8 @@ use tessera_cluster::{ClusterState, Effect, FailReason, LinkId, PrimaryLink, Rou
 use tessera_config::Config;
 use tessera_engine::{Engine, EngineOptions, ExpireCursor, Hooks, Iteration, Mode, expire_cycle};
 use tessera_log::ReplId;
-use tessera_replication::PingSchedule;
-use tessera_slot::{Millis, Offset, Slot, SlotSet, SlotState};
+use tessera_replication::{Commit, Gate, PingSchedule};
+use tessera_slot::{Millis, NodeId, Offset, Slot, SlotSet, SlotState, SyncRequest};
 use tessera_store::{Flushed, WaitBudget};
 
 /// How often a primary's stream has a PING, in milliseconds (`repl-ping-replica-period`).
@@ -59,6 +60,12 @@ pub(crate) struct Node {
     /// The writer of the append-only file, and whether its next step is scheduled.
     pub(crate) appender: Option<Appender>,
     pub(crate) has_file_step: bool,
+    /// The commit of writes, its gate, and its requests for the core.
+    pub(crate) commit: Commit,
+    pub(crate) gate: Gate,
+    pub(crate) requests: Vec<SyncRequest>,
+    /// The core is to hear that writes are paused at this offset, at this time at the latest.
+    pub(crate) pausing: Option<(Offset, Millis)>,
     pings: PingSchedule,
     /// When the core last had its turn. If that is long ago, nobody is served until it has: the
     /// process was stopped, and may have been replaced.
@@ -125,6 +132,10 @@ impl Node {
             digest: Digest::default(),
             appender: None,
             has_file_step: false,
+            commit: Commit::new(now.mono),
+            gate: Gate::OPEN,
+            requests: Vec::new(),
+            pausing: None,
             pings: PingSchedule::new(now.mono, PING_PERIOD),
             beat_at: now.mono,
             resume_at: None,
@@ -232,7 +243,8 @@ impl Node {
         if !self.pings.poll(ctx.now.mono) && !is_unproven {
             return;
         }
-        if log.reader_count() > usize::from(self.appender.is_some())
+        let has_replicas = log.reader_count() > usize::from(self.appender.is_some());
+        if (has_replicas || is_unproven && self.commit.leads())
             && !self.is_replica()
             && !self.host.noted().log_closed
         {
@@ -290,8 +302,8 @@ impl Node {
                 self.engine.redirect_blocked(0);
                 self.end_inherited_imports(&SlotSet::EMPTY, ctx);
             }
-            Effect::Follow { host, from_elsewhere, .. } => {
-                self.follow(host.and_then(crate::net::host_at), ctx);
+            Effect::Follow { primary, host, from_elsewhere, .. } => {
+                self.follow(host.and_then(crate::net::host_at), *primary, ctx);
                 self.has_other_data = *from_elsewhere;
             }
             Effect::Promote => self.promote(ctx),
@@ -308,7 +320,9 @@ impl Node {
                 self.engine.set_mode(Mode::WRITES_PAUSED, true);
                 self.host.noted().log_closed = true;
                 self.resume_at = Some(*until);
+                self.pausing = Some((self.engine.log.offset(), ctx.now.mono.plus(LAST_COMMIT)));
             }
+            Effect::InSync(duty) => self.take_duty(duty, ctx),
             Effect::ResumeWrites => self.resume_writes(ctx),
             _ => {}
         }
@@ -326,7 +340,7 @@ impl Node {
         self.send_to_all(ctx);
     }
 
-    fn follow(&mut self, primary: Option<HostId>, ctx: &mut Ctx<'_>) {
+    fn follow(&mut self, primary: Option<HostId>, id: NodeId, ctx: &mut Ctx<'_>) {
         let Some(primary) = primary else { return };
         self.engine.set_mode(Mode::REPLICA, true);
         self.engine.set_mode(Mode::READ_ONLY, true);
@@ -335,11 +349,11 @@ impl Node {
         self.engine.leave_imports_to_primary();
         ctx.oracle.reign_ends(ctx.me);
         self.look_at_parked(ctx);
-        if self.receiver.as_ref().is_some_and(|receiver| receiver.primary == primary) {
+        if self.receiver.as_ref().is_some_and(|receiver| receiver.primary == (primary, id)) {
             return;
         }
         self.stop_following(ctx);
-        self.receiver = Some(Receiver::new(self, primary, ctx.now.mono));
+        self.receiver = Some(Receiver::new(self, (primary, id), ctx));
     }
 
     /// Becomes a primary, whose replication log goes on under a new name.
@@ -436,6 +450,9 @@ impl Node {
     pub(crate) fn forget(&mut self, link: LinkId) -> bool {
         self.host.noted().acknowledged.remove(&link);
         let Some(mut conn) = self.conns.remove(&link) else { return false };
+        if let Some(now) = self.host.noted().now.filter(|_| conn.sender.is_some()) {
+            self.commit.lost(number_of(link), now.mono);
+        }
         self.engine.forget(0, &mut conn.session);
         true
     }

@@ -3,6 +3,7 @@
 //! A socket takes a limited number of bytes while the network is cut. Then the stream waits in the
 //! log, and a replica that is too far behind is disconnected (`client-output-buffer-limit`).
 
+use super::conn::number_of;
 use super::node::Node;
 use super::sync::Pipe;
 use super::{Bug, Ctx, Output};
@@ -26,7 +27,9 @@ impl Node {
         let permission = self.permission(ctx);
         let timeout = self.options.repl_timeout;
         let Some(conn) = self.conns.get_mut(&link) else { return };
-        conn.sender.get_or_insert_with(|| Sender::new(ReplicaSession::new(ctx.now.mono, timeout)));
+        conn.sender.get_or_insert_with(|| {
+            Sender::new(ReplicaSession::new(ctx.now.mono, timeout).with_own_id(Some(ctx.id)))
+        });
         let words: Vec<&[u8]> = args.from(1).collect();
         let event = if args.is(0, "replconf") {
             SessionEvent::Replconf(&words)
@@ -67,7 +70,11 @@ impl Node {
             let log = Arc::clone(&self.engine.log);
             let Some(sender) = self.sender(link) else { return };
             match effect {
-                SessionEffect::Acknowledged(..) => {}
+                SessionEffect::Acknowledged(node, ack) => {
+                    self.change_commit(ctx, |commit, local| {
+                        commit.acknowledged(number_of(link), node, ack, local);
+                    })
+                }
                 SessionEffect::AckRequested => self.request_ack(ctx),
                 SessionEffect::TryResume { id, offset } => {
                     let is_any = ctx.bug == Some(Bug::ResumesAnyLog);
@@ -80,6 +87,9 @@ impl Node {
                     ctx.oracle.counts.full_syncs += 1;
                     let pipe = Arc::new(Pipe::default());
                     sender.await_payload(Arc::clone(&pipe));
+                    if let Some(node) = sender.session.node_id() {
+                        self.change_commit(ctx, |commit, _| commit.needs_resync(node));
+                    }
                     self.waiting.push(pipe);
                 }
                 SessionEffect::Send(_) | SessionEffect::StartStream => {}
@@ -105,6 +115,17 @@ impl Node {
             let mut effects = Vec::new();
             sender.tick(ctx.now.mono, || *ctx.random_id().as_bytes(), &mut effects);
             self.session_effects(link, effects, ctx);
+        }
+    }
+
+    /// Gives the replicas' streams the notices that are due.
+    pub(crate) fn notify_replicas(&mut self, ctx: &Ctx<'_>) {
+        for (link, conn) in &mut self.conns {
+            if let Some(sender) = &mut conn.sender
+                && let Some(notice) = self.commit.notice(number_of(*link), ctx.now.mono)
+            {
+                sender.notify(notice);
+            }
         }
     }
 

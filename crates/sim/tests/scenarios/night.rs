@@ -6,10 +6,14 @@ pub(crate) fn number(variable: &str) -> Option<u64> {
     Some(text.parse().unwrap_or_else(|_| panic!("{variable} is not a number: {text}")))
 }
 
-/// `TESSERA_SIM_SEED` alone, or the first `TESSERA_SIM_SEEDS`, or so many.
+/// `TESSERA_SIM_SEED` alone, or `TESSERA_SIM_SEEDS` seeds, or so many. They begin at
+/// `TESSERA_SIM_FIRST`, or at 0.
 pub(crate) fn seeds(default: u64) -> Vec<u64> {
     match number("TESSERA_SIM_SEED") {
         Some(seed) => vec![seed],
-        None => (0..number("TESSERA_SIM_SEEDS").unwrap_or(default)).collect(),
+        None => {
+            let first = number("TESSERA_SIM_FIRST").unwrap_or(0);
+            (first..first + number("TESSERA_SIM_SEEDS").unwrap_or(default)).collect()
+        }
     }
 }

@@ -26,7 +26,7 @@ fn host_of(sim: &Simulation, id: NodeId) -> Option<HostId> {
 
 /// Moves a slot that clients use, and perhaps its neighbours, to another primary, as a node of the
 /// cluster sees them. True if that begins.
-fn move_some(sim: &mut Simulation) -> bool {
+pub(crate) fn move_some(sim: &mut Simulation) -> bool {
     let asked = sim.rng.below(sim.host_count() as u64) as HostId;
     let Some(seen): Option<Snapshot> = sim.snapshot(asked) else { return false };
     let used = sim.slots_in_use();

@@ -247,16 +247,8 @@ mod tests {
                     'a'..='z' => (Kind::Set(value), None),
                     _ => (Kind::Get, Some(value)),
                 };
-                Operation {
-                    key: b"r".to_vec(),
-                    kind,
-                    process: (0, 1),
-                    reign: Some(0),
-                    asked,
-                    done,
-                    outcome: Outcome::Acknowledged(reply),
-                    asked_at: asked,
-                }
+                let new = Operation::new(b"r".to_vec(), kind, (0, 1), asked, asked);
+                Operation { reign: Some(0), done, outcome: Outcome::Acknowledged(reply), ..new }
             })
             .collect();
         check(&operations, &[Reign { processes: vec![(0, 1)], since: 0 }])

@@ -38,6 +38,8 @@ struct Step<'a> {
     is_certain: bool,
     /// The step that must come before it.
     after: Option<usize>,
+    /// The reply that first showed its token, and the token's place there. It guides the search.
+    seen: Option<(u64, usize)>,
 }
 
 /// Every history of a key that cannot be put in order.
@@ -71,11 +73,12 @@ fn check_key(history: &[&Operation]) -> Option<String> {
 /// was seen was written before that.
 fn steps<'a>(history: &[&'a Operation]) -> Vec<Step<'a>> {
     let first_seen = |token: &[u8]| {
-        let shows = |read: &&&Operation| {
-            let tokens = read.value().unwrap_or_default().chunks(TOKEN);
-            matches!(read.kind, Kind::Get | Kind::Pop) && { tokens }.any(|it| it == &token[..TOKEN])
+        let place = |read: &&Operation| {
+            let mut tokens = read.value().unwrap_or_default().chunks(TOKEN);
+            Some((read.done, tokens.position(|it| it == &token[..TOKEN])?))
         };
-        history.iter().filter(shows).map(|read| read.done).min()
+        let is_read = |read: &&&Operation| matches!(read.kind, Kind::Get | Kind::Pop);
+        history.iter().filter(is_read).filter_map(place).min()
     };
     let mut steps: Vec<Step<'a>> = Vec::new();
     for &operation in history {
@@ -92,7 +95,7 @@ fn steps<'a>(history: &[&'a Operation]) -> Vec<Step<'a>> {
             }
             (_, Kind::Set(token) | Kind::SetExpiring(token) | Kind::Append(token)) => {
                 match first_seen(token) {
-                    Some(done) => (done, true, None),
+                    Some((done, _)) => (done, true, None),
                     // Its expiry may be why the key is gone.
                     None if matches!(operation.kind, Kind::SetExpiring(_)) => {
                         (u64::MAX, false, last(&|step| !step.is_certain))
@@ -105,7 +108,11 @@ fn steps<'a>(history: &[&'a Operation]) -> Vec<Step<'a>> {
                 (u64::MAX, false, last(&|step| !step.is_certain))
             }
         };
-        steps.push(Step { operation, asked, done, is_certain, after });
+        let seen = match &operation.kind {
+            Kind::Append(token) => first_seen(token).or(Some((u64::MAX, 0))),
+            _ => None,
+        };
+        steps.push(Step { operation, asked, done, is_certain, after, seen });
     }
     steps
 }
@@ -180,7 +187,7 @@ impl Search<'_> {
             return false;
         }
         let mut next = next;
-        next.sort_by_key(|(at, _)| steps[*at].done);
+        next.sort_by_key(|(at, _)| (!steps[*at].is_certain, steps[*at].seen, steps[*at].done));
         next.into_iter().any(|(at, model)| {
             let mut taken = taken.clone();
             taken[at] = true;

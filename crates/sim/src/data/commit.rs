@@ -1,0 +1,130 @@
+//! Durable writes: the driver of [`Commit`], as `server/src/server/commit.rs` is.
+//!
+//! The server's threads wake each other when the gate moves. Here a node looks at all of it at the
+//! end of each of its steps ([`Node::settle`]).
+
+use super::Ctx;
+use super::node::Node;
+use crate::net::HostId;
+use crate::simulation::Simulation;
+use tessera_cluster::{ClusterConfig, Event};
+use tessera_config::table::persistence::AppendFsync;
+use tessera_engine::Mode;
+use tessera_replication::{Commit, CommitConfig, Gate, Local, Obstacle};
+use tessera_slot::{SyncDuty, SyncRole};
+
+/// `sync-replica-timeout`, in milliseconds.
+const REPLICA_TIMEOUT: u64 = 2000;
+/// How long a manual failover waits for the commit of the last writes, in milliseconds.
+pub(super) const LAST_COMMIT: u64 = 2500;
+
+impl Node {
+    fn local(&self, ctx: &Ctx<'_>) -> Local {
+        let config = CommitConfig {
+            most_replicas: self.options.most_in_sync,
+            least_replicas: self.options.least_in_sync,
+            timeout: REPLICA_TIMEOUT,
+            is_eligible: true,
+            syncs_always: self.options.append_fsync == Some(AppendFsync::Always),
+        };
+        let (now, end) = (ctx.now.mono, self.engine.log.offset());
+        Local { now, end, file: self.file_progress(ctx), config }
+    }
+
+    /// Tells the commit something, and publishes what follows.
+    pub(crate) fn change_commit<T>(
+        &mut self,
+        ctx: &Ctx<'_>,
+        change: impl FnOnce(&mut Commit, &Local) -> T,
+    ) -> T {
+        let local = self.local(ctx);
+        let result = change(&mut self.commit, &local);
+        self.commit.look(&local, &mut self.requests);
+        self.gate = self.commit.gate(&local);
+        let (obstacle, mode) = (self.commit.obstacle(&local), self.engine.mode());
+        for (flag, is_on) in [
+            (Mode::DURABLE, self.gate.offset != Gate::OPEN.offset),
+            (Mode::IN_SYNC, self.commit.is_on()),
+            (Mode::FEW_IN_SYNC, obstacle == Some(Obstacle::FewReplicas)),
+            (Mode::NO_WITNESSES, obstacle == Some(Obstacle::NoWitnesses)),
+        ] {
+            if mode.intersects(flag) != is_on {
+                self.engine.set_mode(flag, is_on);
+            }
+        }
+        let mut noted = self.host.noted();
+        (noted.committed, noted.is_durable) = (self.gate.offset, self.commit.is_on());
+        result
+    }
+
+    /// The core gives the commit its duty.
+    pub(crate) fn take_duty(&mut self, duty: &SyncDuty, ctx: &mut Ctx<'_>) {
+        if duty.role == SyncRole::Starting {
+            self.engine.log.activate(ctx.random_id());
+        }
+        self.change_commit(ctx, |commit, local| commit.set_duty(duty.clone(), local));
+    }
+
+    /// The log was replaced.
+    pub(crate) fn note_log_replaced(&mut self, ctx: &Ctx<'_>) {
+        self.engine.migration.doubts.forget();
+        self.change_commit(ctx, |commit, local| commit.replace_log(local.end));
+    }
+
+    /// Ends a step: moves the commit on, and sends what may leave now.
+    pub(crate) fn settle(&mut self, ctx: &mut Ctx<'_>) {
+        self.deliver_replies(ctx);
+        self.change_commit(ctx, |_, _| {});
+        if self.commit.is_on() {
+            self.look_at_parked(ctx);
+            self.deliver_replies(ctx);
+            self.notify_replicas(ctx);
+            self.send_to_all(ctx);
+            self.acknowledge(ctx);
+        }
+        self.release_replies(ctx);
+        for request in std::mem::take(&mut self.requests) {
+            self.host.with_core(|core, now| core.handle(now, Event::InSync(request)));
+        }
+        let commit = &self.commit;
+        let is_due = |&mut (offset, until): &mut _| {
+            !commit.leads() || commit.offset() >= offset || ctx.now.mono >= until
+        };
+        if let Some((offset, _)) = self.pausing.take_if(is_due) {
+            self.host.with_core(|core, now| core.handle(now, Event::WritesPaused { offset }));
+        }
+    }
+}
+
+impl Simulation {
+    /// The configuration of the core on a host.
+    pub(crate) fn config_of(&self, host: HostId) -> ClusterConfig {
+        let machine = &self.hosts[host];
+        let (is_durable, boot_id) = (machine.is_durable, 1 + machine.power_cuts);
+        ClusterConfig { is_durable, boot_id, ..self.config.clone() }
+    }
+
+    /// Whether the run has begun with durable writes.
+    pub(crate) fn is_durable(&self) -> bool {
+        self.data.as_ref().is_some_and(|data| data.options.is_durable)
+    }
+
+    /// The most replicas in an in-sync set.
+    pub fn most_in_sync(&self) -> usize {
+        self.data.as_ref().map_or(0, |data| data.options.most_in_sync)
+    }
+
+    /// Turns durable writes on or off on a host, also for its next processes.
+    pub fn set_durable(&mut self, host: HostId, is_durable: bool) {
+        self.hosts[host].is_durable = is_durable;
+        if self.hosts[host].process.is_some() {
+            self.deliver(host, Event::ConfigChanged(Box::new(self.config_of(host))));
+        }
+    }
+
+    /// The number of replies that wait for a commit on a host.
+    pub fn held_replies(&self, host: HostId) -> u64 {
+        let node = self.hosts[host].process.as_ref().and_then(|process| process.data.as_ref());
+        node.map_or(0, |node| node.conns.values().map(|conn| conn.held.count()).sum())
+    }
+}

@@ -1,0 +1,108 @@
+//! Durable writes: the strict oracle judges every run, and the shards must serve again.
+//!
+//! `random.rs` has runs under random faults, `operator.rs` what an operator does meanwhile, and
+//! `anomalies.rs` a scenario for each anomaly that such protocols are known for.
+
+mod anomalies;
+mod operator;
+mod random;
+
+use tessera_cluster::{ClusterConfig, SyncState};
+use tessera_config::table::persistence::AppendFsync;
+use tessera_sim::invariants::agreement::disagreement;
+use tessera_sim::{DataOptions, HostId, Setup, Simulation, Workload};
+
+/// The cluster must be whole within this time after the last fault, in milliseconds.
+const WHOLE_WITHIN: u64 = 60_000;
+
+fn config() -> ClusterConfig {
+    // Nodes stay in their shards, so that an operator finds them.
+    ClusterConfig { node_timeout: 2000, allow_replica_migration: false, ..ClusterConfig::default() }
+}
+
+fn options(append_fsync: Option<AppendFsync>) -> DataOptions {
+    DataOptions {
+        workload: Workload::Strict,
+        append_fsync,
+        is_durable: true,
+        clients: 6,
+        ..DataOptions::default()
+    }
+}
+
+fn hosts(sim: &Simulation) -> std::ops::Range<HostId> {
+    0..sim.host_count()
+}
+
+fn state(sim: &Simulation, host: HostId) -> Option<SyncState> {
+    sim.cluster(host).map(|cluster| cluster.sync_status().state)
+}
+
+/// Whether every node runs, and says that the promise holds.
+fn is_promised(sim: &Simulation) -> bool {
+    hosts(sim).all(|host| sim.cluster(host).is_some_and(|it| it.sync_status().flaw.is_none()))
+}
+
+/// Whether all nodes agree, every primary leads its shard, and every replica is in sync.
+fn is_whole(sim: &Simulation) -> bool {
+    let is_well = |host| {
+        let Some(status) = sim.cluster(host).map(|it| it.sync_status()) else { return false };
+        let is_spare =
+            status.state == SyncState::OutOfSync && status.set.len() > sim.most_in_sync();
+        is_spare && status.waiting_for.is_empty()
+            || matches!(status.state, SyncState::Leading | SyncState::InSync)
+    };
+    hosts(sim).all(is_well) && is_promised(sim) && disagreement(sim).is_none()
+}
+
+/// Fails with the run's story.
+#[track_caller]
+fn fail(sim: &Simulation, why: &str) -> ! {
+    for (at, host, text) in &sim.log {
+        eprintln!("{at:>8} host {host}: {text}");
+    }
+    for host in hosts(sim) {
+        let (id, status) = (sim.id(host), sim.cluster(host).map(|it| it.sync_status()));
+        eprintln!("host {host} {id:?} at offset {}: {status:?}", sim.offset(host));
+    }
+    panic!("seed {}: {why}", sim.seed);
+}
+
+/// Runs until a condition holds.
+#[track_caller]
+fn await_that(sim: &mut Simulation, what: &str, holds: impl Fn(&Simulation) -> bool) {
+    if sim.run_while(WHOLE_WITHIN, |sim| !holds(sim)).is_none() {
+        fail(sim, &format!("it does not come about that {what}; {:?}", disagreement(sim)));
+    }
+}
+
+/// A cluster in which the promise has just begun to hold.
+fn begin(seed: u64, setup: Setup, options: DataOptions) -> Simulation {
+    let mut sim = setup.resumed_with_data(seed, config(), options);
+    await_that(&mut sim, "the cluster is whole at first", is_whole);
+    sim.expect_durable(true);
+    sim
+}
+
+#[track_caller]
+fn must_be_safe(sim: &mut Simulation) {
+    if let Some(first) = sim.verdict().first() {
+        fail(sim, &format!("{:?} at {}: {}", first.rule, first.at, first.text));
+    }
+}
+
+/// The faults have ended. Every shard must serve again, with all replicas and all of its data.
+#[track_caller]
+fn must_end_well(sim: &mut Simulation) {
+    sim.heal();
+    if sim.run_while_looking_every(100, WHOLE_WITHIN, |sim| !is_whole(sim)).is_none() {
+        must_be_safe(sim);
+        fail(sim, &format!("the cluster does not become whole; {:?}", disagreement(sim)));
+    }
+    let unread = sim.read_all_keys(WHOLE_WITHIN);
+    sim.expect_convergence(WHOLE_WITHIN);
+    must_be_safe(sim);
+    if !unread.is_empty() {
+        fail(sim, &format!("nobody serves {unread:?}"));
+    }
+}
