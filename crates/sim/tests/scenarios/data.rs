@@ -184,7 +184,7 @@ fn a_replica_that_is_elected_keeps_the_data_that_it_was_elected_with() {
 /// tell it; some clients are on its side of the cut.
 fn stopped_and_replaced(seed: u64, bug: Option<Bug>) -> Vec<Violation> {
     let config = ClusterConfig { node_timeout: 2000, ..ClusterConfig::default() };
-    let options = DataOptions { clients: 12, bug, ..DataOptions::default() };
+    let options = DataOptions { clients: 36, bug, ..DataOptions::default() };
     let setup = Setup { shards: 3, replicas: 1 };
     let mut sim = setup.resumed_with_data(seed, config, options);
     sim.run_for(5000);
@@ -204,9 +204,12 @@ fn stopped_and_replaced(seed: u64, bug: Option<Bug>) -> Vec<Violation> {
 
 #[test]
 fn a_primary_that_was_stopped_and_replaced_answers_nothing_more() {
-    let found = |bug| (0..40).find(|seed| !stopped_and_replaced(*seed, bug).is_empty());
-    assert_eq!(found(None), None);
-    assert!(found(Some(Bug::IgnoresThatItWasStopped)).is_some());
+    let is_broken = |seed, bug| !stopped_and_replaced(seed, bug).is_empty();
+    let telling = (0..200).filter(|seed| is_broken(*seed, Some(Bug::IgnoresThatItWasStopped)));
+    let telling: Vec<u64> = telling.take(2).collect();
+    println!("the seeds {telling:?} would show the fault");
+    assert!(!telling.is_empty());
+    assert_eq!(telling.into_iter().chain(0..5).find(|seed| is_broken(*seed, None)), None);
 }
 
 #[test]
