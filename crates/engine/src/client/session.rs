@@ -61,6 +61,8 @@ pub struct Session {
     /// The last reply must wait until the replication log is committed up to here. The driver takes
     /// it after each reply.
     pub depends: Option<tessera_slot::Offset>,
+    /// That reply has messages in it, which tell of writes.
+    pub has_messages_in_reply: bool,
     /// The commands since MULTI.
     pub(crate) transaction: Option<Box<crate::exec::transaction::Transaction>>,
     /// See [`Session::take_failed_in_exec`].
@@ -112,6 +114,7 @@ impl Session {
             lacks_memory: false,
             last_write: tessera_slot::Offset(0),
             depends: None,
+            has_messages_in_reply: false,
             transaction: None,
             failed_in_exec: Vec::new(),
             undo: None,

@@ -127,6 +127,7 @@ fn wrong_arguments(subcommand: &str) -> Fail {
 
 fn dump(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
     cx.reply.bulk(&dump_functions(&cx.engine.scripting.functions.codes()));
+    cx.engine.note_look(cx.session);
     Ok(())
 }
 
@@ -206,6 +207,7 @@ fn list(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
             cx.reply.bulk(&library.code);
         }
     }
+    cx.engine.note_look(cx.session);
     Ok(())
 }
 

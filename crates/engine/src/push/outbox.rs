@@ -12,7 +12,7 @@
 
 use crate::{Engine, Event};
 use std::cell::RefCell;
-use tessera_slot::Millis;
+use tessera_slot::{Millis, Offset};
 
 thread_local! {
     /// `None`: the thread sends at once.
@@ -88,11 +88,12 @@ pub(crate) fn discard() {
 }
 
 /// Closes the outbox, and sends its contents. The slots of the commands are still locked.
-pub(crate) fn send(engine: &Engine) {
+/// `depends` is the dependence of their reply, with durable writes.
+pub(crate) fn send(engine: &Engine, depends: Option<Offset>) {
     for held in OPEN.take().unwrap_or_default().held {
         match held {
             Held::Message { channel, message, sharded } => {
-                engine.publish(&channel, &message, sharded);
+                engine.publish_after(&channel, &message, sharded, depends);
             }
             Held::Event { event, key, fields } => {
                 if let Some(sink) = engine.push.events.get() {

@@ -191,7 +191,7 @@ impl UndoLog {
 
     /// Keeps all writes, and sends what was held back. The slots are still locked.
     pub(crate) fn commit(self, engine: &Engine) {
-        outbox::send(engine);
+        outbox::send(engine, None);
     }
 
     /// Puts all keys back. Drops what was held back, and the writes that the log was to get.

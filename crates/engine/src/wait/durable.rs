@@ -53,6 +53,11 @@ impl Engine {
         self.mode().intersects(Mode::IN_SYNC).then(|| self.shown_end())
     }
 
+    /// A command that is no read by its flags has looked at data just now.
+    pub(crate) fn note_look(&self, session: &mut Session) {
+        session.depends = session.depends.max(self.message_dependence());
+    }
+
     /// Notes what the reply of a command, or a transaction, with these flags depends on, and sends
     /// the messages that it has held back. Its slots are locked still.
     #[cold]
@@ -68,7 +73,7 @@ impl Engine {
         if !session.info.socket.admin {
             session.depends = session.depends.max(offset);
         }
-        outbox::send(self);
+        outbox::send(self, offset);
     }
 
     /// Notes the dependence of a redirection. ASK and TRYAGAIN tell that keys have left.

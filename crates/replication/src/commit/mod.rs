@@ -31,6 +31,9 @@ const USED_LEASE: u64 = 450;
 const READERS_STAY: u64 = 1000;
 /// A held reply outlasts the removal of a silent replica by this much, in milliseconds.
 const HOLD_MARGIN: u64 = 2000;
+/// How often nodes.conf learns how far the file is, in milliseconds. So a start sees through an
+/// older copy of the file.
+const NOTE_EVERY: u64 = 10_000;
 
 /// The directives of durable writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -116,6 +119,8 @@ pub struct Commit {
     granted: Granted,
     /// The level that the core was last told. Only one such request is under way at a time.
     told: Stored,
+    /// When it was told, and the offset.
+    noted: (Millis, Offset),
     /// The node is shutting down, and acknowledges nothing beyond this offset.
     limit: Option<Offset>,
     /// When a reply last waited on this replica.
@@ -133,6 +138,7 @@ impl Commit {
             base: Offset(0),
             granted: Granted { last: None, earlier: now.plus(LEASE + 1) },
             told: Stored::Memory,
+            noted: (now, Offset(0)),
             limit: None,
             readers_at: None,
         }
@@ -198,12 +204,8 @@ impl Commit {
     pub fn look(&mut self, local: &Local, requests: &mut Vec<SyncRequest>) {
         let needed = self.offset.max(self.base);
         let change = self.reign.as_mut().and_then(|reign| reign.look(local, needed));
-        let wanted = self.wanted_level(local);
-        if self.told == self.duty.stored && wanted != self.told && self.limit.is_none() {
-            // It goes first: a primary must have promised it by the time that it is alone.
-            self.told = wanted;
-            requests.push(SyncRequest::Stores(wanted, local.end));
-        }
+        // It goes first: a primary must have promised its level by the time that it is alone.
+        requests.extend(self.request_for_level(local));
         requests.extend(change.map(SyncRequest::Replicas));
         let own = self.own_offset(local);
         let Some(reign) = &mut self.reign else { return };
@@ -219,6 +221,21 @@ impl Commit {
     /// The level at which this node must store writes before it acknowledges them.
     pub fn level(&self) -> Stored {
         self.told.max(self.duty.stored)
+    }
+
+    /// The next change of the note in nodes.conf, if one is due.
+    fn request_for_level(&mut self, local: &Local) -> Option<SyncRequest> {
+        if self.told != self.duty.stored || self.limit.is_some() {
+            return None;
+        }
+        let (wanted, stored) = (self.wanted_level(local), self.own_offset(local));
+        let is_old = local.now.since(self.noted.0) >= NOTE_EVERY && stored > self.noted.1;
+        let offset = match wanted == self.told {
+            true => Some(stored).filter(|_| is_old && wanted != Stored::Memory)?,
+            false => local.end,
+        };
+        (self.told, self.noted) = (wanted, (local.now, offset));
+        Some(SyncRequest::Stores(wanted, offset))
     }
 
     fn wanted_level(&self, local: &Local) -> Stored {

@@ -63,7 +63,8 @@ impl Reign {
         Reign {
             requested: set.clone(),
             pending_since: None,
-            confirmed: (set.replicas.len(), set.replicas.len()),
+            // Writes that have waited for this reign were admitted without a look at the set.
+            confirmed: (set.replicas.len(), usize::MAX),
             counted: set.replicas.clone(),
             dismissed: Vec::new(),
             peers: BTreeMap::new(),

@@ -197,6 +197,28 @@ fn waiting_replies_fail_when_the_set_falls_below_its_minimum_or_the_primary_is_d
 }
 
 #[test]
+fn writes_that_have_waited_for_a_reign_with_too_few_replicas_fail() {
+    let mut primary = Primary::leading(&[]);
+    primary.local.config.least_replicas = 1;
+    primary.look();
+    assert_eq!(primary.commit.gate(&primary.local).generation, 1);
+}
+
+#[test]
+fn the_note_of_the_file_follows_its_growth() {
+    let mut primary = Primary::leading(&[]);
+    let file = |at| Some(FileProgress { written: at, synced: at, durable: at });
+    primary.local.file = file(Offset(100));
+    primary.look();
+    primary.confirm(0, &[]);
+    assert_eq!(primary.pass(2 * NOTE_EVERY), []);
+    (primary.local.end, primary.local.file) = (Offset(300), file(Offset(200)));
+    assert_eq!(primary.look(), [SyncRequest::Stores(Stored::Synced, Offset(200))]);
+    primary.local.file = file(Offset(300));
+    assert_eq!(primary.pass(NOTE_EVERY - 100), []);
+}
+
+#[test]
 fn a_primary_that_has_stood_still_does_not_blame_its_replicas() {
     let mut primary = Primary::leading(&[1]);
     primary.ack(1, 100);

@@ -33,6 +33,8 @@ const FEW_KEYS: usize = 10_000;
 
 /// How long a manual failover waits for the commit of the last writes, in milliseconds.
 const LAST_COMMIT: u64 = 2500;
+/// The first part of that, in which it looks each millisecond.
+const PROMPT_COMMIT: u64 = 20;
 
 /// One thing to do.
 pub(super) enum Task {
@@ -74,6 +76,8 @@ fn needs_exclusive(effect: &Effect) -> bool {
 struct Pause {
     /// When writes go on by themselves, by the monotonic clock.
     until: Millis,
+    /// The log's end, while the core has not been told it, and when it is told at the latest.
+    unreported: Option<(Offset, Millis)>,
     /// The imports that have failed meanwhile. Their deletion waits, since the successor would miss
     /// it, and this node would then need a full synchronisation.
     failed: Vec<Arc<SlotMigration>>,
@@ -222,6 +226,7 @@ impl Applier {
         if self.pause.lock().as_ref().is_some_and(|pause| now >= pause.until) {
             self.resume_writes();
         }
+        self.report_pause();
     }
 
     pub(super) fn carry_out(&self, thread: usize, task: Task) {
@@ -270,10 +275,15 @@ impl Applier {
                 self.server.log_closed.store(true, Release);
                 // Taking the global lock exclusively waits for every write that is under way.
                 drop(engine.keyspace.enter_exclusive());
-                self.pause.lock().get_or_insert_default().until = until;
-                let offset = engine.log.offset();
-                self.await_commit(offset);
-                self.cluster.event(Event::WritesPaused { offset });
+                let unreported = Some((engine.log.offset(), time::monotonic().plus(LAST_COMMIT)));
+                let mut pause = self.pause.lock();
+                let failed = pause.take().unwrap_or_default().failed;
+                *pause = Some(Pause { until, unreported, failed });
+                drop(pause);
+                // Mostly it takes one round trip. Later tasks must not wait for more.
+                for _ in (0..PROMPT_COMMIT).take_while(|_| !self.report_pause()) {
+                    std::thread::sleep(std::time::Duration::from_millis(1));
+                }
             }
             Effect::ResumeWrites => self.resume_writes(),
             Effect::InSync(duty) => self.take_duty(duty),
@@ -303,14 +313,21 @@ impl Applier {
         server.receiver.wake();
     }
 
-    /// Gives the last durable writes a moment to be committed. Their replies fail once a successor
-    /// has taken over.
-    fn await_commit(&self, offset: Offset) {
-        let deadline = time::monotonic().plus(LAST_COMMIT);
+    /// Tells the core that writes are paused, once the last durable ones are committed. Their
+    /// replies would fail when a successor takes over. True if nothing is left to tell.
+    fn report_pause(&self) -> bool {
+        let Some((offset, latest)) = self.pause.lock().as_ref().and_then(|it| it.unreported) else {
+            return true;
+        };
         let is_due = |commit: &mut Commit| commit.leads() && commit.offset() < offset;
-        while self.server.commits.with(is_due) && time::monotonic() < deadline {
-            std::thread::sleep(std::time::Duration::from_millis(1));
+        if self.server.commits.with(is_due) && time::monotonic() < latest {
+            return false;
         }
+        let unreported = self.pause.lock().as_mut().and_then(|pause| pause.unreported.take());
+        if let Some((offset, _)) = unreported {
+            self.cluster.event(Event::WritesPaused { offset });
+        }
+        true
     }
 
     /// Empties a replica that has just become a primary without a shard. Its files follow, or a

@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::thread::{self, ThreadId};
 use tessera_cluster::Event;
 use tessera_replication::Gate;
-use tessera_slot::Offset;
+use tessera_slot::{Millis, Offset};
 
 /// The limit on queued bytes. The control thread is stuck when there are more.
 const MOST_BYTES: usize = 64 << 20;
@@ -24,6 +24,8 @@ struct Message {
     bytes: usize,
     /// The gate's generation and the offset for which it waits.
     depends: Option<(u64, Offset)>,
+    /// When the control thread first found it.
+    since: Option<Millis>,
 }
 
 #[derive(Default)]
@@ -70,6 +72,7 @@ impl PublishedHere {
             event: Event::Publish { channel, message, sharded },
             bytes,
             depends,
+            since: None,
         })
     }
 
@@ -89,7 +92,7 @@ impl PublishedHere {
 
     /// Adds a test's wish, in its place among the messages.
     pub(super) fn add_event(&self, event: Event) {
-        self.0.lock().push(Message { event, bytes: 0, depends: None });
+        self.0.lock().push(Message { event, bytes: 0, depends: None, since: None });
     }
 
     /// Bytes that wait.
@@ -103,17 +106,25 @@ impl PublishedHere {
     }
 
     /// Takes all messages that are ready.
-    pub(super) fn take(&self, gate: impl FnOnce() -> Gate) -> Vec<Event> {
+    pub(super) fn take(&self, now: Millis, gate: impl FnOnce() -> Gate) -> Vec<Event> {
         let (mut waiting, mut ready) = (self.0.lock(), Vec::new());
         let gate = gate();
-        let is_lost = |(generation, _)| generation != gate.generation;
-        let is_settled = |of: (u64, Offset)| is_lost(of) || gate.offset >= Some(of.1);
+        let new = waiting.messages.iter_mut().rev().take_while(|message| message.since.is_none());
+        new.for_each(|message| message.since = Some(now));
+        let may_leave = |message: &Message| {
+            message
+                .depends
+                .is_none_or(|(of, offset)| of == gate.generation && gate.offset >= Some(offset))
+        };
+        let is_lost = |message: &Message| {
+            message.depends.is_some_and(|(of, _)| of != gate.generation)
+                || now.since(message.since.unwrap_or(now)) >= gate.longest_hold
+        };
         while waiting.held_by.is_none()
-            && let Some(next) =
-                waiting.messages.pop_front_if(|it| it.depends.is_none_or(is_settled))
+            && let Some(next) = waiting.messages.pop_front_if(|it| may_leave(it) || is_lost(it))
         {
             waiting.bytes -= next.bytes;
-            ready.extend((!next.depends.is_some_and(is_lost)).then_some(next.event));
+            ready.extend(may_leave(&next).then_some(next.event));
         }
         if waiting.messages.is_empty() {
             waiting.messages = VecDeque::new();
@@ -131,10 +142,14 @@ mod tests {
         let published = PublishedHere::default();
         let message = vec![0; 10 << 20];
         assert_eq!((0..20).filter(|_| published.add(b"c", &message, false, None)).count(), 6);
-        assert_eq!(published.take(|| Gate::OPEN).len(), 6);
+        assert_eq!(published.take(Millis(0), || Gate::OPEN).len(), 6);
         published.add(b"c", &vec![0; MOST_BYTES + 1], false, None);
-        assert_eq!(published.take(|| Gate::OPEN).len(), 1, "one message always has a place");
-        assert!(published.take(|| Gate::OPEN).is_empty());
+        assert_eq!(
+            published.take(Millis(0), || Gate::OPEN).len(),
+            1,
+            "one message always has a place"
+        );
+        assert!(published.take(Millis(0), || Gate::OPEN).is_empty());
     }
 
     #[test]
@@ -144,10 +159,19 @@ mod tests {
             published.add(b"c", b"m", false, depends);
         }
         let taken = |generation, offset| {
-            published.take(|| Gate { generation, offset: Some(Offset(offset)), ..Gate::OPEN }).len()
+            published
+                .take(Millis(0), || Gate { generation, offset: Some(Offset(offset)), ..Gate::OPEN })
+                .len()
         };
         assert_eq!([taken(0, 4), taken(0, 5), taken(1, 9)], [0, 2, 1]);
         assert_eq!(published.bytes(), 0);
+
+        // A commit that does not come holds the other messages up only for a while.
+        for depends in [Some((0, Offset(5))), None] {
+            published.add(b"c", b"m", false, depends);
+        }
+        let closed = Gate { offset: None, longest_hold: 100, ..Gate::OPEN };
+        assert_eq!([0, 99, 100].map(|now| published.take(Millis(now), || closed).len()), [0, 0, 1]);
     }
 
     #[test]
@@ -158,7 +182,7 @@ mod tests {
                 Event::Publish { message, .. } => message[0],
                 other => panic!("{other:?}"),
             };
-            published.take(|| Gate::OPEN).into_iter().map(byte).collect::<Vec<u8>>()
+            published.take(Millis(0), || Gate::OPEN).into_iter().map(byte).collect::<Vec<u8>>()
         };
         let hold = |message: &[u8]| {
             published.hold();

@@ -1,6 +1,7 @@
 //! A connection: what its client has asked, what it is answered, and how far it is.
 
 use super::conns::ConnId;
+use super::held::Holding;
 use super::input::{Input, Parsed};
 use super::output::{Output, Sending};
 use super::spare::{PIECE, Spare};
@@ -72,6 +73,8 @@ pub(crate) struct Conn {
     pub(crate) dirty: bool,
     /// Among the connections whose replies wait for a commit.
     pub(super) is_listed_held: bool,
+    /// The gate's generation in which a parked command has run.
+    ran_in: Option<u64>,
     /// When the client last sent or took something, by the monotonic clock.
     pub(crate) active_at: Millis,
     /// The call whose answer the client waits for, if it may have to be logged.
@@ -96,6 +99,7 @@ impl Conn {
             ignores_input: false,
             dirty: false,
             is_listed_held: false,
+            ran_in: None,
             active_at: now,
             pending_call: None,
             kept: Vec::new(),
@@ -324,12 +328,23 @@ impl Conn {
     /// Holds the reply that begins at `start`, if it depends on the replication log.
     #[inline]
     pub(super) fn hold_reply(&mut self, start: usize, spare: &mut Spare) {
-        // A parked command keeps its dependence until its reply comes.
-        if self.session.depends.is_some()
-            && !matches!(self.state, State::Waiting(_))
-            && let Some(offset) = self.session.depends.take()
-        {
-            self.output.hold(Held::Reply, start, offset, &mut spare.holding);
+        if self.session.depends.is_some() {
+            self.hold_dependent(start, &mut spare.holding);
+        }
+    }
+
+    #[inline(never)]
+    fn hold_dependent(&mut self, start: usize, holding: &mut Holding) {
+        let generation = self.ran_in.take().unwrap_or(holding.generation);
+        if matches!(self.state, State::Waiting(_)) {
+            // A parked command keeps its dependence until its reply comes.
+            self.ran_in = Some(generation);
+        } else if let Some(offset) = self.session.depends.take() {
+            self.output.hold(Held::Reply, start, (generation, offset), holding);
+            if std::mem::take(&mut self.session.has_messages_in_reply) {
+                // One error cannot stand for them. An empty hold that fails ends the connection.
+                self.output.hold(Held::Reply, usize::MAX, (generation, offset), holding);
+            }
         }
     }
 
@@ -347,7 +362,12 @@ impl Conn {
             && let Some(offset) = engine.message_dependence()
             && self.output.reply.buf.len() > start
         {
-            self.output.hold(Held::Message, start, offset, &mut spare.holding);
+            self.output.hold(
+                Held::Message,
+                start,
+                (spare.holding.generation, offset),
+                &mut spare.holding,
+            );
         }
     }
 

@@ -126,9 +126,15 @@ impl Output {
 
     /// Holds what was written behind `start` in `reply`, until the log is committed up to `offset`.
     #[inline(never)]
-    pub(super) fn hold(&mut self, kind: Held, start: usize, offset: Offset, holding: &mut Holding) {
+    pub(super) fn hold(
+        &mut self,
+        kind: Held,
+        start: usize,
+        (generation, offset): (u64, Offset),
+        holding: &mut Holding,
+    ) {
         let (end, len) = (self.end(), self.reply.buf.len().saturating_sub(start));
-        self.held.hold(kind, end - len as u64..end, offset, holding.generation);
+        self.held.hold(kind, end - len as u64..end, offset, generation);
         holding.forget_time();
     }
 
@@ -349,7 +355,7 @@ mod tests {
         fn write_held(&mut self, text: &str, offset: u64) {
             let start = self.output.reply.buf.len();
             self.write(text);
-            self.output.hold(Held::Reply, start, Offset(offset), &mut self.spare.holding);
+            self.output.hold(Held::Reply, start, (0, Offset(offset)), &mut self.spare.holding);
         }
 
         fn commit(&mut self, generation: u64, offset: u64) {

@@ -302,6 +302,9 @@ impl IoThread {
             }
             return;
         }
+        if self.server.commits.awaits_nobody() {
+            self.server.change_commit(self.index, |_, _| {});
+        }
         let synced = self.server.persistence.aof.synced();
         let replicas = &self.server.replicas;
         let kept = self.waiting.gates.kept(|level, count| {

@@ -148,21 +148,21 @@ impl Server {
         let local = self.local();
         let result = change(commit, &local);
         commit.look(&local, requests);
-        let (gate, before) = (commit.gate(&local), commits.gate.get());
-        if gate != before {
-            commits.gate.0.store(gate);
-        }
-        let obstacle = commit.obstacle(&local);
-        for (mode, is_on) in [
-            (Mode::DURABLE, gate.offset != Gate::OPEN.offset),
-            (Mode::IN_SYNC, commit.is_on()),
-            (Mode::FEW_IN_SYNC, obstacle == Some(Obstacle::FewReplicas)),
-            (Mode::NO_WITNESSES, obstacle == Some(Obstacle::NoWitnesses)),
-        ] {
+        let (gate, before, obstacle) =
+            (commit.gate(&local), commits.gate.get(), commit.obstacle(&local));
+        let set_mode = |mode, is_on| {
             if engine.mode().intersects(mode) != is_on {
                 engine.set_mode(mode, is_on);
             }
+        };
+        // A thread that sees a new generation refuses writes already.
+        set_mode(Mode::FEW_IN_SYNC, obstacle == Some(Obstacle::FewReplicas));
+        set_mode(Mode::NO_WITNESSES, obstacle == Some(Obstacle::NoWitnesses));
+        if gate != before {
+            commits.gate.0.store(gate);
         }
+        set_mode(Mode::DURABLE, gate.offset != Gate::OPEN.offset);
+        set_mode(Mode::IN_SYNC, commit.is_on());
         if commits.awaits_nobody() != commit.awaits_nobody() {
             commits.awaits_nobody.store(commit.awaits_nobody(), Release);
         }

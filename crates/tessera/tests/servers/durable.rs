@@ -129,9 +129,10 @@ fn all_that_tells_of_a_write_waits_for_the_replica() {
     // EXEC, the pop, the event and the invalidation.
     await_field(primary, "sync_held_replies", "4");
     send(&mut reader, &[&format!("GET {key}")]);
-    send(&mut counter, &["DBSIZE"]);
+    let slot = Slot::of_key(key.as_bytes());
+    send(&mut counter, &["DBSIZE", &format!("CLUSTER COUNTKEYSINSLOT {slot}"), "FUNCTION LIST"]);
     send(&mut script, &[&format!("EVAL return(redis.call('GET','{key}')) 0")]);
-    await_field(primary, "sync_held_replies", "7");
+    await_field(primary, "sync_held_replies", "9");
     assert_eq!(say(other, "PUBLISH news first").integer(), 1);
     assert_eq!(read(&mut remote).array()[2].text(), "first");
 
@@ -139,7 +140,7 @@ fn all_that_tells_of_a_write_waits_for_the_replica() {
     let replies: Vec<Reply> = (0..5).map(|_| read(&mut writer)).collect();
     assert_eq!(replies[4].array()[0].text(), "OK");
     assert_eq!([read(&mut reader).text(), read(&mut script).text()], ["new", "new"]);
-    assert_eq!(read(&mut counter).integer(), 1);
+    assert_eq!([(); 2].map(|()| read(&mut counter).integer()), [1, 1]);
     assert_eq!(read(&mut blocked).array()[1].text(), "e");
     assert_eq!(read(&mut events).array()[2].text(), key);
     assert_eq!(read(&mut cache).array()[0].text(), "invalidate");
@@ -208,6 +209,13 @@ fn a_write_of_a_deposed_primary_is_uncommitted() {
     assert_eq!(say(shard.replica, "CLIENT PAUSE 600000 WRITE").text(), "OK");
     send(&mut writer, &[&format!("SET {key} lost"), "PING"]);
     await_field(shard.primary, "sync_held_replies", "1");
+    // This reply is made only after the resync, when the offsets of the log mean other writes.
+    let target = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let port = target.local_addr().expect("it is bound").port();
+    let (mut slow, migrate) =
+        (wire(shard.primary), format!("MIGRATE 127.0.0.1 {port} {key} 0 600000 COPY"));
+    send(&mut slow, &["MULTI", &format!("SET {key} lost"), &migrate, "EXEC"]);
+    let connection = target.accept().expect("MIGRATE connects");
     assert_eq!(say(shard.replica, "CLUSTER FAILOVER FORCE").text(), "OK");
 
     assert!(read(&mut writer).is_error("UNCOMMITTED"));
@@ -215,8 +223,12 @@ fn a_write_of_a_deposed_primary_is_uncommitted() {
     await_value(shard.replica, &key, "old");
     await_field(shard.primary, "sync_uncommitted_replies", "1");
     say(shard.replica, "CLIENT UNPAUSE");
+    assert_eq!(say(shard.replica, &format!("SET {key} {}", "x".repeat(1000))).text(), "OK");
     shard.cluster.await_ok();
     shard.await_promise();
+    drop((connection, target));
+    let replies: Vec<Reply> = (0..4).map(|_| read(&mut slow)).collect();
+    assert!(replies[3].is_error("UNCOMMITTED"), "{replies:?}");
 }
 
 #[test]
@@ -339,8 +351,8 @@ fn a_key_that_may_be_on_both_sides_takes_no_writes_until_it_has_moved() {
         |timeout| format!("MIGRATE 127.0.0.1 {} {key} 0 {timeout} REPLACE", target.primary);
     eventually("the key is on both sides", || {
         assert!(say(shard.primary, &migrate(300)).is_error("IOERR"));
-        let count = say(target.primary, &format!("CLUSTER COUNTKEYSINSLOT {slot}")).integer();
-        if count == 1 { Ok(()) } else { Err(count.to_string()) }
+        let keys = say(target.primary, "INFO keyspace").text();
+        if keys.contains("keys=1,") { Ok(()) } else { Err(keys) }
     });
     shard.resume(target.replicas[0]);
 

@@ -394,6 +394,7 @@ fn countkeysinslot(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done
     check_enabled(cx)?;
     let keys = db.keys_in_slot(plain_slot(args.at(2))?)?;
     cx.reply.integer(keys as i64);
+    cx.engine.note_look(cx.session);
     Ok(())
 }
 
@@ -408,5 +409,6 @@ fn getkeysinslot(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let guard = db.lock_slot(slot)?;
     cx.reply.array(limit.min(guard.len(index)));
     guard.keys(index, limit, |key| cx.reply.bulk(key));
+    cx.engine.note_look(cx.session);
     Ok(())
 }

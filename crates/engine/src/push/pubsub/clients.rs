@@ -115,16 +115,30 @@ impl PubSub {
 impl Engine {
     /// Writes the messages that a client was sent before into its present reply.
     pub(crate) fn catch_up(&self, session: &mut Session, reply: &mut Reply) {
-        if self.push.pubsub.queue(session.info.thread()).catch_up(session, reply) {
-            session.depends = session.depends.max(self.message_dependence());
+        if self.push.pubsub.queue(session.info.thread()).catch_up(session, reply)
+            && let depends @ Some(_) = self.message_dependence()
+        {
+            (session.depends, session.has_messages_in_reply) = (depends, true);
         }
     }
 
     /// Publishes a message of a transaction or script to this node's subscribers, and to those of
     /// the cluster; gives how many there are here. `sharded`: to a shard channel.
     pub fn publish(&self, channel: &[u8], message: &[u8], sharded: bool) -> usize {
-        self.broadcast(channel, message, sharded, self.message_dependence());
-        self.send(Published { channel, message, sharded, kind: Kind::OfWrite }, false).unwrap_or(0)
+        self.publish_after(channel, message, sharded, None)
+    }
+
+    /// As [`Engine::publish`], for a message that waits until the log is committed up to `depends`.
+    pub(crate) fn publish_after(
+        &self,
+        channel: &[u8],
+        message: &[u8],
+        sharded: bool,
+        depends: Option<Offset>,
+    ) -> usize {
+        self.broadcast(channel, message, sharded, depends);
+        let kind = if depends.is_some() { Kind::OfWrite } else { Kind::Push };
+        self.send(Published { channel, message, sharded, kind }, false).unwrap_or(0)
     }
 
     /// As [`Engine::publish`], for a command that may still be undone. A message that is held back

@@ -232,7 +232,7 @@ impl Engine {
             self.record_served(&mut cx, db);
         }
         if holds_events {
-            outbox::send(self);
+            outbox::send(self, None);
         }
         let mut ready = cx.after.take().map_or_else(Vec::new, |after| after.ready);
         db.touch = touch;
