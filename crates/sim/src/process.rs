@@ -49,6 +49,8 @@ pub(crate) struct Host {
     pub(crate) power_cuts: u64,
     /// A process has ended here without saving its data.
     pub(crate) has_crashed: bool,
+    /// A later process than the first has found no data here.
+    pub(crate) has_restarted_empty: bool,
     /// How much faster the clocks run than they should, in thousandths.
     pub(crate) drift: u64,
     /// How much a replica's copy lags, in ticks.

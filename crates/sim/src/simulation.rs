@@ -302,6 +302,7 @@ impl Simulation {
         self.invariants.process_started(host, &self.hosts[host], self.seed);
         self.trouble(host);
         self.with_node(host, Node::load_file);
+        self.hosts[host].has_restarted_empty |= generation > 1 && self.offset(host) == 0;
         // The core knows of the data before anybody can connect, however long its first save takes.
         self.report_at_once(host, Event::Loaded { offset: Offset(self.offset(host)) });
         let first = self.now + self.rng.below(100);
@@ -341,6 +342,12 @@ impl Simulation {
     /// Whether a process on this host has ended without saving its data.
     pub fn has_crashed(&self, host: HostId) -> bool {
         self.hosts[host].has_crashed
+    }
+
+    /// Whether a node has restarted on this host without data. It cannot tell a file that is still
+    /// empty from a lost one.
+    pub fn has_restarted_empty(&self, host: HostId) -> bool {
+        self.hosts[host].has_restarted_empty
     }
 
     /// Adds a host, and starts a new node there.

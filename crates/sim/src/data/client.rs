@@ -367,7 +367,11 @@ impl Simulation {
         let (skip, operation) = pending.pop_front().expect("nobody replies unasked");
         let is_done = reply.is_ok();
         // The reason for EXECABORT is in an earlier reply.
-        if let Some(error) = reply.as_ref().err().filter(|error| !error.starts_with("EXECABORT")) {
+        // A replica's ASK is good only for the read that got it, since the replica may lag.
+        let teaches = |error: &&String| {
+            !(error.starts_with("EXECABORT") || plan.readonly && error.starts_with("ASK "))
+        };
+        if let Some(error) = reply.as_ref().err().filter(teaches) {
             self.learn(number, plan.key, error);
         }
         let Some(data) = &mut self.data else { return };

@@ -3,8 +3,8 @@
 //! The server's threads wake each other when the gate moves. Here a node looks at all of it at the
 //! end of each of its steps ([`Node::settle`]).
 
-use super::Ctx;
 use super::node::Node;
+use super::{Bug, Ctx};
 use crate::net::HostId;
 use crate::simulation::Simulation;
 use tessera_cluster::{ClusterConfig, Event};
@@ -41,6 +41,14 @@ impl Node {
         let result = change(&mut self.commit, &local);
         self.commit.look(&local, &mut self.requests);
         self.gate = self.commit.gate(&local);
+        match ctx.bug {
+            Some(Bug::NeedsNoLease) => self.gate.lease = Gate::OPEN.lease,
+            Some(Bug::ShowsUncommitted) if self.is_replica() => {
+                self.gate.offset = Gate::OPEN.offset
+            }
+            Some(Bug::KeepsGeneration) => self.gate.generation = 0,
+            _ => {}
+        }
         let (obstacle, mode) = (self.commit.obstacle(&local), self.engine.mode());
         for (flag, is_on) in [
             (Mode::DURABLE, self.gate.offset != Gate::OPEN.offset),

@@ -320,8 +320,7 @@ impl Node {
     }
 
     fn unblock(&mut self, link: LinkId, delayed: DelayedReply, ctx: &mut Ctx<'_>) {
-        let mut reply = Reply::default();
-        reply.buf = delayed.bytes;
+        let reply = Reply { buf: delayed.bytes, ..Reply::default() };
         if let Some(conn) = self.conns.get_mut(&link) {
             conn.hold(0..reply.buf.len(), delayed.depends, &self.gate);
         }

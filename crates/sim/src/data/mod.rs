@@ -83,6 +83,12 @@ pub enum Bug {
     IgnoresThatItWasStopped,
     /// A replica that has resynchronised does not apply the stream.
     TakesNoStream,
+    /// With durable writes, a primary replies without a lease.
+    NeedsNoLease,
+    /// With durable writes, a replica shows writes that are not committed.
+    ShowsUncommitted,
+    /// With durable writes, held replies outlive their primary's reign.
+    KeepsGeneration,
 }
 
 /// How a run with data is.

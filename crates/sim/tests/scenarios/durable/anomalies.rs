@@ -7,7 +7,7 @@ use super::{await_that, begin, fail, hosts, is_whole, must_end_well, options, st
 use crate::night::seeds;
 use tessera_cluster::SyncState::{InSync, Leading, OutOfSync};
 use tessera_config::table::persistence::AppendFsync::{self, Always, Everysec};
-use tessera_sim::{HostId, Setup, Simulation};
+use tessera_sim::{Bug, DataOptions, HostId, Rule, Setup, Simulation};
 use tessera_slot::{Slot, SlotSet};
 
 /// The first shard's primary, its replica, and its second replica.
@@ -320,4 +320,40 @@ fn a_clean_restart_of_all_nodes_keeps_their_copies() {
         hosts(sim).for_each(|host| sim.cut_power(host));
         must_keep(sim, "new");
     });
+}
+
+#[test]
+fn the_oracle_finds_a_gate_that_opens_too_early() {
+    let is_broken = |seed, bug| {
+        let options = DataOptions { clients: 45, bug, ..options(None) };
+        let mut sim = begin(seed, Setup { shards: 3, replicas: 2 }, options);
+        sim.run_for(1000);
+        // The primary and one replica go on, while the other takes over.
+        for other in hosts(&sim).filter(|host| ![PRIMARY, FIRST].contains(host)) {
+            sim.cut(PRIMARY, other);
+            sim.cut(FIRST, other);
+        }
+        sim.command(SECOND, "FAILOVER FORCE");
+        sim.run_for([600, 1900][seed as usize % 2]);
+        sim.mend_network();
+        sim.run_for(2000);
+        sim.read_all_keys(5000);
+        sim.verdict().iter().any(|violation| violation.rule == Rule::Durable)
+    };
+    for bug in [Bug::ShowsUncommitted, Bug::KeepsGeneration] {
+        let seed = (0..60).find(|seed| is_broken(*seed, Some(bug)));
+        let seed = seed.unwrap_or_else(|| panic!("{bug:?} is not found"));
+        assert!(!is_broken(seed, None), "seed {seed}");
+    }
+}
+
+#[test]
+fn without_its_lease_a_replaced_primary_gives_an_old_value() {
+    let options = DataOptions { bug: Some(Bug::NeedsNoLease), ..options(None) };
+    let sim = &mut begin(0, Setup { shards: 3, replicas: 1 }, options);
+    write(sim, PRIMARY, "old");
+    sim.isolate(PRIMARY);
+    sim.command(FIRST, "FAILOVER FORCE");
+    write(sim, FIRST, "new");
+    assert_eq!(read(sim, PRIMARY).as_deref(), Some("old"));
 }

@@ -6,7 +6,6 @@ use super::{WHOLE_WITHIN, await_that, config, fail, hosts, is_promised, is_whole
 use super::{must_be_safe, must_end_well, options};
 use crate::night::{number, seeds};
 use crate::whole_slots::move_some;
-use std::collections::BTreeSet;
 use tessera_cluster::{ClusterConfig, SyncState};
 use tessera_config::table::persistence::AppendFsync::{self, Always, Everysec, No};
 use tessera_sim::{DataOptions, HostId, Rng, Rule, Setup, Simulation};
@@ -34,8 +33,6 @@ struct Run {
     work: Work,
     /// The mean time between two faults, in milliseconds.
     every: u64,
-    /// The hosts that have lost data files.
-    wiped: BTreeSet<HostId>,
     /// The slot that is moving key by key.
     moving: Option<Move>,
     /// The mode is wanted, and the oracle expects the promise.
@@ -94,18 +91,9 @@ impl Run {
             let host = sim.add_host();
             sim.meet(host, 0);
         }
-        let (every, wiped) = (pick(rng, &[150, 250, 500]), BTreeSet::new());
+        let every = pick(rng, &[150, 250, 500]);
         (
-            Run {
-                setup,
-                append_fsync,
-                work,
-                every,
-                wiped,
-                moving: None,
-                is_on: true,
-                is_promised: true,
-            },
+            Run { setup, append_fsync, work, every, moving: None, is_on: true, is_promised: true },
             sim,
         )
     }
@@ -119,10 +107,7 @@ impl Run {
         let host = sim.rng.below(sim.host_count() as u64) as HostId;
         let sibling = (host + self.setup.shards) % self.setup.nodes();
         match sim.rng.below(40) {
-            0 => {
-                sim.lose_disk(host);
-                self.wiped.insert(host);
-            }
+            0 => sim.lose_disk(host),
             1 | 2 => {
                 sim.shut_down(host);
                 sim.start(host);
@@ -191,7 +176,8 @@ impl Run {
     /// A primary that waits, although the faults may have destroyed every copy that it waits for.
     fn lost_shard(&self, sim: &Simulation) -> Option<HostId> {
         let is_lost = |host: HostId| {
-            self.wiped.contains(&host) || self.append_fsync != Some(Always) && sim.has_crashed(host)
+            sim.has_restarted_empty(host)
+                || self.append_fsync != Some(Always) && sim.has_crashed(host)
         };
         hosts(sim).find(|&host| {
             let Some(status) = sim.cluster(host).map(|it| it.sync_status()) else { return false };
