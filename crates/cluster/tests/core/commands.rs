@@ -490,3 +490,11 @@ fn a_replica_spares_the_keys_of_an_import_whose_end_alone_it_hears() {
         assert_eq!(node.cluster.retained_field(), retained);
     }
 }
+
+#[test]
+fn a_replica_opens_a_slot_for_a_target_whose_promotion_it_has_missed() {
+    let target = format!("{} 127.0.0.1:7005@17005 slave - 0 0 5 connected\n", id(5));
+    let mut node = Node::from_conf(&(target + &three_shards(4)));
+    assert_eq!(node.replicated(&format!("setslot 7 migrating {}", id(5))), Value::ok());
+    assert!(node.cluster.open_slots().contains(&id(5).to_string()));
+}

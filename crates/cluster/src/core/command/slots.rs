@@ -222,7 +222,8 @@ fn peer(cluster: &Cluster, name: &[u8]) -> Result<NodeId, CommandError> {
     let Some(id) = node_named(cluster, name) else {
         return Err(CommandError::UnknownPeer(printable(name)));
     };
-    primary(cluster, id)
+    // A replica with an old view must open the slot too, since it may take the move over.
+    primary(cluster, id).or_else(|error| cluster.nodes.me().is_replica().then_some(id).ok_or(error))
 }
 
 fn primary(cluster: &Cluster, id: NodeId) -> Result<NodeId, CommandError> {
