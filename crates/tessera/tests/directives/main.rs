@@ -359,5 +359,6 @@ fn the_values_that_tests_choose_are_good() {
         .filter(|directive| another_value(directive).is_none())
         .map(|directive| directive.name)
         .collect();
-    assert!(none.iter().all(|name| ["replicaof"].contains(name)), "{none:?}");
+    // These two depend on the cluster mode.
+    assert!(none.iter().all(|name| ["replicaof", "target-sync-replicas"].contains(name)), "{none:?}");
 }

@@ -18,6 +18,8 @@ type Counters = BTreeMap<&'static str, f64>;
 fn counters() -> impl Iterator<Item = (&'static str, bool)> {
     let all = tessera_engine::metrics().iter().flat_map(|(_, metrics)| metrics.iter());
     let counters = all.filter(|metric| metric.kind == MetricKind::Counter && metric.has_subject);
+    // Only a node of a cluster has this one. `durable.rs` moves it.
+    let counters = counters.filter(|metric| metric.name != "sync_uncommitted_replies");
     counters.map(|metric| (metric.name, metric.resets))
 }
 

@@ -314,6 +314,7 @@ pub(crate) const SECTIONS: &[(&str, Metrics)] = &[
     ("stats", STATS),
     ("replication", REPLICAS),
     ("replication", REPLICATION),
+    ("replication", DURABLE),
     ("cpu", CPU),
 ];
 
