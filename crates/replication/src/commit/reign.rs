@@ -151,6 +151,8 @@ impl Reign {
         ack: Acknowledgement,
         local: &Local,
     ) {
+        // A stamp from the future would be a lease without end.
+        let ack = Acknowledgement { stamp: ack.stamp.filter(|stamp| *stamp <= local.now), ..ack };
         let fresh =
             Peer { link, lost_at: None, ack, advanced_at: None, joining: None, noticed: None };
         let peer = self.peers.entry(node).or_insert(fresh);
@@ -165,11 +167,9 @@ impl Reign {
         if ack.offset >= local.end {
             peer.advanced_at = Some(local.now);
         }
-        // A stamp from the future would be a lease without end.
-        let stamp = ack.stamp.filter(|stamp| *stamp <= local.now);
         let kept = peer.ack.stamp.filter(|_| ack.incarnation == peer.ack.incarnation);
         peer.ack =
-            Acknowledgement { offset: ack.offset.min(local.end), stamp: stamp.or(kept), ..ack };
+            Acknowledgement { offset: ack.offset.min(local.end), stamp: ack.stamp.or(kept), ..ack };
         self.granted.last.take_if(|(primary, _)| *primary == node);
     }
 
