@@ -100,8 +100,13 @@ impl<'a> Formation<'a> {
         // Old servers have none.
         let functions = self.nodes[usize::from(from)].ask(&["FUNCTION", "DUMP"]);
         let Ok(Reply::Bulk(functions)) = functions else { return Ok(()) };
+        let port = self.nodes[usize::from(to)].port;
+        // With durable writes a new process holds its replies until earlier leases have ended.
+        self.until("the new node serves", |node| {
+            let asked = (node.port == port).then(|| node.ask(&["FUNCTION", "LIST"]));
+            Ok(asked.and_then(Result::err).map(|error| error.to_string()))
+        })?;
         let node = &mut self.nodes[usize::from(to)];
-        let port = node.port;
         let restored = restore_functions(&functions, |words| match node.ask(words) {
             Err(ClientError::Refused(why)) => Ok(Reply::Error(why.into_bytes())),
             reply => reply,
