@@ -396,6 +396,7 @@ mod tests {
                 let mut config = Config::default();
                 config.general.enable_protected_configs =
                     crate::table::general::ProtectedAction::Yes;
+                config.cluster.enabled = directive.name == "target-sync-replicas";
                 if config.set(&[(directive.name, value)], SetContext::default()).is_ok() {
                     let text = config.rewrite(b"");
                     assert_eq!(read(&text), config, "{} {value}", directive.name);

@@ -61,7 +61,7 @@ pub struct Session {
     /// The last reply must wait until the replication log is committed up to here. The driver takes
     /// it after each reply.
     pub depends: Option<tessera_slot::Offset>,
-    /// That reply has messages in it, which tell of writes.
+    /// The reply contains messages that tell of writes.
     pub has_messages_in_reply: bool,
     /// The commands since MULTI.
     pub(crate) transaction: Option<Box<crate::exec::transaction::Transaction>>,
