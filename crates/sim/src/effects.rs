@@ -19,6 +19,7 @@ impl Simulation {
                 break;
             };
             process.link_at_decision = process.primary_link;
+            process.epoch_at_decision = process.cluster.claims().current_epoch;
             let waits = disk_delay > 0 && batch.save.as_ref().is_some_and(|save| save.durable);
             if waits {
                 process.saving = Some(batch);

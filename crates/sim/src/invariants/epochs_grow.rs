@@ -26,8 +26,8 @@ impl EpochsGrow {
         self.synced.remove(&host);
     }
 
-    pub(crate) fn saved(&mut self, host: HostId, claims: &Claims<'_>) {
-        self.synced.insert(host, claims.current_epoch);
+    pub(crate) fn saved(&mut self, host: HostId, epoch: Epoch) {
+        self.synced.insert(host, epoch);
     }
 
     pub(crate) fn check(&mut self, host: HostId, claims: &Claims<'_>, seed: u64) {

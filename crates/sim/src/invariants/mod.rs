@@ -46,7 +46,7 @@ impl Invariants {
 
     pub(crate) fn saved_durably(&mut self, host: HostId, machine: &Host) {
         if let Some(process) = &machine.process {
-            self.epochs.saved(host, &process.cluster.claims());
+            self.epochs.saved(host, process.epoch_at_decision);
         }
     }
 
