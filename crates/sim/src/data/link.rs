@@ -47,6 +47,8 @@ struct Grant {
     until: Millis,
     /// The core has given the copy up, and is saving that.
     is_given_up: bool,
+    /// The data was incomplete before. Otherwise it is whole again if the loading never begins.
+    was_incomplete: bool,
 }
 
 /// The session of the client that may write on a replica.
@@ -215,7 +217,9 @@ impl Node {
             LinkEffect::BeginFullSync { id, offset, .. } => {
                 let (position, until) =
                     (Position { id, offset }, ctx.now.mono.plus(REMOVAL_TIMEOUT));
-                receiver.granted = Some(Grant { position, until, is_given_up: false });
+                let was_incomplete = self.incomplete;
+                receiver.granted =
+                    Some(Grant { position, until, is_given_up: false, was_incomplete });
                 receiver.payload.clear();
                 receiver.payload_ended = false;
             }
@@ -291,7 +295,8 @@ impl Node {
 
     /// The payload will never be whole.
     fn give_up_loading(&mut self, ctx: &mut Ctx<'_>) {
-        if self.receiver.as_mut().is_some_and(|receiver| receiver.granted.take().is_some()) {
+        if let Some(grant) = self.receiver.as_mut().and_then(|receiver| receiver.granted.take()) {
+            self.incomplete = grant.was_incomplete;
             self.link_event(LinkEvent::LoadFailed, &[], ctx);
         }
         let is_loading = |receiver: &mut Receiver| receiver.loading.take().is_some();
