@@ -120,12 +120,17 @@ pub(crate) fn check_slots<'k>(
     }
     let locks = engine.lock(global, iteration, session, prepared.first, command, args)?;
     let mut db = engine.db(iteration, session, engine.mode(), locks, command.flags);
-    // Behind a SELECT only EXEC can tell whether the keys of a slot on the move are here.
-    if session.transaction.as_ref().is_some_and(|transaction| transaction.selected.is_some())
-        && let Some(slot) = db.hashes.first().map(|hash| hash.slot())
-        && let SlotState::Migrating { .. } | SlotState::Importing { .. } =
-            db.locks.guard(slot).state()
-    {
+    let is_left_to_exec = match db.hashes.first().map(|hash| db.locks.guard(hash.slot()).state()) {
+        // With durable writes an ASK must hold for all keys. The target may have a copy of one that
+        // is still here, and the next MIGRATE would undo the transaction's write to that copy.
+        Some(SlotState::Migrating { .. }) if engine.mode().intersects(Mode::IN_SYNC) => true,
+        // Behind a SELECT only EXEC can tell whether the keys of a slot on the move are here.
+        Some(SlotState::Migrating { .. } | SlotState::Importing { .. }) => {
+            session.transaction.as_ref().is_some_and(|transaction| transaction.selected.is_some())
+        }
+        _ => false,
+    };
+    if is_left_to_exec {
         return Ok(());
     }
     engine.redirect(&mut db, session, command, args, Holds::Await).map_or(Ok(()), Err)
