@@ -323,9 +323,15 @@ impl Ownership<'_> {
         if keys_left == 0 {
             self.open.end_migration(slot);
         }
+        let (me, slots) = (self.nodes.me(), SlotSet::from_iter([slot]));
+        let is_for_my_shard = to == me.primary().unwrap_or(me.id);
+        if is_for_my_shard && self.nodes.get(to).is_some_and(|node| !node.slots.contains(slot)) {
+            // The former owner may have disowned the slot. Any old claim would then take it.
+            self.open.changed_hands(&slots);
+        }
         if self.nodes.others().any(|node| node.id == to && !node.slots.contains(slot)) {
             self.open.promised.insert(slot);
         }
-        self.nodes.assign(&SlotSet::from_iter([slot]), Some(to));
+        self.nodes.assign(&slots, Some(to));
     }
 }

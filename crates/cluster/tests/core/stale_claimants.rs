@@ -265,3 +265,17 @@ fn a_candidate_that_has_missed_a_move_does_not_win_the_slot_back() {
         assert_eq!(*replica.cluster.claims().slots, claim(1, 6, false).slots, "epoch {taken_in}");
     }
 }
+
+#[test]
+fn an_imported_slot_that_its_former_owner_has_disowned_does_not_go_to_an_old_claim() {
+    let mut node = Node::from_conf(&three_shards(2));
+    hear(&mut node, claim(1, 1, false));
+    for _ in 0..30 {
+        hear(&mut node, header(3));
+        node.pass(100);
+    }
+    node.command(&format!("setslot {IMPORTED} importing {}", id(3)));
+    node.command(&format!("setslot {IMPORTED} node {}", id(2)));
+    hear(&mut node, claim(1, 1, true));
+    assert!(node.cluster.claims().slots.contains(IMPORTED));
+}
