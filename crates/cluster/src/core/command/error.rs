@@ -100,6 +100,8 @@ pub enum CommandError {
          moment. If primaries are gone for good, remove them with CLUSTER FORGET."
     )]
     NotCaughtUp,
+    #[error("ERR This node has not heard the source claim hash slot {0}. Try again in a moment.")]
+    UnheardClaim(Slot),
     #[error(
         "ERR Can't assign hashslot {0} to a different node while I still hold keys for this hash \
          slot."

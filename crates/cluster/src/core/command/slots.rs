@@ -262,7 +262,19 @@ fn source(
         // The keys that this node still has would count as imported.
         return Err(CommandError::HandedOver(slot));
     }
+    if cluster.in_sync.is_on() && has_missed_move(cluster, slot, from) {
+        return Err(CommandError::UnheardClaim(slot));
+    }
     Ok(Order::Import(from))
+}
+
+/// Whether this primary is to begin an import from a shard that it has not heard claim the slot.
+/// Its epoch for the slot might not beat the older claims that are still on their way.
+fn has_missed_move(cluster: &Cluster, slot: Slot, from: NodeId) -> bool {
+    let (nodes, open) = (&cluster.nodes, &cluster.open);
+    let Some(owner) = nodes.others().find(|node| node.slots.contains(slot)) else { return false };
+    let is_heard = nodes.same_shard(owner.id, from) && !open.promised.contains(slot);
+    nodes.me().is_primary() && !is_heard && !open.importing().contains_key(&slot)
 }
 
 fn owner(
