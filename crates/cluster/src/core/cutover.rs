@@ -137,7 +137,8 @@ impl Cluster {
         let update = |source: &Node| {
             let slots = Box::new(claim.sources.slots_of(source.id)?.clone());
             let config_epoch = mine.max(source.config_epoch).next();
-            let is_due = claim.has_replied(source.id) && !self.is_behind();
+            let is_due =
+                claim.has_replied(source.id) && (!self.is_behind() || self.knows_successor());
             is_due.then_some((source.id, Body::Update { node: source.id, config_epoch, slots }))
         };
         let updates: Vec<_> =
@@ -146,6 +147,18 @@ impl Cluster {
             self.open.has_outdone(source);
             self.send_to(source, update);
         }
+    }
+
+    /// Whether this primary is outside the in-sync set, and has just heard its successor and a
+    /// majority. It never serves again, so its state does not show that it has caught up.
+    fn knows_successor(&self) -> bool {
+        let (me, now) = (self.nodes.me(), self.context.now());
+        let is_recent = |at: Millis| now.since(at) <= self.context.config().node_timeout;
+        let voters = || self.nodes.others().filter(|node| node.is_voter());
+        let heard = || voters().filter(|node| node.heartbeat.pong_received.is_some_and(is_recent));
+        self.in_sync.is_out_of_sync(me.id)
+            && heard().any(|node| node.shard == me.shard && node.config_epoch > me.config_epoch)
+            && heard().count() + usize::from(me.is_voter()) >= self.nodes.quorum()
     }
 
     /// Serves the slots of the provisional claim if a majority has accepted it.

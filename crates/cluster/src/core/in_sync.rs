@@ -73,7 +73,8 @@ impl Cluster {
     pub(super) fn run_in_sync(&mut self) {
         let is_challenged = std::mem::take(&mut self.nodes.me_mut().failover.is_challenged);
         let next = self.lead().proceed(is_challenged);
-        if let Some(successor) = next.follows {
+        // The slots of a provisional claim go back to their source first, which has their keys.
+        if let Some(successor) = next.follows.filter(|_| !self.open.provisional.is_open()) {
             let outcome = self.ownership().yield_to(successor);
             self.act_on_claims(vec![outcome]);
             self.broadcast_pong(|_| true);
