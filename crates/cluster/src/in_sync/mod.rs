@@ -299,6 +299,9 @@ impl InSync {
             Some(set) => SyncRole::Leading(set.clone()),
             None if self.is_out_of_sync(me.id) => SyncRole::Waiting,
             None if is_active || context.config().is_durable => SyncRole::Starting,
+            // The mode is off only when that is committed. Until then the next record may name this
+            // node again, so nodes.conf must go on vouching for its copy.
+            None if matches!(self.stance, Stance::Leading { .. }) => SyncRole::Starting,
             None => SyncRole::Off,
         }
     }
