@@ -68,9 +68,10 @@ impl Simulation {
         None
     }
 
-    /// Runs a command at a host, and waits for its reply as a client does.
+    /// Runs a command at a host, and waits for its reply as a client does. Several lines are a
+    /// pipeline.
     pub fn request(&mut self, host: HostId, line: &str, pass: Pass<'_>) -> Option<String> {
-        self.begin_request(host, &encoded_line(line));
+        self.begin_request(host, &line.lines().map(encoded_line).collect::<Vec<_>>().concat());
         self.await_reply(host, pass)
     }
 

@@ -2,7 +2,7 @@
 //!
 //! The stories happen in the first shard. Clients work all the while, and the oracle judges them.
 
-use super::operator::drain;
+use super::operator::{Move, drain, set_slot};
 use super::{await_that, begin, fail, hosts, is_whole, must_end_well, options, state};
 use crate::night::seeds;
 use tessera_cluster::SyncState::{InSync, Leading, OutOfSync};
@@ -269,6 +269,50 @@ fn a_move_of_slots_is_not_undone_by_the_target_s_failover() {
         sim.kill(TARGET);
         must_keep(sim, "new");
         assert!(owns(sim, ITS_REPLICA), "seed {}", sim.seed);
+    });
+}
+
+/// Moves the key's slot, key by key, between two of three shards.
+fn move_key_by_key(sim: &mut Simulation, shards: [usize; 2]) -> Option<()> {
+    let (slot, setup) = (Slot::of_key(KEY.as_bytes()), Setup { shards: 3, replicas: 1 });
+    Move { slot, shards }.attempt(sim, setup, &mut |sim| sim.run_for(1))
+}
+
+#[test]
+fn a_transaction_is_not_sent_to_the_copy_of_a_key_that_the_source_still_has() {
+    const TARGET: HostId = 1;
+    tell(1, None, |sim| {
+        let (slot, pass) =
+            (Slot::of_key(KEY.as_bytes()), &mut |sim: &mut Simulation| sim.run_for(1));
+        let [source, target] = [PRIMARY, TARGET].map(|host| sim.id(host).expect("it runs"));
+        set_slot(sim, TARGET, slot, &format!("IMPORTING {source}"), pass).expect("it opens");
+        set_slot(sim, PRIMARY, slot, &format!("MIGRATING {target}"), pass).expect("it opens");
+        let mut transact = |keys: &[&str]| {
+            let writes: String = keys.iter().map(|key| format!("SET {key} new\n")).collect();
+            ask(sim, PRIMARY, &format!("MULTI\n{writes}EXEC"))
+        };
+        let replies = transact(&["{b}absent", KEY]);
+        assert!(replies.starts_with("+OK\r\n+QUEUED\r\n+QUEUED\r\n-TRYAGAIN"), "{replies}");
+        let replies = transact(&["{b}absent"]);
+        assert!(replies.starts_with("+OK\r\n+QUEUED\r\n-ASK"), "{replies}");
+        move_key_by_key(sim, [0, 1]).expect("nothing fails");
+        must_keep(sim, "old");
+    });
+}
+
+#[test]
+fn a_primary_that_has_missed_a_slot_s_last_move_does_not_import_it() {
+    const THIRD: HostId = 2;
+    tell(1, None, |sim| {
+        sim.cut(THIRD, 1);
+        move_key_by_key(sim, [0, 1]).expect("nothing fails");
+        let (slot, source) = (Slot::of_key(KEY.as_bytes()), sim.id(1).expect("it runs"));
+        let reply = ask(sim, THIRD, &format!("CLUSTER SETSLOT {slot} IMPORTING {source}"));
+        assert!(reply.contains("has not heard the source"), "{reply}, seed {}", sim.seed);
+        sim.mend_network();
+        await_that(sim, "the cluster is whole", is_whole);
+        move_key_by_key(sim, [1, 2]).expect("it has heard the source by now");
+        must_keep(sim, "old");
     });
 }
 

@@ -243,6 +243,22 @@ fn no_acknowledged_write_is_lost_under_faults() {
 }
 
 #[test]
+fn runs_with_rare_coincidences_end_well() {
+    for seed in [
+        // A full resync is given up while nodes.conf is written, and a partial one follows.
+        9751,   // A primary dies while its mode goes off and on again before a commit.
+        11_261, // A deposed primary restarts with a provisional claim.
+        12_454, 12_957,
+        // A primary reserves an epoch while nodes.conf is written, and dies.
+        14_203,
+    ] {
+        let (mut run, mut sim) = Run::begin(seed, true);
+        run.suffer(&mut sim);
+        run.end(&mut sim);
+    }
+}
+
+#[test]
 fn with_the_mode_off_the_oracle_finds_losses() {
     let loses = |seed: &u64| {
         let (mut run, mut sim) = Run::begin(*seed, false);
