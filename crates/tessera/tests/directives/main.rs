@@ -360,5 +360,8 @@ fn the_values_that_tests_choose_are_good() {
         .map(|directive| directive.name)
         .collect();
     // These two depend on the cluster mode.
-    assert!(none.iter().all(|name| ["replicaof", "target-sync-replicas"].contains(name)), "{none:?}");
+    assert!(
+        none.iter().all(|name| ["replicaof", "target-sync-replicas"].contains(name)),
+        "{none:?}"
+    );
 }
