@@ -506,13 +506,13 @@ impl IoThread {
     }
 
     /// A client may close its side right behind its last command, as `nc -N` does. It is still
-    /// answered if another thread carries a command out, and its later commands still run.
+    /// answered if a command waits for another thread or a lock, and its later commands still run.
     #[cold]
     fn on_end_of_input(&mut self, index: ConnId) {
         let Some(conn) = self.conns.get_mut(index) else { return };
         match conn.state {
             // Only a broken connection is reported while its input is ignored.
-            State::Waiting(Park::Elsewhere) if !conn.ignores_input => {
+            State::Waiting(Park::Elsewhere | Park::Locked(_)) if !conn.ignores_input => {
                 conn.ignores_input = true;
                 self.watch(index);
             }
