@@ -393,10 +393,10 @@ mod tests {
         // Every directive set to something else is written so that it reads back.
         for directive in directives().filter(|directive| directive.spec.mutable) {
             for value in ["yes", "no", "7", "70", "2097152", "a", "K", "1 2 3", "always", "ip"] {
-                let mut config = Config::default();
+                let needs_cluster = directive.name == "target-sync-replicas";
+                let mut config = read(if needs_cluster { b"cluster-enabled yes" } else { b"" });
                 config.general.enable_protected_configs =
                     crate::table::general::ProtectedAction::Yes;
-                config.cluster.enabled = directive.name == "target-sync-replicas";
                 if config.set(&[(directive.name, value)], SetContext::default()).is_ok() {
                     let text = config.rewrite(b"");
                     assert_eq!(read(&text), config, "{} {value}", directive.name);

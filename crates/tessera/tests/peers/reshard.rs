@@ -451,7 +451,10 @@ fn keeps_moved_keys_over_a_failover(redis: Option<&Path>) {
     }
 
     // When the replica has taken over, and has looked for orphaned keys.
-    assert_eq!(replica.say("CLUSTER FAILOVER").text(), "OK");
+    eventually("the replica has a link to its primary's bus", || {
+        let reply = replica.say("CLUSTER FAILOVER").text();
+        if reply == "OK" { Ok(()) } else { Err(reply) }
+    });
     await_orphan_check(&replica);
 
     // Then it still has the only copy.

@@ -319,6 +319,13 @@ fn every_counter_is_moved_and_reset() {
     // Halt the replica, so that its traffic cannot move the counters between the readings.
     scene.replica.signal(Signal::STOP);
     await_halted(scene.replica.pid());
+    // The replica's thread counts what other threads have sent it when it next wakes.
+    eventually("all that was sent is counted", || {
+        let before = scene.wire.info("stats", "total_net_repl_output_bytes");
+        std::thread::sleep(std::time::Duration::from_millis(300));
+        let after = scene.wire.info("stats", "total_net_repl_output_bytes");
+        if after == before { Ok(()) } else { Err(after) }
+    });
     let before = read(&mut scene.wire);
     ok(&mut scene.wire, "CONFIG RESETSTAT");
     let after = read(&mut scene.wire);
