@@ -22,6 +22,7 @@ mod list;
 mod listpack;
 pub mod lzf;
 pub mod set;
+mod shared;
 pub mod sorted_set;
 mod stream;
 pub mod table;
@@ -37,6 +38,7 @@ pub use listpack::{
     Corrupt, Digits, Element, Iter as ListpackIter, Listpack, Position, canonical_integer,
 };
 pub use set::{IntSet, Set};
+pub use shared::SharedBytes;
 pub use sorted_set::SortedSet;
 pub use stream::{
     Consumer, ConsumerId, Entries, Group, GroupLoader, Groups, IdText, Idempotence, Keep,

@@ -1,5 +1,9 @@
 //! Commands in the form in which replicas receive them.
 
+use std::ops::Range;
+
+use tessera_collections::SharedBytes;
+
 use crate::inner::Inner;
 use crate::omission::{Omission, is_for_nodes};
 
@@ -16,9 +20,7 @@ impl<'a> Appender<'a> {
 
     /// A write in database `db`, preceded by SELECT if the stream is in another one.
     pub fn command<A: AsRef<[u8]>>(&mut self, db: u32, args: &[A]) {
-        if self.inner.select_next || self.inner.stream_db != db {
-            self.select(db);
-        }
+        self.select(db);
         self.control(args);
     }
 
@@ -27,12 +29,7 @@ impl<'a> Appender<'a> {
         if is_for_nodes(args) {
             self.omit_next(args);
         }
-        if let Some(space) = self.inner.space(most_encoded_len(args)) {
-            let len = encode_into(space, args);
-            self.inner.commit(len);
-        } else {
-            frame_command(args, |bytes| self.inner.put(bytes));
-        }
+        frame_command(args, |bytes| self.inner.put(bytes));
     }
 
     #[cold]
@@ -58,14 +55,27 @@ impl<'a> Appender<'a> {
 
     /// Whole commands in database `db`, encoded by [`encode_command`] beforehand: they become part
     /// of the log without being copied. None of them [`is_for_nodes`].
-    pub fn encoded(&mut self, db: u32, commands: Vec<u8>) {
-        if self.inner.select_next || self.inner.stream_db != db {
-            self.select(db);
-        }
-        self.inner.put_chunk(commands.into_boxed_slice());
+    pub fn encoded(&mut self, db: u32, mut commands: Vec<u8>) {
+        commands.shrink_to_fit();
+        let all = 0..commands.len();
+        self.shared(db, [(commands.into(), all)]);
     }
 
+    /// As [`Appender::encoded`], for commands that lie in ranges of several buffers.
+    pub(crate) fn shared(
+        &mut self,
+        db: u32,
+        parts: impl IntoIterator<Item = (SharedBytes, Range<usize>)>,
+    ) {
+        self.select(db);
+        parts.into_iter().for_each(|(owner, range)| self.inner.put_shared(owner, range));
+    }
+
+    /// Adds SELECT, unless the stream is known to stand in this database.
     fn select(&mut self, db: u32) {
+        if !self.inner.select_next && self.inner.stream_db == db {
+            return;
+        }
         let mut digits = itoa::Buffer::new();
         self.control(&[b"SELECT", digits.format(db).as_bytes()]);
         self.inner.stream_db = db;
@@ -78,16 +88,39 @@ pub fn encode_command<A: AsRef<[u8]>>(out: &mut Vec<u8>, args: &[A]) {
     frame_command(args, |bytes| out.extend_from_slice(bytes));
 }
 
-/// Writes the array form of a command to `space`, which must be long enough. Gives its length.
+/// Writes the array form of a command to `space`, which must be long enough. Gives the rest of it.
 #[inline]
-fn encode_into<A: AsRef<[u8]>>(space: &mut [u8], args: &[A]) -> usize {
-    let (room, mut rest) = (space.len(), space);
+pub(crate) fn encode_into<'s, A: AsRef<[u8]>>(mut space: &'s mut [u8], args: &[A]) -> &'s mut [u8] {
     frame_command(args, |bytes| {
-        let (target, behind) = std::mem::take(&mut rest).split_at_mut(bytes.len());
+        let (target, behind) = std::mem::take(&mut space).split_at_mut(bytes.len());
         target.copy_from_slice(bytes);
-        rest = behind;
+        space = behind;
     });
-    room - rest.len()
+    space
+}
+
+/// The array form of a command as ranges of buffers, if `string` is one of its arguments. That is
+/// one range if the string's buffer holds the command as it is.
+pub(crate) fn encode_around(
+    args: &[&[u8]],
+    string: &SharedBytes,
+) -> Option<Vec<(SharedBytes, Range<usize>)>> {
+    args.iter().find(|arg| std::ptr::eq(**arg, &**string))?;
+    let (mut head, mut tail, mut is_behind) = (Vec::new(), Vec::new(), false);
+    frame_command(args, |bytes| match is_behind {
+        false if std::ptr::eq(bytes, &**string) => is_behind = true,
+        false => head.extend_from_slice(bytes),
+        true => tail.extend_from_slice(bytes),
+    });
+    let (buffer, at) = (string.buffer(), string.range());
+    if buffer[..at.start].ends_with(&head) && buffer[at.end..].starts_with(&tail) {
+        return Some(vec![(string.clone(), at.start - head.len()..at.end + tail.len())]);
+    }
+    let whole = |bytes: Vec<u8>| {
+        let all = 0..bytes.len();
+        (bytes.into(), all)
+    };
+    Some(vec![whole(head), (string.clone(), at), whole(tail)])
 }
 
 /// Hands the array form of a command to `put`, piece by piece.
@@ -117,17 +150,13 @@ fn put_number(mark: u8, value: usize, put: &mut impl FnMut(&[u8])) {
     }
 }
 
-/// An upper bound of [`encoded_len`] that is quick to compute.
-#[inline]
-pub(crate) fn most_encoded_len<A: AsRef<[u8]>>(args: &[A]) -> usize {
-    /// A mark, the digits of any length, and two line ends.
-    const FRAME: usize = 1 + 20 + 4;
-    FRAME + args.iter().map(|arg| FRAME + arg.as_ref().len()).sum::<usize>()
-}
-
 /// How many bytes the array form of a command takes.
+#[inline]
 pub(crate) fn encoded_len<A: AsRef<[u8]>>(args: &[A]) -> usize {
-    let line = |value: usize| 1 + value.checked_ilog10().unwrap_or(0) as usize + 1 + 2;
+    let line = |value: usize| match value {
+        0..100 => 4 + usize::from(value >= 10),
+        _ => 4 + value.ilog10() as usize,
+    };
     let bulk = |arg: &A| line(arg.as_ref().len()) + arg.as_ref().len() + 2;
     line(args.len()) + args.iter().map(bulk).sum::<usize>()
 }
@@ -154,9 +183,8 @@ mod tests {
                 let mut out = Vec::new();
                 encode_command(&mut out, &args);
                 assert_eq!(encoded_len(&args), out.len(), "{count} of {size}");
-                let mut space = vec![0; most_encoded_len(&args)];
-                let len = encode_into(&mut space, &args);
-                assert!(space[..len] == out);
+                let mut space = vec![0; out.len()];
+                assert!(encode_into(&mut space, &args).is_empty() && space == out);
             }
         }
     }

@@ -1,12 +1,14 @@
 //! The state behind the mutex: the chunks, their readers, and the name of the log.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use tessera_collections::SharedBytes;
 use tessera_slot::Offset;
 
-use crate::chunk::{Chunk, ChunkWriter};
+use crate::chunk::Chunk;
 use crate::identity::{CannotServe, Identity};
 use crate::omission::Omission;
 
@@ -29,7 +31,7 @@ pub(crate) struct Inner {
     /// The next command selects its database even if the stream stands there: not every reader
     /// knows.
     pub(crate) select_next: bool,
-    /// End of the log. The atomic copy of it that readers see follows when an append is whole.
+    /// The end of the log when the mutex was taken. It is exact while the tail is closed.
     pub(crate) end: u64,
     /// Bytes to keep for replicas that come back.
     pub(crate) limit: u64,
@@ -37,9 +39,10 @@ pub(crate) struct Inner {
     pub(crate) is_replicated: bool,
     /// Bytes allocated for chunks.
     pub(crate) allocated: u64,
-    /// Oldest first, each ending where the next one starts; the last one is the writer's.
+    /// Oldest first, each ending where the next one starts.
     chunks: VecDeque<Arc<Chunk>>,
-    tail: Option<ChunkWriter>,
+    /// The last chunk, if appends are copied to it.
+    tail: Option<Arc<Chunk>>,
     readers: Vec<Position>,
     /// The commands that the append-only file leaves out, oldest first. They go with their chunks.
     pub(crate) omissions: VecDeque<Omission>,
@@ -66,11 +69,19 @@ impl Inner {
         }
     }
 
-    /// Copies `bytes` to the end of the log.
+    /// The chunk that commands are copied to, and the database that they need not select.
+    #[inline]
+    pub(crate) fn open_chunk(&self) -> Option<(&Arc<Chunk>, u32)> {
+        self.tail.as_ref().filter(|_| !self.select_next).map(|tail| (tail, self.stream_db))
+    }
+
+    /// Copies `bytes` to the end of the log. The tail is closed.
     pub(crate) fn put(&mut self, mut bytes: &[u8]) {
         loop {
-            if let Some(tail) = &mut self.tail {
-                let count = tail.append(bytes);
+            if let Some(tail) = &self.tail {
+                let count = bytes.len().min((tail.end() - self.end) as usize);
+                // SAFETY: nobody reserves or reads bytes behind the end while the tail is closed.
+                unsafe { tail.space(self.end, count) }.copy_from_slice(&bytes[..count]);
                 self.end += count as u64;
                 bytes = &bytes[count..];
             }
@@ -80,54 +91,48 @@ impl Inner {
             // A reader that is behind has the log grow, whatever the backlog: there are few chunks
             // for it, each of which takes some memory beside its bytes.
             let is_small = self.limit.max(self.allocated) < 4 * CHUNK as u64;
-            let size = if is_small { SMALL_CHUNK } else { CHUNK };
-            let writer = self.next_chunk(size);
-            self.push(writer);
+            // Between large strings few bytes are to be expected.
+            let follows_large = self.tail.is_none() && !self.chunks.is_empty();
+            let size = if is_small || follows_large { SMALL_CHUNK } else { CHUNK };
+            let chunk = self.next_chunk(size);
+            self.tail = Some(Arc::clone(&chunk));
+            self.push(chunk);
         }
     }
 
     /// An empty chunk of `size` bytes: the oldest one, if it is not needed. Other such chunks then
     /// stay for the next calls. New memory would cost page faults (`tessera-bench appendfsync`).
-    fn next_chunk(&mut self, size: usize) -> ChunkWriter {
-        if self.chunks.front().is_some_and(|oldest| oldest.capacity() == size)
-            && let Some(oldest) = self.pop_before(self.needed_from())
+    fn next_chunk(&mut self, size: usize) -> Arc<Chunk> {
+        if self.chunks.front().is_some_and(|oldest| oldest.is_space_of(size))
+            && let Some(mut oldest) = self.pop_before(self.needed_from())
         {
-            match ChunkWriter::reuse(oldest, self.end) {
-                Ok(writer) => return writer,
-                Err(chunk) => self.garbage.push(chunk),
+            if let Some(unshared) = Arc::get_mut(&mut oldest) {
+                unshared.reuse(self.end);
+                return oldest;
             }
+            self.garbage.push(oldest);
         }
         self.trim();
-        ChunkWriter::new(self.end, size)
+        Arc::new(Chunk::new(self.end, size))
     }
 
-    /// Makes `bytes` the end of the log without copying them.
-    pub(crate) fn put_chunk(&mut self, bytes: Box<[u8]>) {
-        let len = bytes.len() as u64;
+    /// Makes a range of a buffer the end of the log, without copying it. The tail is closed.
+    pub(crate) fn put_shared(&mut self, owner: SharedBytes, range: Range<usize>) {
+        let len = range.len() as u64;
+        self.end_tail();
         self.trim();
-        self.push(ChunkWriter::filled(self.end, bytes));
+        self.push(Arc::new(Chunk::shared(self.end, owner, range)));
         self.end += len;
     }
 
-    /// Space for `len` bytes at the end of the log, if they fit in the last chunk.
-    #[inline]
-    pub(crate) fn space(&mut self, len: usize) -> Option<&mut [u8]> {
-        self.tail.as_mut()?.space().get_mut(..len)
+    /// Nothing more is copied to the last chunk.
+    fn end_tail(&mut self) {
+        self.tail.take().into_iter().for_each(|tail| tail.end_at(self.end));
     }
 
-    /// `len` bytes of the space are written.
-    #[inline]
-    pub(crate) fn commit(&mut self, len: usize) {
-        if let Some(tail) = &mut self.tail {
-            tail.commit(len);
-            self.end += len as u64;
-        }
-    }
-
-    fn push(&mut self, writer: ChunkWriter) {
-        self.allocated += writer.chunk().capacity() as u64;
-        self.chunks.push_back(Arc::clone(writer.chunk()));
-        self.tail = Some(writer);
+    fn push(&mut self, chunk: Arc<Chunk>) {
+        self.allocated += chunk.capacity() as u64;
+        self.chunks.push_back(chunk);
     }
 
     /// Drops chunks that neither the backlog nor a reader needs.
@@ -140,6 +145,11 @@ impl Inner {
         while self.omissions.pop_front_if(|omission| omission.range.end <= first).is_some() {}
     }
 
+    /// Leaves the strings that keys still have out of the log's memory.
+    pub(crate) fn recount(&mut self) {
+        self.allocated = self.chunks.iter().map(|chunk| chunk.recount() as u64).sum();
+    }
+
     /// The oldest offset that the backlog or a reader needs.
     fn needed_from(&self) -> u64 {
         let readers = self.readers.iter().map(|at| at.load(Ordering::Acquire));
@@ -147,7 +157,7 @@ impl Inner {
         readers.fold(self.end.saturating_sub(self.limit.min(most)), u64::min)
     }
 
-    /// Takes the oldest chunk, if it ends at `offset` or before. The writer's chunk stays.
+    /// Takes the oldest chunk, if it ends at `offset` or before. The last chunk stays.
     fn pop_before(&mut self, offset: u64) -> Option<Arc<Chunk>> {
         self.chunks.get(1).filter(|next| next.start() <= offset)?;
         self.chunks.pop_front().inspect(|chunk| self.allocated -= chunk.capacity() as u64)
@@ -167,7 +177,7 @@ impl Inner {
     /// Forgets all bytes; the log goes on from `end`. Readers of the old bytes are cut off.
     pub(crate) fn reset(&mut self, end: u64) {
         self.garbage.extend(self.chunks.drain(..));
-        self.tail = None;
+        self.end_tail();
         self.readers.clear();
         self.omissions.clear();
         self.allocated = 0;

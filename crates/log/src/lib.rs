@@ -5,11 +5,11 @@
 //! anywhere in the log and follow it at their own speed: a replica's connection, the append-only
 //! file.
 //!
-//! How it works: the bytes lie in chunks of 64 KiB. An appender holds one short mutex while it
-//! copies into the last chunk; the end that it reaches becomes visible as one atomic number when
-//! the whole append is there. A large write is encoded before the mutex is taken and becomes a
-//! chunk of its own. A reader takes the mutex only to find its next chunk, once per chunk. Chunks
-//! that are older than the backlog's size, and that no reader needs, are reused or dropped.
+//! The bytes lie in chunks of 64 KiB. Writers reserve space in the last chunk with one atomic
+//! operation, and copy side by side (`tail.rs`). The log's mutex is taken once per chunk, and for a
+//! change of the database. A large write becomes a chunk of its own, which shares a large string
+//! with its key. Chunks that are older than the backlog's size, and that no reader needs, are
+//! reused or dropped.
 //!
 //! The log has an identity ([`ReplId`], [`Identity`]), by which a replica may continue where it was
 //! cut off (PSYNC, version 2).
@@ -27,6 +27,7 @@ mod inner;
 mod log;
 mod omission;
 mod reader;
+mod tail;
 
 pub use append::{Appender, encode_command};
 pub use identity::{CannotServe, Identity, ParseReplIdError, ReplId, SecondId};

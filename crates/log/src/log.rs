@@ -5,34 +5,53 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
+use tessera_collections::SharedBytes;
 use tessera_slot::Offset;
 
-use crate::append::{Appender, encode_command, encoded_len, most_encoded_len};
+use crate::append::{Appender, encode_around, encode_command, encode_into, encoded_len};
 use crate::identity::{CannotServe, Identity, ReplId};
 use crate::inner::{CHUNK, Inner};
 use crate::omission::is_for_nodes;
 use crate::reader::Reader;
+use crate::tail::Tail;
 
 /// The state that readers and appenders share.
 pub(crate) struct Shared {
     active: AtomicBool,
-    /// End of the last whole append.
-    pub(crate) end: AtomicU64,
+    pub(crate) tail: Tail,
     /// Raised whenever the bytes are replaced by another log.
     pub(crate) generation: AtomicU64,
     /// Raised whenever the log goes on under another name; under the mutex.
     pub(crate) names: AtomicU64,
-    pub(crate) inner: Mutex<Inner>,
+    inner: Mutex<Inner>,
     /// Bytes of chunks that the log does not have any more, and that are not freed yet. Raised
     /// under the mutex.
     dropped: AtomicU64,
 }
 
 impl Shared {
+    /// Takes the mutex. Writers may go on appending to the last chunk.
+    #[inline]
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Inner> {
+        let mut inner = self.inner.lock();
+        inner.end = self.tail.end();
+        inner
+    }
+
+    /// As [`Shared::change`], while nobody appends. Writers see the change in their next append.
+    fn change_alone<T>(&self, how: impl FnOnce(&mut Inner) -> T) -> T {
+        let writers = self.tail.exclude_writers();
+        self.change(|inner| {
+            let result = self.tail.closed(inner, how);
+            drop(writers);
+            result
+        })
+    }
+
     /// Changes what the mutex guards; what that drops is freed when the mutex is no longer held.
     #[inline]
     pub(crate) fn change<T>(&self, how: impl FnOnce(&mut Inner) -> T) -> T {
-        let mut inner = self.inner.lock();
+        let mut inner = self.lock();
         let result = how(&mut inner);
         if inner.has_garbage() {
             self.free_garbage(inner);
@@ -77,7 +96,7 @@ impl Log {
         Log {
             shared: Arc::new(Shared {
                 active: AtomicBool::new(false),
-                end: AtomicU64::new(0),
+                tail: Tail::new(),
                 generation: AtomicU64::new(0),
                 names: AtomicU64::new(0),
                 dropped: AtomicU64::new(0),
@@ -96,7 +115,7 @@ impl Log {
     /// The end of the log.
     #[inline]
     pub fn offset(&self) -> Offset {
-        Offset(self.shared.end.load(Ordering::Acquire))
+        Offset(self.shared.tail.end())
     }
 
     /// Adds one write in database `db`. Returns the end of the log after it.
@@ -105,13 +124,62 @@ impl Log {
         if !self.is_active() {
             return self.offset();
         }
-        let is_short = |len| len < ENCODE_BEFOREHAND;
-        if is_short(most_encoded_len(args)) || is_short(encoded_len(args)) || is_for_nodes(args) {
+        let len = encoded_len(args);
+        if is_for_nodes(args) {
             return self.append(|to| to.command(db, args));
         }
-        let mut encoded = Vec::with_capacity(encoded_len(args));
+        if len < ENCODE_BEFOREHAND {
+            let fill = |space: &mut [u8]| _ = encode_into(space, args);
+            let end = self.shared.tail.append(&self.shared.inner, (db, len), fill);
+            return end.map_or_else(|| self.append(|to| to.command(db, args)), Offset);
+        }
+        let mut encoded = Vec::with_capacity(len);
         encode_command(&mut encoded, args);
         self.append(|to| to.encoded(db, encoded))
+    }
+
+    /// As [`Log::append_command`]. If `string` is one of the arguments, it is not copied.
+    pub fn append_sharing(&self, db: u32, args: &[&[u8]], string: &SharedBytes) -> Offset {
+        match encode_around(args, string).filter(|_| !is_for_nodes(args)) {
+            Some(parts) => self.append(|to| to.shared(db, parts)),
+            None => self.append_command(db, args),
+        }
+    }
+
+    /// Adds writes, each with its database, between MULTI and EXEC.
+    pub fn append_transaction<A: AsRef<[u8]>>(&self, writes: &[(u32, Vec<A>)]) -> Offset {
+        const MULTI: &[&str] = &["MULTI"];
+        const EXEC: &[&str] = &["EXEC"];
+        let commands = || writes.iter().map(|(_, command)| &command[..]);
+        let len =
+            encoded_len(MULTI) + commands().map(encoded_len).sum::<usize>() + encoded_len(EXEC);
+        let has_omissions = commands().any(is_for_nodes);
+        let runs = || writes.chunk_by(|a, b| a.0 == b.0);
+        if len < ENCODE_BEFOREHAND && !has_omissions && runs().count() == 1 {
+            let fill = |space: &mut [u8]| {
+                encode_into(commands().fold(encode_into(space, MULTI), encode_into), EXEC);
+            };
+            if let Some(end) = self.shared.tail.append(&self.shared.inner, (writes[0].0, len), fill)
+            {
+                return Offset(end);
+            }
+        }
+        let encode = |run: &[(u32, Vec<A>)]| {
+            let mut bytes = Vec::with_capacity(run.iter().map(|it| encoded_len(&it.1)).sum());
+            run.iter().for_each(|(_, command)| encode_command(&mut bytes, command));
+            (run[0].0, bytes)
+        };
+        let encoded: Option<Vec<_>> =
+            (len >= ENCODE_BEFOREHAND && !has_omissions).then(|| runs().map(encode).collect());
+        // MULTI comes before the SELECT of the first write, as in Redis' own stream.
+        self.append(|to| {
+            to.control(MULTI);
+            match encoded {
+                Some(runs) => runs.into_iter().for_each(|(db, bytes)| to.encoded(db, bytes)),
+                None => writes.iter().for_each(|(db, command)| to.command(*db, command)),
+            }
+            to.control(EXEC);
+        })
     }
 
     /// Adds a command that belongs to no database, such as PING or REPLCONF GETACK.
@@ -134,8 +202,7 @@ impl Log {
         }
         self.shared.change(|inner| {
             if inner.active {
-                fill(&mut Appender::new(inner));
-                self.shared.end.store(inner.end, Ordering::Release);
+                self.shared.tail.closed(inner, |inner| fill(&mut Appender::new(inner)));
             }
             Offset(inner.end)
         })
@@ -144,7 +211,7 @@ impl Log {
     /// Begins to keep the log, under a name of its own since no past can be vouched for. Returns
     /// false and changes nothing if it is kept already. The global lock is held.
     pub fn activate(&self, fresh: ReplId) -> bool {
-        let mut inner = self.shared.inner.lock();
+        let mut inner = self.shared.lock();
         if inner.active {
             return false;
         }
@@ -156,7 +223,7 @@ impl Log {
     /// Stops keeping the log and frees it (`repl-backlog-ttl`). Readers are cut off.
     /// The global lock is held.
     pub fn deactivate(&self) {
-        self.shared.change(|inner| {
+        self.shared.change_alone(|inner| {
             let end = inner.end;
             self.replace(inner, end);
             self.set_active(inner, false);
@@ -167,7 +234,7 @@ impl Log {
     /// its stream stands in database `db`: a full resync as a replica. Readers are cut off and need
     /// a full resync too. The global lock is held.
     pub fn adopt(&self, id: ReplId, offset: Offset, db: u32) {
-        self.shared.change(|inner| {
+        self.shared.change_alone(|inner| {
             inner.identity = Identity::new(id);
             self.replace(inner, offset.0);
             inner.stream_db = db;
@@ -179,7 +246,7 @@ impl Log {
     /// names that the file says, and with the stream in database `db`. The log was not kept before.
     /// The global lock is held.
     pub fn resume(&self, identity: Identity, offset: Offset, db: u32) {
-        self.shared.change(|inner| {
+        self.shared.change_alone(|inner| {
             inner.identity = identity;
             self.replace(inner, offset.0);
             inner.stream_db = db;
@@ -190,36 +257,36 @@ impl Log {
     /// The next command selects its database in any case: a new reader does not know which one was
     /// selected before.
     pub fn select_next(&self) {
-        self.shared.inner.lock().select_next = true;
+        self.shared.change_alone(|inner| inner.select_next = true);
     }
 
     /// The log goes on under a new name: at promotion, and when a primary answers PSYNC with a new
     /// id. The old name stays good for what was written until now.
     pub fn shift_replication_id(&self, new: ReplId) {
-        let mut inner = self.shared.inner.lock();
-        let at = Offset(inner.end);
-        inner.identity.shift(new, at);
-        self.shared.names.fetch_add(1, Ordering::Release);
-        inner.select_next = true;
+        self.shared.change_alone(|inner| {
+            inner.identity.shift(new, Offset(inner.end));
+            self.shared.names.fetch_add(1, Ordering::Release);
+            inner.select_next = true;
+        });
     }
 
     /// The database in which the stream stands at the end of the log: in which a reader that
     /// continues from there has to begin, if its next command is a write without a SELECT before
     /// it.
     pub fn stream_db(&self) -> u32 {
-        self.shared.inner.lock().stream_db
+        self.shared.lock().stream_db
     }
 
     /// The names of the log.
     pub fn identity(&self) -> Identity {
-        self.shared.inner.lock().identity
+        self.shared.lock().identity
     }
 
     /// A reader that continues at `offset` of the log called `id`; the bytes from there on are kept
     /// for it. What is there by chance, beyond the backlog's size, is not served.
     pub fn open_reader(&self, id: &ReplId, offset: Offset) -> Result<Reader, CannotServe> {
         self.trim();
-        let mut inner = self.shared.inner.lock();
+        let mut inner = self.shared.lock();
         inner.check(id, offset)?;
         Ok(self.reader_at(&mut inner, offset.0))
     }
@@ -229,32 +296,32 @@ impl Log {
     /// ([`Log::stream_db`]). The log is active and the global lock is held, so that the snapshot is
     /// of this very moment.
     pub fn start_full_sync(&self) -> (ReplId, Reader) {
-        let mut inner = self.shared.inner.lock();
-        inner.select_next = true;
-        let end = inner.end;
-        (inner.identity.id, self.reader_at(&mut inner, end))
+        self.shared.change_alone(|inner| {
+            inner.select_next = true;
+            (inner.identity.id, self.reader_at(inner, inner.end))
+        })
     }
 
     /// The oldest offset that can be served; INFO shows the number of the byte after it
     /// (`repl_backlog_first_byte_offset`).
     pub fn first_offset(&self) -> Offset {
-        Offset(self.shared.inner.lock().first())
+        Offset(self.shared.lock().first())
     }
 
     /// How many bytes are kept for replicas that come back.
     pub fn backlog_limit(&self) -> u64 {
-        self.shared.inner.lock().limit
+        self.shared.lock().limit
     }
 
     /// Says whether this node is a replica, or has had one lately. Otherwise only a part of a large
     /// backlog is kept.
     pub fn set_replicated(&self, is_replicated: bool) {
-        self.shared.inner.lock().is_replicated = is_replicated;
+        self.shared.lock().is_replicated = is_replicated;
     }
 
     /// Bytes of memory that the log takes beyond the backlog. Without replication that is all.
     pub fn bytes_beyond_backlog(&self) -> u64 {
-        let inner = self.shared.inner.lock();
+        let inner = self.shared.lock();
         let backlog = if inner.is_replicated { inner.limit } else { 0 };
         (inner.allocated + self.shared.dropped.load(Ordering::Relaxed)).saturating_sub(backlog)
     }
@@ -268,20 +335,24 @@ impl Log {
     }
 
     /// Frees the chunks that neither the backlog nor a reader needs. Appends mostly reuse them
-    /// instead, so this is to be called every second or so.
+    /// instead, so this is to be called every second or so. Strings that keys share with the log
+    /// then count as the keys' memory.
     pub fn trim(&self) {
-        self.shared.change(Inner::trim);
+        self.shared.change(|inner| {
+            inner.trim();
+            inner.recount();
+        });
     }
 
     /// Bytes of memory that the log takes, with those that are dropped but not freed yet.
     pub fn bytes(&self) -> u64 {
-        let inner = self.shared.inner.lock();
+        let inner = self.shared.lock();
         inner.allocated + self.shared.dropped.load(Ordering::Relaxed)
     }
 
     /// How many readers there are.
     pub fn reader_count(&self) -> usize {
-        self.shared.inner.lock().reader_count()
+        self.shared.lock().reader_count()
     }
 
     fn set_active(&self, inner: &mut Inner, active: bool) {
@@ -292,7 +363,6 @@ impl Log {
     fn replace(&self, inner: &mut Inner, end: u64) {
         inner.reset(end);
         self.shared.generation.fetch_add(1, Ordering::Release);
-        self.shared.end.store(end, Ordering::Release);
     }
 
     fn reader_at(&self, inner: &mut Inner, offset: u64) -> Reader {

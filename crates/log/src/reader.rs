@@ -39,12 +39,14 @@ pub struct Reader {
     /// As [`Shared::names`] was when the reader began.
     names: u64,
     chunk: Option<Arc<Chunk>>,
+    /// The appends before this offset are known to have ended.
+    written: u64,
 }
 
 impl Reader {
     pub(crate) fn new(shared: Arc<Shared>, position: Position, generation: u64) -> Reader {
         let names = shared.names.load(Ordering::Acquire);
-        Reader { shared, position, generation, names, chunk: None }
+        Reader { shared, position, generation, names, chunk: None, written: 0 }
     }
 
     /// Another reader at the same place.
@@ -52,7 +54,7 @@ impl Reader {
     /// # Errors
     /// If the log was replaced since.
     pub fn duplicate(&self) -> Result<Reader, LogReplaced> {
-        let mut inner = self.shared.inner.lock();
+        let mut inner = self.shared.lock();
         if self.shared.generation.load(Ordering::Acquire) != self.generation {
             return Err(LogReplaced);
         }
@@ -77,7 +79,7 @@ impl Reader {
 
     /// Bytes of log that have not been read yet.
     pub fn lag(&self) -> u64 {
-        self.shared.end.load(Ordering::Acquire).saturating_sub(self.offset().0)
+        self.shared.tail.end().saturating_sub(self.offset().0)
     }
 
     /// The next bytes, as many as lie together; none if the reader is at the end. They stay the
@@ -87,20 +89,19 @@ impl Reader {
         if self.shared.generation.load(Ordering::Acquire) != self.generation {
             return Err(LogReplaced);
         }
-        let end = self.shared.end.load(Ordering::Acquire);
+        let end = self.shared.tail.end();
         if at >= end {
             return Ok(&[]);
         }
-        // The bytes before `end` are committed, in this chunk or in a later one.
-        let is_here = |chunk: &Arc<Chunk>| at < chunk.start() + chunk.committed().len() as u64;
-        if !self.chunk.as_ref().is_some_and(is_here) {
+        if std::mem::replace(&mut self.written, end) != end {
+            self.shared.tail.await_writers();
+        }
+        if self.chunk.as_ref().is_none_or(|chunk| at >= chunk.end()) {
             self.find_chunk(at)?;
         }
         let chunk = self.chunk.as_ref().expect("bytes before the end are kept for every reader");
-        let bytes = chunk.committed();
-        // Whole appends only: bytes beyond `end` belong to one that is not finished.
-        let visible = bytes.len().min((end - chunk.start()) as usize);
-        Ok(&bytes[(at - chunk.start()) as usize..visible])
+        // SAFETY: the appends before `end` have ended. A log that was replaced has ended its chunk.
+        Ok(unsafe { chunk.read(at..end.min(chunk.end())) })
     }
 
     /// The next `count` bytes have been used. `count` is at most the length of what
@@ -109,9 +110,7 @@ impl Reader {
         let next = self.offset().plus(count as u64);
         debug_assert!(
             count == 0
-                || self.chunk.as_ref().is_some_and(|chunk| {
-                    next.0 <= chunk.start() + chunk.committed().len() as u64
-                }),
+                || self.chunk.as_ref().is_some_and(|it| next.0 <= it.end().min(self.written)),
             "advanced beyond what was read"
         );
         self.position.store(next.0, Ordering::Release);
@@ -119,7 +118,7 @@ impl Reader {
 
     /// The next command that the append-only file leaves out. The reader may stand within it.
     pub fn next_omission(&self) -> Result<Option<Omission>, LogReplaced> {
-        let inner = self.shared.inner.lock();
+        let inner = self.shared.lock();
         if self.shared.generation.load(Ordering::Acquire) != self.generation {
             return Err(LogReplaced);
         }
@@ -129,7 +128,7 @@ impl Reader {
     }
 
     fn find_chunk(&mut self, at: u64) -> Result<(), LogReplaced> {
-        let inner = self.shared.inner.lock();
+        let inner = self.shared.lock();
         if self.shared.generation.load(Ordering::Acquire) != self.generation {
             return Err(LogReplaced);
         }

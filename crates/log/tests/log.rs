@@ -214,3 +214,15 @@ fn a_replaced_log_cuts_its_readers_off() {
     assert!(!log.activate(id(11)));
     assert_eq!(log.identity().id, id(10));
 }
+
+#[test]
+fn a_shared_string_counts_for_the_log_when_its_key_has_gone() {
+    let log = active_log(16 * CHUNK);
+    let string = tessera_collections::SharedBytes::from(vec![b'x'; 4 * CHUNK as usize]);
+    log.append_sharing(0, &[b"SET", b"k", &string], &string);
+    log.trim();
+    let beside_the_key = log.bytes();
+    drop(string);
+    log.trim();
+    assert_eq!(log.bytes(), beside_the_key + 4 * CHUNK);
+}

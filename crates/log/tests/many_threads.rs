@@ -151,3 +151,60 @@ fn take_line<'a>(rest: &mut &'a [u8]) -> &'a [u8] {
 fn number(text: &[u8]) -> u64 {
     std::str::from_utf8(text).unwrap().parse().unwrap()
 }
+
+/// Writers of one database reserve their space without the log's mutex.
+#[test]
+fn a_reader_never_sees_space_that_is_reserved_and_not_written() {
+    let name = ReplId::from_random([3; 20]);
+    let log = Log::new(name, 0);
+    log.activate(name);
+    let (_, reader) = log.start_full_sync();
+    let write = |who: u64, number: u64| {
+        let filler = ".".repeat(number as usize % 3000);
+        [who.to_string(), number.to_string(), filler].map(String::into_bytes).to_vec()
+    };
+    let stream = thread::scope(|scope| {
+        let reading = scope.spawn(|| read_to_the_last(reader));
+        let log = &log;
+        let appending = [0, 1, 2].map(|who| {
+            scope.spawn(move || {
+                for number in 0..WRITES {
+                    match number % 1000 {
+                        0 => log.select_next(),
+                        500 => _ = log.append_transaction(&[(0, vec!["PING"]), (0, vec!["PING"])]),
+                        _ => {}
+                    }
+                    log.append_command(0, &write(who, number));
+                }
+            })
+        });
+        appending.into_iter().for_each(|thread| thread.join().unwrap());
+        log.append_command(0, &[LAST]);
+        reading.join().unwrap()
+    });
+    let encoded = |commands: &[&[Vec<u8>]]| {
+        let mut bytes = Vec::new();
+        commands.iter().for_each(|command| tessera_log::encode_command(&mut bytes, command));
+        bytes
+    };
+    let words =
+        |line: &str| line.split(' ').map(|word| word.as_bytes().to_vec()).collect::<Vec<_>>();
+    let [multi, select, ping, exec] = ["MULTI", "SELECT 0", "PING", "EXEC"].map(words);
+    let others = [
+        encoded(&[&select]),
+        encoded(&[&multi, &ping, &ping, &exec]),
+        encoded(&[&multi, &select, &ping, &ping, &exec]),
+    ];
+    let mut next = [0, 1, 2].map(|who| (0, encoded(&[&write(who, 0)])));
+    let mut rest = stream.strip_suffix(&encoded(&[&[LAST.to_vec()]])[..]).expect("the last write");
+    while !rest.is_empty() {
+        if let Some(who) = next.iter().position(|(_, bytes)| rest.starts_with(bytes)) {
+            let number = next[who].0 + 1;
+            rest = &rest[next[who].1.len()..];
+            next[who] = (number, encoded(&[&write(who as u64, number)]));
+        } else {
+            rest = others.iter().find_map(|it| rest.strip_prefix(&it[..])).expect("a whole append");
+        }
+    }
+    assert_eq!(next.map(|(number, _)| number), [WRITES; 3]);
+}

@@ -106,7 +106,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("admin", &["slot", "client"]),
     ("cli", &["slot", "resp", "config", "tls", "rdb", "persist", "client", "admin"]),
     ("tessera", &["server", "cli", "config", "store"]),
-    ("bench", &["cli", "client", "slot"]),
+    ("bench", &["cli", "client", "slot", "engine", "log", "resp", "store"]),
     (
         "fuzz",
         &[
@@ -195,7 +195,7 @@ const UNSAFE_ALLOWED: &[(&str, &str)] = &[
     ("crates/server/src/system/title.rs", "sets environment variables while there is one thread"),
     ("crates/script/src/lua/", "calls Lua's C interface; measured (docs/decisions.md)"),
     ("crates/script/build.rs", "sets a variable for the C compiler while there is one thread"),
-    ("crates/log/src/chunk.rs", "readers copy from a chunk while the writer appends behind them"),
+    ("crates/log/src/", "writers fill parts of a chunk while readers read those before them"),
     ("fuzz/src/memory.rs", "an allocator that measures what the code under test takes"),
 ];
 
