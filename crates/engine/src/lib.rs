@@ -34,7 +34,7 @@ pub use client::registry::{
     AckWait, ClientActivity, ClientBuffers, ClientFilter, ClientInfo, ClientKind, ClientNames,
     ClientOptions, ClientSocket, ClientTransaction, ClientWait, Clients, UNBLOCKED,
 };
-pub use client::session::{ReplyMode, Session};
+pub use client::session::{ReplyMode, Session, SharedReply};
 pub use commands::{WITHOUT_AOF, reply_to_wait};
 pub use engine::{Engine, EngineOptions};
 pub use exec::apply::{Applied, Applier, ApplyHooks, Halt, StreamCommand};

@@ -72,6 +72,13 @@ impl Reply {
         self.buf.extend_from_slice(b"\r\n");
     }
 
+    /// A bulk string without its `len` bytes. Gives the position at which the sender adds them.
+    pub fn bulk_with_gap(&mut self, len: usize) -> usize {
+        self.header(b'$', len as i64);
+        self.buf.extend_from_slice(b"\r\n");
+        self.buf.len() - 2
+    }
+
     /// An integer as a bulk string.
     pub fn bulk_integer(&mut self, number: i64) {
         self.bulk(itoa::Buffer::new().format(number).as_bytes());

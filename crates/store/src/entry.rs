@@ -7,6 +7,7 @@ mod shape;
 use crate::growth;
 use crate::hash::KeyHash;
 use crate::rest::Rest;
+use crate::snapshot::LARGE;
 use shape::{EDITED, Form, HAS_EXPIRY, Header, MAX_EMBEDDED, NOTED, POINTER, Shape, WIDE};
 use std::alloc::{alloc, dealloc, handle_alloc_error};
 use std::marker::PhantomData;
@@ -16,7 +17,7 @@ use std::ptr::NonNull;
 use tessera_collections::growth::take_grown;
 use tessera_collections::hasher::HashCode;
 use tessera_collections::table::{Item, Ref, RefMut, prefetch, prefetch_start};
-use tessera_collections::{AGING, AnyCollection, Collection, Kind, canonical_integer};
+use tessera_collections::{AGING, AnyCollection, Collection, Kind, SharedBytes, canonical_integer};
 use tessera_slot::Millis;
 
 /// A borrowed string value.
@@ -46,15 +47,15 @@ impl<T: Collection> From<T> for NewValue<'_> {
 }
 
 /// A value without its key.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub enum Value {
     /// A string that is an integer.
     Integer(i64),
     /// A short string, with whether it has been edited.
     Bytes(Box<[u8]>, bool),
     /// A long string, or one that has been edited.
-    #[allow(clippy::box_collection)] // one word, as entries keep it
-    Boxed(Box<Vec<u8>>),
+    /// No other key may have the same bytes: snapshots know a value by its address.
+    Boxed(SharedBytes),
     /// A value of another type.
     Collection(AnyCollection),
 }
@@ -221,10 +222,8 @@ impl Entry {
         entry
     }
 
-    #[allow(clippy::box_collection)] // one word
-    fn with_boxed(key: &[u8], bytes: Box<Vec<u8>>, expiry: Option<Millis>, access: u32) -> Entry {
-        let pointer = NonNull::from(Box::leak(bytes)).cast();
-        Entry::with_pointer(key, Form::BOXED, pointer, expiry, access)
+    fn with_boxed(key: &[u8], bytes: SharedBytes, expiry: Option<Millis>, access: u32) -> Entry {
+        Entry::with_pointer(key, Form::BOXED, bytes.into_raw(), expiry, access)
     }
 
     fn with_bytes(
@@ -241,7 +240,7 @@ impl Entry {
             value_len: bytes.len(),
         };
         if shape.size() > MAX_EMBEDDED {
-            return Entry::with_boxed(key, Box::new(bytes.to_vec()), expiry, access);
+            return Entry::with_boxed(key, bytes.to_vec().into(), expiry, access);
         }
         let mut entry = Entry::allocate(shape, key, expiry, access);
         entry.set_value_len(bytes.len());
@@ -410,6 +409,19 @@ impl Entry {
         }
     }
 
+    /// The string of an entry whose form is `BOXED`.
+    #[inline]
+    fn boxed(&self) -> ManuallyDrop<SharedBytes> {
+        assert!(self.header().form == Form::BOXED);
+        // SAFETY: the pointer of this form came from `into_raw`, and the result is not dropped.
+        ManuallyDrop::new(unsafe { SharedBytes::from_raw(self.pointer()) })
+    }
+
+    /// The string for a further owner, if it has an allocation of its own.
+    pub fn shared(&self) -> Option<SharedBytes> {
+        (self.header().form == Form::BOXED).then(|| SharedBytes::clone(&self.boxed()))
+    }
+
     /// The type of the value.
     #[inline]
     pub fn kind(&self) -> Kind {
@@ -426,8 +438,8 @@ impl Entry {
                 std::slice::from_raw_parts(self.at(shape.value_offset()), shape.value_len)
             }),
             Form::INTEGER => StringRef::Integer(self.integer()),
-            // SAFETY: the pointer of this form is that of a box which the entry owns.
-            Form::BOXED => StringRef::Bytes(unsafe { self.pointer().cast::<Vec<u8>>().as_ref() }),
+            // SAFETY: the entry owns the bytes, and is needed mutably to change them.
+            Form::BOXED => StringRef::Bytes(unsafe { &*std::ptr::from_ref(&**self.boxed()) }),
             _ => return None,
         })
     }
@@ -470,10 +482,10 @@ impl Entry {
     }
 
     /// As [`Collection::extent`], of what may have room to grow.
-    pub(crate) fn extent(&mut self) -> Option<usize> {
-        match self.editable() {
-            Some(bytes) => Some(bytes.len()),
-            None => self.any_collection().map(|any| any.extent()),
+    pub(crate) fn extent(&self) -> Option<usize> {
+        match self.header().form {
+            Form::BOXED => Some(self.boxed().len()),
+            _ => self.any_collection().map(|any| any.extent()),
         }
     }
 
@@ -514,9 +526,7 @@ impl Entry {
                 true
             }
             Form::BOXED => {
-                // SAFETY: the pointer of this form is that of a box which the entry owns.
-                let bytes = unsafe { self.pointer().cast::<Vec<u8>>().as_ref() };
-                prefetch_start(bytes.as_ptr());
+                prefetch_start(self.boxed().as_ptr());
                 false
             }
             _ => self.any_collection().is_some_and(|any| any.prefetch(step, member)),
@@ -560,11 +570,7 @@ impl Entry {
         let own = self.shape().size();
         match self.header().form {
             Form::INTEGER | Form::EMBEDDED => own,
-            Form::BOXED => {
-                // SAFETY: the pointer of this form is that of a box which the entry owns.
-                let bytes = unsafe { self.pointer().cast::<Vec<u8>>().as_ref() };
-                own + size_of::<Vec<u8>>() + bytes.capacity()
-            }
+            Form::BOXED => own + self.boxed().memory(),
             _ => own + self.any_collection().map_or(0, |any| any.memory(samples)),
         }
     }
@@ -575,11 +581,7 @@ impl Entry {
     pub fn free_effort(&self) -> usize {
         match self.header().form {
             Form::INTEGER | Form::EMBEDDED => 1,
-            Form::BOXED => {
-                // SAFETY: the pointer of this form is that of a box which the entry owns.
-                let bytes = unsafe { self.pointer().cast::<Vec<u8>>().as_ref() };
-                1 + bytes.capacity() / growth::PER_ALLOCATION
-            }
+            Form::BOXED => 1 + self.boxed().memory() / growth::PER_ALLOCATION,
             _ => self.any_collection().map_or(1, |any| any.free_effort()),
         }
     }
@@ -624,6 +626,7 @@ impl Entry {
                 return true;
             }
             (Form::EMBEDDED, NewValue::String(bytes)) => *bytes,
+            (Form::BOXED, NewValue::String(bytes)) => return self.try_overwrite(bytes, expiry),
             _ => return false,
         };
         let new = Shape { value_len: bytes.len(), ..old };
@@ -636,6 +639,20 @@ impl Entry {
         unsafe {
             std::ptr::copy_nonoverlapping(bytes.as_ptr(), self.at(new.value_offset()), bytes.len());
         }
+        self.set_expiry_in_place(expiry);
+        true
+    }
+
+    /// As [`Entry::try_replace`], for a long string that takes the place of one of its size.
+    fn try_overwrite(&mut self, new: &[u8], expiry: Option<Millis>) -> bool {
+        // A snapshot reads a large string part by part, so that one must stay as it is.
+        let fits = |old: &&mut Vec<u8>| {
+            (MAX_EMBEDDED..LARGE).contains(&old.capacity())
+                && old.capacity().checked_sub(new.len()).is_some_and(|room| room <= new.len() / 32)
+        };
+        let Some(old) = self.editable().filter(fits) else { return false };
+        old.clear();
+        old.extend_from_slice(new);
         self.set_expiry_in_place(expiry);
         true
     }
@@ -661,8 +678,8 @@ impl Entry {
                 };
                 Value::Bytes(bytes.into(), self.header().flags & EDITED != 0)
             }
-            // SAFETY: the pointer is that of a box; `free` below leaves the box alone.
-            Form::BOXED => Value::Boxed(unsafe { Box::from_raw(self.pointer().cast().as_ptr()) }),
+            // `free` below leaves the string alone.
+            Form::BOXED => Value::Boxed(ManuallyDrop::into_inner(self.boxed())),
             // SAFETY: the pointer is the collection's; `free` below leaves it alone.
             _ => Value::Collection(unsafe {
                 AnyCollection::from_parts(form.kind(), form.within(), self.pointer())
@@ -678,7 +695,7 @@ impl Entry {
         match self.string() {
             Some(StringRef::Integer(number)) => Value::Integer(number),
             Some(StringRef::Bytes(bytes)) if form == Form::BOXED => {
-                Value::Boxed(Box::new(bytes.to_vec()))
+                Value::Boxed(bytes.to_vec().into())
             }
             Some(StringRef::Bytes(bytes)) => {
                 Value::Bytes(bytes.into(), self.header().flags & EDITED != 0)
@@ -690,13 +707,14 @@ impl Entry {
         }
     }
 
-    /// The string as bytes which can be edited, if the entry has that form already.
+    /// The string as bytes which can be edited, if it has that form already and no other owner.
     pub(crate) fn editable(&mut self) -> Option<&mut Vec<u8>> {
         if self.header().form != Form::BOXED {
             return None;
         }
-        // SAFETY: the pointer of this form is that of a box which the entry owns.
-        Some(unsafe { self.pointer().cast::<Vec<u8>>().as_mut() })
+        let bytes = std::ptr::from_mut(self.boxed().editable()?);
+        // SAFETY: the entry is the only owner of the bytes, and is borrowed mutably.
+        Some(unsafe { &mut *bytes })
     }
 
     /// Frees the allocation, but not the value it may point to.
@@ -713,11 +731,7 @@ impl Drop for Entry {
         let shape = self.shape();
         match shape.form {
             Form::INTEGER | Form::EMBEDDED => {}
-            Form::BOXED => {
-                let boxed = self.pointer().cast::<Vec<u8>>().as_ptr();
-                // SAFETY: the pointer is that of a box which the entry owns.
-                drop(unsafe { Box::from_raw(boxed) });
-            }
+            Form::BOXED => drop(ManuallyDrop::into_inner(self.boxed())),
             // SAFETY: the pointer is that of a collection which the entry owns.
             form => drop(unsafe {
                 AnyCollection::from_parts(form.kind(), form.within(), self.pointer())
@@ -756,8 +770,8 @@ mod tests {
             // Around the length from which on a key is wide, too.
             key in prop_oneof![0..50usize, 250..260usize]
                 .prop_flat_map(|len| proptest::collection::vec(any::<u8>(), len)),
-            old in proptest::collection::vec(any::<u8>(), 0..1500),
-            new in proptest::collection::vec(any::<u8>(), 0..1500),
+            old in proptest::collection::vec(any::<u8>(), 0..5000),
+            new in proptest::collection::vec(any::<u8>(), 0..5000),
             expiry in proptest::option::of(any::<u64>().prop_map(Millis)),
         ) {
             let mut entry = Entry::new(&key, NewValue::String(&old), expiry, 7);

@@ -38,7 +38,7 @@ mod wait_budget;
 
 pub use access::Lfu;
 pub use alloc::{
-    CountingAlloc, allocator_report, give_back_freed, short_lived, take_back_freed,
+    CountingAlloc, allocator_report, give_back_freed, renew_recycled, short_lived, take_back_freed,
     taken_by_thread, used_memory,
 };
 pub use discard::Discards;
@@ -57,7 +57,7 @@ pub use sample::{Among, Survey};
 pub use scan::ScanCursor;
 pub use slot::{ManySlots, SlotGuard};
 pub use snapshot::{LargeHead, Shown, Snapshot, SnapshotBusy, SnapshotSink};
-pub use tessera_collections::canonical_integer;
 pub use tessera_collections::table::prefetch_whole;
+pub use tessera_collections::{SharedBytes, canonical_integer};
 pub use tracked::{ChangedKey, ReaderId, Tracking};
 pub use wait_budget::{Busy, Counted, WaitBudget};

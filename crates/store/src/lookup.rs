@@ -218,7 +218,7 @@ impl Found<'_, '_> {
             return;
         }
         drop(entry);
-        self.rebuild(expiry, |value| value);
+        self.rebuild(expiry);
     }
 
     /// Edits the string in place: of its present bytes none but those in `ranges`, and it may grow.
@@ -233,19 +233,13 @@ impl Found<'_, '_> {
     ) -> R {
         self.preserve();
         let large = self.guard.keyspace.snapshots().large();
-        if !large.is_empty() {
+        if self.entry_mut().editable().is_none() {
+            self.copy_string();
+        } else if !large.is_empty() {
             large.before_edit(&self.entry(), ranges.into_iter());
         }
-        if self.entry_mut().editable().is_none() {
-            let expiry = self.expiry();
-            self.rebuild(expiry, |value| match value {
-                Value::Integer(number) => Value::Boxed(Box::new(number.to_string().into_bytes())),
-                Value::Bytes(bytes, _) => Value::Boxed(Box::new(bytes.into_vec())),
-                boxed => boxed,
-            });
-        }
         let mut entry = self.entry_mut();
-        let bytes = entry.editable().expect("just made so; the caller knows it is a string");
+        let bytes = entry.editable().expect("just made so");
         let (before, result) = (bytes.capacity(), edit(bytes));
         let (room, len) = (bytes.capacity(), bytes.len());
         if room != before && growth::is_roomy(room, len) && !entry.is_noted() {
@@ -256,14 +250,32 @@ impl Found<'_, '_> {
         result
     }
 
-    /// Puts a new entry in place of this one, with the value that `change` makes of the old one.
-    fn rebuild(&mut self, expiry: Option<Millis>, change: impl FnOnce(Value) -> Value) {
+    /// Gives the key a copy of its string that can be edited. Replies, the log and a snapshot keep
+    /// the old one.
+    #[cold]
+    fn copy_string(&mut self) {
+        let keyspace = self.guard.keyspace;
+        let mut entry = self.entry_mut();
+        let bytes = match entry.string().expect("the caller knows it is a string") {
+            StringRef::Integer(number) => number.to_string().into_bytes(),
+            StringRef::Bytes(bytes) => bytes.to_vec(),
+        };
+        let value = NewValue::Owned(Value::Boxed(bytes.into()));
+        let mut new = Entry::new(entry.key(), value, entry.expiry(), entry.access());
+        new.set_epoch(entry.epoch());
+        let old = std::mem::replace(&mut *entry, new);
+        drop(entry);
+        keyspace.let_go(old);
+    }
+
+    /// Puts a new entry with this expiry in place of this one.
+    fn rebuild(&mut self, expiry: Option<Millis>) {
         let mut entry = self.entry_mut();
         // A stand-in keeps the place while the old entry is taken apart.
         let stand_in = Entry::new(b"", NewValue::Integer(0), None, 0);
         let old = std::mem::replace(&mut *entry, stand_in);
         let (key, access, epoch) = (old.key().to_vec(), old.access(), old.epoch());
-        let mut new = Entry::new(&key, NewValue::Owned(change(old.into_value())), expiry, access);
+        let mut new = Entry::new(&key, NewValue::Owned(old.into_value()), expiry, access);
         new.set_epoch(epoch);
         *entry = new;
     }

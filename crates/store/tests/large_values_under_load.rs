@@ -261,7 +261,7 @@ fn new_value(random: &mut Random) -> (NewValue<'static>, Value) {
         0 => (NewValue::Integer(7), Value::Text(b"7".to_vec())),
         1..3 => {
             let text = vec![random.next() as u8; 100_000 + random.below(400_000)];
-            let stored = Stored::Boxed(Box::new(text.clone()));
+            let stored = Stored::Boxed(text.clone().into());
             (NewValue::Owned(stored), Value::Text(text))
         }
         _ => {

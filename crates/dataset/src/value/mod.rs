@@ -27,7 +27,7 @@ use tessera_rdb::{Encode, Encoder, PackedValue, Value as RdbValue, ValueRef, Val
 use tessera_store::{Entry, NewValue, StringRef, Value};
 
 /// Bytes from which a string is kept as it was read rather than copied.
-const LONG_STRING: usize = 512;
+const LONG_STRING: usize = 4000;
 
 /// The value of an entry, to be written.
 #[derive(Clone, Copy, Debug)]
@@ -190,7 +190,7 @@ fn collection(collection: impl Into<AnyCollection>) -> Value {
 fn string(text: Vec<u8>) -> Value {
     match canonical_integer(&text) {
         Some(number) => Value::Integer(number),
-        None if text.len() > LONG_STRING => Value::Boxed(Box::new(text)),
+        None if text.len() > LONG_STRING => Value::Boxed(text.into()),
         None => Value::Bytes(text.into_boxed_slice(), false),
     }
 }

@@ -63,6 +63,8 @@ pub struct Session {
     pub depends: Option<tessera_slot::Offset>,
     /// The reply contains messages that tell of writes.
     pub has_messages_in_reply: bool,
+    /// The large strings of the present reply.
+    pub shared: SharedReply,
     /// The commands since MULTI.
     pub(crate) transaction: Option<Box<crate::exec::transaction::Transaction>>,
     /// See [`Session::take_failed_in_exec`].
@@ -92,6 +94,23 @@ pub struct Session {
     pub info: Arc<ClientInfo>,
 }
 
+/// The strings that a reply has gaps for, in place of copies.
+#[derive(Debug, Default)]
+pub struct SharedReply {
+    /// The driver takes the strings after each command, and sends them.
+    pub is_wanted: bool,
+    /// Each string with the position of its gap in the reply's buffer.
+    pub strings: Vec<(usize, tessera_store::SharedBytes)>,
+}
+
+impl SharedReply {
+    /// Their bytes.
+    #[inline]
+    pub fn bytes(&self) -> usize {
+        self.strings.iter().map(|(_, string)| string.len()).sum()
+    }
+}
+
 impl Session {
     /// A new client's state.
     pub fn new(info: Arc<ClientInfo>, authenticated: bool) -> Session {
@@ -115,6 +134,7 @@ impl Session {
             last_write: tessera_slot::Offset(0),
             depends: None,
             has_messages_in_reply: false,
+            shared: SharedReply::default(),
             transaction: None,
             failed_in_exec: Vec::new(),
             undo: None,
@@ -151,6 +171,12 @@ impl Session {
         self.subscriptions.is_none()
             && self.tracking.is_none()
             && !self.info.options.monitors.load(std::sync::atomic::Ordering::Relaxed)
+    }
+
+    /// The connection has come to another thread, which numbers its messages by itself.
+    pub fn on_new_thread(&mut self) {
+        self.mail_seen = 0;
+        self.info.end_move();
     }
 
     /// Whether the client is the source of a slot migration.

@@ -5,7 +5,7 @@ use crate::keys::atomic_batch::AtomicBatch;
 use crate::keys::db::Key;
 use crate::push::events::{EventClass, Notifier};
 use crate::wait::blocking::{After, Blocked, ReadyKey, Request};
-use crate::{Db, Done, Engine, Hooks, Served, Session, ThreadStats};
+use crate::{Args, Db, Done, Engine, Hooks, Served, Session, ThreadStats};
 use std::sync::Arc;
 use tessera_collections::Kind;
 use tessera_config::Config;
@@ -136,12 +136,37 @@ pub(crate) enum Propagate {
     AsIs,
     /// This command instead.
     Instead(Vec<Vec<u8>>),
+    /// A plain SET of the command's first key.
+    Set(PlainSet),
     /// These commands, as one.
     Many(Vec<Vec<Vec<u8>>>),
     /// These writes, in several databases, as one.
     InDatabases(AtomicBatch),
     /// Nothing: what it has called was appended, or kept for the log, when it ran.
     Done,
+}
+
+/// The SET that does what a command has done to its first key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PlainSet {
+    /// The position of the value among the command's arguments.
+    pub(crate) value: usize,
+    pub(crate) until: Option<Millis>,
+    pub(crate) keeps_expiry: bool,
+}
+
+impl PlainSet {
+    /// Calls `take` with its words.
+    pub(crate) fn with_words<T>(self, args: Args<'_>, take: impl FnOnce(&[&[u8]]) -> T) -> T {
+        let (key, value) = (args.at(1), args.at(self.value));
+        match self.until {
+            Some(at) => {
+                take(&[b"SET", key, value, b"PXAT", itoa::Buffer::new().format(at.0).as_bytes()])
+            }
+            None if self.keeps_expiry => take(&[b"SET", key, value, b"KEEPTTL"]),
+            None => take(&[b"SET", key, value]),
+        }
+    }
 }
 
 impl Cx<'_> {
@@ -242,6 +267,13 @@ impl Cx<'_> {
     pub fn propagate_instead(&mut self, command: impl FnOnce() -> Vec<Vec<u8>>) {
         if self.engine.log.is_active() && !self.session.is_primary {
             self.propagate = Propagate::Instead(command());
+        }
+    }
+
+    /// As [`Cx::propagate_instead`] with a SET, whose value is not copied for that.
+    pub(crate) fn propagate_set(&mut self, set: PlainSet) {
+        if self.engine.log.is_active() && !self.session.is_primary {
+            self.propagate = Propagate::Set(set);
         }
     }
 

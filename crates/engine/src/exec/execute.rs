@@ -1,6 +1,6 @@
 //! From a request to its reply: what is common to all commands.
 
-use super::{admission, unknown};
+use super::{admission, plain_get, unknown};
 use crate::commands::index;
 use crate::exec::context::{Cx, Outcome, Park, Propagate};
 use crate::exec::iteration::{CallContext, Iteration};
@@ -175,6 +175,12 @@ impl Engine {
                 self, global, iteration, session, prepared, command, args, reply,
             );
         }
+        if let Some(global) = global
+            && plain_get::answer(self, global, iteration, session, (prepared, args), reply)
+                .is_some()
+        {
+            return Outcome::Next;
+        }
         let outcome = self.run(global, iteration, session, prepared, command, args, reply);
         if outcome == Outcome::Wait(Park::Locked(Busy::GLOBAL)) && command.role.is_script() {
             // It may have found out only now that it needs the exclusive global lock.
@@ -238,7 +244,8 @@ impl Engine {
             self.note_dependence(&mut db.locks, session, command.flags, called.has_changed);
         }
         if iteration.config.cluster.slot_stats_enabled.is_on() {
-            let lens = (args.wire_len(), reply.buf.len().saturating_sub(start));
+            let lens =
+                (args.wire_len(), reply.buf.len().saturating_sub(start) + session.shared.bytes());
             slot_use::meter(self, &db, session, lens, called.outcome);
         }
         if let Some(alone) = db.unlock() {
@@ -429,6 +436,7 @@ impl Engine {
         count_call(counters, session, outcome);
         if let Err(fail) = done {
             reply.buf.truncate(start);
+            session.shared.strings.clear();
             reply.error(fail.to_string());
         }
         if reply.buf.get(start) == Some(&b'-') {
@@ -519,6 +527,9 @@ impl Engine {
                 Propagate::Instead(command) => {
                     self.log.append_command(index as u32, command);
                 }
+                Propagate::Set(set) => {
+                    set.with_words(args, |words| self.append_words(index as u32, words, args));
+                }
                 Propagate::Many(commands) => {
                     let mut batch = AtomicBatch::default();
                     commands.drain(..).for_each(|command| batch.push(index, command));
@@ -534,6 +545,9 @@ impl Engine {
             Propagate::Done => {}
             Propagate::AsIs => batch.push(index, args.from(0).map(<[u8]>::to_vec).collect()),
             Propagate::Instead(command) => batch.push(index, command),
+            Propagate::Set(set) => set.with_words(args, |words| {
+                batch.push(index, words.iter().map(|word| word.to_vec()).collect());
+            }),
             Propagate::Many(commands) => {
                 commands.into_iter().for_each(|command| batch.push(index, command));
             }
@@ -562,9 +576,17 @@ impl Engine {
         match few.get_mut(..args.len()) {
             Some(few) => {
                 few.iter_mut().zip(args.from(0)).for_each(|(place, arg)| *place = arg);
-                self.log.append_command(db, few)
+                self.append_words(db, few, args)
             }
-            None => self.log.append_command(db, &args.to_vec()),
+            None => self.append_words(db, &args.to_vec(), args),
+        }
+    }
+
+    /// Appends a command that is made of `args`. A large one of them is not copied.
+    fn append_words(&self, db: u32, words: &[&[u8]], args: Args<'_>) -> Offset {
+        match args.large() {
+            Some(large) => self.log.append_sharing(db, words, large),
+            None => self.log.append_command(db, words),
         }
     }
 
@@ -722,7 +744,7 @@ impl Engine {
 
 /// Counts a call for its command, and for its client.
 #[inline(always)]
-fn count_call(counters: &CommandStats, session: &Session, outcome: Outcome) {
+pub(super) fn count_call(counters: &CommandStats, session: &Session, outcome: Outcome) {
     match outcome {
         // A blocked call counts when it ends (`blocking/cancel.rs`).
         Outcome::Wait(Park::Blocked { .. }) => {}

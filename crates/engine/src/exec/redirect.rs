@@ -17,7 +17,7 @@ const DOWN: &str = "CLUSTERDOWN The cluster is down";
 /// The modes in which a command's keys may not be its to use.
 pub(crate) const GUARDED: Mode = Mode::CLUSTER.union(HOLDS);
 /// The modes in which a command is not simply served, though its slot is this node's.
-const UNUSUAL: Mode = Mode::CLUSTER_DOWN.union(HOLDS);
+pub(super) const UNUSUAL: Mode = Mode::CLUSTER_DOWN.union(HOLDS);
 /// The modes in which some commands wait.
 const HOLDS: Mode = Mode::HOLDS_KEYS.union(Mode::HOLDS_SLOTS);
 

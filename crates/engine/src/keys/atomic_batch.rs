@@ -1,10 +1,6 @@
 //! Writes that replicas must apply as one.
 
-use tessera_log::{Log, is_for_nodes};
-
-/// From this size on (bytes) a unit is encoded before the log is locked: other writers must not
-/// wait while it is copied.
-const ENCODE_BEFOREHAND: usize = 64 << 10;
+use tessera_log::Log;
 
 /// The writes of a transaction, or of a command that becomes several, in their order.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -48,36 +44,8 @@ impl AtomicBatch {
                 let (db, command) = &self.writes[0];
                 log.append_command(*db, command);
             }
-            _ => self.append_many(log),
+            _ => drop(log.append_transaction(&self.writes)),
         }
         self.writes.clear();
-    }
-
-    fn append_many(&self, log: &Log) {
-        // MULTI comes before the SELECT of the first write, as in Redis' own stream.
-        let bytes: usize = self.writes.iter().flat_map(|(_, command)| command).map(Vec::len).sum();
-        if bytes < ENCODE_BEFOREHAND || self.commands().any(|command| is_for_nodes(command)) {
-            log.append(|to| {
-                to.control(&["MULTI"]);
-                self.writes.iter().for_each(|(db, command)| to.command(*db, command));
-                to.control(&["EXEC"]);
-            });
-            return;
-        }
-        let runs: Vec<(u32, Vec<u8>)> = self
-            .writes
-            .chunk_by(|a, b| a.0 == b.0)
-            .map(|run| {
-                let mut bytes = Vec::new();
-                run.iter()
-                    .for_each(|(_, command)| tessera_log::encode_command(&mut bytes, command));
-                (run[0].0, bytes)
-            })
-            .collect();
-        log.append(|to| {
-            to.control(&["MULTI"]);
-            runs.into_iter().for_each(|(db, bytes)| to.encoded(db, bytes));
-            to.control(&["EXEC"]);
-        });
     }
 }

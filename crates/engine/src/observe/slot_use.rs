@@ -242,6 +242,7 @@ fn count_propagated(engine: &Engine, cx: &Cx<'_>, db: &Db<'_, '_>, args: Args<'_
         Propagate::Done => 0,
         Propagate::AsIs => encoded_len(args.from(0)),
         Propagate::Instead(command) => len_of(command),
+        Propagate::Set(set) => set.with_words(args, |words| encoded_len(words.iter().copied())),
         Propagate::Many(commands) => commands.iter().map(len_of).sum(),
         Propagate::InDatabases(batch) => batch.commands().map(len_of).sum(),
     };

@@ -2,19 +2,45 @@
 
 use smallvec::SmallVec;
 use tessera_resp::Span;
+use tessera_store::{NewValue, SharedBytes, Value};
 
 /// The arguments of a command, its name first: positions in the bytes in which it arrived.
 #[derive(Clone, Copy)]
 pub struct Args<'a> {
     command: &'a [u8],
     spans: &'a [Span],
+    /// A large argument that may be kept where it is.
+    large: Option<&'a SharedBytes>,
 }
 
 impl<'a> Args<'a> {
     /// The arguments at `spans` of a command which begins where `command` begins.
     #[inline]
     pub fn new(command: &'a [u8], spans: &'a [Span]) -> Args<'a> {
-        Args { command, spans }
+        Args { command, spans, large: None }
+    }
+
+    /// The same arguments, of which `large` may be one. A key and the log then share its bytes.
+    #[inline]
+    pub fn with_large(self, large: Option<&'a SharedBytes>) -> Args<'a> {
+        Args { large, ..self }
+    }
+
+    /// The argument of [`Args::with_large`].
+    #[inline]
+    pub(crate) fn large(self) -> Option<&'a SharedBytes> {
+        self.large
+    }
+
+    /// One argument as the string of one key.
+    #[inline]
+    pub(crate) fn string(self, index: usize) -> NewValue<'a> {
+        match (self.at(index), self.large) {
+            (arg, Some(large)) if std::ptr::eq(arg, &**large) => {
+                NewValue::Owned(Value::Boxed(large.clone()))
+            }
+            (arg, _) => NewValue::String(arg),
+        }
     }
 
     /// How many there are, the name included.
@@ -62,12 +88,12 @@ impl<'a> Args<'a> {
 
     /// The arguments from `start` on as a command of their own.
     pub fn tail(self, start: usize) -> Args<'a> {
-        Args { command: self.command, spans: &self.spans[start.min(self.spans.len())..] }
+        Args { spans: &self.spans[start.min(self.spans.len())..], ..self }
     }
 
     /// The arguments before `end`.
     pub(crate) fn head(self, end: usize) -> Args<'a> {
-        Args { command: self.command, spans: &self.spans[..end] }
+        Args { spans: &self.spans[..end], ..self }
     }
 
     /// All arguments as a list of slices.

@@ -131,8 +131,8 @@ impl Batch {
                     if conn.session.has_tracking() {
                         self.tracked.extend(prepared.first);
                     }
-                    if !conn.session.authenticated {
-                        // Requests after AUTH are parsed under other limits.
+                    if !conn.session.authenticated || conn.shares_input() {
+                        // Requests after AUTH have other limits, and a shared buffer is not parsed.
                         return true;
                     }
                 }
@@ -192,6 +192,12 @@ impl Lists {
             Outcome::Close | Outcome::Foreign => request.end_connection(conn, outcome),
         }
     }
+}
+
+/// Whether a client's next request of the batch runs. CLIENT KILL earlier in the batch counts.
+#[inline]
+fn may_run(conn: &&mut Conn) -> bool {
+    conn.may_run() && !conn.info().killed.load(Relaxed)
 }
 
 impl IoThread {
@@ -280,8 +286,6 @@ impl IoThread {
                 continue;
             }
             at += 1;
-            // CLIENT KILL earlier in this batch counts.
-            let may_run = |conn: &&mut Conn| conn.may_run() && !conn.info().killed.load(Relaxed);
             let Some(conn) = self.conns.get_mut(request.conn).filter(may_run) else { continue };
             conn.begin_reply(engine, &mut self.spare);
             if request.prepared.yields() && conn.session.runs_now(&request.prepared) {
@@ -293,7 +297,7 @@ impl IoThread {
                 return run;
             }
             last = at - 1;
-            let (bytes, session, reply) = conn.parts(request.start, request.len);
+            let (args, session, reply) = conn.call(request, spans);
             let mut iteration = Iteration {
                 thread: self.index,
                 now: self.clock.now,
@@ -303,12 +307,12 @@ impl IoThread {
                 hashes,
                 slots,
             };
-            let (prepared, args) = (request.prepared, Args::new(bytes, request.args.of(spans)));
-            let before = reply.buf.len();
+            let (prepared, before) = (request.prepared, reply.buf.len());
             let outcome =
                 engine.execute(&mut global, &mut iteration, session, prepared, args, reply);
             run += 1;
-            let written = reply.buf.len().wrapping_sub(before); // wraps if replies are off
+            // The difference wraps if replies are off.
+            let written = reply.buf.len().wrapping_sub(before) + session.shared.bytes();
             charge(engine, &iteration, session, (request.len, written), outcome);
             let is_single = row.times(request.len) || written >= stopwatch.limits.reply;
             if is_single || !matches!(outcome, Outcome::Next) {
@@ -316,6 +320,7 @@ impl IoThread {
                 let call = FinishedCall { index, args, nanos: 0, request, reply, is_nested: false };
                 conn.pending_call = finish(engine, &iteration, row, session, outcome, call);
             }
+            conn.take_shared();
             conn.mark_dirty(request.conn, &mut self.lists.dirty);
             if !matches!(outcome, Outcome::Next) {
                 // Nothing is locked while the end of a connection is logged.

@@ -1,5 +1,6 @@
 //! A connection: what its client has asked, what it is answered, and how far it is.
 
+use super::batch::Request;
 use super::conns::ConnId;
 use super::held::Holding;
 use super::input::{Input, Parsed};
@@ -16,7 +17,7 @@ use rustix::io::Errno;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
-use tessera_engine::{ClientInfo, ClientKind, Engine, Kept, Park, Session};
+use tessera_engine::{Args, ClientInfo, ClientKind, Engine, Kept, Park, Session};
 use tessera_replication::Held;
 use tessera_resp::{Limits, ProtocolError, Reply, Span};
 use tessera_slot::Millis;
@@ -65,6 +66,8 @@ pub(crate) struct Conn {
     pub(super) output: Output,
     /// How often in this iteration much output was there to be sent.
     shares: u32,
+    /// Its commands when the thread last published its load.
+    pub(super) counted_commands: u64,
     /// Epoll is to tell when the socket can be written to.
     pub(crate) wants_write: bool,
     /// The input has ended while a reply is on its way, so epoll does not watch it.
@@ -86,7 +89,14 @@ pub(crate) struct Conn {
 }
 
 impl Conn {
-    pub(crate) fn new(socket: ClientSocket, place: Place, session: Session, now: Millis) -> Conn {
+    pub(crate) fn new(
+        socket: ClientSocket,
+        place: Place,
+        mut session: Session,
+        now: Millis,
+    ) -> Conn {
+        // Encryption copies anyway, and makes fewer records of one buffer.
+        session.shared.is_wanted = !socket.is_encrypted();
         Conn {
             socket,
             _place: place,
@@ -95,6 +105,7 @@ impl Conn {
             input: Input::default(),
             output: Output::default(),
             shares: 0,
+            counted_commands: 0,
             wants_write: false,
             ignores_input: false,
             dirty: false,
@@ -215,6 +226,32 @@ impl Conn {
     #[inline]
     pub(crate) fn parts(&mut self, start: usize, len: usize) -> (&[u8], &mut Session, &mut Reply) {
         (self.input.command(start, len), &mut self.session, &mut self.output.reply)
+    }
+
+    /// As [`Conn::parts`], with the request's arguments. `spans`: those of its batch.
+    #[inline]
+    pub(super) fn call<'a>(
+        &'a mut self,
+        request: &Request,
+        spans: &'a [Span],
+    ) -> (Args<'a>, &'a mut Session, &'a mut Reply) {
+        let bytes = self.input.command(request.start, request.len);
+        let args = Args::new(bytes, request.args.of(spans)).with_large(self.input.large());
+        (args, &mut self.session, &mut self.output.reply)
+    }
+
+    /// Takes the strings for the gaps that a command has left in its reply.
+    #[inline]
+    pub(super) fn take_shared(&mut self) {
+        if !self.session.shared.strings.is_empty() {
+            self.output.take_shared(&mut self.session.shared.strings);
+        }
+    }
+
+    /// Whether the request that was parsed last shares its buffer.
+    #[inline]
+    pub(super) fn shares_input(&self) -> bool {
+        self.input.large().is_some()
     }
 
     /// The command up to `end` has been executed.

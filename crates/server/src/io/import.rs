@@ -7,34 +7,25 @@
 //! There is one such thread. Further imports stay on their I/O threads meanwhile, with a budget for
 //! each iteration (`batch.rs`). Not here: what an import does (`tessera_engine`).
 
-use super::conn::{Conn, State};
+use super::conn::Conn;
 use super::conns::ConnId;
 use super::thread::{EVENTS, IoThread};
 use crate::system::logging::limited;
-use rustix::event::epoll::{self, EventData, EventFlags};
+use rustix::event::epoll;
 use rustix::io::Errno;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::Ordering::{Acquire, Release};
 use std::sync::mpsc::channel;
-
-impl Conn {
-    /// Whether its thread has nothing under way for it.
-    fn may_change_thread(&self) -> bool {
-        self.state == State::Open
-            && self.sender.is_none()
-            && !self.is_listed_held
-            && !(self.dirty || self.wants_write)
-            && self.input_bytes() + self.output.pending() == 0
-            && self.session.may_change_thread()
-    }
-}
 
 impl IoThread {
     /// Gives the connection of a migration's source to the import thread. False: it stays here.
     #[cold]
     pub(super) fn detach_import(&mut self, index: ConnId) -> bool {
         if self.server.cluster.is_none()
-            || !self.conns.get_mut(index).is_some_and(|conn| conn.may_change_thread())
+            || !self
+                .conns
+                .get_mut(index)
+                .is_some_and(|conn| conn.may_change_thread() && conn.input_bytes() == 0)
             || self.server.has_import_thread.swap(true, Acquire)
         {
             return false;
@@ -63,18 +54,14 @@ impl IoThread {
 
     /// Serves one connection to its end.
     fn import(mut self, conn: Conn) {
-        let index = self.conns.add(conn);
-        let conn = self.conns.get_mut(index).expect("just added");
-        conn.info().place.store(index.place(), Relaxed);
-        let token = EventData::new_u64(index.token());
         // The first iteration looks for killed clients. Such news may have gone to the former
         // thread.
-        let went = epoll::add(&self.epoll, conn.fd(), token, EventFlags::IN)
-            .and_then(|()| self.serve_until_closed(index));
-        if let Err(error) = went {
-            tracing::warn!("The import of slots cannot go on: epoll: {error}");
+        if let Ok(index) = self.adopt(conn) {
+            if let Err(error) = self.serve_until_closed(index) {
+                tracing::warn!("The import of slots cannot go on: epoll: {error}");
+            }
+            self.close(index);
         }
-        self.close(index);
         self.server.note_parked(self.index, 0);
         self.server.has_import_thread.store(false, Release);
     }

@@ -3,6 +3,9 @@
 //! Requests are parsed where they were read. What was parsed but not executed can be parsed again:
 //! a client that has to wait leaves the rest of its input for later.
 //!
+//! A request that is mostly one large argument gets a buffer of its own size. That buffer is shared
+//! while the request runs, so a key and the log can keep the argument where it was read.
+//!
 //! Not here: how many bytes of input a client may have (`thread.rs`), what the requests do.
 
 use super::spare::{KEEP_BUFFER, Spare};
@@ -10,15 +13,28 @@ use crate::net::socket::{ClientSocket, Received};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_engine::ClientInfo;
 use tessera_resp::{ArgRange, Limits, ProtocolError, RequestParser, Span, Step};
+use tessera_store::SharedBytes;
 
 /// Bytes read from a connection in one iteration, so that one client cannot keep the others
 /// waiting.
 const READ_CHUNK: usize = 16 * 1024;
 
+/// Few requests of so many bytes fit a chunk.
+const MEDIUM: usize = READ_CHUNK / 2;
+/// An argument of so many bytes is large.
+const LARGE: usize = 32 << 10;
+/// Room for the arguments behind a large one, such as the options of SET.
+const OPTIONS: usize = 64;
+/// A large argument gets all its room when a part of it has come: one byte in so many. At most so
+/// many bytes are believed.
+const BELIEVED: (usize, usize) = (64, 2 << 20);
+
 /// A connection's requests.
 pub(crate) struct Input {
     parser: RequestParser,
     buf: Vec<u8>,
+    /// The large argument of the request that was parsed last. It has the bytes of `buf` then.
+    large: Option<SharedBytes>,
     /// The inline commands parsed in this iteration as they came, each with where it begins in
     /// `buf`: parsing has overwritten them there.
     lines: Vec<(usize, Box<[u8]>)>,
@@ -37,6 +53,7 @@ impl Default for Input {
         Input {
             parser: RequestParser::new(),
             buf: Vec::new(),
+            large: None,
             lines: Vec::new(),
             done: 0,
             parsed: 0,
@@ -57,11 +74,95 @@ pub(crate) enum Parsed {
 impl Input {
     /// Reads what is there, up to a chunk. `spare` has a buffer to use if there is none.
     pub(super) fn read(&mut self, socket: &mut ClientSocket, spare: &mut Spare) -> Received {
+        self.end_sharing();
         if self.buf.capacity() == 0 {
             self.buf = spare.pop().unwrap_or_default();
         }
-        self.make_room();
+        if self.missing == 0 || !(self.fit_large(spare) || self.fit_medium()) {
+            self.make_room();
+        }
         socket.receive(&mut self.buf)
+    }
+
+    /// Gives an unfinished request that is mostly one large argument the room that it needs, and no
+    /// more. False: it is another request, or too little of it has come.
+    fn fit_large(&mut self, spare: &mut Spare) -> bool {
+        let (len, head) = (self.buf.len() - self.done, self.parser.parsed());
+        let whole = len + self.missing;
+        if whole < LARGE || self.parsed != self.done {
+            return false;
+        }
+        if self.buf.capacity() - self.buf.len() >= self.missing {
+            return true;
+        }
+        let believed = (len * BELIEVED.0).min(BELIEVED.1).max(len + len / 8);
+        if head == 0 || head > whole / 16 || self.missing > believed {
+            return false;
+        }
+        if self.done == 0 && len > KEEP_BUFFER {
+            self.buf.reserve_exact(self.missing + OPTIONS);
+            return true;
+        }
+        let mut fitted = Vec::with_capacity(whole + OPTIONS);
+        fitted.extend_from_slice(&self.buf[self.done..]);
+        spare.give_back(std::mem::replace(&mut self.buf, fitted));
+        (self.done, self.parsed) = (0, 0);
+        self.lines.clear();
+        true
+    }
+
+    /// Gives an unfinished request of some kilobytes the largest buffer that is kept, so that one
+    /// read brings several of its kind. False: it is another request.
+    fn fit_medium(&mut self) -> bool {
+        let whole = self.buf.len() - self.done + self.missing;
+        if !(MEDIUM..LARGE).contains(&whole) || self.parsed != self.done {
+            return false;
+        }
+        self.buf.drain(..self.done);
+        (self.done, self.parsed) = (0, 0);
+        self.lines.clear();
+        self.buf.reserve_exact(KEEP_BUFFER - self.buf.len());
+        true
+    }
+
+    /// Shares the buffer if one of these arguments of its first request fills nearly all of it.
+    #[cold]
+    fn begin_sharing(&mut self, args: &[Span]) {
+        let least = LARGE.max(self.buf.capacity() / 8 * 7);
+        if let Some(arg) = args.iter().find(|arg| arg.len as usize >= least) {
+            let range = arg.start as usize..(arg.start + arg.len) as usize;
+            self.large = Some(SharedBytes::within(std::mem::take(&mut self.buf), range));
+        }
+    }
+
+    /// Takes the buffer back. If others have kept it, what is still needed of it is copied.
+    #[inline]
+    fn end_sharing(&mut self) {
+        #[cold]
+        fn take_back(input: &mut Input, large: SharedBytes) {
+            input.buf = large.into_buffer().unwrap_or_else(|large| {
+                // Requests that are parsed and have not run keep their positions.
+                let gone = if input.done == input.parsed { input.done } else { 0 };
+                (input.done, input.parsed) = (input.done - gone, input.parsed - gone);
+                large.buffer()[gone..].to_vec()
+            });
+        }
+        if self.large.is_some()
+            && let Some(large) = self.large.take()
+        {
+            take_back(self, large);
+        }
+    }
+
+    /// The large argument of the request that was parsed last, if it may be kept.
+    #[inline]
+    pub(super) fn large(&self) -> Option<&SharedBytes> {
+        self.large.as_ref()
+    }
+
+    #[inline]
+    fn bytes(&self) -> &[u8] {
+        self.large.as_ref().map_or(&self.buf, SharedBytes::buffer)
     }
 
     /// Makes room for what is read next. A large argument gets room for as much again as has
@@ -82,7 +183,7 @@ impl Input {
 
     /// Whether there may be more to parse.
     pub(super) fn has_more(&self) -> bool {
-        self.wrong.is_none() && self.parsed < self.buf.len()
+        self.wrong.is_none() && self.parsed < self.bytes().len()
     }
 
     /// An empty line or array was parsed: nothing to execute.
@@ -109,6 +210,7 @@ impl Input {
         limits: Limits,
         spans: &mut Vec<Span>,
     ) -> Result<Parsed, ProtocolError> {
+        self.end_sharing();
         let start = self.parsed;
         let step = self.parser.next(&mut self.buf[start..], limits, spans);
         if let Some(line) = self.parser.take_line() {
@@ -118,6 +220,9 @@ impl Input {
             Step::Command { len, args } => {
                 self.parsed += len;
                 self.missing = 0;
+                if len >= LARGE && start == 0 && self.lines.is_empty() {
+                    self.begin_sharing(args.of(spans));
+                }
                 Ok(Parsed::Command { start, len, args })
             }
             Step::Incomplete { missing } => {
@@ -130,7 +235,7 @@ impl Input {
     /// A command's own bytes and no others.
     #[inline]
     pub(super) fn command(&self, start: usize, len: usize) -> &[u8] {
-        &self.buf[start..][..len]
+        &self.bytes()[start..][..len]
     }
 
     /// The command up to `end` has been executed.
@@ -144,7 +249,7 @@ impl Input {
         for (start, line) in std::mem::take(&mut self.lines) {
             self.buf[start..start + line.len()].copy_from_slice(&line);
         }
-        self.parsed = self.done;
+        (self.parsed, self.missing) = (self.done, 0);
         self.wrong = None;
         self.parser = RequestParser::new();
     }
@@ -161,6 +266,7 @@ impl Input {
     /// At the end of a loop iteration: drops executed commands, and gives an empty buffer back to
     /// `spare`.
     pub(super) fn end_iteration(&mut self, spare: &mut Spare) {
+        self.end_sharing();
         // An executed request is never rewound to.
         self.lines = Vec::new();
         if self.done == self.buf.len() {
@@ -180,23 +286,25 @@ impl Input {
     pub(super) fn note(&self, info: &ClientInfo) {
         let parsed = self.parser.parsed();
         info.buffers.parsed_bytes.store(parsed, Relaxed);
-        let rest = self.buf.len().saturating_sub(self.parsed + parsed);
+        let rest = self.bytes().len().saturating_sub(self.parsed + parsed);
         info.buffers.query_bytes.store(rest, Relaxed);
-        info.buffers.query_room.store(self.buf.capacity() + self.parser.memory(), Relaxed);
+        let room = self.large.as_ref().map_or(self.buf.capacity(), SharedBytes::memory);
+        info.buffers.query_room.store(room + self.parser.memory(), Relaxed);
     }
 
     /// Whether so much input waits that it is looked at before it is run.
     pub(super) fn is_much(&self) -> bool {
-        self.buf.len() > KEEP_BUFFER
+        self.bytes().len() > KEEP_BUFFER
     }
 
     /// Bytes which wait.
     pub(super) fn pending(&self) -> usize {
-        self.buf.len() - self.done + self.parser.memory()
+        self.bytes().len() - self.done + self.parser.memory()
     }
 
     /// Takes the buffer: the connection is closed.
     pub(super) fn take_buffer(&mut self) -> Vec<u8> {
+        self.end_sharing();
         std::mem::take(&mut self.buf)
     }
 }

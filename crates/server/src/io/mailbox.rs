@@ -1,10 +1,12 @@
 //! How other threads reach an I/O thread.
 
+use super::conn::Conn;
 use super::wake::WakeFlag;
 use crate::net::accept::{Accepted, Listener, Transport};
 use parking_lot::Mutex;
 use rustix::event::{EventfdFlags, eventfd};
 use rustix::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::sync::atomic::AtomicU64;
 use tessera_engine::DelayedReply;
 use tessera_resp::Value;
 
@@ -12,6 +14,8 @@ use tessera_resp::Value;
 pub(crate) enum Message {
     /// Serve this connection.
     Accept(Accepted),
+    /// Serve this connection of another thread.
+    Adopt(Box<Conn>),
     /// Disconnect the clients whose `killed` flag is set.
     Disconnect,
     /// Answer a client that waits for another thread.
@@ -47,12 +51,19 @@ pub(crate) struct Mailbox {
     /// A busy writer pays for one system call only.
     woken: WakeFlag,
     event: OwnedFd,
+    /// The load of its thread (`spread.rs`).
+    pub(super) load: AtomicU64,
 }
 
 impl Mailbox {
     pub(crate) fn new() -> std::io::Result<Mailbox> {
         let event = eventfd(0, EventfdFlags::NONBLOCK | EventfdFlags::CLOEXEC)?;
-        Ok(Mailbox { messages: Mutex::default(), woken: WakeFlag::default(), event })
+        Ok(Mailbox {
+            messages: Mutex::default(),
+            woken: WakeFlag::default(),
+            event,
+            load: AtomicU64::new(0),
+        })
     }
 
     /// Leaves a message and wakes the thread.

@@ -6,11 +6,13 @@
 //! Not here: the stream of a replica (`sender.rs`), which follows the replies.
 
 use super::held::Holding;
+use super::shared::{PARTS, SharedStrings};
 use super::spare::{PIECE, Spare};
 use crate::net::output_limit::Excess;
 use crate::net::socket::ClientSocket;
 use rustix::io::Errno;
 use std::collections::VecDeque;
+use std::io::IoSlice;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_config::Config;
 use tessera_config::special::OutputLimit;
@@ -18,6 +20,7 @@ use tessera_engine::{ClientInfo, ClientKind};
 use tessera_replication::{Held, HeldReplies, Release};
 use tessera_resp::Reply;
 use tessera_slot::{Millis, Offset};
+use tessera_store::SharedBytes;
 
 /// How much output is sent before the iteration ends, if the peer takes it: a part of the
 /// second-level cache.
@@ -38,6 +41,8 @@ pub(crate) struct Output {
     queue_room: usize,
     /// Bytes of the first piece, or of `reply` if there is none, that were sent.
     sent: usize,
+    /// The large strings that belong into the gaps of all those bytes.
+    shared: SharedStrings,
     /// All bytes that have left. Gates and holds stand at positions that count from the first one.
     gone: u64,
     /// The position of the gate of WAIT, while it is closed.
@@ -61,6 +66,7 @@ impl Default for Output {
             queued: 0,
             queue_room: 0,
             sent: 0,
+            shared: SharedStrings::default(),
             gone: 0,
             gate: None,
             held: HeldReplies::default(),
@@ -99,14 +105,30 @@ impl Output {
 
     /// Bytes that have not left.
     pub(crate) fn pending(&self) -> usize {
-        self.queued + self.reply.buf.len() - self.sent
+        self.queued + self.reply.buf.len() - self.sent + self.shared.pending()
+    }
+
+    /// The output's own bytes that have left.
+    fn own_gone(&self) -> u64 {
+        self.gone - self.shared.gone
+    }
+
+    /// The output's own bytes before this place in `reply`.
+    fn own_before(&self, at: usize) -> u64 {
+        self.own_gone() + (self.queued + at) as u64 - self.sent as u64
+    }
+
+    /// Takes the strings for the gaps in `reply`.
+    #[inline(never)]
+    pub(super) fn take_shared(&mut self, strings: &mut Vec<(usize, SharedBytes)>) {
+        strings.drain(..).for_each(|(at, string)| self.shared.push(self.own_before(at), string));
     }
 
     /// Whether so much is to be sent that it should not wait for the end of the iteration: the same
     /// cached memory then serves for what follows.
     #[inline]
     pub(super) fn is_much(&self) -> bool {
-        self.reply.buf.len() >= self.much_output
+        self.reply.buf.len() + self.shared.kept() >= self.much_output
     }
 
     /// Closes a gate behind what was written so far: what follows stays until it is opened.
@@ -133,7 +155,8 @@ impl Output {
         (generation, offset): (u64, Offset),
         holding: &mut Holding,
     ) {
-        let (end, len) = (self.end(), self.reply.buf.len().saturating_sub(start));
+        let (end, start) = (self.end(), start.min(self.reply.buf.len()));
+        let len = self.reply.buf.len() - start + self.shared.behind(self.own_before(start));
         self.held.hold(kind, end - len as u64..end, offset, generation);
         holding.forget_time();
     }
@@ -165,6 +188,10 @@ impl Output {
         let mut bytes: Vec<u8> = self.queue.drain(..).flatten().collect();
         bytes.append(&mut self.reply.buf);
         bytes.drain(..std::mem::take(&mut self.sent));
+        if !self.shared.is_empty() {
+            bytes = self.shared.among(&bytes, self.own_gone()).collect::<Vec<_>>().concat();
+            self.shared.take_buffers().for_each(drop);
+        }
         (self.queued, self.queue_room) = (0, 0);
         let behind_gate = self.gate.map(|gate| self.gone + bytes.len() as u64 - gate);
         let (gate, now) = holding.look();
@@ -201,12 +228,18 @@ impl Output {
                 continue;
             }
             let bytes = &piece[self.sent..];
-            let may_leave = until.saturating_sub(self.gone).min(bytes.len() as u64) as usize;
+            let may_leave = until.saturating_sub(self.gone) as usize;
             if may_leave == 0 {
                 self.put_by();
                 return Ok(self.stop(Sending::Held, info));
             }
-            let Some(count) = socket.send(&bytes[..may_leave])? else {
+            let taken = if self.shared.is_empty() {
+                socket.send(&bytes[..may_leave.min(bytes.len())])?
+            } else {
+                let (own, mut parts) = ((bytes, self.own_gone()), [IoSlice::new(&[]); PARTS]);
+                socket.send_parts(self.shared.gather(own, may_leave, &mut parts))?
+            };
+            let Some(count) = taken else {
                 self.put_by();
                 return Ok(self.stop(Sending::Full, info));
             };
@@ -223,14 +256,17 @@ impl Output {
 
     /// Why some output stays unsent.
     fn stop(&mut self, sending: Sending, info: &ClientInfo) -> Sending {
-        self.much_output = self.reply.buf.len() + MUCH_OUTPUT;
+        self.much_output = self.reply.buf.len() + self.shared.kept() + MUCH_OUTPUT;
         self.note(info);
         sending
     }
 
     /// Records that `bytes` bytes were sent.
     fn count(&mut self, bytes: usize, info: &ClientInfo, spare: &mut Spare) {
-        self.sent += bytes;
+        self.sent += match self.shared.is_empty() {
+            true => bytes,
+            false => self.shared.advance(self.own_gone(), bytes, spare),
+        };
         self.gone += bytes as u64;
         self.has_taken = true;
         // Only the connection's thread counts, so no atomic addition is needed.
@@ -261,7 +297,8 @@ impl Output {
     /// Lets others see how much output waits.
     fn note(&self, info: &ClientInfo) {
         info.buffers.reply_bytes.store(self.pending(), Relaxed);
-        info.buffers.reply_room.store(self.queue_room + self.reply.buf.capacity(), Relaxed);
+        let room = self.queue_room + self.reply.buf.capacity() + self.shared.kept();
+        info.buffers.reply_room.store(room, Relaxed);
     }
 
     /// Whether the client has taken something since this was last asked.
@@ -315,7 +352,8 @@ impl Output {
 
     /// Takes all buffers: the connection is closed.
     pub(super) fn take_buffers(&mut self) -> impl Iterator<Item = Vec<u8>> {
-        [std::mem::take(&mut self.reply.buf)].into_iter().chain(std::mem::take(&mut self.queue))
+        let own = [std::mem::take(&mut self.reply.buf)].into_iter();
+        own.chain(std::mem::take(&mut self.queue)).chain(self.shared.take_buffers())
     }
 }
 
@@ -356,6 +394,11 @@ mod tests {
             let start = self.output.reply.buf.len();
             self.write(text);
             self.output.hold(Held::Reply, start, (0, Offset(offset)), &mut self.spare.holding);
+        }
+
+        fn write_shared(&mut self, text: &str) {
+            let gap = self.output.reply.bulk_with_gap(text.len());
+            self.output.take_shared(&mut vec![(gap, text.as_bytes().to_vec().into())]);
         }
 
         fn commit(&mut self, generation: u64, offset: u64) {
@@ -477,6 +520,48 @@ mod tests {
             matches!(lines[..], [error, "+PONG"] if error.starts_with("-UNCOMMITTED ")),
             "{lines:?}"
         );
+    }
+
+    #[test]
+    fn shared_strings_leave_in_their_places_and_are_counted_until_then() {
+        let (mut peer, mut expected, mut all) = (a_peer(), String::new(), String::new());
+        for (round, len) in [5, 700_000, 1, 40_000, 3 << 20].into_iter().enumerate() {
+            // More strings than one call sends, and more own bytes than stay in one buffer.
+            for letter in ('a'..='z').cycle().take(if len < 50_000 { 100 } else { 2 }) {
+                let text = letter.to_string().repeat(len);
+                peer.write_shared(&text);
+                expected += &format!("${len}\r\n{text}\r\n");
+            }
+            let own = "-".repeat(round * PIECE / 2);
+            peer.write(&own);
+            expected += &own;
+            peer.send();
+            all += &peer.received();
+            assert_eq!(peer.output.pending(), expected.len() - all.len());
+            assert!(peer.info.buffers.reply_room.load(Relaxed) >= peer.output.pending());
+        }
+        while all.len() < expected.len() {
+            peer.send();
+            all += &peer.received();
+        }
+        assert!(all == expected && peer.output.pending() == 0);
+    }
+
+    #[test]
+    fn a_held_reply_keeps_its_shared_string_back_and_may_fail_with_it() {
+        let mut peer = a_peer();
+        peer.commit(0, 5);
+        peer.write_shared("early");
+        let start = peer.output.reply.buf.len();
+        peer.write_shared("held");
+        peer.output.hold(Held::Reply, start, (0, Offset(10)), &mut peer.spare.holding);
+        peer.write_shared("late");
+        assert_eq!((peer.send(), peer.received().as_str()), (Sending::Held, "$5\r\nearly\r\n"));
+        peer.commit(1, 100);
+        assert_eq!(peer.send(), Sending::Done);
+        let received = peer.received();
+        let lines: Vec<&str> = received.lines().collect();
+        assert!(matches!(lines[..], [error, "$4", "late"] if error.starts_with("-UNCOMMITTED ")));
     }
 
     #[test]

@@ -53,6 +53,13 @@ impl Spare {
         }
     }
 
+    /// Frees a buffer, or has another thread do that if it is large.
+    pub(super) fn free(&mut self, buffer: Vec<u8>) {
+        if buffer.capacity() >= PIECE {
+            self.large.push(buffer);
+        }
+    }
+
     /// How many buffers wait to be used.
     #[cfg(test)]
     pub(super) fn count(&self) -> usize {

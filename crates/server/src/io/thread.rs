@@ -181,6 +181,7 @@ pub(super) struct Pace {
     /// The end of the last iteration, by the processor's counter.
     pub(super) iteration_ended: Millis,
     pub(super) next_scan: Millis,
+    pub(super) work: super::spread::Work,
     /// Clients are not chosen to be evicted again before this time.
     pub(super) next_eviction: Millis,
     /// The last round of giving memory back that this thread took part in.
@@ -314,7 +315,9 @@ impl IoThread {
             self.on_event(event.data.u64(), event.flags);
         }
         self.iterate();
-        self.pace.iteration_ended = self.clock.steady.plus(self.note_iteration(began) / 1_000_000);
+        let nanos = self.note_iteration(began);
+        self.pace.iteration_ended = self.clock.steady.plus(nanos / 1_000_000);
+        self.pace.work.nanos += nanos;
         Ok(())
     }
 
@@ -574,6 +577,10 @@ impl IoThread {
         for message in self.inbox.mailbox.clone().take() {
             match message {
                 Message::Accept(accepted) => self.serve(accepted),
+                Message::Adopt(conn) => {
+                    somebody_is_killed |= conn.info().is_killed();
+                    let _ = self.adopt(*conn);
+                }
                 Message::Disconnect => somebody_is_killed = true,
                 Message::Complete { client, reply } => {
                     if let Some(index) = self.conns.of_client(client) {

@@ -48,6 +48,13 @@ impl IoThread {
     pub(super) fn scan(&mut self) {
         self.pace.next_scan = self.clock.steady.plus(SCAN_PERIOD);
         tessera_engine::free_outdated_interpreters(&self.server.engine, self.index);
+        if self.index < self.server.io_threads {
+            // Such blocks are resident, and `maxmemory` does not count them.
+            tessera_store::renew_recycled(match self.settings.config.memory.maxmemory.0 as usize {
+                0 => usize::MAX,
+                limit => limit / 16 / self.server.io_threads,
+            });
+        }
         self.server.purge.take_part(&mut self.pace.purged);
         self.clock.rate.learn();
         let timeout = u64::from(self.settings.config.network.timeout) * 1000;
@@ -71,6 +78,7 @@ impl IoThread {
         }
         self.disconnect_killed();
         self.lingering.end_late(self.clock.steady);
+        self.spread();
     }
 
     /// Disconnects those clients that take most memory, where all together take more than

@@ -10,13 +10,14 @@
 use rustix::buffer::Buffer;
 use rustix::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use rustix::io::Errno;
-use rustix::net::{RecvFlags, SendFlags, Shutdown};
+use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags, Shutdown};
 use socket2::Socket;
 use std::cell::RefCell;
-use std::io::{self, Write};
+use std::io::{self, IoSlice, Write};
 use tessera_store::{prefetch_whole, short_lived};
 use tessera_tls::{Fault, Names, Session};
 
+const SEND: SendFlags = SendFlags::NOSIGNAL.union(SendFlags::DONTWAIT);
 /// The most encrypted bytes that are read at a time.
 const ENCRYPTED_CHUNK: usize = 64 << 10;
 /// The maximum overhead of a TLS record, in bytes (RFC 8446, section 5.2).
@@ -95,6 +96,23 @@ impl ClientSocket {
             None => self.socket.send(bytes),
             Some(session) => send_encrypted(&self.socket, session, bytes),
         }
+    }
+
+    /// As [`ClientSocket::send`], for bytes in parts that are not empty.
+    ///
+    /// # Errors
+    /// If the connection is broken.
+    pub(crate) fn send_parts(&mut self, parts: &[IoSlice<'_>]) -> Result<Option<usize>, Errno> {
+        if self.is_encrypted() {
+            return self.send(&parts[0]);
+        }
+        let control = &mut SendAncillaryBuffer::default();
+        taken(|| rustix::net::sendmsg(&self.socket, parts, control, SEND))
+    }
+
+    /// Whether it speaks TLS.
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.tls.is_some()
     }
 
     /// Sends what [`ClientSocket::send`] has taken and the socket has not. False: it still takes
@@ -195,13 +213,19 @@ impl PlainSocket {
     /// If the connection is broken.
     #[inline]
     pub(crate) fn send(&self, bytes: &[u8]) -> Result<Option<usize>, Errno> {
-        loop {
-            match rustix::net::send(&self.0, bytes, SendFlags::NOSIGNAL | SendFlags::DONTWAIT) {
-                Ok(count) => return Ok(Some(count)),
-                Err(Errno::INTR) => {}
-                Err(Errno::AGAIN) => return Ok(None),
-                Err(error) => return Err(error),
-            }
+        taken(|| rustix::net::send(&self.0, bytes, SEND))
+    }
+}
+
+/// The bytes that a system call has sent. `None`: the socket takes nothing for now.
+#[inline]
+fn taken(mut send: impl FnMut() -> Result<usize, Errno>) -> Result<Option<usize>, Errno> {
+    loop {
+        match send() {
+            Ok(count) => return Ok(Some(count)),
+            Err(Errno::INTR) => {}
+            Err(Errno::AGAIN) => return Ok(None),
+            Err(error) => return Err(error),
         }
     }
 }

@@ -9,6 +9,7 @@
 
 mod fitted;
 mod mapped;
+mod recycled;
 
 use crossbeam_utils::CachePadded;
 use mimalloc::MiMalloc;
@@ -19,6 +20,7 @@ use std::ptr::null_mut;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 
 use mapped::is_mapped;
+pub use recycled::renew_recycled;
 
 /// Counters; threads beyond this number share.
 const COUNTERS: usize = 64;
@@ -206,7 +208,7 @@ unsafe impl GlobalAlloc for CountingAlloc {
             return take_mapped(layout);
         }
         // SAFETY: the caller's promises are mimalloc's.
-        let ptr = unsafe { MiMalloc.alloc(layout) };
+        let ptr = recycled::take(layout).unwrap_or_else(|| unsafe { MiMalloc.alloc(layout) });
         count_taken(ptr);
         ptr
     }
@@ -248,8 +250,10 @@ unsafe impl GlobalAlloc for CountingAlloc {
         // SAFETY: `ptr` came from this allocator.
         let size = unsafe { MiMalloc.usable_size(ptr) };
         count(-(size as i64));
-        // SAFETY: the caller's promises are mimalloc's.
-        unsafe { MiMalloc.dealloc(ptr, layout) }
+        if !recycled::keep(ptr, size) {
+            // SAFETY: the caller's promises are mimalloc's.
+            unsafe { MiMalloc.dealloc(ptr, layout) }
+        }
     }
 
     #[inline]

@@ -26,7 +26,9 @@ pub(super) const WIDE: u8 = 4;
 /// It is noted that the value has grown.
 pub(super) const NOTED: u8 = 8;
 /// The largest allocation with an embedded value. Above, the value has an allocation of its own.
-pub(super) const MAX_EMBEDDED: usize = 1024;
+pub(super) const MAX_EMBEDDED: usize = 4096;
+/// The largest allocation that gets one of mimalloc's sizes. Larger ones are fitted.
+const MAX_ROUNDED: usize = 1024;
 
 const HEADER: usize = size_of::<Header>();
 /// Bytes of a key's length that is wide.
@@ -45,7 +47,7 @@ pub(super) struct Form(u8);
 impl Form {
     pub(super) const INTEGER: Form = Form::of(Kind::String, 0);
     pub(super) const EMBEDDED: Form = Form::of(Kind::String, 1);
-    /// A string with an allocation of its own: the pointer is a `Box<Vec<u8>>`.
+    /// A string with an allocation of its own: the pointer is that of its `SharedBytes`.
     pub(super) const BOXED: Form = Form::of(Kind::String, 2);
 
     pub(super) const fn of(kind: Kind, form: u8) -> Form {
@@ -139,8 +141,8 @@ impl Shape {
 }
 
 /// The size that the allocator makes of a size, so that a value of similar length can take the same
-/// place: words up to 64 bytes, then four sizes to a doubling. Above the limit of embedded values
-/// it is just words.
+/// place: words up to 64 bytes, then four sizes to a doubling. Above [`MAX_ROUNDED`] it is
+/// just words.
 #[inline]
 fn allocated(size: usize) -> usize {
     let step = match size {
@@ -148,7 +150,7 @@ fn allocated(size: usize) -> usize {
         65..=128 => 16,
         129..=256 => 32,
         257..=512 => 64,
-        513..=MAX_EMBEDDED => 128,
+        513..=MAX_ROUNDED => 128,
         _ => 8,
     };
     size.next_multiple_of(step)
@@ -173,7 +175,7 @@ mod tests {
 
     #[test]
     fn sizes_are_those_of_the_allocator() {
-        for bytes in 1..=MAX_EMBEDDED {
+        for bytes in 1..=MAX_ROUNDED {
             // SAFETY: computes a number.
             let good = unsafe { libmimalloc_sys::mi_good_size(bytes) };
             assert_eq!(allocated(bytes), good, "{bytes} bytes");

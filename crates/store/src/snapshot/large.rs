@@ -28,7 +28,7 @@ use tessera_collections::table::{Item, Table};
 use tessera_slot::{Millis, Slot};
 
 /// Bytes from which a value is large: what a slot may be locked for to be shown at once.
-const LARGE: usize = 128 << 10;
+pub(crate) const LARGE: usize = 128 << 10;
 /// Bytes of a string that are put aside together.
 const BLOCK: usize = 64 << 10;
 

@@ -32,6 +32,7 @@ use tessera_collections::capture::{Part, Remains};
 use tessera_collections::table::Table;
 use tessera_slot::{Slot, SlotSet};
 
+pub(crate) use large::LARGE;
 pub use large::LargeHead;
 pub(crate) use large::is_large;
 

@@ -65,6 +65,8 @@ pub struct ClientInfo {
     pub socket: ClientSocket,
     /// The I/O thread that owns the connection.
     thread: AtomicUsize,
+    /// Whether it may change: [`FREE`], [`MOVING`] or [`PINNED`].
+    mobility: AtomicU8,
     /// The number that this thread has given the connection.
     pub place: AtomicUsize,
     /// The times and totals of the client's activity.
@@ -89,6 +91,10 @@ pub struct ClientInfo {
     pub names: Mutex<ClientNames>,
 }
 
+const FREE: u8 = 0;
+const MOVING: u8 = 1;
+const PINNED: u8 = 2;
+
 const KINDS: [ClientKind; 4] =
     [ClientKind::Normal, ClientKind::Replica, ClientKind::Primary, ClientKind::PubSub];
 
@@ -101,6 +107,22 @@ impl ClientInfo {
     /// Notes that another thread owns the connection ([`crate::Session::may_change_thread`]).
     pub fn set_thread(&self, thread: usize) {
         self.thread.store(thread, Relaxed);
+    }
+
+    /// The connection is about to change its thread. False: it must not.
+    pub fn begin_move(&self) -> bool {
+        self.mobility.compare_exchange(FREE, MOVING, AcqRel, Acquire).is_ok()
+    }
+
+    /// The connection has a thread and a place again.
+    pub fn end_move(&self) {
+        let _ = self.mobility.compare_exchange(MOVING, FREE, AcqRel, Acquire);
+    }
+
+    /// Keeps the connection on its thread, where another client's invalidations find it. False: it
+    /// is moving just now.
+    pub(crate) fn pin(&self) -> bool {
+        self.mobility.compare_exchange(FREE, PINNED, AcqRel, Acquire) != Err(MOVING)
     }
 
     /// A client which connects at `now` (Unix ms).
@@ -117,6 +139,7 @@ impl ClientInfo {
                 admin: false,
             },
             thread: thread.into(),
+            mobility: AtomicU8::new(FREE),
             place: AtomicUsize::new(0),
             activity: ClientActivity {
                 created: now,

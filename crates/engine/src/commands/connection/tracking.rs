@@ -37,10 +37,13 @@ impl<'a> Options<'a> {
                         return Err(Fail::text(text));
                     }
                     let client = u64::try_from(integer(id)?).ok();
-                    let client = client.filter(|&id| cx.engine.clients.get(id).is_some());
-                    options.redirect = client.ok_or(Fail::text(
-                        "ERR The client ID you want redirect to does not exist",
-                    ))?;
+                    let client = client.and_then(|id| cx.engine.clients.get(id)).ok_or(
+                        Fail::text("ERR The client ID you want redirect to does not exist"),
+                    )?;
+                    if !client.pin() {
+                        return Err(Fail::Locked(tessera_store::Busy::GLOBAL));
+                    }
+                    options.redirect = client.id;
                     at += 1;
                 }
                 Some(prefix) if args.is(at, "prefix") => {

@@ -167,7 +167,7 @@ fn bitop(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     if len > 0 {
         let value = match len {
             ..=SHORT => Value::Bytes(result.into(), true),
-            _ => Value::Boxed(Box::new(result)),
+            _ => Value::Boxed(result.into()),
         };
         let old =
             crate::keys::db::store(db.lookup(destination), NewValue::Owned(value), None, access);

@@ -72,7 +72,7 @@ fn edit_grown<R>(
         Lookup::Vacant(vacant) => {
             let mut bytes = vec![0; len];
             let result = edit(&mut bytes);
-            let value = Value::Boxed(Box::new(bytes));
+            let value = Value::Boxed(bytes.into());
             vacant.insert(NewValue::Owned(value), None, access);
             result
         }

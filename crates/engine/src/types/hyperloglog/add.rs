@@ -45,7 +45,7 @@ fn pfadd(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
             let mut hll = HllMut::open(&mut bytes)?;
             let (changed, done) = add(&mut hll, args, limit);
             hll.expire_cache();
-            let value = Value::Boxed(Box::new(bytes));
+            let value = Value::Boxed(bytes.into());
             vacant.insert(NewValue::Owned(value), None, access);
             cx.notify_new(args.at(1));
             (changed + 1, done)

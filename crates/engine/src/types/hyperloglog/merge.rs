@@ -42,7 +42,7 @@ fn pfmerge(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         Lookup::Vacant(vacant) => {
             let mut bytes = empty();
             write(&mut HllMut::open(&mut bytes)?)?;
-            let value = Value::Boxed(Box::new(bytes));
+            let value = Value::Boxed(bytes.into());
             vacant.insert(NewValue::Owned(value), None, access);
             cx.notify_new(args.at(1));
         }

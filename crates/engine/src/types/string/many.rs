@@ -1,10 +1,11 @@
 //! Several strings at once.
 
 use super::expiry_options::ExpiryOption;
-use super::{READ_FAST, STRING, WRITE, reply_value};
+use super::{READ_FAST, STRING, WRITE, reply_string};
 use crate::table::command::{Command, KeyPlace, KeyUse, Keys};
 use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
+use tessera_collections::Kind;
 use tessera_slot::Millis;
 use tessera_store::{Lookup, NewValue};
 
@@ -62,8 +63,8 @@ fn mget(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     cx.reply.array(args.len() - 1);
     for (ordinal, key) in args.from(1).enumerate() {
         // A key of another type counts as missing.
-        match db.read(db.key(key, ordinal)).as_ref().and_then(|found| found.string()) {
-            Some(value) => reply_value(cx.reply, value),
+        match db.read(db.key(key, ordinal)).filter(|found| found.kind() == Kind::String) {
+            Some(found) => reply_string(cx, &found.entry())?,
             None => cx.reply.null(),
         }
     }
@@ -78,9 +79,9 @@ fn pairs(args: Args<'_>, name: &'static str) -> Result<usize, Fail> {
 fn store_pairs(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, pairs: usize) {
     let access = db.access();
     for ordinal in 0..pairs {
-        let (key, value) = (args.at(1 + 2 * ordinal), args.at(2 + 2 * ordinal));
+        let (key, value) = (args.at(1 + 2 * ordinal), args.string(2 + 2 * ordinal));
         let lookup = db.lookup(db.key(key, ordinal));
-        let old = crate::keys::db::store(lookup, NewValue::String(value), None, access);
+        let old = crate::keys::db::store(lookup, value, None, access);
         super::notify_set(cx, old, key);
     }
     cx.changed(pairs as u64);

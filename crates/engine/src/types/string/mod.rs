@@ -15,10 +15,10 @@ mod set;
 pub(crate) use range::length;
 
 use crate::Fail;
+use crate::exec::plain_get::SHARED_FROM;
 use crate::table::command::{Command, Flags, Group, KeyUse};
-use crate::{Cx, EventClass};
+use crate::{Cx, Done, EventClass, ReplyMode};
 use tessera_collections::Kind;
-use tessera_resp::Reply;
 use tessera_store::{Entry, StringRef};
 
 const STRING: Group = Group::String;
@@ -69,12 +69,30 @@ pub(crate) fn notify_set(cx: &Cx<'_>, old: Option<Kind>, key: &[u8]) {
     cx.notify(EventClass::String, "set", key);
 }
 
-/// Replies with a string value.
-#[inline]
-pub(crate) fn reply_value(reply: &mut Reply, value: StringRef<'_>) {
-    match value {
-        StringRef::Bytes(bytes) => reply.bulk(bytes),
-        StringRef::Integer(number) => reply.bulk_integer(number),
+/// Replies with the string of an entry.
+#[inline(always)]
+fn reply_string(cx: &mut Cx<'_>, entry: &Entry) -> Done {
+    match string_of(entry)? {
+        StringRef::Bytes(bytes) if bytes.len() >= SHARED_FROM => {
+            reply_large(cx, entry, bytes);
+        }
+        StringRef::Bytes(bytes) => cx.reply.bulk(bytes),
+        StringRef::Integer(number) => cx.reply.bulk_integer(number),
+    }
+    Ok(())
+}
+
+/// Replies with a large string, which is not copied if the client's driver can send it so.
+#[inline(never)]
+fn reply_large(cx: &mut Cx<'_>, entry: &Entry, bytes: &[u8]) {
+    // A script or a transaction, which may not block, reads or moves the reply.
+    let is_wanted =
+        cx.session.shared.is_wanted && cx.may_block && cx.session.reply_mode == ReplyMode::On;
+    match is_wanted.then(|| entry.shared()).flatten() {
+        Some(string) => {
+            cx.session.shared.strings.push((cx.reply.bulk_with_gap(bytes.len()), string))
+        }
+        None => cx.reply.bulk(bytes),
     }
 }
 

@@ -147,7 +147,7 @@ fn setrange(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         Lookup::Vacant(vacant) => {
             let mut bytes = Vec::new();
             let len = overwrite(&mut bytes);
-            let value = Value::Boxed(Box::new(bytes));
+            let value = Value::Boxed(bytes.into());
             vacant.insert(NewValue::Owned(value), None, access);
             cx.notify_new(args.at(1));
             len

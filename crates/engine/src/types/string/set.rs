@@ -2,11 +2,12 @@
 
 use super::compare::Comparison;
 use super::expiry_options::{ExpiryOption, TimeForm};
-use super::{OVERWRITE, STRING, WRITE, WRITE_FAST, reply_value, string_of};
+use super::{OVERWRITE, STRING, WRITE, WRITE_FAST, reply_string, string_of};
+use crate::exec::context::PlainSet;
 use crate::table::command::{Command, KeyUse};
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
 use tessera_slot::Millis;
-use tessera_store::{Lookup, NewValue};
+use tessera_store::Lookup;
 
 pub(super) const SET: Command = Command::new("set", -3, set)
     .flags(WRITE)
@@ -101,10 +102,10 @@ fn options(args: Args<'_>) -> Result<Options<'_>, Fail> {
 }
 
 fn set(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    let (key, value) = (db.key(args.at(1), 0), args.at(2));
+    let key = db.key(args.at(1), 0);
     if args.len() == 3 {
         let access = db.access();
-        let old = crate::keys::db::store(db.lookup(key), NewValue::String(value), None, access);
+        let old = crate::keys::db::store(db.lookup(key), args.string(2), None, access);
         cx.changed(1);
         super::notify_set(cx, old, args.at(1));
         cx.reply.ok();
@@ -116,7 +117,7 @@ fn set(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let there = found.as_ref().map(|found| found.entry());
     if options.get {
         match &there {
-            Some(entry) => reply_value(cx.reply, string_of(entry)?),
+            Some(entry) => reply_string(cx, entry)?,
             None => cx.reply.null(),
         }
     }
@@ -141,48 +142,42 @@ fn set(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     if let Some(at) = moment {
         let is_plain = options.condition == Condition::Always && !options.get;
         let says_moment = matches!(options.expiry, ExpiryOption::Time(TimeForm::PxAt, _));
-        put_until(db, cx, args.at(1), value, at, is_plain && says_moment);
+        put_until(db, cx, args, 2, at, is_plain && says_moment);
         return Ok(());
     }
     let keep = options.expiry == ExpiryOption::Word;
     let access = db.access();
     let expiry = if keep { kept } else { None };
-    let old = crate::keys::db::store(db.lookup(key), NewValue::String(value), expiry, access);
+    let old = crate::keys::db::store(db.lookup(key), args.string(2), expiry, access);
     cx.changed(1);
     super::notify_set(cx, old, args.at(1));
     if options.condition != Condition::Always || options.get {
         // Replicas get what was done, without the question whether to.
-        cx.propagate_instead(|| {
-            let keep = keep.then(|| b"KEEPTTL".to_vec());
-            [b"SET".to_vec(), args.at(1).to_vec(), value.to_vec()].into_iter().chain(keep).collect()
-        });
+        cx.propagate_set(PlainSet { value: 2, until: None, keeps_expiry: keep });
     }
     Ok(())
 }
 
 /// Sets the string of the command's only key until a moment. If that has passed already, the key is
-/// deleted. `as_is`: the command says just that, and replicas get it as it came.
+/// deleted. `value` is the position of the string. `as_is`: replicas get the command as it came.
 fn put_until(
     db: &mut Db<'_, '_>,
     cx: &mut Cx<'_>,
-    key: &[u8],
-    value: &[u8],
+    args: Args<'_>,
+    value: usize,
     at: Millis,
     as_is: bool,
 ) {
-    let (access, past) = (db.access(), db.is_past(at));
+    let (key, access, past) = (args.at(1), db.access(), db.is_past(at));
     match (db.lookup(db.key(key, 0)), past) {
         (lookup, false) => {
-            let old = crate::keys::db::store(lookup, NewValue::String(value), Some(at), access);
+            let old = crate::keys::db::store(lookup, args.string(value), Some(at), access);
             cx.changed(1);
             super::notify_set(cx, old, key);
             cx.notify(EventClass::Generic, "expire", key);
             // Replicas get the moment, not the distance to it.
             if !as_is {
-                cx.propagate_instead(|| {
-                    let at = at.to_string();
-                    [b"SET", key, value, b"PXAT", at.as_bytes()].map(<[u8]>::to_vec).to_vec()
-                });
+                cx.propagate_set(PlainSet { value, until: Some(at), keeps_expiry: false });
             }
         }
         (Lookup::Found(found), true) => {
@@ -200,7 +195,7 @@ fn setnx(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     match db.lookup(key) {
         Lookup::Found(_) => cx.reply.integer(0),
         Lookup::Vacant(vacant) => {
-            vacant.insert(NewValue::String(args.at(2)), None, access);
+            vacant.insert(args.string(2), None, access);
             cx.changed(1);
             super::notify_set(cx, None, args.at(1));
             cx.reply.integer(1);
@@ -212,26 +207,26 @@ fn setnx(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 fn setex(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let at = TimeForm::Ex.moment(args.at(2), db.now, "setex")?;
     cx.reply.ok();
-    put_until(db, cx, args.at(1), args.at(3), at, false);
+    put_until(db, cx, args, 3, at, false);
     Ok(())
 }
 
 fn psetex(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let at = TimeForm::Px.moment(args.at(2), db.now, "psetex")?;
     cx.reply.ok();
-    put_until(db, cx, args.at(1), args.at(3), at, false);
+    put_until(db, cx, args, 3, at, false);
     Ok(())
 }
 
 fn getset(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let (key, access) = (db.key(args.at(1), 0), db.access());
     match db.look(key) {
-        Some(found) => reply_value(cx.reply, string_of(&found.entry())?),
+        Some(found) => reply_string(cx, &found.entry())?,
         None => cx.reply.null(),
     }
-    let old = crate::keys::db::store(db.lookup(key), NewValue::String(args.at(2)), None, access);
+    let old = crate::keys::db::store(db.lookup(key), args.string(2), None, access);
     cx.changed(1);
     super::notify_set(cx, old, args.at(1));
-    cx.propagate_instead(|| [b"SET", args.at(1), args.at(2)].map(<[u8]>::to_vec).to_vec());
+    cx.propagate_set(PlainSet { value: 2, until: None, keeps_expiry: false });
     Ok(())
 }

@@ -17,6 +17,8 @@ mod foreign;
 mod held;
 mod interleaved;
 mod killed;
+mod large;
+mod spreading;
 
 const HOUR: u64 = 3_600_000;
 
