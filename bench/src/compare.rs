@@ -138,26 +138,25 @@ pub(crate) fn measure_both(
     load: &Load,
     duration: Duration,
 ) -> Result<[Sample; 2]> {
-    measure_each(servers.each_ref(), [load; 2], duration)
+    let samples = measure_each(&servers.each_ref().map(|server| (server, load)), duration)?;
+    Ok([samples[0], samples[1]])
 }
 
-/// The same with a load of its own for each server.
-pub(crate) fn measure_each(
-    servers: [&Server; 2],
-    loads: [&Load; 2],
-    duration: Duration,
-) -> Result<[Sample; 2]> {
+/// The same for any number of servers, each with its own load.
+pub(crate) fn measure_each(sides: &[(&Server, &Load)], duration: Duration) -> Result<Vec<Sample>> {
     let slices = (duration.div_duration_f64(SLICE).round() as u32).max(1);
-    let cpu_before = [servers[0].cpu_time()?, servers[1].cpu_time()?];
-    let mut outcomes = [Vec::new(), Vec::new()];
-    for slice in 0..u64::from(slices) {
-        for side in order_of(slice) {
-            let seed = loads[side].seed ^ (slice << 48);
-            let load = Load { duration: Some(duration / slices), seed, ..loads[side].clone() };
-            outcomes[side].push(load::run(std::slice::from_ref(servers[side].node()), &load)?);
+    let cpu_before =
+        sides.iter().map(|(server, _)| server.cpu_time()).collect::<Result<Vec<_>>>()?;
+    let mut outcomes = vec![Vec::new(); sides.len()];
+    for slice in 0..slices as usize {
+        for side in (0..sides.len()).map(|turn| (turn + slice) % sides.len()) {
+            let (server, load) = sides[side];
+            let seed = load.seed ^ ((slice as u64) << 48);
+            let load = Load { duration: Some(duration / slices), seed, ..load.clone() };
+            outcomes[side].push(load::run(std::slice::from_ref(server.node()), &load)?);
         }
     }
-    let mut total = |side: usize| -> Result<Sample> {
+    let total = |side: usize| -> Result<Sample> {
         let mut total = outcomes[side].pop().expect("there is a slice");
         for outcome in &outcomes[side] {
             total.commands += outcome.commands;
@@ -165,9 +164,9 @@ pub(crate) fn measure_each(
             total.own_cpu += outcome.own_cpu;
             total.latencies += &outcome.latencies;
         }
-        Ok(sample(&total, servers[side].cpu_time()?.saturating_sub(cpu_before[side])))
+        Ok(sample(&total, sides[side].0.cpu_time()?.saturating_sub(cpu_before[side])))
     };
-    Ok([total(0)?, total(1)?])
+    (0..sides.len()).map(total).collect()
 }
 
 /// The figures of a load for which the server has used `cpu`.

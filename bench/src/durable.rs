@@ -149,7 +149,7 @@ fn compare(plan: &Plan, sides: [Side<'_>; 2]) -> Result<[Vec<Sample>; 2]> {
     let (servers, loads) = (sides.map(|side| &side.0.primary), sides.map(|side| side.2));
     let mut samples = [Vec::new(), Vec::new()];
     for _ in 0..plan.rounds {
-        let both = measure_each(servers, loads, plan.duration)?;
+        let both = measure_each(&[0, 1].map(|side| (servers[side], loads[side])), plan.duration)?;
         for (side, mut sample) in both.into_iter().enumerate() {
             let commands = loads[side].templates.len() as f64;
             sample.throughput /= commands;

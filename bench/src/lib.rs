@@ -4,8 +4,8 @@
 //! every family of commands and `memory` for every type. `growth` loads millions of keys and looks
 //! for a slow command. `lru` compares hit rates under `maxmemory`. `saving`, `appendfsync` and
 //! `loading` measure the data on disk, `staleness` and `applying` replicas, `durable` the price of
-//! durable writes, `moving` a cluster whose slots move. How to read the figures stands in this
-//! folder's README.md.
+//! durable writes, `moving` a cluster whose slots move. `matrix` has all sizes of strings, and
+//! `scaling` the engine on several threads. This folder's README.md says how to read the figures.
 //!
 //! The load itself is made by `tessera_cli::load`, as in `tessera bench`. Deliberately not here:
 //! any shortcut for our own server. Both sides get the same bytes.
@@ -13,6 +13,7 @@
 pub mod appendfsync;
 pub mod applying;
 pub mod awake;
+mod chart;
 pub mod compare;
 pub mod durable;
 pub mod families;
@@ -20,8 +21,10 @@ pub mod growth;
 pub mod listeners;
 pub mod loading;
 pub mod lru;
+pub mod matrix;
 pub mod moving;
 pub mod saving;
+pub mod scaling;
 pub mod server;
 pub mod staleness;
 pub mod workload;

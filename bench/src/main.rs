@@ -9,8 +9,8 @@ use clap::{Args, Parser, Subcommand};
 use tessera_bench::server::{self, Program};
 use tessera_bench::workload::Workload;
 use tessera_bench::{
-    appendfsync, applying, compare, durable, families, growth, loading, lru, moving, saving,
-    staleness,
+    appendfsync, applying, compare, durable, families, growth, loading, lru, matrix, moving,
+    saving, scaling, staleness,
 };
 
 #[derive(Parser)]
@@ -24,6 +24,8 @@ struct Cli {
 enum Command {
     /// Start two servers in turn, one core each way, and compare them.
     Compare(CompareArgs),
+    /// Run the engine and the log on 1 to N threads, without sockets.
+    Scaling(ScalingArgs),
     /// Compare commands of every family on two servers.
     Families(FamiliesArgs),
     /// Compare the memory that values of every type take on two servers.
@@ -63,9 +65,9 @@ struct Servers {
     /// Our server: a path. A program called `tessera` is started as `tessera server`.
     #[arg(long)]
     server: PathBuf,
-    /// The server to compare with: any Redis-compatible program.
+    /// The server to compare with: any Redis-compatible program. --matrix takes several.
     #[arg(long)]
-    peer: Option<PathBuf>,
+    peer: Vec<PathBuf>,
     /// Another argument for our server, such as --server-arg=--io-threads --server-arg=1.
     #[arg(long)]
     server_arg: Vec<String>,
@@ -92,11 +94,16 @@ impl Servers {
     }
 
     fn peer(&self) -> Option<Program> {
-        self.peer.as_deref().map(|path| program(path, &self.peer_arg))
+        self.peer.first().map(|path| program(path, &self.peer_arg))
     }
 
     /// Pins this thread as asked; the core for the servers.
     fn pin(&self) -> Result<Option<usize>> {
+        ensure!(self.peer.len() < 2, "only compare --matrix takes several peers");
+        self.pin_load()
+    }
+
+    fn pin_load(&self) -> Result<Option<usize>> {
         if self.no_pin {
             return Ok(None);
         }
@@ -125,6 +132,31 @@ struct CompareArgs {
     rounds: usize,
     /// How many seconds each measurement takes.
     #[arg(short = 's', long, default_value_t = 3.0)]
+    seconds: f64,
+    /// Measure these cases of all sizes, in place of the one that the options describe.
+    #[arg(long, value_enum, conflicts_with_all = ["pipelines", "tests", "keys", "value_size", "cluster"])]
+    matrix: Option<matrix::Cases>,
+    /// Only cases of the matrix with this in their names, such as `GET 64 KB`; may be repeated.
+    #[arg(long, requires = "matrix")]
+    only: Vec<String>,
+    /// Write a chart of the named and the lost cases to this file, as SVG.
+    #[arg(long, requires = "matrix")]
+    chart: Option<PathBuf>,
+}
+
+#[derive(Args)]
+struct ScalingArgs {
+    /// The most threads [default: the cores]
+    #[arg(long)]
+    threads: Option<usize>,
+    /// How many keys.
+    #[arg(short = 'r', long, default_value_t = 1_000_000)]
+    keys: u64,
+    /// How often each is measured.
+    #[arg(long, default_value_t = 5)]
+    rounds: usize,
+    /// How many seconds each measurement takes.
+    #[arg(short = 's', long, default_value_t = 0.5)]
     seconds: f64,
 }
 
@@ -274,6 +306,15 @@ struct StalenessArgs {
 fn main() -> Result<()> {
     match Cli::parse().command {
         Command::Compare(args) => run_compare(args),
+        Command::Scaling(args) => {
+            scaling::run(&scaling::Plan {
+                threads: args.threads.unwrap_or(std::thread::available_parallelism()?.get()).max(1),
+                keys: args.keys.max(1),
+                rounds: args.rounds.max(1),
+                duration: seconds(args.seconds)?,
+            });
+            Ok(())
+        }
         Command::Families(args) => families::run(&families_plan(args)?),
         Command::Memory(args) => families::run_memory(&families_plan(args)?),
         Command::Growth(args) => run_growth(&args),
@@ -338,7 +379,27 @@ fn families_plan(args: FamiliesArgs) -> Result<families::Plan> {
     })
 }
 
+fn run_matrix(args: CompareArgs, cases: matrix::Cases) -> Result<()> {
+    let servers = &args.servers;
+    ensure!(!servers.peer.is_empty(), "--peer says what to compare with");
+    ensure!(args.shape.connections > 0, "there must be connections");
+    let peers = servers.peer.iter().map(|path| program(path, &servers.peer_arg));
+    matrix::run(&matrix::Plan {
+        programs: std::iter::once(servers.ours()).chain(peers).collect(),
+        cores: servers.pin_load()?.map(|server_core| [server_core, servers.load_core]),
+        cases,
+        only: args.only,
+        rounds: args.rounds.max(1),
+        duration: seconds(args.seconds)?,
+        connections: args.shape.connections,
+        chart: args.chart,
+    })
+}
+
 fn run_compare(args: CompareArgs) -> Result<()> {
+    if let Some(cases) = args.matrix {
+        return run_matrix(args, cases);
+    }
     ensure!(args.pipelines.iter().all(|&depth| depth > 0), "a pipeline has at least one command");
     let server_core = args.servers.pin()?;
     compare::run(&compare::Plan {

@@ -75,6 +75,21 @@ impl Server {
         Ok(replica)
     }
 
+    /// The same outside of a cluster.
+    pub(crate) fn start_follower(&self, core: Option<usize>) -> Result<Server> {
+        let replica = Server::start(&self.program, core, false)?;
+        replica.say(&format!(
+            "REPLICAOF {} {}",
+            self.node.address.ip(),
+            self.node.address.port()
+        ))?;
+        let deadline = Instant::now() + LOADING_MAX;
+        while let Err(error) = replica.await_info("master_link_status", "up") {
+            ensure!(Instant::now() < deadline, error);
+        }
+        Ok(replica)
+    }
+
     /// Waits until a field of INFO replication has this value.
     pub(crate) fn await_info(&self, field: &str, wanted: &str) -> Result<()> {
         eventually(|| {

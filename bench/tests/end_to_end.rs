@@ -9,7 +9,7 @@ use std::time::Duration;
 use tessera_bench::compare::{self, Plan};
 use tessera_bench::server::{Program, Server};
 use tessera_bench::workload::Workload;
-use tessera_bench::{appendfsync, loading, saving};
+use tessera_bench::{appendfsync, loading, matrix, saving};
 use tessera_cli::load::{self, Load, Order, Pace};
 
 fn redis() -> Option<Program> {
@@ -85,6 +85,27 @@ fn a_comparison_runs_through() {
         server_core: None,
     })
     .expect("no errors");
+}
+
+#[test]
+fn cases_of_the_matrix_end_up_in_the_chart() {
+    let Some(program) = redis() else { return };
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("chart.svg");
+    let only = ["HGETALL", "SET 64 KB, 1 k keys, P=1, replica"].map(str::to_owned);
+    matrix::run(&matrix::Plan {
+        programs: vec![program; 3],
+        cases: matrix::Cases::Named,
+        only: only.to_vec(),
+        rounds: 1,
+        duration: Duration::from_millis(50),
+        connections: 4,
+        cores: None,
+        chart: Some(path.clone()),
+    })
+    .expect("no errors");
+    let chart = std::fs::read_to_string(path).expect("it is written");
+    assert!(only.iter().all(|name| chart.contains(name)) && !chart.contains("MGET"), "{chart}");
 }
 
 #[test]

@@ -17,9 +17,10 @@ impl Table {
     }
 
     /// Adds a row, which must have a cell for each heading.
-    pub fn row<const N: usize>(&mut self, cells: [String; N]) {
-        assert_eq!(N, self.columns, "a row has a cell for each heading");
-        self.rows.push(cells.into());
+    pub fn row(&mut self, cells: impl IntoIterator<Item = String>) {
+        let cells: Vec<String> = cells.into_iter().collect();
+        assert_eq!(cells.len(), self.columns, "a row has a cell for each heading");
+        self.rows.push(cells);
     }
 }
 
