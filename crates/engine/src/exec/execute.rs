@@ -1,6 +1,6 @@
 //! From a request to its reply: what is common to all commands.
 
-use super::{admission, plain_get, unknown};
+use super::{admission, plain, unknown};
 use crate::commands::index;
 use crate::exec::context::{Cx, Outcome, Park, Propagate};
 use crate::exec::iteration::{CallContext, Iteration};
@@ -176,8 +176,7 @@ impl Engine {
             );
         }
         if let Some(global) = global
-            && plain_get::answer(self, global, iteration, session, (prepared, args), reply)
-                .is_some()
+            && plain::answer(self, global, iteration, session, (prepared, args), reply).is_some()
         {
             return Outcome::Next;
         }
@@ -583,7 +582,7 @@ impl Engine {
     }
 
     /// Appends a command that is made of `args`. A large one of them is not copied.
-    fn append_words(&self, db: u32, words: &[&[u8]], args: Args<'_>) -> Offset {
+    pub(super) fn append_words(&self, db: u32, words: &[&[u8]], args: Args<'_>) -> Offset {
         match args.large() {
             Some(large) => self.log.append_sharing(db, words, large),
             None => self.log.append_command(db, words),

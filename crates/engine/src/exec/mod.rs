@@ -7,7 +7,7 @@ pub(crate) mod execute;
 pub(crate) mod http;
 pub(crate) mod iteration;
 pub(crate) mod not_applied;
-pub(crate) mod plain_get;
+pub(crate) mod plain;
 pub(crate) mod redirect;
 pub(crate) mod to_primary;
 pub(crate) mod transaction;

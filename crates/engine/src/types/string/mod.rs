@@ -15,7 +15,7 @@ mod set;
 pub(crate) use range::length;
 
 use crate::Fail;
-use crate::exec::plain_get::SHARED_FROM;
+use crate::exec::plain::SHARED_FROM;
 use crate::table::command::{Command, Flags, Group, KeyUse};
 use crate::{Cx, Done, EventClass, ReplyMode};
 use tessera_collections::Kind;
