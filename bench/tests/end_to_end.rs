@@ -4,7 +4,7 @@
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tessera_bench::compare::{self, Plan};
 use tessera_bench::server::{Program, Server};
@@ -52,9 +52,11 @@ fn keys_once_are_all_there_and_are_found() {
 
         let some_time = Some(Duration::from_millis(200));
         let read = load(Workload::Get, Order::Random { space: 10_000 }, some_time);
+        let begun = Instant::now();
         let outcome = load::run(&nodes, &read).expect("a load");
         assert!(outcome.commands > 0 && outcome.nulls == 0);
-        assert!(outcome.elapsed >= Duration::from_millis(200));
+        // The outcome's own time ends with the last reply, which may come before the deadline.
+        assert!(begun.elapsed() >= Duration::from_millis(200).max(outcome.elapsed));
         let absent = load(Workload::Mixed, Order::Random { space: u64::MAX }, some_time);
         assert!(load::run(&nodes, &absent).expect("a load").nulls > 0);
     }
