@@ -31,7 +31,9 @@ pub use reference::reference;
 pub use set::{SetContext, SetError};
 pub use table::{Directive, Effect, directives, find};
 
-use table::{cluster, data, general, memory, network, observe, persistence, replication, tls};
+use table::{
+    cluster, data, general, memory, network, observe, persistence, proxy, replication, tls,
+};
 
 /// Every setting of a server, typed.
 ///
@@ -52,6 +54,8 @@ pub struct Config {
     pub replication: replication::Replication,
     /// Cluster mode.
     pub cluster: cluster::Cluster,
+    /// The proxy port.
+    pub proxy: proxy::Proxy,
     /// Thresholds between encodings of data types.
     pub data: data::Data,
     /// Slow log, latency, notifications, statistics.
@@ -86,6 +90,7 @@ impl Config {
             replication: Default::default(),
             cluster: Default::default(),
             data: Default::default(),
+            proxy: Default::default(),
             observe: Default::default(),
             renamed_commands: Vec::new(),
             users: Vec::new(),

@@ -92,6 +92,9 @@ pub fn translate(
                 divided.take().map_or(Ok(()), |value| out.end_pieces(value))?;
                 keys += 1;
             }
+            Item::Aux { name, value } if name == crate::TRANSACTIONS.as_bytes() => {
+                out.command(&[b"PING", &value])?;
+            }
             Item::Entry(piece) if let Some(value) = &mut divided => {
                 out.piece(value, piece, offset)?;
             }

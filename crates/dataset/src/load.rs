@@ -8,7 +8,7 @@ mod origin;
 
 pub(crate) use batch::LONGEST_STRING;
 pub use batch::{Batch, BatchReader};
-pub use origin::{OF_REDIS, OWN_CHANGES, Origin, WRITER};
+pub use origin::{OF_REDIS, OWN_CHANGES, Origin, TRANSACTIONS, WRITER};
 
 use crate::{Refused, Thresholds};
 use std::io::Read;

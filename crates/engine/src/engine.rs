@@ -3,6 +3,7 @@
 use crate::keys::KeyRemoval;
 use crate::migration::Migrations;
 use crate::observe::peak::MemoryMarks;
+use crate::peer::transactions::Transactions;
 use crate::push::Push;
 use crate::script::Scripting;
 use crate::wait::Waits;
@@ -58,6 +59,10 @@ pub struct Engine {
     pub keys: KeyRemoval,
     /// The keys and slots that move between nodes.
     pub migration: Migrations,
+    /// The transactions that span shards.
+    pub transactions: Transactions,
+    /// Empty keyspaces for runs on copies of keys. A leaf.
+    pub(crate) workspaces: parking_lot::Mutex<Vec<Keyspace>>,
     /// The scripts and the function libraries.
     pub scripting: Scripting,
     /// The users and their rights.
@@ -135,6 +140,10 @@ impl Engine {
             push: Push::new(options.threads),
             nobody: Arc::new(crate::ClientInfo::new(0, String::new(), String::new(), -1, 0, 0)),
             migration: Migrations::default(),
+            transactions: Transactions::new(xxhash_rust::xxh3::xxh3_64(
+                options.replication_id.as_bytes(),
+            )),
+            workspaces: Default::default(),
             keys: KeyRemoval::new(options.threads),
             scripting: Scripting::default(),
             acl: crate::client::acl::Acl::new(&options.config),

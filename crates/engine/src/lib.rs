@@ -20,6 +20,7 @@ mod keys;
 mod migration;
 mod mode;
 mod observe;
+mod peer;
 mod push;
 mod script;
 mod table;
@@ -34,6 +35,7 @@ pub use client::registry::{
     AckWait, ClientActivity, ClientBuffers, ClientFilter, ClientInfo, ClientKind, ClientNames,
     ClientOptions, ClientSocket, ClientTransaction, ClientWait, Clients, UNBLOCKED,
 };
+pub use client::remote::{Job, Work};
 pub use client::session::{ReplyMode, Session, SharedReply};
 pub use commands::{WITHOUT_AOF, reply_to_wait};
 pub use engine::{Engine, EngineOptions};
@@ -42,6 +44,7 @@ pub use exec::context::{Cx, Level, Outcome, Park, Promise};
 pub use exec::execute::Prepared;
 pub use exec::iteration::{Hooks, Iteration, Stopwatch};
 pub use exec::not_applied::{Cause, NotApplied};
+pub use exec::route::Route;
 pub use host::{
     AofStatus, BackgroundSave, CertificateStatus, ClusterHost, ConfigChange, CpuTime, DebugRequest,
     DurableStatus, FailoverPhase, FailoverRequest, Health, Host, HostStatus, LoadStatus,
@@ -72,6 +75,8 @@ pub use observe::peak::RecentPeak;
 pub use observe::slot_use::{Metered, SlotCall, SlotUse};
 pub use observe::stats::{CommandStats, Runs, Stats, ThreadStats};
 pub use observe::{FinishedCall, Limits, Observed, WaitingCall};
+pub use peer::transactions::{Overdue, Transactions};
+pub use peer::wire;
 pub use push::Push;
 pub use push::events::{Event, EventClass, EventSink, publish_event};
 pub use push::pubsub::{Delivery, Fanout, Kept, Mail, PubSub, Subscriber};
@@ -87,8 +92,9 @@ pub use table::command::{Command, Flags, Group, Handler, KeyPlace, Keys, Role};
 pub use table::error::{Done, Fail};
 pub use types::hll;
 pub use wait::Waits;
-pub(crate) use wait::blocking::deadline_in_ms;
-pub use wait::blocking::{Blocked, Blocking, DelayedReply, Served, Waiter, deadline_in_seconds};
+pub use wait::blocking::{
+    Blocked, Blocking, DelayedReply, Served, Waiter, deadline_in_ms, deadline_in_seconds,
+};
 pub use wait::cleanup::CleanupQueue;
 pub use wait::deferred::{Deferred, carry_out};
 pub use wait::pause::{Pause, PauseKind};

@@ -55,6 +55,8 @@ bitflags::bitflags! {
         const FEW_IN_SYNC = 1 << 21;
         /// Writes cannot be committed, since the witnesses do not confirm a change of the set.
         const NO_WITNESSES = 1 << 22;
+        /// Transactions that span shards hold keys here, or have held some.
+        const INTENTS = 1 << 23;
     }
 }
 
@@ -68,6 +70,7 @@ impl Mode {
         .union(Mode::IN_SYNC)
         .union(Mode::HOLDS_KEYS)
         .union(Mode::HOLDS_SLOTS)
+        .union(Mode::INTENTS)
         .union(Mode::RESTRICTED)
         .union(Mode::MONITORED)
         .union(Mode::IMPORTS)

@@ -61,6 +61,8 @@ pub(crate) struct Server {
     feeders: Box<[AtomicBool]>,
     /// By I/O thread: how many of its clients wait for something.
     parked: Box<[AtomicUsize]>,
+    /// The clients of the proxy port that wait in a blocking command.
+    pub(crate) blocked_at_proxy: AtomicUsize,
     /// The end of the last REPLCONF GETACK in the log: asking again before more was written is of
     /// no use.
     asked_until: AtomicU64,
@@ -103,6 +105,7 @@ impl Server {
             io_threads: usize::from(engine.config().network.io_threads),
             engine,
             feeders: mailboxes.iter().map(|_| AtomicBool::new(false)).collect(),
+            blocked_at_proxy: AtomicUsize::new(0),
             parked: mailboxes.iter().map(|_| AtomicUsize::new(0)).collect(),
             commits: commit::Commits::new(mailboxes.len()),
             mailboxes,
@@ -212,7 +215,8 @@ impl Server {
 
     /// How many clients wait for something.
     pub(crate) fn parked_clients(&self) -> usize {
-        self.parked.iter().map(|parked| parked.load(Ordering::Acquire)).sum()
+        self.parked.iter().map(|parked| parked.load(Ordering::Acquire)).sum::<usize>()
+            + self.blocked_at_proxy.load(Ordering::Relaxed)
     }
 
     /// Wakes the I/O threads some of whose clients wait.

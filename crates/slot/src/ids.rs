@@ -4,7 +4,9 @@ use std::fmt;
 use std::str::FromStr;
 
 /// A node's name: 160 bits, written as 40 lower-case hexadecimal digits.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, serde::Serialize, serde::Deserialize,
+)]
 pub struct NodeId(pub [u8; 20]);
 
 /// The text is not 40 lower-case hexadecimal digits.

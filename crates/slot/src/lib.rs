@@ -25,8 +25,15 @@ pub use state::SlotState;
 pub const SLOT_COUNT: usize = 16_384;
 
 /// One of the 16,384 hash slots. Always below [`SLOT_COUNT`].
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize)]
 pub struct Slot(u16);
+
+impl<'de> serde::Deserialize<'de> for Slot {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Slot, D::Error> {
+        let slot = Slot::new(u16::deserialize(deserializer)?);
+        slot.ok_or_else(|| serde::de::Error::custom("no such hash slot"))
+    }
+}
 
 impl Slot {
     /// The first slot.

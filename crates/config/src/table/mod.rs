@@ -12,6 +12,7 @@ pub mod memory;
 pub mod network;
 pub mod observe;
 pub mod persistence;
+pub mod proxy;
 pub mod replication;
 pub mod tls;
 
@@ -60,6 +61,10 @@ pub enum Effect {
     Listen,
     /// The same for clients that speak TLS.
     ListenEncrypted,
+    /// The same for the clients of the proxy port.
+    ListenProxy,
+    /// The same for those of them that speak TLS.
+    ListenProxyEncrypted,
     /// New connections begin with other keys, certificates or ciphers. CONFIG SET reads the files
     /// again even if they have the same names.
     Encryption,
@@ -259,7 +264,7 @@ impl std::fmt::Debug for Directive {
 }
 
 /// The families of directives, each with its title.
-pub(crate) static FAMILIES: [(&str, &[Directive]); 9] = [
+pub(crate) static FAMILIES: [(&str, &[Directive]); 10] = [
     ("The process", general::DIRECTIVES),
     ("Sockets and clients", network::DIRECTIVES),
     ("TLS", tls::DIRECTIVES),
@@ -267,6 +272,7 @@ pub(crate) static FAMILIES: [(&str, &[Directive]); 9] = [
     ("Data on disk", persistence::DIRECTIVES),
     ("Replication", replication::DIRECTIVES),
     ("Cluster", cluster::DIRECTIVES),
+    ("The proxy port", proxy::DIRECTIVES),
     ("Data types", data::DIRECTIVES),
     ("Seeing into the server", observe::DIRECTIVES),
 ];

@@ -10,6 +10,9 @@ const VERSION_MAX: usize = 64;
 /// The auxiliary field of a file whose data the replication log does not tell in full: a replica
 /// has changed it by itself. Other servers pass over it.
 pub const OWN_CHANGES: &str = "tessera-own-changes";
+/// The auxiliary field with the open transactions that span shards. Its value is the argument of a
+/// PING of the replication log.
+pub const TRANSACTIONS: &str = "tessera-transactions";
 
 /// The auxiliary field with the version of the Tessera server that has written a file.
 pub const WRITER: &str = "tessera-ver";
@@ -45,6 +48,8 @@ pub struct Origin {
     pub retained_slots: Option<String>,
     /// `cluster-slot-imports`: the slots whose data other nodes were sending to the writing server.
     pub slot_imports: Option<String>,
+    /// [`TRANSACTIONS`].
+    pub transactions: Option<Vec<u8>>,
     /// [`OWN_CHANGES`].
     pub own_changes: bool,
     /// [`OF_REDIS`].
@@ -84,6 +89,7 @@ impl Origin {
             b"cluster-slot-rivals" => self.stale_claimants = String::from_utf8(value.to_vec()).ok(),
             b"cluster-slots-spared" => self.retained_slots = String::from_utf8(value.to_vec()).ok(),
             b"cluster-slot-imports" => self.slot_imports = String::from_utf8(value.to_vec()).ok(),
+            name if name == TRANSACTIONS.as_bytes() => self.transactions = Some(value.to_vec()),
             name if name == OF_REDIS.as_bytes() => self.of_redis = Some(number(value) == Some(1)),
             name if name == OWN_CHANGES.as_bytes() => self.own_changes = number(value) == Some(1),
             _ => {}
@@ -143,6 +149,7 @@ mod tests {
             used_memory: Some(1_048_576),
             open_slots: Some("7>0123,".to_owned()),
             stale_claimants: Some("0123:7".to_owned()),
+            transactions: None,
             retained_slots: Some("9-12".to_owned()),
             slot_imports: Some("x 1-2;".to_owned()),
             own_changes: true,

@@ -3,4 +3,5 @@
 pub(crate) mod acl;
 pub(crate) mod memory;
 pub(crate) mod registry;
+pub(crate) mod remote;
 pub(crate) mod session;

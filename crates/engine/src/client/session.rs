@@ -88,6 +88,12 @@ pub struct Session {
     /// The number of the first message to its thread that it has not got yet, if it has caught up
     /// with them.
     pub(crate) mail_seen: u64,
+    /// It is a client of the proxy port, or a link from a coordinator.
+    pub(crate) side: Option<Box<super::remote::Side>>,
+    /// It acts for a client of another node's proxy port.
+    pub(crate) remote: Option<Box<super::remote::Remote>>,
+    /// The present command is an effect of a run on copies.
+    pub(crate) applies_effect: bool,
     /// The usage that CLUSTER SLOT-STATS has yet to count, if it is enabled.
     pub metered: crate::Metered,
     /// The public state of the client.
@@ -145,6 +151,9 @@ impl Session {
             is_shown_to_monitors: false,
             takes_redirects: false,
             mail_seen: 0,
+            side: None,
+            remote: None,
+            applies_effect: false,
             metered: Default::default(),
             info,
         }
@@ -163,12 +172,13 @@ impl Session {
     /// Whether another node sends these commands, which knows when keys expire.
     #[inline]
     pub(crate) fn follows(&self) -> bool {
-        self.is_primary || self.import.is_some()
+        self.is_primary || self.import.is_some() || self.applies_effect
     }
 
     /// Whether no list of receivers names the client by its thread.
     pub fn may_change_thread(&self) -> bool {
         self.subscriptions.is_none()
+            && self.side.is_none()
             && self.tracking.is_none()
             && !self.info.options.monitors.load(std::sync::atomic::Ordering::Relaxed)
     }

@@ -3,7 +3,7 @@
 //!
 //! Handlers do not need it, but for those of COMMAND, INFO and the like, which show all commands.
 
-use super::{cluster, connection, generic, pubsub, scripting, server, transaction};
+use super::{cluster, connection, generic, peer, pubsub, scripting, server, transaction};
 use crate::Args;
 use crate::table::command::Command;
 use crate::types::{bitmap, geo, hash, hyperloglog, list, set, sorted_set, stream, string};
@@ -28,6 +28,7 @@ const FAMILIES: &[&[Command]] = &[
     scripting::COMMANDS,
     server::COMMANDS,
     cluster::COMMANDS,
+    peer::COMMANDS,
 ];
 
 /// A command in the index.

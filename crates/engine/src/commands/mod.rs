@@ -8,14 +8,15 @@ mod connection;
 mod function;
 pub(crate) mod generic;
 pub(crate) mod index;
+mod peer;
 mod pubsub;
 mod renamed;
 mod scripting;
 mod server;
 mod transaction;
 
+pub(crate) use generic::payload_of;
 pub use generic::wait::{WITHOUT_AOF, reply_to_wait};
-pub(crate) use generic::{destination, payload_of};
 pub use index::{all, count, find, may_carry_secrets};
 pub(crate) use index::{counted, entry, entry_named, find_named, full_name, joined_name, name_of};
 pub(crate) use pubsub::confirm;

@@ -231,7 +231,8 @@ fn subscribe(cx: &mut Cx<'_>, args: Args<'_>, space: Space) -> Done {
         confirm(cx.reply, words(space).0, Some(name), cx.session.subscription_count(space));
         // The routing may have changed since it was looked at. Whoever closes the channels of the
         // slots that have left has seen this subscription, or this sees the new routing.
-        if space == Space::ShardChannels && !cx.session.asking && cx.engine.is_foreign(name) {
+        let may_be_foreign = cx.session.asking || cx.session.is_proxied();
+        if space == Space::ShardChannels && !may_be_foreign && cx.engine.is_foreign(name) {
             cx.engine.push.pubsub.unsubscribe(cx.session, space, name);
             confirm(cx.reply, words(space).1, Some(name), cx.session.subscription_count(space));
         }
@@ -297,7 +298,15 @@ fn channels(cx: &mut Cx<'_>, args: Args<'_>, space: Space) -> Done {
     }
     let pattern = args.get(2).map(|pattern| Glob::new(pattern, false));
     let fits = |name: &[u8]| pattern.as_ref().is_none_or(|pattern| pattern.matches(name));
-    let names = cx.engine.push.pubsub.of(space).names(fits);
+    let mut names = cx.engine.push.pubsub.of(space).names(fits);
+    if space == Space::ShardChannels {
+        let has_only_relayed = |name: &[u8]| {
+            cx.engine.push.pubsub.receivers(name, true) == 0
+                && cx.engine.shard_subscribers(name) > 0
+        };
+        let relayed = cx.engine.push.relay.shard_channels().into_iter();
+        names.extend(relayed.filter(|it| fits(it) && has_only_relayed(it)).map(|it| it[..].into()));
+    }
     cx.reply.array(names.len());
     names.iter().for_each(|name| cx.reply.bulk(name));
     Ok(())
@@ -308,7 +317,10 @@ fn numsub(cx: &mut Cx<'_>, args: Args<'_>, space: Space) -> Done {
     cx.reply.array((args.len() - 2) * 2);
     for name in args.from(2) {
         cx.reply.bulk(name);
-        cx.reply.integer(channels.subscribers(name) as i64);
+        cx.reply.integer(match space {
+            Space::ShardChannels => cx.engine.shard_subscribers(name),
+            Space::Channels | Space::Patterns => channels.subscribers(name),
+        } as i64);
     }
     Ok(())
 }

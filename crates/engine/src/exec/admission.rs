@@ -3,6 +3,7 @@
 //!
 //! Not here: memory (`evict`), and whether this node serves the slot (`redirect.rs`).
 
+use super::route::Route;
 use super::to_primary;
 use crate::client::acl::{Denied, access};
 use crate::commands::index;
@@ -50,6 +51,13 @@ pub(crate) fn check(
     if mode.is_plain() || session.is_primary {
         return Ok(());
     }
+    // The state of the shards counts for these, and not this node's. Only its pause does.
+    let mode = match session.is_proxied()
+        && (command.role == Role::Exec || Route::of(entry, args).is_forwarded())
+    {
+        true => mode.intersection(Mode::PAUSED),
+        false => mode,
+    };
     match &session.transaction {
         Some(transaction) if command.role == Role::Exec => {
             check_mode(engine, command.keys, transaction.flags(), true, mode, iteration, session)
@@ -59,6 +67,20 @@ pub(crate) fn check(
             check_mode(engine, command.keys, flags, false, mode, iteration, session)
         }
     }
+}
+
+/// Whether [`check`] would pass. A refusal is neither counted nor logged.
+pub(super) fn admits(
+    engine: &Engine,
+    session: &Session,
+    entry: (&'static Command, u32),
+    args: Args<'_>,
+    iteration: &Iteration<'_>,
+) -> bool {
+    entry.0.takes(args.len())
+        && (!engine.mode().intersects(Mode::RESTRICTED)
+            || access::check_access(engine, session, entry, args).is_ok())
+        && check(engine, session, entry, args, iteration).is_ok()
 }
 
 /// The part of [`check`] that depends on the mode of the node. For EXEC, `flags` are

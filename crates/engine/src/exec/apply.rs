@@ -420,7 +420,10 @@ impl<'a, H: ApplyHooks> Run<'a, H> {
             return None;
         }
         if args.is(0, "ping") {
-            args.get(1).into_iter().for_each(|note| self.engine.migration.doubts.take_note(note));
+            if let Some(note) = args.get(1) {
+                self.engine.migration.doubts.take_note(note);
+                self.engine.take_transaction_note(note);
+            }
             return None;
         }
         let (wait_budget, hashes, slots) =

@@ -42,6 +42,11 @@ pub enum Park {
     Locked(Busy),
     /// Another thread will complete the client with its reply.
     Elsewhere,
+    /// The thread's coordinator takes the client's [job](Engine::take_job), and completes it.
+    Proxy {
+        /// The command is EXEC, which runs again with the job's replies.
+        runs_again: bool,
+    },
 }
 
 /// Where writes are to be, for a client that waits.
@@ -76,6 +81,7 @@ impl Park {
             Park::WritesPaused
                 | Park::Crowded
                 | Park::Locked(_)
+                | Park::Proxy { runs_again: true }
                 | Park::Acknowledged { runs_again: true, .. }
         )
     }
@@ -193,6 +199,20 @@ impl Cx<'_> {
         self.dirty += count;
     }
 
+    /// Whether somebody wants the command's writes: the log, or the coordinator of a run on copies.
+    #[inline]
+    pub(crate) fn is_recorded(&self) -> bool {
+        self.engine.log.is_active() && !self.session.is_primary || self.session.is_on_copies()
+    }
+
+    /// The receiver of the command's events. Those of an effect come with its part.
+    #[inline]
+    fn notifier(&self) -> Option<Notifier<'_>> {
+        let asked = self.config.observe.notify_keyspace_events;
+        let notifier = Notifier::new(asked, &self.engine.push.events);
+        (!asked.is_empty() && !self.session.applies_effect).then_some(notifier)
+    }
+
     /// Propagates the command although it has changed nothing.
     pub(crate) fn force_propagation(&mut self) {
         self.must_propagate = true;
@@ -207,8 +227,9 @@ impl Cx<'_> {
     /// As [`Cx::notify`], in any database.
     #[inline]
     pub(crate) fn notify_in(&self, db: usize, class: EventClass, event: &'static str, key: &[u8]) {
-        let asked = self.config.observe.notify_keyspace_events;
-        Notifier::new(asked, &self.engine.push.events).happened(db, class, event, key);
+        if let Some(notifier) = self.notifier() {
+            notifier.happened(db, class, event, key);
+        }
     }
 
     /// Says that the command has made a key that was not there (`new`). To be called before the
@@ -246,9 +267,9 @@ impl Cx<'_> {
         key: &[u8],
         fields: impl IntoIterator<Item = &'f [u8]>,
     ) {
-        let notifier =
-            Notifier::new(self.config.observe.notify_keyspace_events, &self.engine.push.events);
-        notifier.happened_to_fields(self.session.db, event, key, fields);
+        if let Some(notifier) = self.notifier() {
+            notifier.happened_to_fields(self.session.db, event, key, fields);
+        }
     }
 
     /// Says that the command has fed a list, sorted set or stream of the client's database in
@@ -265,21 +286,21 @@ impl Cx<'_> {
     /// Chooses what the log gets instead of the command as it came: what depends on the time or on
     /// chance must not be run again by replicas. `command` is made only if somebody reads the log.
     pub fn propagate_instead(&mut self, command: impl FnOnce() -> Vec<Vec<u8>>) {
-        if self.engine.log.is_active() && !self.session.is_primary {
+        if self.is_recorded() {
             self.propagate = Propagate::Instead(command());
         }
     }
 
     /// As [`Cx::propagate_instead`] with a SET, whose value is not copied for that.
     pub(crate) fn propagate_set(&mut self, set: PlainSet) {
-        if self.engine.log.is_active() && !self.session.is_primary {
+        if self.is_recorded() {
             self.propagate = Propagate::Set(set);
         }
     }
 
     /// As [`Cx::propagate_instead`] with several commands, which replicas apply as one.
     pub(crate) fn propagate_many(&mut self, commands: impl FnOnce() -> Vec<Vec<Vec<u8>>>) {
-        if self.engine.log.is_active() && !self.session.is_primary {
+        if self.is_recorded() {
             self.propagate = Propagate::Many(commands());
         }
     }
@@ -300,13 +321,15 @@ impl Cx<'_> {
         deadline: Option<Millis>,
         operation: impl Blocked + 'static,
     ) {
-        if !self.may_block {
+        // A client of a proxy port waits at its coordinator.
+        if !self.may_block || self.session.remote.is_some() {
             operation.timed_out(self.reply);
             return;
         }
         let db = self.session.db;
         let keys = keys.iter().map(|&key| ReadyKey::of(db, key)).collect();
-        let request = Request { keys, operation: Box::new(operation), is_tracked: false };
+        let request =
+            Request { keys, operation: Box::new(operation), is_tracked: false, signal: None };
         self.after.get_or_insert_default().request = Some(request);
         self.outcome = Outcome::Wait(Park::Blocked { deadline });
     }

@@ -1,6 +1,6 @@
 //! From a request to its reply: what is common to all commands.
 
-use super::{admission, plain, unknown};
+use super::{admission, effects, forwarded, plain, proxied, unknown};
 use crate::commands::index;
 use crate::exec::context::{Cx, Outcome, Park, Propagate};
 use crate::exec::iteration::{CallContext, Iteration};
@@ -72,7 +72,11 @@ impl Engine {
     }
 
     #[inline]
-    fn prepare_found(&self, found: Option<(&'static Command, u32)>, args: Args<'_>) -> Prepared {
+    pub(super) fn prepare_found(
+        &self,
+        found: Option<(&'static Command, u32)>,
+        args: Args<'_>,
+    ) -> Prepared {
         let Some((command, index)) = found else {
             return Prepared { command: None, index: u32::MAX, first: None, member: None };
         };
@@ -123,7 +127,8 @@ impl Engine {
             // ASKING is for one command, or for one transaction.
             session.asking &=
                 session.transaction.is_some() || prepared.command.is_some_and(is_asking);
-            if session.has_tracking() {
+            // The job of a proxy port's client still needs it.
+            if session.has_tracking() && !matches!(outcome, Outcome::Wait(Park::Proxy { .. })) {
                 session.end_caching(prepared.command);
             }
         }
@@ -164,6 +169,15 @@ impl Engine {
                 }
             };
         }
+        if session.side.is_some() {
+            if session.is_proxied() {
+                return proxied::dispatch(
+                    self, global, iteration, session, prepared, command, args, reply,
+                );
+            } else if command.role == Role::Peer {
+                return forwarded::serve(self, global, iteration, session, args, reply);
+            }
+        }
         if iteration.config.memory.maxmemory.0 != 0
             && !evict::may_take_memory(self, global, iteration, session, command)
             && !self.leave_to_script(session, command)
@@ -191,7 +205,7 @@ impl Engine {
 
     // the pieces of one iteration, all borrowed from different owners
     #[allow(clippy::too_many_arguments)]
-    fn run<'k>(
+    pub(super) fn run<'k>(
         &'k self,
         global: &mut Option<SharedGuard<'k>>,
         iteration: &mut Iteration<'_>,
@@ -270,7 +284,7 @@ impl Engine {
         command: &Command,
         args: Args<'_>,
     ) -> Result<Locks<'w, 'k>, Refusal> {
-        if !self.runs_alone(command, args) {
+        if !self.runs_alone(command, args) || session.remote.is_some() && command.role.is_script() {
             return Ok(self.lock(global, iteration, session, prepared.first, command, args)?);
         }
         let needs = (command.keys, self.flags_of(command, args), false);
@@ -312,6 +326,7 @@ impl Engine {
             self.keyspace.enter_exclusive_within(iteration.wait_budget).map_err(Fail::from)?;
         // The role may have changed while this command waited to be alone.
         if !session.is_primary
+            && !(is_exec && session.is_proxied())
             && let Err(refusal) =
                 admission::check_mode(self, keys, flags, is_exec, self.mode(), iteration, session)
         {
@@ -367,6 +382,7 @@ impl Engine {
         Observers {
             log: &self.log,
             slot_offsets: &self.waits.slot_offsets,
+            transactions: &self.transactions,
             stats,
             notifier: Notifier::new(config.observe.notify_keyspace_events, &self.push.events),
             lazy_expire: config.memory.lazyfree_lazy_expire,
@@ -417,7 +433,9 @@ impl Engine {
         let has_changed = cx.dirty > 0;
         if has_changed || cx.must_propagate {
             cx.stats.bump(|stats| &stats.dirty, cx.dirty);
-            if self.log.is_active() {
+            if cx.session.remote.is_some() {
+                self.record_forwarded(&mut cx, db, args);
+            } else if self.log.is_active() {
                 self.record(&mut cx, db, args);
             }
         }
@@ -554,6 +572,30 @@ impl Engine {
         }
     }
 
+    /// As [`Engine::record`], for a write of a proxy port's client, which may span slots.
+    #[inline(never)]
+    fn record_forwarded(&self, cx: &mut Cx<'_>, db: &mut Db<'_, '_>, args: Args<'_>) {
+        let is_on_copies = cx.session.is_on_copies();
+        if !cx.is_recorded() {
+            return;
+        }
+        if db.hashes.len() < 2 && !is_on_copies {
+            return self.record(cx, db, args);
+        }
+        let outer = db.batch.replace(Box::default());
+        self.record(cx, db, args);
+        let own = std::mem::replace(&mut db.batch, outer).unwrap_or_default();
+        let mut batch = AtomicBatch::default();
+        for (index, words) in own.into_writes() {
+            let writes = effects::by_key(db, (index as usize, words), is_on_copies);
+            writes.into_iter().for_each(|(index, words)| batch.push(index, words));
+        }
+        match &mut db.batch {
+            Some(outer) => outer.extend(batch),
+            None => batch.append_to(&self.log),
+        }
+    }
+
     /// Appends what serving a waiting client has changed.
     pub(crate) fn record_served(&self, cx: &mut Cx<'_>, db: &mut Db<'_, '_>) {
         debug_assert!(
@@ -627,6 +669,8 @@ impl Engine {
         if self.mode().intersects(Mode::CLUSTER)
             && command.role != Role::Inspect
             && !session.is_primary
+            && session.remote.is_none()
+            && !session.is_proxied()
         {
             debug_assert!(!command.flags.contains(Flags::EXCLUSIVE));
             return Err(cross_slot());
@@ -702,6 +746,7 @@ impl Engine {
             return refusal;
         }
         session.set_transaction(None);
+        session.proxied().into_iter().for_each(|proxied| proxied.is_watching = false);
         self.unwatch_all(
             global.get_or_insert_with(|| self.keyspace.enter(iteration.thread)),
             session,

@@ -3,12 +3,16 @@
 pub(crate) mod admission;
 pub(crate) mod apply;
 pub(crate) mod context;
+mod effects;
 pub(crate) mod execute;
+pub(crate) mod forwarded;
 pub(crate) mod http;
 pub(crate) mod iteration;
 pub(crate) mod not_applied;
 pub(crate) mod plain;
+mod proxied;
 pub(crate) mod redirect;
+pub(crate) mod route;
 pub(crate) mod to_primary;
 pub(crate) mod transaction;
 pub(crate) mod unknown;

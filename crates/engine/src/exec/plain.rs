@@ -16,6 +16,9 @@ use tessera_store::{Found, Lookup, SharedGuard, StringRef};
 /// A string of so many bytes is shared with its reply, not copied.
 pub(crate) const SHARED_FROM: usize = 4000;
 
+/// The modes in which every command takes the general way.
+const OBSERVED: Mode = UNUSUAL.union(Mode::MONITORED);
+
 /// Answers a command that was admitted. `None`: it has to take the general way.
 #[inline(always)]
 pub(super) fn answer(
@@ -40,7 +43,8 @@ pub(super) fn answer(
     }
     let mut guard = global.try_lock(hash.slot())?;
     let mode = engine.mode();
-    if mode.intersects(UNUSUAL.union(Mode::MONITORED))
+    if mode.intersects(OBSERVED.union(Mode::INTENTS))
+        && (mode.intersects(OBSERVED) || engine.transactions.may_be_in(hash.slot()))
         || mode.intersects(GUARDED) && guard.state() != SlotState::Served
         || is_write && (guard.is_marked() || session.is_primary || mode.intersects(Mode::REPLICA))
     {

@@ -27,11 +27,17 @@ impl Engine {
     pub(crate) fn redirect(
         &self,
         db: &mut Db<'_, '_>,
-        session: &Session,
+        session: &mut Session,
         command: &Command,
         args: Args<'_>,
         holds: Holds,
     ) -> Option<Fail> {
+        if self.mode().intersects(Mode::INTENTS) || session.remote.is_some() {
+            let obstacle = self.obstacle_of(db, session, command, args);
+            if obstacle.is_some() || session.remote.is_some() {
+                return obstacle;
+            }
+        }
         let hashes = std::mem::replace(&mut db.hashes, Hashes::Found(&[]));
         let call = Call { command, args, hashes: &hashes, holds };
         let refusal = self.redirect_all(db, session, || self.flags_of(command, args), &[call]);
@@ -53,7 +59,7 @@ impl Engine {
         let state = db.locks.guard(slot).state();
         let mode = self.mode();
         let is_usual = state == SlotState::Served && !mode.intersects(UNUSUAL);
-        if is_usual || session.is_primary || only_inspect(calls) {
+        if is_usual || session.is_primary || session.is_proxied() || only_inspect(calls) {
             return None;
         }
         if let Some(import) = &session.import {
@@ -250,7 +256,9 @@ fn with_databases<'c, 'a>(
 fn crosses_databases(db: &Db<'_, '_>, calls: &[Call<'_>]) -> bool {
     with_databases(db, calls).any(|(index, call)| {
         call.command.flags.contains(Flags::OTHER_DATABASE)
-            && crate::commands::destination(call.command, call.args)
+            && call
+                .command
+                .destination(call.args)
                 .is_some_and(|(to, _)| to != index && to < db.keyspace.databases())
     })
 }

@@ -25,6 +25,11 @@ impl AtomicBatch {
         self.writes.iter().map(|(_, command)| command)
     }
 
+    /// The writes, each with the number of its database.
+    pub(crate) fn into_writes(self) -> Vec<(u32, Vec<Vec<u8>>)> {
+        self.writes
+    }
+
     /// How many writes there are.
     pub(crate) fn len(&self) -> usize {
         self.writes.len()

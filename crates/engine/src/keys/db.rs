@@ -178,6 +178,7 @@ pub struct Db<'w, 'k> {
 pub(crate) struct Observers<'a> {
     pub(crate) log: &'a Log,
     pub(crate) slot_offsets: &'a super::slot_offsets::SlotOffsets,
+    pub(crate) transactions: &'a crate::peer::transactions::Transactions,
     pub(crate) stats: &'a ThreadStats,
     pub(crate) notifier: Notifier<'a>,
     /// `lazyfree-lazy-expire`, which decides how replicas are notified of keys whose time has come.
@@ -199,11 +200,9 @@ impl Observers<'_> {
         self.note_change(key);
         let command = [deletion(self.lazy_expire), key];
         match batch {
-            _ if !self.log.is_active() => {}
             Some(batch) => batch.push(db, command.map(<[u8]>::to_vec).to_vec()),
-            None => {
-                self.log.append_command(db as u32, &command);
-            }
+            None if self.log.is_active() => drop(self.log.append_command(db as u32, &command)),
+            None => {}
         }
         self.notifier.happened(db, EventClass::Expired, "expired", key);
     }
@@ -446,6 +445,7 @@ impl<'w, 'k> Db<'w, 'k> {
         let Some(mut guard) = global.try_lock(hash.slot()) else { return };
         if let Lookup::Found(found) = guard.lookup(db, key, hash)
             && found.expiry().is_some_and(|at| at <= now)
+            && !self.observers.transactions.holds(hash.slot(), key)
         {
             self.observers.expired(self.batch.as_deref_mut(), db, key);
             found.delete();

@@ -135,6 +135,7 @@ fn expire_step(
         Some(at) => living.add(at.since(now)),
         None => {}
     });
+    due.retain(|key| !engine.transactions.holds(guard.slot(), key));
     due.retain(|key| remove_expired(engine, &mut guard, thread, db, key));
     let mut news = Vec::new();
     settle_apart(engine, &mut guard, &mut news);

@@ -64,7 +64,7 @@ impl Observers<'_> {
     ) {
         self.stats.bump(|stats| &stats.expired_fields, fields.len() as u64);
         self.note_change(key);
-        if self.log.is_active() {
+        if self.log.is_active() || batch.is_some() {
             let mut command: Vec<&[u8]> = vec![b"HDEL", key];
             command.extend(fields.iter().map(AsRef::as_ref));
             match batch {
@@ -98,6 +98,7 @@ pub(crate) fn sweep_step(
             due.push(entry.key().to_vec());
         }
     });
+    due.retain(|key| !engine.transactions.holds(guard.slot(), key));
     // Fields that this step does not come to are left for the next one.
     let mut is_done = due.len() <= HASHES;
     let mut removed = 0;

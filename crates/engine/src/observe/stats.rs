@@ -122,6 +122,16 @@ thread_stats! {
         query_limit_disconnections,
         /// Clients disconnected for `client-output-buffer-limit`.
         output_limit_disconnections,
+        /// Commands of the proxy port that went to the owner of their keys.
+        forwarded,
+        /// Its transactions that spanned shards.
+        transactions,
+        /// Those of them that waited for keys, or began anew.
+        conflicts,
+        /// Bytes of values that they have copied.
+        copied_bytes,
+        /// Its commands whose outcome is not known.
+        unknown_outcomes,
         /// Names and passwords that were refused.
         denied_logins,
         /// Commands that their client's user may not run.

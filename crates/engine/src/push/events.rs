@@ -47,6 +47,14 @@ pub enum EventClass {
 }
 
 impl EventClass {
+    /// The class that has this letter.
+    pub(crate) fn of_letter(letter: u8) -> Option<EventClass> {
+        use EventClass::*;
+        let types = [String, List, Set, Hash, SortedSet, Stream, Module];
+        let others = [Generic, Expired, Evicted, New, Miss, Overwritten, TypeChanged];
+        types.into_iter().chain(others).find(|class| class.letter() == letter)
+    }
+
     /// The letter by which `notify-keyspace-events` names the class.
     pub fn letter(self) -> u8 {
         match self {
@@ -76,7 +84,7 @@ pub struct Event<'a> {
     /// The class.
     pub class: EventClass,
     /// The event's name: `set`, `del` …
-    pub event: &'static str,
+    pub event: &'a str,
     /// The key.
     pub key: &'a [u8],
     /// `K`: to be published under the key's name.
@@ -97,7 +105,9 @@ pub trait EventSink: Send + Sync {
 /// Publishes an event to whoever listens on this node, under the key's name and under its own.
 pub fn publish_event(engine: &Engine, event: &Event<'_>) {
     // Keys of a slot that is still being imported must stay invisible.
-    if engine.push.pubsub.is_idle() || engine.keyspace.is_hidden(Slot::of_key(event.key)) {
+    if engine.push.pubsub.is_idle() && engine.push.relay.is_idle()
+        || engine.keyspace.is_hidden(Slot::of_key(event.key))
+    {
         return;
     }
     let Event { db, event: name, key, by_key, by_event, .. } = *event;
@@ -184,11 +194,11 @@ impl<'a> Notifier<'a> {
     }
 
     #[cold]
-    fn pass_on(
+    pub(crate) fn pass_on(
         self,
         db: usize,
         class: EventClass,
-        event: &'static str,
+        name: &str,
         key: &[u8],
         fields: &[Vec<u8>],
     ) {
@@ -200,9 +210,11 @@ impl<'a> Notifier<'a> {
             && (by_key || by_event || !fields.is_empty())
             && let Some(sink) = self.sink.get()
         {
-            let event = Event { db, class, event, key: &[], by_key, by_event, fields: &[] };
-            if !outbox::hold(|| Held::Event { event, key: key.to_vec(), fields: fields.to_vec() }) {
-                sink.happened(&Event { key, fields, ..event });
+            let event = Event { db, class, event: "", key: &[], by_key, by_event, fields: &[] };
+            let held =
+                || Held::Event { event, name: name.into(), key: key.into(), fields: fields.into() };
+            if !outbox::hold(held) {
+                sink.happened(&Event { event: name, key, fields, ..event });
             }
         }
     }

@@ -3,6 +3,7 @@
 pub(crate) mod events;
 pub(crate) mod outbox;
 pub(crate) mod pubsub;
+pub(crate) mod relay;
 pub(crate) mod tracking;
 
 /// The sources of messages that clients get unasked.
@@ -10,6 +11,7 @@ pub struct Push {
     pub(crate) events: events::Sink,
     /// The subscriptions, and the messages in flight.
     pub pubsub: pubsub::PubSub,
+    pub(crate) relay: relay::Relay,
     /// The keys and prefixes of client-side caching.
     pub tracking: tracking::Tracking,
 }
@@ -19,6 +21,7 @@ impl Push {
         Push {
             events: Default::default(),
             pubsub: pubsub::PubSub::new(threads),
+            relay: Default::default(),
             tracking: Default::default(),
         }
     }

@@ -4,8 +4,8 @@
 //! waits here, in order, until the log is committed or rolled back. The log limits the size.
 //!
 //! With durable writes a command opens it too. Its messages must follow its writes in the log,
-//! since they wait for the commit of the log's end. A cluster has no undo logs, so the two never
-//! meet.
+//! since they wait for the commit of the log's end. The command then sends what its undo log
+//! has held back. A run on copies (`exec/forwarded/workspace.rs`) takes the contents for itself.
 //!
 //! The outbox belongs to the thread, so ordinary commands carry no reference to it. Only code that
 //! is about to send something looks for it.
@@ -29,8 +29,8 @@ struct Outbox {
 pub(crate) enum Held {
     /// PUBLISH or SPUBLISH.
     Message { channel: Vec<u8>, message: Vec<u8>, sharded: bool },
-    /// A keyspace event. Its key and its fields stand beside it.
-    Event { event: Event<'static>, key: Vec<u8>, fields: Vec<Vec<u8>> },
+    /// A keyspace event. Its name, its key and its fields stand beside it.
+    Event { event: Event<'static>, name: String, key: Vec<u8>, fields: Vec<Vec<u8>> },
     /// A line for MONITOR, without its time.
     Monitored { call: Vec<u8>, now: Millis },
 }
@@ -48,10 +48,11 @@ impl Held {
     }
 }
 
-/// Begins to hold back what this thread sends.
+/// Holds back what this thread sends from now on.
 pub(crate) fn open() {
-    let before = OPEN.replace(Some(Outbox::default()));
-    debug_assert!(before.is_none(), "the last outbox was sent or discarded");
+    OPEN.with_borrow_mut(|open| {
+        open.get_or_insert_default();
+    });
 }
 
 /// Whether this thread holds back what it sends.
@@ -82,22 +83,22 @@ pub(crate) fn bypass(work: impl FnOnce()) {
     OPEN.set(open);
 }
 
-/// Closes the outbox, and drops its contents.
-pub(crate) fn discard() {
-    OPEN.set(None);
+/// Closes the outbox, and gives its contents.
+pub(crate) fn take() -> Vec<Held> {
+    OPEN.take().unwrap_or_default().held
 }
 
 /// Closes the outbox, and sends its contents. The slots of the commands are still locked.
 /// `depends` is the dependence of their reply, with durable writes.
 pub(crate) fn send(engine: &Engine, depends: Option<Offset>) {
-    for held in OPEN.take().unwrap_or_default().held {
+    for held in take() {
         match held {
             Held::Message { channel, message, sharded } => {
                 engine.publish_after(&channel, &message, sharded, depends);
             }
-            Held::Event { event, key, fields } => {
+            Held::Event { event, name, key, fields } => {
                 if let Some(sink) = engine.push.events.get() {
-                    sink.happened(&Event { key: &key, fields: &fields, ..event });
+                    sink.happened(&Event { event: &name, key: &key, fields: &fields, ..event });
                 }
             }
             Held::Monitored { call, now } => {

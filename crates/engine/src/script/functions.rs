@@ -289,6 +289,11 @@ impl Functions {
         self.all.load()
     }
 
+    /// Whether there is a library.
+    pub fn has_libraries(&self) -> bool {
+        !self.libraries().by_name.is_empty()
+    }
+
     /// The code of all libraries, for snapshots.
     pub fn codes(&self) -> Vec<Vec<u8>> {
         self.libraries().by_name.values().map(|library| library.code.clone()).collect()

@@ -18,7 +18,8 @@
 //!
 //! In a cluster a script's keys are expected in one slot. It takes the write token only if it has
 //! the flag `allow-cross-slot-keys`, or has used another slot before. A run that waits without the
-//! write token fails after some seconds, and says so.
+//! write token fails after some seconds, and says so. A script of a proxy port never takes the
+//! token (`run/forwarded.rs`).
 
 use super::slow;
 use crate::commands::index;
@@ -63,7 +64,7 @@ impl Reaching {
     }
 
     /// Whether any thread has the write token just now.
-    pub(super) fn is_taken(&self) -> bool {
+    pub(crate) fn is_taken(&self) -> bool {
         self.0.is_locked()
     }
 
@@ -168,7 +169,10 @@ pub(crate) fn admit_reach<'e>(
     slot: Option<Slot>,
 ) -> Result<Option<ReachingGuard<'e>>, Busy> {
     if reach == Reach::Unknown && engine.mode().intersects(Mode::CLUSTER) {
-        let held = slot.filter(|&slot| engine.migration.held_keys.may_be_in(slot));
+        let held = slot.filter(|&slot| {
+            engine.migration.held_keys.may_be_in(slot)
+                || engine.waits_for_transactions(Some(slot), db.now)
+        });
         return held.map_or(Ok(None), |slot| Err(Busy::slot(slot)));
     }
     // The slow script that this thread has interrupted could never give up its slots.
@@ -181,7 +185,7 @@ pub(crate) fn admit_reach<'e>(
     }
     let write_token =
         engine.scripting.scripts.reaching.write_token().ok_or_else(|| busy_token(engine, slot))?;
-    if engine.mode().intersects(Mode::HOLDS_KEYS) {
+    if engine.mode().intersects(Mode::HOLDS_KEYS) || engine.waits_for_transactions(None, db.now) {
         return Err(Busy::slot(slot.unwrap_or(Slot::MIN)));
     }
     // The thread that applies a primary's stream keeps its slots while it waits for more.

@@ -6,13 +6,16 @@
 //! client and no replica sees anything that is undone. WATCH and client-side caches may hear of a
 //! change too early, which is safe.
 //!
+//! A script that a proxy port has forwarded always has one, unless it keeps to its declared keys.
+//! If it reaches for a key of another shard, it is rolled back and runs on copies instead
+//! (`exec/forwarded/workspace.rs`). Its log may take `proxy-max-copy-bytes`.
+//!
 //! **Size.** Copying a large value costs more than waiting for a quick script. So a log grows
 //! beyond [`ORDINARY`] only beside a slow script, and within the budget that this has earned
 //! (`slow.rs`). A command that outgrows its log is rolled back. Its session remembers the size, so
 //! it copies nothing again before it can have that much.
 
 use super::slow;
-use crate::commands::destination;
 use crate::exec::execute::PROPAGATED;
 use crate::keys::db::{Key, Locks, store};
 use crate::push::outbox;
@@ -68,19 +71,21 @@ impl UndoLog {
         db: &mut Db<'_, '_>,
         session: &Session,
     ) -> Option<Box<UndoLog>> {
-        if engine.mode().intersects(Mode::CLUSTER.union(Mode::REPLICA))
-            || matches!(db.locks, Locks::All(_))
-        {
-            return None;
-        }
         let mut log = UndoLog { keys: HashMap::new(), bytes: 0, limit: SMALL, denied: None };
-        if session.undo_needs > log.limit && !log.grow(engine, db.thread, session.undo_needs) {
+        if session.remote.is_some() {
+            // Values take more memory than their copies have bytes.
+            log.limit = 4 * engine.config().proxy.max_copy_bytes.0 as usize;
+        } else if engine.mode().intersects(Mode::CLUSTER.union(Mode::REPLICA))
+            || matches!(db.locks, Locks::All(_))
+            || session.undo_needs > log.limit && !log.grow(engine, db.thread, session.undo_needs)
+        {
             return None;
         }
         // The atomic batch has only deletions of expired keys so far. They are never undone.
         if let Some(batch) = &mut db.batch {
             batch.append_to(db.observers.log);
         }
+        outbox::send(engine, engine.message_dependence());
         outbox::open();
         Some(Box::new(log))
     }
@@ -109,7 +114,7 @@ impl UndoLog {
     /// # Errors
     /// The least size that the log would need.
     #[cold]
-    pub(super) fn cover_within_limit(
+    pub(crate) fn cover_within_limit(
         &mut self,
         db: &mut Db<'_, '_>,
         command: &Command,
@@ -126,7 +131,7 @@ impl UndoLog {
             self.cover_key(db, args.at(at), writes)?;
         }
         if command.flags.contains(Flags::OTHER_DATABASE)
-            && let Some((index, key)) = destination(command, args)
+            && let Some((index, key)) = command.destination(args)
             && index < db.keyspace.databases()
         {
             let home = std::mem::replace(&mut db.index, index);
@@ -191,12 +196,15 @@ impl UndoLog {
 
     /// Keeps all writes, and sends what was held back. The slots are still locked.
     pub(crate) fn commit(self, engine: &Engine) {
-        outbox::send(engine, None);
+        // With durable writes they have to follow the writes in the log.
+        if !engine.mode().intersects(Mode::IN_SYNC) {
+            outbox::send(engine, None);
+        }
     }
 
     /// Puts all keys back. Drops what was held back, and the writes that the log was to get.
     pub(crate) fn roll_back(self, db: &mut Db<'_, '_>, session: &mut Session) {
-        outbox::discard();
+        outbox::take();
         session.undo_needs = self.denied.unwrap_or(UNLIMITED);
         for ((index, key), before) in self.keys {
             let hash = db.keyspace.locate(&key);

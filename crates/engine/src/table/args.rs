@@ -141,6 +141,14 @@ impl OwnedArgs {
         }
     }
 
+    /// Adds a copy of one argument.
+    #[inline]
+    pub(crate) fn push(&mut self, arg: &[u8]) {
+        self.spans.push(Span { start: self.bytes.len() as u32, len: arg.len() as u32 });
+        self.bytes.extend_from_slice(arg);
+    }
+
+    #[inline]
     pub(crate) fn args(&self) -> Args<'_> {
         Args::new(&self.bytes, &self.spans)
     }

@@ -106,7 +106,7 @@ impl Keys {
 
     /// Whether there is exactly one key, at the position [`Keys::first`].
     #[inline]
-    pub(crate) fn is_one(self) -> bool {
+    pub fn is_one(self) -> bool {
         matches!(self, Keys::Range { first, last, .. } if last == first as i32)
     }
 }
@@ -280,12 +280,14 @@ pub enum Role {
     Inspect,
     /// REPLCONF: the server carries it out, so it is no part of a transaction.
     Replconf,
+    /// PEER: on a link it carries a coordinator's request.
+    Peer,
 }
 
 impl Role {
     /// Whether the command runs a script or a function.
     #[inline]
-    pub(crate) fn is_script(self) -> bool {
+    pub fn is_script(self) -> bool {
         matches!(self, Role::Script(_))
     }
 }
@@ -397,6 +399,28 @@ impl Command {
     pub(crate) fn runs_alone(&self, args: Args<'_>, is_cluster: bool) -> bool {
         self.flags.contains(Flags::EXCLUSIVE)
             || !is_cluster && self.alone_if.is_some_and(|alone_if| alone_if(args))
+    }
+
+    /// Whether a call reads or changes keys that it does not name.
+    pub(crate) fn uses_all_keys(&self, args: Args<'_>) -> bool {
+        self.flags.contains(Flags::READONLY.union(Flags::WALKS))
+            || self.flags.contains(Flags::WRITE.union(Flags::EXCLUSIVE))
+                && self.group != Group::Scripting
+            || self.alone_if.is_some_and(|alone_if| alone_if(args))
+    }
+
+    /// The database and the key to which COPY or MOVE writes, if the call names a database.
+    pub(crate) fn destination<'a>(&self, args: Args<'a>) -> Option<(usize, &'a [u8])> {
+        let (index, key) = match self.name == "move" {
+            true => (2, 1),
+            false => ((4..args.len()).rfind(|at| args.is(at - 1, "db"))?, 2),
+        };
+        Some((usize::try_from(super::values::int32(args.at(index)).ok()?).ok()?, args.at(key)))
+    }
+
+    /// Whether key number `ordinal` may be changed.
+    pub(crate) fn may_change_key(&self, ordinal: usize) -> bool {
+        !self.key_use(ordinal).contains(KeyUse::RO)
     }
 
     /// Whether it has keys, and not only arguments that choose a slot as a key does.

@@ -13,7 +13,7 @@ use crate::{Engine, Iteration};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use tessera_slot::{Millis, Slot, SlotState};
+use tessera_slot::{Millis, Slot, SlotSet, SlotState};
 use tessera_store::WaitBudget;
 
 /// One piece of deferred cleanup.
@@ -64,13 +64,21 @@ impl Engine {
     /// Changes what this node may do with the keys of some slots, at once or as soon as they are
     /// free: nobody finds one in its old state once this has returned.
     pub fn set_states(&self, slots: impl Iterator<Item = (Slot, SlotState)>) {
+        let slots: Vec<(Slot, SlotState)> = slots.collect();
+        let is_settled = |state| matches!(state, SlotState::Served | SlotState::Remote { .. });
+        let settled: SlotSet = slots.iter().filter(|it| is_settled(it.1)).map(|it| it.0).collect();
+        // Before, for slots that come; and after, for those that go.
+        let end_intents =
+            || self.with_transactions(|it| it.note_slots(|slot| settled.contains(slot)));
+        end_intents();
         let mut is_left = false;
         for (slot, state) in slots {
-            if matches!(state, SlotState::Served | SlotState::Remote { .. }) {
+            if is_settled(state) {
                 slot_use::reset_slot_usage(self, slot);
             }
             is_left |= !self.keyspace.set_state_soon(slot, state);
         }
+        end_intents();
         if is_left {
             self.defer_cleanup(Cleanup::States);
         }

@@ -337,6 +337,7 @@ impl Applier {
         let mut global = engine.keyspace.enter_exclusive();
         let flushed = global.flush(None);
         engine.invalidate_all(&mut global);
+        engine.replace_transactions(None);
         engine.log.append_control(&["FLUSHALL"]);
         engine.end_inherited_imports(|_| false, &SlotSet::FULL);
         server.persistence.saves.note_flushed(server, None);

@@ -213,8 +213,9 @@ impl IoThread {
                 taken += 1;
                 let Some(conn) = self.conns.get_mut(index) else { continue };
                 let (is_import, spans) = (conn.session.brings_slots(), self.batch.spans.len());
-                // The source of a slot migration may have a higher limit than this node.
-                let max_bulk = if is_import { u32::MAX.into() } else { max_bulk };
+                // The source of a slot migration, or a coordinator, may have a higher limit.
+                let has_other_limit = is_import || conn.session.is_link();
+                let max_bulk = if has_other_limit { u32::MAX.into() } else { max_bulk };
                 let has_no_budget = match is_import {
                     true => self.budget.imported >= IMPORTED_PER_ITERATION,
                     false => self.budget.shares == 0 && conn.is_behind(),

@@ -5,6 +5,7 @@ use super::conns::ConnId;
 use super::held::Holding;
 use super::input::{Input, Parsed};
 use super::output::{Output, Sending};
+use super::proxy::JobState;
 use super::spare::{PIECE, Spare};
 use super::timing::PendingCall;
 use crate::net::accept::Place;
@@ -84,6 +85,10 @@ pub(crate) struct Conn {
     pub(super) pending_call: Option<PendingCall>,
     /// Messages that came while the reply to a blocking command was on its way: they follow it.
     pub(super) kept: Vec<Kept>,
+    /// What its job at the coordinator waits for.
+    pub(super) job: JobState,
+    /// For a link: the bytes of notes since its output was last empty.
+    pub(super) note_bytes: usize,
     /// The data that a replica is sent after its replies.
     pub(crate) sender: Option<Box<ReplicaSender>>,
 }
@@ -114,6 +119,8 @@ impl Conn {
             active_at: now,
             pending_call: None,
             kept: Vec::new(),
+            job: JobState::default(),
+            note_bytes: 0,
             sender: None,
         }
     }
@@ -185,6 +192,7 @@ impl Conn {
     /// Whether the client waits in a blocking command whose reply is on its way.
     pub(super) fn is_getting_reply(&self) -> bool {
         matches!(self.state, State::Waiting(Park::Blocked { .. })) && !self.info().wait.is_waiting()
+            || self.job.keeps_messages
     }
 
     /// Whether the connection's commands may run now.
@@ -195,6 +203,11 @@ impl Conn {
     /// Whether more of the input may be parsed now.
     pub(crate) fn may_parse(&self) -> bool {
         self.may_run() && self.input.has_more()
+    }
+
+    /// Whether there is input behind what was parsed.
+    pub(super) fn has_more_input(&self) -> bool {
+        self.input.has_more()
     }
 
     /// An empty line or array was parsed: nothing to execute. To a primary it is a replica's sign

@@ -22,6 +22,9 @@ thread_local! {
 /// to many clients would have all its copies in memory at once.
 const SEND_AFTER: usize = 4 << 20;
 
+/// A link is closed if about so many bytes of notes wait for its coordinator.
+const MOST_NOTES: usize = 64 << 20;
+
 /// Whether the calling thread is the I/O thread of this number.
 pub(crate) fn is_own(thread: usize) -> bool {
     OWN.get() == thread
@@ -86,6 +89,12 @@ impl IoThread {
         });
         let written = conn.output.reply.buf.len() - before;
         conn.mark_dirty(index, &mut self.lists.dirty);
+        if conn.session.is_link() {
+            conn.note_bytes = (conn.note_bytes + written).min(conn.output.pending());
+            if conn.note_bytes > MOST_NOTES.max(written) {
+                self.close_over_limit(index);
+            }
+        }
         written
     }
 

@@ -324,6 +324,8 @@ impl Output {
                 OutputLimit { hard_bytes: limits.replica.hard_bytes.max(backlog), ..limits.replica }
             }
             ClientKind::Replica => limits.replica,
+            // Its clients have their limits at the coordinator, and its notes one of their own.
+            ClientKind::Link => return false,
             ClientKind::PubSub => limits.pubsub,
             ClientKind::Normal | ClientKind::Primary => limits.normal,
         };

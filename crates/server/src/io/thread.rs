@@ -7,6 +7,7 @@ use super::held::Holding;
 use super::linger::Lingering;
 use super::long::LongCommands;
 use super::mailbox::{Mailbox, Message};
+use super::proxy::Coordinator;
 use super::spare::{KEEP_BUFFER, Spare, UncountedTraffic};
 use super::waiting::Waiting;
 use crate::net::accept::{Accepted, Listener, Transport, accept};
@@ -45,6 +46,8 @@ const LISTENER: u64 = 1 << 32;
 const MAILBOX: u64 = 1 << 33;
 /// Tokens of connections that are closed in one direction begin here.
 const LINGERING: u64 = 1 << 34;
+/// Tokens of the coordinator's links begin here.
+pub(super) const LINKS: u64 = 1 << 35;
 
 /// An I/O thread.
 pub(crate) struct IoThread {
@@ -66,6 +69,8 @@ pub(crate) struct IoThread {
     /// Empty buffers.
     pub(super) spare: Spare,
     pub(super) pace: Pace,
+    /// `None` until the proxy port, or a transaction that spans shards, needs one.
+    pub(super) coordinator: Option<Box<Coordinator>>,
 }
 
 /// Messages from other threads.
@@ -221,6 +226,7 @@ impl IoThread {
             lingering,
             spare,
             pace: Pace::default(),
+            coordinator: None,
         };
         thread.listen(Transport::Tcp, listeners)?;
         Ok(thread)
@@ -303,6 +309,7 @@ impl IoThread {
             let node_timeout = self.settings.config.cluster.node_timeout;
             cluster.check_pulse(&self.server.engine, self.clock.steady, node_timeout);
         }
+        self.advance_coordinator();
         // A client that was not read from in this iteration is the first in the next one.
         if self.budget.read == 0 {
             self.budget.iterations = self.budget.iterations.wrapping_add(1);
@@ -345,6 +352,7 @@ impl IoThread {
         // Before the look: whoever changes after it what is waited for knows that somebody waits.
         self.server.note_parked(self.index, self.parked_count());
         self.look_at_waiting();
+        self.run_coordinator();
         let mut touched = std::mem::take(&mut self.lists.touched);
         for index in touched.drain(..) {
             if let Some(conn) = self.conns.get_mut(index) {
@@ -427,6 +435,9 @@ impl IoThread {
     }
 
     fn on_event(&mut self, token: u64, flags: EventFlags) {
+        if token >= LINKS {
+            return self.on_link(tessera_proxy::LinkId(token - LINKS), flags);
+        }
         if token >= LINGERING {
             return self.lingering.read(token - LINGERING);
         }
@@ -460,6 +471,10 @@ impl IoThread {
             || is_large && self.budget.read == 0
         {
             return;
+        }
+        if conn.has_enough_for_job() {
+            conn.ignores_input = true;
+            return self.watch(index);
         }
         let is_new = conn.is_handshaking();
         if is_new && !self.budget.admits_handshake(conn, self.clock.steady) {
@@ -515,7 +530,9 @@ impl IoThread {
         let Some(conn) = self.conns.get_mut(index) else { return };
         match conn.state {
             // Only a broken connection is reported while its input is ignored.
-            State::Waiting(Park::Elsewhere | Park::Locked(_)) if !conn.ignores_input => {
+            State::Waiting(Park::Elsewhere | Park::Locked(_) | Park::Proxy { .. })
+                if !conn.ignores_input && !conn.job.is_blocked =>
+            {
                 conn.ignores_input = true;
                 self.watch(index);
             }
@@ -576,7 +593,7 @@ impl IoThread {
         let mut somebody_is_killed = false;
         for message in self.inbox.mailbox.clone().take() {
             match message {
-                Message::Accept(accepted) => self.serve(accepted),
+                Message::Accept(accepted) => drop(self.serve(accepted)),
                 Message::Adopt(conn) => {
                     somebody_is_killed |= conn.info().is_killed();
                     let _ = self.adopt(*conn);
@@ -617,7 +634,7 @@ impl IoThread {
     }
 
     /// Takes a new connection in.
-    pub(super) fn serve(&mut self, accepted: Accepted) {
+    pub(super) fn serve(&mut self, accepted: Accepted) -> Option<ConnId> {
         let clients = &self.server.engine.clients;
         let id = clients.next_id();
         let (fd, thread) = (accepted.socket.number(), self.index);
@@ -625,11 +642,16 @@ impl IoThread {
             ClientInfo::new(id, accepted.peer, accepted.local, fd, thread, self.clock.now.0);
         info.socket.local = accepted.is_local;
         info.socket.unix = accepted.transport == Transport::Unix;
-        info.socket.tls = accepted.transport == Transport::Tls;
+        info.socket.tls = accepted.transport.is_encrypted();
         info.socket.admin = self.is_admin();
         info.options.no_evict = info.socket.admin.into();
         let info = Arc::new(info);
-        let session = Session::new(Arc::clone(&info), self.server.engine.acl.admits_everybody());
+        let mut session =
+            Session::new(Arc::clone(&info), self.server.engine.acl.admits_everybody());
+        // Outside a cluster the proxy port is one more port.
+        if accepted.transport.is_proxy() && self.server.cluster.is_some() {
+            session.be_proxied();
+        }
         let conn = Conn::new(accepted.socket, accepted.place, session, self.clock.steady);
         let index = self.conns.add(conn);
         info.place.store(index.place(), Relaxed);
@@ -638,13 +660,14 @@ impl IoThread {
         if let Err(error) = epoll::add(&self.epoll, conn.fd(), token, EventFlags::IN) {
             limited!(warn, "Error registering fd event for the new client: {error}");
             self.conns.remove(index);
-            return;
+            return None;
         }
         if crate::system::logging::is_verbose() {
             limited!(debug, "Accepted {}", info.socket.addr);
         }
         self.server.engine.clients.add(info);
         self.server.engine.stats.thread(self.index).bump(|stats| &stats.connections, 1);
+        Some(index)
     }
 
     /// Flushes all connections that are marked.
@@ -685,6 +708,7 @@ impl IoThread {
             };
         }
         self.server.engine.clients.account(conn.info());
+        IoThread::resume_job(&mut self.coordinator, conn);
         let wants_write = flushed == Flushed::Part;
         let has_holds = !conn.output.held.is_empty() || conn.state == State::Throttled;
         if wants_write != conn.wants_write {
@@ -739,6 +763,10 @@ impl IoThread {
             State::Waiting(park) => self.unpark(park, index),
             State::Open | State::Held | State::Resting | State::Throttled | State::Closing => {}
         }
+        if let Some(coordinator) = self.coordinator.as_mut().filter(|_| conn.session.is_proxied()) {
+            IoThread::end_job(&self.server, &mut conn);
+            coordinator.proxy.disconnect(conn.info().id);
+        }
         if conn.is_listed_held {
             self.forget_held(index);
         }
@@ -770,5 +798,10 @@ impl IoThread {
 fn query_limit(conn: &Conn, config: &Config) -> u64 {
     const UNAUTHENTICATED: u64 = 1 << 20;
     let limit = config.network.client_query_buffer_limit.0;
-    if conn.session.authenticated { limit } else { limit.min(UNAUTHENTICATED) }
+    match conn.session.authenticated {
+        // Its coordinator has applied the limit, and sends copies of keys besides.
+        true if conn.session.is_link() => u32::MAX.into(),
+        true => limit,
+        false => limit.min(UNAUTHENTICATED),
+    }
 }

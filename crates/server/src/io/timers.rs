@@ -34,6 +34,9 @@ impl IoThread {
         let mut wait = self.pace.next_scan.since(now).min(SCAN_PERIOD);
         wait = self.accepting.resume_at.map_or(wait, |at| wait.min(at.since(now)));
         wait = self.wait_for_waiting(now).map_or(wait, |longest| wait.min(longest));
+        if let Some(due) = self.coordinator.as_ref().and_then(|it| it.proxy.next_due()) {
+            wait = wait.min(due.since(now));
+        }
         if !self.lists.senders.is_empty() {
             wait = wait.min(PARKED_WAIT);
         }

@@ -70,7 +70,11 @@ impl Waiting {
 fn deadline(park: Park) -> Option<Millis> {
     match park {
         Park::Blocked { deadline } | Park::Acknowledged { deadline, .. } => deadline,
-        Park::WritesPaused | Park::Crowded | Park::Locked(_) | Park::Elsewhere => None,
+        Park::WritesPaused
+        | Park::Crowded
+        | Park::Locked(_)
+        | Park::Elsewhere
+        | Park::Proxy { .. } => None,
     }
 }
 
@@ -93,6 +97,7 @@ impl IoThread {
         }
         match park {
             Park::Blocked { .. } => {}
+            Park::Proxy { .. } => self.submit_job(index, park),
             Park::Acknowledged { promise, .. } => {
                 conn.info().wait.begin_ack_wait();
                 conn.output.close_gate();
@@ -110,7 +115,7 @@ impl IoThread {
             self.waiting.deadlines.remove(&(deadline, index));
         }
         match park {
-            Park::Blocked { .. } => {}
+            Park::Blocked { .. } | Park::Proxy { .. } => {}
             Park::Acknowledged { promise, .. } => {
                 self.waiting.gates.forget(promise, index);
             }
@@ -129,6 +134,7 @@ impl IoThread {
             conn.output.open_gate();
         }
         conn.info().wait.end_ack_wait();
+        IoThread::end_job(&self.server, conn);
         conn.output.take_buffer(&mut self.spare);
         let start = conn.output.reply.buf.len();
         write_reply(conn);
@@ -170,6 +176,11 @@ impl IoThread {
                 conn.state = State::Closing;
             }
         });
+        self.write_kept(index);
+    }
+
+    /// Writes the messages that have waited for a client's reply.
+    pub(super) fn write_kept(&mut self, index: ConnId) {
         let Some(conn) = self.conns.get_mut(index) else { return };
         for message in std::mem::take(&mut conn.kept) {
             conn.write_messages(&self.server.engine, &mut self.spare, |to, reply| {
@@ -214,7 +225,10 @@ impl IoThread {
     /// anew, it goes on waiting.
     pub(super) fn end_cut_wait(&mut self, index: ConnId) {
         let Some(conn) = self.conns.get_mut(index) else { return };
-        if conn.info().wait.ack_wait() != AckWait::Waiting {
+        let (client, end) = (conn.info().id, conn.info().wait.ack_wait());
+        if conn.job.is_blocked {
+            self.unblock_job(client, end);
+        } else if end != AckWait::Waiting {
             self.end_wait(index);
         }
     }
@@ -281,7 +295,10 @@ impl IoThread {
                         may_retry_global
                     }
                 },
-                Park::Elsewhere | Park::Blocked { .. } | Park::Acknowledged { .. } => false,
+                Park::Elsewhere
+                | Park::Blocked { .. }
+                | Park::Acknowledged { .. }
+                | Park::Proxy { .. } => false,
             };
             if goes_on {
                 // The command itself is still in the input, and runs now.

@@ -56,14 +56,39 @@ pub(crate) enum Transport {
     Tls,
     /// The unix socket.
     Unix,
+    /// TCP: `proxy-port`.
+    Proxy,
+    /// TLS: `tls-proxy-port`.
+    TlsProxy,
+}
+
+impl Transport {
+    /// Whether clients begin with a TLS handshake.
+    pub(crate) fn is_encrypted(self) -> bool {
+        matches!(self, Transport::Tls | Transport::TlsProxy)
+    }
+
+    pub(crate) fn is_proxy(self) -> bool {
+        matches!(self, Transport::Proxy | Transport::TlsProxy)
+    }
+
+    /// The port for its clients; 0: none.
+    pub(crate) fn port(self, config: &Config) -> u16 {
+        match self {
+            Transport::Tcp => config.network.port,
+            Transport::Tls => config.tls.port,
+            Transport::Unix => 0,
+            Transport::Proxy => config.proxy.port,
+            Transport::TlsProxy => config.proxy.tls_port,
+        }
+    }
 }
 
 /// A socket that is listened on.
 pub(crate) struct Listener {
     /// Others may change its options.
     socket: Arc<Socket>,
-    /// Clients begin with a TLS handshake.
-    is_encrypted: bool,
+    transport: Transport,
     unix: Option<UnixFile>,
 }
 
@@ -79,11 +104,7 @@ struct UnixFile {
 
 impl Listener {
     pub(crate) fn transport(&self) -> Transport {
-        match (&self.unix, self.is_encrypted) {
-            (Some(_), _) => Transport::Unix,
-            (None, true) => Transport::Tls,
-            (None, false) => Transport::Tcp,
-        }
+        self.transport
     }
 
     pub(crate) fn descriptor(&self) -> BorrowedFd<'_> {
@@ -164,7 +185,7 @@ pub(crate) fn bind_tcp(
             match bind_one(SocketAddr::new(ip, port), config.network.tcp_backlog, neighbours) {
                 Ok(socket) => {
                     let socket = Arc::new(socket);
-                    listeners.push(Listener { socket, is_encrypted: false, unix: None });
+                    listeners.push(Listener { socket, transport: Transport::Tcp, unix: None });
                     bound.push(ip);
                     is_served = true;
                 }
@@ -234,7 +255,7 @@ fn bind_unix(path: &Path, config: &Config) -> Result<Listener> {
     let path = std::path::absolute(path).with_context(context)?;
     let identity = identity(&path);
     let unix = Some(UnixFile { name, path, identity });
-    Ok(Listener { socket: Arc::new(socket), is_encrypted: false, unix })
+    Ok(Listener { socket: Arc::new(socket), transport: Transport::Unix, unix })
 }
 
 fn unix_socket() -> std::io::Result<Socket> {
@@ -273,10 +294,14 @@ fn remove_stale(path: &Path) -> Result<()> {
     }
 }
 
-/// Sockets for the clients of `tls-port`.
-pub(crate) fn bind_tls(config: &Config, neighbours: Neighbours) -> Result<Vec<Listener>> {
-    let mut listeners = bind_tcp(config, config.tls.port, neighbours)?;
-    listeners.iter_mut().for_each(|listener| listener.is_encrypted = true);
+/// Sockets on the port of a transport.
+pub(crate) fn bind_clients(
+    config: &Config,
+    transport: Transport,
+    neighbours: Neighbours,
+) -> Result<Vec<Listener>> {
+    let mut listeners = bind_tcp(config, transport.port(config), neighbours)?;
+    listeners.iter_mut().for_each(|listener| listener.transport = transport);
     Ok(listeners)
 }
 
@@ -299,15 +324,14 @@ pub(crate) fn bind_admin_socket(config: &Config) -> Result<Option<Listener>> {
 /// All listening sockets of the clients' ports and the unix socket.
 pub(crate) fn listen(config: &Config) -> Result<Vec<Listener>> {
     let mut listeners = Vec::new();
-    if config.network.port != 0 {
-        listeners = bind_at_start(config, config.network.port)?;
-    }
-    let tls_port = config.tls.port;
-    if tls_port != 0 {
-        listeners.extend(
-            bind_tls(config, Neighbours::None)
-                .with_context(|| format!("Failed listening on port {tls_port} (tls), aborting"))?,
-        );
+    for transport in [Transport::Tcp, Transport::Tls, Transport::Proxy, Transport::TlsProxy] {
+        let (port, kind) =
+            (transport.port(config), if transport.is_encrypted() { "tls" } else { "tcp" });
+        if port != 0 {
+            let failed = || format!("Failed listening on port {port} ({kind}), aborting");
+            listeners
+                .extend(bind_clients(config, transport, Neighbours::None).with_context(failed)?);
+        }
     }
     let path = &config.network.unixsocket;
     if !path.is_empty() {
@@ -380,7 +404,7 @@ fn welcome(
     let refuse = |socket: Socket, text: &str| {
         stats.bump(|stats| &stats.rejected_connections, 1);
         // A client that expects a TLS handshake could not read the error.
-        if transport != Transport::Tls {
+        if !transport.is_encrypted() {
             let _ = ClientSocket::from(socket).send(text.as_bytes());
         }
     };
@@ -407,9 +431,9 @@ fn welcome(
     let name =
         |addr: SocketAddr| SocketAddr::new(addr.ip().to_canonical(), addr.port()).to_string();
     let (peer, local) = (name(peer), name(local));
-    let socket = match transport {
-        Transport::Tls => ClientSocket::encrypted(socket, server.tls.session_with_client()?),
-        Transport::Tcp | Transport::Unix => socket.into(),
+    let socket = match transport.is_encrypted() {
+        true => ClientSocket::encrypted(socket, server.tls.session_with_client()?),
+        false => socket.into(),
     };
     Some(Accepted { socket, place, peer, local, is_local, transport })
 }

@@ -20,10 +20,8 @@ const CLOSES_WITHIN: Duration = Duration::from_secs(1);
 /// The purpose of a listener.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ListenerKind {
-    /// `port`.
-    Tcp,
-    /// `tls-port`.
-    Tls,
+    /// The port of a transport.
+    Clients(Transport),
     /// `admin-port`.
     Administration,
     /// `admin-socket`.
@@ -65,12 +63,12 @@ impl Listeners {
     /// Records the listeners for clients, by transport.
     pub(crate) fn note_clients(&self, listeners: &[Listener]) {
         for listener in listeners {
-            let kind = match listener.transport() {
-                Transport::Tcp => ListenerKind::Tcp,
-                Transport::Tls => ListenerKind::Tls,
-                Transport::Unix => continue,
-            };
-            self.note(kind, std::slice::from_ref(listener));
+            if listener.transport() != Transport::Unix {
+                self.note(
+                    ListenerKind::Clients(listener.transport()),
+                    std::slice::from_ref(listener),
+                );
+            }
         }
     }
 
@@ -78,8 +76,8 @@ impl Listeners {
     pub(crate) fn note_administrators(&self, listeners: &[Listener]) {
         for listener in listeners {
             let kind = match listener.transport() {
-                Transport::Tcp | Transport::Tls => ListenerKind::Administration,
                 Transport::Unix => ListenerKind::AdministrationSocket,
+                _ => ListenerKind::Administration,
             };
             self.note(kind, std::slice::from_ref(listener));
         }
@@ -113,12 +111,14 @@ mod tests {
     fn former_sockets_are_closed_when_they_have_been_replaced() {
         let old = bind_tcp(&config(&["127.0.0.1"]), 0, Neighbours::None).expect("a port");
         let (listeners, watched) = (Listeners::default(), old[0].watch());
-        listeners.note(ListenerKind::Tcp, &old);
+        listeners.note(ListenerKind::Clients(Transport::Tcp), &old);
         let close_late = move || {
             std::thread::sleep(Duration::from_millis(20));
             drop(old);
         };
-        listeners.replace(ListenerKind::Tcp, Vec::new(), |_| drop(std::thread::spawn(close_late)));
+        listeners.replace(ListenerKind::Clients(Transport::Tcp), Vec::new(), |_| {
+            drop(std::thread::spawn(close_late))
+        });
         assert_eq!(watched.strong_count(), 0);
     }
 
@@ -127,14 +127,14 @@ mod tests {
         let (listeners, all, one) = (Listeners::default(), config(&["*"]), config(&["127.0.0.1"]));
         let old = bind_tcp(&all, 0, Neighbours::None).expect("a port");
         let port = old[0].address().expect("it is bound").port();
-        listeners.note(ListenerKind::Tcp, &old);
+        listeners.note(ListenerKind::Clients(Transport::Tcp), &old);
         let bind = |config| bind_tcp(config, port, Neighbours::Own);
         assert!(bind(&one).is_err(), "it is taken");
-        listeners.share(Some(ListenerKind::Tls), true);
+        listeners.share(Some(ListenerKind::Clients(Transport::Tls)), true);
         assert!(bind(&one).is_err(), "that is another door");
-        listeners.share(Some(ListenerKind::Tcp), true);
+        listeners.share(Some(ListenerKind::Clients(Transport::Tcp)), true);
         let new = bind(&one).expect("they share it");
-        listeners.note(ListenerKind::Tcp, &new);
+        listeners.note(ListenerKind::Clients(Transport::Tcp), &new);
         listeners.share(None, false);
         drop(old);
         assert!(bind_tcp(&one, port, Neighbours::None).is_err(), "it is taken again");

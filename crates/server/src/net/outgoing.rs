@@ -1,5 +1,6 @@
 //! Connections that this server opens to others. They start from `bind-source-addr`.
 
+use rustix::io::Errno;
 use socket2::{Domain, Socket, Type};
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpStream};
@@ -34,6 +35,16 @@ impl Route {
         let socket = self.socket()?;
         socket.connect_timeout(&self.peer.into(), timeout)?;
         Ok(socket.into())
+    }
+
+    /// Begins to connect. The socket does not block, and takes bytes once it is connected.
+    pub(crate) fn begin(self) -> io::Result<Socket> {
+        let socket = self.socket()?;
+        socket.set_nonblocking(true)?;
+        match socket.connect(&self.peer.into()) {
+            Err(error) if Errno::from_io_error(&error) != Some(Errno::INPROGRESS) => Err(error),
+            _ => Ok(socket),
+        }
     }
 
     /// Connects without blocking the thread.

@@ -30,6 +30,8 @@ pub(super) struct FileClient {
     slots: Vec<Slot>,
     /// Where the commands that wait for EXEC begin in the file.
     queued: Vec<u64>,
+    /// The arguments of the PINGs among them.
+    notes: Vec<Vec<u8>>,
 }
 
 impl FileClient {
@@ -40,8 +42,8 @@ impl FileClient {
         info.set_kind(ClientKind::Primary);
         let mut session = Session::new(Arc::new(info), true);
         session.is_primary = true;
-        let (reply, hashes, slots, queued) = Default::default();
-        FileClient { session, thread, config: engine.config(), reply, hashes, slots, queued }
+        let (reply, hashes, slots, queued, notes) = Default::default();
+        FileClient { session, thread, config: engine.config(), reply, hashes, slots, queued, notes }
     }
 
     /// Runs a command. Appends the commands that fail, each with its position in the file.
@@ -56,6 +58,15 @@ impl FileClient {
         let args = Args::new(command.bytes, command.spans);
         if ["ping", "exists", "replconf", "cluster"].iter().any(|name| args.is(0, name)) {
             let words = args.to_vec();
+            if args.is(0, "ping")
+                && let [_, note] = words[..]
+            {
+                // In a transaction it counts only with the writes before it, at EXEC.
+                match self.session.is_in_transaction() {
+                    true => self.notes.push(note.to_vec()),
+                    false => engine.take_transaction_note(note),
+                }
+            }
             if let Some(words) = import_end_in(&words) {
                 let (mut bytes, mut spans) = (Vec::new(), Vec::new());
                 encode_command(&mut bytes, &words);
@@ -86,6 +97,9 @@ impl FileClient {
             let placed = |(position, failure)| (self.queued[position], failure);
             failures.extend(session.take_failed_in_exec().into_iter().map(placed));
             self.queued.clear();
+        }
+        if !session.is_in_transaction() {
+            self.notes.drain(..).for_each(|note| engine.take_transaction_note(&note));
         }
     }
 }

@@ -335,6 +335,7 @@ fn note_loaded(server: &Server, loaded: &Loaded) {
     if let Some(imports) = origin.slot_imports.as_ref().filter(|_| server.cluster.is_some()) {
         server.engine.adopt_imports(imports);
     }
+    server.engine.replace_transactions(origin.transactions.as_deref());
     server.engine.is_of_redis.store(origin.is_of_redis(), Relaxed);
     if origin.own_changes {
         server.engine.keys.replica.note_change();

@@ -148,7 +148,7 @@ fn missing_directories(checked: &Checked) -> Vec<ParseError> {
 
 /// The ports that are used twice, and the lack of a place to listen.
 fn wrong_ports(checked: &Checked) -> Vec<ParseError> {
-    let Config { network, tls, observe, cluster, .. } = &checked.config;
+    let Config { network, tls, observe, cluster, proxy, .. } = &checked.config;
     let nowhere = |directive| checked.refused(directive, "Configured to not listen anywhere");
     if network.bind.0.is_empty() {
         let needs_address = cluster.enabled || network.unixsocket.is_empty();
@@ -163,6 +163,8 @@ fn wrong_ports(checked: &Checked) -> Vec<ParseError> {
         ("port", network.port),
         ("tls-port", tls.port),
         ("cluster-port", if cluster.enabled { bus_port } else { 0 }),
+        ("proxy-port", proxy.port),
+        ("tls-proxy-port", proxy.tls_port),
         ("admin-port", network.admin_port),
         ("metrics-port", observe.metrics_port),
     ];

@@ -10,7 +10,9 @@
 
 use crate::io::Message;
 use crate::monitoring::Service;
-use crate::net::accept::{Listener, Neighbours, Transport, bind_admin_socket, bind_tcp, bind_tls};
+use crate::net::accept::{
+    Listener, Neighbours, Transport, bind_admin_socket, bind_clients, bind_tcp,
+};
 use crate::net::listeners::ListenerKind;
 use crate::net::tls::Prepared;
 use crate::server::Server;
@@ -37,8 +39,24 @@ const CLOSING: Duration = Duration::from_millis(50);
 const SCRIPTS_TIMEOUT: u64 = 1_000_000;
 
 /// The listeners whose sockets follow `bind`.
-const BOUND_LISTENERS: [ListenerKind; 4] =
-    [ListenerKind::Tcp, ListenerKind::Tls, ListenerKind::Administration, ListenerKind::Monitoring];
+const BOUND_LISTENERS: [ListenerKind; 6] = [
+    ListenerKind::Clients(Transport::Tcp),
+    ListenerKind::Clients(Transport::Tls),
+    ListenerKind::Clients(Transport::Proxy),
+    ListenerKind::Clients(Transport::TlsProxy),
+    ListenerKind::Administration,
+    ListenerKind::Monitoring,
+];
+
+/// The TCP port of a listener; 0: none.
+fn port_of(kind: ListenerKind, config: &Config) -> u16 {
+    match kind {
+        ListenerKind::Clients(transport) => transport.port(config),
+        ListenerKind::Administration => config.network.admin_port,
+        ListenerKind::AdministrationSocket => 0,
+        ListenerKind::Monitoring => config.observe.metrics_port,
+    }
+}
 
 /// Why a directive cannot take effect.
 #[derive(Debug, thiserror::Error)]
@@ -73,8 +91,8 @@ enum EffectError {
 pub(crate) struct Change {
     server: Arc<Server>,
     changed: Vec<&'static Directive>,
-    /// The listeners for `port`, `tls-port`, `admin-port` and `admin-socket`.
-    listeners: [Option<Vec<Listener>>; 4],
+    /// The new sockets for clients and administrators.
+    listeners: Vec<(ListenerKind, Vec<Listener>)>,
     encryption: Option<Prepared>,
     directory: Option<OwnedFd>,
     raised: Option<Raised>,
@@ -110,7 +128,7 @@ pub(crate) fn prepare(
     let mut change = Change {
         server,
         changed: changed.to_vec(),
-        listeners: [None, None, None, None],
+        listeners: Vec::new(),
         encryption: None,
         directory: None,
         raised: None,
@@ -137,11 +155,10 @@ pub(crate) fn prepare(
 impl Change {
     fn prepare(&mut self, effect: Effect, config: &mut Config) -> Result<(), EffectError> {
         match effect {
-            Effect::Listen => self.prepare_listeners(ListenerKind::Tcp, config)?,
-            Effect::ListenEncrypted => {
-                self.prepare_listeners(ListenerKind::Tls, config)?;
-                self.prepare_encryption(config)?;
-            }
+            Effect::Listen => self.prepare_clients(Transport::Tcp, config)?,
+            Effect::ListenEncrypted => self.prepare_clients(Transport::Tls, config)?,
+            Effect::ListenProxy => self.prepare_clients(Transport::Proxy, config)?,
+            Effect::ListenProxyEncrypted => self.prepare_clients(Transport::TlsProxy, config)?,
             Effect::Addresses => self.prepare_addresses(config)?,
             Effect::Encryption => self.prepare_encryption(config)?,
             Effect::Administration => {
@@ -149,7 +166,8 @@ impl Change {
             }
             Effect::AdministrationSocket => {
                 let bound = bind_admin_socket(config).map_err(EffectError::AdminSocket)?;
-                self.listeners[3] = Some(bound.into_iter().collect());
+                self.listeners
+                    .push((ListenerKind::AdministrationSocket, bound.into_iter().collect()));
             }
             Effect::Monitoring => self.prepare_listeners(ListenerKind::Monitoring, config)?,
             Effect::OomScore => self.prepare_oom_score(config)?,
@@ -193,20 +211,25 @@ impl Change {
         Ok(())
     }
 
+    fn prepare_clients(
+        &mut self,
+        transport: Transport,
+        config: &Config,
+    ) -> Result<(), EffectError> {
+        self.prepare_listeners(ListenerKind::Clients(transport), config)?;
+        if transport.is_encrypted() { self.prepare_encryption(config) } else { Ok(()) }
+    }
+
     /// Binds the TCP sockets of a listener, once for all directives that ask for it.
     fn prepare_listeners(
         &mut self,
         kind: ListenerKind,
         config: &Config,
     ) -> Result<(), EffectError> {
-        let (port, is_done) = match kind {
-            ListenerKind::Tcp => (config.network.port, self.listeners[0].is_some()),
-            ListenerKind::Tls => (config.tls.port, self.listeners[1].is_some()),
-            ListenerKind::Administration => {
-                (config.network.admin_port, self.listeners[2].is_some())
-            }
-            ListenerKind::AdministrationSocket => unreachable!("a unix socket has no port"),
-            ListenerKind::Monitoring => (config.observe.metrics_port, self.monitoring.is_some()),
+        let port = port_of(kind, config);
+        let is_done = match kind {
+            ListenerKind::Monitoring => self.monitoring.is_some(),
+            _ => self.listeners.iter().any(|(bound, _)| *bound == kind),
         };
         if is_done {
             return Ok(());
@@ -216,19 +239,16 @@ impl Change {
             self.server.listeners.share(Some(kind), true);
         }
         let bind = || match kind {
-            ListenerKind::Tls => bind_tls(config, neighbours),
+            ListenerKind::Clients(transport) => bind_clients(config, transport, neighbours),
             _ => bind_tcp(config, port, neighbours),
         };
         let listeners = if port == 0 { Vec::new() } else { bind_patiently(bind)? };
         match kind {
-            ListenerKind::Tcp => self.listeners[0] = Some(listeners),
-            ListenerKind::Tls => self.listeners[1] = Some(listeners),
-            ListenerKind::Administration => self.listeners[2] = Some(listeners),
-            ListenerKind::AdministrationSocket => {}
             ListenerKind::Monitoring => {
                 let service = Service::start(&self.server, listeners);
                 self.monitoring = Some(service.map_err(EffectError::System)?);
             }
+            _ => self.listeners.push((kind, listeners)),
         }
         Ok(())
     }
@@ -236,8 +256,7 @@ impl Change {
     /// Binds all ports on other addresses.
     fn prepare_addresses(&mut self, config: &Config) -> Result<(), EffectError> {
         // Sockets that may share their ports would not notice it.
-        let (network, tls, observe) = (&config.network, &config.tls, &config.observe);
-        let ports = [network.port, tls.port, network.admin_port, observe.metrics_port];
+        let ports = BOUND_LISTENERS.map(|kind| port_of(kind, config));
         let is_twice = |at: usize| ports[at] != 0 && ports[at + 1..].contains(&ports[at]);
         if (0..ports.len()).any(is_twice) {
             return Err(EffectError::SamePorts);
@@ -262,14 +281,15 @@ impl Change {
 
     /// Gives a listener's new sockets to the threads that accept on them.
     fn listen(&mut self, kind: ListenerKind) {
-        let (at, transport, thread) = match kind {
-            ListenerKind::Tcp => (0, Transport::Tcp, 0),
-            ListenerKind::Tls => (1, Transport::Tls, 0),
-            ListenerKind::Administration => (2, Transport::Tcp, self.server.io_threads),
-            ListenerKind::AdministrationSocket => (3, Transport::Unix, self.server.io_threads),
+        let (transport, thread) = match kind {
+            ListenerKind::Clients(transport) => (transport, 0),
+            ListenerKind::Administration => (Transport::Tcp, self.server.io_threads),
+            ListenerKind::AdministrationSocket => (Transport::Unix, self.server.io_threads),
             ListenerKind::Monitoring => return self.monitor(),
         };
-        if let Some(listeners) = self.listeners[at].take() {
+        if let Some((_, listeners)) =
+            self.listeners.extract_if(.., |(bound, _)| *bound == kind).next()
+        {
             let mailbox = &self.server.mailboxes[thread];
             let deliver = |listeners| mailbox.send(Message::Listen(transport, listeners));
             self.server.listeners.replace(kind, listeners, deliver);
@@ -292,8 +312,10 @@ impl Change {
         let engine = &self.server.engine;
         match effect {
             Effect::Read | Effect::Encryption => {}
-            Effect::Listen => self.listen(ListenerKind::Tcp),
-            Effect::ListenEncrypted => self.listen(ListenerKind::Tls),
+            Effect::Listen => self.listen(ListenerKind::Clients(Transport::Tcp)),
+            Effect::ListenEncrypted => self.listen(ListenerKind::Clients(Transport::Tls)),
+            Effect::ListenProxy => self.listen(ListenerKind::Clients(Transport::Proxy)),
+            Effect::ListenProxyEncrypted => self.listen(ListenerKind::Clients(Transport::TlsProxy)),
             Effect::Administration => self.listen(ListenerKind::Administration),
             Effect::AdministrationSocket => self.listen(ListenerKind::AdministrationSocket),
             Effect::Monitoring => self.listen(ListenerKind::Monitoring),

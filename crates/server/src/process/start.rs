@@ -364,6 +364,9 @@ fn announce(config: &Config, warnings: &[String], file: Option<&Path>) {
         ),
     }
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    for port in [config.proxy.port, config.proxy.tls_port].into_iter().filter(|&port| port != 0) {
+        tracing::info!("The whole cluster is served as one server on port {port}");
+    }
     if config.network.admin_port != 0 {
         tracing::info!("Administrators are served on port {}", config.network.admin_port);
     }

@@ -9,7 +9,7 @@ use crate::{crate_of, none, root, sources};
 const LAYERS: &[(&str, &str)] = &[
     (
         "engine",
-        "mode table client host keys push migration observe wait script engine exec types commands",
+        "mode table peer client host keys push migration observe wait script engine exec types commands",
     ),
     (
         "server",

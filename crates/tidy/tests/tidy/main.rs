@@ -67,6 +67,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "replication",
         ],
     ),
+    ("proxy", &["slot", "resp", "config", "log", "cluster", "engine"]),
     (
         "server",
         &[
@@ -83,6 +84,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "replication",
             "script",
             "engine",
+            "proxy",
             "tls",
             "http",
         ],
@@ -100,6 +102,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "cluster",
             "replication",
             "engine",
+            "proxy",
         ],
     ),
     ("client", &["resp"]),

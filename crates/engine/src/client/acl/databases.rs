@@ -84,7 +84,7 @@ impl Databases {
             }
             (_, "move") => check_named(2).and(unnamed(self.contains(selected.index))),
             _ if command.flags.contains(Flags::OTHER_DATABASE) => {
-                let other = crate::commands::destination(command, args).map(|(index, _)| index);
+                let other = command.destination(args).map(|(index, _)| index);
                 let is_denied = |index| index < selected.count && !self.contains(index);
                 unnamed(self.contains(selected.index) && !other.is_some_and(is_denied))
             }

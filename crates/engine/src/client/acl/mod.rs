@@ -71,6 +71,11 @@ impl Account {
         }
     }
 
+    /// Whether the user may do everything.
+    pub(crate) fn is_unrestricted(&self) -> bool {
+        self.is_unrestricted.load(Relaxed)
+    }
+
     /// The user's current permissions.
     pub(crate) fn user(&self) -> Arc<User> {
         self.user.load_full()
@@ -106,6 +111,8 @@ pub struct Acl {
     /// By name. Whoever changes a user holds this mutex, which is a leaf.
     accounts: Mutex<Accounts>,
     default: Arc<Account>,
+    /// The node itself. It is not among the accounts, so nobody logs in as it.
+    own: Arc<Account>,
     pub(crate) log: Log,
     /// When the last wrong password is answered, Unix ms.
     last_refusal: AtomicU64,
@@ -125,6 +132,7 @@ impl Acl {
         Acl {
             accounts: Mutex::new(accounts),
             default,
+            own: Arc::new(Account::new(b"(node)", User::unrestricted(&Secret::default()))),
             log: Log::default(),
             last_refusal: AtomicU64::new(0),
         }
@@ -205,6 +213,24 @@ impl Acl {
         session.user = CachedUser::default();
         session.authenticated = true;
         true
+    }
+
+    /// Acts for the user of this name without a password; empty: the default one. False: there is
+    /// no such user.
+    #[inline]
+    pub(crate) fn act_as(&self, session: &mut Session, name: &[u8]) -> bool {
+        let name = if name.is_empty() { DEFAULT } else { name };
+        let present = self.of(session);
+        *present.name == *name
+            && !present.is_gone.load(Relaxed)
+            && !std::ptr::eq(present, &*self.own)
+            || self.get(name).is_some_and(|account| self.act_for(session, account))
+    }
+
+    /// Gives a session of the node itself all rights.
+    pub fn trust(&self, session: &mut Session) {
+        (session.account, session.user) = (Some(Arc::clone(&self.own)), CachedUser::default());
+        session.authenticated = true;
     }
 
     /// Whether a client needs a password, and has never been authenticated.

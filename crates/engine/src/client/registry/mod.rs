@@ -31,6 +31,8 @@ pub enum ClientKind {
     Primary,
     /// A client with subscriptions.
     PubSub,
+    /// A link from the coordinator of a proxy port.
+    Link,
 }
 
 /// The reply to a client that another one has unblocked.
@@ -63,6 +65,8 @@ pub struct ClientInfo {
     pub id: u64,
     /// How the client is connected.
     pub socket: ClientSocket,
+    /// It has no connection of its own, and is reached over this link.
+    pub(crate) via: Option<crate::peer::intents::Address>,
     /// The I/O thread that owns the connection.
     thread: AtomicUsize,
     /// Whether it may change: [`FREE`], [`MOVING`] or [`PINNED`].
@@ -95,8 +99,13 @@ const FREE: u8 = 0;
 const MOVING: u8 = 1;
 const PINNED: u8 = 2;
 
-const KINDS: [ClientKind; 4] =
-    [ClientKind::Normal, ClientKind::Replica, ClientKind::Primary, ClientKind::PubSub];
+const KINDS: [ClientKind; 5] = [
+    ClientKind::Normal,
+    ClientKind::Replica,
+    ClientKind::Primary,
+    ClientKind::PubSub,
+    ClientKind::Link,
+];
 
 impl ClientInfo {
     /// The I/O thread that owns the connection.
@@ -138,6 +147,7 @@ impl ClientInfo {
                 tls: false,
                 admin: false,
             },
+            via: None,
             thread: thread.into(),
             mobility: AtomicU8::new(FREE),
             place: AtomicUsize::new(0),
@@ -233,6 +243,7 @@ impl ClientInfo {
             ClientKind::Replica => flags.push('S'),
             ClientKind::Primary => flags.push('M'),
             ClientKind::PubSub => flags.push('P'),
+            ClientKind::Link => flags.push('L'),
             ClientKind::Normal => {}
         }
         if self.transaction.queued.load(Relaxed) >= 0 {

@@ -390,9 +390,21 @@ fn plain_slot(arg: &[u8]) -> Result<Slot, Fail> {
     number.and_then(Slot::new).ok_or(Fail::text("ERR Invalid slot"))
 }
 
+/// A tool ends a slot's move when it finds no keys. So transactions that pin the slot end first.
+fn await_transactions(db: &mut Db<'_, '_>, cx: &Cx<'_>, slot: Slot) -> Done {
+    let is_leaving =
+        matches!(db.lock_slot(slot)?.state(), tessera_slot::SlotState::Migrating { .. });
+    match is_leaving && cx.engine.waits_for_transactions(Some(slot), cx.now) {
+        true => Err(tessera_store::Busy::slot(slot).into()),
+        false => Ok(()),
+    }
+}
+
 fn countkeysinslot(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     check_enabled(cx)?;
-    let keys = db.keys_in_slot(plain_slot(args.at(2))?)?;
+    let slot = plain_slot(args.at(2))?;
+    await_transactions(db, cx, slot)?;
+    let keys = db.keys_in_slot(slot)?;
     cx.reply.integer(keys as i64);
     cx.engine.note_look(cx.session);
     Ok(())
@@ -405,6 +417,7 @@ fn getkeysinslot(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let limit = integer(args.at(3))?;
     let slot = u16::try_from(number).ok().and_then(Slot::new).ok_or(invalid.clone())?;
     let limit = usize::try_from(limit).map_err(|_| invalid)?;
+    await_transactions(db, cx, slot)?;
     let index = db.index;
     let guard = db.lock_slot(slot)?;
     cx.reply.array(limit.min(guard.len(index)));

@@ -171,7 +171,8 @@ fn hello(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 /// Replies with what clients want to know of the server. The name is the one they know.
 fn introduce(cx: &mut Cx<'_>) {
     let proto = if cx.reply.protocol == Protocol::Resp3 { 3 } else { 2 };
-    let replica = cx.engine.mode().intersects(Mode::REPLICA);
+    let is_proxied = cx.session.is_proxied();
+    let replica = cx.engine.mode().intersects(Mode::REPLICA) && !is_proxied;
     let reply = &mut *cx.reply;
     let zone = &cx.config.general.availability_zone;
     reply.map(7 + usize::from(!zone.is_empty()));
@@ -184,7 +185,7 @@ fn introduce(cx: &mut Cx<'_>) {
     reply.bulk(b"id");
     reply.integer(cx.session.info.id as i64);
     reply.bulk(b"mode");
-    reply.bulk(server::mode_name(cx.config).as_bytes());
+    reply.bulk(if is_proxied { "standalone" } else { server::mode_name(cx.config) }.as_bytes());
     reply.bulk(b"role");
     reply.bulk(if replica { b"replica" } else { b"master" });
     reply.bulk(b"modules");

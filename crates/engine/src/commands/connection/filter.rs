@@ -125,6 +125,7 @@ fn client_kind(word: &[u8]) -> Result<ClientKind, Fail> {
         "master" | "primary" => ClientKind::Primary,
         "slave" | "replica" => ClientKind::Replica,
         "pubsub" => ClientKind::PubSub,
+        "link" => ClientKind::Link,
         _ => return Err(Fail::text(format!("ERR Unknown client type '{text}'"))),
     })
 }

@@ -2,7 +2,7 @@
 
 use super::{GENERIC, WRITE, WRITE_FAST};
 use crate::table::command::{Command, Flags, KeyUse};
-use crate::table::values::{database, int32};
+use crate::table::values::database;
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
 use tessera_store::{Lookup, NewValue};
 
@@ -21,15 +21,6 @@ pub(super) const MOVE: Command = Command::new("move", 3, move_key)
     .flags(WRITE_FAST.union(Flags::OTHER_DATABASE))
     .keys(1, 1, 1)
     .doc(GENERIC, "1.0.0", "O(1)", "Moves a key to another database.", "key db");
-
-/// The database and the key to which COPY or MOVE writes, if the call names a database.
-pub(crate) fn destination<'a>(command: &Command, args: Args<'a>) -> Option<(usize, &'a [u8])> {
-    let (index, key) = match command.name == MOVE.name {
-        true => (2, 1),
-        false => ((4..args.len()).rfind(|at| args.is(at - 1, "db"))?, 2),
-    };
-    Some((usize::try_from(int32(args.at(index)).ok()?).ok()?, args.at(key)))
-}
 
 fn copy(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let (mut to_db, mut replace, mut at) = (db.index, false, 3);

@@ -7,13 +7,13 @@ mod dump;
 pub(crate) mod expire;
 mod migrate;
 mod object;
+mod proxy_scan;
 mod rename;
 mod scan;
 mod sort;
 mod ttl;
 pub(crate) mod wait;
 
-pub(crate) use copy::destination;
 pub(crate) use dump::payload_of;
 pub(super) use dump::serialized_length;
 pub(super) use object::encoding_name;

@@ -132,6 +132,9 @@ fn scan(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let cursor = ScanCursor(element_scan::cursor(args.at(1))?);
     let options = Options::parse(args, 2, Scanned::Keys)?;
     let filter = Filter { pattern: options.pattern, kind: options.kind };
+    if cx.session.remote.is_some() && !db.is_in_script() && !cx.session.is_on_copies() {
+        return super::proxy_scan::scan(db, cx, cursor.0, options.count, &filter);
+    }
     let mut found = Found::default();
     let mut due: Vec<Vec<u8>> = Vec::new();
     let note = |key: &[u8]| due.push(key.to_vec());

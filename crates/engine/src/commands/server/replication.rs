@@ -59,7 +59,7 @@ pub(super) const SYNC: Command = Command::new("sync", 1, to_replication).flags(S
 fn role(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
     let replication = cx.engine.host().replication();
     let offset = cx.engine.log.offset().0 as i64;
-    if let Some(primary) = replication.primary {
+    if let Some(primary) = replication.primary.as_ref().filter(|_| !cx.session.is_proxied()) {
         let phase = primary.link.map_or(LinkPhase::Connect, |link| link.phase);
         cx.reply.array(5);
         cx.reply.bulk(b"slave");

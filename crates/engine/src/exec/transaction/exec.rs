@@ -1,13 +1,17 @@
 //! EXEC.
 
 use super::broadcasts::Broadcasts;
+use super::forwarded::Stage;
 use super::scripts::Savepoint;
 use super::slot_edits::SlotEdits;
-use super::{Queued, Transaction, scripts};
+use super::{Queued, Source, Transaction, scripts};
 use crate::client::acl::{Context, DeniedCall, access};
 use crate::exec::execute::{Called, Refusal};
+use crate::exec::forwarded::placement::{Used, wait_for};
+use crate::exec::forwarded::{end_part, record_end};
 use crate::exec::redirect::{Call, GUARDED, Holds};
-use crate::keys::db::{Db, Hashes, Locks};
+use crate::keys::db::{Db, ExpiredKeys, Hashes, Locks};
+use crate::peer::wire::Origin;
 use crate::table::args::OwnedArgs;
 use crate::table::command::{Command, Flags, Group, Keys};
 use crate::wait::blocking::After;
@@ -17,12 +21,17 @@ use crate::{
     DelayedReply, Engine, Fail, FinishedCall, Iteration, Mode, Outcome, Park, ReplyMode, Session,
 };
 use std::ops::Range;
+use std::sync::LazyLock;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_resp::Reply;
 use tessera_store::{AllSlots, Busy, KeyHash, SharedGuard};
 
 /// How often a transaction tries to be alone again. Each try takes up to a few milliseconds.
 const TRIES_TO_BE_ALONE: u32 = 100;
+
+/// The index of EXEC in the command table.
+pub(in crate::exec) static INDEX: LazyLock<u32> =
+    LazyLock::new(|| crate::commands::index::entry_named("exec").expect("it is in the table").0);
 
 /// A queued command with the range of its keys' places; an error is its reply.
 type Planned<'q> = (&'q Queued, Result<Range<usize>, Fail>);
@@ -61,12 +70,18 @@ pub(crate) fn exec<'k>(
     let start = reply.buf.len();
     session.set_transaction(None);
     session.info.activity.last_command.store(index as usize + 1, Relaxed);
-    let ran = match transaction.is_broken {
-        true => {
+    let ran = match &transaction.forwarded {
+        _ if transaction.is_broken => {
             fail_broken(engine, iteration, index, reply);
             Ok(Ran::default())
         }
-        false => try_exec(engine, global, iteration, session, &transaction, reply),
+        Stage::Failed(failure) => {
+            reply.buf.extend_from_slice(failure);
+            Ok(Ran::default())
+        }
+        Stage::Queued | Stage::Done => {
+            try_exec(engine, global, iteration, session, &transaction, reply)
+        }
     };
     let is_over = !matches!(ran, Err(Refusal::Wait(_)));
     if is_over && !session.watched.is_empty() {
@@ -150,7 +165,10 @@ fn try_exec<'k>(
 ) -> Result<Ran, Refusal> {
     let (plan, reach) = plan(engine, iteration.hashes, &transaction.queue);
     let is_cluster = engine.mode().intersects(Mode::CLUSTER) && !session.is_primary;
-    if is_cluster && iteration.hashes.windows(2).any(|pair| pair[0].slot() != pair[1].slot()) {
+    if is_cluster
+        && session.remote.is_none()
+        && iteration.hashes.windows(2).any(|pair| pair[0].slot() != pair[1].slot())
+    {
         return Err(crate::exec::redirect::cross_slot().into());
     }
     engine.keyspace.prefetch_keys(iteration.hashes);
@@ -232,8 +250,13 @@ fn run_whole<'w>(
         undo.commit(engine);
         db.unwatch_all(session);
     }
+    let is_part = session.remote.is_some() && outcome.is_ok();
+    let end = is_part.then(|| record_end(engine, db, session, &reply.buf[start..])).flatten();
     if let Some(mut batch) = db.batch.take() {
         batch.append_to(&engine.log);
+    }
+    if let Some(end) = end {
+        end_part(engine, iteration.config, end);
     }
     (outcome, has_changed, after)
 }
@@ -243,10 +266,16 @@ fn redirect_plan(
     engine: &Engine,
     db: &mut Db<'_, '_>,
     iteration: &Iteration<'_>,
-    session: &Session,
+    session: &mut Session,
     transaction: &Transaction,
     plan: &[Planned<'_>],
 ) -> Option<Fail> {
+    if session.remote.is_some() || !engine.transactions.is_idle() {
+        let obstacle = obstacle_of_plan(engine, db, session, transaction);
+        if obstacle.is_some() || session.remote.is_some() {
+            return obstacle;
+        }
+    }
     let calls: Vec<Call<'_>> = plan
         .iter()
         .map(|(queued, keys)| Call {
@@ -257,6 +286,30 @@ fn redirect_plan(
         })
         .collect();
     engine.redirect_all(db, session, || transaction.flags(), &calls)
+}
+
+/// Why a transaction has to wait for another that spans shards, or why a forwarded one cannot run.
+#[cold]
+fn obstacle_of_plan(
+    engine: &Engine,
+    db: &mut Db<'_, '_>,
+    session: &mut Session,
+    transaction: &Transaction,
+) -> Option<Fail> {
+    if session.follows() || session.remote.as_ref().is_some_and(|remote| remote.has_intent) {
+        return None;
+    }
+    let mut used = Used::default();
+    for queued in &transaction.queue {
+        match queued.source {
+            Source::Client => used.add(engine, queued.command, queued.args(), db.index),
+            Source::Forwarded(index, _) => used.add(engine, queued.command, queued.args(), index),
+            Source::Replied(_) => {}
+        }
+    }
+    used.add_watched(session);
+    let obstacle = used.obstacle(engine, db, session)?;
+    Some(wait_for(session, obstacle, db.hashes.first().map(|hash| hash.slot())))
 }
 
 /// Finds the places of all keys, and what has to be locked for all commands together.
@@ -272,6 +325,9 @@ fn plan<'q>(
         .map(|queued| {
             let args = queued.args();
             let start = hashes.len();
+            if let Source::Replied(_) = queued.source {
+                return (queued, Ok(start..start));
+            }
             let found = match (queued.command.keys, queued.first) {
                 (Keys::Range { first, last, .. }, Some(hash))
                     if usize::try_from(last) == Ok(first) =>
@@ -335,7 +391,10 @@ fn check_queued(
     queued: &Queued,
     own_name: usize,
 ) -> Result<(), Fail> {
-    if !engine.mode().intersects(Mode::RESTRICTED) {
+    // A part's calls were admitted before it was prepared.
+    if !engine.mode().intersects(Mode::RESTRICTED)
+        || session.remote.as_ref().is_some_and(|remote| remote.has_intent)
+    {
         return Ok(());
     }
     let (command, args) = (queued.command, queued.args());
@@ -395,6 +454,14 @@ fn run_plan<'w>(
     let (mut edits, mut broadcasts) = (None, None);
     while let Some((queued, keys)) = plan.next() {
         let (start, position) = (reply.buf.len(), count - plan.len() - 1);
+        match &queued.source {
+            Source::Client => {}
+            Source::Forwarded(index, _) => session.db = *index,
+            Source::Replied(replied) => {
+                reply.buf.extend_from_slice(replied);
+                continue;
+            }
+        }
         let allowed = check_queued(engine, session, iteration, queued, own_name);
         let keys = match allowed.and(keys).and_then(|keys| open_global(engine, db, queued, keys)) {
             Ok(keys) => keys,
@@ -407,7 +474,6 @@ fn run_plan<'w>(
         };
         SlotEdits::before(&mut edits, engine.host(), queued.command);
         Broadcasts::before(&mut broadcasts, engine, queued.command);
-        let entry = (queued.command, queued.index);
         let hashes = &iteration.hashes[keys];
         db.hashes = Hashes::Found(hashes);
         (db.index, db.touch) = (session.db, !session.no_touch);
@@ -415,8 +481,7 @@ fn run_plan<'w>(
             Ok(may_wait) => may_wait,
             Err(busy) => return (Err(busy), false, all),
         };
-        let context = iteration.context(engine);
-        let called = engine.call(db, context, session, entry, queued.args(), reply, may_wait);
+        let called = call_queued(engine, db, iteration, session, queued, reply, may_wait);
         before = time_queued(engine, iteration, session, queued, before, reply.buf.len() - start);
         match called.outcome {
             Outcome::Close => outcome = Outcome::Close,
@@ -443,6 +508,27 @@ fn run_plan<'w>(
         session.keep_reply(reply);
     }
     (Ok(outcome), has_changed, all)
+}
+
+/// Runs a queued call. An effect finds its keys as its run on copies has, whatever the time is.
+#[inline]
+fn call_queued(
+    engine: &Engine,
+    db: &mut Db<'_, '_>,
+    iteration: &Iteration<'_>,
+    session: &mut Session,
+    queued: &Queued,
+    reply: &mut Reply,
+    may_wait: bool,
+) -> Called {
+    let (context, entry) = (iteration.context(engine), (queued.command, queued.index));
+    let expired = db.expired;
+    if let Source::Forwarded(_, Origin::Effect) = queued.source {
+        (session.applies_effect, db.expired) = (true, ExpiredKeys::Show);
+    }
+    let called = engine.call(db, context, session, entry, queued.args(), reply, may_wait);
+    (session.applies_effect, db.expired) = (false, expired);
+    called
 }
 
 /// EXEC has announced a reply to each command. One that gives none goes on elsewhere with nobody

@@ -13,7 +13,8 @@
 //! touched.
 
 mod broadcasts;
-mod exec;
+pub(super) mod exec;
+mod forwarded;
 pub(crate) mod queue;
 mod scripts;
 mod slot_edits;
@@ -39,11 +40,22 @@ pub(crate) struct Queued {
     args: OwnedArgs,
     /// The place of its first key, if that was found when the call was queued.
     first: Option<KeyHash>,
+    source: Source,
+}
+
+/// Where a queued call has come from.
+enum Source {
+    /// A client of this node.
+    Client,
+    /// A coordinator, for this database.
+    Forwarded(usize, crate::peer::wire::Origin),
+    /// A client of the proxy port, and it has run elsewhere with this reply.
+    Replied(Box<[u8]>),
 }
 
 impl Queued {
     pub(crate) fn new(command: &'static Command, index: u32, args: Args<'_>) -> Queued {
-        Queued { command, index, args: OwnedArgs::new(args), first: None }
+        Queued { command, index, args: OwnedArgs::new(args), first: None, source: Source::Client }
     }
 
     pub(crate) fn args(&self) -> Args<'_> {
@@ -63,6 +75,8 @@ pub(crate) struct Transaction {
     memory: usize,
     /// A command could not be queued: EXEC refuses.
     is_broken: bool,
+    /// What the coordinator has made of the transaction of a proxy port's client.
+    forwarded: forwarded::Stage,
     /// The database of the last SELECT among the commands.
     pub(crate) selected: Option<usize>,
     /// Properties that some of the commands have, and those that all have.
@@ -76,6 +90,7 @@ impl Transaction {
             queue: Vec::with_capacity(USUAL_LENGTH),
             memory: 0,
             is_broken: false,
+            forwarded: forwarded::Stage::Queued,
             selected: None,
             some: Flags::empty(),
             all: Flags::LOADING.union(Flags::STALE),
@@ -98,8 +113,13 @@ impl Transaction {
     ) {
         let Prepared { index, first, .. } = prepared;
         // The arguments are copied in place: moving them right after the copy stalls the processor.
-        let queued =
-            self.queue.push_mut(Queued { command, index, args: OwnedArgs::default(), first });
+        let queued = self.queue.push_mut(Queued {
+            command,
+            index,
+            args: OwnedArgs::default(),
+            first,
+            source: Source::Client,
+        });
         queued.args.append(args);
         self.memory += queued.memory();
         self.some |= flags;

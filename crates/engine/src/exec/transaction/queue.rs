@@ -85,6 +85,7 @@ pub(crate) fn in_transaction<'k>(
         _ => {}
     }
     if engine.mode().intersects(Mode::CLUSTER)
+        && !session.is_proxied()
         && let Err(fail) = check_slots(engine, global, iteration, session, prepared, command, args)
     {
         return match fail.into() {
@@ -109,7 +110,7 @@ pub(crate) fn check_slots<'k>(
     engine: &'k Engine,
     global: &mut Option<SharedGuard<'k>>,
     iteration: &mut Iteration<'_>,
-    session: &Session,
+    session: &mut Session,
     prepared: Prepared,
     command: &'static Command,
     args: Args<'_>,

@@ -6,6 +6,7 @@
 
 use super::{Queued, Transaction};
 use crate::keys::db::Locks;
+use crate::peer::wire::{Detour, TOO_MANY_BYTES};
 use crate::script::{Reach, ReachingGuard, UndoLog, reach};
 use crate::table::command::{ChannelUse, Flags, Group, Keys, Role};
 use crate::wait::blocking::After;
@@ -52,13 +53,19 @@ pub(super) fn admit_scripts<'e>(
     session: &mut Session,
     transaction: &Transaction,
 ) -> Result<Option<ReachingGuard<'e>>, Busy> {
-    let scripts = transaction.queue.iter().filter(|queued| queued.command.role.is_script());
+    let runs_here = |queued: &&Queued| !matches!(queued.source, super::Source::Replied(_));
+    let scripts =
+        transaction.queue.iter().filter(|it| it.command.role.is_script()).filter(runs_here);
     let reach_of = |queued: &Queued| match db.locks {
         Locks::All(_) => Reach::Everything,
         _ => reach::script_reach(engine, queued.command, queued.args()),
     };
     let reach = scripts.map(reach_of).max().unwrap_or(Reach::Declared);
     if reach == Reach::Declared || session.is_primary {
+        return Ok(None);
+    }
+    if session.remote.is_some() {
+        session.undo = UndoLog::begin(engine, db, session);
         return Ok(None);
     }
     let slot = db.hashes.first().map(|hash| hash.slot());
@@ -85,7 +92,15 @@ pub(super) fn cover_queued(
     let Some(undo) = &mut session.undo else { return Ok(false) };
     // A script covers its commands one by one.
     let is_script = queued.command.role.is_script();
-    if is_script || undo.cover(engine, db, queued.command, queued.args()) {
+    let is_covered = match &mut session.remote {
+        _ if is_script => true,
+        Some(remote) => {
+            let covered = undo.cover_within_limit(db, queued.command, queued.args());
+            covered.map_err(|_| remote.leave(Detour::Refused(TOO_MANY_BYTES.to_owned()))).is_ok()
+        }
+        None => undo.cover(engine, db, queued.command, queued.args()),
+    };
+    if is_covered {
         return Ok(is_script);
     }
     Err(reach::busy_token(engine, db.hashes.first().map(|hash| hash.slot())))

@@ -302,7 +302,9 @@ fn evict_key(
     let hash = engine.keyspace.locate(&victim.key);
     let mut guard = global.try_lock(hash.slot())?;
     let Lookup::Found(found) = guard.lookup(victim.db, &victim.key, hash) else { return None };
-    if !pool.still_wants(victim, &found.entry()) {
+    if !pool.still_wants(victim, &found.entry())
+        || engine.transactions.holds(hash.slot(), &victim.key)
+    {
         return None;
     }
     let bytes = found.evict() as u64;

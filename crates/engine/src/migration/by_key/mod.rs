@@ -114,7 +114,7 @@ impl HeldKeys {
         self.slots.load(Relaxed) & bit(slot) != 0
     }
 
-    fn has(&self, key: &[u8], hash: KeyHash) -> bool {
+    pub(crate) fn has(&self, key: &[u8], hash: KeyHash) -> bool {
         self.may_be_in(hash.slot()) && self.keys.lock().contains(key)
     }
 }
@@ -176,6 +176,9 @@ impl Engine {
         let (config, wait_budget) = (self.config(), WaitBudget::for_iteration());
         let mut global = self.keyspace.enter(thread);
         let mut guard = global.lock_within(hash.slot(), &wait_budget)?;
+        if self.waits_for_transactions(Some(hash.slot()), now) {
+            return Err(Busy::slot(hash.slot()));
+        }
         // No script that may use the key is running: it would have the slot, or the write token.
         let write_token =
             self.scripting.scripts.reaching.write_token().ok_or(Busy::slot(hash.slot()))?;

@@ -10,6 +10,7 @@
 mod durable;
 mod exposition;
 pub(crate) mod families;
+mod proxy;
 mod stats;
 mod table;
 
@@ -19,6 +20,7 @@ use crate::observe::stats::ThreadStats;
 use crate::{Engine, Health, HostStatus, Replication};
 pub(crate) use durable::DURABLE;
 pub use exposition::Exposition;
+pub(crate) use proxy::PROXY;
 pub(crate) use stats::STATS;
 use std::cell::OnceCell;
 use std::fmt;
@@ -312,6 +314,7 @@ pub(crate) const SECTIONS: &[(&str, Metrics)] = &[
     ("memory", MEMORY),
     ("persistence", PERSISTENCE),
     ("stats", STATS),
+    ("stats", PROXY),
     ("replication", REPLICAS),
     ("replication", REPLICATION),
     ("replication", DURABLE),

@@ -2,8 +2,10 @@
 
 use super::{Crowded, Kind, PubSub, Published, Space, Subscriber};
 use crate::commands::confirm;
+use crate::peer::wire::Interest;
 use crate::push::outbox;
 use crate::push::outbox::Held;
+use crate::push::relay::is_relayed;
 use crate::table::command::Command;
 use crate::{ClientInfo, ClientKind, Engine, Fail, Session};
 use std::sync::atomic::Ordering::Relaxed;
@@ -72,7 +74,12 @@ impl PubSub {
         match space {
             Space::Channels => self.channels.add(name, thread, subscriber),
             Space::Patterns => self.patterns.add(name, thread, subscriber),
+            // The channel's shard relays its messages.
+            Space::ShardChannels if session.is_proxied() => {}
             Space::ShardChannels => self.shard_channels.add(name, thread, subscriber),
+        }
+        if is_relayed(space, name) {
+            session.note_interest(|| Interest::Subscribe(space, name.to_vec().into()));
         }
         session.info.subscriptions.bytes.fetch_add(name_memory(name), Relaxed);
         session.note_subscriptions();
@@ -88,7 +95,11 @@ impl PubSub {
         match space {
             Space::Channels => self.channels.remove(name, thread, client),
             Space::Patterns => self.patterns.remove(name, thread, client),
+            Space::ShardChannels if session.is_proxied() => {}
             Space::ShardChannels => self.shard_channels.remove(name, thread, client),
+        }
+        if is_relayed(space, name) {
+            session.note_interest(|| Interest::Unsubscribe(space, name.to_vec().into()));
         }
         session.info.subscriptions.bytes.fetch_sub(name_memory(name), Relaxed);
         session.note_subscriptions();
@@ -146,9 +157,19 @@ impl Engine {
     pub(crate) fn publish_or_hold(&self, channel: &[u8], message: &[u8], sharded: bool) -> usize {
         let held = || Held::Message { channel: channel.into(), message: message.into(), sharded };
         match outbox::hold(held) {
-            true => self.push.pubsub.receivers(channel, sharded),
+            true if sharded => self.shard_subscribers(channel),
+            true => self.push.pubsub.receivers(channel, false),
             false => self.publish(channel, message, sharded),
         }
+    }
+
+    /// The number of clients that listen to a shard channel here, or are relayed its messages.
+    pub(crate) fn shard_subscribers(&self, channel: &[u8]) -> usize {
+        let relayed = self.push.relay.shard_subscribers(channel);
+        let is_relayed = relayed > 0
+            && !self.is_foreign(channel)
+            && !self.mode().intersects(crate::Mode::REPLICA);
+        self.push.pubsub.receivers(channel, true) + if is_relayed { relayed } else { 0 }
     }
 
     /// Publishes a client's own message, if nobody has to wait for it.
@@ -171,7 +192,7 @@ impl Engine {
 
     /// Publishes a keyspace event to this node's subscribers.
     pub(crate) fn publish_change(&self, channel: &[u8], message: &[u8]) {
-        let published = Published { channel, message, sharded: false, kind: Kind::OfWrite };
+        let published = Published { channel, message, sharded: false, kind: Kind::Event };
         self.send(published, false).expect("nobody waits");
     }
 
@@ -184,7 +205,9 @@ impl Engine {
     fn send(&self, published: Published<'_>, may_wait: bool) -> Result<usize, Crowded> {
         let sent = self.push.pubsub.publish(published, may_wait)?;
         sent.wake.into_iter().for_each(|thread| self.host().wake(thread));
-        Ok(sent.receivers)
+        let Published { channel, message, sharded, kind } = published;
+        let is_relayed = sharded || kind == Kind::Event;
+        Ok(sent.receivers + if is_relayed { self.relay(channel, message, sharded) } else { 0 })
     }
 
     /// Ends the subscriptions to the shard channels whose slots are not of this shard any more. To

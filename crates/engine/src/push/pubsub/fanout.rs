@@ -28,8 +28,15 @@ const KEEP_BUFFER: usize = 1 << 20;
 pub(crate) enum Kind {
     /// The parts of a push message.
     Push,
-    /// The same, where it may tell of a write: a keyspace event, or a message of a transaction.
+    /// The same, where it may tell of a write: a message of a transaction.
     OfWrite,
+    /// The same for a keyspace event. Clients of the proxy port get those by the relay instead.
+    Event,
+    /// A whole frame for a link (`push/relay.rs`).
+    Note {
+        /// It may tell of a write.
+        is_of_write: bool,
+    },
     /// The name of a shard channel that has left this shard: the client listens to it no more.
     Closed,
     /// An array of keys that the client is to forget.
@@ -167,6 +174,7 @@ impl Delivery<'_> {
     pub fn write(&self, session: &mut Session, reply: &mut Reply) -> bool {
         let is_deaf = match self.kind {
             Kind::Monitored => !session.info.options.monitors.load(Relaxed),
+            Kind::Note { .. } => false,
             // A RESP2 client without subscriptions would take a message for a reply.
             _ => session.subscriptions.is_none() && reply.protocol == Protocol::Resp2,
         };
@@ -176,7 +184,8 @@ impl Delivery<'_> {
     #[inline]
     fn put(&self, session: &mut Session, reply: &mut Reply) -> bool {
         match self.kind {
-            Kind::Push | Kind::OfWrite => reply.encoded_push(self.bytes),
+            Kind::Event if session.is_proxied() => return false,
+            Kind::Push | Kind::OfWrite | Kind::Event => reply.encoded_push(self.bytes),
             Kind::Closed => session.lose_shard_channel(self.bytes, reply),
             Kind::Invalid { redirected } => {
                 if announce_invalid(reply, redirected) {
@@ -196,9 +205,13 @@ impl Delivery<'_> {
                 reply.buf.extend_from_slice(b"\r\n");
             }
             Kind::RedirectBroken => {}
-            Kind::Monitored => reply.buf.extend_from_slice(self.bytes),
+            Kind::Monitored | Kind::Note { .. } => reply.buf.extend_from_slice(self.bytes),
         }
-        matches!(self.kind, Kind::OfWrite | Kind::Invalid { .. } | Kind::Flushed { .. })
+        match self.kind {
+            Kind::OfWrite | Kind::Event | Kind::Invalid { .. } | Kind::Flushed { .. } => true,
+            Kind::Note { is_of_write } => is_of_write,
+            Kind::Push | Kind::Closed | Kind::RedirectBroken | Kind::Monitored => false,
+        }
     }
 }
 

@@ -35,7 +35,7 @@ pub(crate) struct Published<'a> {
     pub(crate) message: &'a [u8],
     /// SPUBLISH: for the subscribers of shard channels.
     pub(crate) sharded: bool,
-    /// [`Kind::Push`] or [`Kind::OfWrite`].
+    /// [`Kind::Push`], [`Kind::OfWrite`] or [`Kind::Event`].
     pub(crate) kind: Kind,
 }
 
@@ -142,7 +142,7 @@ impl PubSub {
     }
 
     /// How many clients would get a message now, once for each pattern that fits.
-    fn receivers(&self, channel: &[u8], sharded: bool) -> usize {
+    pub(crate) fn receivers(&self, channel: &[u8], sharded: bool) -> usize {
         if sharded {
             return self.shard_channels.subscribers(channel);
         }

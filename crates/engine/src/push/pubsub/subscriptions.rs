@@ -1,17 +1,7 @@
 //! One client's subscriptions.
 
+pub(crate) use crate::peer::wire::Space;
 use std::collections::BTreeSet;
-
-/// The three kinds of names that a client subscribes to.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Space {
-    /// SUBSCRIBE.
-    Channels,
-    /// PSUBSCRIBE.
-    Patterns,
-    /// SSUBSCRIBE.
-    ShardChannels,
-}
 
 impl Space {
     pub(crate) const ALL: [Space; 3] = [Space::Channels, Space::Patterns, Space::ShardChannels];

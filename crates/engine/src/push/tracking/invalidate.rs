@@ -1,6 +1,7 @@
 //! Telling clients what they should forget.
 
 use super::{Tracker, Tracking, prefixes_of};
+use crate::peer::wire::{ByteBuf, Note};
 use crate::push::pubsub::{Kind, Subscriber};
 use crate::{ClientInfo, Db, Engine};
 use std::collections::{BTreeMap, BTreeSet};
@@ -121,8 +122,36 @@ impl Engine {
         }
     }
 
-    /// Sends all trackers the same invalidation, which is encoded once for those of one thread.
+    /// Passes a shard's invalidation on to a client of the proxy port; `None`: of all keys.
+    pub(crate) fn invalidate_relayed(&self, client: u64, keys: Option<&[ByteBuf]>) {
+        let keys: Option<Vec<&[u8]>> = keys.map(|keys| keys.iter().map(|key| &key[..]).collect());
+        let invalidated = keys.as_deref().map_or(Invalidated::All, Invalidated::Keys);
+        self.send_invalidation(
+            self.push.tracking.trackers.read().get(&client).into_iter(),
+            invalidated,
+        );
+    }
+
+    /// Tells trackers of a change here. One that acts for another node's client gets a note.
     fn invalidate<'a>(
+        &self,
+        trackers: impl Iterator<Item = &'a Tracker>,
+        invalidated: Invalidated<'_>,
+    ) {
+        let own = trackers.filter(|tracker| {
+            let Some(address) = tracker.info.via else { return !tracker.is_proxied };
+            let keys = match invalidated {
+                Invalidated::Keys(keys) => Some(keys.iter().map(|it| it.to_vec().into()).collect()),
+                Invalidated::All => None,
+            };
+            self.send_note(address, Note::Invalid(keys));
+            false
+        });
+        self.send_invalidation(own, invalidated);
+    }
+
+    /// Sends all trackers the same invalidation, which is encoded once for those of one thread.
+    fn send_invalidation<'a>(
         &self,
         trackers: impl Iterator<Item = &'a Tracker>,
         invalidated: Invalidated<'_>,

@@ -15,6 +15,7 @@ mod invalidate;
 
 use crate::ClientInfo;
 use crate::keys::db::{Db, Key};
+use crate::peer::wire::Interest;
 use crate::push::pubsub::name_memory;
 use crate::table::command::{Command, Flags, Group};
 use crate::{Args, Engine, Session};
@@ -58,6 +59,8 @@ struct Tracker {
     redirect: u64,
     noloop: bool,
     broadcast: bool,
+    /// It is a client of the proxy port, and hears only what shards relay.
+    is_proxied: bool,
 }
 
 impl Tracker {
@@ -140,7 +143,8 @@ impl Tracking {
         let is_read = command.flags.contains(Flags::READONLY)
             && !command.flags.contains(Flags::PUBSUB)
             && !command.role.is_script();
-        if !is_read || !session.tracks_reads() {
+        // The keys of a run on copies were tracked where they were copied.
+        if !is_read || !session.tracks_reads() || session.is_on_copies() {
             return false;
         }
         let mut note = |ordinal: usize, at: usize| {
@@ -230,7 +234,12 @@ pub(crate) fn track(engine: &Engine, session: &mut Session, mut mode: Mode) {
         redirect: mode.redirect,
         noloop: mode.noloop,
         broadcast: mode.prefixes.is_some(),
+        is_proxied: session.is_proxied(),
     };
+    session.note_interest(|| {
+        let copy = |all: &BTreeSet<Box<[u8]>>| all.iter().map(|it| it.to_vec().into()).collect();
+        Interest::Track { noloop: mode.noloop, prefixes: mode.prefixes.as_ref().map(copy) }
+    });
     let mut trackers = engine.push.tracking.trackers.write();
     trackers.insert(id, tracker);
     engine.push.tracking.clients.store(trackers.len(), Relaxed);
@@ -261,6 +270,7 @@ pub(crate) fn untrack(engine: &Engine, session: &mut Session) {
     engine.push.tracking.clients.store(trackers.len(), Relaxed);
     drop(trackers);
     session.info.tracking.note(None);
+    session.note_interest(|| Interest::Untrack);
 }
 
 /// The `prefixes` that `key` begins with, the longest first.

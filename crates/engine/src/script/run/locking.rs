@@ -27,7 +27,11 @@ pub(super) fn admit_early<'c>(
     read_only: bool,
 ) -> Result<Option<ReachingGuard<'c>>, Busy> {
     // A transaction was admitted as a whole.
-    if !cx.may_block || cx.session.undo.is_some() || matches!(db.locks, Locks::All(_)) {
+    if !cx.may_block
+        || cx.session.undo.is_some()
+        || cx.session.remote.is_some()
+        || matches!(db.locks, Locks::All(_))
+    {
         return Ok(None);
     }
     if reach == Reach::Everything {

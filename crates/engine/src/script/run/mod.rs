@@ -1,5 +1,6 @@
 //! The run of a script, and the commands that it calls.
 
+mod forwarded;
 mod locking;
 
 use super::reach::{Reach, ReachingGuard};
@@ -345,28 +346,9 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             }
             self.has_written = true;
         }
-        self.place_keys(command, args)?;
-        self.db.index = self.cx.session.db;
-        if Reach::known(self.about.reach) != Reach::Declared || self.undo.is_some() {
-            self.admit(command, args)?;
-        }
-        if engine.mode().intersects(Obstacles::HOLDS_KEYS.union(Obstacles::HOLDS_SLOTS))
-            && !self.cx.session.is_primary
-            && let Some(busy) = engine.waits_for_held(command, args, &self.db.hashes, self.admitted)
-        {
-            return Err(self.give_up(busy));
-        }
-        if self.admitted.is_none() && command.flags.contains(Flags::WRITE) {
-            self.admitted = self.db.hashes.first().map(|hash| hash.slot());
-        }
-        if engine.mode().intersects(Obstacles::CLUSTER)
-            && !self.cx.session.is_primary
-            && let Err(fail) = self.check_slot(command, args)
-        {
-            return match fail {
-                Fail::Locked(busy) => Err(self.give_up(busy)),
-                fail => self.refuse(Some(index), fail.to_string().into()),
-            };
+        match self.cx.session.remote {
+            Some(_) => self.admit_forwarded((command, index), args)?,
+            None => self.admit_keys((command, index), args)?,
         }
         self.has_published |= command.channels == ChannelUse::Publish;
         let written = self.db.batch.as_ref().map_or(0, |batch| batch.len());
@@ -387,6 +369,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         if called.has_changed {
             self.has_changed = true;
             if !self.is_replicated
+                && !self.cx.session.is_on_copies()
                 && let Some(batch) = &mut self.db.batch
             {
                 batch.truncate(written);
@@ -397,6 +380,38 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         }
         self.settle(called);
         Ok(())
+    }
+
+    /// Locks the keys of a command, and sees to it that the script may use them now.
+    #[inline]
+    fn admit_keys(
+        &mut self,
+        (command, index): (&'static Command, u32),
+        args: Args<'_>,
+    ) -> Result<(), Refusal> {
+        let engine = self.cx.engine;
+        self.place_keys(command, args)?;
+        self.db.index = self.cx.session.db;
+        if Reach::known(self.about.reach) != Reach::Declared || self.undo.is_some() {
+            self.admit(command, args)?;
+        }
+        if engine.mode().intersects(Obstacles::HOLDS_KEYS.union(Obstacles::HOLDS_SLOTS))
+            && !self.cx.session.is_primary
+            && let Some(busy) = engine.waits_for_held(command, args, &self.db.hashes, self.admitted)
+        {
+            return Err(self.give_up(busy));
+        }
+        if self.admitted.is_none() && command.flags.contains(Flags::WRITE) {
+            self.admitted = self.db.hashes.first().map(|hash| hash.slot());
+        }
+        if !engine.mode().intersects(Obstacles::CLUSTER) || self.cx.session.is_primary {
+            return Ok(());
+        }
+        match self.check_slot(command, args) {
+            Ok(()) => Ok(()),
+            Err(Fail::Locked(busy)) => Err(self.give_up(busy)),
+            Err(fail) => self.refuse(Some(index), fail.to_string().into()),
+        }
     }
 
     /// Notes how long a command took that began when the counter was at `begun`.
@@ -527,6 +542,9 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             }
         }
         let is_cluster = self.cx.engine.mode().intersects(Obstacles::CLUSTER);
+        if self.cx.session.is_on_copies() {
+            return Ok(());
+        }
         if command.flags.contains(Flags::WALKS) || command.runs_alone(args, is_cluster) {
             return self.need_everything();
         }
@@ -556,7 +574,9 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             engine.scripting.scripts.slow.add(Arc::clone(&slow));
             slow
         });
-        slow.update(&mut self.db.locks);
+        if !self.cx.session.is_on_copies() {
+            slow.update(&mut self.db.locks);
+        }
         if engine.scripting.scripts.reaching.is_mine() {
             slow.note_token();
         }
@@ -576,7 +596,10 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
 
     /// In a cluster: whether the command's keys are here, and where the script may use them.
     fn check_slot(&mut self, command: &'static Command, args: Args<'_>) -> Done {
-        let Some(slot) = self.db.hashes.first().map(|hash| hash.slot()) else { return Ok(()) };
+        let Some(slot) = self.db.hashes.first().map(|hash| hash.slot()) else {
+            let obstacle = self.cx.engine.obstacle_of(self.db, self.cx.session, command, args);
+            return obstacle.map_or(Ok(()), Err);
+        };
         if self.db.hashes.iter().any(|hash| hash.slot() != slot) {
             let name = crate::commands::full_name(command);
             return Err(Fail::text(format!(
@@ -640,7 +663,10 @@ fn rights(cx: &mut Cx<'_>, flags: Option<ScriptFlags>, read_only: bool) -> Resul
     };
     let writes = !flags.contains(ScriptFlags::NO_WRITES);
     let lacks_memory = lacks_memory && writes && !flags.contains(ScriptFlags::ALLOW_OOM);
-    let text = if flags.contains(ScriptFlags::NO_CLUSTER) && mode.intersects(Obstacles::CLUSTER) {
+    let text = if flags.contains(ScriptFlags::NO_CLUSTER)
+        && mode.intersects(Obstacles::CLUSTER)
+        && cx.session.remote.is_none()
+    {
         "ERR Can not run script on cluster, 'no-cluster' flag is set."
     } else if writes && mode.intersects(Obstacles::DISK_ERROR) && !is_primary {
         return Err(Fail::text(cx.engine.host().disk_error()));
@@ -671,7 +697,11 @@ impl Caller for Run<'_, '_, '_, '_> {
         if self.others_ran == 0 {
             self.others_ran = now;
         }
+        if let Some(why) = self.ends_on_copies(now) {
+            return Control::Kill(why);
+        }
         let share = match self.db.locks {
+            _ if self.cx.session.is_on_copies() => SHARE,
             Locks::All(_) if self.slow.is_none() => {
                 SHARE_ALONE.min(slow::busy_limit(self.cx.engine))
             }
@@ -681,7 +711,9 @@ impl Caller for Run<'_, '_, '_, '_> {
             return Control::Continue;
         }
         let (slow, thread) = (self.note_slow(now), self.db.thread);
-        if let Locks::All(slots) = &mut self.db.locks {
+        if let Locks::All(slots) = &mut self.db.locks
+            && !self.cx.session.is_on_copies()
+        {
             slots.let_others_in(thread);
         }
         self.cx.let_others_run();

@@ -84,7 +84,7 @@ fn pop_many(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, key: &[u8], count: usize) -> D
     }
     cx.reply.set(count);
     let (limits, engine) = (limits(cx), cx.engine);
-    let (mut popped, is_followed) = (Vec::new(), engine.log.is_active());
+    let (mut popped, is_followed) = (Vec::new(), cx.is_recorded());
     found.edit().pop_many(
         count,
         &limits,

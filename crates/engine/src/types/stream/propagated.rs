@@ -17,7 +17,7 @@ pub(super) fn text(number: impl ToString) -> Vec<u8> {
 impl Propagated {
     /// No commands yet.
     pub(super) fn new(cx: &Cx<'_>) -> Propagated {
-        let is_read = cx.engine.log.is_active() && !cx.session.is_primary;
+        let is_read = cx.is_recorded();
         Propagated { commands: is_read.then(Vec::new) }
     }
 

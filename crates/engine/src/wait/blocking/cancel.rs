@@ -5,6 +5,7 @@
 
 use super::{DelayedReply, Waiter};
 use crate::observe::stats::bump;
+use crate::peer::wire::Note;
 use crate::push::tracking;
 use crate::table::command::Flags;
 use crate::wait::cleanup::Cleanup;
@@ -63,6 +64,8 @@ impl Engine {
         let mut reply = Reply::new(waiter.protocol);
         let close = matches!(ending, Ending::Closed(_));
         match &ending {
+            // Its coordinator looks for the keys anew.
+            _ if let Some(signal) = &waiter.signal => self.send_note(signal.address, Note::Wake),
             Ending::TimedOut => {
                 operation.timed_out(&mut reply);
                 waiter.count_call(stats, &reply);
@@ -109,6 +112,7 @@ impl Engine {
             self.leave(&mut self.keyspace.enter(thread), &waiter);
         }
         session.set_transaction(None);
+        self.forget_link(thread, session);
         self.push.pubsub.unsubscribe_all(session);
         self.lose_source(session);
         tracking::untrack(self, session);
@@ -139,7 +143,9 @@ impl Engine {
             if is_down {
                 return Some(Ending::Failed(Fail::text("CLUSTERDOWN The cluster is down")));
             }
-            let slot = waiter.keys.first()?.hash.slot();
+            // Only the keys of a proxy port's client can be in several slots.
+            let slots = || waiter.keys.iter().map(|key| key.hash.slot());
+            let slot = slots().find(|&slot| !routing.is_mine(slot)).or(slots().next())?;
             let Some(guard) = global.try_lock(slot) else {
                 is_left.set(true);
                 return None;

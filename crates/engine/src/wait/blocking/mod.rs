@@ -16,12 +16,12 @@
 
 mod cancel;
 mod serve;
+mod signal;
 mod timeout;
 
 pub(crate) use cancel::Ending;
 pub(crate) use serve::Unserved;
-pub(crate) use timeout::deadline_in_ms;
-pub use timeout::deadline_in_seconds;
+pub use timeout::{deadline_in_ms, deadline_in_seconds};
 
 use crate::keys::db::{Db, Key};
 use crate::{ClientInfo, Cx, Fail, Session};
@@ -125,7 +125,7 @@ impl ReadyKey {
         ReadyKey { db, bytes: key.bytes.into(), hash: key.hash }
     }
 
-    fn key(&self) -> Key<'_> {
+    pub(crate) fn key(&self) -> Key<'_> {
         Key { bytes: &self.bytes, hash: self.hash }
     }
 }
@@ -148,6 +148,8 @@ pub(crate) struct Request {
     pub(crate) operation: Box<dyn Blocked>,
     /// The client may cache the reply (CLIENT TRACKING).
     pub(crate) is_tracked: bool,
+    /// The client is signalled, and not served.
+    pub(crate) signal: Option<signal::Signal>,
 }
 
 /// The work after a command.
@@ -184,6 +186,7 @@ pub struct Waiter {
     readonly: bool,
     is_tracked: bool,
     is_timed: bool,
+    signal: Option<signal::Signal>,
     /// Out: the client has been answered, or is gone.
     operation: Mutex<Option<Box<dyn Blocked>>>,
 }
@@ -222,6 +225,8 @@ const SHARDS: usize = 16;
 #[derive(Default)]
 pub struct Blocking {
     clients: AtomicUsize,
+    /// Those of them that count at their coordinators.
+    signalled: AtomicUsize,
     keys: AtomicUsize,
     /// Keys with a waiter that wants to hear of their deletion.
     deletions: AtomicUsize,
@@ -254,9 +259,9 @@ impl Blocking {
         self.clients.load(Relaxed) > 0
     }
 
-    /// How many clients wait.
+    /// How many clients of this node wait.
     pub fn clients(&self) -> usize {
-        self.clients.load(Relaxed)
+        self.clients.load(Relaxed).saturating_sub(self.signalled.load(Relaxed))
     }
 
     /// How many keys are waited for.
@@ -304,7 +309,8 @@ impl Blocking {
         protocol: Protocol,
         request: Request,
     ) {
-        let Request { mut keys, operation, is_tracked } = request;
+        let Request { mut keys, operation, is_tracked, signal } = request;
+        self.signalled.fetch_add(usize::from(signal.is_some()), Relaxed);
         keep_first_of_each(&mut keys);
         let id = self.next.fetch_add(1, Relaxed) << 1 | u64::from(operation.wants_deletion());
         self.clients.fetch_add(1, Relaxed);
@@ -328,6 +334,7 @@ impl Blocking {
             readonly: session.readonly,
             is_tracked,
             is_timed: operation.waits_for_time(),
+            signal,
             operation: Mutex::new(Some(operation)),
         });
         session.info.wait.blocked.store(true, Relaxed);
@@ -341,9 +348,10 @@ impl Blocking {
     /// A waiter's operation has been taken out: it is not counted any more.
     fn forget(&self, waiter: &Waiter) {
         self.shard(waiter.id).lock().remove(&waiter.id);
-        if waiter.is_timed {
+        if waiter.is_timed || waiter.signal.is_some() {
             self.timed.lock().remove(&waiter.id);
         }
+        self.signalled.fetch_sub(usize::from(waiter.signal.is_some()), Relaxed);
         self.clients.fetch_sub(1, Relaxed);
         let mut own = waiter.info.wait.waiter.lock();
         if own.as_ref().is_some_and(|own| own.id == waiter.id) {

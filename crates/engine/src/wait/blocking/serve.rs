@@ -1,8 +1,10 @@
 //! Serving those who wait, after a command that has fed their keys.
 
+use super::signal::Promised;
 use super::{After, Blocked, DelayedReply, ReadyKey, Served, Waiter, wants_deletion};
 use crate::exec::context::Propagate;
 use crate::keys::db::{Db, Key, Locks};
+use crate::peer::intents::{Address, Scope};
 use crate::push::outbox;
 use crate::table::command::Flags;
 use crate::wait::cleanup::Cleanup;
@@ -50,6 +52,8 @@ enum Attempt {
     Waits,
     /// Slots must be locked for it.
     Later(Arc<Waiter>),
+    /// No further waiter is asked now.
+    Enough,
 }
 
 impl Engine {
@@ -133,6 +137,7 @@ impl Engine {
         left: &mut Unserved,
     ) {
         db.index = key.db;
+        let mut promised = Promised::default();
         loop {
             let is_there = db.peek(key.key()).is_some();
             let guard = db.locks.guard(key.hash.slot());
@@ -140,12 +145,24 @@ impl Engine {
             let Some(id) = guard.next_waiter(key.db, &key.bytes, last, wanted) else {
                 return;
             };
-            if let Attempt::Later(waiter) = self.serve_one(db, config, &key, id, work, left) {
+            let attempt = match self.waits.blocking.get(id) {
+                None => Attempt::Through,
+                Some(waiter) => match &waiter.signal {
+                    None => self.serve_one(db, config, &key, waiter, work, left),
+                    Some(signal) if self.signal(db, (&waiter, signal), &key, &mut promised) => {
+                        Attempt::Enough
+                    }
+                    Some(_) => Attempt::Waits,
+                },
+            };
+            match attempt {
                 // No waiter overtakes it.
-                left.keys.push(Overdue { key, waiter, behind: last });
-                return;
+                Attempt::Later(waiter) => {
+                    return left.keys.push(Overdue { key, waiter, behind: last });
+                }
+                Attempt::Enough => return,
+                Attempt::Through | Attempt::Waits => last = Some(id),
             }
-            last = Some(id);
         }
     }
 
@@ -154,16 +171,20 @@ impl Engine {
         db: &mut Db<'_, '_>,
         config: &Arc<Config>,
         key: &ReadyKey,
-        id: WaiterId,
+        waiter: Arc<Waiter>,
         work: &mut VecDeque<ReadyKey>,
         left: &mut Unserved,
     ) -> Attempt {
+        let id = waiter.id;
         if left.refused.contains(&id) {
             return Attempt::Waits;
         }
-        let Some(waiter) = self.waits.blocking.get(id) else { return Attempt::Through };
         if waiter.also.is_some_and(|slot| !db.locks.covers(slot)) {
             return Attempt::Later(waiter);
+        }
+        if self.is_held_by_transaction(&waiter, db.now) {
+            self.defer_cleanup(Cleanup::News(key.db, key.bytes.to_vec()));
+            return Attempt::Enough;
         }
         let mut operation = waiter.operation.lock();
         let Some(present) = operation.as_mut() else { return Attempt::Through };
@@ -185,6 +206,21 @@ impl Engine {
         }
         self.host().send_reply(&waiter.info, reply);
         Attempt::Through
+    }
+
+    /// Whether a transaction that spans shards holds a key of a waiter, which gets a ticket then.
+    fn is_held_by_transaction(&self, waiter: &Waiter, now: Millis) -> bool {
+        let mut slots = waiter.keys.iter().map(|key| key.hash.slot()).chain(waiter.also);
+        if !slots.any(|slot| self.transactions.may_be_in(slot))
+            || self.mode().intersects(Mode::REPLICA)
+        {
+            return false;
+        }
+        let other = waiter.other_key();
+        let scope = Scope::of(waiter.keys().chain(other.as_deref()), true);
+        // The first thread runs deferred cleanup.
+        let address = Address { thread: 0, connection: (waiter.info.id, 0), client: None };
+        !self.with_transactions(|table| table.admit(address, scope, now))
     }
 
     /// Lets a waiter's operation try its keys, in its own order: not only the one that is ready,

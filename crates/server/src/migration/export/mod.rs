@@ -183,6 +183,8 @@ struct Export<'a> {
     /// to here.
     hold: Option<(SlotHold, u64)>,
     drains_to: Option<Offset>,
+    /// That place is not known yet.
+    awaits_writers: bool,
     /// The last field, so that it is dropped after the buffers.
     uncounted: Uncounted<'a>,
 }
@@ -210,6 +212,7 @@ impl<'a> Export<'a> {
             excess: Excess::default(),
             brake: Some(Brake::new(&server.engine, job)),
             hold: None,
+            awaits_writers: false,
             drains_to: None,
             uncounted: Uncounted::new(&server.engine.migration.slots.export_buffers),
         }
@@ -261,9 +264,8 @@ impl<'a> Export<'a> {
                 self.brake = None;
                 let hold = SlotHold::new(engine, self.job.name, &self.job.slots);
                 self.hold = Some((hold, time::monotonic_us()));
-                // Taking the global lock exclusively waits for every write that is under way.
-                drop(engine.keyspace.enter_exclusive());
-                self.drains_to = Some(engine.log.offset());
+                self.awaits_writers = true;
+                self.await_writers();
             }
             SourceOrder::Ask => {
                 if let Some(cluster) = &self.server.cluster {
@@ -285,6 +287,17 @@ impl<'a> Export<'a> {
             SourceOrder::End(end) => self.finish(end),
         }
         None
+    }
+
+    /// Finds the end of the writes to the held slots, once no transaction pins them.
+    fn await_writers(&mut self) {
+        let engine = &self.server.engine;
+        if self.awaits_writers && !engine.transactions.pin(|slot| self.job.slots.contains(slot)) {
+            // Taking the global lock exclusively waits for every write that is under way.
+            drop(engine.keyspace.enter_exclusive());
+            self.awaits_writers = engine.transactions.pin(|slot| self.job.slots.contains(slot));
+            self.drains_to = (!self.awaits_writers).then(|| engine.log.offset());
+        }
     }
 
     /// Lets writes go on.
@@ -496,6 +509,7 @@ impl<'a> Export<'a> {
     /// Sends what was written since the snapshot, for as long as the target needs it.
     fn send_writes(&mut self) -> Result<(), Over> {
         if self.source.is_sending() {
+            self.await_writers();
             self.read_log()?;
             if self.source.is_drained() {
                 self.writes.clear();

@@ -86,7 +86,7 @@ impl Encryption {
 /// The file or directive that cannot be used, and why.
 pub(crate) fn prepare(config: &Config) -> Result<Option<Prepared>, SetupError> {
     let tls = &config.tls;
-    if tls.port == 0 && !tls.replication && !tls.cluster {
+    if tls.port == 0 && config.proxy.tls_port == 0 && !tls.replication && !tls.cluster {
         return Ok(None);
     }
     let disk = Disk::default();

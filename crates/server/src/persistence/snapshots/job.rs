@@ -50,12 +50,29 @@ pub(super) fn moment(engine: &Engine, has_aging: bool) -> Moment {
     }
 }
 
+/// The data of a snapshot that is no key.
+#[derive(Default)]
+pub(super) struct Keyless {
+    /// The code of the libraries of functions.
+    functions: Vec<Vec<u8>>,
+    /// The open transactions that span shards.
+    transactions: Option<Vec<u8>>,
+}
+
+impl Keyless {
+    /// The caller has the exclusive global lock.
+    pub(super) fn of(engine: &Engine) -> Keyless {
+        let functions = engine.scripting.functions.codes();
+        Keyless { functions, transactions: engine.transactions.note() }
+    }
+}
+
 /// The head of a payload.
 pub(super) fn begin_payload(
     engine: &Engine,
     version: Version,
     moment: &Moment,
-    functions: &[Vec<u8>],
+    keyless: &Keyless,
 ) -> Option<Writer<Vec<u8>>> {
     let checksum = match engine.config().persistence.rdbchecksum {
         true => Checksum::On,
@@ -91,7 +108,10 @@ pub(super) fn begin_payload(
     for (name, value) in fields {
         writer.aux(name.as_bytes(), value.as_bytes()).ok()?;
     }
-    for code in functions {
+    if let Some(note) = &keyless.transactions {
+        writer.aux(tessera_dataset::TRANSACTIONS.as_bytes(), note).ok()?;
+    }
+    for code in &keyless.functions {
         writer.function(code, Compression::Off).ok()?;
     }
     Some(writer)
@@ -112,12 +132,11 @@ pub(super) struct Job {
     pub(super) version: Version,
     /// Where the snapshot stands.
     moment: Moment,
-    /// The code of the libraries of functions at that moment.
-    functions: Vec<Vec<u8>>,
+    keyless: Keyless,
 }
 
 impl Job {
-    /// Starts a snapshot of these slots; the libraries of functions are only in one of all. It is
+    /// Starts a snapshot of these slots; the data that is no key is only in one of all. It is
     /// for the first of the `waiting` sinks, and for all that can read the same. They are taken out
     /// of the list. `None`: they were refused.
     pub(super) fn start(
@@ -159,7 +178,7 @@ impl Job {
             drop(global);
             return refuse(sinks, UNDER_WAY, UNDER_WAY);
         };
-        let functions = if is_whole { engine.scripting.functions.codes() } else { Vec::new() };
+        let keyless = if is_whole { Keyless::of(engine) } else { Keyless::default() };
         let moment = moment(engine, has_aging);
         sinks.iter_mut().for_each(|sink| sink.begin(engine, &moment));
         drop(global);
@@ -174,7 +193,7 @@ impl Job {
             db: None,
             version,
             moment,
-            functions,
+            keyless,
         })
     }
 
@@ -196,7 +215,7 @@ impl Job {
 
     /// Walks and writes; true if the payload is complete.
     fn walk(&mut self, thread: usize, others_wait: &dyn Fn() -> bool, progress: &Progress) -> bool {
-        let begun = begin_payload(&self.engine, self.version, &self.moment, &self.functions);
+        let begun = begin_payload(&self.engine, self.version, &self.moment, &self.keyless);
         let Some(mut writer) = begun else { return false };
         // The head goes out at once: it shows whose file this is.
         let head = std::mem::take(writer.get_mut());

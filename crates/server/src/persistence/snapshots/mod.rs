@@ -22,7 +22,7 @@ pub(crate) use spool::{KeptFile, Spool, Spooled};
 use crate::io::Mailbox;
 use crate::server::random_id;
 use file::FileSink;
-use job::{Job, begin_payload};
+use job::{Job, Keyless, begin_payload};
 use parking_lot::{Condvar, Mutex};
 use sink::{Nobody, Sink, SpoolSink, StallLimit};
 use std::path::Path;
@@ -231,7 +231,7 @@ fn send_without_keys(engine: &Engine, pipe: Arc<Pipe>) {
         let moment = job::moment(engine, false);
         sink.begin(engine, &moment);
         drop(global);
-        let head = begin_payload(engine, version, &moment, &engine.scripting.functions.codes());
+        let head = begin_payload(engine, version, &moment, &Keyless::of(engine));
         let payload = head.and_then(|writer| writer.finish().ok());
         let stall_limit = StallLimit { stall: STALL, others_wait: &|| true };
         let is_sent = payload.is_some_and(|bytes| sink.push(&Arc::new(bytes), &stall_limit));

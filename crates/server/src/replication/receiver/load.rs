@@ -367,6 +367,7 @@ impl Receiver {
         if loaded.origin.own_changes {
             self.server.engine.keys.replica.note_change();
         }
+        self.server.engine.replace_transactions(loaded.origin.transactions.as_deref());
         if let Some(cluster) = &self.server.cluster {
             let open_slots = loaded.origin.open_slots.clone().unwrap_or_default();
             let claimants = loaded.origin.stale_claimants.clone().unwrap_or_default();
@@ -431,6 +432,7 @@ fn drop_data(server: &Server) {
     let flushed = global.flush(None);
     engine.invalidate_all(&mut global);
     engine.scripting.functions.flush_libraries();
+    engine.replace_transactions(None);
     engine.log.adopt(random_id(), Offset(0), 0);
     server.note_log_replaced();
     drop(global);

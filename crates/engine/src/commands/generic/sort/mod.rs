@@ -119,7 +119,7 @@ fn options<'a>(cx: &Cx<'_>, args: Args<'a>, may_store: bool) -> Result<Options<'
         unsorted: false,
         get: Vec::new(),
         store: None,
-        is_tracked: !may_store && cx.session.tracks_reads(),
+        is_tracked: !may_store && cx.session.tracks_reads() && !cx.session.is_on_copies(),
     };
     let mut at = 2;
     while at < args.len() {
@@ -164,7 +164,7 @@ fn options<'a>(cx: &Cx<'_>, args: Args<'a>, may_store: bool) -> Result<Options<'
 /// key.
 fn check_slot(cx: &Cx<'_>, args: Args<'_>, pattern: &Pattern<'_>, option: &str) -> Done {
     let slot = tessera_slot::Slot::of_key(args.at(1));
-    if !cx.config.cluster.enabled || pattern.slot() == Some(slot) {
+    if !cx.config.cluster.enabled || cx.session.is_on_copies() || pattern.slot() == Some(slot) {
         return Ok(());
     }
     Err(Fail::text(format!(

@@ -47,6 +47,34 @@ impl Lines {
         }
     }
 
+    /// Has a section say what one primary outside a cluster would: for the proxy port.
+    fn show_one_server(&mut self, section: &str) {
+        let is_of_replica = |name: &str| {
+            [
+                "master_host",
+                "master_port",
+                "master_link",
+                "master_last_io",
+                "master_sync",
+                "slave_",
+                "replica_",
+            ]
+            .iter()
+            .any(|prefix| name.starts_with(prefix))
+        };
+        self.0.retain(|(name, _)| {
+            section != "cluster_info" && !(section == "replication" && is_of_replica(name))
+        });
+        for (name, value) in &mut self.0 {
+            match name.as_str() {
+                "redis_mode" | "server_mode" => "standalone".clone_into(value),
+                "cluster_enabled" => "0".clone_into(value),
+                "role" => "master".clone_into(value),
+                _ => {}
+            }
+        }
+    }
+
     /// Adds these metrics.
     fn metrics(&mut self, metrics: Metrics, source: &Source<'_>) {
         for metric in metrics {
@@ -82,6 +110,9 @@ fn info(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     for section in SECTIONS.iter().filter(|section| wanted(section)) {
         let mut lines = Lines::default();
         (section.lines)(db, &source, &mut lines);
+        if cx.session.is_proxied() || cx.session.remote.is_some() {
+            lines.show_one_server(section.name);
+        }
         lines.append_to(&mut text, section.heading);
     }
     // This section walks through all keys, so neither `all` nor `everything` includes it.

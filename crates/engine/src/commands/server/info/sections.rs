@@ -24,7 +24,10 @@ pub(super) const SECTIONS: &[Section] = &[
     section("clients", "Clients", true, clients),
     section("memory", "Memory", true, memory),
     section("persistence", "Persistence", true, persistence),
-    section("stats", "Stats", true, |_, source, lines| lines.metrics(metrics::STATS, source)),
+    section("stats", "Stats", true, |_, source, lines| {
+        lines.metrics(metrics::STATS, source);
+        lines.metrics(metrics::PROXY, source);
+    }),
     section("replication", "Replication", true, replication),
     section("cpu", "CPU", true, cpu),
     section("modules", "Modules", true, |_, _, _| {}),

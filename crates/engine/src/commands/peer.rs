@@ -1,0 +1,48 @@
+//! PEER: a node of the cluster turns its connection into a link (`peer/wire.rs`). The requests of a
+//! link do not come here (see `exec/forwarded`).
+
+use crate::client::remote::{Link, Side};
+use crate::peer::wire::VERSION;
+use crate::table::command::{Command, Flags, Group, Role};
+use crate::table::values::integer;
+use crate::{Args, Cx, Db, Done, Fail};
+use std::sync::atomic::Ordering::Relaxed;
+use tessera_slot::NodeId;
+
+const ANY_TIME: Flags = Flags::LOADING.union(Flags::STALE).union(Flags::ALLOW_BUSY);
+const UNSEEN: Flags = Flags::SKIP_MONITOR.union(Flags::SKIP_SLOWLOG);
+const ALONE: Flags = Flags::NOSCRIPT.union(Flags::NO_MULTI);
+
+pub(super) const COMMANDS: &[Command] = &[Command::new("peer", -2, hello)
+    .role(Role::Peer)
+    .flags(Flags::ADMIN.union(Flags::YIELDS).union(ANY_TIME).union(UNSEEN).union(ALONE))
+    .doc(
+        Group::Cluster,
+        "9.1.0",
+        "Depends on the request",
+        "An internal command by which nodes serve the clients of their proxy ports.",
+        "HELLO version node-id",
+    )];
+
+/// Replies with the epoch of the node's transactions.
+fn hello(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    super::cluster::check_enabled(cx)?;
+    let is_known = |id: NodeId| cx.engine.host().routing().is_some_and(|it| it.node(id).is_some());
+    let node = args.get(3).and_then(|id| NodeId::from_hex(id).ok()).filter(|&id| is_known(id));
+    if args.len() != 4 || !args.is(1, "hello") || node.is_none() || cx.session.remote.is_some() {
+        return Err(Fail::text("ERR PEER is for the nodes of this cluster only"));
+    }
+    // A link acts for any user. So nobody gains a right by it.
+    if !cx.engine.acl.of(cx.session).is_unrestricted() {
+        let text = "NOPERM The user of a link (primaryuser) needs all commands, keys and channels";
+        return Err(Fail::text(text));
+    }
+    if integer(args.at(2))? != i64::from(VERSION) {
+        return Err(Fail::text("ERR unknown version of PEER"));
+    }
+    cx.session.side = Some(Box::new(Side::Link(Link::default())));
+    cx.session.info.options.no_evict.store(true, Relaxed);
+    cx.session.info.set_kind(crate::ClientKind::Link);
+    cx.reply.integer(cx.engine.transactions.lock().epoch.cast_signed());
+    Ok(())
+}

@@ -1,0 +1,240 @@
+//! Two-phase commit at a participant.
+//!
+//! A record is in the log before the table shows it. Meanwhile its part counts as running, and
+//! questions about it have to come again. Every response waits for the commit of the whole log.
+
+use super::placement::check_slot;
+use super::{Served, Serving};
+use crate::client::remote::Ending;
+use crate::keys::db::Db;
+use crate::peer::transactions::{Decision, KEPT_REPLIES, Overdue, Prepared, Record};
+use crate::peer::wire::{Anchor, ByteBuf, Call, Detour, Ended, Part, Response, TransactionId};
+use crate::push::events::{EventClass, Notifier};
+use crate::{Engine, Mode, Session};
+use std::sync::Arc;
+use tessera_config::Config;
+use tessera_resp::Protocol;
+use tessera_slot::{Millis, SlotState};
+
+impl Serving<'_, '_, '_> {
+    /// Logs a part. From then on its calls cannot be refused.
+    pub(super) fn prepare(&mut self, part: Part, decider: Anchor) -> Served {
+        self.check_part(&part)?;
+        let begun = self.engine.transactions.lock().begin(part.id).map(|(it, at)| (it.clone(), at));
+        let (scope, now) = begun.ok_or(Detour::Lost)?;
+        let is_resp3 = self.protocol == Protocol::Resp3;
+        self.log(Record::Prepare(Arc::new(Prepared {
+            part,
+            scope,
+            decider,
+            now: now.0,
+            is_resp3,
+        })));
+        Ok(Response::Done)
+    }
+
+    /// Runs the decider's part. Its writes and the decision are one atomic batch.
+    pub(super) fn decide(&mut self, part: Part, prepared: Vec<Anchor>) -> Served {
+        self.check_part(&part)?;
+        let Part { id, anchor, calls, events } = part;
+        let now = self.engine.transactions.lock().begin(id).map(|(_, granted)| granted);
+        let decision = Some(Decision { id, anchor, prepared });
+        let ending = Ending { id, anchor, decision, events };
+        self.run_part(&calls, now.ok_or(Detour::Lost)?, ending).map(Response::Replies)
+    }
+
+    fn check_part(&mut self, part: &Part) -> Result<(), Detour> {
+        self.check_role(true)?;
+        if self.engine.mode().intersects(Mode::CLUSTER_DOWN) {
+            return Err(Detour::Down("CLUSTERDOWN The cluster is down".to_owned()));
+        }
+        self.check_calls(&part.calls)
+    }
+
+    /// Runs a part that has begun.
+    fn run_part(&mut self, calls: &[Call], now: Millis, ending: Ending) -> Result<ByteBuf, Detour> {
+        let (id, lasts) = (ending.id, self.iteration.config.proxy.max_hold_time.into());
+        self.remote().ending = Some(ending);
+        let replies = self.run_held(calls, now);
+        if self.remote().ending.take().is_some() {
+            self.engine.transactions.lock().postpone(id, lasts);
+        }
+        self.depend_on_all();
+        replies
+    }
+
+    /// Commits or aborts a prepared part. An abort also ends an intent that is not prepared.
+    pub(super) fn settle(&mut self, id: TransactionId, anchor: Anchor, commits: bool) -> Served {
+        if !commits {
+            self.engine.with_transactions(|table| table.release(id));
+        }
+        self.check_role(true)?;
+        let mut table = self.engine.transactions.lock();
+        if table.is_running(id) {
+            return Err(Detour::Busy);
+        }
+        let (prepared, ended) = (table.begin_end(id, anchor), table.end_of(id, anchor));
+        drop(table);
+        let Some(prepared) = prepared else { return self.tell(ended, anchor) };
+        if !commits {
+            self.log(Record::End(id, anchor, Ended::Aborted));
+            return Ok(Response::Ended(Ended::Aborted));
+        }
+        self.protocol = if prepared.is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 };
+        let calls = self.without_departed(&prepared.part.calls);
+        let ending = Ending { id, anchor, decision: None, events: prepared.part.events.clone() };
+        let replies = self.run_part(&calls, Millis(prepared.now), ending)?;
+        let are_whole = calls.len() == prepared.part.calls.len();
+        Ok(Response::Ended(Ended::Committed(are_whole.then_some(replies))))
+    }
+
+    /// The calls whose slots are still here. A slot has left only after a former primary has run
+    /// them, and has taken their writes along.
+    fn without_departed<'c>(&mut self, calls: &'c [Call]) -> std::borrow::Cow<'c, [Call]> {
+        let global = self.global();
+        let mut has_left = |call: &Call| {
+            let state =
+                call.keys().first().and_then(|it| Some(global.try_lock(it.slot())?.state()));
+            matches!(state, Some(SlotState::Remote { owner: Some(_) }))
+        };
+        match calls.iter().any(&mut has_left) {
+            true => calls.iter().filter(|call| !has_left(call)).cloned().collect(),
+            false => calls.into(),
+        }
+    }
+
+    /// Says what was decided. Without a decision there will be none.
+    pub(super) fn status(&mut self, id: TransactionId, anchor: Anchor) -> Served {
+        self.check_role(false)?;
+        let ended = self.engine.with_transactions(|table| {
+            if table.is_running(id) {
+                return Err(Detour::Busy);
+            }
+            let ended = table.end_of(id, anchor);
+            if ended.is_none() {
+                table.fence(id);
+            }
+            Ok(ended)
+        })?;
+        self.tell(ended, anchor)
+    }
+
+    /// The response about a part that is not open here. It may be wherever its anchor is served.
+    fn tell(&mut self, ended: Option<Ended>, anchor: Anchor) -> Served {
+        self.depend_on_all();
+        if let Some(ended) = ended {
+            return Ok(Response::Ended(ended));
+        }
+        let wait_budget = self.iteration.wait_budget;
+        let state =
+            self.global().lock_within(anchor.slot, wait_budget).map_err(|_| Detour::Busy)?.state();
+        check_slot(self.engine, (anchor.slot, state), &self.remote().asking, true)?;
+        match state {
+            SlotState::Migrating { to } => Err(Detour::Ask { keys: Vec::new(), to }),
+            _ => Ok(Response::Unknown),
+        }
+    }
+
+    pub(super) fn forget(&mut self, id: TransactionId) -> Served {
+        self.check_role(true)?;
+        if self.engine.transactions.lock().has_decision(id) {
+            self.log(Record::Forget(id));
+            // Nothing follows from this response.
+            self.depends = None;
+        }
+        Ok(Response::Done)
+    }
+
+    /// Appends a record to the log, under the global lock, and applies it.
+    fn log(&mut self, record: Record) {
+        let (engine, now) = (self.engine, self.iteration.now);
+        if engine.log.is_active() {
+            engine
+                .log
+                .append_control(&[&b"PING"[..], &Record::note(std::slice::from_ref(&record))]);
+        }
+        engine.with_transactions(|table| table.apply(record, Some(now)));
+        self.depend_on_all();
+    }
+}
+
+/// The end of a part, between its atomic batch and the table.
+pub(in crate::exec) struct PartEnd(Ending, Vec<Record>);
+
+/// Adds the records of a part that has run to its atomic batch. `replies` are those of its calls.
+#[cold]
+pub(in crate::exec) fn record_end(
+    engine: &Engine,
+    db: &mut Db<'_, '_>,
+    session: &mut Session,
+    replies: &[u8],
+) -> Option<PartEnd> {
+    let mut ending = session.remote.as_mut()?.ending.take()?;
+    let decision = ending.decision.take();
+    if decision.as_ref().is_some_and(|decision| decision.prepared.is_empty()) {
+        return Some(PartEnd(ending, Vec::new()));
+    }
+    let replies = (replies.len() <= KEPT_REPLIES).then(|| replies.to_vec().into());
+    let end = Record::End(ending.id, ending.anchor, Ended::Committed(replies));
+    let records: Vec<Record> = decision.map(Record::Decide).into_iter().chain([end]).collect();
+    if let Some(batch) = db.batch.as_mut().filter(|_| engine.log.is_active()) {
+        batch.push(db.index, vec![b"PING".to_vec(), Record::note(&records)]);
+    }
+    Some(PartEnd(ending, records))
+}
+
+/// Frees the keys of a part whose batch is in the log, and sends its events. Its slots are locked.
+#[cold]
+pub(in crate::exec) fn end_part(engine: &Engine, config: &Config, end: PartEnd) {
+    // The part has run at the time of its intent, which may be long ago.
+    let now = Millis(engine.host().unix_us() / 1000);
+    let PartEnd(Ending { id, events, .. }, records) = end;
+    engine.with_transactions(|table| {
+        records.into_iter().for_each(|record| table.apply(record, Some(now)));
+        table.finish(id);
+    });
+    let notifier = Notifier::new(config.observe.notify_keyspace_events, &engine.push.events);
+    for event in events {
+        let Some(class) = EventClass::of_letter(event.class) else { continue };
+        let fields: Vec<Vec<u8>> = event.fields.into_iter().map(ByteBuf::into_vec).collect();
+        notifier.pass_on(event.name.db as usize, class, &event.event, &event.name.key, &fields);
+    }
+}
+
+impl Engine {
+    /// From now on commands look for intents.
+    pub(crate) fn begin_intents(&self) {
+        if !self.mode().intersects(Mode::INTENTS) {
+            self.set_mode(Mode::INTENTS, true);
+            self.host().wake_for_cleanup();
+        }
+    }
+
+    /// Takes the argument of a PING from a primary or a file, which may have records.
+    pub fn take_transaction_note(&self, note: &[u8]) {
+        if let Some(records) =
+            Record::of_note(note).filter(|_| self.mode().intersects(Mode::CLUSTER))
+        {
+            self.begin_intents();
+            self.with_transactions(|table| {
+                records.into_iter().for_each(|it| table.apply(it, None))
+            });
+        }
+    }
+
+    /// The data was replaced. `note` is what its snapshot says of transactions.
+    pub fn replace_transactions(&self, note: Option<&[u8]>) {
+        self.with_transactions(|table| table.clear());
+        note.into_iter().for_each(|note| self.take_transaction_note(note));
+    }
+
+    /// Ends the intents that have run out. Gives what this node has to settle by itself.
+    pub fn overdue_transactions(&self, now: Millis) -> Overdue {
+        let limit = self.config().proxy.max_hold_time.into();
+        let overdue = self.with_transactions(|table| table.overdue(now, limit));
+        match self.mode().intersects(Mode::REPLICA.union(Mode::LOADING)) {
+            true => Overdue::default(),
+            false => overdue,
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! Intents on keys, and copies of them.
+
+use super::placement::Used;
+use super::{Served, Serving};
+use crate::keys::db::{Db, Key, Locks};
+use crate::peer::transactions::{Grant, Terms};
+use crate::peer::wire::{
+    Detour, KeyCopy, Lock, Name, Response, TOO_MANY_BYTES, TOO_MANY_KEYS, TransactionId,
+};
+use crate::table::command::Flags;
+use crate::{Engine, Mode, Session};
+use tessera_collections::table::Item;
+use tessera_config::Glob;
+use tessera_dataset::Payload;
+use tessera_rdb::{Compression, Options, Version};
+use tessera_slot::{Slot, SlotState};
+use tessera_store::AllSlots;
+
+/// The elements from which the size of a collection is estimated.
+const SAMPLES: usize = 16;
+/// A value takes up to so many times more memory than its copy has bytes.
+const OVERHEAD: u64 = 16;
+
+impl<'k> Serving<'_, '_, 'k> {
+    /// Locks the slots of these keys, or all, for `work`. Keys may expire by that.
+    pub(super) fn with_keys<T>(
+        &mut self,
+        used: &Used<'_>,
+        work: impl FnOnce(&mut Db<'_, 'k>, &mut Session) -> Result<T, Detour>,
+    ) -> Result<T, Detour> {
+        let (engine, iteration) = (self.engine, &*self.iteration);
+        let (thread, wait_budget) = (iteration.thread, iteration.wait_budget);
+        let locks = if used.is_wide {
+            *self.global = None;
+            let alone = engine.keyspace.enter_exclusive_within(wait_budget);
+            Locks::All(AllSlots::new(alone.map_err(|_| Detour::Busy)?))
+        } else {
+            let mut slots = used.keys.iter().map(|(_, key)| key.hash.slot()).collect();
+            let global = self.global.get_or_insert_with(|| engine.keyspace.enter(thread));
+            Locks::Many(global.lock_many_within(&mut slots, wait_budget).map_err(|_| Detour::Busy)?)
+        };
+        let flags = if used.writes { Flags::WRITE } else { Flags::READONLY };
+        let mut db = engine.db(iteration, self.session, engine.mode(), locks, flags);
+        let result = work(&mut db, self.session);
+        let left = engine.serve_after(&mut db, iteration, self.session, self.protocol, false, None);
+        if let Some(alone) = db.unlock() {
+            *self.global = Some(alone.share(thread));
+        }
+        if let Some(left) = left {
+            let global = self.global.get_or_insert_with(|| engine.keyspace.enter(thread));
+            engine.serve_left(global, iteration, left);
+        }
+        result
+    }
+
+    /// What these keys are to the engine.
+    pub(super) fn used<'n>(
+        &self,
+        names: impl Iterator<Item = &'n Name>,
+    ) -> Result<Used<'n>, Detour> {
+        let (keyspace, mut used) = (&self.engine.keyspace, Used::default());
+        for Name { key, db } in names {
+            if *db as usize >= keyspace.databases() {
+                return Err(Detour::Refused("ERR DB index is out of range".to_owned()));
+            }
+            used.keys.push((*db as usize, Key { bytes: key, hash: keyspace.locate(key) }));
+        }
+        Ok(used)
+    }
+
+    /// Takes an intent. The response is not held back: a later one confirms what it tells.
+    pub(super) fn lock(&mut self, lock: &Lock) -> Served {
+        let served = self.lock_and_look(lock);
+        // The part may follow at once, and must not find an intent.
+        if served.as_ref().is_err_and(|detour| *detour != Detour::Busy) {
+            self.engine.with_transactions(|table| table.release(lock.id));
+        }
+        served
+    }
+
+    fn lock_and_look(&mut self, lock: &Lock) -> Served {
+        let engine = self.engine;
+        self.check_role(lock.is_exclusive)?;
+        self.check_calls(&lock.checks)?;
+        self.check_calls(&lock.looks)?;
+        self.used(lock.patterns.iter())?;
+        let mut used = self.used(lock.keys.iter().chain(&lock.copies))?;
+        (used.is_wide, used.writes) = (lock.is_wide, lock.is_exclusive);
+        engine.begin_intents();
+        let (config, now) = (self.iteration.config, self.iteration.now);
+        let mut response = self.with_keys(&used, |db, session| {
+            if let Some(epoch) = acquire(engine, db, session, lock, &used)? {
+                return Ok(Response::Stale(epoch));
+            }
+            used.check_presence(engine, db)?;
+            if lock.watched > 0 && has_watched_change(db, session, lock.watched) {
+                return Err(Detour::Changed);
+            }
+            let slots = if lock.is_wide && !lock.extends { count_slots(db) } else { (0, None) };
+            let (mut copies, mut room) = (Vec::new(), lock.copy_bytes);
+            let patterns = if lock.is_wide { &lock.patterns[..] } else { &[] };
+            let matching = matching(db, patterns, config.proxy.max_keys as usize)?;
+            for name in lock.copies.iter().chain(&matching) {
+                copies.push(copy(engine, db, session, name, &mut room)?);
+            }
+            Ok(Response::Locked { looks: Default::default(), copies, slots })
+        })?;
+        if let Response::Locked { looks, .. } = &mut response
+            && !lock.looks.is_empty()
+        {
+            *looks = self.run_held(&lock.looks, now)?;
+            self.depends = None;
+        }
+        Ok(response)
+    }
+
+    /// Gives up an intent, and says whether it has held.
+    pub(super) fn release(&mut self, id: TransactionId) -> Served {
+        let has_held = self.engine.with_transactions(|table| table.release(id));
+        self.check_role(false)?;
+        self.depend_on_all();
+        let routing = self.engine.host().routing();
+        let is_down = self.engine.mode().intersects(Mode::CLUSTER_DOWN)
+            && routing.is_none_or(|routing| !routing.allow_reads_when_down);
+        if has_held && !is_down { Ok(Response::Done) } else { Err(Detour::Lost) }
+    }
+}
+
+/// Takes the intent of a request, whose slots are locked. Gives the node's epoch if the request
+/// names another.
+fn acquire(
+    engine: &Engine,
+    db: &mut Db<'_, '_>,
+    session: &Session,
+    lock: &Lock,
+    used: &Used<'_>,
+) -> Result<Option<u64>, Detour> {
+    let (mode, asking) = (engine.mode(), session.remote.as_ref().map_or(&[][..], |it| &it.asking));
+    used.check_slots(engine, db, asking)?;
+    // The role may have changed while a wide request waited to be alone.
+    let is_unsettled = Mode::HOLDS_KEYS | Mode::HOLDS_SLOTS | Mode::REPLICA | Mode::CLUSTER_DOWN;
+    if lock.is_wide && !lock.extends && mode.intersects(is_unsettled) {
+        return Err(Detour::Moving);
+    }
+    used.check_holds(engine, true)?;
+    let (address, lasts) = (Some(session.address()), engine.config().proxy.max_hold_time.into());
+    let grant = engine.with_transactions(|table| {
+        // A script with the write token may reach any key, and cannot wait for one.
+        let must_wait = engine.scripting.scripts.reaching.is_taken();
+        let terms = Terms { address, epoch: lock.epoch, extends: lock.extends, must_wait, lasts };
+        table.acquire(lock.id, used.scope(), terms, db.now)
+    });
+    match grant {
+        Grant::Held => Ok(None),
+        Grant::Stale(epoch) => Ok(Some(epoch)),
+        Grant::Waits => Err(Detour::Busy),
+        Grant::Lost => Err(Detour::Lost),
+    }
+}
+
+/// Whether the client's watched keys are not these many, or one has changed.
+fn has_watched_change(db: &mut Db<'_, '_>, session: &Session, count: u32) -> bool {
+    session.watched.len() != count as usize
+        || session.watched.keys().any(|key| !db.locks.covers(key.hash.slot()))
+        || db.has_watched_change(session)
+}
+
+/// How many slots this node owns, and one in which it may have keys.
+fn count_slots(db: &mut Db<'_, '_>) -> (u32, Option<Slot>) {
+    let (global, mut owned, mut anchor) = (db.exclusive(), 0, None);
+    for slot in Slot::all() {
+        let state = global.lock(slot).state();
+        owned += u32::from(matches!(state, SlotState::Served | SlotState::Migrating { .. }));
+        if !matches!(state, SlotState::Remote { .. } | SlotState::Provisional) {
+            anchor.get_or_insert(slot);
+        }
+    }
+    (owned, anchor)
+}
+
+/// The keys that match patterns, if they are not more than `most`. All slots are locked.
+fn matching(db: &mut Db<'_, '_>, patterns: &[Name], most: usize) -> Result<Vec<Name>, Detour> {
+    let mut found = Vec::new();
+    for pattern in patterns {
+        let glob = Glob::new(&pattern.key, false);
+        for slot in Slot::all() {
+            let guard = db.exclusive().lock(slot);
+            if matches!(guard.state(), SlotState::Remote { .. } | SlotState::Provisional) {
+                continue;
+            }
+            guard.keys(pattern.db as usize, usize::MAX, |key| {
+                if found.len() <= most && glob.matches(key) {
+                    found.push(Name::new(pattern.db, key));
+                }
+            });
+            if found.len() > most {
+                return Err(Detour::Refused(TOO_MANY_KEYS.to_owned()));
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// The copy of a locked key, whose bytes are taken from `room`.
+fn copy(
+    engine: &Engine,
+    db: &mut Db<'_, '_>,
+    session: &Session,
+    name: &Name,
+    room: &mut u64,
+) -> Result<KeyCopy, Detour> {
+    let too_large = || Detour::Refused(TOO_MANY_BYTES.to_owned());
+    let key = db.place(&name.key);
+    db.index = name.db as usize;
+    let mut copy = KeyCopy { name: name.clone(), payload: Default::default(), expiry: None };
+    if let Some(found) = db.peek(key) {
+        let entry = found.entry();
+        if entry.memory(SAMPLES) as u64 / OVERHEAD > *room {
+            return Err(too_large());
+        }
+        let version = if entry.is_aging() { Version::V12 } else { Version::V11 };
+        let options = Options { version, compression: Compression::Off };
+        copy.payload = tessera_rdb::dump(Payload::of(&entry), options).into();
+        copy.expiry = entry.expiry().map(|at| at.0);
+        *room = room.checked_sub(copy.payload.len() as u64).ok_or_else(too_large)?;
+    }
+    if session.tracks_reads() {
+        engine.push.tracking.note_client_read(db, key, session.info.id, true);
+    }
+    Ok(copy)
+}

@@ -1,0 +1,220 @@
+//! A participant: it serves the requests of a link ([`crate::wire`]).
+//!
+//! Each request runs in a session that acts for the coordinator's client, with the rights that its
+//! user has here. No request waits, so no client holds up the others of its link. The link's own
+//! reply waits for the commit of whatever the request depends on.
+//!
+//! | file | requests |
+//! | --- | --- |
+//! | `run.rs` | commands and transactions of this shard alone |
+//! | `lock.rs` | intents, and copies of their keys |
+//! | `commit.rs` | two-phase commit |
+//! | `workspace.rs` | runs on copies |
+//! | `interests.rs` | blocked clients, subscriptions and tracking |
+//! | `placement.rs` | whether keys are here and free |
+
+mod commit;
+mod interests;
+mod lock;
+pub(crate) mod placement;
+mod run;
+mod workspace;
+
+pub(super) use commit::{end_part, record_end};
+
+use crate::client::remote::{Link, Remote, Side};
+use crate::peer::intents::Address;
+use crate::peer::wire::{self, Caller, Detour, Frame, Request, Response, Verb};
+use crate::push::tracking;
+use crate::{Args, ClientInfo, Engine, Fail, Iteration, Mode, Outcome, Session};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use tessera_resp::{Protocol, Reply};
+use tessera_store::SharedGuard;
+
+/// The response to a request; an error has had no effect.
+type Served = Result<Response, Detour>;
+
+/// A request that is being served.
+struct Serving<'s, 'i, 'k> {
+    engine: &'k Engine,
+    global: &'s mut Option<SharedGuard<'k>>,
+    iteration: &'s mut Iteration<'i>,
+    /// The session that acts for the client.
+    session: &'s mut Session,
+    protocol: Protocol,
+    /// The response waits until the log is committed up to here.
+    depends: Option<tessera_slot::Offset>,
+}
+
+/// Serves the request of a link.
+#[inline(never)]
+pub(super) fn serve<'k>(
+    engine: &'k Engine,
+    global: &mut Option<SharedGuard<'k>>,
+    iteration: &mut Iteration<'_>,
+    link: &mut Session,
+    args: Args<'_>,
+    reply: &mut Reply,
+) -> Outcome {
+    let request = args.get(1).filter(|_| args.len() == 2).and_then(wire::decode::<Request<'_>>);
+    let is_trusted = engine.acl.of(link).is_unrestricted();
+    let Some(Request { caller, asking, verb }) = request.filter(|_| is_trusted) else {
+        let fail = Fail::text("ERR This is no request that the link may make");
+        engine.refuse(link, reply, iteration, None, fail);
+        return Outcome::Close;
+    };
+    let is_kept = caller.is_kept || matches!(verb, Verb::Await(_) | Verb::Listen(_));
+    let (mut session, was_kept) = take_session(engine, link, caller.client, is_kept);
+    let ends = verb == Verb::End;
+    let protocol = if caller.is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 };
+    let session_ref = &mut *session;
+    let mut serving =
+        Serving { engine, global, iteration, session: session_ref, protocol, depends: None };
+    serving.remote().asking = asking.into_owned();
+    let response = serving.serve(&caller, verb).unwrap_or_else(Response::Detour);
+    // ASK tells that keys have left.
+    if let Response::Detour(Detour::Ask { .. })
+    | Response::Ran { detour: Some(Detour::Ask { .. }), .. } = response
+    {
+        serving.depend_on_all();
+    }
+    link.depends = serving.depends;
+    let mut payload = Vec::new();
+    wire::encode(&Frame::Response(response), &mut payload);
+    reply.bulk(&payload);
+    if let Some(Side::Link(link)) = link.side.as_deref_mut() {
+        match is_kept || was_kept {
+            true if ends => {}
+            true => drop(link.kept.insert(caller.client, session)),
+            false => link.shared = Some(session),
+        }
+    }
+    Outcome::Next
+}
+
+/// The session for a client, and whether the link has kept one for it.
+fn take_session(
+    engine: &Engine,
+    link: &mut Session,
+    client: u64,
+    is_kept: bool,
+) -> (Box<Session>, bool) {
+    let address = Address { client: Some(client), ..link.address() };
+    let (found, was_kept) = match link.side.as_deref_mut() {
+        Some(Side::Link(Link { kept, shared })) => match kept.remove(&client) {
+            Some(session) => (Some(session), true),
+            None => (shared.take_if(|_| !is_kept), false),
+        },
+        _ => (None, false),
+    };
+    let mut session = found.unwrap_or_else(|| {
+        let (peer, own) = (link.info.socket.addr.clone(), link.info.socket.laddr.clone());
+        let mut info = ClientInfo::new(engine.clients.next_id(), peer, own, -1, address.thread, 0);
+        info.via = Some(address);
+        Box::new(Session::new(Arc::new(info), true))
+    });
+    session.remote.get_or_insert_default().client = client;
+    (session, was_kept)
+}
+
+impl<'k> Serving<'_, '_, 'k> {
+    fn serve(&mut self, caller: &Caller, verb: Verb<'_>) -> Served {
+        let needs_user = matches!(
+            verb,
+            Verb::Run(_) | Verb::Exec { .. } | Verb::Lock(_) | Verb::Evaluate(_) | Verb::Await(_)
+        );
+        if !self.act_for(caller) && needs_user {
+            let user = String::from_utf8_lossy(&caller.user);
+            let text = format!("NOPERM User {user} does not exist on the node that has these keys");
+            return Err(Detour::Refused(text));
+        }
+        match verb {
+            Verb::Run(calls) => Ok(self.run(&calls, caller)),
+            Verb::Exec { calls, watched } => self.exec(&calls, watched),
+            Verb::Lock(lock) => self.lock(&lock),
+            Verb::Prepare { part, decider } => self.prepare(part.into_owned(), decider),
+            Verb::Decide { part, prepared } => self.decide(part.into_owned(), prepared),
+            Verb::Settle { id, anchor, commits } => self.settle(id, anchor, commits),
+            Verb::Status { id, anchor } => self.status(id, anchor),
+            Verb::Release(id) => self.release(id),
+            Verb::Forget(id) => self.forget(id),
+            Verb::Evaluate(evaluation) => self.evaluate(evaluation.into_owned()),
+            Verb::Await(wants) => self.await_keys(&wants),
+            Verb::Leave => Ok(self.leave()),
+            Verb::Unwatch => Ok(self.unwatch()),
+            Verb::Listen(changes) => Ok(self.listen(&changes)),
+            Verb::End => Ok(self.end_session()),
+            Verb::Count(channel) => {
+                Ok(Response::Count(self.engine.push.pubsub.receivers(&channel, false) as u64))
+            }
+        }
+    }
+
+    /// Gives the session the state of its client. False: the user does not exist here.
+    fn act_for(&mut self, caller: &Caller) -> bool {
+        let (engine, session) = (self.engine, &mut *self.session);
+        session.no_touch = caller.no_touch;
+        session.info.options.resp.store(2 + usize::from(caller.is_resp3), Relaxed);
+        if caller.tracks && caller.is_kept && !session.has_tracking() {
+            tracking::track(engine, session, interests::tracking_mode(false, None));
+        }
+        self.set_caching(caller);
+        if caller.client == 0 {
+            engine.acl.trust(self.session);
+            return true;
+        }
+        engine.acl.act_as(self.session, &caller.user)
+    }
+
+    /// The next command's reads are tracked if the client's are.
+    fn set_caching(&mut self, caller: &Caller) {
+        if let Some(mode) = &mut self.session.tracking {
+            mode.caching = caller.tracks && mode.prefixes.is_none();
+        }
+    }
+
+    fn remote(&mut self) -> &mut Remote {
+        self.session.remote.get_or_insert_default()
+    }
+
+    fn global(&mut self) -> &mut SharedGuard<'k> {
+        self.global.get_or_insert_with(|| self.engine.keyspace.enter(self.iteration.thread))
+    }
+
+    /// The response may tell of any write so far, and needs the shard's lease.
+    fn depend_on_all(&mut self) {
+        self.depends = self.depends.max(self.engine.whole_dependence());
+    }
+
+    /// Fails unless this node is a primary that serves reads, or with `writes` may add to its log.
+    /// That holds for as long as the global lock does.
+    fn check_role(&mut self, writes: bool) -> Result<(), Detour> {
+        self.global();
+        let mode = self.engine.mode();
+        let why = match () {
+            () if mode.intersects(Mode::LOADING) => {
+                "LOADING Redis is loading the dataset in memory"
+            }
+            () if mode.intersects(Mode::REPLICA) => "CLUSTERDOWN The shard has no primary",
+            () if writes && mode.intersects(Mode::WRITES_PAUSED) => {
+                "CLUSTERDOWN The shard's failover has not ended"
+            }
+            () => return Ok(()),
+        };
+        Err(Detour::Down(why.to_owned()))
+    }
+}
+
+impl Engine {
+    /// Forgets a link that has ended, and its clients. `thread` is the number of the calling
+    /// thread, which is not under the global lock.
+    pub(crate) fn forget_link(&self, thread: usize, link: &mut Session) {
+        let Some(Side::Link(Link { kept, .. })) = link.side.as_deref_mut() else { return };
+        let now = tessera_slot::Millis(self.host().unix_us() / 1000);
+        for mut session in std::mem::take(kept).into_values() {
+            interests::forget(self, &mut self.keyspace.enter(thread), (thread, now), &mut session);
+        }
+        self.with_transactions(|table| table.lose_link(link.info.id));
+    }
+}

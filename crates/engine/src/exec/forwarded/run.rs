@@ -1,0 +1,218 @@
+//! Commands and transactions that need this shard alone.
+
+use super::{Served, Serving};
+use crate::exec::admission;
+use crate::exec::execute::{PROPAGATED, Refusal};
+use crate::exec::route::Route;
+use crate::exec::transaction::{Transaction, exec};
+use crate::keys::evict;
+use crate::peer::wire::{ByteBuf, Call, Caller, Detour, Origin, Response};
+use crate::script::{Reach, digest_of, reach};
+use crate::table::command::{Command, Flags, Role, ScriptBy};
+use crate::{FinishedCall, Iteration, Mode, Outcome};
+use tessera_resp::Reply;
+use tessera_slot::Millis;
+
+/// No further call of a request runs once its replies have so many bytes.
+const MUCH_OUTPUT: usize = 256 << 10;
+
+type Entry = (&'static Command, u32);
+
+impl Serving<'_, '_, '_> {
+    /// Runs calls one by one.
+    pub(super) fn run(&mut self, calls: &[Call], caller: &Caller) -> Response {
+        let (mut reply, mut ends) = (Reply::new(self.protocol), Vec::with_capacity(calls.len()));
+        let mut detour = None;
+        for call in calls {
+            self.set_caching(caller);
+            detour = self.run_one(call, &mut reply).err();
+            if detour.is_some() {
+                break;
+            }
+            ends.push(reply.buf.len());
+            if reply.buf.len() >= MUCH_OUTPUT {
+                break;
+            }
+        }
+        Response::Ran { replies: reply.buf.into(), ends, detour }
+    }
+
+    fn run_one(&mut self, call: &Call, reply: &mut Reply) -> Result<(), Detour> {
+        let entry @ (command, index) = self.entry_of(call)?;
+        // A message needs no shard.
+        if command.name != "publish" {
+            self.check_mode(self.engine.flags_of(command, call.args()))?;
+        }
+        if command.role.is_script() {
+            self.check_script(entry, call, false)?;
+        }
+        let (engine, args, start) = (self.engine, call.args(), reply.buf.len());
+        let prepared = engine.prepare_found(Some(entry), args);
+        self.session.db = call.db as usize;
+        let stopwatch = self.iteration.hooks.stopwatch;
+        let begun = (stopwatch.ticks)();
+        let outcome =
+            engine.execute(self.global, self.iteration, self.session, prepared, args, reply);
+        self.depends = self.depends.max(self.session.depends.take());
+        if outcome != Outcome::Next {
+            return Err(self.remote().detour.take().unwrap_or(Detour::Busy));
+        }
+        let context = self.iteration.context(engine);
+        context.stats.bump(|stats| &stats.commands, 1);
+        if stopwatch.is_running() {
+            let (nanos, reply) =
+                (stopwatch.nanos(begun, (stopwatch.ticks)()), reply.buf.len() - start);
+            let request = args.bytes();
+            let call = FinishedCall { index, args, nanos, request, reply, is_nested: false };
+            engine.note_call(&self.session.info, context, &call);
+        }
+        Ok(())
+    }
+
+    /// Runs calls as one.
+    pub(super) fn exec(&mut self, calls: &[Call], watched: u32) -> Served {
+        self.check_role(false)?;
+        self.check_calls(calls)?;
+        for call in calls {
+            self.check_script(self.entry_of(call)?, call, false)?;
+        }
+        let replies = match watched {
+            0 => self.run_unwatched(calls, self.iteration.now)?,
+            _ if self.session.watched.len() != watched as usize => return Err(Detour::Changed),
+            _ => self.run_as_one(calls, self.iteration.now)?,
+        };
+        Ok(Response::Replies(replies))
+    }
+
+    /// Runs calls as one, at this time. Gives the array of their replies.
+    fn run_as_one(&mut self, calls: &[Call], now: Millis) -> Result<ByteBuf, Detour> {
+        let mut transaction = Transaction::new();
+        for call in calls {
+            let entry = self.entry_of(call)?;
+            transaction.push_forwarded(entry, call, self.engine.flags_of(entry.0, call.args()));
+        }
+        self.session.transaction = Some(Box::new(transaction));
+        let Iteration { thread, config, wait_budget, hooks, .. } = *self.iteration;
+        let (hashes, slots) = (&mut *self.iteration.hashes, &mut *self.iteration.slots);
+        let mut iteration = Iteration { thread, now, config, wait_budget, hooks, hashes, slots };
+        let (mut reply, index) = (Reply::new(self.protocol), *exec::INDEX);
+        let outcome =
+            exec::exec(self.engine, self.global, &mut iteration, self.session, index, &mut reply);
+        self.session.set_transaction(None);
+        self.depends = self.depends.max(self.session.depends.take());
+        match reply.buf.split_first() {
+            _ if outcome != Outcome::Next => {
+                Err(self.remote().detour.take().unwrap_or(Detour::Busy))
+            }
+            // The node's state has changed while the transaction waited to be alone.
+            Some((b'-', _)) => Err(Detour::Busy),
+            Some((b'_', _) | (b'*', [b'-', ..])) => Err(Detour::Changed),
+            _ => {
+                let stats = self.engine.stats.thread(thread);
+                stats.bump(|stats| &stats.commands, calls.len() as u64);
+                Ok(reply.buf.into())
+            }
+        }
+    }
+
+    /// The same, whatever has become of the watched keys. The client goes on watching them.
+    fn run_unwatched(&mut self, calls: &[Call], now: Millis) -> Result<ByteBuf, Detour> {
+        let watched = std::mem::take(&mut self.session.watched);
+        let replies = self.run_as_one(calls, now);
+        self.session.watched = watched;
+        replies
+    }
+
+    /// Runs admitted calls as one, under the intent of their transaction.
+    pub(super) fn run_held(&mut self, calls: &[Call], now: Millis) -> Result<ByteBuf, Detour> {
+        self.remote().has_intent = true;
+        let replies = self.run_unwatched(calls, now);
+        self.remote().has_intent = false;
+        replies
+    }
+
+    /// The entry of a call that may be forwarded.
+    pub(super) fn entry_of(&self, call: &Call) -> Result<Entry, Detour> {
+        let refused = |text: &str| Err(Detour::Refused(text.to_owned()));
+        let Some(entry) = call.entry() else {
+            return refused("ERR The node that has these keys does not know this command");
+        };
+        if call.db as usize >= self.engine.keyspace.databases() {
+            return refused("ERR DB index is out of range");
+        }
+        match Route::of(entry, call.args()) {
+            Route::Here
+            | Route::NoCluster
+            | Route::Refused
+            | Route::Wait
+            | Route::Nodes
+            | Route::Primaries => refused("ERR This command is not forwarded"),
+            _ => Ok(entry),
+        }
+    }
+
+    /// Fails if the node's state keeps a call with these flags waiting.
+    fn check_mode(&mut self, flags: Flags) -> Result<(), Detour> {
+        let mode = self.engine.mode();
+        if mode.is_plain() && self.global.is_some() {
+            return Ok(());
+        }
+        self.check_role(flags.intersects(PROPAGATED))?;
+        match mode.difference(Mode::FEW_REPLICAS).lack_of_replicas() {
+            Some(why) if flags.intersects(PROPAGATED) => Err(Detour::Down(why.to_owned())),
+            _ => Ok(()),
+        }
+    }
+
+    /// Fails unless calls may run now: by the client's rights, the node's state and its memory.
+    pub(super) fn check_calls(&mut self, calls: &[Call]) -> Result<(), Detour> {
+        for call in calls {
+            let (entry @ (command, _), args) = (self.entry_of(call)?, call.args());
+            let flags = self.engine.flags_of(command, args);
+            self.check_mode(flags)?;
+            self.session.db = call.db as usize;
+            let (engine, iteration, session) = (self.engine, &*self.iteration, &*self.session);
+            let checked = match call.origin {
+                Origin::Client => admission::check(engine, session, entry, args, iteration),
+                Origin::Coordinator | Origin::Effect => {
+                    let (keys, mode) = (command.keys, engine.mode());
+                    admission::check_mode(engine, keys, flags, false, mode, iteration, session)
+                }
+            };
+            checked.map_err(|refusal| match refusal {
+                Refusal::Fail(fail) => Detour::Refused(fail.to_string()),
+                Refusal::Wait(_) => Detour::Busy,
+            })?;
+            if iteration.config.memory.maxmemory.0 != 0
+                && flags.contains(Flags::DENYOOM)
+                && !evict::may_take_memory(engine, self.global, iteration, session, command)
+            {
+                let text = "OOM command not allowed when used memory > 'maxmemory'.";
+                return Err(Detour::Refused(text.to_owned()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if a call's script is not known here, or needs copies and has none.
+    pub(super) fn check_script(
+        &self,
+        (command, _): Entry,
+        call: &Call,
+        has_copies: bool,
+    ) -> Result<(), Detour> {
+        let Role::Script(by) = command.role else { return Ok(()) };
+        let name = call.args().at(1);
+        let scripts = &self.engine.scripting.scripts;
+        if by == ScriptBy::Digest
+            && call.origin == Origin::Client
+            && digest_of(name).is_some_and(|digest| scripts.get(&digest).is_none())
+        {
+            return Err(Detour::NoScript(name.to_vec().into()));
+        }
+        match reach::script_reach(self.engine, command, call.args()) {
+            Reach::Everything if !has_copies => Err(Detour::NeedsCopies),
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! Runs on copies of keys.
+//!
+//! The copies stand in a keyspace of their own, where the usual handlers work on them. The writes,
+//! messages and events of the run are collected, and the coordinator sends them to the keys'
+//! owners. The run itself changes nothing.
+
+use super::{Served, Serving};
+use crate::Engine;
+use crate::client::remote::Workspace;
+use crate::keys::db::{Db, Hashes, Locks, store};
+use crate::peer::wire::{
+    ByteBuf, Call, Detour, Evaluation, KeyCopy, KeyEvent, Name, Origin, Response, TOO_LONG,
+};
+use crate::push::outbox::{self, Held};
+use crate::table::command::Flags;
+use tessera_config::Config;
+use tessera_dataset::{Thresholds, take_in};
+use tessera_rdb::{Checksum, DumpBody, Limits, VersionCheck};
+use tessera_resp::Reply;
+use tessera_slot::Millis;
+use tessera_store::{AllSlots, Keyspace, KeyspaceOptions, Lookup, NewValue, Placement};
+
+impl Serving<'_, '_, '_> {
+    pub(super) fn evaluate(&mut self, evaluation: Evaluation) -> Served {
+        let Evaluation { calls, copies, patterns, is_wide } = evaluation;
+        self.check_role(false)?;
+        self.check_calls(&calls)?;
+        for call in &calls {
+            self.check_script(self.entry_of(call)?, call, true)?;
+        }
+        self.used(copies.iter().map(|copy| &copy.name))?;
+        let (engine, begun) = (self.engine, self.engine.host().clock_us());
+        let keys = copies.iter().map(|copy| copy.name.clone()).collect();
+        self.remote().workspace =
+            Some(Workspace { keys, patterns, is_wide, begun, ..Workspace::default() });
+        let keyspace = engine.workspaces.lock().pop().unwrap_or_else(|| new_keyspace(engine));
+        outbox::open();
+        let evaluated = self.run_on(&keyspace, &copies, &calls);
+        let held = outbox::take();
+        let workspace = self.remote().workspace.take().expect("it was set above");
+        empty(&keyspace, workspace.keys.iter().chain(&workspace.missing_keys));
+        engine.workspaces.lock().push(keyspace);
+        let (replies, effects) = evaluated?;
+        if workspace.lacks_something() {
+            let Workspace { missing_keys, missing_patterns, needs_wide, .. } = workspace;
+            let (keys, patterns) = (Vec::from_iter(missing_keys), Vec::from_iter(missing_patterns));
+            return Ok(Response::Needs { keys, patterns, is_wide: needs_wide });
+        }
+        if workspace.is_late {
+            return Err(Detour::Refused(TOO_LONG.to_owned()));
+        }
+        Ok(evaluated_with(replies, effects, held))
+    }
+
+    /// Runs calls on copies in an empty keyspace. Gives their replies and their writes.
+    fn run_on(
+        &mut self,
+        keyspace: &Keyspace,
+        copies: &[KeyCopy],
+        calls: &[Call],
+    ) -> Result<(ByteBuf, Vec<Call>), Detour> {
+        let entries =
+            calls.iter().map(|call| self.entry_of(call)).collect::<Result<Vec<_>, _>>()?;
+        let hashes: Vec<Vec<_>> = (calls.iter().zip(&entries))
+            .map(|(call, (command, _))| {
+                let positions = command.keys.positions(call.args()).unwrap_or_default();
+                positions.into_iter().map(|at| keyspace.locate(call.args().at(at))).collect()
+            })
+            .collect();
+        let (engine, iteration, session) = (self.engine, &*self.iteration, &mut *self.session);
+        let locks = Locks::All(AllSlots::new(keyspace.enter_exclusive()));
+        let mut db = engine.db(iteration, session, engine.mode(), locks, Flags::WRITE);
+        (db.keyspace, db.expired) = (keyspace, crate::keys::db::ExpiredKeys::Remove);
+        db.batch = Some(Box::default());
+        copies.iter().try_for_each(|copy| load(&mut db, iteration.config, copy))?;
+        let mut reply = Reply::new(self.protocol);
+        reply.array(calls.len());
+        for ((call, &entry), hashes) in calls.iter().zip(&entries).zip(&hashes) {
+            let (args, index, start) = (call.args(), call.db as usize, reply.buf.len());
+            if let Some(workspace) = session.remote.as_mut().and_then(|it| it.workspace.as_mut()) {
+                workspace.note_call(entry.0, args, index);
+            }
+            (session.db, db.index, db.hashes) = (index, index, Hashes::Found(hashes));
+            engine.call(
+                &mut db,
+                iteration.context(engine),
+                session,
+                entry,
+                args,
+                &mut reply,
+                false,
+            );
+            if reply.buf.len() == start {
+                reply.ok();
+            }
+        }
+        let writes = db.batch.take().unwrap_or_default().into_writes();
+        let effect = |(db, words): (u32, Vec<Vec<u8>>)| {
+            Call::new(db, Origin::Effect, words.iter().map(Vec::as_slice))
+        };
+        Ok((reply.buf.into(), writes.into_iter().map(effect).collect()))
+    }
+}
+
+fn new_keyspace(engine: &Engine) -> Keyspace {
+    let (databases, seed) = (engine.keyspace.databases(), engine.random());
+    Keyspace::new(KeyspaceOptions { databases, placement: Placement::Local, seed, threads: 1 })
+}
+
+fn load(db: &mut Db<'_, '_>, config: &Config, copy: &KeyCopy) -> Result<(), Detour> {
+    if copy.payload.is_empty() {
+        return Ok(());
+    }
+    let value = DumpBody::verify_with(&copy.payload, Checksum::Off, VersionCheck::Strict)
+        .ok()
+        .and_then(|body| body.parse(Limits { string: u32::MAX.into() }).ok())
+        .and_then(|value| take_in(value, &Thresholds::of(config)).ok());
+    let value =
+        value.ok_or_else(|| Detour::Refused("ERR A key's copy cannot be read".to_owned()))?;
+    let (key, access) = (db.place(&copy.name.key), db.access());
+    let lookup = db.lookup_in(copy.name.db as usize, key);
+    store(lookup, NewValue::Owned(value), copy.expiry.map(Millis), access);
+    Ok(())
+}
+
+/// Deletes all keys that a run may have made. That is quicker than a walk through all slots.
+fn empty<'n>(keyspace: &Keyspace, names: impl Iterator<Item = &'n Name>) {
+    let mut global = keyspace.enter_exclusive();
+    for name in names.filter(|name| (name.db as usize) < keyspace.databases()) {
+        let hash = keyspace.locate(&name.key);
+        let mut guard = global.lock(hash.slot());
+        if let Lookup::Found(found) = guard.lookup(name.db as usize, &name.key, hash) {
+            found.delete();
+        }
+    }
+}
+
+/// The response of a run, with the messages and events that it has `held` back.
+fn evaluated_with(replies: ByteBuf, mut effects: Vec<Call>, held: Vec<Held>) -> Response {
+    let mut events = Vec::new();
+    for held in held {
+        match held {
+            Held::Message { channel, message, sharded } => {
+                let verb: &[u8] = if sharded { b"SPUBLISH" } else { b"PUBLISH" };
+                effects.push(Call::new(0, Origin::Effect, [verb, &channel, &message]));
+            }
+            Held::Event { event, name, key, fields } => events.push(KeyEvent {
+                name: Name::new(event.db as u32, &key),
+                class: event.class.letter(),
+                event: name,
+                fields: fields.into_iter().map(ByteBuf::from).collect(),
+            }),
+            Held::Monitored { .. } => {}
+        }
+    }
+    Response::Evaluated { replies, effects, events }
+}

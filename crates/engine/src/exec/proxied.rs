@@ -1,0 +1,151 @@
+//! The commands of a proxy port's client, at the node that it speaks to.
+//!
+//! They are admitted here as any command is. Those that need other nodes become a [`Job`] for the
+//! thread's coordinator, and the client is parked. MULTI queues here. EXEC runs twice: first it
+//! leaves a job, and then it joins the replies of that job with those of its local commands.
+
+use super::admission;
+use super::execute::Prepared;
+use super::route::Route;
+use super::transaction::queue;
+use crate::client::remote::{Job, Work};
+use crate::commands::index;
+use crate::peer::wire::{Call, Caller, Origin};
+use crate::table::command::{Command, Role};
+use crate::{Args, Engine, Fail, Iteration, Outcome, Park, ReplyMode, Session};
+use std::sync::atomic::Ordering::Relaxed;
+use tessera_resp::Reply;
+use tessera_store::SharedGuard;
+
+/// Runs an admitted command, or leaves it for the coordinator.
+#[inline(never)]
+#[allow(clippy::too_many_arguments)] // the pieces of one iteration, from different owners
+pub(super) fn dispatch<'k>(
+    engine: &'k Engine,
+    global: &mut Option<SharedGuard<'k>>,
+    iteration: &mut Iteration<'_>,
+    session: &mut Session,
+    prepared: Prepared,
+    command: &'static Command,
+    args: Args<'_>,
+    reply: &mut Reply,
+) -> Outcome {
+    let route = Route::of((command, prepared.index), args);
+    if let Some(fail) = refusal(route, command) {
+        return engine.refuse(session, reply, iteration, Some(prepared.index), fail);
+    }
+    let is_queued = session.transaction.is_some() && command.role != Role::AtOnce;
+    if route.is_forwarded() && !is_queued {
+        session.info.activity.last_command.store(prepared.index as usize + 1, Relaxed);
+        let call = call_of(engine, session.db, command, args);
+        return leave(session, Work::Calls(vec![call]), false);
+    }
+    if command.role == Role::Exec
+        && let Some(calls) =
+            session.transaction.as_ref().and_then(|it| it.to_forward(engine, session))
+    {
+        return leave(session, Work::Exec(calls), true);
+    }
+    let start = reply.buf.len();
+    let ends_watching = match is_queued {
+        true => matches!(command.role, Role::Exec | Role::Discard),
+        false => matches!(command.name, "unwatch" | "reset"),
+    };
+    let outcome = match is_queued {
+        true => queue::in_transaction(
+            engine, global, iteration, session, prepared, command, args, reply,
+        ),
+        false => engine.run(global, iteration, session, prepared, command, args, reply),
+    };
+    let Some(proxied) = session.proxied() else { return outcome };
+    proxied.is_watching &= !ends_watching;
+    if outcome != Outcome::Next || proxied.changes.is_empty() {
+        return outcome;
+    }
+    let work = Work::Listen(std::mem::take(&mut proxied.changes), reply.buf.split_off(start));
+    session.keep_whole_reply();
+    leave(session, work, false)
+}
+
+fn refusal(route: Route, command: &'static Command) -> Option<Fail> {
+    match route {
+        Route::NoCluster => Some(Fail::text("ERR This instance has cluster support disabled")),
+        Route::Refused => Some(Fail::text(format!(
+            "ERR '{}' concerns one node, and is not available on the proxy port",
+            command.name
+        ))),
+        _ => None,
+    }
+}
+
+fn leave(session: &mut Session, work: Work, runs_again: bool) -> Outcome {
+    if let Some(proxied) = session.proxied() {
+        proxied.work = Some(work);
+    }
+    Outcome::Wait(Park::Proxy { runs_again })
+}
+
+/// A client's call, under the name that the command table has for it.
+pub(super) fn call_of(
+    engine: &Engine,
+    db: usize,
+    command: &'static Command,
+    args: Args<'_>,
+) -> Call {
+    if engine.renamed.is_none() {
+        return Call::of(db, args);
+    }
+    let full = index::full_name(command);
+    let name = full.split('|').take(1).map(str::as_bytes);
+    Call::new(db as u32, Origin::Client, name.chain(args.from(1)))
+}
+
+impl Engine {
+    /// Adds a parked client's next request to its job, if the two can travel together.
+    pub fn join_job(
+        &self,
+        iteration: &Iteration<'_>,
+        session: &mut Session,
+        args: Args<'_>,
+    ) -> bool {
+        let is_plain = |entry, args| Route::of(entry, args) == Route::Keys;
+        let Some(entry) = args.get(0).and_then(|_| self.find(args)) else { return false };
+        let is_caching = session.tracking.as_ref().is_some_and(|mode| mode.caching);
+        if session.reply_mode != ReplyMode::On
+            || is_caching
+            || !admission::admits(self, session, entry, args, iteration)
+            || !is_plain(entry, args)
+        {
+            return false;
+        }
+        let call = call_of(self, session.db, entry.0, args);
+        let Some(Work::Calls(calls)) = session.proxied().and_then(|it| it.work.as_mut()) else {
+            return false;
+        };
+        let joins =
+            calls.len() > 1 || calls[0].entry().is_some_and(|it| is_plain(it, calls[0].args()));
+        calls.extend(joins.then_some(call));
+        joins
+    }
+
+    /// The job of a client that was parked with [`Park::Proxy`].
+    pub fn take_job(&self, session: &mut Session) -> Option<Job> {
+        let account = self.acl.of(session);
+        let is_restricted = !account.is_unrestricted();
+        let caller = Caller {
+            client: session.info.id,
+            user: session.account.as_ref().map(|it| it.name.to_vec()).unwrap_or_default().into(),
+            is_resp3: session.info.options.resp.load(Relaxed) > 2,
+            no_touch: session.no_touch,
+            tracks: session.tracks_reads(),
+            is_kept: session.has_tracking(),
+        };
+        let proxied = session.proxied()?;
+        let (work, is_watching) = (proxied.work.take()?, proxied.is_watching);
+        if let Work::Calls(calls) = &work {
+            proxied.is_watching |= calls[0].args().is(0, "watch");
+            session.end_caching(None);
+        }
+        Some(Job { caller, is_restricted, is_watching, work })
+    }
+}

@@ -1,0 +1,146 @@
+//! Where a command of the proxy port runs.
+
+use crate::Args;
+use crate::commands::index;
+use crate::table::command::{Command, Flags, Keys};
+use std::sync::LazyLock;
+
+/// Where a command of the proxy port runs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Route {
+    /// At the node that the client speaks to.
+    Here,
+    /// Nowhere: one server would not have it.
+    NoCluster,
+    /// Nowhere: it concerns one node, and belongs to the normal port.
+    Refused,
+    /// At the owners of its keys.
+    Keys,
+    /// The same, and it may wait for them.
+    Blocking,
+    /// At the owners of the keys that the script uses.
+    Script,
+    /// WATCH.
+    Watch,
+    /// At all shards, as one: FLUSHALL, FLUSHDB, DBSIZE, KEYS.
+    Keyspace,
+    /// SCAN.
+    Scan,
+    /// RANDOMKEY.
+    RandomKey,
+    /// PUBLISH.
+    Publish,
+    /// WAIT and WAITAOF.
+    Wait,
+    /// At each node.
+    Nodes,
+    /// At each primary.
+    Primaries,
+}
+
+/// The commands whose route does not follow from their entry in the table.
+const NAMED: &[(Route, &str)] = &[
+    (Route::Here, "ssubscribe sunsubscribe"),
+    (Route::NoCluster, "cluster asking readonly readwrite clusterscan trimslots"),
+    (Route::Refused, "replicaof slaveof failover replconf psync sync migrate peer"),
+    (Route::Watch, "watch"),
+    (Route::Keyspace, "flushall flushdb dbsize keys"),
+    (Route::Scan, "scan"),
+    (Route::RandomKey, "randomkey"),
+    (Route::Publish, "publish"),
+    (Route::Wait, "wait waitaof"),
+    (Route::Nodes, "script|load script|flush script|exists script|kill function|kill"),
+    (Route::Nodes, "config|set acl|setuser acl|deluser"),
+    (Route::Nodes, "pubsub|channels pubsub|numsub pubsub|shardchannels pubsub|shardnumsub"),
+    (Route::Nodes, "pubsub|numpat"),
+    (Route::Primaries, "function|load function|delete function|flush function|restore"),
+];
+
+/// The directives that say how data behaves, or their beginnings. CONFIG SET of these alone
+/// reaches every node.
+const SHARED_DIRECTIVES: &[&str] = &[
+    "notify-keyspace-events",
+    "maxmemory-policy",
+    "busy-reply-threshold",
+    "lua-time-limit",
+    "proto-max-bulk-len",
+    "hll-sparse-max-bytes",
+    "hash-max-",
+    "list-max-",
+    "list-compress-depth",
+    "set-max-",
+    "zset-max-",
+    "stream-node-max-",
+    "lazyfree-",
+];
+
+/// By index.
+static ROUTES: LazyLock<Box<[Route]>> = LazyLock::new(|| {
+    let route = |(command, parent): (&Command, Option<&Command>)| {
+        let (full, family) = (index::joined_name(command, parent), parent.unwrap_or(command).name);
+        let names_it = |names: &str| names.split(' ').any(|name| name == full || name == family);
+        match NAMED.iter().find(|(_, names)| names_it(names)) {
+            Some((route, _)) => *route,
+            None if command.role.is_script() => Route::Script,
+            None if matches!(command.keys, Keys::None) => Route::Here,
+            None if command.flags.contains(Flags::BLOCKING) => Route::Blocking,
+            None => Route::Keys,
+        }
+    };
+    index::all().map(route).collect()
+});
+
+impl Route {
+    /// The route of a call with this entry of the command table.
+    #[inline]
+    pub fn of((command, index): (&Command, u32), args: Args<'_>) -> Route {
+        match ROUTES[index as usize] {
+            // The handler says what is wrong with the arguments.
+            Route::Keys | Route::Blocking if has_no_keys(command, args) => Route::Here,
+            Route::Nodes if command.name == "set" && !sets_shared_directives(args) => Route::Here,
+            route => route,
+        }
+    }
+
+    /// Whether the coordinator runs it.
+    pub(crate) fn is_forwarded(self) -> bool {
+        !matches!(self, Route::Here | Route::NoCluster | Route::Refused)
+    }
+}
+
+fn has_no_keys(command: &Command, args: Args<'_>) -> bool {
+    command.keys.first().is_none() && command.keys.positions(args).unwrap_or_default().is_empty()
+}
+
+fn sets_shared_directives(args: Args<'_>) -> bool {
+    args.from(2).step_by(2).all(|name| {
+        let name = name.to_ascii_lowercase();
+        SHARED_DIRECTIVES.iter().any(|shared| name.starts_with(shared.as_bytes()))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_names_exist() {
+        for name in NAMED.iter().flat_map(|(_, names)| names.split(' ')) {
+            assert!(index::entry_named(name).is_some(), "there is no {name}");
+        }
+        for shared in SHARED_DIRECTIVES.iter().filter(|name| !name.ends_with('-')) {
+            assert!(tessera_config::find(shared).is_some(), "there is no {shared}");
+        }
+    }
+
+    /// Such a command would show, or change, the keys of one shard only.
+    #[test]
+    fn no_command_about_data_stays_here() {
+        let stays = |(command, _): &(&Command, _), route: &Route| {
+            *route == Route::Here && command.flags.intersects(Flags::WRITE | Flags::READONLY)
+        };
+        let here = index::all().zip(ROUTES.iter()).filter(|(entry, route)| stays(entry, route));
+        let names: Vec<_> = here.map(|((command, _), _)| command.name).collect();
+        assert_eq!(names, ["swapdb", "lolwut"]);
+    }
+}

@@ -1,0 +1,77 @@
+//! The transactions of a proxy port: at the node that the client speaks to, and at a participant.
+
+use super::{Queued, Source, Transaction};
+use crate::exec::proxied::call_of;
+use crate::exec::route::Route;
+use crate::peer::wire::Call;
+use crate::table::command::{Command, Flags, Role};
+use crate::table::values::int32;
+use crate::{Engine, Session};
+
+/// How far the coordinator is with a client's transaction.
+pub(super) enum Stage {
+    /// It has not seen it.
+    Queued,
+    /// The forwarded calls have their replies.
+    Done,
+    /// Nothing has run. This is the reply to EXEC.
+    Failed(Vec<u8>),
+}
+
+impl Transaction {
+    /// The calls for the coordinator, with `None` for those that run here; `None`: EXEC runs now.
+    pub(in crate::exec) fn to_forward(
+        &self,
+        engine: &Engine,
+        session: &Session,
+    ) -> Option<Vec<Option<Call>>> {
+        if self.is_broken || !matches!(self.forwarded, Stage::Queued) {
+            return None;
+        }
+        let mut db = session.db;
+        let forward = |queued: &Queued| {
+            let (command, args) = (queued.command, queued.args());
+            if command.role == Role::Select {
+                let chosen = int32(args.at(1)).ok().and_then(|index| usize::try_from(index).ok());
+                db = chosen.filter(|&chosen| chosen < engine.keyspace.databases()).unwrap_or(db);
+            }
+            // In a transaction WAIT does not wait.
+            let route = Route::of((command, queued.index), args);
+            (route.is_forwarded() && route != Route::Wait)
+                .then(|| call_of(engine, db, command, args))
+        };
+        Some(self.queue.iter().map(forward).collect())
+    }
+
+    /// Keeps a coordinator's call with these properties.
+    pub(in crate::exec) fn push_forwarded(
+        &mut self,
+        (command, index): (&'static Command, u32),
+        call: &Call,
+        flags: Flags,
+    ) {
+        let source = Source::Forwarded(call.db as usize, call.origin);
+        self.queue.push(Queued { source, ..Queued::new(command, index, call.args()) });
+        self.some |= flags;
+        self.all &= flags;
+    }
+}
+
+impl Session {
+    /// Takes the result of a [`Work::Exec`](crate::Work::Exec): a reply in the place of each call,
+    /// or the reply to EXEC if nothing has run.
+    pub fn finish_exec(&mut self, result: Result<Vec<Option<Vec<u8>>>, Vec<u8>>) {
+        let Some(transaction) = &mut self.transaction else { return };
+        // What is left must not wait, or fail, for what has been done.
+        (transaction.some, transaction.all) = (Flags::empty(), Flags::LOADING.union(Flags::STALE));
+        transaction.forwarded = match result {
+            Ok(replies) => {
+                for (queued, reply) in transaction.queue.iter_mut().zip(replies) {
+                    queued.source = reply.map_or(Source::Client, |it| Source::Replied(it.into()));
+                }
+                Stage::Done
+            }
+            Err(reply) => Stage::Failed(reply),
+        };
+    }
+}

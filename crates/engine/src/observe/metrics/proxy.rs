@@ -1,0 +1,44 @@
+//! The metrics of the proxy port. A node outside a cluster has none.
+
+use super::MetricValue::{Nothing, Whole};
+use super::{Metric, MetricValue, Metrics, Source};
+use crate::observe::stats::ThreadStats;
+use std::sync::atomic::AtomicU64;
+
+fn sum(source: &Source<'_>, counter: impl Fn(&ThreadStats) -> &AtomicU64) -> MetricValue {
+    if source.config.cluster.enabled { Whole(source.sum(counter)) } else { Nothing }
+}
+
+/// What this node does as a coordinator, and what it holds as a participant.
+pub(crate) const PROXY: Metrics = &[
+    Metric::counter("proxy_forwarded_commands", "Commands that went to a key's owner.", |source| {
+        sum(source, |stats| &stats.forwarded)
+    })
+    .exported("proxy_forwarded_commands_total"),
+    Metric::counter("proxy_transactions", "Transactions that spanned shards.", |source| {
+        sum(source, |stats| &stats.transactions)
+    })
+    .exported("proxy_transactions_total"),
+    Metric::counter(
+        "proxy_conflicts",
+        "Transactions that waited for keys or began anew.",
+        |source| sum(source, |stats| &stats.conflicts),
+    )
+    .exported("proxy_conflicts_total"),
+    Metric::counter("proxy_copied_bytes", "Bytes of values that transactions copied.", |source| {
+        sum(source, |stats| &stats.copied_bytes)
+    })
+    .exported("proxy_copied_bytes_total"),
+    Metric::counter("proxy_unknown_outcomes", "Commands with the error UNCOMMITTED.", |source| {
+        sum(source, |stats| &stats.unknown_outcomes)
+    })
+    .exported("proxy_unknown_outcomes_total"),
+    Metric::gauge(
+        "proxy_transactions_in_doubt",
+        "Transactions that are prepared here, and wait for their decision.",
+        |source| match source.config.cluster.enabled {
+            true => Whole(source.engine.transactions.lock().in_doubt() as u64),
+            false => Nothing,
+        },
+    ),
+];

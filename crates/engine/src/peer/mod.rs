@@ -1,0 +1,16 @@
+//! What nodes tell each other for the clients of their proxy ports, and the state of transactions
+//! that span shards.
+//!
+//! The node that a client speaks to is the *coordinator*. It sends requests ([`wire`]) over a
+//! *link* to each shard that the command needs, a *participant*. A participant holds the keys of a
+//! transaction with an *intent* ([`intents`]), and keeps the records of two-phase commit in its log
+//! ([`transactions`]). docs/protocols.md has the rules.
+//!
+//! Not here: the coordinator (`tessera-proxy`), and how requests are served (`exec/forwarded`).
+
+mod call;
+pub(crate) mod intents;
+pub(crate) mod transactions;
+pub mod wire;
+
+pub(crate) use call::keys_of;

@@ -1,0 +1,485 @@
+//! A participant's side of two-phase commit: intents, prepared parts and decisions.
+//!
+//! Prepared parts and decisions are data of the shard. Each change is a [`Record`] in the log, so
+//! replicas and files have them. A record travels as the argument of a PING, which other servers
+//! pass over. A snapshot has the records of what is still open.
+//!
+//! The *epoch* fences decisions. A coordinator names the epoch that the deciding node had before
+//! any part was prepared. That node raises it when it says that it knows of no decision, and when
+//! its slots change. So a request that was delayed until then commits nothing.
+
+use super::intents::{Address, COMMAND_TICKET, Counts, Intent, Owner, Queue, Scope, Stage};
+use super::wire::{self, Anchor, ByteBuf, Ended, Part, TransactionId};
+use parking_lot::{Mutex, MutexGuard};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use tessera_slot::{Millis, Slot};
+
+/// The beginning of a PING's argument that has records.
+const NOTE: &[u8] = b"transactions-1 ";
+/// The longest replies of a part that are kept for a coordinator that has missed them, in bytes.
+pub(crate) const KEPT_REPLIES: usize = 16 << 10;
+/// How many ends are remembered, and how many bytes of their replies.
+const MOST_ENDS: usize = 16_384;
+const MOST_END_BYTES: usize = 4 << 20;
+
+/// A part that waits for its decision.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub(crate) struct Prepared {
+    pub(crate) part: Part,
+    pub(crate) scope: Scope,
+    /// The anchor of the participant that decides.
+    pub(crate) decider: Anchor,
+    /// The time at which its calls run, Unix ms.
+    pub(crate) now: u64,
+    pub(crate) is_resp3: bool,
+}
+
+/// A commit that some parts may not know of.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub(crate) struct Decision {
+    pub(crate) id: TransactionId,
+    pub(crate) anchor: Anchor,
+    /// The anchors of the prepared parts.
+    pub(crate) prepared: Vec<Anchor>,
+}
+
+/// A change of the state that outlives a node. The order of variants and fields is the format.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub(crate) enum Record {
+    Prepare(Arc<Prepared>),
+    Decide(Decision),
+    /// The part with this anchor has ended.
+    End(TransactionId, Anchor, Ended),
+    Forget(TransactionId),
+}
+
+impl Record {
+    /// The argument of a PING with these records.
+    pub(crate) fn note(records: &[Record]) -> Vec<u8> {
+        let mut note = NOTE.to_vec();
+        wire::encode(&records, &mut note);
+        note
+    }
+
+    /// The records in the argument of a PING; `None`: it has none.
+    pub(crate) fn of_note(note: &[u8]) -> Option<Vec<Record>> {
+        wire::decode(note.strip_prefix(NOTE)?)
+    }
+}
+
+/// The result of asking for an intent.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Grant {
+    Held,
+    Waits,
+    /// The intent that was to be extended is not held.
+    Lost,
+    /// The node has this other epoch.
+    Stale(u64),
+}
+
+/// The terms on which an intent is asked for.
+#[derive(Clone, Copy)]
+pub(crate) struct Terms {
+    pub(crate) address: Option<Address>,
+    pub(crate) epoch: Option<u64>,
+    pub(crate) extends: bool,
+    /// Something else than intents is in the way just now.
+    pub(crate) must_wait: bool,
+    /// How long a grant lasts, in milliseconds.
+    pub(crate) lasts: u64,
+}
+
+/// What a coordinator has left open for too long.
+#[derive(Clone, Default, PartialEq, Debug)]
+pub struct Overdue {
+    /// Prepared parts: the transaction, the part's anchor, and the decider's.
+    pub in_doubt: Vec<(TransactionId, Anchor, Anchor)>,
+    /// Commits: the transaction, the anchor of its decider, and those of its prepared parts.
+    pub undelivered: Vec<(TransactionId, Anchor, Vec<Anchor>)>,
+}
+
+/// The transactions of a node. The mutex is a leaf.
+pub struct Transactions {
+    table: Mutex<Table>,
+    counts: Arc<Counts>,
+}
+
+impl Transactions {
+    /// `epoch` is a random number.
+    pub(crate) fn new(epoch: u64) -> Transactions {
+        let table = Table { epoch, ..Table::default() };
+        Transactions { counts: Arc::clone(&table.queue.counts), table: Mutex::new(table) }
+    }
+
+    /// Whether a locked slot may have intents.
+    #[inline]
+    pub(crate) fn may_be_in(&self, slot: Slot) -> bool {
+        self.counts.may_be_in(slot)
+    }
+
+    /// Whether there is no intent.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.counts.is_empty()
+    }
+
+    /// Whether a transaction holds a key of a locked slot. It must not expire or be evicted then.
+    #[inline]
+    pub(crate) fn holds(&self, slot: Slot, key: &[u8]) -> bool {
+        self.may_be_in(slot) && self.lock().queue.holds(key)
+    }
+
+    /// Whether slots must stay here: an intent is held in one, or a decision is anchored there.
+    pub fn pin(&self, is_meant: impl Fn(Slot) -> bool) -> bool {
+        self.lock().pins(is_meant)
+    }
+
+    /// The records of all that is open, for a snapshot. The caller has the exclusive global lock.
+    pub fn note(&self) -> Option<Vec<u8>> {
+        let table = self.lock();
+        let prepared = table.prepared.values().map(|(it, _)| Record::Prepare(Arc::clone(it)));
+        let decided = table.decisions.values().map(|(it, _)| Record::Decide(it.clone()));
+        let records: Vec<Record> = prepared.chain(decided).collect();
+        (!records.is_empty()).then(|| Record::note(&records))
+    }
+
+    /// The table. Whoever may free keys goes through `Engine::with_transactions` instead.
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Table> {
+        self.table.lock()
+    }
+}
+
+/// The state of [`Transactions`].
+#[derive(Default)]
+pub(crate) struct Table {
+    queue: Queue,
+    pub(crate) epoch: u64,
+    /// Each with the time since which its coordinator is waited for; `None`: that one is gone.
+    prepared: BTreeMap<TransactionId, (Arc<Prepared>, Option<Millis>)>,
+    decisions: BTreeMap<TransactionId, (Decision, Option<Millis>)>,
+    /// The parts that are running or being logged just now.
+    running: Vec<TransactionId>,
+    /// The latest ends, for coordinators that have missed a response.
+    ends: BTreeMap<(TransactionId, Anchor), Ended>,
+    end_order: VecDeque<(TransactionId, Anchor)>,
+    end_bytes: usize,
+    /// Slots that get no new intents, since somebody has waited for them then; `None`: all.
+    draining: Vec<(Option<Slot>, Millis)>,
+}
+
+impl Table {
+    /// The clients whose turn may have come since this was last asked.
+    pub(crate) fn take_woken(&mut self) -> Vec<Address> {
+        std::mem::take(&mut self.queue.woken)
+    }
+
+    /// Whether a command may use these keys now. It gets a ticket otherwise.
+    pub(crate) fn admit(&mut self, address: Address, scope: Scope, now: Millis) -> bool {
+        let owner = Owner::Command(address.connection.0, address.client);
+        let (is_blocked, is_known) =
+            (self.queue.blocks(owner, &scope, now), self.queue.overlaps(owner, &scope));
+        match self.queue.get(owner) {
+            Some(ticket) if is_blocked && is_known => ticket.since = now,
+            // A script may have come further before, and waits for other keys.
+            _ if !is_blocked && !is_known => {}
+            _ => {
+                self.queue.remove(owner);
+                if is_blocked {
+                    let (stage, address) = (Stage::Waiting, Some(address));
+                    self.queue.add(Intent { owner, scope, stage, since: now, address });
+                }
+            }
+        }
+        !is_blocked
+    }
+
+    /// Asks for an intent, with the slots of its keys locked.
+    pub(crate) fn acquire(
+        &mut self,
+        id: TransactionId,
+        scope: Scope,
+        terms: Terms,
+        now: Millis,
+    ) -> Grant {
+        let owner = Owner::Transaction(id);
+        match (self.queue.get(owner).map(|intent| intent.stage), terms.extends) {
+            (Some(Stage::Granted(_)), false) => return Grant::Held,
+            (Some(Stage::Granted(_)), true) => {
+                if terms.must_wait || self.queue.blocks(owner, &scope, now) {
+                    return Grant::Waits;
+                }
+                self.queue.extend(owner, scope.keys);
+                return Grant::Held;
+            }
+            (Some(Stage::Kept), _) | (_, true) => return Grant::Lost,
+            (None, false) if terms.epoch.is_some_and(|epoch| epoch != self.epoch) => {
+                return Grant::Stale(self.epoch);
+            }
+            (None | Some(Stage::Waiting), false) => {}
+        }
+        self.draining.retain(|(_, since)| now.0.abs_diff(since.0) <= COMMAND_TICKET);
+        let is_drained = |(slot, _): &(Option<Slot>, _)| {
+            scope.touches(|own| slot.is_none_or(|slot| slot == own))
+        };
+        let waits = terms.must_wait
+            || self.draining.iter().any(is_drained)
+            || self.queue.blocks(owner, &scope, now);
+        let stage = if waits { Stage::Waiting } else { Stage::Granted(terms.lasts) };
+        match self.queue.get(owner) {
+            Some(intent) => (intent.stage, intent.since) = (stage, now),
+            None => {
+                self.queue.add(Intent { owner, scope, stage, since: now, address: terms.address });
+            }
+        }
+        if waits { Grant::Waits } else { Grant::Held }
+    }
+
+    /// Gives up an intent that is not prepared. True: it was held.
+    pub(crate) fn release(&mut self, id: TransactionId) -> bool {
+        let owner = Owner::Transaction(id);
+        let stage = self.queue.get(owner).map(|intent| intent.stage);
+        if stage != Some(Stage::Kept) {
+            self.queue.remove(owner);
+        }
+        matches!(stage, Some(Stage::Granted(_)))
+    }
+
+    /// A part begins to run, or to be logged. Gives its keys and the time of their grant; `None`:
+    /// its intent is not held.
+    pub(crate) fn begin(&mut self, id: TransactionId) -> Option<(&Scope, Millis)> {
+        let intent = self.queue.get(Owner::Transaction(id))?;
+        let Stage::Granted(_) = intent.stage else { return None };
+        intent.stage = Stage::Kept;
+        self.running.push(id);
+        Some((&intent.scope, intent.since))
+    }
+
+    /// The prepared part with this anchor begins to end.
+    pub(crate) fn begin_end(&mut self, id: TransactionId, anchor: Anchor) -> Option<Arc<Prepared>> {
+        let (prepared, _) = self.prepared.get(&id).filter(|(it, _)| it.part.anchor == anchor)?;
+        self.running.push(id);
+        Some(Arc::clone(prepared))
+    }
+
+    /// A part that has begun could not run. An intent that is not prepared lasts so long again.
+    pub(crate) fn postpone(&mut self, id: TransactionId, lasts: u64) {
+        self.running.retain(|&running| running != id);
+        if let Some(intent) = self.queue.get(Owner::Transaction(id))
+            && !self.prepared.contains_key(&id)
+        {
+            intent.stage = Stage::Granted(lasts);
+        }
+    }
+
+    /// A part has run without a record: it was the only one that writes.
+    pub(crate) fn finish(&mut self, id: TransactionId) {
+        self.running.retain(|&running| running != id);
+        self.queue.remove(Owner::Transaction(id));
+    }
+
+    pub(crate) fn is_running(&self, id: TransactionId) -> bool {
+        self.running.contains(&id)
+    }
+
+    /// How the part with this anchor has ended, if that is known.
+    pub(crate) fn end_of(&self, id: TransactionId, anchor: Anchor) -> Option<Ended> {
+        let is_decided = self.decisions.get(&id).is_some_and(|(it, _)| it.anchor == anchor);
+        self.ends.get(&(id, anchor)).cloned().or(is_decided.then_some(Ended::Committed(None)))
+    }
+
+    /// The number of prepared parts.
+    pub(crate) fn in_doubt(&self) -> usize {
+        self.prepared.len()
+    }
+
+    pub(crate) fn has_decision(&self, id: TransactionId) -> bool {
+        self.decisions.contains_key(&id)
+    }
+
+    /// This node will not decide a transaction any more.
+    pub(crate) fn fence(&mut self, id: TransactionId) {
+        self.epoch = self.epoch.wrapping_add(1);
+        self.release(id);
+    }
+
+    /// Takes a record that is in the log. `now` is `None` if another process has written it.
+    pub(crate) fn apply(&mut self, record: Record, now: Option<Millis>) {
+        match record {
+            Record::Prepare(prepared) => {
+                let (id, scope) = (prepared.part.id, &prepared.scope);
+                let (owner, stage, since) = (Owner::Transaction(id), Stage::Kept, Millis(0));
+                self.running.retain(|&running| running != id);
+                match self.queue.get(owner) {
+                    Some(intent) => intent.stage = stage,
+                    None => {
+                        let scope = scope.clone();
+                        self.queue.add(Intent { owner, scope, stage, since, address: None });
+                    }
+                }
+                self.prepared.insert(id, (prepared, now));
+            }
+            Record::Decide(decision) => drop(self.decisions.insert(decision.id, (decision, now))),
+            Record::End(id, anchor, ended) => {
+                self.prepared.remove(&id);
+                self.finish(id);
+                self.remember((id, anchor), ended);
+            }
+            Record::Forget(id) => drop(self.decisions.remove(&id)),
+        }
+    }
+
+    fn remember(&mut self, part: (TransactionId, Anchor), ended: Ended) {
+        let bytes = |ended: &Ended| match ended {
+            Ended::Committed(replies) => replies.as_ref().map_or(0, |replies| replies.len()),
+            Ended::Aborted => 0,
+        };
+        self.end_bytes += bytes(&ended);
+        match self.ends.insert(part, ended) {
+            Some(before) => self.end_bytes -= bytes(&before),
+            None => self.end_order.push_back(part),
+        }
+        while (self.ends.len() > MOST_ENDS || self.end_bytes > MOST_END_BYTES)
+            && let Some(oldest) = self.end_order.pop_front()
+        {
+            self.end_bytes -= self.ends.remove(&oldest).map_or(0, |ended| bytes(&ended));
+        }
+    }
+
+    /// The data was replaced.
+    pub(crate) fn clear(&mut self) {
+        self.queue.remove_if(|_| true);
+        let (queue, epoch) = (std::mem::take(&mut self.queue), self.epoch.wrapping_add(1));
+        *self = Table { queue, epoch, ..Table::default() };
+    }
+
+    /// Slots come or go. Another node may have served them since their intents were granted.
+    pub(crate) fn note_slots(&mut self, has_changed: impl Fn(Slot) -> bool) {
+        self.epoch = self.epoch.wrapping_add(1);
+        self.queue.remove_if(|it| it.stage != Stage::Kept && it.scope.touches(&has_changed));
+    }
+
+    /// A link has ended. Nobody waits for its coordinator any more.
+    pub(crate) fn lose_link(&mut self, link: u64) {
+        let is_its = |it: &Intent| it.address.is_some_and(|address| address.connection.0 == link);
+        self.queue.remove_if(|intent| is_its(intent) && intent.stage != Stage::Kept);
+        for intent in self.queue.iter().filter(|intent| is_its(intent)) {
+            if let Owner::Transaction(id) = intent.owner
+                && let Some((_, since)) = self.prepared.get_mut(&id)
+            {
+                *since = None;
+            }
+        }
+    }
+
+    fn pins(&self, is_meant: impl Fn(Slot) -> bool) -> bool {
+        self.queue.iter().any(|it| it.stage != Stage::Waiting && it.scope.touches(&is_meant))
+            || self.decisions.values().any(|(decision, _)| is_meant(decision.anchor.slot))
+    }
+
+    /// Whether a slot is pinned; `None`: any. It gets no new intents while this is asked again.
+    pub(crate) fn drain(&mut self, slot: Option<Slot>, now: Millis) -> bool {
+        self.draining.retain(|(drained, _)| *drained != slot);
+        let is_pinned = self.pins(|other| slot.is_none_or(|slot| slot == other));
+        self.draining.extend(is_pinned.then_some((slot, now)));
+        is_pinned
+    }
+
+    /// Ends the intents that have run out. Gives what has been open for longer than `limit`.
+    pub(crate) fn overdue(&mut self, now: Millis, limit: u64) -> Overdue {
+        self.queue.expire(now);
+        let is_due = |since: &Option<Millis>| since.is_none_or(|at| now.0.abs_diff(at.0) > limit);
+        let prepared = self.prepared.values().filter(|(_, since)| is_due(since));
+        let decided = self.decisions.values().filter(|(_, since)| is_due(since));
+        Overdue {
+            in_doubt: prepared.map(|(it, _)| (it.part.id, it.part.anchor, it.decider)).collect(),
+            undelivered: decided.map(|(it, _)| (it.id, it.anchor, it.prepared.clone())).collect(),
+        }
+    }
+}
+
+impl Scope {
+    /// The scope of these keys.
+    pub(crate) fn of<'k>(keys: impl Iterator<Item = &'k [u8]>, is_exclusive: bool) -> Scope {
+        let keys = keys.map(|key| ByteBuf::from(key.to_vec())).collect();
+        Scope { keys, is_wide: false, is_exclusive }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::peer::wire::{Call, Origin};
+
+    const ID: TransactionId = TransactionId { coordinator: 7, number: 9 };
+    const OWN: Anchor = Anchor { slot: Slot::MIN, part: 0 };
+    const OTHER: Anchor = Anchor { slot: Slot::MAX, part: 1 };
+    const TERMS: Terms =
+        Terms { address: None, epoch: None, extends: false, must_wait: false, lasts: 100 };
+
+    fn scope() -> Scope {
+        Scope::of([&b"k"[..]].into_iter(), true)
+    }
+
+    fn records() -> Vec<Record> {
+        let calls = vec![Call::new(3, Origin::Client, [&b"INCR"[..], b"k"])];
+        let part = Part { id: ID, anchor: OWN, calls, events: Vec::new() };
+        let prepared = Prepared { part, scope: scope(), decider: OTHER, now: 5, is_resp3: true };
+        let id = TransactionId { number: 10, ..ID };
+        let decision = Decision { id, anchor: OWN, prepared: vec![OTHER] };
+        vec![Record::Prepare(Arc::new(prepared)), Record::Decide(decision)]
+    }
+
+    /// Files have these bytes, so they never change.
+    #[test]
+    fn records_keep_their_format() {
+        let mut records = records();
+        records.push(Record::End(ID, OWN, Ended::Committed(Some(b"*0".to_vec().into()))));
+        records.extend([Record::End(ID, OWN, Ended::Aborted), Record::Forget(ID)]);
+        let note: &[u8] = b"transactions-1 \x05\
+            \x00\x07\x09\x00\x00\x01\x03\x00\x02\x04INCR\x01k\x00\x01\x01k\x00\x01\xff\x7f\x01\x05\x01\
+            \x01\x07\x0a\x00\x00\x01\xff\x7f\x01\
+            \x02\x07\x09\x00\x00\x01\x01\x02*0\
+            \x02\x07\x09\x00\x00\x00\
+            \x03\x07\x09";
+        assert_eq!(
+            Record::note(&records).escape_ascii().to_string(),
+            note.escape_ascii().to_string()
+        );
+        assert_eq!(Record::of_note(note), Some(records));
+    }
+
+    #[test]
+    fn a_successor_holds_what_was_prepared_and_takes_it_for_overdue() {
+        let successor = Transactions::new(0);
+        records().into_iter().for_each(|record| successor.lock().apply(record, None));
+        assert!(successor.holds(Slot::of_key(b"k"), b"k") && successor.pin(|it| it == Slot::MIN));
+        assert_eq!(successor.note(), Some(Record::note(&records())));
+        let overdue = successor.lock().overdue(Millis(0), 1000);
+        assert_eq!(overdue.in_doubt, [(ID, OWN, OTHER)]);
+        assert_eq!(overdue.undelivered.len(), 1);
+    }
+
+    #[test]
+    fn a_fenced_transaction_is_not_decided() {
+        let mut table = Table::default();
+        let terms = Terms { epoch: Some(table.epoch), ..TERMS };
+        assert_eq!(table.acquire(ID, scope(), terms, Millis(0)), Grant::Held);
+        table.fence(ID);
+        assert!(table.begin(ID).is_none());
+        assert_eq!(table.acquire(ID, scope(), terms, Millis(0)), Grant::Stale(1));
+    }
+
+    #[test]
+    fn a_draining_slot_gets_no_new_intent() {
+        let (mut table, slot) = (Table::default(), Some(Slot::of_key(b"k")));
+        let next = TransactionId { number: 10, ..ID };
+        table.acquire(ID, scope(), TERMS, Millis(0));
+        assert!(table.drain(slot, Millis(0)));
+        assert!(table.release(ID));
+        assert_eq!(table.acquire(next, scope(), TERMS, Millis(1)), Grant::Waits);
+        assert!(!table.drain(slot, Millis(1)));
+        assert_eq!(table.acquire(next, scope(), TERMS, Millis(1)), Grant::Held);
+    }
+}

@@ -1,0 +1,82 @@
+//! Scripts that a proxy port has forwarded.
+//!
+//! Such a script first runs on the keys of one shard, under an undo log. If it reaches for a key of
+//! another shard it is rolled back, and its coordinator has it run on copies. There it notes the
+//! keys that it lacks.
+
+use super::Run;
+use crate::Args;
+use crate::peer::wire::{Detour, TOO_MANY_BYTES};
+use crate::script::{Reach, UndoLog};
+use crate::table::command::{ChannelUse, Command, Flags, Role};
+use tessera_script::Refusal;
+use tessera_slot::Slot;
+use tessera_store::Busy;
+
+/// How long a run on copies goes on that lacks keys, in microseconds. It may loop on their absence.
+const SEARCH: u64 = 50_000;
+
+impl Run<'_, '_, '_, '_> {
+    /// As [`Run::admit_keys`].
+    #[inline(never)]
+    pub(super) fn admit_forwarded(
+        &mut self,
+        (command, index): (&'static Command, u32),
+        args: Args<'_>,
+    ) -> Result<(), Refusal> {
+        if command.role == Role::Migrate {
+            return self
+                .refuse(Some(index), "This command is not available on the proxy port".into());
+        }
+        let (engine, db) = (self.cx.engine, self.cx.session.db);
+        self.db.index = db;
+        if let Some(workspace) =
+            self.cx.session.remote.as_mut().and_then(|it| it.workspace.as_mut())
+        {
+            workspace.note_call(command, args, db);
+            return self.place_keys(command, args);
+        }
+        if command.flags.contains(Flags::WALKS) || command.uses_all_keys(args) {
+            return Err(self.leave(Detour::NeedsCopies));
+        }
+        self.place_keys(command, args)?;
+        if Reach::known(self.about.reach) == Reach::Declared && self.undo.is_none() {
+            return Ok(());
+        }
+        if engine.obstacle_of(self.db, self.cx.session, command, args).is_some() {
+            let detour = match self.cx.session.remote.as_mut().and_then(|it| it.detour.take()) {
+                Some(Detour::Moved { .. } | Detour::Ask { .. }) | None => Detour::NeedsCopies,
+                Some(detour) => detour,
+            };
+            return Err(self.leave(detour));
+        }
+        let has_effect =
+            command.flags.contains(Flags::WRITE) || command.channels == ChannelUse::Publish;
+        if has_effect && self.undo.is_none() {
+            self.undo = UndoLog::begin(engine, self.db, self.cx.session);
+        }
+        match self.undo.as_mut().map(|undo| undo.cover_within_limit(self.db, command, args)) {
+            Some(Err(_)) => Err(self.leave(Detour::Refused(TOO_MANY_BYTES.to_owned()))),
+            Some(Ok(())) | None => Ok(()),
+        }
+    }
+
+    /// Ends the run, which is rolled back. The coordinator is told why.
+    fn leave(&mut self, detour: Detour) -> Refusal {
+        if let Some(remote) = &mut self.cx.session.remote {
+            remote.detour = Some(detour);
+        }
+        self.give_up(Busy::slot(Slot::MIN))
+    }
+
+    /// Why a run on copies ends at this time, by the monotonic clock in microseconds.
+    pub(super) fn ends_on_copies(&mut self, now: u64) -> Option<&'static str> {
+        let limits = &self.cx.config.proxy;
+        let workspace = self.cx.session.remote.as_mut()?.workspace.as_mut()?;
+        let took = now.saturating_sub(workspace.begun);
+        workspace.is_late = took / 1000 > limits.max_hold_time.into();
+        let has_searched = workspace.lacks_something() && took > SEARCH
+            || workspace.missing_keys.len() > limits.max_keys as usize;
+        (workspace.is_late || has_searched).then_some(super::ENDED)
+    }
+}

@@ -1,0 +1,188 @@
+//! Blocked clients of a proxy port.
+//!
+//! Such a client may wait on several shards, so no shard may hand it an element. It stands in the
+//! queues of its keys like any waiter, but only gets a *signal*. Its coordinator then tries the
+//! command. It keeps its place until the coordinator takes it out.
+//!
+//! A signal promises an element, so the waiters behind it are not asked for that one. A promise
+//! runs out if the coordinator is slow.
+
+use super::{Blocked, ReadyKey, Request, Served, Waiter};
+use crate::keys::db::{Db, Key};
+use crate::peer::intents::Address;
+use crate::peer::wire::{ByteBuf, Note, Want};
+use crate::{Cx, Engine, Fail, Session};
+use parking_lot::Mutex;
+use std::sync::Arc;
+use tessera_collections::{Collection, List, SortedSet, Stream, StreamId};
+use tessera_resp::Protocol;
+use tessera_slot::Millis;
+use tessera_store::SharedGuard;
+
+/// How long a promise lasts, in milliseconds.
+const PROMISE: u64 = 250;
+
+/// The part of a waiter that is signalled. Its mutex is a leaf.
+pub(crate) struct Signal {
+    pub(super) address: Address,
+    wants: Vec<(ReadyKey, Want)>,
+    /// When the signal was sent, Unix ms.
+    sent: Mutex<Option<Millis>>,
+}
+
+/// The operation of such a waiter, which is never asked to serve.
+struct Signalled {
+    wants_deletion: bool,
+}
+
+impl Blocked for Signalled {
+    fn serve(&mut self, _: &mut Db<'_, '_>, _: &mut Cx<'_>, _: Key<'_>) -> Result<Served, Fail> {
+        Ok(Served::No)
+    }
+
+    fn wants_deletion(&self) -> bool {
+        self.wants_deletion
+    }
+}
+
+/// What one pass through a key's queue has promised.
+#[derive(Default)]
+pub(super) struct Promised {
+    elements: usize,
+    groups: Vec<ByteBuf>,
+}
+
+/// How many clients with this wish a key can serve.
+fn supply(db: &mut Db<'_, '_>, key: Key<'_>, want: &Want) -> usize {
+    let found = db.peek_hiding(key);
+    let stream = found.as_ref().and_then(|found| found.collection::<Stream>());
+    let has_entry = |stream: &Stream, id| stream.entries.last_present().is_some_and(|it| it > id);
+    match want {
+        Want::List => found.as_ref().and_then(|it| Some(it.collection::<List>()?.len())),
+        Want::SortedSet => found.as_ref().and_then(|it| Some(it.collection::<SortedSet>()?.len())),
+        Want::Entry(behind) => {
+            let (ms, seq) = behind.unwrap_or_default();
+            stream.filter(|stream| has_entry(stream, StreamId::new(ms, seq))).map(|_| usize::MAX)
+        }
+        // Without the group the client is to get its error.
+        Want::Group(name) => {
+            let waits = |stream: &Stream| {
+                stream.groups.get(&name[..]).is_some_and(|group| !has_entry(stream, group.last_id))
+            };
+            Some(if stream.is_some_and(|stream| waits(&stream)) { 0 } else { usize::MAX })
+        }
+    }
+    .unwrap_or(0)
+}
+
+impl Engine {
+    /// Signals a waiter if a key has something for it. True: all its elements are promised.
+    pub(super) fn signal(
+        &self,
+        db: &mut Db<'_, '_>,
+        (waiter, signal): (&Arc<Waiter>, &Signal),
+        key: &ReadyKey,
+        promised: &mut Promised,
+    ) -> bool {
+        let Some((_, want)) = signal.wants.iter().find(|(own, _)| own == key) else { return false };
+        let supply = supply(db, key.key(), want);
+        if supply == 0 || matches!(want, Want::Group(name) if promised.groups.contains(name)) {
+            return false;
+        }
+        let sent = *signal.sent.lock();
+        match sent {
+            Some(at) if db.now.0.abs_diff(at.0) > PROMISE => return false,
+            Some(_) => {}
+            None => {
+                self.note_signal(waiter, signal, Some(db.now));
+                self.send_note(signal.address, Note::Wake);
+            }
+        }
+        match want {
+            Want::List | Want::SortedSet => promised.elements += 1,
+            Want::Group(name) => promised.groups.push(name.clone()),
+            Want::Entry(_) => {}
+        }
+        promised.elements >= supply
+    }
+
+    /// While a promise is out, time alone may give its element to the next waiter.
+    fn note_signal(&self, waiter: &Arc<Waiter>, signal: &Signal, sent: Option<Millis>) {
+        *signal.sent.lock() = sent;
+        let mut timed = self.waits.blocking.timed.lock();
+        match sent {
+            Some(_) => timed.insert(waiter.id, Arc::clone(waiter)),
+            None => timed.remove(&waiter.id),
+        };
+    }
+
+    /// Queues a client at locked keys, or renews its signal if it stands there. Gives for each key
+    /// whether it is worth a try now, and the wish with its id filled in.
+    pub(crate) fn await_signal(
+        &self,
+        db: &mut Db<'_, '_>,
+        session: &mut Session,
+        mut wants: Vec<(ReadyKey, Want)>,
+    ) -> Vec<(bool, Want)> {
+        let mut found = Vec::new();
+        for (key, want) in &mut wants {
+            db.index = key.db;
+            let entry = db.peek_hiding(key.key());
+            if *want == Want::Entry(None) {
+                let stream = entry.as_ref().and_then(|entry| entry.collection::<Stream>());
+                let last = stream.map_or(StreamId::MIN, |stream| stream.entries.last_id());
+                *want = Want::Entry(Some((last.ms, last.seq)));
+            }
+            // A key of another type gives the command its error.
+            let is_there = entry.is_some() && matches!(want, Want::List | Want::SortedSet);
+            found.push((is_there || supply(db, key.key(), want) > 0, want.clone()));
+        }
+        if session.signalled().is_none() {
+            let wants_deletion = wants.iter().any(|(_, want)| matches!(want, Want::Group(_)));
+            let request = Request {
+                keys: wants.iter().map(|(key, _)| key.clone()).collect(),
+                operation: Box::new(Signalled { wants_deletion }),
+                is_tracked: false,
+                signal: Some(Signal { address: session.address(), wants, sent: Mutex::new(None) }),
+            };
+            self.waits.blocking.register(db, session, Protocol::Resp2, request);
+        }
+        if let Some(waiter) = session.signalled()
+            && let Some(signal) = &waiter.signal
+        {
+            let is_ready = found.iter().any(|(is_ready, _)| *is_ready);
+            self.note_signal(&waiter, signal, is_ready.then_some(db.now));
+        }
+        found
+    }
+
+    /// Takes a client out of its queues, unless it waits for just these `wants`. What it was
+    /// promised goes to the next waiters.
+    pub(crate) fn leave_signalled(
+        &self,
+        global: &mut SharedGuard<'_>,
+        (thread, now): (usize, Millis),
+        session: &Session,
+        wants: &[(ReadyKey, Want)],
+    ) {
+        let Some(waiter) = session.signalled() else { return };
+        let Some(signal) = &waiter.signal else { return };
+        if signal.wants == wants {
+            return;
+        }
+        if waiter.operation.lock().take().is_some() {
+            self.waits.blocking.forget(&waiter);
+            self.leave(global, &waiter);
+        }
+        if signal.sent.lock().is_some() {
+            let keys = waiter.keys.iter().map(|key| (key.db, key.bytes.to_vec()));
+            self.serve_news(global, thread, now, keys.collect());
+        }
+    }
+}
+
+impl Session {
+    fn signalled(&self) -> Option<Arc<Waiter>> {
+        self.info.wait.waiter.lock().clone()
+    }
+}

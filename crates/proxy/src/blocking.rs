@@ -1,0 +1,183 @@
+//! Blocking commands.
+//!
+//! The client is queued at each key's owner, and only gets a signal there. The coordinator then runs
+//! the command in a form that does not block. So no element leaves its key for a client that another
+//! shard has served, and a client that only waits loses nothing with a node.
+
+use crate::link::{Lane, Unreachable};
+use crate::search::Search;
+use crate::task::{Failure, Lost, Task, lost_link, name};
+use crate::transaction::guide::{Guide, StreamArgs, pop_of, stream_id};
+use crate::{LinkId, foreign, forward, reply};
+use std::collections::{BTreeMap, BTreeSet};
+use tessera_engine::wire::{Call, Detour, Name, Response, Verb, Want};
+use tessera_engine::{deadline_in_ms, deadline_in_seconds};
+use tessera_slot::{Millis, NodeId};
+
+/// A waiting client is queued anew after so many milliseconds. So it follows a missing key to the
+/// target of a migration.
+const RENEW: u64 = 2000;
+/// XREADGROUP with CLAIM, which waits for the time too, tries so often.
+const CLAIM_EVERY: u64 = 50;
+
+/// A client in a blocking command.
+struct Blocked<'t> {
+    task: &'t Task,
+    call: Call,
+    /// The keys, in the order of the arguments.
+    wants: Vec<(Name, Want)>,
+    search: Search,
+    /// Where it is queued.
+    links: BTreeSet<LinkId>,
+}
+
+pub(crate) async fn run(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
+    let (now, unix) = (task.now(), task.hub().unix);
+    let (args, streams) = (call.args(), StreamArgs::of(call));
+    let deadline = match (streams, name(call)) {
+        (Some(StreamArgs { block: Some(at), .. }), _) => deadline_in_ms(args.at(at), unix),
+        (_, "xread" | "xreadgroup") => return Ok(forward::one(task, call).await),
+        (_, "blmpop" | "bzmpop") => deadline_in_seconds(args.at(1), unix),
+        _ => deadline_in_seconds(args.at(args.len() - 1), unix),
+    };
+    let deadline = match deadline {
+        Ok(deadline) => deadline.map(|at| now.plus(at.since(unix))),
+        Err(fail) if Guide::of(call) == Some(Guide::Move) => {
+            return Err(Failure::Refused(fail.to_string()));
+        }
+        // Other arguments may be wrong too, and come first.
+        Err(_) => return Ok(forward::one(task, call).await),
+    };
+    let (wants, links) = (wants_of(call, streams), BTreeSet::new());
+    let mut blocked = Blocked { task, call: call.clone(), wants, search: Search::default(), links };
+    let result = blocked.run(deadline, streams.is_some_and(|streams| streams.claims)).await;
+    blocked.links.into_iter().for_each(|link| task.tell(link, Verb::Leave));
+    result
+}
+
+fn wants_of(call: &Call, streams: Option<StreamArgs>) -> Vec<(Name, Want)> {
+    let want = |at: usize| match streams {
+        Some(StreamArgs { group: Some(group), .. }) => {
+            Want::Group(call.args().at(group).to_vec().into())
+        }
+        Some(streams) => Want::Entry(stream_id(streams.id(call, at))),
+        None if name(call).starts_with("bz") => Want::SortedSet,
+        None => Want::List,
+    };
+    let count = if Guide::of(call) == Some(Guide::Move) { 1 } else { usize::MAX };
+    call.keys().into_iter().take(count).enumerate().map(|(at, key)| (key, want(at))).collect()
+}
+
+impl Blocked<'_> {
+    async fn run(&mut self, deadline: Option<Millis>, claims: bool) -> Result<Vec<u8>, Failure> {
+        let (task, mut ready) = (self.task, None);
+        let timed_out = || task.unblocked(task.reply_to(&Failure::Changed));
+        loop {
+            let was_ready = ready.is_some();
+            let reply = forward::one(task, &self.attempt(ready)).await;
+            if !reply::is_null(&reply) {
+                return Ok(reply);
+            }
+            ready = loop {
+                match self.queue().await {
+                    Ok(ready) => break ready,
+                    Err(None) => return foreign::block(task, &self.call, timed_out).await,
+                    Err(Some(detour)) => self.search.follow(task, detour).await?,
+                }
+                if deadline.is_some_and(|at| task.now() >= at) || self.has_given_up() {
+                    return Ok(timed_out());
+                }
+            };
+            self.search = Search::default();
+            if ready.is_none() {
+                task.hub().block(task.caller.client);
+            }
+            // Others may take each element first. That must not become a busy loop.
+            let pause = match ready {
+                Some(_) => u64::from(was_ready),
+                None if claims => CLAIM_EVERY,
+                None => RENEW,
+            };
+            let until = deadline.unwrap_or(Millis(u64::MAX)).min(task.now().plus(pause));
+            let is_woken = task.until_client(Some(until), |client| {
+                let is_over = client.is_gone || client.is_unblocked.is_some();
+                (std::mem::take(&mut client.is_woken) || is_over).then_some(())
+            });
+            let has_news = is_woken.await.is_some() || ready.is_some() && !was_ready;
+            if self.has_given_up() || !has_news && deadline.is_some_and(|at| task.now() >= at) {
+                return Ok(timed_out());
+            }
+        }
+    }
+
+    fn has_given_up(&self) -> bool {
+        self.task.with_client(|it| it.is_gone || it.is_unblocked.is_some()).unwrap_or(true)
+    }
+
+    /// The call to try. A pop needs only its keys up to the one that is `ready`; without one, only
+    /// those that its first node has in a row.
+    fn attempt(&self, ready: Option<usize>) -> Call {
+        let (Some(Guide::Pop), Ok(view)) = (Guide::of(&self.call), self.task.view()) else {
+            return self.call.clone();
+        };
+        let node_of = |(name, _): &(Name, Want)| self.search.node(&view, name).ok();
+        let first = node_of(&self.wants[0]);
+        let in_a_row = self.wants.iter().take_while(|want| node_of(want) == first).count();
+        pop_of(&self.call, 0..ready.map_or(0, |at| at + 1).max(in_a_row))
+    }
+
+    /// Queues the client at all keys. Gives the first that is worth a try now. The error `None`
+    /// says that a node has no links.
+    async fn queue(&mut self) -> Result<Option<usize>, Option<Detour>> {
+        let (task, view) = (self.task, self.task.view()?);
+        let mut by_node = BTreeMap::<NodeId, Vec<usize>>::new();
+        for (at, (name, _)) in self.wants.iter().enumerate() {
+            by_node.entry(self.search.node(&view, name)?).or_default().push(at);
+        }
+        task.with_client(|client| client.is_woken = false);
+        let mut asked = Vec::new();
+        for (node, positions) in by_node {
+            let link = match task.link(node, Lane::Commands).await {
+                Ok(link) => link,
+                Err(Unreachable::Foreign) => return Err(None),
+                Err(why) => return Err(Some(why.detour(node))),
+            };
+            let wants = positions.iter().map(|&at| self.wants[at].clone()).collect();
+            self.links.insert(link);
+            asked.push((
+                link,
+                positions,
+                task.ask(link, &self.search.asking(node), Verb::Await(wants)),
+            ));
+        }
+        for link in self.links.extract_if(.., |link| asked.iter().all(|(used, ..)| used != link)) {
+            task.tell(link, Verb::Leave);
+        }
+        let (mut ready, mut detour) = (None, None);
+        for (_, positions, ticket) in asked {
+            match task.response(ticket).await {
+                Ok(Response::Awaiting(found)) => {
+                    for (at, (is_ready, want)) in positions.into_iter().zip(found) {
+                        self.resolve(at, want);
+                        ready = ready.into_iter().chain(is_ready.then_some(at)).min();
+                    }
+                }
+                Ok(Response::Detour(found)) => detour = Some(found),
+                Ok(_) | Err(Lost) => detour = Some(lost_link()),
+            }
+        }
+        detour.map_or(Ok(ready), |detour| Err(Some(detour)))
+    }
+
+    /// Takes the id that `$` stands for, so that later tries read behind it.
+    fn resolve(&mut self, at: usize, want: Want) {
+        if let (Some(streams), Want::Entry(Some((ms, seq)))) = (StreamArgs::of(&self.call), &want)
+            && streams.id(&self.call, at) == b"$"
+        {
+            let (id, mut words) = (format!("{ms}-{seq}"), self.call.args().to_vec());
+            words[streams.first + streams.count + at] = id.as_bytes();
+            self.call = Call::new(self.call.db, self.call.origin, words);
+        }
+        self.wants[at].1 = want;
+    }
+}

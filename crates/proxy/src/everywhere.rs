@@ -1,0 +1,311 @@
+//! Commands that concern all nodes or all shards.
+//!
+//! Those about the nodes themselves go to each as a client's would. They are not atomic. A node that
+//! has no slots is left out if it does not reply soon.
+
+use crate::link::{Arrived, Lane, Unreachable};
+use crate::search::Search;
+use crate::task::{Failure, Lost, Task, Ticket, lost_link, name, owners, primaries};
+use crate::transaction::{self, Merge};
+use crate::{LinkId, reply};
+use std::collections::BTreeSet;
+use tessera_engine::Route;
+use tessera_engine::wire::{Call, Detour, Response, Verb};
+use tessera_slot::{Millis, NodeId};
+
+/// How long a node is waited for that can be left out, in milliseconds.
+const SOON: u64 = 1000;
+/// The same for its number of subscribers.
+const COUNT_WITHIN: u64 = 250;
+
+/// The links of a lane to those of these nodes that have one until the deadline.
+pub(crate) async fn links_to(
+    task: &Task,
+    nodes: &[NodeId],
+    lane: Lane,
+    deadline: Millis,
+) -> Vec<(NodeId, Result<LinkId, Unreachable>)> {
+    let mut links = Vec::new();
+    nodes.iter().for_each(|&node| drop(task.hub().link(node, lane)));
+    for &node in nodes {
+        let now = task.now();
+        let is_stalled = task.hub().links.is_stalled(node, lane, now);
+        links.push((
+            node,
+            task.link_until(node, lane, if is_stalled { now } else { deadline }).await,
+        ));
+    }
+    links
+}
+
+/// The nodes that have not failed, this one first.
+fn live_nodes(task: &Task) -> Vec<NodeId> {
+    let Ok(view) = task.view() else { return Vec::new() };
+    let others = view.nodes.iter().filter(|node| !node.failed && node.id != view.myself().id);
+    [view.myself().id].into_iter().chain(others.map(|node| node.id)).collect()
+}
+
+/// Sends a command to the nodes that reply soon, and gives their replies.
+async fn ask_all(task: &Task, words: &[&[u8]]) -> Vec<Vec<u8>> {
+    let (nodes, deadline, mut replies) = (live_nodes(task), task.now().plus(SOON), Vec::new());
+    let links = links_to(task, &nodes, task.plain_lane(0, false), deadline).await;
+    let send = |(_, link): (NodeId, Result<LinkId, _>)| Some(task.command(link.ok()?, words));
+    let (tickets, deadline): (Vec<Ticket>, _) =
+        (links.into_iter().filter_map(send).collect(), task.now().plus(SOON));
+    for ticket in tickets {
+        if let Some(Arrived::Reply(reply)) = task.arrival(ticket, Some(deadline)).await {
+            replies.push(reply);
+        }
+    }
+    replies
+}
+
+/// Runs a command of [`Route::Nodes`] or [`Route::Primaries`].
+pub(crate) async fn run(task: &Task, call: &Call, route: Route) -> Result<Vec<u8>, Failure> {
+    if call.args().is(0, "pubsub") || matches!(name(call), "exists" | "kill") {
+        let replies = ask_all(task, &call.args().to_vec()).await;
+        return merge_answers(name(call), &replies)
+            .ok_or_else(|| Failure::refused("CLUSTERDOWN No node replies"));
+    }
+    let nodes = |task: &Task| match (route, task.view()) {
+        (Route::Primaries, Ok(view)) => primaries(&view).collect(),
+        _ => live_nodes(task),
+    };
+    let links = connect(task, 0, nodes).await?;
+    check_rights(task, call, &links).await?;
+    // One node judges the arguments, before any other changes.
+    let Some(((_, first, _), others)) = links.split_first() else {
+        return Err(Failure::refused("CLUSTERDOWN No node replies"));
+    };
+    let words = call.args().to_vec();
+    let reply = task.reply(task.command(*first, &words)).await.map_err(|Lost| Failure::Unknown)?;
+    if reply::is_error(&reply) {
+        return Ok(reply);
+    }
+    let tickets: Vec<Ticket> =
+        others.iter().map(|(_, link, _)| task.command(*link, &words)).collect();
+    let deadline = task.now().plus(SOON);
+    for (&(node, _, is_needed), ticket) in others.iter().zip(tickets) {
+        let arrived = task.arrival(ticket, Some(deadline).filter(|_| !is_needed)).await;
+        match arrived.map_or(Err(Lost), Arrived::into_reply).map(|reply| reply::error_text(&reply))
+        {
+            Ok(Some(why)) if is_needed => {
+                let text = format!("ERR Node {node} has refused what other nodes have done: {why}");
+                return Ok(reply::error(&text));
+            }
+            Err(Lost) if is_needed => return Err(Failure::Unknown),
+            _ => {}
+        }
+    }
+    Ok(reply)
+}
+
+/// Plain links to some nodes, each with whether it owns slots. It waits for all that do.
+async fn connect(
+    task: &Task,
+    db: u32,
+    nodes: impl Fn(&Task) -> Vec<NodeId> + Send,
+) -> Result<Vec<(NodeId, LinkId, bool)>, Failure> {
+    let mut search = Search::default();
+    loop {
+        let owning = task.view().map(|view| owners(&view)).unwrap_or_default();
+        let (mut wanted, deadline) = (nodes(task), task.now().plus(SOON));
+        let failed: Vec<NodeId> =
+            owning.keys().filter(|it| !wanted.contains(it)).copied().collect();
+        wanted.extend(failed);
+        let (mut links, mut detour) = (Vec::new(), None);
+        for (node, link) in links_to(task, &wanted, task.plain_lane(db, false), deadline).await {
+            match link {
+                Ok(link) => links.push((node, link, owning.contains_key(&node))),
+                Err(why) if owning.contains_key(&node) => detour = Some(why.detour(node)),
+                Err(_) => {}
+            }
+        }
+        match detour {
+            Some(detour) => search.follow(task, detour).await?,
+            None => return Ok(links),
+        }
+    }
+}
+
+/// Fails unless the client's user may make a call at the other nodes too. The links have all rights.
+async fn check_rights(
+    task: &Task,
+    call: &Call,
+    links: &[(NodeId, LinkId, bool)],
+) -> Result<(), Failure> {
+    let me = task.view().ok().map(|view| view.myself().id);
+    let user: &[u8] = if task.caller.user.is_empty() { b"default" } else { &task.caller.user };
+    let words = [&[b"ACL", &b"DRYRUN"[..], user][..], &call.args().to_vec()].concat();
+    let others = links.iter().filter(|(node, ..)| Some(*node) != me);
+    let asked: Vec<_> = others.map(|&(node, link, _)| (node, task.command(link, &words))).collect();
+    let deadline = task.now().plus(SOON);
+    for (node, ticket) in asked {
+        if let Some(Arrived::Reply(reply)) = task.arrival(ticket, Some(deadline)).await
+            && (reply::string(&reply).is_some() || reply.ends_with(b"not found\r\n"))
+        {
+            let user = String::from_utf8_lossy(user);
+            return Err(Failure::Refused(format!(
+                "NOPERM User {user} may not run this command on node {node}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// One reply of those of all nodes to a question.
+fn merge_answers(subcommand: &str, replies: &[Vec<u8>]) -> Option<Vec<u8>> {
+    let first = replies.first()?;
+    let good: Vec<&[u8]> =
+        replies.iter().map(Vec::as_slice).filter(|it| !reply::is_error(it)).collect();
+    let column =
+        |at: usize| good.iter().filter_map(move |it| reply::number(reply::elements(it).nth(at)?));
+    Some(match subcommand {
+        "kill" => {
+            let is_busy = |reply: &&Vec<u8>| !reply.starts_with(b"-NOTBUSY");
+            good.first()
+                .copied()
+                .or(replies.iter().find(is_busy).map(Vec::as_slice))
+                .unwrap_or(first)
+                .to_vec()
+        }
+        _ if reply::is_error(first) => first.clone(),
+        "numpat" => Merge::Sum.reply(Some(good))?,
+        "channels" | "shardchannels" => {
+            reply::array(good.iter().flat_map(|it| reply::elements(it)).collect::<BTreeSet<_>>())
+        }
+        // SCRIPT EXISTS has a flag for each script, NUMSUB a name and a number for each channel.
+        _ => {
+            let merge = |(at, element): (usize, &[u8])| match subcommand {
+                "exists" => reply::integer(column(at).max().unwrap_or(0)),
+                _ if at % 2 == 1 => reply::integer(column(at).sum()),
+                _ => element.to_vec(),
+            };
+            let merged: Vec<Vec<u8>> = reply::elements(first).enumerate().map(merge).collect();
+            reply::array(merged.iter().map(Vec::as_slice))
+        }
+    })
+}
+
+/// Loads a script at a node, if any node has it.
+pub(crate) async fn bring_script(task: &Task, node: NodeId, digest: &[u8]) -> bool {
+    let replies = ask_all(task, &[b"SCRIPT", b"SHOW", digest]).await;
+    let Some(body) = replies.iter().find_map(|reply| reply::string(reply)) else { return false };
+    if let Ok(link) = task.link(node, task.plain_lane(0, false)).await {
+        // The call finds out whether that has helped.
+        let _ = task.reply(task.command(link, &[b"SCRIPT", b"LOAD", body])).await;
+    }
+    true
+}
+
+/// FLUSHALL, FLUSHDB, DBSIZE and KEYS. They are atomic unless a shard has no links.
+pub(crate) async fn keyspace(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
+    let shards =
+        |task: &Task| task.view().map(|it| owners(&it).into_keys().collect()).unwrap_or_default();
+    let (nodes, deadline): (Vec<NodeId>, _) = (shards(task), task.now().plus(SOON));
+    let links = links_to(task, &nodes, Lane::Commands, deadline).await;
+    if links.iter().all(|(_, link)| *link != Err(Unreachable::Foreign)) {
+        return transaction::one(task, call, Search::default(), false).await;
+    }
+    let (links, words) = (connect(task, call.db, shards).await?, call.args().to_vec());
+    check_rights(task, call, &links).await?;
+    let tickets: Vec<Ticket> =
+        links.iter().map(|(_, link, _)| task.command(*link, &words)).collect();
+    let mut replies = Vec::new();
+    for ticket in tickets {
+        replies.push(task.reply(ticket).await.map_err(|Lost| Failure::Unknown)?);
+    }
+    let merged = Merge::of_shards(call)
+        .and_then(|it| it.reply(Some(replies.iter().map(Vec::as_slice).collect())));
+    merged.ok_or(Failure::Unknown)
+}
+
+/// How many clients of the other nodes, or of `all`, would get a message of a channel.
+pub(crate) async fn count_subscribers(task: &Task, channel: &[u8], all: bool) -> i64 {
+    let (nodes, deadline) = (live_nodes(task), task.now().plus(COUNT_WITHIN));
+    let nodes = nodes.get(usize::from(!all)..).unwrap_or_default();
+    let (mut tickets, mut foreign) = (Vec::new(), Vec::new());
+    for (node, link) in links_to(task, nodes, Lane::Commands, deadline).await {
+        match link {
+            Ok(link) => tickets.push(task.ask(link, &[], Verb::Count(channel.to_vec().into()))),
+            Err(Unreachable::Foreign) => foreign.push(node),
+            Err(_) => {}
+        }
+    }
+    let deadline = task.now().plus(COUNT_WITHIN);
+    for (_, link) in links_to(task, &foreign, task.plain_lane(0, false), deadline).await {
+        tickets.extend(link.map(|link| task.command(link, &[b"PUBSUB", b"NUMSUB", channel])));
+    }
+    let (mut count, deadline) = (0, task.now().plus(COUNT_WITHIN));
+    for ticket in tickets {
+        count += match task.arrival(ticket, Some(deadline)).await {
+            Some(Arrived::Response(Response::Count(count))) => count as i64,
+            Some(Arrived::Reply(reply)) => {
+                reply::elements(&reply).last().and_then(reply::number).unwrap_or(0)
+            }
+            _ => 0,
+        };
+    }
+    count
+}
+
+/// PUBLISH. The cluster bus carries the message. The receivers are counted first, since one may
+/// leave as soon as it has the message.
+pub(crate) async fn publish(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
+    let (others, mut search) =
+        (count_subscribers(task, call.args().at(1), false).await, Search::default());
+    loop {
+        let detour = match task.view().map(|view| view.myself().id) {
+            Ok(me) => match run_at(task, me, &[], call).await {
+                Ok(Some(reply)) if reply::is_error(&reply) => return Ok(reply),
+                Ok(Some(reply)) => {
+                    return Ok(reply::integer(reply::number(&reply).unwrap_or(0) + others));
+                }
+                Ok(None) => return Err(Failure::Unknown),
+                Err(detour) => detour,
+            },
+            Err(detour) => detour,
+        };
+        search.follow(task, detour).await?;
+    }
+}
+
+/// Runs a call at a node. `None`: its reply is lost.
+pub(crate) async fn run_at(
+    task: &Task,
+    node: NodeId,
+    asking: &[tessera_slot::Slot],
+    call: &Call,
+) -> Result<Option<Vec<u8>>, Detour> {
+    let link = task.link(node, Lane::Commands).await.map_err(|why| why.detour(node))?;
+    match task.response(task.ask(link, asking, Verb::Run(std::slice::from_ref(call).into()))).await
+    {
+        Ok(Response::Ran { replies, detour: None, .. }) => Ok(Some(replies.into_vec())),
+        Ok(Response::Ran { detour: Some(detour), .. } | Response::Detour(detour)) => Err(detour),
+        Ok(_) => Err(lost_link()),
+        Err(Lost) => Ok(None),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_answers_of_all_nodes_become_one() {
+        for (subcommand, replies, merged) in [
+            ("exists", ["*2|:0|:0|", "*2|:1|:0|"], "*2|:1|:0|"),
+            ("numsub", ["*2|$1|a|:2|", "*2|$1|a|:3|"], "*2|$1|a|:5|"),
+            ("channels", ["*1|$1|b|", "*2|$1|a|$1|b|"], "*2|$1|a|$1|b|"),
+            ("kill", ["-NOTBUSY no|", "+OK|"], "+OK|"),
+            ("kill", ["-NOTBUSY no|", "-UNKILLABLE no|"], "-UNKILLABLE no|"),
+            ("numpat", [":1|", "-ERR unknown|"], ":1|"),
+        ] {
+            let replies = replies.map(|reply| reply.replace('|', "\r\n").into_bytes());
+            assert_eq!(
+                merge_answers(subcommand, &replies),
+                Some(merged.replace('|', "\r\n").into_bytes())
+            );
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! WATCH and EXEC.
+//!
+//! A key is watched at its owner, in a session that lives as long as its link. EXEC takes it for
+//! changed if it is elsewhere by then, or if that session is gone.
+
+use crate::hub::Watch;
+use crate::link::{Lane, Unreachable};
+use crate::search::Search;
+use crate::task::{Failure, Lost, Task, lost_link, name};
+use crate::transaction::{self, Setback};
+use crate::{LinkId, everywhere, foreign, reply, route_of};
+use std::collections::{BTreeMap, BTreeSet};
+use tessera_engine::Route;
+use tessera_engine::wire::{Call, Name, Response, Verb};
+use tessera_slot::NodeId;
+
+pub(crate) async fn watch(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
+    let mut task = task.clone();
+    task.caller.is_kept = true;
+    let (mut open, mut search) = (BTreeSet::from_iter(call.keys()), Search::default());
+    task.with_client(|client| open.retain(|key| !client.watches.contains_key(key)));
+    while !open.is_empty() {
+        match watch_at_one(&task, call, &mut open, &search).await {
+            Ok(()) => search.note_progress(),
+            Err(Setback::Detour(detour)) => search.follow(&task, detour).await?,
+            Err(Setback::Fatal(failure)) => return Err(failure),
+        }
+    }
+    Ok(b"+OK\r\n".to_vec())
+}
+
+/// Watches those of the `open` keys that are at the node of the first.
+async fn watch_at_one(
+    task: &Task,
+    call: &Call,
+    open: &mut BTreeSet<Name>,
+    search: &Search,
+) -> Result<(), Setback> {
+    let view = task.view()?;
+    let first = open.first().expect("some are open").clone();
+    let node = search.node(&view, &first)?;
+    let link = task.link(node, Lane::Commands).await;
+    // A node without links takes the keys of one slot at a time.
+    let is_near = |key: &&Name| {
+        search.node(&view, key) == Ok(node) && (link.is_ok() || key.slot() == first.slot())
+    };
+    let keys: Vec<Name> = open.iter().filter(is_near).cloned().collect();
+    let words = [&b"WATCH"[..]].into_iter().chain(keys.iter().map(|name| &name.key[..]));
+    let call = Call::new(call.db, call.origin, words);
+    let (link, reply) = match link {
+        Ok(link) => (link, watch_by(task, link, node, call, search).await?),
+        Err(Unreachable::Foreign) => {
+            foreign::watch(task, node, &call, !search.asking(node).is_empty()).await?
+        }
+        Err(why) => return Err(why.detour(node).into()),
+    };
+    if let Some(text) = reply::error_text(&reply) {
+        return Err(Failure::Refused(text).into());
+    }
+    open.retain(|key| keys.binary_search(key).is_err());
+    task.with_client(|it| {
+        it.watches.extend(keys.into_iter().map(|key| (key, Watch { node, link })))
+    });
+    Ok(())
+}
+
+async fn watch_by(
+    task: &Task,
+    link: LinkId,
+    node: NodeId,
+    call: Call,
+    search: &Search,
+) -> Result<Vec<u8>, Setback> {
+    match task.response(task.ask(link, &search.asking(node), Verb::Run(vec![call].into()))).await {
+        Ok(Response::Ran { replies, detour: None, .. }) => Ok(replies.into_vec()),
+        Ok(Response::Ran { detour: Some(detour), .. } | Response::Detour(detour)) => {
+            Err(detour.into())
+        }
+        Ok(_) | Err(Lost) => {
+            // The node may count keys that this one does not. EXEC then finds a change.
+            task.tell(link, Verb::Unwatch);
+            Err(lost_link().into())
+        }
+    }
+}
+
+/// Runs the forwarded calls of a transaction. Those that concern the nodes themselves are no part
+/// of it: SCRIPT LOAD runs before, and the others after.
+pub(crate) async fn exec(
+    task: &Task,
+    calls: Vec<Option<Call>>,
+) -> Result<Vec<Option<Vec<u8>>>, Vec<u8>> {
+    let mut replies: Vec<Option<Vec<u8>>> = vec![None; calls.len()];
+    let (mut positions, mut inner, mut later) = (Vec::new(), Vec::new(), Vec::new());
+    for (at, call) in calls.into_iter().enumerate().filter_map(|(at, call)| Some((at, call?))) {
+        match route_of(&call) {
+            Route::Nodes if name(&call) == "load" => {
+                replies[at] = Some(on_nodes(task, &call).await)
+            }
+            Route::Nodes | Route::Primaries => later.push((at, call)),
+            _ => {
+                positions.push(at);
+                inner.push(call);
+            }
+        }
+    }
+    let mut counts = BTreeMap::new();
+    let mut published = Vec::new();
+    for (&at, call) in positions.iter().zip(&inner).filter(|(_, call)| name(call) == "publish") {
+        let channel = call.args().at(1);
+        if !counts.contains_key(channel) {
+            counts.insert(channel, everywhere::count_subscribers(task, channel, true).await);
+        }
+        published.push((at, counts[channel]));
+    }
+    let watches = task.with_client(|client| client.watches.clone()).unwrap_or_default();
+    let result = match inner.is_empty() && watches.is_empty() {
+        true => Ok(Vec::new()),
+        false => transaction::multi(task, inner, watches).await,
+    };
+    task.hub().unwatch(task.caller.client);
+    let ran = result.map_err(|failure| match failure {
+        Failure::Refused(why) => {
+            reply::error(&format!("EXECABORT Transaction discarded because of: {why}"))
+        }
+        failure => task.reply_to(&failure),
+    })?;
+    if ran.len() != positions.len() {
+        return Err(task.reply_to(&Failure::RepliesLost));
+    }
+    positions.into_iter().zip(ran).for_each(|(at, reply)| replies[at] = Some(reply));
+    for (at, count) in published {
+        replies[at]
+            .iter_mut()
+            .filter(|it| !reply::is_error(it))
+            .for_each(|it| *it = reply::integer(count));
+    }
+    for (at, call) in later {
+        replies[at] = Some(on_nodes(task, &call).await);
+    }
+    Ok(replies)
+}
+
+async fn on_nodes(task: &Task, call: &Call) -> Vec<u8> {
+    everywhere::run(task, call, route_of(call))
+        .await
+        .unwrap_or_else(|failure| task.reply_to(&failure))
+}

@@ -1,0 +1,204 @@
+//! Shards without links: those of Redis, Valkey and older releases.
+//!
+//! They get the commands of one slot, as a cluster client would send them. Those run with the rights
+//! of `primaryuser`, after this node has checked the client's.
+
+use crate::hub::Watch;
+use crate::link::Unreachable;
+use crate::search::{Place, Search};
+use crate::task::{Failure, Lost, Task, Ticket, is_script, lost_link, writes};
+use crate::transaction::Setback;
+use crate::{LinkId, reply};
+use std::collections::BTreeMap;
+use tessera_cluster::{NodeView, RoutingView};
+use tessera_engine::wire::{Call, Detour, Name, Note};
+use tessera_slot::{NodeId, Slot};
+
+/// Fails unless a node can run calls with these keys for the client.
+fn check(task: &Task, node: NodeId, calls: &[Call], keys: &[Name]) -> Result<(), Setback> {
+    if keys.iter().any(|key| key.slot() != keys[0].slot())
+        || calls.iter().any(|it| it.db != calls[0].db)
+    {
+        return Err(Unreachable::Foreign.detour(node).into());
+    }
+    if task.is_restricted && calls.iter().any(is_script) {
+        let text =
+            format!("NOPERM Node {node} would run this script with more rights than the user has");
+        return Err(Failure::Refused(text).into());
+    }
+    Ok(())
+}
+
+async fn link(task: &Task, node: NodeId, db: u32, is_own: bool) -> Result<LinkId, Detour> {
+    task.link(node, task.plain_lane(db, is_own)).await.map_err(|why| why.detour(node))
+}
+
+fn send(task: &Task, link: LinkId, words: &[&[u8]], asks: bool) -> Ticket {
+    if asks {
+        task.hub().send_command(link, &[b"ASKING"], None);
+    }
+    task.command(link, words)
+}
+
+/// The node that a redirection names.
+fn node_at(view: &RoutingView, address: &str) -> Option<NodeId> {
+    let (host, port) = address.rsplit_once(':')?;
+    let port: u16 = port.parse().ok()?;
+    let has_host = |node: &NodeView| {
+        host.is_empty()
+            || node.hostname == host
+            || node.endpoints.iter().any(|it| it == host)
+            || node.ip.is_some_and(|ip| ip.to_string() == host)
+    };
+    let is_it = |node: &&NodeView| [node.port, node.tls_port].contains(&port) && has_host(node);
+    view.nodes.iter().find(is_it).map(|node| node.id)
+}
+
+/// The detour that a reply stands for, if it does. `keys` are those of the call.
+fn detour_of(task: &Task, reply: &[u8], keys: &[Name]) -> Option<Detour> {
+    let text = reply::error_text(reply)?;
+    let text = text.strip_prefix("EXECABORT Transaction discarded because of: ").unwrap_or(&text);
+    let words: Vec<&str> = text.split(' ').collect();
+    let node = |address| node_at(&*task.view().ok()?, address);
+    match words[..] {
+        // A script's error may begin with anything, after it has written.
+        _ if text.contains("script") => None,
+        ["MOVED", slot, to] => {
+            Some(Detour::Moved { slot: Slot::new(slot.parse().ok()?)?, to: node(to) })
+        }
+        ["ASK", _, to] => {
+            Some(node(to).map_or(Detour::Moving, |to| Detour::Ask { keys: keys.to_vec(), to }))
+        }
+        ["TRYAGAIN", ..] => Some(Detour::Moving),
+        ["CLUSTERDOWN" | "LOADING" | "MASTERDOWN", ..] => Some(Detour::Down(text.to_owned())),
+        _ => None,
+    }
+}
+
+/// Judges the reply to some calls, and notes what they have done.
+fn judge(
+    task: &Task,
+    node: NodeId,
+    calls: &[Call],
+    keys: &[Name],
+    reply: Result<Vec<u8>, Lost>,
+) -> Result<Vec<u8>, Setback> {
+    let may_write = calls.iter().any(writes);
+    let reply = reply.map_err(|Lost| match may_write {
+        true => Setback::Fatal(Failure::Unknown),
+        false => lost_link().into(),
+    })?;
+    if let Some(detour) = detour_of(task, &reply, keys) {
+        return Err(detour.into());
+    }
+    if let Some(key) = keys.first().filter(|_| may_write) {
+        task.note_write(node, key.slot());
+    }
+    // Nobody would tell the client of a change.
+    if task.caller.tracks && !keys.is_empty() {
+        let keys = keys.iter().map(|name| name.key.clone()).collect();
+        task.hub().take_note(&task.shared.engine, task.caller.client, Note::Invalid(Some(keys)));
+    }
+    Ok(reply)
+}
+
+/// Runs a call. One that would block replies as if its time were up.
+pub(crate) async fn run(
+    task: &Task,
+    node: NodeId,
+    call: &Call,
+    asks: bool,
+) -> Result<Vec<u8>, Setback> {
+    let (calls, keys) = (std::slice::from_ref(call), call.keys());
+    if crate::route_of(call) == tessera_engine::Route::Blocking {
+        let array = multi(task, node, calls, &BTreeMap::new(), asks).await?;
+        return Ok(reply::elements(&array).next().unwrap_or(&array).to_vec());
+    }
+    check(task, node, calls, &keys)?;
+    let ticket = send(task, link(task, node, call.db, false).await?, &call.args().to_vec(), asks);
+    let reply = judge(task, node, calls, &keys, task.reply(ticket).await)?;
+    task.count(|stats| &stats.forwarded, 1);
+    Ok(reply)
+}
+
+/// WATCH, on the client's own link.
+pub(crate) async fn watch(
+    task: &Task,
+    node: NodeId,
+    call: &Call,
+    asks: bool,
+) -> Result<(LinkId, Vec<u8>), Setback> {
+    let link = link(task, node, call.db, true).await?;
+    let reply = task.reply(send(task, link, &call.args().to_vec(), asks)).await;
+    Ok((link, judge(task, node, &[], &call.keys(), reply)?))
+}
+
+/// Runs calls between MULTI and EXEC. Gives the array of their replies.
+pub(crate) async fn multi(
+    task: &Task,
+    node: NodeId,
+    calls: &[Call],
+    watches: &BTreeMap<Name, Watch>,
+    asks: bool,
+) -> Result<Vec<u8>, Setback> {
+    let keys: Vec<Name> = calls.iter().flat_map(Call::keys).collect();
+    check(task, node, calls, &keys)?;
+    let db = calls.first().map(|call| call.db).or(watches.keys().next().map(|name| name.db));
+    let link = link(task, node, db.unwrap_or(0), !watches.is_empty()).await?;
+    if watches.values().any(|watch| watch.link != link) {
+        return Err(Failure::Changed.into());
+    }
+    let mut queued = vec![send(task, link, &[b"MULTI"], asks)];
+    queued.extend(calls.iter().map(|call| task.command(link, &call.args().to_vec())));
+    let mut reply = task.reply(task.command(link, &[b"EXEC"])).await;
+    for ticket in queued {
+        // EXEC does not say why a command was not queued.
+        if let Ok(refusal) = task.reply(ticket).await
+            && reply::is_error(&refusal)
+        {
+            reply = Ok(refusal);
+        }
+    }
+    let reply = match judge(task, node, calls, &keys, reply) {
+        // That EXEC has ended the watch.
+        Err(Setback::Detour(_)) if !watches.is_empty() => return Err(Failure::Changed.into()),
+        judged => judged?,
+    };
+    match reply::error_text(&reply) {
+        Some(text) => Err(Failure::Refused(text).into()),
+        None if reply::is_null(&reply) => Err(Failure::Changed.into()),
+        None => Ok(reply),
+    }
+}
+
+/// Runs a blocking command on the client's own link, where it waits.
+pub(crate) async fn block(
+    task: &Task,
+    call: &Call,
+    timed_out: impl Fn() -> Vec<u8> + Send,
+) -> Result<Vec<u8>, Failure> {
+    let (mut search, calls, keys) = (Search::default(), std::slice::from_ref(call), call.keys());
+    loop {
+        let attempt = async {
+            let view = task.view()?;
+            let Place::One(node, _) = search.place(&view, call)? else {
+                let text = "ERR These keys are on several shards, and one of them is Redis, Valkey \
+                    or an older Tessera, which take no part in such commands";
+                return Err(Failure::refused(text).into());
+            };
+            check(task, node, calls, &keys)?;
+            let link = link(task, node, call.db, true).await?;
+            let ticket = send(task, link, &call.args().to_vec(), !search.asking(node).is_empty());
+            let Some(reply) = task.blocked_reply(ticket).await else {
+                task.hub().close_own(link);
+                return Ok(None);
+            };
+            judge(task, node, calls, &keys, reply).map(Some)
+        };
+        match attempt.await {
+            Ok(reply) => return Ok(reply.unwrap_or_else(timed_out)),
+            Err(Setback::Detour(detour)) => search.follow(task, detour).await?,
+            Err(Setback::Fatal(failure)) => return Err(failure),
+        }
+    }
+}

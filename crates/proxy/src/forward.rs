@@ -1,0 +1,224 @@
+//! Commands whose keys are on one shard.
+//!
+//! A client's pipelined commands go in *rounds*. A round takes the next commands for one node as one
+//! request, and that node stops at the first that cannot run. So they take effect in their order.
+//! With `proxy-order relaxed` a round has a request for each node.
+
+use crate::link::Unreachable;
+use crate::search::{Place, Search};
+use crate::task::{Failure, Lost, Task, Ticket, is_script, lost_link, writes};
+use crate::{everywhere, foreign, transaction};
+use std::borrow::Cow;
+use tessera_config::table::proxy::ProxyOrder;
+use tessera_engine::wire::{Call, Detour, Response, Verb};
+use tessera_slot::{NodeId, Slot};
+
+/// So many bytes of replies go to the client before further commands run.
+const MUCH_OUTPUT: usize = 256 << 10;
+
+/// The calls of a round for one node.
+struct Group {
+    node: NodeId,
+    /// The slot of its first call.
+    slot: Slot,
+    /// Their positions.
+    calls: Vec<usize>,
+    ticket: Option<Ticket>,
+}
+
+/// Commands of one client, and their replies so far.
+struct Batch<'c> {
+    task: &'c Task,
+    calls: &'c [Call],
+    search: Search,
+    /// The first call without a reply, and the replies before it.
+    next: usize,
+    output: Vec<u8>,
+    /// The replies of later calls; empty if the order is strict.
+    early: Vec<Option<Vec<u8>>>,
+}
+
+/// Runs a client's commands. Gives the replies that it has not been sent yet.
+pub(crate) async fn run(task: &Task, calls: &[Call]) -> Vec<u8> {
+    let mut batch = Batch::new(task, calls);
+    if calls.len() > 1 && task.hub().config.proxy.order == ProxyOrder::Relaxed {
+        batch.early.resize(calls.len(), None);
+    }
+    while batch.next < calls.len() {
+        if batch.output.len() >= MUCH_OUTPUT {
+            task.output(std::mem::take(&mut batch.output)).await;
+        }
+        batch.round().await;
+    }
+    batch.output
+}
+
+/// Runs one command, and gives its reply.
+pub(crate) async fn one(task: &Task, call: &Call) -> Vec<u8> {
+    run(task, std::slice::from_ref(call)).await
+}
+
+impl<'c> Batch<'c> {
+    fn new(task: &'c Task, calls: &'c [Call]) -> Batch<'c> {
+        Batch {
+            task,
+            calls,
+            search: Search::default(),
+            next: 0,
+            output: Vec::new(),
+            early: Vec::new(),
+        }
+    }
+
+    fn reply(&mut self, at: usize, reply: &[u8]) {
+        if at > self.next {
+            return self.early[at] = Some(reply.to_vec());
+        }
+        self.output.extend_from_slice(reply);
+        self.next += 1;
+        while let Some(reply) = self.early.get_mut(self.next).and_then(Option::take) {
+            self.output.extend_from_slice(&reply);
+            self.next += 1;
+        }
+    }
+
+    fn fail(&mut self, at: usize, failure: &Failure) {
+        self.reply(at, &self.task.reply_to(failure));
+    }
+
+    async fn round(&mut self) {
+        let mut groups = match self.groups() {
+            Ok(groups) if groups.is_empty() => return self.span(self.next, false).await,
+            Ok(groups) => groups,
+            Err(detour) => return self.follow(self.next, None, detour).await,
+        };
+        let mut detours = Vec::new();
+        for group in &mut groups {
+            let lane = self.task.lane(group.node, is_script(&self.calls[group.calls[0]]));
+            match self.task.link(group.node, lane).await {
+                Ok(link) => {
+                    let asking = self.search.asking(group.node);
+                    group.ticket =
+                        Some(self.task.ask(link, &asking, Verb::Run(self.calls_of(group))));
+                }
+                Err(Unreachable::Foreign) => {
+                    detours.extend(Box::pin(self.run_foreign(group)).await)
+                }
+                Err(why) => detours.push((group.calls[0], group.node, why.detour(group.node))),
+            }
+        }
+        for mut group in groups {
+            let Some(ticket) = group.ticket.take() else { continue };
+            let response = self.task.response(ticket).await;
+            detours.extend(self.take_response(&group, response));
+        }
+        for (at, node, detour) in detours {
+            self.follow(at, Some(node), detour).await;
+        }
+    }
+
+    /// The requests of the next round; none if the next call needs several nodes.
+    fn groups(&self) -> Result<Vec<Group>, Detour> {
+        let (view, mut groups) = (self.task.view()?, Vec::<Group>::new());
+        for at in self.next..self.calls.len() {
+            if self.early.get(at).is_some_and(Option::is_some) {
+                continue;
+            }
+            let (node, slot) = match self.search.place(&view, &self.calls[at]) {
+                Ok(Place::One(node, slot)) => (node, slot),
+                Err(detour) if groups.is_empty() => return Err(detour),
+                Ok(Place::Several) | Err(_) => break,
+            };
+            match groups.iter().position(|group| group.node == node) {
+                Some(group) => groups[group].calls.push(at),
+                None if self.early.is_empty() && !groups.is_empty() => break,
+                None => groups.push(Group { node, slot, calls: vec![at], ticket: None }),
+            }
+        }
+        Ok(groups)
+    }
+
+    fn calls_of(&self, group: &Group) -> Cow<'c, [Call]> {
+        let (first, count) = (group.calls[0], group.calls.len());
+        match group.calls[count - 1] == first + count - 1 {
+            true => Cow::Borrowed(&self.calls[first..first + count]),
+            false => group.calls.iter().map(|&at| self.calls[at].clone()).collect(),
+        }
+    }
+
+    /// Takes the replies of a group. Gives the detour of its first call without one.
+    fn take_response(
+        &mut self,
+        group: &Group,
+        response: Result<Response, Lost>,
+    ) -> Option<(usize, NodeId, Detour)> {
+        let (ran, detour) = match response {
+            Ok(Response::Ran { replies, ends, detour }) => {
+                let mut start = 0;
+                for (&at, &end) in group.calls.iter().zip(&ends) {
+                    self.reply(at, replies.get(start..end).unwrap_or(b"-ERR no reply\r\n"));
+                    start = end;
+                }
+                (ends.len().min(group.calls.len()), detour)
+            }
+            Ok(Response::Detour(detour)) => (0, Some(detour)),
+            // A read can run again, unless it would then follow a later write.
+            Ok(_) | Err(Lost) => {
+                match group.calls.iter().rposition(|&at| writes(&self.calls[at])) {
+                    Some(last) => {
+                        group.calls[..=last]
+                            .iter()
+                            .for_each(|&at| self.fail(at, &Failure::Unknown));
+                        (last + 1, None)
+                    }
+                    None => (0, Some(lost_link())),
+                }
+            }
+        };
+        if ran > 0 {
+            self.search.note_progress();
+            self.task.count(|stats| &stats.forwarded, ran as u64);
+        }
+        if group.calls[..ran].iter().any(|&at| writes(&self.calls[at])) {
+            self.task.note_write(group.node, group.slot);
+        }
+        Some((*group.calls.get(ran)?, group.node, detour?))
+    }
+
+    /// Runs the first call of a group at a node without links.
+    async fn run_foreign(&mut self, group: &Group) -> Option<(usize, NodeId, Detour)> {
+        let (at, asks) = (group.calls[0], !self.search.asking(group.node).is_empty());
+        match foreign::run(self.task, group.node, &self.calls[at], asks).await {
+            Ok(reply) => self.reply(at, &reply),
+            Err(transaction::Setback::Fatal(failure)) => self.fail(at, &failure),
+            Err(transaction::Setback::Detour(detour)) => return Some((at, group.node, detour)),
+        }
+        self.search.note_progress();
+        None
+    }
+
+    /// Acts on the detour of a call at a node.
+    async fn follow(&mut self, at: usize, node: Option<NodeId>, detour: Detour) {
+        let followed = match (&detour, node) {
+            (Detour::NeedsCopies, _) => return self.span(at, true).await,
+            (Detour::NoScript(digest), Some(node))
+                if !Box::pin(everywhere::bring_script(self.task, node, digest)).await =>
+            {
+                Err(Failure::refused("NOSCRIPT No matching script. Please use EVAL."))
+            }
+            _ => self.search.follow(self.task, detour).await,
+        };
+        if let Err(failure) = followed {
+            self.fail(at, &failure);
+        }
+    }
+
+    /// Runs a call that needs several nodes.
+    async fn span(&mut self, at: usize, needs_copies: bool) {
+        let search = std::mem::take(&mut self.search);
+        match Box::pin(transaction::one(self.task, &self.calls[at], search, needs_copies)).await {
+            Ok(reply) => self.reply(at, &reply),
+            Err(failure) => self.fail(at, &failure),
+        }
+    }
+}

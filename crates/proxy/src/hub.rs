@@ -1,0 +1,271 @@
+//! The state that the tasks of a thread share: the time, the clients, and who runs next.
+
+use crate::link::{Arrived, Lane, Links};
+use crate::listen::Interests;
+use crate::{Effect, JobResult, LinkId};
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::pin::Pin;
+use std::sync::Arc;
+use tessera_cluster::RoutingView;
+use tessera_config::Config;
+use tessera_engine::Engine;
+use tessera_engine::wire::{Name, Note, TransactionId, Verb};
+use tessera_slot::{Millis, NodeId, Slot};
+
+/// The least time for which a command waits for a shard by default, in milliseconds.
+const LEAST_TIMEOUT: u64 = 10_000;
+
+pub(crate) type Future = Pin<Box<dyn std::future::Future<Output = ()> + Send>>;
+pub(crate) type TaskId = usize;
+
+/// What each task has of its thread. Only that thread takes the mutex, never across an `await`.
+pub(crate) struct Shared {
+    pub(crate) engine: Arc<Engine>,
+    pub(crate) thread: usize,
+    pub(crate) hub: Mutex<Hub>,
+}
+
+impl Shared {
+    pub(crate) fn hub(&self) -> MutexGuard<'_, Hub> {
+        self.hub.lock()
+    }
+}
+
+/// A key that a client watches.
+#[derive(Clone, Copy)]
+pub(crate) struct Watch {
+    pub(crate) node: NodeId,
+    pub(crate) link: LinkId,
+}
+
+/// A client of the proxy port.
+#[derive(Default)]
+pub(crate) struct Client {
+    /// It has a job, whose task is known once that has waited.
+    pub(crate) is_busy: bool,
+    pub(crate) task: Option<TaskId>,
+    pub(crate) is_blocked: bool,
+    /// They wait for the reply of its job.
+    pub(crate) invalidations: Vec<Note>,
+    pub(crate) is_gone: bool,
+    pub(crate) lacks_room: bool,
+    /// What it waits for may be there.
+    pub(crate) is_woken: bool,
+    /// CLIENT UNBLOCK, and whether with an error.
+    pub(crate) is_unblocked: Option<bool>,
+    pub(crate) watches: BTreeMap<Name, Watch>,
+    pub(crate) interests: Interests,
+    /// The nodes that it has written to, each with one of the slots.
+    pub(crate) written: BTreeMap<NodeId, Slot>,
+    /// The links that are its own, or whose nodes keep a session for it.
+    pub(crate) links: BTreeSet<LinkId>,
+}
+
+/// The replies that have come for a task.
+#[derive(Default)]
+struct Inbox {
+    /// Tickets below this one were those of earlier tasks.
+    first_ticket: u64,
+    arrived: Vec<(u64, Arrived)>,
+}
+
+pub(crate) struct Hub {
+    /// The monotonic clock, and Unix time.
+    pub(crate) now: Millis,
+    pub(crate) unix: Millis,
+    pub(crate) view: Option<Arc<RoutingView>>,
+    pub(crate) config: Arc<Config>,
+    config_version: u64,
+    pub(crate) links: Links,
+    pub(crate) clients: BTreeMap<u64, Client>,
+    pub(crate) effects: Vec<Effect>,
+    /// Invalidations that are passed on when the driver has carried out the effects so far.
+    pub(crate) released: Vec<(u64, Note)>,
+    /// Some primary may lack the interests of some client; and a task is seeing to that.
+    pub(crate) must_listen_anew: bool,
+    pub(crate) is_listening_anew: bool,
+    /// The parts and decisions that a task is settling.
+    pub(crate) settling: BTreeSet<(TransactionId, bool)>,
+    last_transaction: TransactionId,
+    pub(crate) spawned: VecDeque<Future>,
+    /// The task that is being polled.
+    pub(crate) current: TaskId,
+    /// A task may stand here for no reason, or after its end.
+    ready: VecDeque<TaskId>,
+    pub(crate) timers: BTreeSet<(Millis, TaskId)>,
+    inboxes: Vec<Inbox>,
+    next_ticket: u64,
+}
+
+impl Hub {
+    pub(crate) fn new(engine: &Engine, seed: u64) -> Hub {
+        Hub {
+            now: Millis(0),
+            unix: Millis(0),
+            view: None,
+            config_version: engine.config_version(),
+            config: engine.config(),
+            links: Links::default(),
+            clients: BTreeMap::new(),
+            effects: Vec::new(),
+            released: Vec::new(),
+            must_listen_anew: false,
+            is_listening_anew: false,
+            settling: BTreeSet::new(),
+            last_transaction: TransactionId { coordinator: seed, number: 0 },
+            spawned: VecDeque::new(),
+            current: 0,
+            ready: VecDeque::new(),
+            timers: BTreeSet::new(),
+            inboxes: Vec::new(),
+            next_ticket: 0,
+        }
+    }
+
+    pub(crate) fn advance(&mut self, engine: &Engine, now: Millis, unix: Millis) {
+        (self.now, self.unix) = (now, unix);
+        if self.config_version != engine.config_version() {
+            (self.config_version, self.config) = (engine.config_version(), engine.config());
+        }
+        let view = engine.host().routing();
+        if view.as_ref().map(Arc::as_ptr) != self.view.as_ref().map(Arc::as_ptr) {
+            let before = std::mem::replace(&mut self.view, view);
+            self.note_view(engine, before.as_deref());
+        }
+        self.look_at_links(engine);
+        while let Some(&(at, task)) = self.timers.first()
+            && at <= now
+        {
+            self.timers.pop_first();
+            self.wake(task);
+        }
+    }
+
+    /// How long a command waits for a shard, in milliseconds.
+    pub(crate) fn timeout(&self) -> u64 {
+        match self.config.proxy.timeout {
+            0 => self.config.cluster.node_timeout.saturating_mul(2).max(LEAST_TIMEOUT),
+            timeout => timeout,
+        }
+    }
+
+    pub(crate) fn next_transaction(&mut self) -> TransactionId {
+        self.last_transaction.number += 1;
+        self.last_transaction
+    }
+
+    pub(crate) fn spawn(&mut self, future: impl std::future::Future<Output = ()> + Send + 'static) {
+        self.spawned.push_back(Box::pin(future));
+    }
+
+    pub(crate) fn add_task(&mut self, task: TaskId) {
+        if self.inboxes.len() <= task {
+            self.inboxes.resize_with(task + 1, Inbox::default);
+        }
+        self.inboxes[task].first_ticket = self.next_ticket;
+        self.wake(task);
+    }
+
+    pub(crate) fn remove_task(&mut self, task: TaskId) {
+        self.inboxes[task].first_ticket = u64::MAX;
+        self.inboxes[task].arrived.clear();
+    }
+
+    pub(crate) fn wake(&mut self, task: TaskId) {
+        if self.ready.back() != Some(&task) {
+            self.ready.push_back(task);
+        }
+    }
+
+    pub(crate) fn next_ready(&mut self) -> Option<TaskId> {
+        self.current = self.ready.pop_front()?;
+        Some(self.current)
+    }
+
+    pub(crate) fn next_due(&self) -> Option<Millis> {
+        let has_work =
+            !self.ready.is_empty() || !self.spawned.is_empty() || !self.effects.is_empty();
+        let timer = self.timers.first().map(|&(at, _)| at);
+        [has_work.then_some(self.now), timer, self.links.next_look()].into_iter().flatten().min()
+    }
+
+    /// A number for a reply that the current task will wait for.
+    pub(crate) fn new_ticket(&mut self) -> (TaskId, u64) {
+        self.next_ticket += 1;
+        (self.current, self.next_ticket - 1)
+    }
+
+    pub(crate) fn deliver(&mut self, (task, ticket): (TaskId, u64), arrived: Arrived) {
+        if ticket >= self.inboxes[task].first_ticket {
+            self.inboxes[task].arrived.push((ticket, arrived));
+            self.wake(task);
+        }
+    }
+
+    /// The current task's reply with this ticket, if it has come.
+    pub(crate) fn take_arrived(&mut self, ticket: u64) -> Option<Arrived> {
+        let arrived = &mut self.inboxes[self.current].arrived;
+        let at = arrived.iter().position(|(own, _)| *own == ticket)?;
+        Some(arrived.swap_remove(at).1)
+    }
+
+    pub(crate) fn take_effects(&mut self, effects: &mut Vec<Effect>) {
+        self.flush_links();
+        effects.append(&mut self.effects);
+    }
+
+    /// Changes a client, and lets its task look at that.
+    pub(crate) fn change_client(&mut self, id: u64, change: impl FnOnce(&mut Client)) {
+        let Some(client) = self.clients.get_mut(&id) else { return };
+        change(client);
+        if let Some(task) = client.task {
+            self.wake(task);
+        }
+    }
+
+    /// A client waits in a blocking command from now on.
+    pub(crate) fn block(&mut self, id: u64) {
+        if let Some(client) = self.clients.get_mut(&id).filter(|client| !client.is_blocked) {
+            client.is_blocked = true;
+            self.released.extend(client.invalidations.drain(..).map(|note| (id, note)));
+            self.effects.push(Effect::Blocked(id));
+        }
+    }
+
+    pub(crate) fn finish(&mut self, id: u64, result: JobResult) {
+        let Some(client) = self.clients.get_mut(&id) else { return };
+        (client.is_busy, client.is_blocked, client.task) = (false, false, None);
+        self.released.extend(client.invalidations.drain(..).map(|note| (id, note)));
+        match client.is_gone {
+            true => self.disconnect(id),
+            false => self.effects.push(Effect::Done { client: id, result }),
+        }
+    }
+
+    pub(crate) fn disconnect(&mut self, id: u64) {
+        if self.clients.get(&id).is_some_and(|client| client.is_busy) {
+            return self.change_client(id, |it| (it.is_gone, it.lacks_room) = (true, false));
+        }
+        for link in self.clients.remove(&id).into_iter().flat_map(|client| client.links) {
+            match self.links.lane_of(link) {
+                Some(Lane::Own { .. }) => self.close_own(link),
+                _ => self.end_session(link, id),
+            }
+        }
+    }
+
+    /// A client watches nothing any more.
+    pub(crate) fn unwatch(&mut self, id: u64) {
+        let Some(client) = self.clients.get_mut(&id).filter(|it| !it.watches.is_empty()) else {
+            return;
+        };
+        let watches = std::mem::take(&mut client.watches);
+        for link in watches.values().map(|watch| watch.link).collect::<BTreeSet<_>>() {
+            match self.links.lane_of(link) {
+                Some(Lane::Own { .. }) => self.send_command(link, &[b"UNWATCH"], None),
+                _ => self.tell(link, id, Verb::Unwatch),
+            }
+        }
+    }
+}

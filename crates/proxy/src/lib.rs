@@ -1,0 +1,232 @@
+//! The coordinator of the proxy port: it runs a client's commands wherever their keys are.
+//!
+//! Each I/O thread has one [`Proxy`]. It takes the jobs of parked clients, the bytes of its links
+//! and the time. It gives [`Effect`]s. A link leads to one node, this one included, and serves all
+//! clients of the thread. `tessera_engine::wire` has its messages.
+//!
+//! A job is an `async` function, so that a protocol reads from top to bottom. Its task is polled
+//! only by [`Proxy::poll`], in a fixed order. So a run is a function of its events.
+//!
+//! | file | what |
+//! | --- | --- |
+//! | `hub.rs`, `link.rs`, `task.rs` | the state of a thread, its links, and how a job uses them |
+//! | `search.rs` | finding the owners of keys, and waiting for them |
+//! | `forward.rs` | commands of one shard |
+//! | `transaction/` | commands of several shards |
+//! | `blocking.rs` | blocking commands |
+//! | `exec.rs` | WATCH and EXEC |
+//! | `everywhere.rs`, `scan.rs`, `wait.rs` | commands about everything |
+//! | `listen.rs` | keyspace events, shard channels and invalidations |
+//! | `foreign.rs` | shards that have no links |
+//! | `upkeep.rs` | transactions that have lost their coordinator; shards that join |
+//!
+//! Deliberately not here: sockets and clocks; the participant's side (`tessera-engine`).
+
+mod blocking;
+mod everywhere;
+mod exec;
+mod foreign;
+mod forward;
+mod hub;
+mod link;
+mod listen;
+mod reply;
+mod scan;
+mod search;
+mod task;
+mod transaction;
+mod upkeep;
+mod wait;
+
+use hub::{Future, Hub, Shared};
+use slab::Slab;
+use std::sync::Arc;
+use std::task::{Context, Waker};
+use task::Task;
+use tessera_engine::wire::Call;
+use tessera_engine::{Engine, Job, Route, Work};
+use tessera_slot::{Millis, NodeId};
+
+/// A connection of a [`Proxy`] to a node. Numbers are not used again.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct LinkId(pub u64);
+
+/// What the driver of a [`Proxy`] must do, in order.
+#[derive(PartialEq, Eq, Debug)]
+pub enum Effect {
+    /// Connect to a node's client port, and call [`Proxy::closed`] if that fails. Bytes that are
+    /// sent meanwhile wait.
+    Connect {
+        /// The new link.
+        link: LinkId,
+        /// The node; `None`: this one, where the connection has all rights without a login.
+        node: Option<NodeId>,
+    },
+    /// Send these bytes.
+    Send {
+        /// The link.
+        link: LinkId,
+        /// The bytes.
+        bytes: Vec<u8>,
+    },
+    /// Close a link. Nothing more is reported of it.
+    Close(LinkId),
+    /// Send a client the first replies of its job, and call [`Proxy::resume`] when it has room.
+    Output {
+        /// The client's id.
+        client: u64,
+        /// The replies.
+        bytes: Vec<u8>,
+    },
+    /// The client with this id waits in a blocking command.
+    Blocked(u64),
+    /// A job is done.
+    Done {
+        /// The client's id.
+        client: u64,
+        /// What has come of it.
+        result: JobResult,
+    },
+    /// Log a warning.
+    Warn(String),
+}
+
+/// What has come of a job.
+#[derive(PartialEq, Eq, Debug)]
+pub enum JobResult {
+    /// The remaining replies.
+    Replies(Vec<u8>),
+    /// The argument of `Session::finish_exec`.
+    Exec(Result<Vec<Option<Vec<u8>>>, Vec<u8>>),
+}
+
+/// The coordinator of one thread.
+pub struct Proxy {
+    shared: Arc<Shared>,
+    /// Under the same keys as the hub's states of tasks.
+    tasks: Slab<Future>,
+}
+
+impl Proxy {
+    /// The coordinator of the thread with this number. `seed` is a random number that no other one
+    /// has. That of thread 0 also settles what this node has left open as a participant.
+    pub fn new(engine: Arc<Engine>, thread: usize, seed: u64) -> Proxy {
+        let hub = Hub::new(&engine, seed).into();
+        let shared = Arc::new(Shared { engine, thread, hub });
+        if thread == 0 {
+            let task = Task::of_node(&shared);
+            shared.hub().spawn(upkeep::run(task));
+        }
+        Proxy { shared, tasks: Slab::new() }
+    }
+
+    /// Tells the time, before the events of that time: by the monotonic clock, and by Unix time.
+    pub fn advance(&mut self, now: Millis, unix: Millis) {
+        self.shared.hub().advance(&self.shared.engine, now, unix);
+    }
+
+    /// Begins a client's job. It has no other. Without `has_room` it waits for [`Proxy::resume`].
+    pub fn submit(&mut self, job: Job, has_room: bool) {
+        let Job { caller, is_restricted, is_watching, work } = job;
+        let mut hub = self.shared.hub();
+        if !is_watching {
+            hub.unwatch(caller.client);
+        }
+        let client = hub.clients.entry(caller.client).or_default();
+        (client.is_busy, client.lacks_room, client.is_unblocked) = (true, !has_room, None);
+        let has_sessions = caller.is_kept || !client.watches.is_empty();
+        let task = Task { shared: Arc::clone(&self.shared), caller, is_restricted, has_sessions };
+        hub.spawn(async move {
+            task.await_room().await;
+            let result = run(&task, work).await;
+            task.hub().finish(task.caller.client, result);
+        });
+    }
+
+    /// A client has room for further replies.
+    pub fn resume(&mut self, client: u64) {
+        self.shared.hub().change_client(client, |client| client.lacks_room = false);
+    }
+
+    /// CLIENT UNBLOCK ends a client's wait, with an error or as if its time were up.
+    pub fn unblock(&mut self, client: u64, is_error: bool) {
+        self.shared.hub().change_client(client, |client| client.is_unblocked = Some(is_error));
+    }
+
+    /// A client is gone. What it has sent still runs, unless it blocks.
+    pub fn disconnect(&mut self, client: u64) {
+        self.shared.hub().disconnect(client);
+    }
+
+    /// Bytes have come over a link.
+    pub fn received(&mut self, link: LinkId, bytes: &[u8]) {
+        self.shared.hub().received(&self.shared.engine, link, bytes);
+    }
+
+    /// A link has ended, or could not be made, for this reason.
+    pub fn closed(&mut self, link: LinkId, why: &str) {
+        self.shared.hub().lose_link(&self.shared.engine, link, why);
+    }
+
+    /// Runs the tasks that can go on, and appends what is to be done. If that is anything, the driver
+    /// does it, runs the commands of the clients that are done, and polls again.
+    pub fn poll(&mut self, effects: &mut Vec<Effect>) {
+        let released = std::mem::take(&mut self.shared.hub().released);
+        released.iter().for_each(|(client, note)| self.shared.engine.pass_on(*client, note));
+        let mut context = Context::from_waker(Waker::noop());
+        loop {
+            let mut hub = self.shared.hub();
+            hub.listen_anew(&self.shared);
+            while let Some(future) = hub.spawned.pop_front() {
+                hub.add_task(self.tasks.insert(future));
+            }
+            let Some(id) = hub.next_ready() else { return hub.take_effects(effects) };
+            drop(hub);
+            if self.tasks.get_mut(id).is_some_and(|it| it.as_mut().poll(&mut context).is_ready()) {
+                drop(self.tasks.remove(id));
+                self.shared.hub().remove_task(id);
+            }
+        }
+    }
+
+    /// When [`Proxy::poll`] is due without an event, by the monotonic clock.
+    pub fn next_due(&self) -> Option<Millis> {
+        self.shared.hub().next_due()
+    }
+}
+
+async fn run(task: &Task, work: Work) -> JobResult {
+    JobResult::Replies(match work {
+        Work::Calls(calls) if route_of(&calls[0]) == Route::Keys => {
+            forward::run(task, &calls).await
+        }
+        // These are boxed, so that the task of a plain command stays small.
+        Work::Calls(calls) => Box::pin(run_one(task, &calls[0])).await,
+        Work::Exec(calls) => return JobResult::Exec(Box::pin(exec::exec(task, calls)).await),
+        Work::Listen(changes, reply) => {
+            Box::pin(listen::change(task, &changes)).await;
+            reply
+        }
+    })
+}
+
+fn route_of(call: &Call) -> Route {
+    call.entry().map_or(Route::Here, |entry| Route::of(entry, call.args()))
+}
+
+/// Runs a command of any route, and gives its reply.
+async fn run_one(task: &Task, call: &Call) -> Vec<u8> {
+    let done = match route_of(call) {
+        Route::Keys | Route::Script => return forward::one(task, call).await,
+        Route::Blocking => blocking::run(task, call).await,
+        Route::Watch => exec::watch(task, call).await,
+        Route::Keyspace => everywhere::keyspace(task, call).await,
+        Route::Scan => scan::scan(task, call).await,
+        Route::RandomKey => scan::random_key(task, call).await,
+        Route::Publish => everywhere::publish(task, call).await,
+        Route::Wait => wait::run(task, call).await,
+        route @ (Route::Nodes | Route::Primaries) => everywhere::run(task, call, route).await,
+        Route::Here | Route::NoCluster | Route::Refused => unreachable!("it is not forwarded"),
+    };
+    done.unwrap_or_else(|failure| task.reply_to(&failure))
+}

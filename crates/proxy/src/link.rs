@@ -1,0 +1,487 @@
+//! Links: connections to the client ports of nodes.
+//!
+//! A link takes requests only after its greeting, so a request that is lost was really sent. Its
+//! replies come in order. A link that owes a reply and stays silent is *stalled*. It gets no new
+//! commands, which then have no unknown outcome if its node is replaced.
+
+use crate::hub::{Hub, TaskId};
+use crate::reply::{self, Scanner};
+use crate::{Effect, LinkId};
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use tessera_cluster::{ClusterState, FailReason, RoutingView, ViewRole};
+use tessera_engine::Engine;
+use tessera_engine::wire::{self, Caller, Detour, Frame, Note, Request, Response, Verb};
+use tessera_log::encode_command;
+use tessera_slot::{Millis, NodeId, Slot};
+
+/// The times of links, in milliseconds. A link is stalled after so long.
+const STALLED: u64 = 250;
+/// A script waits behind another one for so long, before it takes a further link.
+const SLOW_SCRIPT: u64 = 20;
+/// The longest greeting.
+const GREETING: u64 = 3000;
+/// A node that could not be reached is not tried again for so long.
+const REST: u64 = 50;
+/// A node without links is asked again after so long, and an unused link is closed.
+const IDLE: u64 = 60_000;
+/// How often these times are looked at.
+const LOOK_EVERY: u64 = 100;
+/// The most links for scripts to one node.
+const SCRIPT_LANES: u8 = 4;
+/// An empty buffer keeps so many bytes.
+const KEEP_BUFFER: usize = 256 << 10;
+
+/// What a link carries. A thread has at most one link of a lane to a node.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Lane {
+    /// The requests of all clients, and the sessions that are kept for them.
+    Commands,
+    /// Scripts, which may take long.
+    Scripts(u8),
+    /// Questions about transactions.
+    Recovery,
+    /// Ordinary commands, as a client sends them.
+    Plain { db: u32, is_resp3: bool },
+    /// The same for one client, whose commands may block.
+    Own { client: u64, db: u32, is_resp3: bool },
+}
+
+impl Lane {
+    fn is_plain(self) -> bool {
+        matches!(self, Lane::Plain { .. } | Lane::Own { .. })
+    }
+}
+
+/// Why a node has no link now.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Unreachable {
+    /// It is of another make, or an older release: it takes plain lanes only.
+    Foreign,
+    /// It may answer later.
+    Down(String),
+    /// It does not let this node in.
+    Refused(String),
+}
+
+/// What has become of a request.
+#[derive(Debug)]
+pub(crate) enum Arrived {
+    Response(Response),
+    /// On a plain lane.
+    Reply(Vec<u8>),
+    /// It was sent, and its outcome is not known.
+    Lost,
+    /// Its link had ended before.
+    Unsent,
+}
+
+#[derive(Debug)]
+struct Link {
+    node: NodeId,
+    lane: Lane,
+    /// The replies of the greeting that are still to come, and the error of its AUTH.
+    greeting: usize,
+    login: Option<Result<(), String>>,
+    /// The node's epoch, as it was last heard.
+    epoch: u64,
+    input: Vec<u8>,
+    scanner: Scanner,
+    output: Vec<u8>,
+    /// Who waits for each reply. There is about one for each client.
+    pending: VecDeque<Option<(TaskId, u64)>>,
+    /// When bytes last came, or a reply began to be owed.
+    heard: Millis,
+    /// The tasks that wait until it takes requests.
+    waiting: Vec<TaskId>,
+    /// The clients for which the node keeps a session, and whether it knows their interests.
+    sessions: BTreeMap<u64, bool>,
+}
+
+impl Link {
+    fn is_silent_for(&self, time: u64, now: Millis) -> bool {
+        (self.greeting > 0 || !self.pending.is_empty()) && now.since(self.heard) > time
+    }
+}
+
+/// The links of a thread.
+#[derive(Default)]
+pub(crate) struct Links {
+    by_id: BTreeMap<LinkId, Link>,
+    by_lane: BTreeMap<(NodeId, Lane), LinkId>,
+    last: u64,
+    /// The links with output.
+    dirty: Vec<LinkId>,
+    /// Why nodes could not be reached, and until when that holds.
+    failures: BTreeMap<(NodeId, bool), (Unreachable, Millis)>,
+    next_look: Millis,
+    /// Room for a request.
+    payload: Vec<u8>,
+}
+
+impl Links {
+    pub(crate) fn lane_of(&self, link: LinkId) -> Option<Lane> {
+        self.by_id.get(&link).map(|link| link.lane)
+    }
+
+    pub(crate) fn next_look(&self) -> Option<Millis> {
+        (!self.by_id.is_empty()).then_some(self.next_look)
+    }
+
+    pub(crate) fn epoch(&mut self, link: LinkId) -> Option<&mut u64> {
+        self.by_id.get_mut(&link).map(|link| &mut link.epoch)
+    }
+
+    /// Whether a link's node knows the interests of a client.
+    pub(crate) fn listens(&mut self, link: LinkId, client: u64) -> Option<&mut bool> {
+        self.by_id.get_mut(&link)?.sessions.get_mut(&client)
+    }
+
+    pub(crate) fn is_stalled(&self, node: NodeId, lane: Lane, now: Millis) -> bool {
+        let link = self.by_lane.get(&(node, lane)).map(|id| &self.by_id[id]);
+        link.is_some_and(|link| link.is_silent_for(STALLED, now))
+    }
+}
+
+impl Hub {
+    /// A lane for a script that is not behind a slow one, if there is such a lane.
+    pub(crate) fn script_lane(&self, node: NodeId) -> Lane {
+        let is_free = |lane: &Lane| {
+            let link = self.links.by_lane.get(&(node, *lane)).map(|id| &self.links.by_id[id]);
+            link.is_none_or(|link| link.greeting > 0 || !link.is_silent_for(SLOW_SCRIPT, self.now))
+        };
+        (0..SCRIPT_LANES).map(Lane::Scripts).find(is_free).unwrap_or(Lane::Scripts(0))
+    }
+
+    /// The link of a lane, if it takes requests. `None`: the current task is woken when it may.
+    pub(crate) fn link(&mut self, node: NodeId, lane: Lane) -> Option<Result<LinkId, Unreachable>> {
+        let id = match self.links.by_lane.get(&(node, lane)) {
+            Some(&id) => id,
+            None => match self.links.failures.get(&(node, lane.is_plain())) {
+                Some((why, until)) if self.now < *until => return Some(Err(why.clone())),
+                _ => self.open(node, lane),
+            },
+        };
+        let link = self.links.by_id.get_mut(&id).expect("each lane has its link");
+        if link.greeting == 0 && !link.is_silent_for(STALLED, self.now) {
+            return Some(Ok(id));
+        }
+        if link.waiting.last() != Some(&self.current) {
+            link.waiting.push(self.current);
+        }
+        None
+    }
+
+    fn open(&mut self, node: NodeId, lane: Lane) -> LinkId {
+        let me = self.view.as_ref().map_or_else(NodeId::default, |view| view.myself().id);
+        let (user, password) =
+            (&self.config.replication.masteruser, self.config.replication.masterauth.reveal());
+        let password = password.filter(|_| node != me);
+        let mut commands: Vec<Vec<Vec<u8>>> = Vec::new();
+        let mut say = |words: &[&[u8]]| commands.push(words.iter().map(|it| it.to_vec()).collect());
+        match (user.as_bytes(), password) {
+            (_, None) => {}
+            (b"", Some(password)) => say(&[b"AUTH", password]),
+            (user, Some(password)) => say(&[b"AUTH", user, password]),
+        }
+        match lane {
+            Lane::Plain { db, is_resp3 } | Lane::Own { db, is_resp3, .. } => {
+                say(&[b"HELLO", if is_resp3 { b"3" } else { b"2" }]);
+                say(&[b"SELECT", db.to_string().as_bytes()]);
+            }
+            Lane::Commands | Lane::Scripts(_) | Lane::Recovery => {
+                let (version, me) = (wire::VERSION.to_string(), me.to_string());
+                say(&[b"PEER", b"HELLO", version.as_bytes(), me.as_bytes()]);
+            }
+        }
+        let mut link = Link {
+            node,
+            lane,
+            greeting: commands.len(),
+            login: password.is_none().then_some(Ok(())),
+            epoch: 0,
+            input: Vec::new(),
+            scanner: Scanner::default(),
+            output: Vec::new(),
+            pending: VecDeque::new(),
+            heard: self.now,
+            waiting: Vec::new(),
+            sessions: BTreeMap::new(),
+        };
+        commands.iter().for_each(|words| encode_command(&mut link.output, words));
+        self.links.last += 1;
+        let id = LinkId(self.links.last);
+        self.links.by_id.insert(id, link);
+        self.links.by_lane.insert((node, lane), id);
+        self.links.dirty.push(id);
+        if let Lane::Own { client, .. } = lane {
+            self.change_client(client, |client| client.links.extend([id]));
+        }
+        self.effects.push(Effect::Connect { link: id, node: (node != me).then_some(node) });
+        id
+    }
+
+    /// Sends a command. `ticket` says who waits for its reply.
+    pub(crate) fn send_command(
+        &mut self,
+        id: LinkId,
+        words: &[&[u8]],
+        ticket: Option<(TaskId, u64)>,
+    ) {
+        let Some(link) = self.links.by_id.get_mut(&id) else {
+            return ticket.into_iter().for_each(|ticket| self.deliver(ticket, Arrived::Unsent));
+        };
+        if link.output.is_empty() {
+            self.links.dirty.push(id);
+        }
+        if link.pending.is_empty() {
+            link.heard = self.now;
+        }
+        encode_command(&mut link.output, words);
+        link.pending.push_back(ticket);
+    }
+
+    pub(crate) fn send_request(
+        &mut self,
+        id: LinkId,
+        (caller, asking): (&Caller, &[Slot]),
+        verb: Verb<'_>,
+        ticket: Option<(TaskId, u64)>,
+    ) {
+        if caller.is_kept || matches!(verb, Verb::Await(_)) {
+            self.keep_session(id, caller.client, false);
+        }
+        let mut payload = std::mem::take(&mut self.links.payload);
+        let request = Request { caller: Cow::Borrowed(caller), asking: asking.into(), verb };
+        wire::encode(&request, &mut payload);
+        self.send_command(id, &[b"PEER", &payload], ticket);
+        payload.clear();
+        payload.shrink_to(KEEP_BUFFER);
+        self.links.payload = payload;
+    }
+
+    /// Sends a request that needs no user, and whose response nobody waits for.
+    pub(crate) fn tell(&mut self, link: LinkId, client: u64, verb: Verb<'_>) {
+        self.send_request(link, (&Caller { client, ..Caller::default() }, &[]), verb, None);
+    }
+
+    /// Notes that a link's node keeps a session for a client, and whether it is told its interests.
+    pub(crate) fn keep_session(&mut self, id: LinkId, client: u64, listens: bool) {
+        if let Some((link, kept)) = self.links.by_id.get_mut(&id).zip(self.clients.get_mut(&client))
+        {
+            *link.sessions.entry(client).or_default() |= listens;
+            kept.links.insert(id);
+        }
+    }
+
+    pub(crate) fn end_session(&mut self, id: LinkId, client: u64) {
+        if self.links.by_id.get_mut(&id).is_some_and(|it| it.sessions.remove(&client).is_some()) {
+            self.tell(id, client, Verb::End);
+        }
+    }
+
+    pub(crate) fn flush_links(&mut self) {
+        for id in self.links.dirty.drain(..) {
+            if let Some(link) = self.links.by_id.get_mut(&id) {
+                let room = Vec::with_capacity(link.output.len().min(KEEP_BUFFER));
+                let bytes = std::mem::replace(&mut link.output, room);
+                self.effects.push(Effect::Send { link: id, bytes });
+            }
+        }
+    }
+
+    pub(crate) fn received(&mut self, engine: &Engine, id: LinkId, bytes: &[u8]) {
+        let Some(link) = self.links.by_id.get_mut(&id) else { return };
+        link.heard = self.now;
+        let (mut input, waiting) =
+            (std::mem::take(&mut link.input), std::mem::take(&mut link.waiting));
+        waiting.into_iter().for_each(|task| self.wake(task));
+        let is_continued = !input.is_empty();
+        if is_continued {
+            input.extend_from_slice(bytes);
+        }
+        let mut rest = if is_continued { &input[..] } else { bytes };
+        while let Some(link) = self.links.by_id.get_mut(&id) {
+            let taken = match link.scanner.scan(rest) {
+                Ok(None) => break,
+                Ok(Some(len)) => {
+                    self.take_reply(engine, id, rest.split_off(..len).unwrap_or_default())
+                }
+                Err(_) => Err(Unreachable::Down("it does not speak the protocol".to_owned())),
+            };
+            if let Err(why) = taken {
+                return self.close(engine, id, why);
+            }
+        }
+        let left = rest.len();
+        match is_continued {
+            true => drop(input.drain(..input.len() - left)),
+            false => input.extend_from_slice(&bytes[bytes.len() - left..]),
+        }
+        if left == 0 {
+            input.shrink_to(KEEP_BUFFER);
+        }
+        self.links.by_id.entry(id).and_modify(|link| link.input = input);
+    }
+
+    fn take_reply(&mut self, engine: &Engine, id: LinkId, bytes: &[u8]) -> Result<(), Unreachable> {
+        let link = self.links.by_id.get_mut(&id).expect("its bytes are being read");
+        if link.greeting > 0 {
+            return link.take_greeting(bytes);
+        }
+        let nonsense = || Unreachable::Down("it has sent a reply that was not due".to_owned());
+        let arrived = match reply::error_text(bytes) {
+            _ if link.lane.is_plain() => Arrived::Reply(bytes.to_vec()),
+            Some(text) if text.starts_with("UNCOMMITTED") => Arrived::Lost,
+            Some(text) => Arrived::Response(Response::Detour(Detour::Refused(text))),
+            None => match reply::string(bytes).and_then(wire::decode).ok_or_else(nonsense)? {
+                Frame::Response(response) => Arrived::Response(response),
+                Frame::Note(client, note) => {
+                    self.take_note(engine, client, note);
+                    return Ok(());
+                }
+            },
+        };
+        if let Some(ticket) = link.pending.pop_front().ok_or_else(nonsense)? {
+            self.deliver(ticket, arrived);
+        }
+        Ok(())
+    }
+
+    /// Closes a client's own link. That ends what it waits for there.
+    pub(crate) fn close_own(&mut self, id: LinkId) {
+        if self.remove_link(id).is_some() {
+            self.effects.push(Effect::Close(id));
+        }
+    }
+
+    fn close(&mut self, engine: &Engine, id: LinkId, why: Unreachable) {
+        self.effects.push(Effect::Close(id));
+        self.end_link(engine, id, why);
+    }
+
+    pub(crate) fn lose_link(&mut self, engine: &Engine, id: LinkId, why: &str) {
+        self.end_link(engine, id, Unreachable::Down(why.to_owned()));
+    }
+
+    fn end_link(&mut self, engine: &Engine, id: LinkId, why: Unreachable) {
+        let Some(Link { node, lane, greeting, sessions, .. }) = self.remove_link(id) else {
+            return;
+        };
+        if lane.is_plain() {
+            // It may come back as another release.
+            self.links.failures.remove(&(node, false));
+        }
+        if greeting > 0 {
+            if let Unreachable::Refused(why) = &why {
+                self.effects.push(Effect::Warn(format!("Node {node} refuses a link: {why}")));
+            }
+            let until = self.now.plus(if why == Unreachable::Foreign { IDLE } else { REST });
+            self.links.failures.insert((node, lane.is_plain()), (why, until));
+        }
+        self.must_listen_anew |= sessions.values().any(|&listens| listens);
+        for client in sessions.into_keys() {
+            self.change_client(client, |client| {
+                client.is_woken = true;
+                client.links.remove(&id);
+            });
+            // The node has forgotten what the client has read.
+            self.take_note(engine, client, Note::Invalid(None));
+        }
+    }
+
+    fn remove_link(&mut self, id: LinkId) -> Option<Link> {
+        let mut link = self.links.by_id.remove(&id)?;
+        self.links.by_lane.remove(&(link.node, link.lane));
+        link.waiting.drain(..).for_each(|task| self.wake(task));
+        link.pending.drain(..).flatten().for_each(|ticket| self.deliver(ticket, Arrived::Lost));
+        if let Lane::Own { client, .. } = link.lane {
+            self.change_client(client, |client| client.links.retain(|&link| link != id));
+        }
+        Some(link)
+    }
+
+    /// The cluster has changed. A node that has failed is not waited for any longer.
+    pub(crate) fn note_view(&mut self, engine: &Engine, before: Option<&RoutingView>) {
+        self.must_listen_anew = true;
+        let (Some(before), Some(view)) = (before, self.view.clone()) else { return };
+        let is_lost = |view: &RoutingView, node| {
+            let is_cut_off = view.state == ClusterState::Fail(FailReason::Minority);
+            node != view.myself().id && (is_cut_off || view.node(node).is_none_or(|it| it.failed))
+        };
+        let has_failed = |link: &Link| is_lost(&view, link.node) && !is_lost(before, link.node);
+        self.close_where(engine, has_failed, "it has failed");
+    }
+
+    /// Closes the links that are silent, or unused, for too long.
+    pub(crate) fn look_at_links(&mut self, engine: &Engine) {
+        let (now, timeout) = (self.now, self.timeout());
+        if now < self.links.next_look {
+            return;
+        }
+        // After a stop of this process the links' bytes have not been read yet.
+        let was_stopped = now.since(self.links.next_look) > STALLED;
+        self.links.next_look = now.plus(LOOK_EVERY);
+        self.links.failures.retain(|_, (_, until)| now < *until);
+        let Some(view) = self.view.clone().filter(|_| !was_stopped) else { return };
+        let is_silent = |link: &Link| {
+            let node = view.node(link.node).filter(|node| !node.failed);
+            let serves = node.is_some_and(|node| node.role == ViewRole::Primary);
+            link.is_silent_for(
+                match link.lane {
+                    _ if link.greeting > 0 => GREETING,
+                    Lane::Own { .. } if serves => u64::MAX,
+                    _ if serves || link.node == view.myself().id => timeout,
+                    _ => 4 * STALLED,
+                },
+                now,
+            )
+        };
+        self.close_where(engine, is_silent, "it does not reply");
+        let watching: BTreeSet<LinkId> = match self.links.by_lane.keys().any(|it| it.1.is_plain()) {
+            true => {
+                self.clients.values().flat_map(|it| it.watches.values()).map(|it| it.link).collect()
+            }
+            false => BTreeSet::new(),
+        };
+        let is_unused = |(id, link): &(&LinkId, &Link)| {
+            let has_state = !link.sessions.is_empty() || watching.contains(id);
+            link.pending.is_empty() && !has_state && now.since(link.heard) > IDLE
+        };
+        let unused: Vec<LinkId> =
+            self.links.by_id.iter().filter(is_unused).map(|it| *it.0).collect();
+        unused.into_iter().for_each(|id| self.close_own(id));
+    }
+
+    fn close_where(&mut self, engine: &Engine, is_over: impl Fn(&Link) -> bool, why: &str) {
+        let over = self.links.by_id.iter().filter(|(_, link)| is_over(link));
+        for id in over.map(|(id, _)| *id).collect::<Vec<_>>() {
+            self.close(engine, id, Unreachable::Down(why.to_owned()));
+        }
+    }
+}
+
+impl Link {
+    fn take_greeting(&mut self, bytes: &[u8]) -> Result<(), Unreachable> {
+        let error = reply::error_text(bytes);
+        let Some(login) = &self.login else {
+            // A node without a password refuses AUTH, and lets the link in all the same.
+            (self.login, self.greeting) = (Some(error.map_or(Ok(()), Err)), self.greeting - 1);
+            return Ok(());
+        };
+        let Some(error) = error else {
+            self.epoch = reply::number(bytes).unwrap_or(0).cast_unsigned();
+            self.greeting -= 1;
+            return Ok(());
+        };
+        Err(match error.split(' ').next() {
+            Some("NOAUTH") => Unreachable::Refused(login.clone().err().unwrap_or(error)),
+            Some("NOPERM" | "DENIED") => Unreachable::Refused(error),
+            _ if error.starts_with("ERR unknown") && !self.lane.is_plain() => Unreachable::Foreign,
+            _ if error.contains("DB index") || error.contains("SELECT") => {
+                Unreachable::Refused(error)
+            }
+            _ => Unreachable::Down(error),
+        })
+    }
+}

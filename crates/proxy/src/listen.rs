@@ -1,0 +1,166 @@
+//! A client's interests in what arises at each primary: keyspace events, the messages of shard
+//! channels, and invalidations. Every primary is told of them, also one that takes over or joins.
+
+use crate::LinkId;
+use crate::everywhere::links_to;
+use crate::hub::{Hub, Shared};
+use crate::link::{Lane, Unreachable};
+use crate::task::{Task, Ticket, primaries};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tessera_engine::Engine;
+use tessera_engine::wire::{ByteBuf, Caller, Interest, Note, Space, Verb};
+use tessera_slot::NodeId;
+
+/// How long a client waits for a primary to take its interests, in milliseconds.
+const WITHIN: u64 = 1000;
+/// The time between two tries to reach the primaries that lack some.
+const RETRY: u64 = 50;
+/// A client for which more invalidations wait is told to forget all keys instead.
+const MOST_INVALIDATIONS: usize = 10_000;
+
+#[derive(Default)]
+pub(crate) struct Interests {
+    subscriptions: BTreeSet<(Space, ByteBuf)>,
+    tracking: Option<Interest>,
+}
+
+impl Interests {
+    fn is_empty(&self) -> bool {
+        self.subscriptions.is_empty() && self.tracking.is_none()
+    }
+
+    /// Whether a note is still wanted.
+    fn want(&self, note: &Note) -> bool {
+        match note {
+            Note::Message { of, .. } => self.subscriptions.contains(of),
+            Note::Invalid(_) | Note::Wake => self.tracking.is_some(),
+        }
+    }
+
+    fn apply(&mut self, change: &Interest) {
+        match change {
+            Interest::Subscribe(space, name) => self.subscriptions.extend([(*space, name.clone())]),
+            Interest::Unsubscribe(space, name) => {
+                self.subscriptions.remove(&(*space, name.clone()));
+            }
+            Interest::Track { .. } => self.tracking = Some(change.clone()),
+            Interest::Untrack => self.tracking = None,
+        }
+    }
+
+    fn all(&self) -> Vec<Interest> {
+        let subscriptions = self.subscriptions.iter().cloned();
+        subscriptions
+            .map(|(space, name)| Interest::Subscribe(space, name))
+            .chain(self.tracking.clone())
+            .collect()
+    }
+}
+
+impl Hub {
+    /// The interests of a client, unless a link's node knows them. It does from now on.
+    fn unknown_interests(&mut self, link: LinkId, id: u64) -> Option<Vec<Interest>> {
+        let all = self.clients.get(&id).filter(|client| !client.interests.is_empty())?;
+        if self.links.listens(link, id).is_some_and(|listens| *listens) {
+            return None;
+        }
+        let all = all.interests.all();
+        self.keep_session(link, id, true);
+        Some(all)
+    }
+
+    /// Acts on a note for a client. An invalidation waits for the reply of the client's job, which
+    /// may have an older value.
+    pub(crate) fn take_note(&mut self, engine: &Engine, id: u64, note: Note) {
+        let Some(client) = self.clients.get_mut(&id) else { return };
+        match note {
+            Note::Wake => self.change_client(id, |client| client.is_woken = true),
+            _ if !client.interests.want(&note) => {}
+            Note::Invalid(_) if client.is_busy && !client.is_blocked => {
+                client.invalidations.push(note);
+                if client.invalidations.len() > MOST_INVALIDATIONS {
+                    client.invalidations = vec![Note::Invalid(None)];
+                }
+            }
+            _ => engine.pass_on(id, &note),
+        }
+    }
+
+    /// Has a task tell the primaries that may lack some interests.
+    pub(crate) fn listen_anew(&mut self, shared: &Arc<Shared>) {
+        if self.must_listen_anew && !std::mem::replace(&mut self.is_listening_anew, true) {
+            self.spawn(listen_anew(Task::of_node(shared)));
+        }
+    }
+}
+
+/// The links to the primaries. `Hub::must_listen_anew` is set if one is missing.
+async fn links_to_primaries(task: &Task) -> Vec<LinkId> {
+    let nodes: Vec<NodeId> = task.view().map(|view| primaries(&view).collect()).unwrap_or_default();
+    let links = links_to(task, &nodes, Lane::Commands, task.now().plus(WITHIN)).await;
+    let is_missing = |(_, link): &(_, Result<_, _>)| matches!(link, Err(Unreachable::Down(_)));
+    task.hub().must_listen_anew |= links.iter().any(is_missing);
+    links.into_iter().filter_map(|(_, link)| link.ok()).collect()
+}
+
+/// Tells all primaries of a change of the client's interests.
+pub(crate) async fn change(task: &Task, changes: &[Interest]) {
+    let id = task.caller.client;
+    let mut tickets: Vec<Ticket> = Vec::new();
+    let links = task.with_client(|client| {
+        changes.iter().for_each(|change| client.interests.apply(change));
+        client.links.clone()
+    });
+    for link in links.unwrap_or_default() {
+        if task.hub().links.listens(link, id).is_some_and(|listens| *listens) {
+            tickets.push(task.ask(link, &[], Verb::Listen(changes.into())));
+        }
+    }
+    for link in links_to_primaries(task).await {
+        let all = task.hub().unknown_interests(link, id);
+        tickets.extend(all.map(|all| task.ask(link, &[], Verb::Listen(all.into()))));
+    }
+    // What a client gives up needs no confirmation.
+    let adds =
+        changes.iter().any(|it| matches!(it, Interest::Subscribe(..) | Interest::Track { .. }));
+    let deadline = task.now().plus(WITHIN);
+    for ticket in tickets.into_iter().filter(|_| adds) {
+        task.arrival(ticket, Some(deadline)).await;
+    }
+}
+
+async fn listen_anew(task: Task) {
+    while std::mem::take(&mut task.hub().must_listen_anew) {
+        let listening = |hub: &Hub| -> Vec<u64> {
+            hub.clients
+                .iter()
+                .filter(|(_, it)| !it.interests.is_empty())
+                .map(|(id, _)| *id)
+                .collect()
+        };
+        if listening(&task.hub()).is_empty() {
+            break;
+        }
+        for link in links_to_primaries(&task).await {
+            let mut hub = task.hub();
+            for client in listening(&hub) {
+                let Some(all) = hub.unknown_interests(link, client) else { continue };
+                let is_broadcast =
+                    matches!(all.last(), Some(Interest::Track { prefixes: Some(_), .. }));
+                hub.send_request(
+                    link,
+                    (&Caller { client, ..Caller::default() }, &[]),
+                    Verb::Listen(all.into()),
+                    None,
+                );
+                // Keys may have changed there unheard.
+                if is_broadcast {
+                    hub.take_note(&task.shared.engine, client, Note::Invalid(None));
+                }
+            }
+        }
+        task.nap(RETRY).await;
+    }
+    task.hub().is_listening_anew = false;
+}

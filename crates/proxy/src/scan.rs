@@ -1,0 +1,163 @@
+//! SCAN and RANDOMKEY.
+//!
+//! A cursor of SCAN names a slot, so any node can go on with it. The engine's `proxy_scan.rs` has
+//! its layout. A shard without links is walked with its own SCAN when the walk comes to its first
+//! slot. Its cursor then stands above that slot, and the highest bit is set.
+
+use crate::everywhere::run_at;
+use crate::link::{Lane, Unreachable};
+use crate::search::Search;
+use crate::task::{Failure, Task, lost_link, owners};
+use crate::transaction::Setback;
+use crate::{foreign, reply};
+use tessera_cluster::{ClusterState, RoutingView};
+use tessera_engine::wire::{Call, Detour};
+use tessera_slot::{NodeId, Slot};
+
+const SLOT_BITS: u32 = 14;
+const FOREIGN: u64 = 1 << 63;
+/// The most steps for one reply.
+const STEPS: usize = 64;
+
+/// The result of asking one node.
+#[derive(Default)]
+struct Step {
+    cursor: u64,
+    /// The reply's array of keys, and the number of keys that were looked at.
+    keys: Vec<u8>,
+    seen: usize,
+    /// The cursor's slot is to be walked at this node too.
+    target: Option<NodeId>,
+}
+
+pub(crate) async fn scan(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
+    let args = call.args();
+    let number = |arg: &[u8]| str::from_utf8(arg).ok()?.parse::<u64>().ok();
+    let mut cursor = number(args.at(1)).ok_or_else(|| Failure::refused("ERR invalid cursor"))?;
+    let count = (2..args.len()).step_by(2).rfind(|&at| args.is(at, "count"));
+    let count = count.and_then(|at| number(args.get(at + 1)?)).unwrap_or(10) as usize;
+    let (mut search, mut target, mut seen, mut found) = (Search::default(), None, 0, Vec::new());
+    loop {
+        match step(task, call, cursor, target.take(), &search).await {
+            Ok(step) => {
+                (cursor, target, seen) = (step.cursor, step.target, seen + step.seen);
+                found.push(step.keys);
+                search.note_progress();
+            }
+            Err(Setback::Detour(detour)) => {
+                search.follow(task, detour).await?;
+                continue;
+            }
+            Err(Setback::Fatal(failure)) => return Err(failure),
+        }
+        if target.is_none() && (cursor == 0 || seen >= count || found.len() >= STEPS) {
+            let cursor = reply::make(false, |reply| reply.bulk(cursor.to_string().as_bytes()));
+            let keys = reply::array(found.iter().flat_map(|keys| reply::elements(keys)));
+            return Ok(reply::array([&cursor[..], &keys]));
+        }
+    }
+}
+
+fn with_cursor(call: &Call, cursor: u64) -> Call {
+    let (cursor, mut words) = (cursor.to_string(), call.args().to_vec());
+    words[1] = cursor.as_bytes();
+    Call::new(call.db, call.origin, words)
+}
+
+/// The cursor at the first slot behind `slot` that has another owner.
+fn behind(view: &RoutingView, slot: Slot) -> u64 {
+    let owner = |slot| view.owner(slot).map(|node| node.id);
+    let next = Slot::all().skip(slot.index()).find(|&next| owner(next) != owner(slot));
+    next.map_or(0, |next| next.number().into())
+}
+
+async fn step(
+    task: &Task,
+    call: &Call,
+    cursor: u64,
+    target: Option<NodeId>,
+    search: &Search,
+) -> Result<Step, Setback> {
+    let (view, slot) = (task.view()?, Slot::from_low_bits(cursor as u16));
+    if view.owner(slot).is_none() && view.state == ClusterState::Ok {
+        return Ok(Step { cursor: behind(&view, slot), ..Step::default() });
+    }
+    let node = target.map_or_else(|| search.owner(&view, slot), Ok)?;
+    if task.link(node, Lane::Commands).await == Err(Unreachable::Foreign) {
+        return foreign_step(task, call, &view, node, cursor).await;
+    }
+    let cursor = if cursor & FOREIGN == 0 { cursor } else { slot.number().into() };
+    let asking = target.map(|_| slot);
+    let reply = run_at(task, node, asking.as_slice(), &with_cursor(call, cursor)).await?;
+    let reply = checked(reply.ok_or_else(lost_link)?)?;
+    let [cursor, keys, seen, target] = reply::elements(&reply).collect::<Vec<_>>()[..] else {
+        return Err(lost_link().into());
+    };
+    Ok(Step {
+        cursor: reply::number(cursor).unwrap_or(0) as u64,
+        keys: keys.to_vec(),
+        seen: reply::number(seen).unwrap_or(0) as usize,
+        target: reply::string(target).and_then(|id| str::from_utf8(id).ok()?.parse().ok()),
+    })
+}
+
+fn checked(reply: Vec<u8>) -> Result<Vec<u8>, Failure> {
+    reply::error_text(&reply).map_or(Ok(reply), |text| Err(Failure::Refused(text)))
+}
+
+async fn foreign_step(
+    task: &Task,
+    call: &Call,
+    view: &RoutingView,
+    node: NodeId,
+    cursor: u64,
+) -> Result<Step, Setback> {
+    let slot = Slot::from_low_bits(cursor as u16);
+    let end = if view.owner(slot).is_some_and(|it| it.id == node) {
+        behind(view, slot)
+    } else {
+        (cursor + 1) % (1 << SLOT_BITS)
+    };
+    if cursor & FOREIGN == 0 && owners(view).get(&node) != Some(&slot) {
+        return Ok(Step { cursor: end, ..Step::default() });
+    }
+    let own = if cursor & FOREIGN == 0 { 0 } else { (cursor & !FOREIGN) >> SLOT_BITS };
+    let reply = checked(foreign::run(task, node, &with_cursor(call, own), false).await?)?;
+    let [next, keys] = reply::elements(&reply).collect::<Vec<_>>()[..] else {
+        return Err(lost_link().into());
+    };
+    let next = reply::string(next).and_then(|next| str::from_utf8(next).ok()?.parse::<u64>().ok());
+    let cursor = next
+        .filter(|&next| next != 0)
+        .map(|next| FOREIGN | next << SLOT_BITS | u64::from(slot.number()));
+    let seen = if cursor.is_some() { usize::MAX / 2 } else { reply::elements(keys).count() };
+    Ok(Step { cursor: cursor.unwrap_or(end), keys: keys.to_vec(), seen, target: None })
+}
+
+/// Asks the shards in turn, from a random one on, until one has a key.
+pub(crate) async fn random_key(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
+    let mut search = Search::default();
+    loop {
+        match ask_shards(task, call).await {
+            Ok(reply) => return Ok(reply),
+            Err(Setback::Detour(detour)) => search.follow(task, detour).await?,
+            Err(Setback::Fatal(failure)) => return Err(failure),
+        }
+    }
+}
+
+async fn ask_shards(task: &Task, call: &Call) -> Result<Vec<u8>, Setback> {
+    let mut nodes: Vec<NodeId> = owners(&*task.view()?).into_keys().collect();
+    let start = (task.shared.engine.random() >> 32).checked_rem(nodes.len() as u64);
+    nodes.rotate_left(start.ok_or(Detour::Moving)? as usize);
+    for node in nodes {
+        let reply = match task.link(node, Lane::Commands).await {
+            Err(Unreachable::Foreign) => foreign::run(task, node, call, false).await?,
+            _ => run_at(task, node, &[], call).await?.ok_or_else(lost_link)?,
+        };
+        if !reply::is_null(&reply) {
+            return Ok(reply);
+        }
+    }
+    Ok(reply::make(task.caller.is_resp3, |reply| reply.null()))
+}

@@ -1,0 +1,138 @@
+//! The search for the owners of a command's keys: redirections are followed, and other detours are
+//! waited out for a bounded time.
+
+use crate::task::{Failure, Task, home};
+use std::collections::BTreeMap;
+use tessera_cluster::RoutingView;
+use tessera_engine::Flags;
+use tessera_engine::wire::{Call, Detour, Name};
+use tessera_slot::{Millis, NodeId, Slot};
+
+/// So many redirections in a row are followed without a pause.
+const HOPS: u32 = 8;
+/// The longest pause, in milliseconds. A participant keeps a waiting command's place for 50.
+const LONGEST_PAUSE: u64 = 20;
+
+/// Where a call can run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Place {
+    /// At this node. The slot is that of its first key.
+    One(NodeId, Slot),
+    /// It needs several nodes.
+    Several,
+}
+
+/// What a command has found out that the node's own view does not show yet.
+#[derive(Default)]
+pub(crate) struct Search {
+    moved: BTreeMap<Slot, NodeId>,
+    asked: BTreeMap<Name, NodeId>,
+    hops: u32,
+    pause: u64,
+    /// When the command gives up; `None`: it has had no detour yet.
+    deadline: Option<Millis>,
+}
+
+impl Search {
+    pub(crate) fn owner(&self, view: &RoutingView, slot: Slot) -> Result<NodeId, Detour> {
+        let owner = self.moved.get(&slot).copied().or_else(|| Some(view.owner(slot)?.id));
+        owner.ok_or_else(|| Detour::Down("CLUSTERDOWN Hash slot not served".to_owned()))
+    }
+
+    pub(crate) fn node(&self, view: &RoutingView, name: &Name) -> Result<NodeId, Detour> {
+        self.asked.get(name).map_or_else(|| self.owner(view, name.slot()), |&node| Ok(node))
+    }
+
+    /// Where a call can run. One without keys runs at any primary.
+    #[inline]
+    pub(crate) fn place(&self, view: &RoutingView, call: &Call) -> Result<Place, Detour> {
+        if let Some((command, _)) = call.entry()
+            && let Some(first) = command.keys.first()
+            && command.keys.is_one()
+            && !command.flags.contains(Flags::OTHER_DATABASE)
+            && self.asked.is_empty()
+        {
+            let slot = Slot::of_key(call.args().at(first));
+            return Ok(Place::One(self.owner(view, slot)?, slot));
+        }
+        let keys = call.keys();
+        let Some(first) = keys.first() else { return Ok(Place::One(home(view), Slot::MIN)) };
+        let node = self.node(view, first)?;
+        for key in &keys[1..] {
+            if self.node(view, key)? != node {
+                return Ok(Place::Several);
+            }
+        }
+        Ok(if call.uses_all_keys() { Place::Several } else { Place::One(node, first.slot()) })
+    }
+
+    /// The slots that a request to a node may use while that imports them.
+    pub(crate) fn asking(&self, node: NodeId) -> Vec<Slot> {
+        let asked = self.asked.iter().filter(|(_, to)| **to == node);
+        let mut slots: Vec<Slot> = asked.map(|(name, _)| name.slot()).collect();
+        slots.sort_unstable();
+        slots.dedup();
+        slots
+    }
+
+    /// A key is known to be at this node, whoever owns its slot.
+    pub(crate) fn assume(&mut self, name: &Name, node: NodeId) {
+        self.asked.insert(name.clone(), node);
+    }
+
+    /// The command has got on, so its time begins anew.
+    #[inline]
+    pub(crate) fn note_progress(&mut self) {
+        (self.hops, self.pause, self.deadline) = (0, 0, None);
+    }
+
+    /// Prepares the next try after a detour.
+    ///
+    /// # Errors
+    /// If there is no point in another try.
+    pub(crate) async fn follow(&mut self, task: &Task, detour: Detour) -> Result<(), Failure> {
+        self.hops += 1;
+        let why = match detour {
+            Detour::Refused(text) => return Err(Failure::Refused(text)),
+            Detour::Changed => return Err(Failure::Changed),
+            Detour::Moved { slot, to: Some(to) } if self.hops <= HOPS => {
+                self.asked.retain(|name, _| name.slot() != slot);
+                self.moved.insert(slot, to);
+                return Ok(());
+            }
+            Detour::Ask { keys, to } if self.hops <= HOPS => {
+                self.asked.extend(keys.into_iter().map(|name| (name, to)));
+                return Ok(());
+            }
+            Detour::NeedsCopies | Detour::NoScript(_) | Detour::Lost if self.hops <= HOPS => {
+                return Ok(());
+            }
+            Detour::Down(why) => why,
+            Detour::Moved { .. } | Detour::Ask { .. } | Detour::Moving => {
+                "CLUSTERDOWN The keys have not found their owner within proxy-timeout".to_owned()
+            }
+            Detour::Busy | Detour::NeedsCopies | Detour::NoScript(_) | Detour::Lost => busy(),
+        };
+        // What was true before the pause may be wrong after it.
+        self.moved.clear();
+        self.asked.clear();
+        self.hops = 0;
+        self.pause(task, why).await
+    }
+
+    /// Waits a little, or fails with `why` if the command's time is up.
+    pub(crate) async fn pause(&mut self, task: &Task, why: String) -> Result<(), Failure> {
+        let (now, timeout) = (task.now(), task.hub().timeout());
+        if now >= *self.deadline.get_or_insert(now.plus(timeout)) {
+            return Err(Failure::Refused(why));
+        }
+        self.pause = (self.pause * 2).clamp(1, LONGEST_PAUSE);
+        task.nap(self.pause).await;
+        Ok(())
+    }
+}
+
+/// The error of a command whose keys were not free in time.
+pub(crate) fn busy() -> String {
+    "BUSY The keys were not free within proxy-timeout. Nothing was changed".to_owned()
+}

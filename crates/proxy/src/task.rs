@@ -1,0 +1,331 @@
+//! What a job can do: send requests, and wait for replies, for its client or for the time.
+
+use crate::hub::{Client, Hub, Shared};
+use crate::link::{Arrived, Lane, Unreachable};
+use crate::{Effect, LinkId, reply};
+use parking_lot::MutexGuard;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::task::Poll;
+use tessera_cluster::{RoutingView, ViewRole};
+use tessera_engine::ThreadStats;
+use tessera_engine::wire::{Call, Caller, Detour, Response, Verb};
+use tessera_slot::{Millis, NodeId, Slot};
+
+/// A task that waits for a link looks at the cluster again after so many milliseconds.
+const LINK_WAIT: u64 = 100;
+
+/// Why a command has no reply of its own.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Failure {
+    /// It has had no effect, and gets this error.
+    Refused(String),
+    /// A watched key has changed.
+    Changed,
+    /// It may have had an effect.
+    Unknown,
+    /// It has had its effect, and its replies are lost.
+    RepliesLost,
+}
+
+impl Failure {
+    pub(crate) fn refused(text: &str) -> Failure {
+        Failure::Refused(text.to_owned())
+    }
+}
+
+/// A request was sent, and its outcome is not known.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Lost;
+
+/// The number of a request, by which its reply is waited for.
+pub(crate) struct Ticket(u64);
+
+/// The context of a job.
+#[derive(Clone)]
+pub(crate) struct Task {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) caller: Caller,
+    /// The client's user lacks some rights.
+    pub(crate) is_restricted: bool,
+    /// The client needs the sessions that nodes keep for it.
+    pub(crate) has_sessions: bool,
+}
+
+impl Task {
+    /// A task of the node itself.
+    pub(crate) fn of_node(shared: &Arc<Shared>) -> Task {
+        let (shared, caller) = (Arc::clone(shared), Caller::default());
+        Task { shared, caller, is_restricted: false, has_sessions: false }
+    }
+
+    pub(crate) fn hub(&self) -> MutexGuard<'_, Hub> {
+        self.shared.hub()
+    }
+
+    pub(crate) fn now(&self) -> Millis {
+        self.hub().now
+    }
+
+    pub(crate) fn view(&self) -> Result<Arc<RoutingView>, Detour> {
+        self.hub()
+            .view
+            .clone()
+            .ok_or_else(|| Detour::Down("CLUSTERDOWN The cluster is down".into()))
+    }
+
+    pub(crate) fn with_client<T>(&self, work: impl FnOnce(&mut Client) -> T) -> Option<T> {
+        self.hub().clients.get_mut(&self.caller.client).map(work)
+    }
+
+    pub(crate) fn count(&self, counter: impl Fn(&ThreadStats) -> &AtomicU64, more: u64) {
+        self.shared.engine.stats.thread(self.shared.thread).bump(counter, more);
+    }
+
+    /// Notes a write, for WAIT.
+    pub(crate) fn note_write(&self, node: NodeId, slot: Slot) {
+        self.with_client(|client| client.written.insert(node, slot));
+    }
+
+    /// The reply that tells of a failure.
+    pub(crate) fn reply_to(&self, failure: &Failure) -> Vec<u8> {
+        let text = match failure {
+            Failure::Refused(text) => return reply::error(text),
+            Failure::Changed => {
+                return reply::make(self.caller.is_resp3, |reply| reply.null_array());
+            }
+            Failure::Unknown => {
+                "UNCOMMITTED A node was lost during this command. It may or may not take effect."
+            }
+            Failure::RepliesLost => {
+                "UNCOMMITTED This command takes effect, but its reply was lost with a node."
+            }
+        };
+        self.count(|stats| &stats.unknown_outcomes, 1);
+        reply::error(text)
+    }
+
+    /// Waits until `check` finds something, at most until the deadline.
+    pub(crate) async fn until<T>(
+        &self,
+        deadline: Option<Millis>,
+        mut check: impl FnMut(&mut Hub) -> Option<T> + Send,
+    ) -> Option<T> {
+        let mut has_timer = false;
+        std::future::poll_fn(|_| {
+            let mut hub = self.hub();
+            let (found, task) = (check(&mut hub), hub.current);
+            if found.is_some() || deadline.is_some_and(|at| hub.now >= at) {
+                if let Some(at) = deadline.filter(|_| has_timer) {
+                    hub.timers.remove(&(at, task));
+                }
+                return Poll::Ready(found);
+            }
+            has_timer = true;
+            hub.timers.extend(deadline.map(|at| (at, task)));
+            Poll::Pending
+        })
+        .await
+    }
+
+    /// The same for something about the client.
+    pub(crate) async fn until_client<T>(
+        &self,
+        deadline: Option<Millis>,
+        mut check: impl FnMut(&mut Client) -> Option<T> + Send,
+    ) -> Option<T> {
+        self.until(deadline, |hub| check(hub.waiting_client(self.caller.client)?)).await
+    }
+
+    /// Waits so many milliseconds, or until a node wakes the client.
+    pub(crate) async fn nap(&self, time: u64) {
+        let deadline = self.now().plus(time);
+        self.until_client(Some(deadline), |it| std::mem::take(&mut it.is_woken).then_some(()))
+            .await;
+    }
+
+    pub(crate) async fn await_room(&self) {
+        self.until_client(None, |client| (!client.lacks_room).then_some(())).await;
+    }
+
+    /// Gives the client some replies of its job, and waits until it has room for more.
+    pub(crate) async fn output(&self, bytes: Vec<u8>) {
+        if self.with_client(|client| client.is_gone) == Some(false) {
+            self.with_client(|client| client.lacks_room = true);
+            self.hub().effects.push(Effect::Output { client: self.caller.client, bytes });
+            self.await_room().await;
+        }
+    }
+
+    /// The link of a lane, if it takes requests soon.
+    pub(crate) async fn link(&self, node: NodeId, lane: Lane) -> Result<LinkId, Unreachable> {
+        let deadline = self.now().plus(LINK_WAIT);
+        self.link_until(node, lane, deadline).await
+    }
+
+    pub(crate) async fn link_until(
+        &self,
+        node: NodeId,
+        lane: Lane,
+        deadline: Millis,
+    ) -> Result<LinkId, Unreachable> {
+        let link = self.until(Some(deadline), |hub| hub.link(node, lane)).await;
+        link.unwrap_or_else(|| Err(Unreachable::Down("it does not reply".to_owned())))
+    }
+
+    /// The lane for a request of the client. `is_slow`: it runs a script.
+    pub(crate) fn lane(&self, node: NodeId, is_slow: bool) -> Lane {
+        if is_slow && !self.has_sessions { self.hub().script_lane(node) } else { Lane::Commands }
+    }
+
+    /// The lane for the client's plain commands in a database. `is_own`: they may block.
+    pub(crate) fn plain_lane(&self, db: u32, is_own: bool) -> Lane {
+        let Caller { client, is_resp3, .. } = self.caller;
+        if is_own { Lane::Own { client, db, is_resp3 } } else { Lane::Plain { db, is_resp3 } }
+    }
+
+    pub(crate) fn ask(&self, link: LinkId, asking: &[Slot], verb: Verb<'_>) -> Ticket {
+        let mut hub = self.hub();
+        let ticket = hub.new_ticket();
+        hub.send_request(link, (&self.caller, asking), verb, Some(ticket));
+        Ticket(ticket.1)
+    }
+
+    /// Sends a request whose response nobody waits for.
+    pub(crate) fn tell(&self, link: LinkId, verb: Verb<'_>) {
+        self.hub().tell(link, self.caller.client, verb);
+    }
+
+    /// Sends a command over a plain lane.
+    pub(crate) fn command(&self, link: LinkId, words: &[&[u8]]) -> Ticket {
+        let mut hub = self.hub();
+        let ticket = hub.new_ticket();
+        hub.send_command(link, words, Some(ticket));
+        Ticket(ticket.1)
+    }
+
+    /// What has become of a request; `None`: nothing until the deadline.
+    pub(crate) async fn arrival(
+        &self,
+        ticket: Ticket,
+        deadline: Option<Millis>,
+    ) -> Option<Arrived> {
+        self.until(deadline, |hub| hub.take_arrived(ticket.0)).await
+    }
+
+    /// The response to a request. A link ends if it owes one for too long.
+    pub(crate) async fn response(&self, ticket: Ticket) -> Result<Response, Lost> {
+        match self.arrival(ticket, None).await {
+            Some(Arrived::Response(response)) => Ok(response),
+            Some(Arrived::Unsent) => Ok(Response::Detour(lost_link())),
+            _ => Err(Lost),
+        }
+    }
+
+    /// The reply to a plain command.
+    pub(crate) async fn reply(&self, ticket: Ticket) -> Result<Vec<u8>, Lost> {
+        self.arrival(ticket, None).await.map_or(Err(Lost), Arrived::into_reply)
+    }
+
+    /// The same for a command that blocks. `None`: the client has given up, or was unblocked.
+    pub(crate) async fn blocked_reply(&self, ticket: Ticket) -> Option<Result<Vec<u8>, Lost>> {
+        self.hub().block(self.caller.client);
+        let arrived = self.until(None, |hub| {
+            let client = hub.waiting_client(self.caller.client)?;
+            let is_over = client.is_gone || client.is_unblocked.is_some();
+            hub.take_arrived(ticket.0).map(Some).or(is_over.then_some(None))
+        });
+        arrived.await.flatten().map(Arrived::into_reply)
+    }
+
+    /// The reply of a client whose wait was ended. `timed_out` is that of a timeout.
+    pub(crate) fn unblocked(&self, timed_out: Vec<u8>) -> Vec<u8> {
+        match self.with_client(|client| client.is_unblocked) {
+            Some(Some(true)) => reply::error(tessera_engine::UNBLOCKED),
+            _ => timed_out,
+        }
+    }
+}
+
+impl Arrived {
+    pub(crate) fn into_reply(self) -> Result<Vec<u8>, Lost> {
+        match self {
+            Arrived::Reply(reply) => Ok(reply),
+            Arrived::Unsent => Ok(reply::error("CLUSTERDOWN The link to a node has ended")),
+            Arrived::Response(_) | Arrived::Lost => Err(Lost),
+        }
+    }
+}
+
+impl Hub {
+    /// A client, whose changes wake the current task from now on.
+    fn waiting_client(&mut self, id: u64) -> Option<&mut Client> {
+        let client = self.clients.get_mut(&id)?;
+        client.task = Some(self.current);
+        Some(client)
+    }
+}
+
+/// The detour of a request that can be sent again after its link has ended.
+pub(crate) fn lost_link() -> Detour {
+    Detour::Down("CLUSTERDOWN The link to a node has ended".to_owned())
+}
+
+impl Unreachable {
+    /// What it means for a command that needs the node as a participant.
+    pub(crate) fn detour(self, node: NodeId) -> Detour {
+        match self {
+            Unreachable::Foreign => Detour::Refused(format!(
+                "ERR These keys are in several slots, and node {node} has some of them. It is \
+                 Redis, Valkey or an older Tessera, which take no part in such commands"
+            )),
+            Unreachable::Down(why) => {
+                Detour::Down(format!("CLUSTERDOWN Node {node} cannot be reached: {why}"))
+            }
+            Unreachable::Refused(why) => Detour::Refused(format!(
+                "ERR Node {node} refuses this node's link (see primaryuser and primaryauth): {why}"
+            )),
+        }
+    }
+}
+
+/// The primaries that have not failed, in the order of their ids.
+pub(crate) fn primaries(view: &RoutingView) -> impl Iterator<Item = NodeId> {
+    view.nodes.iter().filter(|it| it.role == ViewRole::Primary && !it.failed).map(|it| it.id)
+}
+
+/// The nodes that own slots, each with its first one.
+pub(crate) fn owners(view: &RoutingView) -> std::collections::BTreeMap<NodeId, Slot> {
+    let (mut owners, mut last) = (std::collections::BTreeMap::new(), None);
+    for (slot, owner) in Slot::all().filter_map(|slot| Some((slot, view.owner(slot)?))) {
+        if last.replace(&raw const *owner) != Some(&raw const *owner) {
+            owners.entry(owner.id).or_insert(slot);
+        }
+    }
+    owners
+}
+
+/// The primary for what needs any: this node's own, if that is well.
+pub(crate) fn home(view: &RoutingView) -> NodeId {
+    let own = view.my_primary().unwrap_or(view.myself().id);
+    let is_well = view.node(own).is_some_and(|it| it.role == ViewRole::Primary && !it.failed);
+    if is_well { own } else { primaries(view).next().unwrap_or(own) }
+}
+
+/// Whether a call may write, or send a message.
+pub(crate) fn writes(call: &Call) -> bool {
+    use tessera_engine::Flags;
+    call.entry().is_none_or(|(command, _)| match command.role.is_script() {
+        true => !command.flags.contains(Flags::READONLY),
+        false => command.flags.intersects(Flags::WRITE | Flags::MAY_REPLICATE),
+    })
+}
+
+/// The name of a call's command in lower case; a subcommand's without its parent's.
+pub(crate) fn name(call: &Call) -> &'static str {
+    call.entry().map_or("", |(command, _)| command.name)
+}
+
+pub(crate) fn is_script(call: &Call) -> bool {
+    call.entry().is_some_and(|(command, _)| command.role.is_script())
+}

@@ -1,0 +1,187 @@
+//! Calls that run on copies of their keys, under intents.
+//!
+//! One participant runs them, and gives their effects. A run that has reached for further keys has
+//! changed nothing. Those keys are then held and copied too, and it runs again. Such a key is not
+//! taken in order, so it is not waited for: the next attempt asks for it from the start. After a few
+//! of those retreats the transaction holds all keys of the cluster, which cannot fail again.
+
+use super::Setback;
+use super::attempt::Attempt;
+use super::plan::Plan;
+use crate::reply;
+use crate::task::{Failure, Lost, home, lost_link, name};
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use tessera_engine::wire::{
+    ByteBuf, Call, Detour, Evaluation, KeyCopy, KeyEvent, Lock, Name, Response, TOO_LONG,
+    TOO_MANY_KEYS, Verb,
+};
+use tessera_slot::NodeId;
+
+/// After so many retreats a transaction holds all keys.
+const RETREATS: u32 = 4;
+
+/// The copies of an attempt.
+struct Copies {
+    by_name: BTreeMap<Name, KeyCopy>,
+    /// How many more bytes may be copied.
+    room: u64,
+}
+
+impl Attempt<'_, '_> {
+    pub(super) async fn run_on_copies(&mut self) -> Result<Vec<Vec<u8>>, Setback> {
+        let limits = self.task.hub().config.proxy.clone();
+        let mut copies = Copies { by_name: BTreeMap::new(), room: limits.max_copy_bytes.0 };
+        let mut copied = self.copied_calls();
+        self.hold_and_copy(&copied, &mut copies).await?;
+        let deadline = self.task.now().plus(limits.max_hold_time.into());
+        loop {
+            let response = self.evaluate(&copied, &copies).await?;
+            if self.task.now() > deadline {
+                return Err(Failure::refused(TOO_LONG).into());
+            }
+            match response {
+                Response::Evaluated { replies, effects, events } => {
+                    return self.apply(&copied, &replies, effects, events).await;
+                }
+                Response::Needs { keys, patterns, is_wide } => {
+                    let transaction = &mut *self.transaction;
+                    transaction.reached.extend(keys);
+                    transaction.patterns.extend(patterns.iter().cloned());
+                    transaction.copies_all |= is_wide;
+                    if transaction.reached.len() > limits.max_keys as usize {
+                        return Err(Failure::refused(TOO_MANY_KEYS).into());
+                    }
+                    if is_wide && !std::mem::replace(&mut transaction.is_wide, true) {
+                        return Err(Detour::NeedsCopies.into());
+                    }
+                    copied = self.copied_calls();
+                    self.copy_more(self.copied_keys(&copied), patterns, &mut copies).await?;
+                }
+                _ => return Err(lost_link().into()),
+            }
+        }
+    }
+
+    /// Takes the intents in order, with the copies that are known to be needed.
+    async fn hold_and_copy(&mut self, copied: &[bool], copies: &mut Copies) -> Result<(), Setback> {
+        self.connect().await?;
+        let wanted = self.copied_keys(copied);
+        for node in self.nodes() {
+            let mut lock = self.lock_for(node, self.transaction.writes);
+            lock.copies = lock.keys.iter().filter(|key| wanted.contains(key)).cloned().collect();
+            lock.patterns = self.transaction.patterns.iter().cloned().collect();
+            lock.copy_bytes = copies.room;
+            let uses_node = |call: &&Call| call.keys().iter().any(|key| self.places[key] == node);
+            lock.checks = self.transaction.calls.iter().filter(uses_node).cloned().collect();
+            let granted = self.lock(node, &lock).await?;
+            self.keep(node, granted.copies, copies);
+        }
+        if self.transaction.is_wide { self.check_coverage() } else { Ok(()) }
+    }
+
+    /// Holds and copies further keys, without waiting for any.
+    async fn copy_more(
+        &mut self,
+        wanted: BTreeSet<Name>,
+        patterns: Vec<Name>,
+        copies: &mut Copies,
+    ) -> Result<(), Setback> {
+        let mut by_node = BTreeMap::<NodeId, Vec<Name>>::new();
+        for key in wanted.into_iter().filter(|key| !copies.by_name.contains_key(key)) {
+            by_node.entry(self.transaction.search.node(self.view, &key)?).or_default().push(key);
+        }
+        for node in self.nodes().into_iter().filter(|_| !patterns.is_empty()) {
+            by_node.entry(node).or_default();
+        }
+        for (node, keys) in by_node {
+            let extends = self.participant(node).link.is_some();
+            let lock = Lock {
+                keys: keys.clone(),
+                copies: keys,
+                patterns: patterns.clone(),
+                copy_bytes: copies.room,
+                is_wide: !patterns.is_empty(),
+                extends,
+                watched: 0,
+                ..self.lock_for(node, self.transaction.writes)
+            };
+            let ticket = self.ask_lock(node, &lock).await?;
+            let response = self.task.response(ticket).await;
+            let Some(granted) = self.granted(node, response)? else {
+                self.transaction.retreats += 1;
+                self.transaction.is_wide |= self.transaction.retreats >= RETREATS;
+                return Err(Detour::Lost.into());
+            };
+            self.keep(node, granted.copies, copies);
+        }
+        Ok(())
+    }
+
+    fn keep(&mut self, node: NodeId, found: Vec<KeyCopy>, copies: &mut Copies) {
+        for copy in found {
+            copies.room = copies.room.saturating_sub(copy.payload.len() as u64);
+            self.task.count(|stats| &stats.copied_bytes, copy.payload.len() as u64);
+            self.places.insert(copy.name.clone(), node);
+            copies.by_name.insert(copy.name.clone(), copy);
+        }
+    }
+
+    /// Has a participant run the `copied` calls: this node's primary, if that is one.
+    async fn evaluate(&mut self, copied: &[bool], copies: &Copies) -> Result<Response, Setback> {
+        let (task, own) = (self.task, home(self.view));
+        let node = if self.participants.contains_key(&own) { own } else { self.nodes()[0] };
+        let lane = task.hub().script_lane(node);
+        let link = task.link(node, lane).await.map_err(|why| why.detour(node))?;
+        let calls = self.transaction.calls.iter().zip(copied).filter(|(_, is_copied)| **is_copied);
+        let evaluation = Evaluation {
+            calls: calls.map(|(call, _)| call.clone()).collect(),
+            copies: copies.by_name.values().cloned().collect(),
+            patterns: self.transaction.patterns.iter().cloned().collect(),
+            is_wide: self.transaction.is_wide && !copied.contains(&false),
+        };
+        // The copies' reads are tracked at their owners, so this lane needs no session.
+        let mut runner = task.clone();
+        (runner.caller.is_kept, runner.caller.tracks) = (false, false);
+        match runner.response(runner.ask(link, &[], Verb::Evaluate(Cow::Owned(evaluation)))).await {
+            Ok(Response::Detour(detour)) => Err(self.transaction.prepare_for(node, detour).await),
+            Ok(response) => Ok(response),
+            Err(Lost) => Err(lost_link().into()),
+        }
+    }
+
+    /// Commits the effects of a run, together with the calls that were not `copied`.
+    async fn apply(
+        &mut self,
+        copied: &[bool],
+        replies: &ByteBuf,
+        effects: Vec<Call>,
+        events: Vec<KeyEvent>,
+    ) -> Result<Vec<Vec<u8>>, Setback> {
+        let nodes = self.nodes();
+        let anchored = nodes.iter().rfind(|node| self.participants[node].anchor.is_some());
+        let last = *anchored.unwrap_or(&nodes[0]);
+        // A script without keys may publish. Nobody looks for a part that is decided alone.
+        self.anchor(last, tessera_slot::Slot::MIN);
+        // A read can only have seen keys expire, which their owners see by themselves.
+        for effect in effects.into_iter().filter(|_| self.transaction.writes).collect::<Vec<_>>() {
+            let node = match effect.keys().first() {
+                Some(key) => *self.places.get(key).ok_or(Detour::Lost)?,
+                None if name(&effect) == "publish" => last,
+                None => {
+                    self.participants.values_mut().for_each(|it| it.calls.push(effect.clone()));
+                    continue;
+                }
+            };
+            self.assign(node, effect);
+        }
+        let plan = Plan::new(self, copied);
+        for event in events {
+            if let Some(&node) = self.places.get(&event.name) {
+                self.participant(node).events.push(event);
+            }
+        }
+        self.commit().await?;
+        Ok(plan.replies(self, reply::elements(replies).map(<[u8]>::to_vec).collect())?)
+    }
+}

@@ -1,0 +1,223 @@
+//! The clients of the proxy port: their jobs go to the thread's coordinator, and its replies come
+//! back.
+//!
+//! A client has one job at a time. It is not read from while it has much input waiting, and its job
+//! pauses while it has much output. So neither a slow client nor a slow shard takes much memory.
+//!
+//! Not here: what a job does (`tessera-proxy`), and the coordinator's sockets (`links.rs`).
+
+use super::conn::{Conn, State};
+use super::conns::ConnId;
+use super::input::Parsed;
+use super::links::Links;
+use super::thread::IoThread;
+use crate::system::logging::limited;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use tessera_engine::{AckWait, Args, Iteration, Mode, Park, Work};
+use tessera_proxy::{Effect, JobResult, Proxy};
+use tessera_resp::Span;
+
+/// The most further commands of a job, and the most bytes of them.
+const JOINED: usize = 127;
+const JOINED_BYTES: usize = 256 << 10;
+/// A client with a job is not read from while so many bytes of its commands wait.
+const MUCH_INPUT: usize = 128 << 10;
+/// Its job pauses while so many bytes of its replies wait.
+const MUCH_OUTPUT: usize = 1 << 20;
+
+/// A thread's coordinator.
+pub(super) struct Coordinator {
+    pub(super) proxy: Proxy,
+    pub(super) links: Links,
+    effects: Vec<Effect>,
+    spans: Vec<Span>,
+}
+
+/// What a client's job is waiting for, beside the shards.
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct JobState {
+    /// A key or a replica, in a blocking command.
+    pub(super) is_blocked: bool,
+    /// The client, which has to read.
+    lacks_room: bool,
+    /// The job has the confirmation of a subscription, which no message may overtake.
+    pub(super) keeps_messages: bool,
+}
+
+impl Conn {
+    /// Whether the client's further commands can stay in the socket for now.
+    pub(super) fn has_enough_for_job(&self) -> bool {
+        // A client may send all its commands before it reads, and a blocked one may leave.
+        matches!(self.state, State::Waiting(Park::Proxy { .. }))
+            && !(self.job.is_blocked || self.job.lacks_room || self.ignores_input)
+            && self.input_bytes() > MUCH_INPUT
+    }
+}
+
+impl IoThread {
+    fn coordinator(&mut self) -> &mut Coordinator {
+        self.coordinator.get_or_insert_with(|| {
+            let seed = u64::from_le_bytes(crate::server::random_bytes());
+            let mut proxy = Proxy::new(Arc::clone(&self.server.engine), self.index, seed);
+            proxy.advance(self.clock.steady, self.clock.now);
+            Box::new(Coordinator {
+                proxy,
+                links: Links::default(),
+                effects: Vec::new(),
+                spans: Vec::new(),
+            })
+        })
+    }
+
+    /// Tells the coordinator the time. The first thread's has work without any client.
+    #[inline]
+    pub(super) fn advance_coordinator(&mut self) {
+        let has_upkeep = |thread: &IoThread| {
+            let (mode, ports) = (thread.server.engine.mode(), &thread.settings.config.proxy);
+            mode.intersects(Mode::INTENTS)
+                || (ports.port | ports.tls_port) != 0 && mode.intersects(Mode::CLUSTER)
+        };
+        if let Some(coordinator) = &mut self.coordinator {
+            coordinator.proxy.advance(self.clock.steady, self.clock.now);
+        } else if self.index == 0 && has_upkeep(self) {
+            self.coordinator();
+        }
+    }
+
+    /// Gives the coordinator the job of a client that has been parked for it.
+    pub(super) fn submit_job(&mut self, index: ConnId, park: Park) {
+        if !park.runs_again() {
+            self.join_pipeline(index, park);
+        }
+        let Some(conn) = self.conns.get_mut(index) else { return };
+        let Some(job) = self.server.engine.take_job(&mut conn.session) else { return };
+        let lacks_room = conn.output.pending() > MUCH_OUTPUT;
+        let keeps_messages = matches!(job.work, Work::Listen(..));
+        conn.job = JobState { is_blocked: false, lacks_room, keeps_messages };
+        self.coordinator().proxy.submit(job, !lacks_room);
+    }
+
+    /// Adds the client's next commands to its job, as far as they can travel with it.
+    fn join_pipeline(&mut self, index: ConnId, park: Park) {
+        let mut spans = std::mem::take(&mut self.coordinator().spans);
+        let Some(conn) = self.conns.get_mut(index) else { return };
+        let (config, batch) = (&self.settings.config, &mut self.batch);
+        let (hashes, slots, budget) =
+            (&mut batch.hashes, &mut batch.slots, &self.waiting.wait_budget);
+        let iteration = Iteration::apart(self.index, self.clock.now, config, budget, hashes, slots);
+        let (mut joined, mut bytes) = (0, 0);
+        while joined < JOINED
+            && bytes < JOINED_BYTES
+            && conn.has_more_input()
+            && !conn.shares_input()
+        {
+            spans.clear();
+            let parsed = conn.parse(config.network.proto_max_bulk_len.0, &mut spans);
+            let Ok(Parsed::Command { start, len, args }) = parsed else { break };
+            let (command, session, _) = conn.parts(start, len);
+            if !self.server.engine.join_job(
+                &iteration,
+                session,
+                Args::new(command, args.of(&spans)),
+            ) {
+                break;
+            }
+            conn.executed(start + len);
+            (joined, bytes) = (joined + 1, bytes + len);
+        }
+        conn.hold_up(State::Waiting(park));
+        conn.info().activity.commands.fetch_add(joined as u64, Relaxed);
+        spans.clear();
+        spans.shrink_to(JOINED_BYTES / size_of::<Span>());
+        self.coordinator().spans = spans;
+    }
+
+    /// Lets the coordinator go on, and with it the clients whose jobs are done.
+    #[inline]
+    pub(super) fn run_coordinator(&mut self) {
+        while let Some(coordinator) = &mut self.coordinator {
+            let mut effects = std::mem::take(&mut coordinator.effects);
+            coordinator.proxy.poll(&mut effects);
+            let is_idle = effects.is_empty();
+            effects.drain(..).for_each(|effect| self.carry_out(effect));
+            self.coordinator().effects = effects;
+            if is_idle {
+                return self.flush_links();
+            }
+            self.run_ready();
+        }
+    }
+
+    fn carry_out(&mut self, effect: Effect) {
+        match effect {
+            Effect::Connect { link, node } => self.connect_link(link, node),
+            Effect::Send { link, bytes } => self.coordinator().links.queue(link, bytes),
+            Effect::Close(link) => self.coordinator().links.close(link),
+            Effect::Output { client, bytes } => self.change_job(client, |thread, conn| {
+                conn.output.take_buffer(thread);
+                conn.output.reply.buf.extend_from_slice(&bytes);
+                conn.job.lacks_room = true;
+            }),
+            Effect::Blocked(client) => {
+                let server = Arc::clone(&self.server);
+                self.change_job(client, |_, conn| {
+                    if !std::mem::replace(&mut conn.job.is_blocked, true) {
+                        conn.info().wait.begin_ack_wait();
+                        server.blocked_at_proxy.fetch_add(1, Relaxed);
+                    }
+                });
+            }
+            Effect::Done { client, result } => {
+                let Some(index) = self.conns.of_client(client) else { return };
+                self.complete(index, |conn| match result {
+                    JobResult::Replies(bytes) => conn.output.reply.buf.extend_from_slice(&bytes),
+                    JobResult::Exec(result) => conn.session.finish_exec(result),
+                });
+                self.write_kept(index);
+            }
+            Effect::Warn(text) => limited!(warn, "{text}"),
+        }
+    }
+
+    /// A job waits for something else than the shards. Its client is read from meanwhile.
+    fn change_job(
+        &mut self,
+        client: u64,
+        change: impl FnOnce(&mut super::spare::Spare, &mut Conn),
+    ) {
+        let Some(index) = self.conns.of_client(client) else { return };
+        let Some(conn) = self.conns.get_mut(index) else { return };
+        change(&mut self.spare, conn);
+        if std::mem::take(&mut conn.ignores_input) {
+            self.watch(index);
+        }
+        self.mark_dirty(index);
+    }
+
+    /// A client's job is done, or the client is gone.
+    pub(super) fn end_job(server: &crate::server::Server, conn: &mut Conn) {
+        if std::mem::take(&mut conn.job).is_blocked {
+            server.blocked_at_proxy.fetch_sub(1, Relaxed);
+        }
+    }
+
+    /// Lets a job go on whose client has taken its replies.
+    #[inline]
+    pub(super) fn resume_job(coordinator: &mut Option<Box<Coordinator>>, conn: &mut Conn) {
+        if conn.job.lacks_room
+            && conn.output.pending() <= MUCH_OUTPUT
+            && let Some(coordinator) = coordinator
+        {
+            conn.job.lacks_room = false;
+            coordinator.proxy.resume(conn.info().id);
+        }
+    }
+
+    /// CLIENT UNBLOCK has cut the wait of a client with a job.
+    pub(super) fn unblock_job(&mut self, client: u64, end: AckWait) {
+        if matches!(end, AckWait::TimeOut | AckWait::Fail) {
+            self.coordinator().proxy.unblock(client, end == AckWait::Fail);
+        }
+    }
+}
