@@ -1,8 +1,8 @@
 //! Blocking commands.
 //!
-//! The client is queued at each key's owner, and only gets a signal there. The coordinator then runs
-//! the command in a form that does not block. So no element leaves its key for a client that another
-//! shard has served, and a client that only waits loses nothing with a node.
+//! The client is queued at each key's owner, and only gets a signal there. The coordinator then
+//! runs the command in a form that does not block. So no element leaves its key for a client that
+//! another shard has served, and a client that only waits loses nothing with a node.
 
 use crate::link::{Lane, Unreachable};
 use crate::search::Search;

@@ -1,7 +1,7 @@
 //! Commands that concern all nodes or all shards.
 //!
-//! Those about the nodes themselves go to each as a client's would. They are not atomic. A node that
-//! has no slots is left out if it does not reply soon.
+//! Commands about the nodes themselves go to each as a client's would. They are not atomic. A node
+//! that has no slots is left out if it does not reply soon.
 
 use crate::link::{Arrived, Lane, Unreachable};
 use crate::search::Search;
@@ -128,7 +128,8 @@ async fn connect(
     }
 }
 
-/// Fails unless the client's user may make a call at the other nodes too. The links have all rights.
+/// Fails unless the client's user may make a call at the other nodes too. The links have all
+/// rights.
 async fn check_rights(
     task: &Task,
     call: &Call,

@@ -1,7 +1,7 @@
 //! Shards without links: those of Redis, Valkey and older releases.
 //!
-//! They get the commands of one slot, as a cluster client would send them. Those run with the rights
-//! of `primaryuser`, after this node has checked the client's.
+//! They get the commands of one slot, as a cluster client would send them. Those run with the
+//! rights of `primaryuser`, after this node has checked the client's.
 
 use crate::hub::Watch;
 use crate::link::Unreachable;
@@ -160,7 +160,7 @@ pub(crate) async fn multi(
         }
     }
     let reply = match judge(task, node, calls, &keys, reply) {
-        // That EXEC has ended the watch.
+        // The node has ended the watch with that EXEC.
         Err(Setback::Detour(_)) if !watches.is_empty() => return Err(Failure::Changed.into()),
         judged => judged?,
     };

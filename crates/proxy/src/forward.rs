@@ -1,8 +1,8 @@
 //! Commands whose keys are on one shard.
 //!
-//! A client's pipelined commands go in *rounds*. A round takes the next commands for one node as one
-//! request, and that node stops at the first that cannot run. So they take effect in their order.
-//! With `proxy-order relaxed` a round has a request for each node.
+//! A client's pipelined commands go in *rounds*. A round takes the next commands for one node as
+//! one request, and that node stops at the first that cannot run. So they take effect in their
+//! order. With `proxy-order relaxed` a round has a request for each node.
 
 use crate::link::Unreachable;
 use crate::search::{Place, Search};
@@ -13,7 +13,7 @@ use tessera_config::table::proxy::ProxyOrder;
 use tessera_engine::wire::{Call, Detour, Response, Verb};
 use tessera_slot::{NodeId, Slot};
 
-/// So many bytes of replies go to the client before further commands run.
+/// Replies of this many bytes go to the client before further commands run.
 const MUCH_OUTPUT: usize = 256 << 10;
 
 /// The calls of a round for one node.

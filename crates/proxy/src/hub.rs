@@ -19,7 +19,8 @@ const LEAST_TIMEOUT: u64 = 10_000;
 pub(crate) type Future = Pin<Box<dyn std::future::Future<Output = ()> + Send>>;
 pub(crate) type TaskId = usize;
 
-/// What each task has of its thread. Only that thread takes the mutex, never across an `await`.
+/// The state that a task shares with its thread. Only that thread locks it, never across an
+/// `await`.
 pub(crate) struct Shared {
     pub(crate) engine: Arc<Engine>,
     pub(crate) thread: usize,
@@ -50,7 +51,7 @@ pub(crate) struct Client {
     pub(crate) invalidations: Vec<Note>,
     pub(crate) is_gone: bool,
     pub(crate) lacks_room: bool,
-    /// What it waits for may be there.
+    /// Its keys may be ready.
     pub(crate) is_woken: bool,
     /// CLIENT UNBLOCK, and whether with an error.
     pub(crate) is_unblocked: Option<bool>,

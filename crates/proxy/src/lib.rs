@@ -51,7 +51,7 @@ use tessera_slot::{Millis, NodeId};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct LinkId(pub u64);
 
-/// What the driver of a [`Proxy`] must do, in order.
+/// An action for the driver of a [`Proxy`]. They are carried out in order.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Effect {
     /// Connect to a node's client port, and call [`Proxy::closed`] if that fails. Bytes that are
@@ -84,14 +84,14 @@ pub enum Effect {
     Done {
         /// The client's id.
         client: u64,
-        /// What has come of it.
+        /// Its result.
         result: JobResult,
     },
     /// Log a warning.
     Warn(String),
 }
 
-/// What has come of a job.
+/// The result of a job.
 #[derive(PartialEq, Eq, Debug)]
 pub enum JobResult {
     /// The remaining replies.
@@ -168,8 +168,8 @@ impl Proxy {
         self.shared.hub().lose_link(&self.shared.engine, link, why);
     }
 
-    /// Runs the tasks that can go on, and appends what is to be done. If that is anything, the driver
-    /// does it, runs the commands of the clients that are done, and polls again.
+    /// Runs the tasks that can go on, and appends what is to be done. If that is anything, the
+    /// driver does it, runs the commands of the clients that are done, and polls again.
     pub fn poll(&mut self, effects: &mut Vec<Effect>) {
         let released = std::mem::take(&mut self.shared.hub().released);
         released.iter().for_each(|(client, note)| self.shared.engine.pass_on(*client, note));

@@ -32,7 +32,7 @@ const SCRIPT_LANES: u8 = 4;
 /// An empty buffer keeps so many bytes.
 const KEEP_BUFFER: usize = 256 << 10;
 
-/// What a link carries. A thread has at most one link of a lane to a node.
+/// The traffic of a link. A thread has at most one link of a lane to a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Lane {
     /// The requests of all clients, and the sessions that are kept for them.
@@ -64,7 +64,7 @@ pub(crate) enum Unreachable {
     Refused(String),
 }
 
-/// What has become of a request.
+/// The fate of a request.
 #[derive(Debug)]
 pub(crate) enum Arrived {
     Response(Response),
@@ -88,7 +88,7 @@ struct Link {
     input: Vec<u8>,
     scanner: Scanner,
     output: Vec<u8>,
-    /// Who waits for each reply. There is about one for each client.
+    /// The task that waits for each reply. There is about one for each client.
     pending: VecDeque<Option<(TaskId, u64)>>,
     /// When bytes last came, or a reply began to be owed.
     heard: Millis,

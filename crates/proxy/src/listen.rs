@@ -121,7 +121,7 @@ pub(crate) async fn change(task: &Task, changes: &[Interest]) {
         let all = task.hub().unknown_interests(link, id);
         tickets.extend(all.map(|all| task.ask(link, &[], Verb::Listen(all.into()))));
     }
-    // What a client gives up needs no confirmation.
+    // A client that unsubscribes needs no confirmation.
     let adds =
         changes.iter().any(|it| matches!(it, Interest::Subscribe(..) | Interest::Track { .. }));
     let deadline = task.now().plus(WITHIN);

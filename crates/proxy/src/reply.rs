@@ -59,7 +59,7 @@ pub(crate) fn number(reply: &[u8]) -> Option<i64> {
     str::from_utf8(reply.get(1..end)?).ok()?.parse().ok()
 }
 
-/// What follows the first line of a reply.
+/// The bytes behind the first line of a reply.
 pub(crate) fn body(reply: &[u8]) -> &[u8] {
     reply.iter().position(|&byte| byte == b'\n').map_or(&[], |end| &reply[end + 1..])
 }

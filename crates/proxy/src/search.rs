@@ -8,7 +8,7 @@ use tessera_engine::Flags;
 use tessera_engine::wire::{Call, Detour, Name};
 use tessera_slot::{Millis, NodeId, Slot};
 
-/// So many redirections in a row are followed without a pause.
+/// The most redirections in a row that are followed without a pause.
 const HOPS: u32 = 8;
 /// The longest pause, in milliseconds. A participant keeps a waiting command's place for 50.
 const LONGEST_PAUSE: u64 = 20;
@@ -22,7 +22,7 @@ pub(crate) enum Place {
     Several,
 }
 
-/// What a command has found out that the node's own view does not show yet.
+/// The owners that a command has found, and that the node's own view does not show yet.
 #[derive(Default)]
 pub(crate) struct Search {
     moved: BTreeMap<Slot, NodeId>,
@@ -113,7 +113,7 @@ impl Search {
             }
             Detour::Busy | Detour::NeedsCopies | Detour::NoScript(_) | Detour::Lost => busy(),
         };
-        // What was true before the pause may be wrong after it.
+        // The owners may change during the pause.
         self.moved.clear();
         self.asked.clear();
         self.hops = 0;

@@ -1,4 +1,4 @@
-//! What a job can do: send requests, and wait for replies, for its client or for the time.
+//! The means of a job: it sends requests, and waits for replies, for its client or for the time.
 
 use crate::hub::{Client, Hub, Shared};
 use crate::link::{Arrived, Lane, Unreachable};
@@ -204,7 +204,7 @@ impl Task {
         Ticket(ticket.1)
     }
 
-    /// What has become of a request; `None`: nothing until the deadline.
+    /// The fate of a request; `None`: nothing has come until the deadline.
     pub(crate) async fn arrival(
         &self,
         ticket: Ticket,
@@ -272,7 +272,7 @@ pub(crate) fn lost_link() -> Detour {
 }
 
 impl Unreachable {
-    /// What it means for a command that needs the node as a participant.
+    /// The detour of a command that needs the node as a participant.
     pub(crate) fn detour(self, node: NodeId) -> Detour {
         match self {
             Unreachable::Foreign => Detour::Refused(format!(

@@ -57,7 +57,7 @@ fn spawn_once(
     let (mut hub, task) = (task.hub(), task.clone());
     if hub.settling.len() < MOST && hub.settling.insert(what) {
         hub.spawn(async move {
-            // What has not come about is still overdue at the next look.
+            // A step that has failed is still overdue at the next look.
             work.await;
             task.hub().settling.remove(&what);
         });

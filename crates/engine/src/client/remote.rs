@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tessera_slot::Slot;
 use tessera_store::Busy;
 
-/// What a connection is, if it is no ordinary client.
+/// The part of a connection that is no ordinary client.
 #[derive(Debug)]
 pub(crate) enum Side {
     Proxied(Proxied),
@@ -33,7 +33,7 @@ pub(crate) struct Proxied {
     pub(crate) is_watching: bool,
 }
 
-/// What the coordinator does for a client.
+/// The work that the coordinator does for a client.
 #[derive(Debug)]
 pub enum Work {
     /// Commands, in their order. Only commands of [`Route::Keys`](crate::Route::Keys) come in
@@ -94,7 +94,7 @@ impl Remote {
     }
 }
 
-/// What follows the calls of a part, under the locks of their slots.
+/// The step that follows the calls of a part, under the locks of their slots.
 #[derive(Debug)]
 pub(crate) struct Ending {
     pub(crate) id: TransactionId,
@@ -111,7 +111,7 @@ pub(crate) struct Workspace {
     pub(crate) keys: BTreeSet<Name>,
     pub(crate) patterns: Vec<Name>,
     pub(crate) is_wide: bool,
-    /// What the run has reached for in vain. It goes on as if those keys did not exist, to find
+    /// The keys that the run has missed. It goes on as if those keys did not exist, to find
     /// more of them, and its results are dropped.
     pub(crate) missing_keys: BTreeSet<Name>,
     pub(crate) missing_patterns: BTreeSet<Name>,

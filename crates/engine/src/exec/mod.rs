@@ -11,6 +11,7 @@ pub(crate) mod iteration;
 pub(crate) mod not_applied;
 pub(crate) mod plain;
 mod proxied;
+mod record;
 pub(crate) mod redirect;
 pub(crate) mod route;
 pub(crate) mod to_primary;

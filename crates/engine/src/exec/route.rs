@@ -129,7 +129,7 @@ mod tests {
             assert!(index::entry_named(name).is_some(), "there is no {name}");
         }
         for shared in SHARED_DIRECTIVES.iter().filter(|name| !name.ends_with('-')) {
-            assert!(tessera_config::find(shared).is_some(), "there is no {shared}");
+            assert!(tessera_config::find(shared.as_bytes()).is_some(), "there is no {shared}");
         }
     }
 

@@ -126,7 +126,7 @@ thread_stats! {
         forwarded,
         /// Its transactions that spanned shards.
         transactions,
-        /// Those of them that waited for keys, or began anew.
+        /// The transactions among them that waited for keys, or began anew.
         conflicts,
         /// Bytes of values that they have copied.
         copied_bytes,

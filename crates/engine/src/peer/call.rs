@@ -8,7 +8,7 @@ use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_bytes::Bytes;
 
-/// Who has made a call.
+/// The maker of a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Origin {
     /// The client. It needs its user's rights.
@@ -24,7 +24,7 @@ pub enum Origin {
 pub struct Call {
     /// The number of the database.
     pub db: u32,
-    /// Who has made it.
+    /// Its maker.
     pub origin: Origin,
     /// The name by the command table, and the arguments.
     words: OwnedArgs,

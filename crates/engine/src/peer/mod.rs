@@ -1,4 +1,4 @@
-//! What nodes tell each other for the clients of their proxy ports, and the state of transactions
+//! The messages between nodes for the clients of their proxy ports, and the state of transactions
 //! that span shards.
 //!
 //! The node that a client speaks to is the *coordinator*. It sends requests ([`wire`]) over a

@@ -92,7 +92,7 @@ pub(crate) struct Terms {
     pub(crate) lasts: u64,
 }
 
-/// What a coordinator has left open for too long.
+/// The parts and decisions that a coordinator has left open for too long.
 #[derive(Clone, Default, PartialEq, Debug)]
 pub struct Overdue {
     /// Prepared parts: the transaction, the part's anchor, and the decider's.

@@ -90,11 +90,11 @@ pub struct Request<'a> {
     pub caller: Cow<'a, Caller>,
     /// Slots for which another node has said [`Detour::Ask`].
     pub asking: Cow<'a, [Slot]>,
-    /// What is asked.
+    /// The request itself.
     pub verb: Verb<'a>,
 }
 
-/// What a request asks for. Each variant names its response, beside [`Response::Detour`].
+/// The kind of a request. Each variant names its response, beside [`Response::Detour`].
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Verb<'a> {
     /// Runs calls one by one, up to the first that cannot run: [`Response::Ran`].
@@ -187,7 +187,7 @@ pub struct Lock {
     pub copy_bytes: u64,
 }
 
-/// What a transaction does at one participant.
+/// The work of a transaction at one participant.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Part {
     /// The transaction.
@@ -237,7 +237,7 @@ pub struct Evaluation {
     pub is_wide: bool,
 }
 
-/// What a blocked client waits for in a key.
+/// The thing in a key that a blocked client waits for.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Want {
     /// An element of a list.
@@ -266,7 +266,7 @@ pub enum Space {
 pub enum Interest {
     /// Keyspace events, or the messages of a shard channel.
     Subscribe(Space, ByteBuf),
-    /// Those no longer.
+    /// Ends a subscription.
     Unsubscribe(Space, ByteBuf),
     /// Invalidations.
     Track {
@@ -275,11 +275,11 @@ pub enum Interest {
         /// BCAST, with these prefixes.
         prefixes: Option<Vec<ByteBuf>>,
     },
-    /// Those no longer.
+    /// Ends the invalidations.
     Untrack,
 }
 
-/// What a participant sends.
+/// A message of a participant.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Frame {
     /// The response to the oldest request without one.
@@ -291,7 +291,7 @@ pub enum Frame {
 /// A message that no request has asked for.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Note {
-    /// What the client waits for may be there now.
+    /// The client's keys may be ready now.
     Wake,
     /// A message for a subscription.
     Message {
@@ -408,7 +408,7 @@ pub enum Detour {
 }
 
 /// The error of a transaction beyond `proxy-max-copy-bytes`.
-pub const TOO_MANY_BYTES: &str = "ERR This command would copy more bytes than \
+pub(crate) const TOO_MANY_BYTES: &str = "ERR This command would copy more bytes than \
     proxy-max-copy-bytes allows. Nothing was changed";
 /// The error of a transaction beyond `proxy-max-keys`.
 pub const TOO_MANY_KEYS: &str = "ERR This command would hold more keys on several shards than \

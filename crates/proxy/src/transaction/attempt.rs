@@ -23,7 +23,7 @@ pub(super) struct Participant {
     /// The keys that it is asked to hold.
     pub(super) keys: Vec<Name>,
     pub(super) anchor: Option<Anchor>,
-    /// What it runs.
+    /// Its calls.
     pub(super) calls: Vec<Call>,
     pub(super) events: Vec<KeyEvent>,
     /// The replies of those calls; `None`: they are lost.
@@ -36,7 +36,7 @@ impl Participant {
     }
 }
 
-/// What a granted intent tells.
+/// The response of a granted intent.
 #[derive(Default)]
 pub(super) struct Granted {
     pub(super) looks: Vec<u8>,
@@ -235,7 +235,7 @@ impl<'a, 't> Attempt<'a, 't> {
         anchor
     }
 
-    /// What has come of a request for an intent. `None`: it waits in the queue.
+    /// Reads the response to a request for an intent. `None`: it waits in the queue.
     pub(super) fn granted(
         &mut self,
         node: NodeId,

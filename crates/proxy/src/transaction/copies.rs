@@ -2,8 +2,8 @@
 //!
 //! One participant runs them, and gives their effects. A run that has reached for further keys has
 //! changed nothing. Those keys are then held and copied too, and it runs again. Such a key is not
-//! taken in order, so it is not waited for: the next attempt asks for it from the start. After a few
-//! of those retreats the transaction holds all keys of the cluster, which cannot fail again.
+//! taken in order, so it is not waited for: the next attempt asks for it from the start. After a
+//! few of those retreats the transaction holds all keys of the cluster, which cannot fail again.
 
 use super::Setback;
 use super::attempt::Attempt;

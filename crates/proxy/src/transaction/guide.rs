@@ -64,7 +64,8 @@ impl Guide {
         }
     }
 
-    /// The calls of one key each that follow from the replies to the looks, and the command's reply.
+    /// The calls of one key each that follow from the replies to the looks, and the command's
+    /// reply.
     pub(super) fn acts(self, call: &Call, seen: &[&[u8]], is_resp3: bool) -> (Vec<Call>, Merge) {
         let (args, act) = (call.args(), |words: &[&[u8]]| derived(call, words));
         let only = |reply: Vec<u8>| (Vec::new(), Merge::Known(reply));

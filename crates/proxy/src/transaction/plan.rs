@@ -155,8 +155,11 @@ impl Attempt<'_, '_> {
     }
 }
 
+/// A participant, and the position of a call among its calls.
+type Piece = (NodeId, usize);
+
 /// For each call: how its reply is made, and of which pieces; `None`: it runs on copies.
-pub(super) struct Plan(Vec<Option<(Merge, Vec<(NodeId, usize)>)>>);
+pub(super) struct Plan(Vec<Option<(Merge, Vec<Piece>)>>);
 
 impl Plan {
     /// Gives the participants the pieces of the calls that are not `copied`.

@@ -85,7 +85,7 @@ pub(crate) struct Conn {
     pub(super) pending_call: Option<PendingCall>,
     /// Messages that came while the reply to a blocking command was on its way: they follow it.
     pub(super) kept: Vec<Kept>,
-    /// What its job at the coordinator waits for.
+    /// The state of its job at the coordinator.
     pub(super) job: JobState,
     /// For a link: the bytes of notes since its output was last empty.
     pub(super) note_bytes: usize,

@@ -1,8 +1,8 @@
 //! The sockets of a thread's coordinator. They do not block, and are written to once in a loop
 //! iteration.
 //!
-//! A link to another node goes to its client port, with TLS where replication has it. A link to this
-//! node is a pair of sockets, whose other end this thread serves as any client.
+//! A link to another node goes to its client port, with TLS where replication has it. A link to
+//! this node is a pair of sockets, whose other end this thread serves as any client.
 
 use super::thread::{IoThread, LINKS};
 use crate::net::accept::{Accepted, Transport, keep_alive};
@@ -18,7 +18,7 @@ use tessera_slot::NodeId;
 
 /// The bytes that are read at a time.
 const CHUNK: usize = 256 << 10;
-/// What CLIENT LIST shows as the address of a link from this node itself.
+/// CLIENT LIST shows this as the address of a link from this node itself.
 const OWN_ADDRESS: &str = "proxy-port:0";
 
 struct Link {
@@ -48,7 +48,7 @@ impl Link {
 #[derive(Default)]
 pub(super) struct Links {
     by_id: BTreeMap<LinkId, Link>,
-    /// Those that are to be flushed.
+    /// The links that are to be flushed.
     dirty: Vec<LinkId>,
     input: Vec<u8>,
 }

@@ -10,6 +10,7 @@
 //! One more thread of the kind serves administrators (`admin.rs`), and one imports slots
 //! (`import.rs`).
 
+mod accepting;
 mod admin;
 mod batch;
 mod conn;

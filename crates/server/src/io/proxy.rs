@@ -34,7 +34,7 @@ pub(super) struct Coordinator {
     spans: Vec<Span>,
 }
 
-/// What a client's job is waiting for, beside the shards.
+/// The things that a client's job waits for, beside the shards.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct JobState {
     /// A key or a replica, in a blocking command.

@@ -1,5 +1,6 @@
 //! The epoll loop of an I/O thread.
 
+use super::accepting::Accepting;
 use super::batch::Batch;
 use super::conn::{Conn, Flushed, State};
 use super::conns::{ConnId, Conns};
@@ -10,10 +11,10 @@ use super::mailbox::{Mailbox, Message};
 use super::proxy::Coordinator;
 use super::spare::{KEEP_BUFFER, Spare, UncountedTraffic};
 use super::waiting::Waiting;
-use crate::net::accept::{Accepted, Listener, Transport, accept};
+use crate::net::accept::{Accepted, Listener, Transport};
 use crate::net::socket::Received;
 use crate::server::Server;
-use crate::system::logging::{Limit, limited};
+use crate::system::logging::limited;
 use crate::system::ticks::Rate;
 use crate::system::time;
 use rustix::event::epoll;
@@ -28,12 +29,6 @@ use tessera_slot::Millis;
 
 /// Events taken from epoll at a time.
 pub(super) const EVENTS: usize = 256;
-/// Connections accepted in one iteration from one listener.
-const ACCEPTS: usize = 64;
-/// How long nothing is accepted after that has failed, milliseconds.
-const ACCEPT_REST: u64 = 100;
-/// A failure is logged again after this long, in milliseconds.
-const ACCEPT_RELOG: u64 = 10_000;
 /// This many times 256 KiB of output is made in a loop iteration, 16 MiB, for the clients that ask
 /// for so much. Without the limit replies that are not read would cost the thread's other clients
 /// any time, the more such clients there are.
@@ -41,7 +36,7 @@ const SHARES: u32 = 64;
 /// Bytes of requests longer than a buffer that are read in a loop iteration.
 const READ_BUDGET: usize = 2 << 20;
 /// Tokens of listeners begin here; those of connections are below.
-const LISTENER: u64 = 1 << 32;
+pub(super) const LISTENER: u64 = 1 << 32;
 /// The token of the mailbox.
 const MAILBOX: u64 = 1 << 33;
 /// Tokens of connections that are closed in one direction begin here.
@@ -90,15 +85,6 @@ pub(super) struct Clock {
     pub(super) steady: Millis,
     /// The rate of the processor's counter, which times commands.
     pub(super) rate: Rate,
-}
-
-/// Where connections come from.
-pub(super) struct Accepting {
-    listeners: Vec<Listener>,
-    /// The thread that gets the next one.
-    next_thread: usize,
-    /// When connections are accepted again, which lately could not be.
-    pub(super) resume_at: Option<Millis>,
 }
 
 /// The configuration, as this thread last loaded it.
@@ -230,44 +216,6 @@ impl IoThread {
         };
         thread.listen(Transport::Tcp, listeners)?;
         Ok(thread)
-    }
-
-    /// Listens on these sockets instead of those of this transport.
-    fn listen(&mut self, replaced: Transport, mut listeners: Vec<Listener>) -> std::io::Result<()> {
-        let stays = |listener: &Listener| listener.transport() != replaced;
-        for kept in self.accepting.listeners.drain(..).filter(stays) {
-            epoll::delete(&self.epoll, kept.descriptor())?;
-            listeners.push(kept);
-        }
-        for (at, listener) in listeners.iter().enumerate() {
-            let token = EventData::new_u64(LISTENER + at as u64);
-            epoll::add(&self.epoll, listener.descriptor(), token, EventFlags::IN)?;
-        }
-        self.accepting.listeners = listeners;
-        self.accepting.resume_at = None;
-        Ok(())
-    }
-
-    /// Has epoll tell of connections that arrive, or not.
-    fn watch_listeners(&self, flags: EventFlags) {
-        for (at, listener) in self.accepting.listeners.iter().enumerate() {
-            let token = EventData::new_u64(LISTENER + at as u64);
-            if let Err(error) = epoll::modify(&self.epoll, listener.descriptor(), token, flags) {
-                tracing::warn!("epoll_ctl: {error}");
-            }
-        }
-    }
-
-    /// There is no descriptor, or no memory, for one more connection. It stays in the system's
-    /// queue; asking for it all the time would take all of this thread's.
-    fn rest_from_accepting(&mut self, why: rustix::io::Errno) {
-        self.watch_listeners(EventFlags::empty());
-        self.accepting.resume_at = Some(self.clock.steady.plus(ACCEPT_REST));
-        // It fails again and again until there are descriptors.
-        static COMPLAINTS: Limit = Limit::new(1, ACCEPT_RELOG);
-        if let Some(left_out) = COMPLAINTS.admit(self.clock.steady) {
-            tracing::warn!("Accepting client connection: accept: {why}{left_out}");
-        }
     }
 
     /// Serves until told to quit. `before_closing` is called when the listeners are closed, and the
@@ -556,36 +504,6 @@ impl IoThread {
         if let Err(error) = epoll::modify(&self.epoll, conn.fd(), token, flags) {
             tracing::warn!("epoll_ctl: {error}");
             self.close(index);
-        }
-    }
-
-    fn on_accept(&mut self, at: usize) {
-        let mut accepted = Vec::new();
-        // A message of this very iteration may have left fewer of them.
-        let Some(listener) = self.accepting.listeners.get(at) else { return };
-        let config = &self.settings.config;
-        let places = match self.is_admin() {
-            // At the limit, a new administrator displaces an earlier one.
-            true => (&self.server.admin_places, usize::MAX),
-            false => (&self.server.places, config.network.maxclients as usize),
-        };
-        let keep = |new| accepted.push(new);
-        let failed = accept(listener, &self.server, config, places, ACCEPTS, keep).err();
-        for new in accepted {
-            if self.is_admin() {
-                self.serve_admin(new);
-                continue;
-            }
-            let thread = self.accepting.next_thread % self.server.io_threads;
-            self.accepting.next_thread += 1;
-            if thread == self.index {
-                self.serve(new);
-            } else {
-                self.server.mailboxes[thread].send(Message::Accept(new));
-            }
-        }
-        if let Some(why) = failed {
-            self.rest_from_accepting(why);
         }
     }
 

@@ -1,5 +1,5 @@
-//! What a participant keeps for a client between its requests: its place in the queues of keys, its
-//! watched keys, its subscriptions and its tracking.
+//! A participant keeps these for a client between its requests: its place in the queues of keys,
+//! its watched keys, its subscriptions and its tracking.
 
 use super::{Served, Serving};
 use crate::peer::wire::{ByteBuf, Detour, Interest, Name, Response, Want};

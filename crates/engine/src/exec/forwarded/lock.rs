@@ -53,7 +53,7 @@ impl<'k> Serving<'_, '_, 'k> {
         result
     }
 
-    /// What these keys are to the engine.
+    /// These keys, located in the keyspace.
     pub(super) fn used<'n>(
         &self,
         names: impl Iterator<Item = &'n Name>,

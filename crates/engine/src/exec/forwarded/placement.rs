@@ -9,7 +9,7 @@ use crate::{Args, Engine, Fail, Mode, Session};
 use tessera_slot::{Slot, SlotState};
 use tessera_store::Busy;
 
-/// What some calls use. The slots of the keys are locked.
+/// The keys that some calls use. Their slots are locked.
 #[derive(Default)]
 pub(crate) struct Used<'a> {
     /// Each with its database.

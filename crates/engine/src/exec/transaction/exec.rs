@@ -454,13 +454,8 @@ fn run_plan<'w>(
     let (mut edits, mut broadcasts) = (None, None);
     while let Some((queued, keys)) = plan.next() {
         let (start, position) = (reply.buf.len(), count - plan.len() - 1);
-        match &queued.source {
-            Source::Client => {}
-            Source::Forwarded(index, _) => session.db = *index,
-            Source::Replied(replied) => {
-                reply.buf.extend_from_slice(replied);
-                continue;
-            }
+        if !take_source(&queued.source, session, reply) {
+            continue;
         }
         let allowed = check_queued(engine, session, iteration, queued, own_name);
         let keys = match allowed.and(keys).and_then(|keys| open_global(engine, db, queued, keys)) {
@@ -508,6 +503,17 @@ fn run_plan<'w>(
         session.keep_reply(reply);
     }
     (Ok(outcome), has_changed, all)
+}
+
+/// Selects the database of a forwarded call. False: the call has run elsewhere, and has replied.
+#[inline]
+fn take_source(source: &Source, session: &mut Session, reply: &mut Reply) -> bool {
+    match source {
+        Source::Client => {}
+        Source::Forwarded(index, _) => session.db = *index,
+        Source::Replied(replied) => reply.buf.extend_from_slice(replied),
+    }
+    !matches!(source, Source::Replied(_))
 }
 
 /// Runs a queued call. An effect finds its keys as its run on copies has, whatever the time is.

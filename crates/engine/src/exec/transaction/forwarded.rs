@@ -62,7 +62,7 @@ impl Session {
     /// or the reply to EXEC if nothing has run.
     pub fn finish_exec(&mut self, result: Result<Vec<Option<Vec<u8>>>, Vec<u8>>) {
         let Some(transaction) = &mut self.transaction else { return };
-        // What is left must not wait, or fail, for what has been done.
+        // The remaining commands must not wait, or fail, once the others have run.
         (transaction.some, transaction.all) = (Flags::empty(), Flags::LOADING.union(Flags::STALE));
         transaction.forwarded = match result {
             Ok(replies) => {

@@ -75,7 +75,7 @@ pub(crate) struct Transaction {
     memory: usize,
     /// A command could not be queued: EXEC refuses.
     is_broken: bool,
-    /// What the coordinator has made of the transaction of a proxy port's client.
+    /// The coordinator's result for the transaction of a proxy port's client.
     forwarded: forwarded::Stage,
     /// The database of the last SELECT among the commands.
     pub(crate) selected: Option<usize>,

@@ -9,7 +9,7 @@ fn sum(source: &Source<'_>, counter: impl Fn(&ThreadStats) -> &AtomicU64) -> Met
     if source.config.cluster.enabled { Whole(source.sum(counter)) } else { Nothing }
 }
 
-/// What this node does as a coordinator, and what it holds as a participant.
+/// The work of this node as a coordinator, and its open parts as a participant.
 pub(crate) const PROXY: Metrics = &[
     Metric::counter("proxy_forwarded_commands", "Commands that went to a key's owner.", |source| {
         sum(source, |stats| &stats.forwarded)

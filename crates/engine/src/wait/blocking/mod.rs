@@ -225,7 +225,7 @@ const SHARDS: usize = 16;
 #[derive(Default)]
 pub struct Blocking {
     clients: AtomicUsize,
-    /// Those of them that count at their coordinators.
+    /// The waiters among them that count at their coordinators.
     signalled: AtomicUsize,
     keys: AtomicUsize,
     /// Keys with a waiter that wants to hear of their deletion.

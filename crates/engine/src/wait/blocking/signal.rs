@@ -45,7 +45,7 @@ impl Blocked for Signalled {
     }
 }
 
-/// What one pass through a key's queue has promised.
+/// The elements that one pass through a key's queue has promised.
 #[derive(Default)]
 pub(super) struct Promised {
     elements: usize,

@@ -183,7 +183,7 @@ struct Export<'a> {
     /// to here.
     hold: Option<(SlotHold, u64)>,
     drains_to: Option<Offset>,
-    /// That place is not known yet.
+    /// The cutover's place in the log is not known yet.
     awaits_writers: bool,
     /// The last field, so that it is dropped after the buffers.
     uncounted: Uncounted<'a>,

@@ -1,0 +1,99 @@
+//! The listeners of an I/O thread.
+
+use super::mailbox::Message;
+use super::thread::{IoThread, LISTENER};
+use crate::net::accept::{Listener, Transport, accept};
+use crate::system::logging::Limit;
+use rustix::event::epoll::{self, EventData, EventFlags};
+use tessera_slot::Millis;
+
+/// Connections accepted in one iteration from one listener.
+const ACCEPTS: usize = 64;
+/// How long nothing is accepted after that has failed, milliseconds.
+const ACCEPT_REST: u64 = 100;
+/// A failure is logged again after this long, in milliseconds.
+const ACCEPT_RELOG: u64 = 10_000;
+
+/// Where connections come from.
+pub(super) struct Accepting {
+    pub(super) listeners: Vec<Listener>,
+    /// The thread that gets the next one.
+    pub(super) next_thread: usize,
+    /// When connections are accepted again, which lately could not be.
+    pub(super) resume_at: Option<Millis>,
+}
+
+impl IoThread {
+    /// Listens on these sockets instead of those of this transport.
+    pub(super) fn listen(
+        &mut self,
+        replaced: Transport,
+        mut listeners: Vec<Listener>,
+    ) -> std::io::Result<()> {
+        let stays = |listener: &Listener| listener.transport() != replaced;
+        for kept in self.accepting.listeners.drain(..).filter(stays) {
+            epoll::delete(&self.epoll, kept.descriptor())?;
+            listeners.push(kept);
+        }
+        for (at, listener) in listeners.iter().enumerate() {
+            let token = EventData::new_u64(LISTENER + at as u64);
+            epoll::add(&self.epoll, listener.descriptor(), token, EventFlags::IN)?;
+        }
+        self.accepting.listeners = listeners;
+        self.accepting.resume_at = None;
+        Ok(())
+    }
+
+    /// Has epoll tell of connections that arrive, or not.
+    pub(super) fn watch_listeners(&self, flags: EventFlags) {
+        for (at, listener) in self.accepting.listeners.iter().enumerate() {
+            let token = EventData::new_u64(LISTENER + at as u64);
+            if let Err(error) = epoll::modify(&self.epoll, listener.descriptor(), token, flags) {
+                tracing::warn!("epoll_ctl: {error}");
+            }
+        }
+    }
+
+    /// There is no descriptor, or no memory, for one more connection. It stays in the system's
+    /// queue; asking for it all the time would take all of this thread's.
+    fn rest_from_accepting(&mut self, why: rustix::io::Errno) {
+        self.watch_listeners(EventFlags::empty());
+        self.accepting.resume_at = Some(self.clock.steady.plus(ACCEPT_REST));
+        // It fails again and again until there are descriptors.
+        static COMPLAINTS: Limit = Limit::new(1, ACCEPT_RELOG);
+        if let Some(left_out) = COMPLAINTS.admit(self.clock.steady) {
+            tracing::warn!("Accepting client connection: accept: {why}{left_out}");
+        }
+    }
+
+    /// Accepts connections, and gives them to the threads in turn.
+    pub(super) fn on_accept(&mut self, at: usize) {
+        let mut accepted = Vec::new();
+        // A message of this very iteration may have left fewer of them.
+        let Some(listener) = self.accepting.listeners.get(at) else { return };
+        let config = &self.settings.config;
+        let places = match self.is_admin() {
+            // At the limit, a new administrator displaces an earlier one.
+            true => (&self.server.admin_places, usize::MAX),
+            false => (&self.server.places, config.network.maxclients as usize),
+        };
+        let keep = |new| accepted.push(new);
+        let failed = accept(listener, &self.server, config, places, ACCEPTS, keep).err();
+        for new in accepted {
+            if self.is_admin() {
+                self.serve_admin(new);
+                continue;
+            }
+            let thread = self.accepting.next_thread % self.server.io_threads;
+            self.accepting.next_thread += 1;
+            if thread == self.index {
+                self.serve(new);
+            } else {
+                self.server.mailboxes[thread].send(Message::Accept(new));
+            }
+        }
+        if let Some(why) = failed {
+            self.rest_from_accepting(why);
+        }
+    }
+}
