@@ -121,6 +121,9 @@ impl Visited {
             if let Some(pid) = node.abandon() {
                 say(out, format_args!("Node {} is started, as process {pid}.", node.port));
             }
+            if let Some(warning) = node.proxy_warning() {
+                say(out, format_args!("{warning}"));
+            }
         }
         replied
     }

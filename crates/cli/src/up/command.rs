@@ -13,7 +13,7 @@ use tessera_admin::watch::{Event, Watcher};
 use tessera_config::quote;
 
 use super::directory::Visited;
-use super::process::shell_word;
+use super::process::{Node, shell_word};
 use super::watch;
 use super::watch::show_shards;
 use super::{Changes, Options, RunningCluster, UpError};
@@ -298,7 +298,15 @@ fn greet(
     if cluster.plan.durable {
         say(out, format_args!("Writes are durable: no failover loses an acknowledged write."));
     }
+    for warning in cluster.nodes.iter().filter_map(Node::proxy_warning) {
+        say(out, format_args!("{warning}"));
+    }
     say(out, format_args!("Connect with: {}", client_for(cluster)));
+    if let Some(port) = cluster.proxy_port() {
+        let scheme = if cluster.authority().is_some() { "rediss" } else { "redis" };
+        let purpose = "Proxy port, for programs that expect one server";
+        say(out, format_args!("{purpose}: {scheme}://127.0.0.1:{port}"));
+    }
     if let Some(port) = cluster.metrics_port() {
         say(
             out,
@@ -339,6 +347,8 @@ pub(super) fn watch(
             match cluster.adapt(options, ended) {
                 Ok(Changes { joined, left }) => {
                     joined.iter().for_each(|port| report(out, &format!("node {port} has joined")));
+                    let new = cluster.nodes.iter().filter(|node| joined.contains(&node.port));
+                    new.filter_map(Node::proxy_warning).for_each(|line| report(out, &line));
                     left.iter().for_each(|port| report(out, &format!("node {port} has left")));
                 }
                 Err(error) => report(out, &format!("`up scale` does not go on: {error}")),

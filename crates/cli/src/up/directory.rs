@@ -25,7 +25,7 @@ use std::time::SystemTime;
 use super::certificates::Certificates;
 use super::plan::Plan;
 use super::process::Node;
-use super::{Options, UpError, durable};
+use super::{Options, UpError, durable, proxy};
 
 const MARKER: &str = "tessera-up.conf";
 const LOCK: &str = "tessera-up.lock";
@@ -158,8 +158,8 @@ impl Directory {
 
     /// Writes the marker and the nodes' directories, certificates and configurations.
     ///
-    /// With `metrics` the nodes know more than Redis. Each listens for monitoring, and they share a
-    /// secret.
+    /// With `metrics` the nodes know more than Redis. Each listens for monitoring, has a proxy port
+    /// and 16 databases, and they share a secret.
     pub fn prepare(&self, plan: &Plan, options: &Options) -> Result<(), UpError> {
         write_marker(&self.root, plan, false)?;
         if options.tls {
@@ -174,6 +174,11 @@ impl Directory {
             let files = self.node(port);
             fs::create_dir_all(&files.dir).map_err(UpError::file(&files.dir))?;
             let metrics = plan.metrics_port(port).filter(|_| options.metrics);
+            let mut more = more.clone();
+            if options.metrics {
+                let proxy = format!("{} {}", proxy::directive(&files), proxy::usual_port(port));
+                more.splice(..0, [proxy, "cluster-databases 16".to_owned()]);
+            }
             let text = node_config(port, metrics, secret.as_deref(), &files, &more);
             write_config(&files.config, text.as_bytes())?;
         }
@@ -274,13 +279,14 @@ impl Shared {
     pub(super) fn prepare(&self, plan: &Plan) -> Result<(), UpError> {
         let there: Vec<u16> = self.plan.ports().collect();
         plan.check_ports(&there)?;
-        let first = self.node(plan.port).config;
-        let first = read_text(&first).map_err(UpError::file(&first))?;
+        let first = self.node(plan.port);
+        let has_proxy = proxy::configured_port(&first) != Some(0);
+        let first = read_text(&first.config).map_err(UpError::file(&first.config))?;
         for port in plan.ports().filter(|port| !there.contains(port)) {
             let files = self.node(port);
             remove(&files.dir)?;
             fs::create_dir_all(&files.dir).map_err(UpError::file(&files.dir))?;
-            let text = config_like(&first, plan, port, &files);
+            let text = config_like(&first, plan, port, has_proxy, &files);
             write_config(&files.config, &text)?;
         }
         self.write(plan)
@@ -293,12 +299,16 @@ impl Shared {
 }
 
 /// The text of a node's redis.conf for another node.
-fn config_like(text: &[u8], plan: &Plan, port: u16, files: &NodeFiles) -> Vec<u8> {
+fn config_like(text: &[u8], plan: &Plan, port: u16, has_proxy: bool, files: &NodeFiles) -> Vec<u8> {
     let own = [
         ("port", if files.certificates.is_none() { port } else { 0 }.to_string()),
         ("tls-port", port.to_string()),
         ("dir", quoted(&files.dir)),
         ("metrics-port", plan.metrics_port(port).unwrap_or_default().to_string()),
+        (proxy::directive(files), if has_proxy { proxy::usual_port(port) } else { 0 }.to_string()),
+        // The first entry of a name counts, so this turns off the other kind of proxy port.
+        ("proxy-port", "0".to_owned()),
+        ("tls-proxy-port", "0".to_owned()),
     ];
     let line = |line: &[u8]| match own.iter().find(|(name, _)| is_directive(line, name)) {
         Some((name, value)) => format!("{name} {value}\n").into_bytes(),
@@ -626,7 +636,8 @@ mod tests {
             assert!(read.formed && read.plan == plan);
             fs::write(&files.config, save(config)).expect("writable");
             assert_eq!(super::super::process::password(&files).expect("it has one"), b"a b");
-            let like = config_like(&read_text(&files.config).expect("a text"), &plan, 7001, &files);
+            let text = read_text(&files.config).expect("a text");
+            let like = config_like(&text, &plan, 7001, true, &files);
             assert!(like.starts_with(b"port 7001\nrequirepass old"));
         }
     }

@@ -19,6 +19,7 @@ mod live;
 mod persistence;
 pub mod plan;
 pub mod process;
+mod proxy;
 mod scale;
 pub mod watch;
 
@@ -27,7 +28,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use tessera_admin::view::{self, Shard};
-use tessera_client::{ClientError, Reply};
+use tessera_client::ClientError;
 
 use directory::{Directory, Found};
 use plan::Plan;
@@ -60,7 +61,8 @@ pub struct Options {
     pub dir: PathBuf,
     /// Remove what an earlier run left in `dir` first.
     pub reset: bool,
-    /// The program knows `metrics-port`, and each node is to have one.
+    /// The program is Tessera. Each node gets a metrics port and a proxy port, and the nodes of a
+    /// new cluster get a bus secret and 16 databases.
     pub metrics: bool,
     /// A new cluster speaks TLS with everybody.
     pub tls: bool,
@@ -489,9 +491,12 @@ impl RunningCluster {
 
     /// The port at which the first node listens for monitoring, if there is one.
     pub(crate) fn metrics_port(&mut self) -> Option<u16> {
-        let reply = self.nodes.first_mut()?.ask(&["CONFIG", "GET", "metrics-port"]).ok()?;
-        let Reply::Array(pair) = reply else { return None };
-        pair.get(1)?.text()?.parse().ok().filter(|port| *port != 0)
+        self.nodes.first_mut()?.listens_at("metrics-port")
+    }
+
+    /// The proxy port of the first node that has one.
+    pub(crate) fn proxy_port(&mut self) -> Option<u16> {
+        self.nodes.iter_mut().find_map(|node| node.listens_at(proxy::directive(&node.files)))
     }
 
     /// How many keys the primaries hold that are lost when the cluster stops, since their nodes

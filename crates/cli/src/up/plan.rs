@@ -81,7 +81,7 @@ impl Plan {
     pub(super) fn metrics_port(&self, node: u16) -> Option<u16> {
         let is_above_buses = self.node_count() <= METRICS_OFFSET - BUS_OFFSET;
         let port = node.checked_add(METRICS_OFFSET).filter(|_| is_above_buses)?;
-        check_port(port, false).is_ok().then_some(port)
+        is_free(port).then_some(port)
     }
 
     /// First and last slot of the primary with this index.
@@ -140,6 +140,11 @@ impl fmt::Display for Plan {
         let (masters, replicas) = (self.masters, self.replicas);
         write!(f, "{masters} masters with {replicas} replicas each from port {} on", self.port)
     }
+}
+
+/// Whether the port can be listened on.
+pub(super) fn is_free(port: u16) -> bool {
+    check_port(port, false).is_ok()
 }
 
 fn check_port(port: u16, bus: bool) -> Result<(), UpError> {

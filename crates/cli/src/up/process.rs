@@ -18,6 +18,7 @@ use tessera_client::{Client, ClientError, ConnectOptions, Reply};
 use tessera_config::split_args;
 
 use super::directory::{NodeFiles, is_directive, read_text};
+use super::proxy::{self, ProxyPort};
 use super::{Options, UpError};
 
 /// How long a node may take to reply. A halted node costs this much each time.
@@ -40,6 +41,8 @@ pub struct Node {
     program_args: Vec<String>,
     /// Arguments behind its configuration file.
     directives: Vec<String>,
+    /// The proxy port of its last start; `None` if the program knows none.
+    proxy_port: Option<ProxyPort>,
     process: Process,
     client: Option<Client>,
     /// How to connect to a node that speaks TLS, once that was needed.
@@ -101,6 +104,7 @@ impl Node {
             program: absolute(&options.program),
             program_args: options.program_args.clone(),
             directives: directives(options),
+            proxy_port: options.metrics.then_some(ProxyPort::Configured),
             process: Process::Absent,
             client: None,
             encryption: None,
@@ -143,6 +147,7 @@ impl Node {
         if self.pid().is_some() {
             return Ok(());
         }
+        self.proxy_port = self.proxy_port.map(|_| ProxyPort::choose(self.port, &self.files));
         let log = || {
             let file = File::options().create(true).append(true).open(&self.files.log);
             file.map_err(UpError::file(&self.files.log))
@@ -151,7 +156,7 @@ impl Node {
         command
             .args(&self.program_args)
             .arg(&self.files.config)
-            .args(&self.directives)
+            .args(self.arguments())
             .current_dir(&self.files.dir)
             .stdin(Stdio::null())
             .stdout(log()?)
@@ -166,12 +171,35 @@ impl Node {
         Ok(())
     }
 
+    /// All arguments behind its configuration file.
+    fn arguments(&self) -> Vec<String> {
+        let proxy = self.proxy_port.iter().flat_map(|port| port.arguments(&self.files));
+        self.directives.iter().cloned().chain(proxy).collect()
+    }
+
+    /// The line for the user if it was started without its proxy port.
+    pub(super) fn proxy_warning(&self) -> Option<String> {
+        let Some(ProxyPort::Taken(taken)) = self.proxy_port else { return None };
+        Some(format!(
+            "Node {} runs without a proxy port: port {taken} is in use. Free it, or set `{}` in {}.",
+            self.port,
+            proxy::directive(&self.files),
+            self.files.config.display()
+        ))
+    }
+
+    /// The port that it has by this directive, if it has one.
+    pub(super) fn listens_at(&mut self, directive: &str) -> Option<u16> {
+        let reply = self.ask(&["CONFIG", "GET", directive]).ok()?;
+        reply.field(directive)?.text()?.parse().ok().filter(|port| *port != 0)
+    }
+
     /// How to start it by hand.
     pub fn command_line(&self) -> String {
         let mut words = vec![self.program.display().to_string()];
         words.extend(self.program_args.iter().cloned());
         words.push(self.files.config.display().to_string());
-        words.extend(self.directives.iter().cloned());
+        words.extend(self.arguments());
         words.iter().map(|word| shell_word(word)).collect::<Vec<_>>().join(" ")
     }
 
@@ -365,9 +393,14 @@ pub(super) fn shell_word(word: &str) -> String {
 
 /// The password that a node wants, by its configuration file.
 pub(super) fn password(files: &NodeFiles) -> Option<Vec<u8>> {
+    configured(files, "requirepass").filter(|password| !password.is_empty())
+}
+
+/// The value of a directive in a node's configuration file.
+pub(super) fn configured(files: &NodeFiles, directive: &str) -> Option<Vec<u8>> {
     let text = read_text(&files.config).ok()?;
-    let line = text.split(|&byte| byte == b'\n').rfind(|line| is_directive(line, "requirepass"))?;
-    split_args(line).ok()?.into_iter().nth(1).filter(|password| !password.is_empty())
+    let line = text.split(|&byte| byte == b'\n').rfind(|line| is_directive(line, directive))?;
+    split_args(line).ok()?.into_iter().nth(1)
 }
 
 /// The directives that a node is given in addition to its configuration file.

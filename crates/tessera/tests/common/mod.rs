@@ -56,7 +56,7 @@ pub(crate) fn await_halted(pid: u32) {
 /// below those that the system gives to outgoing connections.
 pub(crate) fn free_ports(count: u16) -> u16 {
     const FIRST: u16 = 11_000;
-    const SPAN: u16 = 9_900;
+    const SPAN: u16 = 9_000;
     static NEXT: AtomicU16 = AtomicU16::new(0);
     // It does not listen: a process that another test starts just then would keep that socket until
     // it is the new program.
@@ -70,8 +70,9 @@ pub(crate) fn free_ports(count: u16) -> u16 {
     let _ = NEXT.compare_exchange(0, start as u16 + 1, Ordering::Relaxed, Ordering::Relaxed);
     for _ in 0..SPAN {
         let first = FIRST + NEXT.fetch_add(count, Ordering::Relaxed) % (SPAN - count);
-        // Nodes of `up` have a third one for monitoring.
-        let is_free = |port| [0, 10_000, 11_000].into_iter().all(|above| is_free(port + above));
+        // Nodes of `up` also have a metrics port and a proxy port.
+        let is_free =
+            |port| [0, 10_000, 11_000, 12_650].into_iter().all(|above| is_free(port + above));
         if (first..first + count).all(is_free) {
             return first;
         }

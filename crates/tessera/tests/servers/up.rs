@@ -14,6 +14,9 @@ use crate::common::wire::Wire;
 use crate::common::{TESSERA, eventually, free_ports};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
+/// How far above its port a node has its proxy port.
+const PROXY_OFFSET: u16 = 12_650;
+
 /// An `up` that is ended, with its nodes, when the test ends.
 struct Up {
     child: Child,
@@ -211,6 +214,80 @@ fn a_directory_of_an_older_version_gets_its_append_only_files_without_a_loss() {
     assert!(!run(&[], &has_key).contains("appendonly"));
 }
 
+/// Writes and reads keys of all three shards through the proxy port of this node.
+#[track_caller]
+fn assert_serves_all_keys(node: u16, password: Option<&str>) -> Wire {
+    let mut wire = Wire::connect(node + PROXY_OFFSET).expect("it has a proxy port");
+    if let Some(password) = password {
+        assert_eq!(wire.ask(&["AUTH", password]).text(), "OK");
+    }
+    assert_eq!(wire.say("MSET a 1 b 2 c 3").text(), "OK");
+    assert_eq!(wire.say("EXISTS a b c").integer(), 3);
+    wire
+}
+
+#[test]
+fn every_node_has_a_proxy_port_and_sixteen_databases() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let first = free_ports(4);
+    let up = Up::start_with(&[], temp.path(), Some(first), "out", &["--password", "secret"]);
+    let address = format!("redis://127.0.0.1:{}", first + PROXY_OFFSET);
+    up.await_line(&format!("Proxy port, for programs that expect one server: {address}\n"));
+    let text = act(temp.path(), &["scale", "4"]);
+    assert!(text.contains("\nThe cluster has 4 shards:\n"), "{text}\n{}", up.text());
+    for node in first..first + 4 {
+        let mut wire = assert_serves_all_keys(node, Some("secret"));
+        assert_eq!(wire.say("SELECT 15").text(), "OK");
+        assert_eq!(wire.say("EXISTS a b c").integer(), 0);
+        assert!(wire.say("SELECT 16").is_error("ERR"));
+    }
+}
+
+#[test]
+fn a_node_whose_proxy_port_is_taken_runs_without_it() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let first = free_ports(3);
+    let (port, proxy) = (first.to_string(), first + PROXY_OFFSET);
+    let taken = std::net::TcpListener::bind(("127.0.0.1", proxy)).expect("it was free");
+    let up = Up::start(&[], temp.path(), Some(first), "out");
+    let warning = format!("Node {first} runs without a proxy port: port {proxy} is in use.");
+    up.await_line(&warning);
+    up.await_line(&format!("one server: redis://127.0.0.1:{}\n", proxy + 1));
+    assert_serves_all_keys(first + 1, None);
+    assert!(act(temp.path(), &["restart", &port]).contains(&warning));
+
+    drop(taken);
+    assert!(!act(temp.path(), &["restart", &port]).contains(&warning));
+    assert_serves_all_keys(first, None);
+}
+
+#[test]
+fn a_directory_of_an_older_version_gets_proxy_ports_and_keeps_its_files() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let first = free_ports(3);
+    let mut up = Up::start(&[], temp.path(), Some(first), "first");
+    up.await_line("Connect with:");
+    assert!(key_is_set(first));
+    up.signal(Signal::TERM);
+    up.await_end();
+    let config = |port: u16| temp.path().join(format!("data/{port}/redis.conf"));
+    let read = |port: u16| std::fs::read_to_string(config(port)).expect("it is there");
+    for port in first..first + 3 {
+        let new = format!("proxy-port {}\ncluster-databases 16\n", port + PROXY_OFFSET);
+        // The user has turned the last node's port off.
+        let own = if port == first + 2 { "proxy-port 0\n" } else { "" };
+        std::fs::write(config(port), read(port).replace(&new, own)).expect("writable");
+    }
+
+    let up = Up::start(&[], temp.path(), None, "second");
+    up.await_line(&format!("one server: redis://127.0.0.1:{}\n", first + PROXY_OFFSET));
+    let mut wire = assert_serves_all_keys(first + 1, None);
+    assert_eq!(wire.say("GET k").text(), "v");
+    assert!(wire.say("SELECT 1").is_error("ERR"));
+    assert!(Wire::connect(first + 2 + PROXY_OFFSET).is_err());
+    assert!(!read(first).contains("proxy"), "{}", read(first));
+}
+
 #[test]
 fn a_cluster_is_scaled_while_clients_write() {
     let temp = tempfile::tempdir().expect("a directory");
@@ -306,6 +383,9 @@ fn with_tls_there_is_nothing_to_prepare() {
         connect_trusting(port, &authority).map(|mut wire| wire.say(line).text()).unwrap_or_default()
     };
     assert_eq!(ask(first, "GET k"), format!("MOVED 7629 127.0.0.1:{}", first + 1));
+    let proxy = first + PROXY_OFFSET;
+    up.await_line(&format!("one server: rediss://127.0.0.1:{proxy}\n"));
+    assert_eq!(ask(proxy, "GET k"), "v");
     eventually("the replica has the key", || match ask(first + 4, "DBSIZE").as_str() {
         "1" => Ok(()),
         other => Err(other.to_owned()),
