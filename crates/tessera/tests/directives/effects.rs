@@ -24,6 +24,10 @@ const IN_PERSISTENCE: &str = "crates/tessera/tests/servers/persistence.rs";
 const IN_REPLICATION: &str = "crates/tessera/tests/servers/replication.rs";
 const IN_DURABLE: &str = "crates/tessera/tests/servers/durable.rs";
 const SILENT_REPLICA: &str = "a_silent_replica_leaves_the_set_and_rejoins_by_itself";
+const IN_PROXY: &str = "crates/tessera/tests/servers/proxy/transactions.rs";
+const IN_PROXY_LIMITS: &str = "crates/tessera/tests/servers/proxy/limits.rs";
+const IN_PROXY_SECURITY: &str = "crates/tessera/tests/servers/proxy/security.rs";
+const BEYOND_A_LIMIT: &str = "a_transaction_beyond_a_limit_changes_nothing";
 const IN_FULL_SYNC: &str = "crates/tessera/tests/servers/full_sync.rs";
 const IN_MIGRATIONS: &str = "crates/tessera/tests/servers/slot_migrations.rs";
 const IN_SLOT_STATS: &str = "crates/tessera/tests/servers/slot_stats.rs";
@@ -263,6 +267,14 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("min-sync-replicas", By(IN_DURABLE, SILENT_REPLICA)),
     ("sync-eligible", By(IN_DURABLE, SILENT_REPLICA)),
     ("sync-replica-timeout", By(IN_DURABLE, SILENT_REPLICA)),
+    // proxy
+    ("proxy-port", By(IN_PROXY, "a_node_looks_like_one_server_with_all_keys")),
+    ("tls-proxy-port", By(IN_PROXY_SECURITY, "the_proxy_port_and_the_links_speak_tls")),
+    ("proxy-order", By(IN_PROXY, "a_pipeline_keeps_its_order_unless_that_is_relaxed")),
+    ("proxy-timeout", By(IN_PROXY_LIMITS, "a_halted_shard_holds_up_only_its_own_clients")),
+    ("proxy-max-copy-bytes", By(IN_PROXY_LIMITS, BEYOND_A_LIMIT)),
+    ("proxy-max-keys", By(IN_PROXY_LIMITS, BEYOND_A_LIMIT)),
+    ("proxy-max-hold-time", By(IN_PROXY_LIMITS, BEYOND_A_LIMIT)),
     // cluster
     ("cluster-databases", By(IN_MIGRATIONS, "databases_move_with_their_slots")),
     ("cluster-slot-stats-enabled", By(IN_SLOT_STATS, "slots_are_charged_for_what_clients_do")),

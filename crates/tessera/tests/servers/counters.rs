@@ -18,8 +18,10 @@ type Counters = BTreeMap<&'static str, f64>;
 fn counters() -> impl Iterator<Item = (&'static str, bool)> {
     let all = tessera_engine::metrics().iter().flat_map(|(_, metrics)| metrics.iter());
     let counters = all.filter(|metric| metric.kind == MetricKind::Counter && metric.has_subject);
-    // Only a node of a cluster has this one. `durable.rs` moves it.
-    let counters = counters.filter(|metric| metric.name != "sync_uncommitted_replies");
+    // Only a node of a cluster has these. `durable.rs` and `proxy/` move them.
+    let is_of_cluster =
+        |name: &str| name == "sync_uncommitted_replies" || name.starts_with("proxy_");
+    let counters = counters.filter(move |metric| !is_of_cluster(metric.name));
     counters.map(|metric| (metric.name, metric.resets))
 }
 

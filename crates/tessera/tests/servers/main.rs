@@ -29,6 +29,7 @@ mod order;
 mod packaging;
 mod persistence;
 mod planned_failover;
+mod proxy;
 mod pubsub;
 mod replication;
 mod script_undo;

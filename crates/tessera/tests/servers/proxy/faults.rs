@@ -1,0 +1,110 @@
+//! Failovers and moves under transactions. The simulator tries each step.
+
+use super::everything::{fill, scan};
+use super::{Shards, await_reply, counter, run, show};
+use crate::common::eventually;
+use crate::common::primaries::id;
+use crate::common::wire::Wire;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+const INCREMENT: &str = "MULTI; INCR a; INCR b; INCR c; EXEC";
+
+fn durable() -> Shards {
+    let mut shards = Shards::start("--target-sync-replicas -1 --cluster-node-timeout 3000");
+    for primary in 0..3 {
+        shards.add();
+        shards.replicate(primary);
+        shards.nodes[primary].await_info("sync_replicas", "1");
+    }
+    shards
+}
+
+/// Runs `fault` while a client counts in all shards. Gives how many outcomes were unknown.
+fn count_through(mut client: Wire, fault: impl FnOnce()) -> u64 {
+    let (is_done, acknowledged) = (AtomicBool::new(false), AtomicU64::new(0));
+    let await_more = || {
+        let enough = acknowledged.load(Relaxed) + 20;
+        eventually("it counts", || {
+            (acknowledged.load(Relaxed) > enough).then_some(()).ok_or_else(String::new)
+        });
+    };
+    let count = || {
+        let mut unknown = 0;
+        while !is_done.load(Relaxed) {
+            let reply = run(&mut client, INCREMENT);
+            if reply.starts_with("UNCOMMITTED") {
+                unknown += 1;
+                continue;
+            }
+            let value: u64 = reply[1..].split(' ').next().unwrap().parse().expect(&reply);
+            assert_eq!(reply, format!("[{value} {value} {value}]"));
+            let least = acknowledged.fetch_add(1, Relaxed) + 1;
+            assert!((least..=least + unknown).contains(&value), "{value} after {least}");
+        }
+        unknown
+    };
+    std::thread::scope(|scope| {
+        let counting = scope.spawn(count);
+        let steps = std::panic::AssertUnwindSafe(|| (await_more(), fault(), await_more()));
+        let is_well = std::panic::catch_unwind(steps).is_ok();
+        is_done.store(true, Relaxed);
+        let unknown = counting.join().unwrap();
+        assert!(is_well);
+        unknown
+    })
+}
+
+#[test]
+fn transactions_and_a_scan_go_on_through_a_failover() {
+    let mut shards = durable();
+    let (mut scanner, client) = (shards.client(4), shards.client(4));
+    let keys = fill(&mut scanner, 600);
+    let unknown = count_through(client, || {
+        let found =
+            scan(&mut scanner, |step| (step == 1).then(|| shards.nodes[0].kill()).unwrap_or(()));
+        assert!(found.is_superset(&keys));
+    });
+    assert!(unknown <= 1, "{unknown}");
+}
+
+#[test]
+fn a_transaction_whose_coordinator_dies_is_all_or_nothing() {
+    let mut shards = durable();
+    let (mut client, mut witness) = (shards.client(3), shards.client(4));
+    run(&mut client, INCREMENT);
+    // The shard with the highest id decides. The others are prepared while it is paused.
+    let decider = (0..3).max_by_key(|&at| id(&shards.nodes[at])).unwrap();
+    let prepared = (decider + 1) % 3;
+    shards.nodes[decider].run_all(&["CLIENT PAUSE 600000 WRITE"]);
+    super::send(&mut client, &[INCREMENT; 100].join(";"));
+    let mut gauge = shards.nodes[prepared].wire();
+    eventually("a part is in doubt", || {
+        let count = counter(&mut gauge, "proxy_transactions_in_doubt");
+        (count > 0).then_some(()).ok_or(count.to_string())
+    });
+    shards.nodes[3].kill();
+    shards.nodes[decider].run_all(&["CLIENT UNPAUSE"]);
+    assert_eq!(run(&mut witness, "MGET a b c"), "[1 1 1]");
+    assert_eq!(run(&mut witness, INCREMENT), "[2 2 2]");
+    shards.nodes[prepared].await_info("proxy_transactions_in_doubt", "0");
+}
+
+#[test]
+fn transactions_go_on_through_both_kinds_of_move() {
+    let shards = Shards::start("");
+    let unknown = count_through(shards.client(1), || {
+        shards.migrate(15_000, 16_000, 2, 0);
+        let (source, target) = (&shards.nodes[1], &shards.nodes[2]);
+        target.run_all(&[&format!("CLUSTER SETSLOT 7365 IMPORTING {}", id(source))]);
+        source.run_all(&[&format!("CLUSTER SETSLOT 7365 MIGRATING {}", id(target))]);
+        let mut client = shards.client(0);
+        assert_eq!(run(&mut client, "MSET {c}new 1 a2 2; EXISTS {c}new c"), "2");
+        let migrate = format!("MIGRATE 127.0.0.1 {} c 0 5000", target.port);
+        assert_eq!(show(&source.say(&migrate)), "OK");
+        await_reply(&mut client, "EXISTS {c}new c a", "3");
+        for node in [target, source] {
+            node.run_all(&[&format!("CLUSTER SETSLOT 7365 NODE {}", id(target))]);
+        }
+    });
+    assert_eq!(unknown, 0);
+}

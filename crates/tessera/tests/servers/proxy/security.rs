@@ -1,0 +1,75 @@
+//! Users, the login of nodes, and TLS.
+
+use super::{Shards, assert_has, await_reply, run, show};
+use crate::common::certificates::Certificates;
+use crate::common::free_ports;
+
+#[test]
+fn a_user_has_the_same_rights_as_on_the_normal_port() {
+    let shards = Shards::start("");
+    let (mut admin, mut client) = (shards.client(0), shards.client(1));
+    run(&mut admin, "MSET a 1 b 2 c secret; ACL SETUSER app on >pw +@all -@admin ~a %R~b");
+    assert_eq!(run(&mut client, "AUTH app pw; MGET a b"), "[1 2]");
+    for line in
+        ["MGET a c", "MSET a 5 b 5", "COPY c a REPLACE", "CONFIG SET lazyfree-lazy-expire no"]
+    {
+        assert_has(&run(&mut client, line), "NOPERM");
+    }
+    for script in ["return(redis.call('GET','c'))", "redis.call('SET','b',5)"] {
+        assert_has(&run(&mut client, &format!("EVAL {script} 1 a")), "ACL failure");
+    }
+    assert_has(&run(&mut client, "MULTI; INCR a; INCR b; EXEC"), "EXECABORT");
+    // The rules of a key's owner count too.
+    shards.nodes[2].run_all(&["ACL SETUSER app -incr -mset"]);
+    for lines in ["INCR a", "MULTI; GET b; INCR a; EXEC"] {
+        assert_has(&run(&mut client, lines), "NOPERM");
+    }
+    shards.nodes[2].run_all(&["ACL DELUSER app"]);
+    assert_has(&run(&mut client, "GET a"), "NOPERM User app does not exist");
+    assert_eq!(run(&mut admin, "MGET a b c"), "[1 2 secret]");
+}
+
+#[test]
+fn only_nodes_use_the_commands_of_nodes() {
+    let shards = Shards::start("");
+    let hello = format!("PEER HELLO 1 {}", crate::common::primaries::id(&shards.nodes[1]));
+    assert_has(&run(&mut shards.client(0), &hello), "not available on the proxy port");
+    shards.nodes[0].run_all(&["ACL SETUSER app on >pw +@all ~app:*"]);
+    let mut client = shards.nodes[0].wire();
+    assert_has(&run(&mut client, &format!("AUTH app pw; {hello}")), "NOPERM");
+    assert!(client.say("PEER x").is_error(""));
+    assert_has(&run(&mut shards.client(0), "EVAL redis.call('PEER','x') 0"), "not allowed");
+}
+
+#[test]
+fn nodes_log_in_as_replicas_do() {
+    let shards = Shards::start("");
+    let mut owner = shards.nodes[2].wire();
+    run(&mut owner, "ACL SETUSER node on >link +@all ~* &*; CONFIG SET requirepass pw");
+    let mut client = shards.client(0);
+    assert_has(&run(&mut client, "SET a 1"), "see primaryuser and primaryauth");
+    shards.nodes[0].run_all(&["CONFIG SET primaryuser node primaryauth link"]);
+    await_reply(&mut client, "SET a 1", "OK");
+    assert_has(&run(&mut shards.client(2), "GET a"), "NOAUTH");
+    assert_has(&show(&owner.say("CLIENT LIST")), "user=node");
+}
+
+#[test]
+fn the_proxy_port_and_the_links_speak_tls() {
+    let mut shards = Shards::none("");
+    let certificates = Certificates::new(shards.temp.path());
+    let (common, ports) = (shards.directives.clone(), [(); 3].map(|()| free_ports(1)));
+    for port in ports {
+        let tls = format!("--tls-replication yes --tls-port {}", free_ports(1));
+        let files = certificates.options().join(" ");
+        shards.directives = format!("{common} {files} {tls} --tls-proxy-port {port}");
+        shards.spawn();
+    }
+    crate::common::primaries::join(&shards.all());
+    let mut client = certificates.connect(ports[0], Some("node")).unwrap();
+    assert_eq!(run(&mut client, "MSET a 1 b 2 c 3; MGET c b a"), "[3 2 1]");
+    let links = show(&shards.nodes[2].say("CLIENT LIST"));
+    let tls_port = show(&shards.nodes[2].say("CONFIG GET tls-port").array()[1]);
+    let link = links.lines().find(|line| line.contains("flags=L")).unwrap();
+    assert_has(link, &format!("laddr=127.0.0.1:{tls_port} "));
+}

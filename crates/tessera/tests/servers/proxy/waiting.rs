@@ -1,0 +1,83 @@
+//! Blocking commands with keys of several shards.
+
+use super::{Shards, assert_has, read, run, send};
+use crate::common::eventually;
+use crate::common::wire::{Reply, Wire};
+use std::collections::BTreeSet;
+
+fn await_blocked(shards: &Shards, count: &str) {
+    let mut client = shards.client(0);
+    eventually("the client waits", || {
+        let found = client.info("clients", "blocked_clients");
+        if found == count { Ok(()) } else { Err(found) }
+    });
+}
+
+fn block(shards: &Shards, line: &str) -> Wire {
+    await_blocked(shards, "0");
+    let mut client = shards.client(0);
+    send(&mut client, line);
+    await_blocked(shards, "1");
+    client
+}
+
+#[test]
+fn a_write_on_either_port_ends_a_wait() {
+    let shards = Shards::start("");
+    let mut writer = shards.client(1);
+    let mut client = block(&shards, "BLPOP a b c 0");
+    shards.nodes[1].say("RPUSH c x");
+    assert_eq!(read(&mut client), "[c x]");
+    let mut client = block(&shards, "BLMOVE a c LEFT LEFT 0");
+    run(&mut writer, "RPUSH a y");
+    assert_eq!([read(&mut client), run(&mut writer, "RPOP c")], ["y", "y"]);
+    let mut client = block(&shards, "BZPOPMIN a b 0");
+    run(&mut writer, "ZADD b 1 m");
+    assert_eq!(read(&mut client), "[b m 1]");
+    run(&mut writer, "XADD a 1-1 f old");
+    let mut client = block(&shards, "XREAD BLOCK 0 STREAMS c a $ $");
+    run(&mut writer, "XADD a 1-2 f new");
+    assert_eq!(read(&mut client), "[[a [[1-2 [f new]]]]]");
+    assert_eq!(run(&mut client, "BRPOP b c 0.05"), "nil");
+}
+
+#[test]
+fn a_client_that_has_left_takes_no_element() {
+    let shards = Shards::start("");
+    drop(block(&shards, "BLPOP a c 0"));
+    await_blocked(&shards, "0");
+    let (mut client, mut other) = (shards.client(0), shards.client(0));
+    let id = run(&mut client, "CLIENT ID");
+    send(&mut client, "BLPOP c a 0");
+    await_blocked(&shards, "1");
+    assert_eq!(run(&mut other, &format!("CLIENT UNBLOCK {id} ERROR")), "1");
+    assert_has(&read(&mut client), "UNBLOCKED");
+    assert_eq!(run(&mut other, "RPUSH a x; RPUSH c y; EXISTS a c"), "2");
+}
+
+#[test]
+fn no_element_is_lost_or_doubled_while_its_list_moves() {
+    const ELEMENTS: usize = 300;
+    let shards = Shards::start("");
+    let pop = |mut client: Wire| {
+        let mut next = move || match client.say("BLPOP a b c 0") {
+            Reply::Array(popped) => popped[1].text().parse::<usize>().ok(),
+            other => panic!("{other:?}"),
+        };
+        std::iter::from_fn(&mut next).collect::<Vec<_>>()
+    };
+    let popped: Vec<usize> = std::thread::scope(|scope| {
+        let poppers = [0, 1, 2].map(|at| shards.client(at)).map(|it| scope.spawn(move || pop(it)));
+        let mut client = shards.client(0);
+        for number in 0..ELEMENTS {
+            run(&mut client, &format!("RPUSH {} {number}", super::KEYS[number % 3]));
+            if number == ELEMENTS / 2 {
+                shards.migrate(7000, 8000, 1, 2);
+            }
+        }
+        super::await_reply(&mut client, "EXISTS a b c", "0");
+        run(&mut client, "RPUSH c end end end");
+        poppers.into_iter().flat_map(|it| it.join().unwrap()).collect()
+    });
+    assert_eq!((popped.len(), popped.iter().collect::<BTreeSet<_>>().len()), (ELEMENTS, ELEMENTS));
+}
