@@ -31,6 +31,8 @@ fuzz!(
     sealed_links,
     nodes_conf_text,
     commit_messages,
+    peer_messages,
+    peer_replies,
     config_text,
     hyperloglogs,
     aof_files,

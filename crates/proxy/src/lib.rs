@@ -38,6 +38,8 @@ mod transaction;
 mod upkeep;
 mod wait;
 
+pub use reply::{Malformed, Scanner};
+
 use hub::{Future, Hub, Shared};
 use slab::Slab;
 use std::sync::Arc;

@@ -7,11 +7,11 @@ const LINE_MAX: usize = 1 << 20;
 
 /// Bytes that are no reply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Malformed;
+pub struct Malformed;
 
 /// Finds the end of a reply whose bytes arrive in pieces. It reads each element once.
 #[derive(Debug)]
-pub(crate) struct Scanner {
+pub struct Scanner {
     /// Where the next element begins.
     at: usize,
     /// How many elements are still to come.
@@ -27,7 +27,10 @@ impl Default for Scanner {
 impl Scanner {
     /// The length of the reply that `bytes` begin with, once it is whole. The next call is then
     /// about the next reply.
-    pub(crate) fn scan(&mut self, bytes: &[u8]) -> Result<Option<usize>, Malformed> {
+    ///
+    /// # Errors
+    /// If the bytes are no reply.
+    pub fn scan(&mut self, bytes: &[u8]) -> Result<Option<usize>, Malformed> {
         while self.missing > 0 {
             let rest = &bytes[self.at..];
             let Some(end) = rest.iter().position(|&byte| byte == b'\n') else {

@@ -108,6 +108,14 @@ pub struct Transactions {
 }
 
 impl Transactions {
+    /// The transactions that a node has after it has read this note and no other.
+    pub fn of_note(note: &[u8]) -> Transactions {
+        let transactions = Transactions::new(0);
+        let records = Record::of_note(note).unwrap_or_default();
+        records.into_iter().for_each(|record| transactions.lock().apply(record, None));
+        transactions
+    }
+
     /// `epoch` is a random number.
     pub(crate) fn new(epoch: u64) -> Transactions {
         let table = Table { epoch, ..Table::default() };

@@ -125,6 +125,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "replication",
             "cluster",
             "engine",
+            "proxy",
             "script",
             "tls",
             "http",
