@@ -170,7 +170,7 @@ pub(crate) fn measure_each(sides: &[(&Server, &Load)], duration: Duration) -> Re
 }
 
 /// The figures of a load for which the server has used `cpu`.
-fn sample(outcome: &Outcome, cpu: Duration) -> Sample {
+pub(crate) fn sample(outcome: &Outcome, cpu: Duration) -> Sample {
     Sample {
         throughput: outcome.throughput(),
         p50: outcome.latency_us(0.5),

@@ -4,8 +4,9 @@
 //! every family of commands and `memory` for every type. `growth` loads millions of keys and looks
 //! for a slow command. `lru` compares hit rates under `maxmemory`. `saving`, `appendfsync` and
 //! `loading` measure the data on disk, `staleness` and `applying` replicas, `durable` the price of
-//! durable writes, `moving` a cluster whose slots move. `matrix` has all sizes of strings, and
-//! `scaling` the engine on several threads. This folder's README.md says how to read the figures.
+//! durable writes, `proxy` that of the proxy port, `moving` a cluster whose slots move. `matrix`
+//! has all sizes of strings, and `scaling` the engine on several threads. This folder's README.md
+//! says how to read the figures.
 //!
 //! The load itself is made by `tessera_cli::load`, as in `tessera bench`. Deliberately not here:
 //! any shortcut for our own server. Both sides get the same bytes.
@@ -23,6 +24,7 @@ pub mod loading;
 pub mod lru;
 pub mod matrix;
 pub mod moving;
+pub mod proxy;
 pub mod saving;
 pub mod scaling;
 pub mod server;

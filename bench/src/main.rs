@@ -9,7 +9,7 @@ use clap::{Args, Parser, Subcommand};
 use tessera_bench::server::{self, Program};
 use tessera_bench::workload::Workload;
 use tessera_bench::{
-    appendfsync, applying, compare, durable, families, growth, loading, lru, matrix, moving,
+    appendfsync, applying, compare, durable, families, growth, loading, lru, matrix, moving, proxy,
     saving, scaling, staleness,
 };
 
@@ -45,7 +45,9 @@ enum Command {
     /// Compare how fast a replica applies writes with how fast its primary takes them.
     Applying(DiskArgs),
     /// Measure what durable writes cost, and how soon they go on after a fault.
-    Durable(DurableArgs),
+    Durable(ClusterArgs),
+    /// Measure what the proxy port costs, beside the normal port and twemproxy.
+    Proxy(ProxyArgs),
     /// Move hash slots between the nodes of a cluster, and see what clients notice.
     Moving(MovingArgs),
 }
@@ -246,7 +248,7 @@ struct DiskArgs {
 }
 
 #[derive(Args)]
-struct DurableArgs {
+struct ClusterArgs {
     #[command(flatten)]
     servers: Servers,
     #[command(flatten)]
@@ -260,6 +262,15 @@ struct DurableArgs {
     /// How many seconds each measurement takes.
     #[arg(short = 's', long, default_value_t = 1.5)]
     seconds: f64,
+}
+
+#[derive(Args)]
+struct ProxyArgs {
+    #[command(flatten)]
+    load: ClusterArgs,
+    /// The program of twemproxy (nutcracker), which is measured before three of the peer.
+    #[arg(long)]
+    twemproxy: Option<PathBuf>,
 }
 
 #[derive(Args)]
@@ -333,7 +344,8 @@ fn main() -> Result<()> {
             rounds: args.rounds.max(1),
         }),
         Command::Applying(args) => run_applying(args),
-        Command::Durable(args) => run_durable(&args),
+        Command::Durable(args) => durable::run(&cluster_plan(&args)?),
+        Command::Proxy(args) => proxy::run(&cluster_plan(&args.load)?, args.twemproxy.as_deref()),
         Command::Moving(args) => run_moving(args),
     }
 }
@@ -487,10 +499,10 @@ fn run_applying(args: DiskArgs) -> Result<()> {
     })
 }
 
-fn run_durable(args: &DurableArgs) -> Result<()> {
+fn cluster_plan(args: &ClusterArgs) -> Result<durable::Plan> {
     ensure!(args.keys > 0 && args.shape.connections > 0, "there must be keys and connections");
     let load_core = args.servers.load_core;
-    durable::run(&durable::Plan {
+    Ok(durable::Plan {
         cores: args.servers.pin()?.map(|server_core| [server_core, load_core]),
         programs: pair(&args.servers)?,
         keys: args.keys,

@@ -64,6 +64,30 @@ impl Server {
         Ok(nodes)
     }
 
+    /// Starts twemproxy before these servers.
+    pub(crate) fn start_twemproxy(
+        path: &Path,
+        core: Option<usize>,
+        servers: &[Server],
+    ) -> Result<Server> {
+        let (dir, address) = (TempDir::new()?, format!("127.0.0.1:{}", free_port(false)?));
+        let pool: String =
+            servers.iter().map(|it| format!("   - {}:1\n", it.node.address)).collect();
+        let file = dir.path().join("pool.yml");
+        std::fs::write(
+            &file,
+            format!("pool:\n  listen: {address}\n  redis: true\n  servers:\n{pool}"),
+        )?;
+        let mut command = Command::new(path);
+        command.args(["-a", "127.0.0.1", "-s", &free_port(false)?.to_string(), "-c"]).arg(file);
+        let process = on_core(core, || command.stdin(Stdio::null()).stderr(Stdio::null()).spawn())?
+            .with_context(|| format!("cannot start {}", path.display()))?;
+        let program = Program { name: "twemproxy".into(), path: path.into(), extra: Vec::new() };
+        let mut server = Server { process, node: load::single(&address)?, program, core, dir };
+        server.await_ready(TIMEOUT).context("twemproxy")?;
+        Ok(server)
+    }
+
     /// Starts a replica of this node of a cluster, and waits until it has synchronised.
     pub(crate) fn start_replica(&self, core: Option<usize>) -> Result<Server> {
         let replica = Server::start_node(&self.program, core, true)?;
@@ -300,7 +324,7 @@ fn ticks_to_time(ticks: u64) -> Duration {
 }
 
 /// A free port; for a cluster one whose bus port (10,000 above) is free too.
-fn free_port(cluster: bool) -> Result<u16> {
+pub(crate) fn free_port(cluster: bool) -> Result<u16> {
     for _ in 0..100 {
         let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
         let bus = port.checked_add(10_000);
