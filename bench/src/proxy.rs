@@ -47,7 +47,7 @@ pub fn run(plan: &Plan, twemproxy: Option<&Path>) -> Result<()> {
         way("proxy port", vec![one.clone()], Some("strict")),
         way("proxy port, relaxed", vec![one], Some("relaxed")),
     ];
-    let mut others = Vec::new();
+    let mut others: Vec<Server>;
     if let Some(path) = twemproxy {
         others = (0..3).map(|_| Server::start(peer, core, false)).collect::<Result<_>>()?;
         others.push(Server::start_twemproxy(path, core, &others)?);

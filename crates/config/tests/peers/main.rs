@@ -43,6 +43,13 @@ const OURS_ONLY: &[&str] = &[
     "min-sync-replicas",
     "sync-eligible",
     "sync-replica-timeout",
+    "proxy-port",
+    "tls-proxy-port",
+    "proxy-order",
+    "proxy-timeout",
+    "proxy-max-copy-bytes",
+    "proxy-max-keys",
+    "proxy-max-hold-time",
 ];
 
 /// Differences to Redis 7.0: the name and the reason.

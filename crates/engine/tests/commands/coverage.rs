@@ -334,6 +334,7 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("pfcount hll", ":1"),
     ("pfdebug encoding hll", "+sparse"),
     ("pfmerge hll2 hll", "+OK"),
+    ("peer hello 1 none", "-ERR This instance has cluster support disabled"),
     ("pfselftest", "+OK"),
     ("ping", "+PONG"),
     ("psetex k 1000 v", "+OK"),

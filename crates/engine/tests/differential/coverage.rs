@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const NOT_DRAWN: &[(&str, &str)] = &[
     ("wait", "waits for replicas, which neither has: see the forms"),
     ("waitaof", "the same; Redis 7.0 does not have it"),
+    ("peer", "only Tessera has it"),
     ("pfselftest", "takes a second, and touches no key"),
     ("pfdebug", "TODENSE on a corrupt string and the like: see the forms"),
     ("migrate", "needs a third server: see the forms"),
