@@ -7,7 +7,7 @@
 use crate::link::{Lane, Unreachable};
 use crate::search::Search;
 use crate::task::{Failure, Lost, Task, lost_link, name};
-use crate::transaction::guide::{Guide, StreamArgs, pop_of, stream_id};
+use crate::transaction::guide::{Guide, StreamArgs, ends, pop_of, stream_id};
 use crate::{LinkId, foreign, forward, reply};
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_engine::wire::{Call, Detour, Name, Response, Verb, Want};
@@ -42,7 +42,7 @@ pub(crate) async fn run(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
     };
     let deadline = match deadline {
         Ok(deadline) => deadline.map(|at| now.plus(at.since(unix))),
-        Err(fail) if Guide::of(call) == Some(Guide::Move) => {
+        Err(fail) if Guide::of(call) == Some(Guide::Move) && ends(call).is_some() => {
             return Err(Failure::Refused(fail.to_string()));
         }
         // Other arguments may be wrong too, and come first.

@@ -228,7 +228,7 @@ async fn run_one(task: &Task, call: &Call) -> Vec<u8> {
         Route::Publish => everywhere::publish(task, call).await,
         Route::Wait => wait::run(task, call).await,
         route @ (Route::Nodes | Route::Primaries) => everywhere::run(task, call, route).await,
-        Route::Here | Route::NoCluster | Route::Refused => unreachable!("it is not forwarded"),
+        Route::Here | Route::Refused => unreachable!("it is not forwarded"),
     };
     done.unwrap_or_else(|failure| task.reply_to(&failure))
 }

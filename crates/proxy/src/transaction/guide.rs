@@ -28,7 +28,11 @@ const NONE: &[u8] = b"+none\r\n";
 impl Guide {
     pub(crate) fn of(call: &Call) -> Option<Guide> {
         match name(call) {
-            "lmpop" | "zmpop" | "blmpop" | "bzmpop" => Some(Guide::Pop),
+            // Without the end to take from, a call for one of the keys would lack arguments.
+            "lmpop" | "zmpop" => (call.args().len() > call.keys().len() + 2).then_some(Guide::Pop),
+            "blmpop" | "bzmpop" => {
+                (call.args().len() > call.keys().len() + 3).then_some(Guide::Pop)
+            }
             "blpop" | "brpop" | "bzpopmin" | "bzpopmax" => Some(Guide::Pop),
             "lmove" | "blmove" | "rpoplpush" | "brpoplpush" => Some(Guide::Move),
             "smove" => Some(Guide::SetMove),
@@ -113,7 +117,7 @@ fn derived(call: &Call, words: &[&[u8]]) -> Call {
 }
 
 /// Whether a move takes from the left, and whether it adds at the left.
-fn ends(call: &Call) -> Option<(bool, bool)> {
+pub(crate) fn ends(call: &Call) -> Option<(bool, bool)> {
     let args = call.args();
     let is_left =
         |at| args.is(at, "left").then_some(true).or(args.is(at, "right").then_some(false));
@@ -152,7 +156,7 @@ pub(crate) struct StreamArgs {
 }
 
 impl StreamArgs {
-    /// `None`: it is another command, or its streams and ids do not pair up.
+    /// `None`: it is another command, or its arguments are wrong.
     pub(crate) fn of(call: &Call) -> Option<StreamArgs> {
         let (args, mut found, mut at) = (call.args(), StreamArgs::default(), 1);
         if !name(call).starts_with("xread") {
@@ -170,11 +174,13 @@ impl StreamArgs {
             };
         }
         let rest = args.len() - at - 1;
-        (rest > 0 && rest % 2 == 0).then_some(StreamArgs {
-            first: at + 1,
-            count: rest / 2,
-            ..found
-        })
+        let found = StreamArgs { first: at + 1, count: rest / 2, ..found };
+        // With wrong options the command table may find other keys, or none in a piece.
+        let is_sound = rest > 0
+            && rest % 2 == 0
+            && call.keys().len() == found.count
+            && found.piece(call, 0).keys().len() == 1;
+        is_sound.then_some(found)
     }
 
     pub(crate) fn key(self, call: &Call, at: usize) -> &[u8] {
