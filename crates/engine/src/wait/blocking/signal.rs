@@ -4,7 +4,8 @@
 //! queues of its keys like any waiter, but only gets a *signal*. Its coordinator then tries the
 //! command. It keeps its place until the coordinator takes it out.
 //!
-//! A signal promises an element, so the waiters behind it are not asked for that one. A promise
+//! A signal promises the next turn at a key, so the waiters behind it are not asked until it is
+//! over. They get their elements in the order of the queue then, as on one server. A promise
 //! runs out if the coordinator is slow.
 
 use super::{Blocked, ReadyKey, Request, Served, Waiter};
@@ -14,7 +15,7 @@ use crate::peer::wire::{ByteBuf, Note, Want};
 use crate::{Cx, Engine, Fail, Session};
 use parking_lot::Mutex;
 use std::sync::Arc;
-use tessera_collections::{Collection, List, SortedSet, Stream, StreamId};
+use tessera_collections::{List, SortedSet, Stream, StreamId};
 use tessera_resp::Protocol;
 use tessera_slot::Millis;
 use tessera_store::SharedGuard;
@@ -45,38 +46,33 @@ impl Blocked for Signalled {
     }
 }
 
-/// The elements that one pass through a key's queue has promised.
+/// The consumer groups whose turn one pass through a key's queue has promised.
 #[derive(Default)]
 pub(super) struct Promised {
-    elements: usize,
     groups: Vec<ByteBuf>,
 }
 
-/// How many clients with this wish a key can serve.
-fn supply(db: &mut Db<'_, '_>, key: Key<'_>, want: &Want) -> usize {
+/// Whether a key can serve a client with this wish.
+fn can_serve(db: &mut Db<'_, '_>, key: Key<'_>, want: &Want) -> bool {
     let found = db.peek_hiding(key);
     let stream = found.as_ref().and_then(|found| found.collection::<Stream>());
     let has_entry = |stream: &Stream, id| stream.entries.last_present().is_some_and(|it| it > id);
     match want {
-        Want::List => found.as_ref().and_then(|it| Some(it.collection::<List>()?.len())),
-        Want::SortedSet => found.as_ref().and_then(|it| Some(it.collection::<SortedSet>()?.len())),
+        Want::List => found.as_ref().is_some_and(|it| it.collection::<List>().is_some()),
+        Want::SortedSet => found.as_ref().is_some_and(|it| it.collection::<SortedSet>().is_some()),
         Want::Entry(behind) => {
             let (ms, seq) = behind.unwrap_or_default();
-            stream.filter(|stream| has_entry(stream, StreamId::new(ms, seq))).map(|_| usize::MAX)
+            stream.is_some_and(|stream| has_entry(&stream, StreamId::new(ms, seq)))
         }
         // Without the group the client is to get its error.
-        Want::Group(name) => {
-            let waits = |stream: &Stream| {
-                stream.groups.get(&name[..]).is_some_and(|group| !has_entry(stream, group.last_id))
-            };
-            Some(if stream.is_some_and(|stream| waits(&stream)) { 0 } else { usize::MAX })
-        }
+        Want::Group(name) => !stream.is_some_and(|stream| {
+            stream.groups.get(&name[..]).is_some_and(|group| !has_entry(&stream, group.last_id))
+        }),
     }
-    .unwrap_or(0)
 }
 
 impl Engine {
-    /// Signals a waiter if a key has something for it. True: all its elements are promised.
+    /// Signals a waiter if a key has something for it. True: the waiters behind it must wait.
     pub(super) fn signal(
         &self,
         db: &mut Db<'_, '_>,
@@ -85,8 +81,9 @@ impl Engine {
         promised: &mut Promised,
     ) -> bool {
         let Some((_, want)) = signal.wants.iter().find(|(own, _)| own == key) else { return false };
-        let supply = supply(db, key.key(), want);
-        if supply == 0 || matches!(want, Want::Group(name) if promised.groups.contains(name)) {
+        if !can_serve(db, key.key(), want)
+            || matches!(want, Want::Group(name) if promised.groups.contains(name))
+        {
             return false;
         }
         let sent = *signal.sent.lock();
@@ -98,12 +95,10 @@ impl Engine {
                 self.send_note(signal.address, Note::Wake);
             }
         }
-        match want {
-            Want::List | Want::SortedSet => promised.elements += 1,
-            Want::Group(name) => promised.groups.push(name.clone()),
-            Want::Entry(_) => {}
+        if let Want::Group(name) = want {
+            promised.groups.push(name.clone());
         }
-        promised.elements >= supply
+        matches!(want, Want::List | Want::SortedSet)
     }
 
     /// While a promise is out, time alone may give its element to the next waiter.
@@ -135,7 +130,7 @@ impl Engine {
             }
             // A key of another type gives the command its error.
             let is_there = entry.is_some() && matches!(want, Want::List | Want::SortedSet);
-            found.push((is_there || supply(db, key.key(), want) > 0, want.clone()));
+            found.push((is_there || can_serve(db, key.key(), want), want.clone()));
         }
         if session.signalled().is_none() {
             let wants_deletion = wants.iter().any(|(_, want)| matches!(want, Want::Group(_)));
