@@ -10,7 +10,9 @@ use crate::commands::index;
 use crate::exec::execute::{PROPAGATED, Refusal};
 use crate::script::slow;
 use crate::table::command::{Command, Flags, Keys, Role};
-use crate::{Args, ClientKind, Engine, Fail, Iteration, Mode, Park, Session};
+use crate::{Args, ClientKind, Done, Engine, Fail, Iteration, Mode, Park, Session};
+use tessera_config::Config;
+use tessera_config::table::general::ProtectedAction;
 use tessera_store::Busy;
 
 /// Commands that are refused while the disk does not take what is to be kept: writes, and PING, so
@@ -150,4 +152,17 @@ pub(crate) fn check_mode(
         return Ok(());
     };
     Err(Fail::text(text).into())
+}
+
+/// Fails unless `enable-debug-command` lets this client use DEBUG.
+pub(crate) fn check_debug_allowed(config: &Config, session: &Session) -> Done {
+    match config.general.enable_debug_command {
+        ProtectedAction::Yes => Ok(()),
+        ProtectedAction::Local if session.info.socket.local => Ok(()),
+        _ => Err(Fail::text(
+            "ERR DEBUG command not allowed. If the enable-debug-command option is set to \"local\", you can run it \
+             from a local connection, otherwise you need to set this option in the configuration file, and then \
+             restart the server.",
+        )),
+    }
 }

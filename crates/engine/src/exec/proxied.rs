@@ -10,10 +10,12 @@ use super::route::Route;
 use super::transaction::queue;
 use crate::client::remote::{Job, Work};
 use crate::commands::index;
+use crate::keys::evict;
 use crate::peer::wire::{Call, Caller, Origin};
-use crate::table::command::{Command, Role};
+use crate::table::command::{Command, Flags, Role};
 use crate::{Args, Engine, Fail, Iteration, Outcome, Park, ReplyMode, Session};
 use std::sync::atomic::Ordering::Relaxed;
+use tessera_config::Config;
 use tessera_resp::Reply;
 use tessera_store::SharedGuard;
 
@@ -31,10 +33,19 @@ pub(super) fn dispatch<'k>(
     reply: &mut Reply,
 ) -> Outcome {
     let route = Route::of((command, prepared.index), args);
-    if let Some(fail) = refusal(route, command) {
+    if let Some(fail) = refusal(session, iteration.config, route, command) {
         return engine.refuse(session, reply, iteration, Some(prepared.index), fail);
     }
     let is_queued = session.transaction.is_some() && command.role != Role::AtOnce;
+    // One server refuses such a command when it is queued. The keys' owners look again at EXEC.
+    if is_queued
+        && command.flags.contains(Flags::DENYOOM)
+        && iteration.config.memory.maxmemory.0 != 0
+        && !evict::may_take_memory(engine, global, iteration, session, command)
+    {
+        let fail = Fail::text("OOM command not allowed when used memory > 'maxmemory'.");
+        return engine.refuse(session, reply, iteration, Some(prepared.index), fail);
+    }
     if route.is_forwarded() && !is_queued {
         session.info.activity.last_command.store(prepared.index as usize + 1, Relaxed);
         let call = call_of(engine, session.db, command, args);
@@ -67,13 +78,24 @@ pub(super) fn dispatch<'k>(
     leave(session, work, false)
 }
 
-fn refusal(route: Route, command: &'static Command) -> Option<Fail> {
+/// Why a command may not leave this node, or run on it.
+fn refusal(
+    session: &Session,
+    config: &Config,
+    route: Route,
+    command: &'static Command,
+) -> Option<Fail> {
     match route {
-        Route::NoCluster => Some(Fail::text("ERR This instance has cluster support disabled")),
         Route::Refused => Some(Fail::text(format!(
             "ERR '{}' concerns one node, and is not available on the proxy port",
             command.name
         ))),
+        // The other nodes would judge the link's address, and not the client's.
+        _ if command.flags.contains(Flags::ADMIN)
+            && index::full_name(command).starts_with("debug|") =>
+        {
+            admission::check_debug_allowed(config, session).err().filter(|_| route.is_forwarded())
+        }
         _ => None,
     }
 }

@@ -10,8 +10,6 @@ use std::sync::LazyLock;
 pub enum Route {
     /// At the node that the client speaks to.
     Here,
-    /// Nowhere: one server would not have it.
-    NoCluster,
     /// Nowhere: it concerns one node, and belongs to the normal port.
     Refused,
     /// At the owners of its keys.
@@ -41,7 +39,8 @@ pub enum Route {
 /// The commands whose route does not follow from their entry in the table.
 const NAMED: &[(Route, &str)] = &[
     (Route::Here, "ssubscribe sunsubscribe"),
-    (Route::NoCluster, "cluster asking readonly readwrite clusterscan trimslots"),
+    // Their handlers refuse, as on a standalone server.
+    (Route::Here, "cluster clusterscan trimslots"),
     (Route::Refused, "replicaof slaveof failover replconf psync sync migrate peer"),
     (Route::Watch, "watch"),
     (Route::Keyspace, "flushall flushdb dbsize keys"),
@@ -53,6 +52,9 @@ const NAMED: &[(Route, &str)] = &[
     (Route::Nodes, "config|set acl|setuser acl|deluser"),
     (Route::Nodes, "pubsub|channels pubsub|numsub pubsub|shardchannels pubsub|shardnumsub"),
     (Route::Nodes, "pubsub|numpat"),
+    (Route::Nodes, "debug|set-active-expire debug|quicklist-packed-threshold"),
+    (Route::Nodes, "debug|set-disable-deny-scripts debug|set-skip-checksum-validation"),
+    (Route::Primaries, "debug|reload"),
     (Route::Primaries, "function|load function|delete function|flush function|restore"),
 ];
 
@@ -60,7 +62,11 @@ const NAMED: &[(Route, &str)] = &[
 /// reaches every node.
 const SHARED_DIRECTIVES: &[&str] = &[
     "notify-keyspace-events",
-    "maxmemory-policy",
+    "maxmemory",
+    "min-replicas-",
+    "min-slaves-",
+    "tracking-table-max-keys",
+    "sanitize-dump-payload",
     "busy-reply-threshold",
     "lua-time-limit",
     "proto-max-bulk-len",
@@ -104,7 +110,7 @@ impl Route {
 
     /// Whether the coordinator runs it.
     pub(crate) fn is_forwarded(self) -> bool {
-        !matches!(self, Route::Here | Route::NoCluster | Route::Refused)
+        !matches!(self, Route::Here | Route::Refused)
     }
 }
 

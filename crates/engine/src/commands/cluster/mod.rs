@@ -286,7 +286,7 @@ const SUBCOMMANDS: &[Command] = &[
 pub(crate) use slots::slot;
 
 pub(super) fn check_enabled(cx: &Cx<'_>) -> Done {
-    if cx.config.cluster.enabled {
+    if cx.config.cluster.enabled && !cx.session.is_proxied() {
         return Ok(());
     }
     Err(Fail::text("ERR This instance has cluster support disabled"))
@@ -325,6 +325,9 @@ fn to_the_core(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 /// Replicas get the order before it is carried out here: if this primary fails then, whoever
 /// replaces it knows what this one has told the other nodes.
 fn setslot(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    if !cx.session.is_primary {
+        check_enabled(cx)?;
+    }
     if cx.engine.mode().intersects(crate::Mode::IN_SYNC) && cx.session.replicas_confirmed.is_none()
     {
         note_opening(db, cx, args)?;
@@ -336,7 +339,6 @@ fn setslot(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         }
         return to_the_core(db, cx, args);
     }
-    check_enabled(cx)?;
     migrations::check_no_migration(cx)?;
     if let Some(is_known) = cx.session.replicas_confirmed.take() {
         if !is_known {

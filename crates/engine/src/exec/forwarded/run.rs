@@ -141,12 +141,9 @@ impl Serving<'_, '_, '_> {
             return refused("ERR DB index is out of range");
         }
         match Route::of(entry, call.args()) {
-            Route::Here
-            | Route::NoCluster
-            | Route::Refused
-            | Route::Wait
-            | Route::Nodes
-            | Route::Primaries => refused("ERR This command is not forwarded"),
+            Route::Here | Route::Refused | Route::Wait | Route::Nodes | Route::Primaries => {
+                refused("ERR This command is not forwarded")
+            }
             _ => Ok(entry),
         }
     }

@@ -1,5 +1,6 @@
 //! The proxy port. The differential test has its replies, and the simulator its protocol.
 
+mod commands;
 mod everything;
 mod faults;
 mod limits;

@@ -164,7 +164,10 @@ fn options<'a>(cx: &Cx<'_>, args: Args<'a>, may_store: bool) -> Result<Options<'
 /// key.
 fn check_slot(cx: &Cx<'_>, args: Args<'_>, pattern: &Pattern<'_>, option: &str) -> Done {
     let slot = tessera_slot::Slot::of_key(args.at(1));
-    if !cx.config.cluster.enabled || cx.session.is_on_copies() || pattern.slot() == Some(slot) {
+    // A pattern without a star names no key.
+    let is_proxied =
+        cx.session.is_on_copies() || cx.session.remote.is_some() && !pattern.has_star();
+    if !cx.config.cluster.enabled || is_proxied || pattern.slot() == Some(slot) {
         return Ok(());
     }
     Err(Fail::text(format!(

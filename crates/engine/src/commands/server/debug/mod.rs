@@ -7,13 +7,13 @@ mod reload;
 mod values;
 
 use super::{ALWAYS, SERVER};
+use crate::exec::admission::check_debug_allowed;
 use crate::table::command::{Command, Flags, KeyUse, Role};
 use crate::table::container::{container, help};
 use crate::wait::deferred::Task;
 use crate::{Args, Cx, Db, DebugRequest, Done, Fail, Mode};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tessera_config::table::general::ProtectedAction;
 use tessera_slot::NodeId;
 
 const FLAGS: Flags = ALWAYS.union(Flags::ADMIN).union(Flags::NOSCRIPT);
@@ -290,15 +290,7 @@ pub(super) const DEBUG: Command = Command::new("debug", -2, container)
     ]);
 
 fn check_allowed(cx: &Cx<'_>) -> Done {
-    match cx.config.general.enable_debug_command {
-        ProtectedAction::Yes => Ok(()),
-        ProtectedAction::Local if cx.session.info.socket.local => Ok(()),
-        _ => Err(Fail::text(
-            "ERR DEBUG command not allowed. If the enable-debug-command option is set to \"local\", you can run it \
-             from a local connection, otherwise you need to set this option in the configuration file, and then \
-             restart the server.",
-        )),
-    }
+    check_debug_allowed(cx.config, cx.session)
 }
 
 fn show_help(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {

@@ -1,0 +1,72 @@
+//! Single commands that the differential test reaches rarely, or not at all.
+
+use super::{Shards, assert_has, await_reply, read, run, send};
+
+#[test]
+fn wrong_arguments_with_keys_of_several_shards_get_the_errors_of_one_server() {
+    let shards = Shards::start("");
+    let mut client = shards.client(0);
+    assert_eq!(run(&mut client, "RPUSH a 1"), "1");
+    for (line, error) in [
+        ("LMPOP 2 a b", "ERR syntax error"),
+        ("ZMPOP 2 a b", "ERR syntax error"),
+        ("BLMPOP 0 2 a b", "ERR syntax error"),
+        ("BZMPOP 0 2 a b", "ERR syntax error"),
+        ("BLMOVE a b UP LEFT x", "ERR syntax error"),
+        ("BLMOVE a b LEFT LEFT x", "ERR timeout is not a float"),
+        ("XREADGROUP STREAMS a b c > > >", "ERR Missing GROUP option"),
+        ("MULTI;ASKING;EXEC", "[ERR This instance has cluster support disabled]"),
+        ("CLUSTER SETSLOT 1 STABLE", "ERR This instance has cluster support disabled"),
+    ] {
+        assert_has(&run(&mut client, line), error);
+    }
+    assert_eq!(run(&mut client, "LLEN a"), "1");
+}
+
+#[test]
+fn sort_takes_a_pattern_that_names_no_key() {
+    let shards = Shards::start("");
+    assert_eq!(run(&mut shards.client(0), "RPUSH a 1;SORT a GET b"), "[nil]");
+}
+
+#[test]
+fn clients_that_wait_get_their_elements_in_the_order_of_their_arrival() {
+    let shards = Shards::start("");
+    let mut pusher = shards.client(0);
+    let wait = |at: usize| {
+        let mut waiter = shards.client(0);
+        // The later clients have fewer shards to ask, and would be quicker.
+        send(&mut waiter, ["BLPOP b c a 0", "BLPOP c a 0", "BLPOP a 0"][at]);
+        await_reply(&mut pusher, "INFO clients", &format!("blocked_clients:{}", at + 1));
+        waiter
+    };
+    let waiters = [0, 1, 2].map(wait);
+    assert_eq!(run(&mut pusher, "RPUSH a 0 1 2"), "3");
+    assert_eq!(waiters.map(|mut waiter| read(&mut waiter)), ["[a 0]", "[a 1]", "[a 2]"]);
+}
+
+#[test]
+fn a_memory_limit_reaches_all_shards_and_spoils_a_transaction_as_it_is_queued() {
+    let shards = Shards::start("");
+    let mut client = shards.client(0);
+    assert_has(&run(&mut client, "CONFIG SET maxmemory 1;SET a 1"), "OOM ");
+    assert_has(&run(&mut client, "MULTI;SET a 1"), "OOM ");
+    assert_eq!(run(&mut shards.client(1), "CONFIG SET maxmemory 0"), "OK");
+    assert_has(&run(&mut client, "EXEC"), "EXECABORT ");
+    assert_eq!(run(&mut client, "MSETNX a 1 b 2 c 3"), "1");
+}
+
+#[test]
+fn debug_reaches_other_shards_only_where_the_clients_node_allows_it() {
+    let mut shards = Shards::start("--enable-debug-command yes");
+    let mut client = shards.client(0);
+    assert_eq!(run(&mut client, "DEBUG SET-ACTIVE-EXPIRE 0;SET a 1 PX 1;SET c 1"), "OK");
+    assert_eq!(run(&mut client, "DEBUG SLEEP 0.3;DBSIZE"), "2");
+    await_reply(&mut client, "DEBUG SET-ACTIVE-EXPIRE 1;DBSIZE", "1");
+    assert_has(&run(&mut client, "APPEND c 2;DEBUG OBJECT c"), "encoding:raw");
+    assert_eq!(run(&mut client, "DEBUG RELOAD;OBJECT ENCODING c"), "int");
+
+    shards.directives.push_str(" --enable-debug-command no");
+    shards.add();
+    assert_has(&run(&mut shards.client(3), "DEBUG OBJECT c"), "DEBUG command not allowed");
+}
