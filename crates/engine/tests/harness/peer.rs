@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 /// A server on a port of its own, stopped when dropped, with a connection to it, and another one
 /// that unblocks the first.
 pub struct Peer {
-    process: Child,
+    process: Option<Child>,
     stream: TcpStream,
     helper: TcpStream,
     id: String,
@@ -49,13 +49,20 @@ impl Peer {
             }
             Err(error) => panic!("{program} must be installed under CI: {error}"),
         };
+        let mut peer = Peer::connect(port);
+        peer.process = Some(process);
+        Some(peer)
+    }
+
+    /// Connects to a server that runs already, and leaves it running.
+    pub fn connect(port: u16) -> Peer {
         let (mut stream, helper) = (connect(port), connect(port));
         for stream in [&stream, &helper] {
             stream.set_read_timeout(Some(REPLY_TIMEOUT)).expect("a time that is not zero");
         }
         let id = exchange(&mut stream, &["CLIENT", "ID"], set_reply_timeout);
         let id = String::from_utf8_lossy(&id[1..]).trim().to_owned();
-        Some(Peer { process, stream, helper, id })
+        Peer { process: None, stream, helper, id }
     }
 
     /// The bytes of the reply to a command.
@@ -130,7 +137,9 @@ fn connect(port: u16) -> TcpStream {
 
 impl Drop for Peer {
     fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        if let Some(process) = &mut self.process {
+            let _ = process.kill();
+            let _ = process.wait();
+        }
     }
 }

@@ -3,15 +3,13 @@
 use crate::agree::{agree, name, word};
 use crate::differences::{Case, Kind, When, consumers, on_purpose, unasked};
 use crate::draw::{DUMPED, Request};
-use crate::harness::Client;
 use crate::harness::peer::Peer;
 use crate::harness::reply::Value;
+use crate::proxy;
+use crate::subject::{Subject, reset};
 use crate::wording::{in_common, written_alike};
 use std::collections::BTreeSet;
 use std::time::{SystemTime, UNIX_EPOCH};
-use tessera_config::Config;
-use tessera_engine::{Outcome, Park};
-use tessera_slot::Millis;
 
 /// Encodings change early, so that they change often.
 const LIMITS: &[(&str, &str)] = &[
@@ -52,7 +50,7 @@ pub(crate) struct Difference {
 
 /// Tessera and the peer that it is compared with.
 pub(crate) struct Pair<'a> {
-    client: Client,
+    client: Subject,
     peer: &'a mut Peer,
     kind: Kind,
     /// The commands that wait for EXEC.
@@ -69,31 +67,14 @@ pub(crate) fn unix_ms() -> u64 {
 
 impl<'a> Pair<'a> {
     /// Both without any key.
-    pub(crate) fn new(peer: &'a mut Peer, kind: Kind, resp3: bool) -> Pair<'a> {
-        let mut config = Config::default();
-        config.general.enable_debug_command = tessera_config::table::general::ProtectedAction::Yes;
-        let mut pair = Pair {
-            client: Client::with(config),
-            peer,
-            kind,
-            queue: None,
-            watching: false,
-            used: BTreeSet::new(),
-        };
-        for words in
-            [&["RESET"][..], &["FLUSHALL"], &["CONFIG", "RESETSTAT"], &["ACL", "DELUSER", "u"]]
-        {
-            pair.peer.command(words);
-        }
+    pub(crate) fn new(client: Subject, peer: &'a mut Peer, kind: Kind, resp3: bool) -> Pair<'a> {
+        reset(peer);
+        let mut pair =
+            Pair { client, peer, kind, queue: None, watching: false, used: BTreeSet::new() };
         let newer = if kind == Kind::Redis70 { &[][..] } else { NEWER_LIMITS };
-        for (directive, value) in LIMITS.iter().chain(newer) {
-            let reply = pair.both(&["CONFIG", "SET", directive, value]);
-            assert_eq!(
-                (&reply.0[..], &reply.1[..]),
-                (&b"+OK\r\n"[..], &b"+OK\r\n"[..]),
-                "{directive}"
-            );
-        }
+        let limits = LIMITS.iter().chain(newer).flat_map(|&(directive, value)| [directive, value]);
+        let replies = pair.both(&["CONFIG", "SET"].into_iter().chain(limits).collect::<Vec<_>>());
+        assert_eq!([replies.0, replies.1], [b"+OK\r\n"; 2]);
         if kind == Kind::Redis70 {
             for (directive, value) in NEWER_LIMITS {
                 pair.client.command(&["CONFIG", "SET", directive, value]);
@@ -104,15 +85,7 @@ impl<'a> Pair<'a> {
     }
 
     fn both<A: AsRef<[u8]>>(&mut self, words: &[A]) -> (Vec<u8>, Vec<u8>) {
-        self.client.now = Millis(unix_ms());
-        let mut ours = self.client.command(words);
-        if let Outcome::Wait(Park::Blocked { deadline: Some(_) }) = self.client.outcome {
-            // A wrong password is answered a little later.
-            let reply = self.client.engine.time_out(self.client.thread, &self.client.session.info);
-            ours = reply.expect("it waits").bytes;
-        }
-        let theirs = self.peer.command(words);
-        (ours, theirs)
+        (self.client.command(words), self.peer.command(words))
     }
 
     /// Gives both a command. `Some`: they do not agree.
@@ -129,7 +102,8 @@ impl<'a> Pair<'a> {
         if queued && (chance.is_some() || dumped) || unasked(self.kind, now, request).is_some() {
             return None;
         }
-        if self.is_beyond(request) || self.is_undefined(request) {
+        let is_refused = matches!(self.client, Subject::Proxy(_)) && proxy::is_refused(request);
+        if is_refused || self.is_beyond(request) || self.is_undefined(request) {
             return None;
         }
         self.used.insert(name.clone());
@@ -209,19 +183,11 @@ impl<'a> Pair<'a> {
         if !BLOCKING.contains(&name) {
             return self.both(request);
         }
-        self.client.now = Millis(unix_ms());
-        let mut ours = self.client.command(request);
-        let waits = matches!(self.client.outcome, Outcome::Wait(_));
-        if waits {
-            let id = self.client.session.info.id;
-            self.client.another().command(&["CLIENT", "UNBLOCK", &id.to_string()]);
-            let mut replies =
-                self.client.host.replies.lock().expect("no test has panicked with it");
-            ours = replies.drain(..).flat_map(|(_, reply)| reply).collect();
-        }
+        let (mut ours, waits) = self.client.may_block(request);
         let (theirs, waited) = self.peer.may_block(request);
-        if waited.is_some_and(|waited| waited != waits) && !ours.starts_with(b"-") {
-            ours = format!("-waits: {waits}, the other: {waited:?}\r\n").into_bytes();
+        if waits.zip(waited).is_some_and(|(ours, theirs)| ours != theirs) && !ours.starts_with(b"-")
+        {
+            ours = format!("-waits: {waits:?}, the other: {waited:?}\r\n").into_bytes();
         }
         (ours, theirs)
     }
@@ -266,6 +232,8 @@ impl<'a> Pair<'a> {
             written_alike(self.kind, request, in_common(self.kind, request, reply.clone()))
         };
         agree(request, &plain(ours), &plain(theirs))
+            || matches!(self.client, Subject::Proxy(_))
+                && proxy::is_of_a_copy(request, ours, theirs)
             || on_purpose(self.kind, &Case { request, ours, theirs, used: &self.used }).is_some()
     }
 

@@ -1,5 +1,5 @@
 //! Generated sequences of commands, answered by the engine and by a real server: each reply must be
-//! the same, and in the end each key.
+//! the same, and in the end each key. The proxy port of three shards is compared in the same way.
 //!
 //! Commands are drawn from the grammar that the command tables of both servers give (COMMAND DOCS),
 //! and from forms that are written by hand; `draw.rs` tells how. A sequence that shows a difference
@@ -9,17 +9,21 @@
 //! redis-server 7.0, `VALKEY_SERVER` a Valkey 9.1 and `REDIS8_SERVER` a Redis 8.8.
 
 mod agree;
+#[path = "../common/mod.rs"]
+mod common;
 mod coverage;
 mod differences;
 mod draw;
 mod forms;
 mod grammar;
-#[path = "../harness/mod.rs"]
+#[path = "../../../engine/tests/harness/mod.rs"]
 mod harness;
 mod pair;
+mod proxy;
 mod random;
 mod redis8;
 mod shrink;
+mod subject;
 mod table;
 mod values;
 mod view;
@@ -35,9 +39,12 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
+use subject::Subject;
 
 /// Sequences that are run when no variable says otherwise.
 const FIXED_SEEDS: u64 = 250;
+/// The same for the proxy port, where each takes longer.
+const PROXY_SEEDS: u64 = 44;
 /// The most seconds that they may take, on a very slow machine.
 const TIME_MAX: u64 = 300;
 const STEPS: usize = 250;
@@ -48,11 +55,20 @@ fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
+/// The two sides of a comparison.
+#[derive(Clone, Copy)]
+struct Sides {
+    /// The proxy port; `None`: an engine in this process.
+    proxy_port: Option<u16>,
+    /// The other server.
+    kind: Kind,
+}
+
 /// Runs a sequence on both from the beginning.
-fn run(peer: &mut Peer, kind: Kind, resp3: bool, sequence: &[Request]) -> Option<Difference> {
+fn run(peer: &mut Peer, sides: Sides, resp3: bool, sequence: &[Request]) -> Option<Difference> {
     let mut last = Vec::new();
     let outcome = catch_unwind(AssertUnwindSafe(|| {
-        let mut pair = Pair::new(peer, kind, resp3);
+        let mut pair = Pair::new(Subject::new(sides.proxy_port), peer, sides.kind, resp3);
         for request in sequence {
             last.clone_from(request);
             if let Some(difference) = pair.step(request) {
@@ -73,21 +89,21 @@ fn shown(request: &Request) -> String {
 /// Runs one seed. The difference that it shows, by the name of the command, if it is not known yet.
 fn try_seed(
     peer: &mut Peer,
-    kind: Kind,
+    sides: Sides,
     table: &Table,
     seed: u64,
     known: &BTreeMap<String, String>,
 ) -> Option<(String, String)> {
     let sequence = Author::new(table, seed, unix_ms()).write(STEPS);
     let resp3 = seed.is_multiple_of(2);
-    let found = run(peer, kind, resp3, &sequence)?;
+    let found = run(peer, sides, resp3, &sequence)?;
     let name = agree::name(&found.request);
     if known.contains_key(&name) {
         return None;
     }
     let _ = writeln!(std::io::stderr(), "seed {seed}: {name} differs");
     let again = |shorter: &[Request], peer: &mut Peer| {
-        run(peer, kind, resp3, shorter)
+        run(peer, sides, resp3, shorter)
             .filter(|difference| agree::name(&difference.request) == name)
     };
     let shortest = shrink::shrink(sequence, |shorter| again(shorter, peer).is_some());
@@ -105,12 +121,13 @@ fn try_seed(
     Some((name, report))
 }
 
-fn compare_with(mut peer: Peer, kind: Kind) {
+fn compare_with(mut peer: Peer, kind: Kind, proxy_port: Option<u16>) {
+    let sides = Sides { proxy_port, kind };
     let table = coverage::table(&mut Client::new(), &mut peer);
     let seconds = number("TESSERA_DIFFERENTIAL_SECONDS");
     let begin = number("TESSERA_DIFFERENTIAL_SEED");
     let (first, count) = match (begin, seconds) {
-        (None, None) => (1, FIXED_SEEDS),
+        (None, None) => (1, if proxy_port.is_some() { PROXY_SEEDS } else { FIXED_SEEDS }),
         (Some(begin), None) => (begin, 1),
         (begin, Some(_)) => (begin.unwrap_or_else(unix_ms), u64::MAX),
     };
@@ -122,7 +139,7 @@ fn compare_with(mut peer: Peer, kind: Kind) {
             break;
         }
         runs += 1;
-        if let Some((name, report)) = try_seed(&mut peer, kind, &table, seed, &differences) {
+        if let Some((name, report)) = try_seed(&mut peer, sides, &table, seed, &differences) {
             differences.insert(name, report);
         }
     }
@@ -135,7 +152,7 @@ fn replies_are_those_of_redis() {
     let options = ["--enable-debug-command", "yes"];
     let program = std::env::var("TESSERA_PEER").unwrap_or("redis-server".to_owned());
     if let Some(peer) = Peer::start_program(&program, &options) {
-        compare_with(peer, Kind::Redis70);
+        compare_with(peer, Kind::Redis70, None);
     }
 }
 
@@ -143,7 +160,18 @@ fn replies_are_those_of_redis() {
 fn replies_are_those_of_valkey() {
     let Ok(program) = std::env::var("VALKEY_SERVER") else { return };
     if let Some(peer) = Peer::start_program(&program, &["--enable-debug-command", "yes"]) {
-        compare_with(peer, Kind::Valkey91);
+        compare_with(peer, Kind::Valkey91, None);
+    }
+}
+
+#[test]
+fn replies_of_the_proxy_port_are_those_of_one_valkey() {
+    let Ok(program) = std::env::var("VALKEY_SERVER") else { return };
+    if let Some(peer) = Peer::start_program(&program, &["--enable-debug-command", "yes"]) {
+        let (cluster, port) = proxy::start();
+        compare_with(peer, Kind::Valkey91, Some(port));
+        let mut wire = common::wire::Wire::connect(cluster.ports()[0]).expect("it runs");
+        assert_ne!(wire.info("stats", "proxy_transactions"), "0", "commands have spanned shards");
     }
 }
 
@@ -151,7 +179,7 @@ fn replies_are_those_of_valkey() {
 fn replies_are_those_of_redis_8() {
     let Ok(program) = std::env::var("REDIS8_SERVER") else { return };
     if let Some(peer) = Peer::start_program(&program, &["--enable-debug-command", "yes"]) {
-        compare_with(peer, Kind::Redis88);
+        compare_with(peer, Kind::Redis88, None);
     }
 }
 

@@ -1,0 +1,29 @@
+//! The cluster behind the proxy port, and the commands in which it differs from one server.
+
+use crate::agree::{name, word};
+use crate::common::cluster::Cluster;
+use crate::common::wire::Wire;
+use crate::common::{TESSERA, free_ports};
+use crate::draw::Request;
+use crate::harness::reply::Value;
+
+/// Three primaries, and the proxy port of the first.
+pub(crate) fn start() -> (Cluster, u16) {
+    let config = ["cluster-databases 16", "enable-debug-command yes"];
+    let (cluster, port) = (Cluster::start_as(TESSERA.as_ref(), 0, &config), free_ports(1));
+    let mut wire = Wire::connect(cluster.ports()[0]).expect("it runs");
+    assert_eq!(wire.say(&format!("CONFIG SET proxy-port {port}")).text(), "OK");
+    (cluster, port)
+}
+
+/// Whether the proxy port refuses a command that one server has. `docs/proxy.md` names them.
+pub(crate) fn is_refused(request: &Request) -> bool {
+    ["MIGRATE", "REPLICAOF", "SLAVEOF", "SWAPDB"].contains(&name(request).as_str())
+}
+
+/// Whether both name an encoding. A value that has been copied between shards has the encoding that
+/// RESTORE gives it, whatever its past.
+pub(crate) fn is_of_a_copy(request: &Request, ours: &Value, theirs: &Value) -> bool {
+    let is_asked = name(request) == "OBJECT" && word(request, 1) == "ENCODING";
+    is_asked && matches!((ours, theirs), (Value::Bulk(..), Value::Bulk(..)))
+}
