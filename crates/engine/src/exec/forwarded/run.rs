@@ -8,7 +8,7 @@ use crate::exec::transaction::{Transaction, exec};
 use crate::keys::evict;
 use crate::peer::wire::{ByteBuf, Call, Caller, Detour, Origin, Response};
 use crate::script::{Reach, digest_of, reach};
-use crate::table::command::{Command, Flags, Role, ScriptBy};
+use crate::table::command::{Command, Flags, Group, Role, ScriptBy};
 use crate::{FinishedCall, Iteration, Mode, Outcome};
 use tessera_resp::Reply;
 use tessera_slot::Millis;
@@ -17,6 +17,13 @@ use tessera_slot::Millis;
 const MUCH_OUTPUT: usize = 256 << 10;
 
 type Entry = (&'static Command, u32);
+
+/// Whether a command could see, or take, an element that a blocked client is about to get. A push
+/// only adds one, and need not wait.
+fn yields_to_waiters(command: &Command) -> bool {
+    matches!(command.group, Group::List | Group::SortedSet)
+        && (command.flags.contains(Flags::BLOCKING) || !command.flags.contains(Flags::DENYOOM))
+}
 
 impl Serving<'_, '_, '_> {
     /// Runs calls one by one.
@@ -45,6 +52,11 @@ impl Serving<'_, '_, '_> {
         }
         if command.role.is_script() {
             self.check_script(entry, call, false)?;
+        }
+        if yields_to_waiters(command)
+            && self.engine.is_promised_to_another(self.session, call, self.iteration.now)
+        {
+            return Err(Detour::Busy);
         }
         let (engine, args, start) = (self.engine, call.args(), reply.buf.len());
         let prepared = engine.prepare_found(Some(entry), args);

@@ -11,7 +11,7 @@
 use super::{Blocked, ReadyKey, Request, Served, Waiter};
 use crate::keys::db::{Db, Key};
 use crate::peer::intents::Address;
-use crate::peer::wire::{ByteBuf, Note, Want};
+use crate::peer::wire::{ByteBuf, Call, Name, Note, Want};
 use crate::{Cx, Engine, Fail, Session};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -99,6 +99,28 @@ impl Engine {
             promised.groups.push(name.clone());
         }
         matches!(want, Want::List | Want::SortedSet)
+    }
+
+    /// Whether a client that has waited for longer than this one is about to take from a key of the
+    /// call. One server would have served it already, so the call must not come first.
+    pub(crate) fn is_promised_to_another(
+        &self,
+        session: &Session,
+        call: &Call,
+        now: Millis,
+    ) -> bool {
+        let own = session.signalled().map(|waiter| waiter.id);
+        let timed = self.waits.blocking.timed.lock().values().cloned().collect::<Vec<_>>();
+        let mut earlier = timed.iter().filter(|waiter| own.is_none_or(|own| waiter.id < own));
+        earlier.any(|waiter| {
+            let sent = waiter.signal.as_ref().and_then(|signal| *signal.sent.lock());
+            let waits_for = |name: &Name| {
+                let is_it = |key: &ReadyKey| key.db == name.db as usize && *key.bytes == *name.key;
+                waiter.keys.iter().any(is_it)
+            };
+            sent.is_some_and(|at| now.0.abs_diff(at.0) <= PROMISE)
+                && call.keys().iter().any(waits_for)
+        })
     }
 
     /// While a promise is out, time alone may give its element to the next waiter.

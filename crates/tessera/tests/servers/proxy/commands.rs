@@ -46,6 +46,18 @@ fn clients_that_wait_get_their_elements_in_the_order_of_their_arrival() {
 }
 
 #[test]
+fn no_later_command_overtakes_a_client_that_waits() {
+    let shards = Shards::start("");
+    let (mut waiter, mut pusher) = (shards.client(0), shards.client(2));
+    for later in ["LPOP a", "BLPOP a 0.01", "LINDEX a 0"] {
+        send(&mut waiter, "BLPOP a 0");
+        await_reply(&mut shards.client(0), "INFO clients", "blocked_clients:1");
+        assert_eq!(run(&mut pusher, &format!("RPUSH a 1;{later}")), "nil", "{later}");
+        assert_eq!(read(&mut waiter), "[a 1]");
+    }
+}
+
+#[test]
 fn a_memory_limit_reaches_all_shards_and_spoils_a_transaction_as_it_is_queued() {
     let shards = Shards::start("");
     let mut client = shards.client(0);
