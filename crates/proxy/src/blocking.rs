@@ -6,7 +6,7 @@
 
 use crate::link::{Lane, Unreachable};
 use crate::search::Search;
-use crate::task::{Failure, Lost, Task, lost_link, name};
+use crate::task::{Failure, Task, lost_link, name};
 use crate::transaction::guide::{Guide, StreamArgs, ends, pop_of, stream_id};
 use crate::{LinkId, foreign, forward, reply};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +29,8 @@ struct Blocked<'t> {
     search: Search,
     /// Where it is queued.
     links: BTreeSet<LinkId>,
+    /// When its time is up. That counts only once all its keys have been seen.
+    deadline: Option<Millis>,
 }
 
 pub(crate) async fn run(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
@@ -49,7 +51,14 @@ pub(crate) async fn run(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
         Err(_) => return Ok(forward::one(task, call).await),
     };
     let (wants, links) = (wants_of(call, streams), BTreeSet::new());
-    let mut blocked = Blocked { task, call: call.clone(), wants, search: Search::default(), links };
+    let mut blocked = Blocked {
+        task,
+        call: call.clone(),
+        wants,
+        search: Search::default(),
+        links,
+        deadline: None,
+    };
     let result = blocked.run(deadline, streams.is_some_and(|streams| streams.claims)).await;
     blocked.links.into_iter().for_each(|link| task.tell(link, Verb::Leave));
     result
@@ -70,13 +79,15 @@ fn wants_of(call: &Call, streams: Option<StreamArgs>) -> Vec<(Name, Want)> {
 
 impl Blocked<'_> {
     async fn run(&mut self, deadline: Option<Millis>, claims: bool) -> Result<Vec<u8>, Failure> {
-        let (task, mut ready) = (self.task, None);
+        let (task, mut ready, mut tries) = (self.task, None, true);
         let timed_out = || task.unblocked(task.reply_to(&Failure::Changed));
         loop {
             let was_ready = ready.is_some();
-            let reply = forward::one(task, &self.attempt(ready)).await;
-            if !reply::is_null(&reply) {
-                return Ok(reply);
+            if tries {
+                let reply = forward::one(task, &self.attempt(ready)).await;
+                if !reply::is_null(&reply) {
+                    return Ok(reply);
+                }
             }
             ready = loop {
                 match self.queue().await {
@@ -84,11 +95,11 @@ impl Blocked<'_> {
                     Err(None) => return foreign::block(task, &self.call, timed_out).await,
                     Err(Some(detour)) => self.search.follow(task, detour).await?,
                 }
-                if deadline.is_some_and(|at| task.now() >= at) || self.has_given_up() {
+                if self.deadline.is_some_and(|at| task.now() >= at) || self.has_given_up() {
                     return Ok(timed_out());
                 }
             };
-            self.search = Search::default();
+            (self.search, self.deadline) = (Search::default(), deadline);
             if ready.is_none() {
                 task.hub().block(task.caller.client);
             }
@@ -103,11 +114,19 @@ impl Blocked<'_> {
                 let is_over = client.is_gone || client.is_unblocked.is_some();
                 (std::mem::take(&mut client.is_woken) || is_over).then_some(())
             });
-            let has_news = is_woken.await.is_some() || ready.is_some() && !was_ready;
+            let is_woken = is_woken.await.is_some();
+            let has_news = is_woken || ready.is_some() && !was_ready;
             if self.has_given_up() || !has_news && deadline.is_some_and(|at| task.now() >= at) {
                 return Ok(timed_out());
             }
+            // A try whose node is lost has an unknown outcome, so it needs a reason.
+            let is_signal = is_woken && self.links.len() == 1 && self.has_all_links();
+            tries = ready.is_some() || claims || is_signal;
         }
+    }
+
+    fn has_all_links(&self) -> bool {
+        self.links.iter().all(|&link| self.task.hub().links.lane_of(link).is_some())
     }
 
     fn has_given_up(&self) -> bool {
@@ -135,38 +154,47 @@ impl Blocked<'_> {
             by_node.entry(self.search.node(&view, name)?).or_default().push(at);
         }
         task.with_client(|client| client.is_woken = false);
-        let mut asked = Vec::new();
+        let mut by_node: Vec<_> = by_node.into_iter().collect();
+        by_node.sort_by_key(|(_, positions)| positions[0]);
+        let (mut asked, mut ready, mut detour) = (Vec::new(), None, None);
         for (node, positions) in by_node {
-            let link = match task.link(node, Lane::Commands).await {
-                Ok(link) => link,
+            match task.link(node, Lane::Commands).await {
+                Ok(link) => {
+                    let wants = positions.iter().map(|&at| self.wants[at].clone()).collect();
+                    self.links.insert(link);
+                    let ticket = task.ask(link, &self.search.asking(node), Verb::Await(wants));
+                    asked.push((link, positions, ticket));
+                }
                 Err(Unreachable::Foreign) => return Err(None),
-                Err(why) => return Err(Some(why.detour(node))),
-            };
-            let wants = positions.iter().map(|&at| self.wants[at].clone()).collect();
-            self.links.insert(link);
-            asked.push((
-                link,
-                positions,
-                task.ask(link, &self.search.asking(node), Verb::Await(wants)),
-            ));
+                Err(why) => detour = detour.or(Some((positions[0], why.detour(node)))),
+            }
         }
-        for link in self.links.extract_if(.., |link| asked.iter().all(|(used, ..)| used != link)) {
-            task.tell(link, Verb::Leave);
-        }
-        let (mut ready, mut detour) = (None, None);
-        for (_, positions, ticket) in asked {
-            match task.response(ticket).await {
-                Ok(Response::Awaiting(found)) => {
+        let is_left = |link: &LinkId| detour.is_none() && asked.iter().all(|it| it.0 != *link);
+        self.links.extract_if(.., is_left).for_each(|link| task.tell(link, Verb::Leave));
+        // A pop does not need the keys behind the first that is ready.
+        let is_pop = Guide::of(&self.call) == Some(Guide::Pop);
+        let is_needed = |at, ready: Option<usize>| !is_pop || ready.is_none_or(|ready| at < ready);
+        for (link_number, (_, positions, ticket)) in asked.into_iter().enumerate() {
+            let first = positions[0];
+            if !is_needed(first, ready) {
+                break;
+            }
+            match task.response_unless_woken(ticket, is_pop && link_number > 0, self.deadline).await
+            {
+                Some(Response::Awaiting(found)) => {
                     for (at, (is_ready, want)) in positions.into_iter().zip(found) {
                         self.resolve(at, want);
                         ready = ready.into_iter().chain(is_ready.then_some(at)).min();
                     }
                 }
-                Ok(Response::Detour(found)) => detour = Some(found),
-                Ok(_) | Err(Lost) => detour = Some(lost_link()),
+                Some(Response::Detour(found)) => return Err(Some(found)),
+                Some(_) | None => return Err(Some(lost_link())),
             }
         }
-        detour.map_or(Ok(ready), |detour| Err(Some(detour)))
+        match detour {
+            Some((at, detour)) if is_needed(at, ready) => Err(Some(detour)),
+            _ => Ok(ready),
+        }
     }
 
     /// Takes the id that `$` stands for, so that later tries read behind it.

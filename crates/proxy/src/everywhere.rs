@@ -71,8 +71,7 @@ pub(crate) async fn run(task: &Task, call: &Call, route: Route) -> Result<Vec<u8
         (Route::Primaries, Ok(view)) => primaries(&view).collect(),
         _ => live_nodes(task),
     };
-    let links = connect(task, 0, nodes).await?;
-    check_rights(task, call, &links).await?;
+    let links = check_rights(task, call, connect(task, 0, nodes).await?).await?;
     // One node judges the arguments, before any other changes.
     let Some(((_, first, _), others)) = links.split_first() else {
         return Err(Failure::refused("CLUSTERDOWN No node replies"));
@@ -128,30 +127,36 @@ async fn connect(
     }
 }
 
-/// Fails unless the client's user may make a call at the other nodes too. The links have all
-/// rights.
+/// Fails unless the client's user may make a call at each node, since the links have all rights.
+/// Gives the links without those that can be left out and do not reply.
 async fn check_rights(
     task: &Task,
     call: &Call,
-    links: &[(NodeId, LinkId, bool)],
-) -> Result<(), Failure> {
-    let me = task.view().ok().map(|view| view.myself().id);
+    links: Vec<(NodeId, LinkId, bool)>,
+) -> Result<Vec<(NodeId, LinkId, bool)>, Failure> {
     let user: &[u8] = if task.caller.user.is_empty() { b"default" } else { &task.caller.user };
     let words = [&[b"ACL", &b"DRYRUN"[..], user][..], &call.args().to_vec()].concat();
-    let others = links.iter().filter(|(node, ..)| Some(*node) != me);
-    let asked: Vec<_> = others.map(|&(node, link, _)| (node, task.command(link, &words))).collect();
-    let deadline = task.now().plus(SOON);
-    for (node, ticket) in asked {
-        if let Some(Arrived::Reply(reply)) = task.arrival(ticket, Some(deadline)).await
-            && (reply::string(&reply).is_some() || reply.ends_with(b"not found\r\n"))
-        {
-            let user = String::from_utf8_lossy(user);
-            return Err(Failure::Refused(format!(
-                "NOPERM User {user} may not run this command on node {node}"
-            )));
+    let tickets: Vec<Ticket> = links.iter().map(|it| task.command(it.1, &words)).collect();
+    let (deadline, mut allowed) = (task.now().plus(SOON), Vec::new());
+    for (link @ (node, _, is_needed), ticket) in links.into_iter().zip(tickets) {
+        match task.arrival(ticket, Some(deadline).filter(|_| !is_needed)).await {
+            Some(Arrived::Reply(it))
+                if reply::string(&it).is_none() && !it.ends_with(b"not found\r\n") =>
+            {
+                allowed.push(link);
+            }
+            Some(Arrived::Reply(_)) => {
+                let user = String::from_utf8_lossy(user);
+                let text = format!("NOPERM User {user} may not run this command on node {node}");
+                return Err(Failure::Refused(text));
+            }
+            _ if is_needed => {
+                return Err(Failure::Refused(format!("CLUSTERDOWN Node {node} does not reply")));
+            }
+            _ => {}
         }
     }
-    Ok(())
+    Ok(allowed)
 }
 
 /// One reply of those of all nodes to a question.
@@ -209,7 +214,7 @@ pub(crate) async fn keyspace(task: &Task, call: &Call) -> Result<Vec<u8>, Failur
         return transaction::one(task, call, Search::default(), false).await;
     }
     let (links, words) = (connect(task, call.db, shards).await?, call.args().to_vec());
-    check_rights(task, call, &links).await?;
+    let links = check_rights(task, call, links).await?;
     let tickets: Vec<Ticket> =
         links.iter().map(|(_, link, _)| task.command(*link, &words)).collect();
     let mut replies = Vec::new();

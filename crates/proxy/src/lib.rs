@@ -136,8 +136,7 @@ impl Proxy {
         }
         let client = hub.clients.entry(caller.client).or_default();
         (client.is_busy, client.lacks_room, client.is_unblocked) = (true, !has_room, None);
-        let has_sessions = caller.is_kept || !client.watches.is_empty();
-        let task = Task { shared: Arc::clone(&self.shared), caller, is_restricted, has_sessions };
+        let task = Task { shared: Arc::clone(&self.shared), caller, is_restricted };
         hub.spawn(async move {
             task.await_room().await;
             let result = run(&task, work).await;
@@ -174,7 +173,7 @@ impl Proxy {
     /// driver does it, runs the commands of the clients that are done, and polls again.
     pub fn poll(&mut self, effects: &mut Vec<Effect>) {
         let released = std::mem::take(&mut self.shared.hub().released);
-        released.iter().for_each(|(client, note)| self.shared.engine.pass_on(*client, note));
+        released.iter().for_each(|(client, note)| self.shared.engine.pass_on(&[*client], note));
         let mut context = Context::from_waker(Waker::noop());
         loop {
             let mut hub = self.shared.hub();

@@ -10,6 +10,7 @@ use crate::{Effect, LinkId};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use tessera_cluster::{ClusterState, FailReason, RoutingView, ViewRole};
+use tessera_config::Config;
 use tessera_engine::Engine;
 use tessera_engine::wire::{self, Caller, Detour, Frame, Note, Request, Response, Verb};
 use tessera_log::encode_command;
@@ -191,7 +192,9 @@ impl Hub {
             }
             Lane::Commands | Lane::Scripts(_) | Lane::Recovery => {
                 let (version, me) = (wire::VERSION.to_string(), me.to_string());
-                say(&[b"PEER", b"HELLO", version.as_bytes(), me.as_bytes()]);
+                let proof = wire::proof_of_names(&self.config);
+                let words = ["PEER", "HELLO", &version, &me].into_iter().chain(proof.as_deref());
+                say(&words.map(str::as_bytes).collect::<Vec<_>>());
             }
         }
         let mut link = Link {
@@ -208,7 +211,10 @@ impl Hub {
             waiting: Vec::new(),
             sessions: BTreeMap::new(),
         };
-        commands.iter().for_each(|words| encode_command(&mut link.output, words));
+        for words in &commands {
+            let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+            encode_renamed(&self.config, &mut link.output, &words);
+        }
         self.links.last += 1;
         let id = LinkId(self.links.last);
         self.links.by_id.insert(id, link);
@@ -237,7 +243,7 @@ impl Hub {
         if link.pending.is_empty() {
             link.heard = self.now;
         }
-        encode_command(&mut link.output, words);
+        encode_renamed(&self.config, &mut link.output, words);
         link.pending.push_back(ticket);
     }
 
@@ -336,8 +342,8 @@ impl Hub {
             Some(text) => Arrived::Response(Response::Detour(Detour::Refused(text))),
             None => match reply::string(bytes).and_then(wire::decode).ok_or_else(nonsense)? {
                 Frame::Response(response) => Arrived::Response(response),
-                Frame::Note(client, note) => {
-                    self.take_note(engine, client, note);
+                Frame::Note(clients, note) => {
+                    self.take_notes(engine, clients, &note);
                     return Ok(());
                 }
             },
@@ -458,6 +464,17 @@ impl Hub {
         for id in over.map(|(id, _)| *id).collect::<Vec<_>>() {
             self.close(engine, id, Unreachable::Down(why.to_owned()));
         }
+    }
+}
+
+/// Appends a command under the name that `rename-command` has given it.
+fn encode_renamed(config: &Config, out: &mut Vec<u8>, words: &[&[u8]]) {
+    let name = config.renamed_commands.iter().fold(words[0], |name, line| {
+        if line.from.eq_ignore_ascii_case(name) && !line.to.is_empty() { &line.to } else { name }
+    });
+    match name == words[0] {
+        true => encode_command(out, words),
+        false => encode_command(out, &[&[name], &words[1..]].concat()),
     }
 }
 

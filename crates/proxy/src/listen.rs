@@ -70,6 +70,15 @@ impl Hub {
         Some(all)
     }
 
+    /// Acts on a note for some clients. A message is queued once for all.
+    pub(crate) fn take_notes(&mut self, engine: &Engine, mut ids: Vec<u64>, note: &Note) {
+        if let Note::Message { .. } = note {
+            ids.retain(|id| self.clients.get(id).is_some_and(|it| it.interests.want(note)));
+            return engine.pass_on(&ids, note);
+        }
+        ids.into_iter().for_each(|id| self.take_note(engine, id, note.clone()));
+    }
+
     /// Acts on a note for a client. An invalidation waits for the reply of the client's job, which
     /// may have an older value.
     pub(crate) fn take_note(&mut self, engine: &Engine, id: u64, note: Note) {
@@ -83,7 +92,7 @@ impl Hub {
                     client.invalidations = vec![Note::Invalid(None)];
                 }
             }
-            _ => engine.pass_on(id, &note),
+            _ => engine.pass_on(&[id], &note),
         }
     }
 

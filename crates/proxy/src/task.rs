@@ -48,15 +48,13 @@ pub(crate) struct Task {
     pub(crate) caller: Caller,
     /// The client's user lacks some rights.
     pub(crate) is_restricted: bool,
-    /// The client needs the sessions that nodes keep for it.
-    pub(crate) has_sessions: bool,
 }
 
 impl Task {
     /// A task of the node itself.
     pub(crate) fn of_node(shared: &Arc<Shared>) -> Task {
         let (shared, caller) = (Arc::clone(shared), Caller::default());
-        Task { shared, caller, is_restricted: false, has_sessions: false }
+        Task { shared, caller, is_restricted: false }
     }
 
     pub(crate) fn hub(&self) -> MutexGuard<'_, Hub> {
@@ -173,9 +171,9 @@ impl Task {
         link.unwrap_or_else(|| Err(Unreachable::Down("it does not reply".to_owned())))
     }
 
-    /// The lane for a request of the client. `is_slow`: it runs a script.
+    /// The lane for a request of the client. `is_slow`: it runs a script, and needs no watched key.
     pub(crate) fn lane(&self, node: NodeId, is_slow: bool) -> Lane {
-        if is_slow && !self.has_sessions { self.hub().script_lane(node) } else { Lane::Commands }
+        if is_slow { self.hub().script_lane(node) } else { Lane::Commands }
     }
 
     /// The lane for the client's plain commands in a database. `is_own`: they may block.
@@ -219,6 +217,26 @@ impl Task {
             Some(Arrived::Response(response)) => Ok(response),
             Some(Arrived::Unsent) => Ok(Response::Detour(lost_link())),
             _ => Err(Lost),
+        }
+    }
+
+    /// The same for a blocked client. `None`: it is lost, the deadline has come, the client has
+    /// given up, or, if it `can_be_woken`, a node has signalled it.
+    pub(crate) async fn response_unless_woken(
+        &self,
+        ticket: Ticket,
+        can_be_woken: bool,
+        deadline: Option<Millis>,
+    ) -> Option<Response> {
+        let arrived = self.until(deadline, |hub| {
+            let client = hub.waiting_client(self.caller.client)?;
+            let is_over =
+                client.is_gone || client.is_unblocked.is_some() || can_be_woken && client.is_woken;
+            hub.take_arrived(ticket.0).map(Some).or(is_over.then_some(None))
+        });
+        match arrived.await?? {
+            Arrived::Response(response) => Some(response),
+            _ => None,
         }
     }
 

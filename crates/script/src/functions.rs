@@ -9,6 +9,7 @@ use crate::interpreter::{
     Arguments, Compiled, MEMORY, ScriptError, coded_text, finish, message, push_list,
 };
 use crate::lua::{Frame, Function, Kind, Outcome, Raise, State};
+use crate::random::Generator;
 use crate::{Caller, ScriptFlags, sandbox};
 use tessera_resp::Reply;
 
@@ -60,6 +61,11 @@ impl FunctionInterpreter {
         let metatable = state.keep();
         state.frame().truncate(0);
         FunctionInterpreter { state, metatable, running, loading }
+    }
+
+    /// Begins its random numbers anew, with this seed.
+    pub fn seed(&mut self, seed: u64) {
+        self.state.frame().with_generator(|generator| *generator = Generator::new(seed as i32));
     }
 
     /// Bytes that it takes.

@@ -3,6 +3,7 @@
 use crate::Caller;
 use crate::convert::write_reply;
 use crate::lua::{Failed, Frame, Function, Kind, Raise, State};
+use crate::random::Generator;
 use crate::sandbox;
 use tessera_resp::{Protocol, Reply};
 
@@ -45,6 +46,11 @@ impl Interpreter {
     /// An interpreter with the sandbox; the seed is that of its random numbers.
     pub fn new(seed: u64) -> Interpreter {
         Interpreter { state: sandbox::new_state(MEMORY, seed as i32) }
+    }
+
+    /// Begins its random numbers anew, with this seed.
+    pub fn seed(&mut self, seed: u64) {
+        self.state.frame().with_generator(|generator| *generator = Generator::new(seed as i32));
     }
 
     /// Bytes that it takes.

@@ -36,7 +36,7 @@ static MESSAGES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
             detour,
         }),
         Frame::Response(Response::Ended(Ended::Committed(None))),
-        Frame::Note(3, Note::Invalid(Some(vec![b"key".to_vec().into()]))),
+        Frame::Note(vec![3], Note::Invalid(Some(vec![b"key".to_vec().into()]))),
     ];
     let mut all = vec![Vec::new(); verbs.len() + frames.len()];
     let mut outs = all.iter_mut();

@@ -118,6 +118,8 @@ pub(crate) struct Workspace {
     pub(crate) needs_wide: bool,
     /// When the run began, by the monotonic clock in microseconds.
     pub(crate) begun: u64,
+    /// The seed from which each script's random numbers come.
+    pub(crate) seed: u64,
     /// A script was ended, since it took too long.
     pub(crate) is_late: bool,
 }
@@ -195,6 +197,14 @@ impl Session {
     #[inline]
     pub(crate) fn is_on_copies(&self) -> bool {
         self.remote.as_ref().is_some_and(|remote| remote.workspace.is_some())
+    }
+
+    /// The seed for the next script that runs on copies.
+    #[inline]
+    pub(crate) fn next_seed(&mut self) -> Option<u64> {
+        let workspace = self.remote.as_mut()?.workspace.as_mut()?;
+        workspace.seed = xxhash_rust::xxh3::xxh3_64(&workspace.seed.to_le_bytes());
+        Some(workspace.seed)
     }
 
     /// Notes a change of what a client of the proxy port wants from all shards.

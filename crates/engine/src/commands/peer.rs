@@ -2,7 +2,7 @@
 //! link do not come here (see `exec/forwarded`).
 
 use crate::client::remote::{Link, Side};
-use crate::peer::wire::VERSION;
+use crate::peer::wire::{VERSION, proof_of_names};
 use crate::table::command::{Command, Flags, Group, Role};
 use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, Fail};
@@ -21,7 +21,7 @@ pub(super) const COMMANDS: &[Command] = &[Command::new("peer", -2, hello)
         "9.1.0",
         "Depends on the request",
         "An internal command by which nodes serve the clients of their proxy ports.",
-        "HELLO version node-id",
+        "HELLO version node-id [proof]",
     )];
 
 /// Replies with the epoch of the node's transactions.
@@ -29,7 +29,7 @@ fn hello(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     super::cluster::check_enabled(cx)?;
     let is_known = |id: NodeId| cx.engine.host().routing().is_some_and(|it| it.node(id).is_some());
     let node = args.get(3).and_then(|id| NodeId::from_hex(id).ok()).filter(|&id| is_known(id));
-    if args.len() != 4 || !args.is(1, "hello") || node.is_none() || cx.session.remote.is_some() {
+    if args.len() > 5 || !args.is(1, "hello") || node.is_none() || cx.session.remote.is_some() {
         return Err(Fail::text("ERR PEER is for the nodes of this cluster only"));
     }
     // A link acts for any user. So nobody gains a right by it.
@@ -39,6 +39,9 @@ fn hello(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     }
     if integer(args.at(2))? != i64::from(VERSION) {
         return Err(Fail::text("ERR unknown version of PEER"));
+    }
+    if args.get(4) != proof_of_names(cx.config).as_deref().map(str::as_bytes) {
+        return Err(Fail::text("NOPERM The nodes of a link need the same rename-command lines"));
     }
     cx.session.side = Some(Box::new(Side::Link(Link::default())));
     cx.session.info.options.no_evict.store(true, Relaxed);

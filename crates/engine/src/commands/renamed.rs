@@ -86,6 +86,13 @@ impl Engine {
         super::find_named(&[usual.as_bytes(), rest].concat())
     }
 
+    /// Whether `rename-command` has removed the command with this index.
+    #[inline]
+    pub(crate) fn has_removed(&self, index: u32) -> bool {
+        let top = || ALL[index as usize].parent.unwrap_or(index);
+        self.renamed.as_ref().is_some_and(|renamed| !renamed.has(top()))
+    }
+
     /// Every command and subcommand that has a name here, in the order of the tables.
     pub(crate) fn commands(
         &self,

@@ -8,7 +8,7 @@ use super::admission;
 use super::execute::Prepared;
 use super::route::Route;
 use super::transaction::queue;
-use crate::client::remote::{Job, Work};
+use crate::client::remote::{Job, Side, Work};
 use crate::commands::index;
 use crate::keys::evict;
 use crate::peer::wire::{Call, Caller, Origin};
@@ -154,7 +154,17 @@ impl Engine {
     pub fn take_job(&self, session: &mut Session) -> Option<Job> {
         let account = self.acl.of(session);
         let is_restricted = !account.is_unrestricted();
+        let is_script = |call: &Call| call.entry().is_some_and(|it| it.0.role.is_script());
+        let has_script = match session.side.as_deref()? {
+            Side::Proxied(it) => match it.work.as_ref()? {
+                Work::Calls(calls) => is_script(&calls[0]),
+                Work::Exec(calls) => calls.iter().flatten().any(is_script),
+                Work::Listen(..) => false,
+            },
+            Side::Link(_) => return None,
+        };
         let caller = Caller {
+            rights: has_script.then(|| account.digest_of_rights()),
             client: session.info.id,
             user: session.account.as_ref().map(|it| it.name.to_vec()).unwrap_or_default().into(),
             is_resp3: session.info.options.resp.load(Relaxed) > 2,

@@ -175,6 +175,8 @@ pub(crate) struct Table {
     end_bytes: usize,
     /// Slots that get no new intents, since somebody has waited for them then; `None`: all.
     draining: Vec<(Option<Slot>, Millis)>,
+    /// When a transaction last had to wait for a script. It has the next turn.
+    passed_over: Option<Millis>,
 }
 
 impl Table {
@@ -234,6 +236,9 @@ impl Table {
         let waits = terms.must_wait
             || self.draining.iter().any(is_drained)
             || self.queue.blocks(owner, &scope, now);
+        if terms.must_wait || !waits {
+            self.passed_over = terms.must_wait.then_some(now);
+        }
         let stage = if waits { Stage::Waiting } else { Stage::Granted(terms.lasts) };
         match self.queue.get(owner) {
             Some(intent) => (intent.stage, intent.since) = (stage, now),
@@ -389,6 +394,11 @@ impl Table {
     /// Whether a slot is pinned; `None`: any. It gets no new intents while this is asked again.
     pub(crate) fn drain(&mut self, slot: Option<Slot>, now: Millis) -> bool {
         self.draining.retain(|(drained, _)| *drained != slot);
+        if slot.is_none()
+            && self.passed_over.is_some_and(|at| now.0.abs_diff(at.0) <= COMMAND_TICKET)
+        {
+            return true;
+        }
         let is_pinned = self.pins(|other| slot.is_none_or(|slot| slot == other));
         self.draining.extend(is_pinned.then_some((slot, now)));
         is_pinned
@@ -477,6 +487,15 @@ mod tests {
         table.fence(ID);
         assert!(table.begin(ID).is_none());
         assert_eq!(table.acquire(ID, scope(), terms, Millis(0)), Grant::Stale(1));
+    }
+
+    #[test]
+    fn scripts_and_transactions_take_turns() {
+        let (mut table, behind_script) = (Table::default(), Terms { must_wait: true, ..TERMS });
+        assert_eq!(table.acquire(ID, scope(), behind_script, Millis(0)), Grant::Waits);
+        assert!(table.drain(None, Millis(1)));
+        assert_eq!(table.acquire(ID, scope(), TERMS, Millis(2)), Grant::Held);
+        assert!(table.release(ID) && !table.drain(None, Millis(3)));
     }
 
     #[test]

@@ -11,7 +11,9 @@ pub use super::call::{Call, Origin};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 pub use serde_bytes::ByteBuf;
+use sha2::{Digest, Sha256};
 use std::borrow::Cow;
+use tessera_config::Config;
 use tessera_slot::{NodeId, Slot};
 
 /// The version of these messages.
@@ -25,6 +27,15 @@ pub fn encode(message: &impl Serialize, out: &mut Vec<u8>) {
 /// The message that these bytes are; `None`: they are none.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     postcard::take_from_bytes(bytes).ok().filter(|(_, rest)| rest.is_empty()).map(|(it, _)| it)
+}
+
+/// The proof that a node knows the names which `rename-command` has given; `None`: there are none.
+/// Calls travel under their usual names, so whoever has a link can make any.
+pub fn proof_of_names(config: &Config) -> Option<String> {
+    let lines = config.renamed_commands.iter().map(|it| [&it.from[..], &it.to].join(&b' '));
+    let text = lines.collect::<Vec<_>>().join(&b'\n').to_ascii_lowercase();
+    let hex = |byte: &u8| format!("{byte:02x}");
+    (!text.is_empty()).then(|| Sha256::digest(text).iter().map(hex).collect())
 }
 
 /// One attempt of a transaction.
@@ -73,6 +84,9 @@ pub struct Caller {
     pub client: u64,
     /// Its user; empty: the default one.
     pub user: ByteBuf,
+    /// For scripts: the digest of that user's rights. A script's commands are checked only where it
+    /// runs, so each node that takes part must have the same.
+    pub rights: Option<u64>,
     /// It speaks RESP3.
     pub is_resp3: bool,
     /// CLIENT NO-TOUCH.
@@ -235,6 +249,10 @@ pub struct Evaluation {
     pub patterns: Vec<Name>,
     /// All keys of the cluster are held.
     pub is_wide: bool,
+    /// The seed of the random numbers of scripts.
+    pub seed: u64,
+    /// The time of the run, Unix ms; `None`: the participant's.
+    pub now: Option<u64>,
 }
 
 /// The thing in a key that a blocked client waits for.
@@ -284,8 +302,8 @@ pub enum Interest {
 pub enum Frame {
     /// The response to the oldest request without one.
     Response(Response),
-    /// A note for the client with this id.
-    Note(u64, Note),
+    /// A note for the clients with these ids.
+    Note(Vec<u64>, Note),
 }
 
 /// A message that no request has asked for.

@@ -32,7 +32,7 @@ pub(crate) fn is_relayed(space: Space, name: &[u8]) -> bool {
     space == Space::ShardChannels || EVENT_CHANNELS.iter().any(fits)
 }
 
-/// The subscribers of one name, and its glob if it is a pattern.
+/// The subscribers of one name in the order of their links, and its glob if it is a pattern.
 type Listeners = (Vec<Address>, Option<Glob>);
 
 /// The subscriptions that this node relays. The lock may be taken with slots locked.
@@ -52,7 +52,9 @@ impl Relay {
     pub(crate) fn add(&self, space: Space, name: &ByteBuf, address: Address) {
         let glob = || (space == Space::Patterns).then(|| Glob::new(name, false));
         let table = &mut self.tables.write()[space as usize];
-        table.entry(name.clone()).or_insert_with(|| (Vec::new(), glob())).0.push(address);
+        let (listeners, _) = table.entry(name.clone()).or_insert_with(|| (Vec::new(), glob()));
+        let place = listeners.partition_point(|other| other.connection <= address.connection);
+        listeners.insert(place, address);
         self.count.fetch_add(1, Relaxed);
     }
 
@@ -108,7 +110,10 @@ impl Engine {
         for (space, (name, (listeners, _))) in all.chain(matching.map(|it| (Space::Patterns, it))) {
             let (channel, message) = (channel.to_vec().into(), message.to_vec().into());
             let note = Note::Message { of: (space, name.clone()), channel, message };
-            listeners.iter().for_each(|&listener| self.send_note(listener, note.clone()));
+            for of_link in listeners.chunk_by(|one, other| one.connection == other.connection) {
+                let clients = of_link.iter().filter_map(|listener| listener.client).collect();
+                self.send_frame(of_link[0], clients, note.clone());
+            }
             receivers += listeners.len();
         }
         receivers
@@ -116,10 +121,17 @@ impl Engine {
 
     /// Sends a note over a client's link. A client of this node only has its thread woken.
     pub(crate) fn send_note(&self, to: Address, note: Note) {
-        let Some(client) = to.client else { return self.host().wake(to.thread) };
+        match to.client {
+            Some(client) => self.send_frame(to, vec![client], note),
+            None => self.host().wake(to.thread),
+        }
+    }
+
+    /// Sends one note for several clients of a link.
+    fn send_frame(&self, to: Address, clients: Vec<u64>, note: Note) {
         let kind = Kind::Note { is_of_write: note != Note::Wake };
         let (mut payload, mut frame) = (Vec::new(), Reply::default());
-        wire::encode(&Frame::Note(client, note), &mut payload);
+        wire::encode(&Frame::Note(clients, note), &mut payload);
         frame.bulk(&payload);
         let link = vec![Subscriber { client: to.connection.0, place: to.connection.1 }];
         if self.push.pubsub.queue(to.thread).push_raw(kind, &Arc::new(link), &frame.buf) {
@@ -127,19 +139,23 @@ impl Engine {
         }
     }
 
-    /// Passes a participant's note on to a client of this node's proxy port.
-    pub fn pass_on(&self, client: u64, note: &Note) {
+    /// Passes a participant's note on to clients of this node's proxy port. They share a thread.
+    pub fn pass_on(&self, clients: &[u64], note: &Note) {
         match note {
             Note::Wake => {}
-            Note::Invalid(keys) => self.invalidate_relayed(client, keys.as_deref()),
+            Note::Invalid(keys) => {
+                clients.iter().for_each(|&client| self.invalidate_relayed(client, keys.as_deref()));
+            }
             Note::Message { of: (space, name), channel, message } => {
-                let Some(client) = self.clients.get(client) else { return };
+                let clients: Vec<_> =
+                    clients.iter().filter_map(|&id| self.clients.get(id)).collect();
+                let Some(thread) = clients.first().map(|client| client.thread()) else { return };
                 let parts: &[&[u8]] = match space {
                     Space::Channels => &[b"message", channel, message],
                     Space::Patterns => &[b"pmessage", name, channel, message],
                     Space::ShardChannels => &[b"smessage", channel, message],
                 };
-                let (thread, to) = (client.thread(), Arc::new(vec![client.subscriber()]));
+                let to = Arc::new(clients.iter().map(|client| client.subscriber()).collect());
                 if self.push.pubsub.queue(thread).push(Kind::Push, &to, parts) {
                     self.host().wake(thread);
                 }

@@ -23,7 +23,7 @@ pub(crate) enum Task {
     /// CONFIG SET.
     SetConfig { pairs: Vec<(Vec<u8>, Vec<u8>)>, loading: bool, local_client: bool },
     /// CONFIG GET of a transaction, which sees what was set before it there.
-    GetConfig { patterns: Vec<Vec<u8>> },
+    GetConfig { patterns: Vec<Vec<u8>>, is_proxied: bool },
     /// CLUSTER SLOTS and its like of a transaction, which see what CONFIG SET has set before them.
     DescribeCluster { call: OwnedArgs, client: u64 },
     /// CONFIG REWRITE.
@@ -100,7 +100,9 @@ impl Task {
                 config::change(engine, pairs, context)?;
                 reply.ok();
             }
-            Task::GetConfig { patterns } => config::show(engine, patterns, reply),
+            Task::GetConfig { patterns, is_proxied } => {
+                config::show(engine, patterns, *is_proxied, reply)
+            }
             Task::DescribeCluster { call, client } => {
                 // A client that is gone reads no reply.
                 let client = engine.clients.get(*client);

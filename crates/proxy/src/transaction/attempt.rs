@@ -13,7 +13,7 @@ use tessera_cluster::RoutingView;
 use tessera_engine::wire::{
     Anchor, Call, Detour, KeyCopy, KeyEvent, Lock, Name, Response, TransactionId, Verb,
 };
-use tessera_slot::{NodeId, Slot};
+use tessera_slot::{Millis, NodeId, Slot};
 
 /// A node that an attempt needs.
 #[derive(Default)]
@@ -54,6 +54,9 @@ pub(super) struct Attempt<'a, 't> {
     /// The slots that the participants of a wide attempt own.
     slots: u32,
     anchors: u16,
+    /// When its first intent was granted.
+    held_since: Option<Millis>,
+    has_waited: bool,
     /// Only the decider may end it now.
     pub(super) is_deciding: bool,
 }
@@ -88,6 +91,8 @@ impl<'a, 't> Attempt<'a, 't> {
             participants,
             slots: 0,
             anchors: 0,
+            held_since: None,
+            has_waited: false,
             is_deciding: false,
         }
     }
@@ -98,6 +103,12 @@ impl<'a, 't> Attempt<'a, 't> {
 
     pub(super) fn nodes(&self) -> Vec<NodeId> {
         self.participants.keys().copied().collect()
+    }
+
+    /// The participant for calls without keys.
+    pub(super) fn last_anchored(&self) -> NodeId {
+        let anchored = self.participants.iter().rfind(|(_, it)| it.anchor.is_some());
+        *anchored.or(self.participants.last_key_value()).expect("there is a participant").0
     }
 
     /// Runs the calls, and gives their replies.
@@ -183,7 +194,7 @@ impl<'a, 't> Attempt<'a, 't> {
                 // Were it importing a slot, the slot's owner would say so.
                 let is_idle = self.participants[&node].keys.is_empty()
                     && self.transaction.is_wide
-                    && why == crate::link::Unreachable::Foreign
+                    && (why == crate::link::Unreachable::Foreign || !self.transaction.writes)
                     && !owning.get_or_insert_with(|| owners(self.view)).contains_key(&node);
                 if !is_idle {
                     return Err(why.detour(node).into());
@@ -244,6 +255,7 @@ impl<'a, 't> Attempt<'a, 't> {
         match response {
             Ok(Response::Locked { looks, copies, slots: (owned, anchor) }) => {
                 self.slots += owned;
+                self.held_since.get_or_insert(self.task.now());
                 if let Some(slot) = anchor {
                     self.anchor(node, slot);
                 }
@@ -272,9 +284,23 @@ impl<'a, 't> Attempt<'a, 't> {
         }
     }
 
-    pub(super) async fn await_turn(&mut self) -> Result<(), Failure> {
-        self.transaction.has_conflict = true;
-        self.transaction.search.pause(self.task, busy()).await
+    /// Waits a little. The attempt ends if it has held other keys for too long meanwhile.
+    pub(super) async fn await_turn(&mut self) -> Result<(), Setback> {
+        (self.transaction.has_conflict, self.has_waited) = (true, true);
+        if self.has_held_too_long() {
+            return Err(Detour::Busy.into());
+        }
+        Ok(self.transaction.search.pause(self.task, busy()).await?)
+    }
+
+    fn has_held_too_long(&self) -> bool {
+        let (now, limit) = (self.task.now(), self.task.hub().config.proxy.max_hold_time);
+        self.held_since.is_some_and(|since| now.since(since) > limit.into())
+    }
+
+    /// Whether it has held keys for too long without waiting for others.
+    pub(super) fn was_too_slow(&self) -> bool {
+        !self.has_waited && self.has_held_too_long()
     }
 
     /// Fails unless the participants of a wide attempt have all slots that have an owner. Those

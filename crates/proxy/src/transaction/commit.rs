@@ -76,8 +76,9 @@ impl Attempt<'_, '_> {
             let part = self.ask_part(node, &nodes);
             let (granted, mut response) =
                 (self.task.response(asked).await, self.task.response(part).await);
+            let granted = self.granted(node, granted);
             if let Ok(Response::Detour(_)) = response
-                && self.granted(node, granted)?.is_none()
+                && granted?.is_none()
             {
                 self.await_turn().await?;
                 self.lock(node, &lock).await?;

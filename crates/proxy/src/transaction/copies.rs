@@ -20,6 +20,8 @@ use tessera_slot::NodeId;
 
 /// After so many retreats a transaction holds all keys.
 const RETREATS: u32 = 4;
+/// The time stands still for an attempt's further runs after so many.
+const FRESH_RUNS: u32 = 2;
 
 /// The copies of an attempt.
 struct Copies {
@@ -35,8 +37,14 @@ impl Attempt<'_, '_> {
         let mut copied = self.copied_calls();
         self.hold_and_copy(&copied, &mut copies).await?;
         let deadline = self.task.now().plus(limits.max_hold_time.into());
+        // A script may make the names of its keys from random numbers, or from the time.
+        let (seed, mut now, mut runs) = (self.task.shared.engine.random(), None, 0);
         loop {
-            let response = self.evaluate(&copied, &copies).await?;
+            runs += 1;
+            if runs == FRESH_RUNS + 1 {
+                now = Some(self.task.hub().unix.0);
+            }
+            let response = self.evaluate(&copied, &copies, (seed, now)).await?;
             if self.task.now() > deadline {
                 return Err(Failure::refused(TOO_LONG).into());
             }
@@ -128,7 +136,12 @@ impl Attempt<'_, '_> {
     }
 
     /// Has a participant run the `copied` calls: this node's primary, if that is one.
-    async fn evaluate(&mut self, copied: &[bool], copies: &Copies) -> Result<Response, Setback> {
+    async fn evaluate(
+        &mut self,
+        copied: &[bool],
+        copies: &Copies,
+        (seed, now): (u64, Option<u64>),
+    ) -> Result<Response, Setback> {
         let (task, own) = (self.task, home(self.view));
         let node = if self.participants.contains_key(&own) { own } else { self.nodes()[0] };
         let lane = task.hub().script_lane(node);
@@ -139,6 +152,8 @@ impl Attempt<'_, '_> {
             copies: copies.by_name.values().cloned().collect(),
             patterns: self.transaction.patterns.iter().cloned().collect(),
             is_wide: self.transaction.is_wide && !copied.contains(&false),
+            seed,
+            now,
         };
         // The copies' reads are tracked at their owners, so this lane needs no session.
         let mut runner = task.clone();
@@ -150,6 +165,12 @@ impl Attempt<'_, '_> {
         }
     }
 
+    /// The node of an effect's key. A shard channel is the same in all databases.
+    fn place_of(&self, key: &Name, effect: &Call) -> Option<NodeId> {
+        let (found, node) = self.places.range(key..).next()?;
+        (found == key || found.key == key.key && name(effect) == "spublish").then_some(*node)
+    }
+
     /// Commits the effects of a run, together with the calls that were not `copied`.
     async fn apply(
         &mut self,
@@ -158,15 +179,13 @@ impl Attempt<'_, '_> {
         effects: Vec<Call>,
         events: Vec<KeyEvent>,
     ) -> Result<Vec<Vec<u8>>, Setback> {
-        let nodes = self.nodes();
-        let anchored = nodes.iter().rfind(|node| self.participants[node].anchor.is_some());
-        let last = *anchored.unwrap_or(&nodes[0]);
+        let last = self.last_anchored();
         // A script without keys may publish. Nobody looks for a part that is decided alone.
         self.anchor(last, tessera_slot::Slot::MIN);
         // A read can only have seen keys expire, which their owners see by themselves.
         for effect in effects.into_iter().filter(|_| self.transaction.writes).collect::<Vec<_>>() {
             let node = match effect.keys().first() {
-                Some(key) => *self.places.get(key).ok_or(Detour::Lost)?,
+                Some(key) => self.place_of(key, &effect).ok_or(Detour::Lost)?,
                 None if name(&effect) == "publish" => last,
                 None => {
                     self.participants.values_mut().for_each(|it| it.calls.push(effect.clone()));

@@ -27,8 +27,11 @@ use crate::{everywhere, foreign, reply};
 use attempt::Attempt;
 use guide::Guide;
 use std::collections::{BTreeMap, BTreeSet};
-use tessera_engine::wire::{Call, Detour, Name, Origin, Response, TOO_MANY_KEYS, Verb};
+use tessera_engine::wire::{Call, Detour, Name, Origin, Response, TOO_LONG, TOO_MANY_KEYS, Verb};
 use tessera_slot::NodeId;
+
+/// A transaction is too large if its intents run out so often. Once may be a fault of a node.
+const OVERRUNS: u32 = 3;
 
 /// Why an attempt has ended without replies.
 #[derive(Debug)]
@@ -69,6 +72,8 @@ struct Transaction<'t> {
     copies_all: bool,
     /// How often it has had to give way for a further key.
     retreats: u32,
+    /// How often its intents have run out while it was at work.
+    overruns: u32,
     /// It has taken intents; and it has waited for keys, or begun anew.
     has_spanned: bool,
     has_conflict: bool,
@@ -111,6 +116,7 @@ impl<'t> Transaction<'t> {
             patterns: BTreeSet::new(),
             copies_all: false,
             retreats: 0,
+            overruns: 0,
             has_spanned: false,
             has_conflict: false,
         }
@@ -184,6 +190,12 @@ impl<'t> Transaction<'t> {
         if result.is_err() {
             attempt.abort();
         }
+        let is_lost = matches!(result, Err(Setback::Detour(Detour::Lost)));
+        let was_too_slow = is_lost && attempt.was_too_slow();
+        self.overruns += u32::from(was_too_slow);
+        if self.overruns == OVERRUNS {
+            return Err(Failure::refused(TOO_LONG).into());
+        }
         result
     }
 
@@ -194,7 +206,8 @@ impl<'t> Transaction<'t> {
         places: &BTreeMap<Name, NodeId>,
     ) -> Result<Vec<Vec<u8>>, Setback> {
         let (task, asking) = (self.task, self.search.asking(node));
-        let array = match task.link(node, task.lane(node, self.calls.iter().any(is_script))).await {
+        let is_slow = self.watches.is_empty() && self.calls.iter().any(is_script);
+        let array = match task.link(node, task.lane(node, is_slow)).await {
             Ok(link) => {
                 let watched = self.watches.len() as u32;
                 let verb = Verb::Exec { calls: self.calls[..].into(), watched };

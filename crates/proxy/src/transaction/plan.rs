@@ -165,6 +165,7 @@ impl Plan {
     /// Gives the participants the pieces of the calls that are not `copied`.
     pub(super) fn new(attempt: &mut Attempt<'_, '_>, copied: &[bool]) -> Plan {
         let (nodes, mut steps) = (attempt.nodes(), Vec::new());
+        let last = attempt.last_anchored();
         for (at, &is_copied) in copied.iter().enumerate() {
             let (call, places) = (&attempt.transaction.calls[at], &attempt.places);
             let keys = call.keys();
@@ -178,7 +179,7 @@ impl Plan {
                     split(call, places)
                 }
                 None => {
-                    let node = keys.first().map_or(nodes[nodes.len() - 1], |key| places[key]);
+                    let node = keys.first().map_or(last, |key| places[key]);
                     (Merge::First, vec![(node, call.clone())])
                 }
             };

@@ -76,6 +76,15 @@ impl Account {
         self.is_unrestricted.load(Relaxed)
     }
 
+    /// A number that is the same on all nodes that give the user the same rules.
+    pub(crate) fn digest_of_rights(&self) -> u64 {
+        if self.is_unrestricted() {
+            return 0;
+        }
+        let rules: Vec<Vec<u8>> = self.user().selectors.iter().map(|it| it.describe()).collect();
+        xxhash_rust::xxh3::xxh3_64(&rules.join(&b'\n'))
+    }
+
     /// The user's current permissions.
     pub(crate) fn user(&self) -> Arc<User> {
         self.user.load_full()

@@ -84,18 +84,28 @@ fn show_help(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
 fn get(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     if cx.may_block || cx.session.is_primary {
         let patterns: Vec<&[u8]> = args.from(2).collect();
-        show(cx.engine, &patterns, cx.reply);
+        show(cx.engine, &patterns, cx.session.is_proxied(), cx.reply);
         return Ok(());
     }
     // A CONFIG SET before it in the same transaction is carried out first.
-    cx.defer(Task::GetConfig { patterns: args.from(2).map(<[u8]>::to_vec).collect() })
+    let patterns = args.from(2).map(<[u8]>::to_vec).collect();
+    cx.defer(Task::GetConfig { patterns, is_proxied: cx.session.is_proxied() })
 }
 
 /// Replies with the directives that match. They are read afresh: a CONFIG SET just before counts.
-pub(crate) fn show<P: AsRef<[u8]>>(engine: &Engine, patterns: &[P], reply: &mut Reply) {
+pub(crate) fn show<P: AsRef<[u8]>>(
+    engine: &Engine,
+    patterns: &[P],
+    is_proxied: bool,
+    reply: &mut Reply,
+) {
     let mut config = (*engine.config()).clone();
     // REPLICAOF and failovers change it, too.
     config.replication.replicaof = engine.host().followed();
+    if is_proxied {
+        (config.cluster.enabled, config.replication.replicaof) = (false, Default::default());
+        config.general.databases = config.cluster.databases;
+    }
     let found = config.get(patterns);
     reply.map(found.len());
     for (name, value) in found {

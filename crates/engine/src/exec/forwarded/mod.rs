@@ -124,10 +124,15 @@ impl<'k> Serving<'_, '_, 'k> {
             verb,
             Verb::Run(_) | Verb::Exec { .. } | Verb::Lock(_) | Verb::Evaluate(_) | Verb::Await(_)
         );
-        if !self.act_for(caller) && needs_user {
-            let user = String::from_utf8_lossy(&caller.user);
-            let text = format!("NOPERM User {user} does not exist on the node that has these keys");
-            return Err(Detour::Refused(text));
+        let exists = self.act_for(caller);
+        let differs = |rights| rights != self.engine.acl.of(self.session).digest_of_rights();
+        if needs_user && (!exists || caller.rights.is_some_and(differs)) {
+            let user = if caller.user.is_empty() { b"default" } else { &caller.user[..] };
+            return Err(Detour::Refused(format!(
+                "NOPERM User {} {} on the node that has these keys",
+                String::from_utf8_lossy(user),
+                if exists { "needs the same rules for scripts" } else { "does not exist" },
+            )));
         }
         match verb {
             Verb::Run(calls) => Ok(self.run(&calls, caller)),

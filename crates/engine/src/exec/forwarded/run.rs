@@ -146,7 +146,12 @@ impl Serving<'_, '_, '_> {
     /// The entry of a call that may be forwarded.
     pub(super) fn entry_of(&self, call: &Call) -> Result<Entry, Detour> {
         let refused = |text: &str| Err(Detour::Refused(text.to_owned()));
-        let Some(entry) = call.entry() else {
+        // A client's command may become others on its keys, as RENAME becomes RESTORE.
+        let is_derived = |command: &Command| {
+            call.origin != Origin::Client && !command.role.is_script() && !call.keys().is_empty()
+        };
+        let is_known = |&(it, index): &Entry| !self.engine.has_removed(index) || is_derived(it);
+        let Some(entry) = call.entry().filter(is_known) else {
             return refused("ERR The node that has these keys does not know this command");
         };
         if call.db as usize >= self.engine.keyspace.databases() {

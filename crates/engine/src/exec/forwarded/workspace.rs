@@ -22,7 +22,7 @@ use tessera_store::{AllSlots, Keyspace, KeyspaceOptions, Lookup, NewValue, Place
 
 impl Serving<'_, '_, '_> {
     pub(super) fn evaluate(&mut self, evaluation: Evaluation) -> Served {
-        let Evaluation { calls, copies, patterns, is_wide } = evaluation;
+        let Evaluation { calls, copies, patterns, is_wide, seed, now } = evaluation;
         self.check_role(false)?;
         self.check_calls(&calls)?;
         for call in &calls {
@@ -32,10 +32,13 @@ impl Serving<'_, '_, '_> {
         let (engine, begun) = (self.engine, self.engine.host().clock_us());
         let keys = copies.iter().map(|copy| copy.name.clone()).collect();
         self.remote().workspace =
-            Some(Workspace { keys, patterns, is_wide, begun, ..Workspace::default() });
+            Some(Workspace { keys, patterns, is_wide, begun, seed, ..Workspace::default() });
         let keyspace = engine.workspaces.lock().pop().unwrap_or_else(|| new_keyspace(engine));
         outbox::open();
+        let present = self.iteration.now;
+        self.iteration.now = now.map_or(present, Millis);
         let evaluated = self.run_on(&keyspace, &copies, &calls);
+        self.iteration.now = present;
         let held = outbox::take();
         let workspace = self.remote().workspace.take().expect("it was set above");
         empty(&keyspace, workspace.keys.iter().chain(&workspace.missing_keys));

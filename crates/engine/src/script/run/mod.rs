@@ -182,6 +182,7 @@ fn eval_with(
         is_function: false,
     };
     let arguments = Arguments { keys: args.range(3, 3 + keys), others: args.from(3 + keys) };
+    cx.session.next_seed().into_iter().for_each(|seed| interpreter.seed(seed));
     run(db, cx, about, args, (mode.read_only, spare), |caller, reply| {
         interpreter.run(compiled, &script.digest, arguments, caller, reply)
     })
@@ -233,6 +234,7 @@ pub(crate) fn call(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, read_on
     let mut worker = Worker::take(engine);
     let called = worker.function(engine, &libraries, library, *index);
     let done = called.and_then(|(interpreter, compiled, spare)| {
+        cx.session.next_seed().into_iter().for_each(|seed| interpreter.seed(seed));
         run(db, cx, about, args, (read_only, spare), |caller, reply| {
             interpreter.call(compiled, &function.name, arguments, caller, reply)
         })

@@ -141,7 +141,7 @@ impl Engine {
         session: &mut Session,
         mut wants: Vec<(ReadyKey, Want)>,
     ) -> Vec<(bool, Want)> {
-        let mut found = Vec::new();
+        let (mut found, is_new) = (Vec::new(), session.signalled().is_none());
         for (key, want) in &mut wants {
             db.index = key.db;
             let entry = db.peek_hiding(key.key());
@@ -150,11 +150,12 @@ impl Engine {
                 let last = stream.map_or(StreamId::MIN, |stream| stream.entries.last_id());
                 *want = Want::Entry(Some((last.ms, last.seq)));
             }
-            // A key of another type gives the command its error.
-            let is_there = entry.is_some() && matches!(want, Want::List | Want::SortedSet);
+            // A key of another type gives the command its error, unless it waits already.
+            let is_there =
+                is_new && entry.is_some() && matches!(want, Want::List | Want::SortedSet);
             found.push((is_there || can_serve(db, key.key(), want), want.clone()));
         }
-        if session.signalled().is_none() {
+        if is_new {
             let wants_deletion = wants.iter().any(|(_, want)| matches!(want, Want::Group(_)));
             let request = Request {
                 keys: wants.iter().map(|(key, _)| key.clone()).collect(),

@@ -55,3 +55,15 @@ fn a_client_that_does_not_read_takes_bounded_memory() {
     assert!(forwarded < 40, "{forwarded} replies are held");
     (0..READS).for_each(|_| assert_eq!(read(&mut client).len(), 1_000_000));
 }
+
+#[test]
+fn a_message_crosses_a_link_once_for_all_its_subscribers() {
+    let shards = Shards::start("--io-threads 1");
+    let mut listeners = [0; 80].map(|at| shards.client(at));
+    listeners.iter_mut().for_each(|listener| drop(run(listener, "SSUBSCRIBE a")));
+    let message = "m".repeat(1 << 20);
+    assert_eq!(shards.client(0).ask(&["SPUBLISH", "a", &message]).integer(), 80);
+    listeners.iter_mut().for_each(|listener| assert!(read(listener).len() > message.len()));
+    let sent = counter(&mut shards.nodes[2].wire(), "total_net_output_bytes");
+    assert!(sent < 2 << 20, "{sent} bytes");
+}

@@ -24,6 +24,10 @@ fn a_user_has_the_same_rights_as_on_the_normal_port() {
     for lines in ["INCR a", "MULTI; GET b; INCR a; EXEC"] {
         assert_has(&run(&mut client, lines), "NOPERM");
     }
+    for keys in ["0", "1 a", "2 a b"] {
+        let line = format!("EVAL redis.call('INCR','a') {keys}");
+        assert_has(&run(&mut client, &line), "NOPERM");
+    }
     shards.nodes[2].run_all(&["ACL DELUSER app"]);
     assert_has(&run(&mut client, "GET a"), "NOPERM User app does not exist");
     assert_eq!(run(&mut admin, "MGET a b c"), "[1 2 secret]");
@@ -39,6 +43,22 @@ fn only_nodes_use_the_commands_of_nodes() {
     assert_has(&run(&mut client, &format!("AUTH app pw; {hello}")), "NOPERM");
     assert!(client.say("PEER x").is_error(""));
     assert_has(&run(&mut shards.client(0), "EVAL redis.call('PEER','x') 0"), "not allowed");
+}
+
+#[test]
+fn renamed_commands_work_under_their_new_names_only() {
+    let mut shards = Shards::none("");
+    let file = shards.temp.path().join("names.conf");
+    std::fs::write(&file, "rename-command CONFIG secret\nrename-command FLUSHALL \"\"\n").unwrap();
+    shards.directives += &format!(" --include {}", file.display());
+    (0..3).for_each(|_| shards.spawn());
+    crate::common::primaries::join(&shards.all());
+    let mut client = shards.client(0);
+    assert_eq!(run(&mut client, "MSET a 1 b 2; secret SET notify-keyspace-events El"), "OK");
+    assert_has(&show(&shards.nodes[2].say("secret GET notify-keyspace-events")), "lE");
+    assert_has(&run(&mut client, "FLUSHALL"), "unknown command");
+    let hello = format!("PEER HELLO 1 {}", crate::common::primaries::id(&shards.nodes[1]));
+    assert!(shards.nodes[0].say(&hello).is_error("NOPERM"));
 }
 
 #[test]

@@ -15,6 +15,7 @@ fn a_node_looks_like_one_server_with_all_keys() {
     assert_has(&run(&mut client, "CLUSTER SLOTS"), "cluster support disabled");
     assert_eq!(run(&mut client, "MSET a 1 b 2 c 3; RENAME a b; MGET a b c"), "[nil 1 3]");
     assert_eq!(run(&mut client, "COPY b a DB 15; SELECT 15; MGET a b"), "[1 nil]");
+    assert_eq!(run(&mut client, "CONFIG GET cluster-enabled"), "[cluster-enabled no]");
     assert_has(&run(&mut client, "SELECT 16"), "out of range");
     assert_eq!(shards.nodes[0].say("GET b").text(), "1");
     assert!(shards.nodes[0].say("GET c").is_error("MOVED"));
@@ -112,4 +113,33 @@ fn a_pipeline_keeps_its_order_unless_that_is_relaxed() {
     assert_eq!(show(&shards.nodes[2].say("GET a")), "job");
     shards.nodes[2].run_all(&["CLIENT UNPAUSE"]);
     assert_eq!([(); 3].map(|()| read(&mut client)), ["OK", "2", "other"]);
+}
+
+#[test]
+fn scripts_may_publish_and_make_up_their_keys() {
+    let shards = Shards::start("");
+    for (mut client, key) in (0..3).flat_map(|at| KEYS.map(|key| (shards.client(at), key))) {
+        let lines = format!("MULTI; EVAL redis.call('INCR',ARGV[1]) 0 {key}; PUBLISH ch m; EXEC");
+        assert_eq!(run(&mut client, &lines), "[nil 0]");
+    }
+    let mut client = shards.client(0);
+    assert_eq!(run(&mut client, "MGET a b c; SELECT 1"), "OK");
+    for call in ["'SPUBLISH','ch',1", "'DEL',math.random(1e9)", "'DEL',redis.call('TIME')[2]"] {
+        assert_eq!(run(&mut client, &format!("EVAL return(redis.call({call})) 2 a b")), "0");
+    }
+}
+
+#[test]
+fn a_slow_script_holds_up_no_other_client() {
+    let shards = Shards::start("--io-threads 1 --busy-reply-threshold 600000");
+    let [mut slow, mut other] = [0; 2].map(|at| shards.client(at));
+    run(&mut slow, "WATCH {a}watched");
+    assert_eq!(run(&mut other, "SET d 1"), "OK");
+    slow.send(&crate::common::wire::command(&["EVAL", "while true do end", "1", "a"])).unwrap();
+    crate::common::eventually("the script runs beside other commands", || {
+        assert_eq!(run(&mut other, "GET d"), "1");
+        let reply = run(&mut other, "SCRIPT KILL");
+        if reply == "OK" { Ok(()) } else { Err(reply) }
+    });
+    assert_has(&read(&mut slow), "killed");
 }

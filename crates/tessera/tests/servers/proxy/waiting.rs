@@ -81,3 +81,25 @@ fn no_element_is_lost_or_doubled_while_its_list_moves() {
     });
     assert_eq!((popped.len(), popped.iter().collect::<BTreeSet<_>>().len()), (ELEMENTS, ELEMENTS));
 }
+
+#[test]
+fn a_halted_shard_delays_neither_an_earlier_key_nor_a_timeout() {
+    let shards = Shards::start("--cluster-node-timeout 600000");
+    let mut client = block(&shards, "BLPOP b a 0");
+    let mut brief = shards.client(1);
+    send(&mut brief, "BLPOP a 2.5");
+    shards.nodes[1].await_info("blocked_clients", "1");
+    shards.nodes[2].signal(rustix::process::Signal::STOP);
+    assert_eq!(read(&mut brief), "nil");
+    shards.nodes[0].say("RPUSH b job");
+    assert_eq!(read(&mut client), "[b job]");
+}
+
+#[test]
+fn a_key_of_another_type_does_not_end_a_wait() {
+    let shards = Shards::start("");
+    let mut client = block(&shards, "BLPOP a 2.5");
+    shards.nodes[2].say("SET a text");
+    assert_eq!(read(&mut client), "nil");
+    assert_has(&run(&mut client, "BLPOP b a 0"), "WRONGTYPE");
+}
