@@ -20,7 +20,7 @@ use tessera_store::Busy;
 const REFUSED_WITHOUT_DISK: Flags = Flags::WRITE.union(Flags::SAYS_HEALTH);
 
 /// The checks before a command may run, apart from that of its slot.
-#[inline]
+#[inline(always)] // it has several callers, and one is the hot path
 pub(crate) fn check(
     engine: &Engine,
     session: &Session,

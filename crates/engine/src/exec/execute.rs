@@ -69,7 +69,7 @@ impl Engine {
         self.prepare_found(found, args)
     }
 
-    #[inline]
+    #[inline(always)] // it has several callers, and one is the hot path
     pub(super) fn prepare_found(
         &self,
         found: Option<(&'static Command, u32)>,

@@ -225,7 +225,7 @@ impl Conn {
     }
 
     /// Finds the next command and appends its arguments to `spans`.
-    #[inline]
+    #[inline(always)] // it has several callers, and one is the hot path
     pub(crate) fn parse(
         &mut self,
         max_bulk: u64,

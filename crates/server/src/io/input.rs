@@ -204,7 +204,7 @@ impl Input {
     }
 
     /// Finds the next command and appends its arguments to `spans`.
-    #[inline]
+    #[inline(always)] // it has several callers, and one is the hot path
     pub(super) fn parse(
         &mut self,
         limits: Limits,
