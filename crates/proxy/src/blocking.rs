@@ -84,6 +84,8 @@ impl Blocked<'_> {
         loop {
             let was_ready = ready.is_some();
             if tries {
+                // Invalidations wait for the reply of this try, as for that of any command.
+                task.with_client(|client| client.is_blocked = false);
                 let reply = forward::one(task, &self.attempt(ready)).await;
                 if !reply::is_null(&reply) {
                     return Ok(reply);
