@@ -47,8 +47,13 @@ fn live_nodes(task: &Task) -> Vec<NodeId> {
 
 /// Sends a command to the nodes that reply soon, and gives their replies.
 async fn ask_all(task: &Task, words: &[&[u8]]) -> Vec<Vec<u8>> {
-    let (nodes, deadline, mut replies) = (live_nodes(task), task.now().plus(SOON), Vec::new());
-    let links = links_to(task, &nodes, task.plain_lane(0, false), deadline).await;
+    ask(task, &live_nodes(task), words).await
+}
+
+/// The same for some nodes.
+pub(crate) async fn ask(task: &Task, nodes: &[NodeId], words: &[&[u8]]) -> Vec<Vec<u8>> {
+    let (deadline, mut replies) = (task.now().plus(SOON), Vec::new());
+    let links = links_to(task, nodes, task.plain_lane(0, false), deadline).await;
     let send = |(_, link): (NodeId, Result<LinkId, _>)| Some(task.command(link.ok()?, words));
     let (tickets, deadline): (Vec<Ticket>, _) =
         (links.into_iter().filter_map(send).collect(), task.now().plus(SOON));

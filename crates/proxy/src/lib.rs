@@ -15,7 +15,7 @@
 //! | `transaction/` | commands of several shards |
 //! | `blocking.rs` | blocking commands |
 //! | `exec.rs` | WATCH and EXEC |
-//! | `everywhere.rs`, `scan.rs`, `wait.rs` | commands about everything |
+//! | `everywhere.rs`, `info.rs`, `scan.rs`, `wait.rs` | commands about everything |
 //! | `listen.rs` | keyspace events, shard channels and invalidations |
 //! | `foreign.rs` | shards that have no links |
 //! | `upkeep.rs` | transactions that have lost their coordinator; shards that join |
@@ -28,6 +28,7 @@ mod exec;
 mod foreign;
 mod forward;
 mod hub;
+mod info;
 mod link;
 mod listen;
 mod reply;
@@ -204,6 +205,7 @@ async fn run(task: &Task, work: Work) -> JobResult {
         // These are boxed, so that the task of a plain command stays small.
         Work::Calls(calls) => Box::pin(run_one(task, &calls[0])).await,
         Work::Exec(calls) => return JobResult::Exec(Box::pin(exec::exec(task, calls)).await),
+        Work::Info(reply) => Box::pin(info::with_sums(task, reply)).await,
         Work::Listen(changes, reply) => {
             Box::pin(listen::change(task, &changes)).await;
             reply

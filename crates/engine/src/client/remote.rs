@@ -43,6 +43,8 @@ pub enum Work {
     Exec(Vec<Option<Call>>),
     /// All shards are to know of these changes before the client gets this reply.
     Listen(Vec<Interest>, Vec<u8>),
+    /// This reply to INFO is to get the sums over all shards.
+    Info(Vec<u8>),
 }
 
 /// Work with the state of its client.

@@ -70,10 +70,14 @@ pub(super) fn dispatch<'k>(
     };
     let Some(proxied) = session.proxied() else { return outcome };
     proxied.is_watching &= !ends_watching;
-    if outcome != Outcome::Next || proxied.changes.is_empty() {
-        return outcome;
-    }
-    let work = Work::Listen(std::mem::take(&mut proxied.changes), reply.buf.split_off(start));
+    let is_info = || !is_queued && command.name == "info" && args.is(0, "info");
+    let work = match outcome {
+        Outcome::Next if !proxied.changes.is_empty() => {
+            Work::Listen(std::mem::take(&mut proxied.changes), reply.buf.split_off(start))
+        }
+        Outcome::Next if is_info() => Work::Info(reply.buf.split_off(start)),
+        _ => return outcome,
+    };
     session.keep_whole_reply();
     leave(session, work, false)
 }
@@ -159,7 +163,7 @@ impl Engine {
             Side::Proxied(it) => match it.work.as_ref()? {
                 Work::Calls(calls) => is_script(&calls[0]),
                 Work::Exec(calls) => calls.iter().flatten().any(is_script),
-                Work::Listen(..) => false,
+                Work::Listen(..) | Work::Info(_) => false,
             },
             Side::Link(_) => return None,
         };

@@ -58,6 +58,32 @@ fn no_later_command_overtakes_a_client_that_waits() {
 }
 
 #[test]
+fn an_invalidation_follows_the_reply_of_the_move_that_has_caused_it() {
+    let shards = Shards::start("");
+    let mut waiter = shards.client(0);
+    assert_eq!(run(&mut waiter, "HELLO 3;CLIENT TRACKING on;LLEN {a}to"), "0");
+    send(&mut waiter, "BLMOVE a {a}to LEFT LEFT 0");
+    await_reply(&mut shards.client(0), "INFO clients", "blocked_clients:1");
+    assert_eq!(run(&mut shards.client(1), "RPUSH a element"), "1");
+    assert_eq!(read(&mut waiter), "element");
+    assert_eq!(read(&mut waiter), "[invalidate [{a}to]]");
+}
+
+#[test]
+fn info_counts_the_keys_of_all_shards() {
+    let shards = Shards::start("");
+    let mut client = shards.client(0);
+    assert_eq!(run(&mut client, "MSET a 1 b 2 c 3;SELECT 5;SET a 1;GET b;GET c"), "nil");
+    for protocol in ["HELLO 2", "HELLO 3"] {
+        let lines = format!("{protocol};INFO");
+        await_reply(&mut client, &lines, "\r\ndb0:keys=3,expires=0,");
+        await_reply(&mut client, &lines, "\r\ndb5:keys=1,expires=0,");
+        await_reply(&mut client, &lines, "\r\nkeyspace_misses:2\r\n");
+    }
+    assert_eq!(run(&mut client, "COMMAND INFO nosuch"), "[nil]");
+}
+
+#[test]
 fn a_memory_limit_reaches_all_shards_and_spoils_a_transaction_as_it_is_queued() {
     let shards = Shards::start("");
     let mut client = shards.client(0);

@@ -1,0 +1,134 @@
+//! INFO. The node describes itself, but the fields about keys are sums over all primaries.
+//! A primary that does not reply soon is left out.
+
+use crate::everywhere::ask;
+use crate::reply;
+use crate::task::{Task, primaries};
+use std::collections::BTreeMap;
+
+/// The fields that are summed, beside those of the section Keyspace.
+const SUMMED: &[&str] = &[
+    "evicted_keys",
+    "expired_fields",
+    "expired_keys",
+    "keyspace_hits",
+    "keyspace_misses",
+    "rdb_changes_since_last_save",
+    "total_blocking_keys",
+    "total_blocking_keys_on_nokey",
+    "tracking_total_items",
+    "tracking_total_keys",
+];
+const KEYSPACE: &str = "# Keyspace";
+
+/// The sums of a database's line.
+#[derive(Default)]
+struct Database {
+    keys: u64,
+    expires: u64,
+    /// The sum of all times to live, in milliseconds.
+    ttls: u128,
+    with_volatile_items: u64,
+}
+
+/// Puts the sums into this node's reply to INFO.
+pub(crate) async fn with_sums(task: &Task, own: Vec<u8>) -> Vec<u8> {
+    let text = text_of(&own);
+    let is_wanted = |line: &str| line == KEYSPACE || summed_field(line).is_some();
+    let Some(view) = task.view().ok().filter(|_| text.lines().any(is_wanted)) else { return own };
+    let nodes: Vec<_> = primaries(&view).collect();
+    let sections = text.lines().filter_map(|line| line.strip_prefix("# "));
+    let words: Vec<&[u8]> = ["INFO"].into_iter().chain(sections).map(str::as_bytes).collect();
+    let replies = ask(task, &nodes, &words).await;
+    let texts: Vec<String> =
+        replies.iter().filter(|it| !reply::is_error(it)).map(|it| text_of(it)).collect();
+    if texts.is_empty() {
+        return own;
+    }
+    let text = merge(&text, &texts);
+    reply::make(task.caller.is_resp3, |reply| reply.verbatim("txt", text.as_bytes()))
+}
+
+/// The text of a bulk string, or of a verbatim one.
+fn text_of(reply: &[u8]) -> String {
+    let body = reply::body(reply).strip_suffix(b"\r\n").unwrap_or_default();
+    String::from_utf8_lossy(body.strip_prefix(b"txt:").unwrap_or(body)).into_owned()
+}
+
+fn summed_field(line: &str) -> Option<(&str, u64)> {
+    let (name, value) = line.split_once(':').filter(|(name, _)| SUMMED.contains(name))?;
+    Some((name, value.parse().ok()?))
+}
+
+/// The number of a line's database, and the fields behind it.
+fn database_of(line: &str) -> Option<(u32, &str)> {
+    let (number, fields) = line.strip_prefix("db")?.split_once(':')?;
+    Some((number.parse().ok()?, fields)).filter(|_| fields.starts_with("keys="))
+}
+
+/// The `own` text with the sums over the texts of the primaries.
+fn merge(own: &str, primaries: &[String]) -> String {
+    let (mut sums, mut databases) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, Database>::new());
+    for line in primaries.iter().flat_map(|text| text.lines()) {
+        if let Some((name, value)) = summed_field(line) {
+            let sum = sums.entry(name).or_default();
+            *sum = sum.saturating_add(value);
+        } else if let Some((number, fields)) = database_of(line) {
+            databases.entry(number).or_default().add(fields);
+        }
+    }
+    let mut text = String::new();
+    for line in own.lines().filter(|line| database_of(line).is_none()) {
+        match summed_field(line).and_then(|(name, _)| sums.get_key_value(name)) {
+            Some((name, sum)) => text.push_str(&format!("{name}:{sum}\r\n")),
+            None => text.push_str(&format!("{line}\r\n")),
+        }
+        if line == KEYSPACE {
+            text.extend(databases.iter().map(|(number, database)| database.line(*number)));
+        }
+    }
+    text
+}
+
+impl Database {
+    fn add(&mut self, fields: &str) {
+        let field = |name: &str| -> u64 {
+            let value = fields.split(',').find_map(|field| field.strip_prefix(name));
+            value.and_then(|value| value.parse().ok()).unwrap_or(0)
+        };
+        self.keys = self.keys.saturating_add(field("keys="));
+        self.expires = self.expires.saturating_add(field("expires="));
+        let ttls = u128::from(field("expires=")) * u128::from(field("avg_ttl="));
+        self.ttls = self.ttls.saturating_add(ttls);
+        let aging = field("keys_with_volatile_items=");
+        self.with_volatile_items = self.with_volatile_items.saturating_add(aging);
+    }
+
+    fn line(&self, number: u32) -> String {
+        let Database { keys, expires, ttls, with_volatile_items } = self;
+        let ttl = ttls / u128::from(*expires).max(1);
+        format!(
+            "db{number}:keys={keys},expires={expires},avg_ttl={ttl},\
+             keys_with_volatile_items={with_volatile_items}\r\n"
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fields_about_keys_are_summed_and_all_others_stay() {
+        let own = "# Stats|expired_keys:1|evicted_keys:4|sync_full:1||# Keyspace|db7:keys=1|";
+        let primaries = [
+            "expired_keys:2|sync_full:5|db2:keys=3,expires=1,avg_ttl=100,keys_with_volatile_items=1|",
+            "expired_keys:3|db0:keys=1,expires=0,avg_ttl=0|db2:keys=4,expires=3,avg_ttl=20|",
+        ];
+        let lines = |text: &str| text.replace('|', "\r\n");
+        let merged = "# Stats|expired_keys:5|evicted_keys:4|sync_full:1||# Keyspace|\
+            db0:keys=1,expires=0,avg_ttl=0,keys_with_volatile_items=0|\
+            db2:keys=7,expires=4,avg_ttl=40,keys_with_volatile_items=1|";
+        assert_eq!(merge(&lines(own), &primaries.map(lines)), lines(merged));
+    }
+}
