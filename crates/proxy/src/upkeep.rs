@@ -10,6 +10,7 @@ use crate::task::{Task, owners, primaries};
 use crate::transaction::seek;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use tessera_cluster::RoutingView;
 use tessera_engine::Mode;
 use tessera_engine::wire::{Anchor, Ended, Response, TransactionId, Verb};
 use tessera_slot::NodeId;
@@ -31,7 +32,7 @@ pub(crate) async fn run(task: Task) {
         if let Ok(view) = task.view()
             && seen.as_ref().is_none_or(|seen| !Arc::ptr_eq(seen, &view))
         {
-            welcome_joiners(&task, &view, &mut welcomed);
+            welcome_joiners(&task, &view, seen.as_deref(), &mut welcomed);
             seen = Some(view);
         }
         task.nap(PERIOD).await;
@@ -91,9 +92,12 @@ async fn deliver(task: Task, id: TransactionId, own: Anchor, prepared: Vec<Ancho
     ask_myself(&task, Verb::Forget(id)).await.map(drop)
 }
 
+/// A primary joins if it has no slots, or if it was not known `before`. One that only comes back
+/// may have missed a deletion, and must not bring its functions to the others.
 fn welcome_joiners(
     task: &Task,
-    view: &tessera_cluster::RoutingView,
+    view: &RoutingView,
+    before: Option<&RoutingView>,
     welcomed: &mut BTreeSet<NodeId>,
 ) {
     let (config, me) = (Arc::clone(&task.hub().config), view.myself().id);
@@ -107,8 +111,9 @@ fn welcome_joiners(
     if !owning.contains_key(&view.my_primary().unwrap_or(me)) {
         return;
     }
-    for node in primaries(view).filter(|&node| !owning.contains_key(&node) && welcomed.insert(node))
-    {
+    let joins =
+        |node| !owning.contains_key(&node) || before.is_some_and(|it| it.node(node).is_none());
+    for node in primaries(view).filter(|&node| joins(node) && welcomed.insert(node)) {
         let own = task.clone();
         task.hub().spawn(async move {
             for _ in 0..TRIES {

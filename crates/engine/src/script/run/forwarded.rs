@@ -40,6 +40,10 @@ impl Run<'_, '_, '_, '_> {
             return Err(self.leave(Detour::NeedsCopies));
         }
         self.place_keys(command, args)?;
+        // No undo log covers a write whose keys are not known, as for wrong arguments.
+        if command.flags.contains(Flags::WRITE) && self.db.hashes.is_empty() {
+            return Err(self.leave(Detour::NeedsCopies));
+        }
         if Reach::known(self.about.reach) == Reach::Declared && self.undo.is_none() {
             return Ok(());
         }

@@ -65,6 +65,12 @@ fn scripts_and_functions_reach_all_shards_and_later_ones() {
     await_reply(&mut shards.nodes[3].wire(), "CONFIG GET notify-keyspace-events", " lE");
     shards.migrate(15_000, 16_000, 2, 3);
     assert_eq!(run(&mut client, &format!("FCALL more 1 a; EVALSHA {digest} 1 a")), "4");
+    // This one has slots when it is first seen.
+    shards.nodes.iter().for_each(|node| drop(node.say("CLUSTER DELSLOTS 0")));
+    shards.spawn();
+    shards.nodes[4].run_all(&["CLUSTER ADDSLOTS 0", "CLUSTER BUMPEPOCH"]);
+    shards.meet_last();
+    await_reply(&mut shards.nodes[4].wire(), "FUNCTION LIST", "counting");
     assert_has(&run(&mut client, &format!("SCRIPT FLUSH; EVALSHA {digest} 1 c")), "NOSCRIPT");
     run(&mut client, "FUNCTION DELETE counting");
     assert!(shards.nodes.iter().all(|node| show(&node.say("FUNCTION LIST")) == "[]"));

@@ -124,6 +124,7 @@ fn scripts_may_publish_and_make_up_their_keys() {
     }
     let mut client = shards.client(0);
     assert_eq!(run(&mut client, "MGET a b c; SELECT 1"), "OK");
+    assert_has(&run(&mut client, "EVAL redis.call('ZDIFFSTORE','a',2,'b') 0"), "syntax error");
     for call in ["'SPUBLISH','ch',1", "'DEL',math.random(1e9)", "'DEL',redis.call('TIME')[2]"] {
         assert_eq!(run(&mut client, &format!("EVAL return(redis.call({call})) 2 a b")), "0");
     }
