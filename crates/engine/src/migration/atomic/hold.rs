@@ -7,7 +7,7 @@ use crate::{Engine, Mode};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use std::sync::Arc;
-use tessera_slot::{NodeId, Slot, SlotSet};
+use tessera_slot::{NodeId, Offset, Slot, SlotSet};
 
 /// The slots whose writes are held back.
 #[derive(Default)]
@@ -29,14 +29,27 @@ impl HeldSlots {
 pub struct SlotHold {
     engine: Arc<Engine>,
     job: NodeId,
+    /// The slots, until the end of their writes is known.
+    written: Option<SlotSet>,
 }
 
 impl SlotHold {
     /// Holds writes to these slots back, for the migration of this name. Some may still be under
-    /// way: they are through when somebody has had the exclusive global lock.
+    /// way, until [`SlotHold::take_end`] says otherwise.
     pub fn new(engine: &Arc<Engine>, job: NodeId, slots: &SlotSet) -> SlotHold {
         change_held(engine, |by_job| by_job.push((job, slots.clone())));
-        SlotHold { engine: Arc::clone(engine), job }
+        SlotHold { engine: Arc::clone(engine), job, written: Some(slots.clone()) }
+    }
+
+    /// The offset behind the last write to the slots. It is given once, as soon as no transaction
+    /// pins them. The caller is not under the global lock.
+    pub fn take_end(&mut self) -> Option<Offset> {
+        let engine = &self.engine;
+        let is_pinned = |slots: &SlotSet| engine.transactions.pin(|slot| slots.contains(slot));
+        self.written.as_ref().filter(|slots| !is_pinned(slots))?;
+        // Taking the global lock exclusively waits for every write that is under way.
+        drop(engine.keyspace.enter_exclusive());
+        self.written.take_if(|slots| !is_pinned(slots)).map(|_| engine.log.offset())
     }
 }
 

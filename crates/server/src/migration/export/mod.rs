@@ -183,8 +183,6 @@ struct Export<'a> {
     /// to here.
     hold: Option<(SlotHold, u64)>,
     drains_to: Option<Offset>,
-    /// The cutover's place in the log is not known yet.
-    awaits_writers: bool,
     /// The last field, so that it is dropped after the buffers.
     uncounted: Uncounted<'a>,
 }
@@ -212,7 +210,6 @@ impl<'a> Export<'a> {
             excess: Excess::default(),
             brake: Some(Brake::new(&server.engine, job)),
             hold: None,
-            awaits_writers: false,
             drains_to: None,
             uncounted: Uncounted::new(&server.engine.migration.slots.export_buffers),
         }
@@ -264,7 +261,6 @@ impl<'a> Export<'a> {
                 self.brake = None;
                 let hold = SlotHold::new(engine, self.job.name, &self.job.slots);
                 self.hold = Some((hold, time::monotonic_us()));
-                self.awaits_writers = true;
                 self.await_writers();
             }
             SourceOrder::Ask => {
@@ -291,13 +287,8 @@ impl<'a> Export<'a> {
 
     /// Finds the end of the writes to the held slots, once no transaction pins them.
     fn await_writers(&mut self) {
-        let engine = &self.server.engine;
-        if self.awaits_writers && !engine.transactions.pin(|slot| self.job.slots.contains(slot)) {
-            // Taking the global lock exclusively waits for every write that is under way.
-            drop(engine.keyspace.enter_exclusive());
-            self.awaits_writers = engine.transactions.pin(|slot| self.job.slots.contains(slot));
-            self.drains_to = (!self.awaits_writers).then(|| engine.log.offset());
-        }
+        let end = self.hold.as_mut().and_then(|(hold, _)| hold.take_end());
+        self.drains_to = end.or(self.drains_to);
     }
 
     /// Lets writes go on.
