@@ -18,12 +18,14 @@ pub enum AnomalyKind {
     RefusedWrite,
     /// An element was stored or delivered twice.
     Duplicate,
-    /// A transaction or a script changed one of its two keys.
+    /// A transaction or a script changed only some of its keys.
     HalfTransaction,
     /// Elements have another order than their clients saw.
     WrongOrder,
     /// A key has a value that no client wrote to it.
     ForeignValue,
+    /// No serial order of some transactions fits what they saw, and their times.
+    NoOrder,
 }
 
 impl AnomalyKind {
@@ -38,6 +40,7 @@ impl AnomalyKind {
             AnomalyKind::HalfTransaction => "half transaction",
             AnomalyKind::WrongOrder => "wrong order",
             AnomalyKind::ForeignValue => "foreign value",
+            AnomalyKind::NoOrder => "no serial order",
         }
     }
 }

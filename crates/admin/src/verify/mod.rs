@@ -7,7 +7,9 @@
 //! Operations on primaries must be linearizable. A read on a replica may be stale, but may show
 //! only what stays. An operation whose outcome is unknown may take effect once, at any later time.
 //!
-//! Deliberately not here: commands, connections and clocks. The caller runs the clients.
+//! [`transactions`] has a workload and a checker for keys that are used together.
+//!
+//! Deliberately not here: connections and clocks. The caller runs the clients.
 
 mod anomaly;
 mod list;
@@ -15,6 +17,7 @@ mod queue;
 mod register;
 #[cfg(test)]
 mod tests;
+pub mod transactions;
 
 use std::time::Duration;
 
@@ -24,6 +27,27 @@ use anomaly::Findings;
 
 /// How many elements a read takes from the end of a list. A final read takes all.
 pub const TAIL: usize = 4;
+
+/// The codes of the errors which promise that a command had no effect. After any other error, such
+/// as UNCOMMITTED, the outcome is unknown.
+const REFUSALS: [&str; 16] = [
+    "MOVED",
+    "ASK",
+    "REDIRECT",
+    "TRYAGAIN",
+    "CLUSTERDOWN",
+    "CROSSSLOT",
+    "MASTERDOWN",
+    "LOADING",
+    "NOREPLICAS",
+    "READONLY",
+    "OOM",
+    "MISCONF",
+    "BUSY",
+    "NOAUTH",
+    "NOPERM",
+    "EXECABORT",
+];
 
 /// The value of a write. No two writes to a key have the same.
 pub type Value = u64;
@@ -127,6 +151,18 @@ impl Operation {
     fn is_final(&self) -> bool {
         matches!(self.event, Event::Read(Source::Final, _))
     }
+}
+
+/// The first word of an error.
+pub fn code(error: &[u8]) -> &[u8] {
+    error.split(|byte| *byte == b' ').next().unwrap_or_default()
+}
+
+/// The code of an error which promises that its command had no effect.
+pub fn refusal(error: &[u8]) -> Option<&'static str> {
+    // The limits of the proxy port say so in words.
+    let is_limit = code(error) == b"ERR" && error.ends_with(b"Nothing was changed");
+    REFUSALS.into_iter().find(|known| known.as_bytes() == code(error)).or(is_limit.then_some("ERR"))
 }
 
 /// Finds the anomalies of a history, the earliest first. A list or a queue without a final read is

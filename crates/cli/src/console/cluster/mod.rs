@@ -88,7 +88,7 @@ static SUBCOMMANDS: &[Subcommand] = &[
         arity: 0,
         words: NODE,
         help: "Run clients, and look for lost writes, stale reads and other anomalies in what they \
-               were told. --duration, --clients, --keys",
+               were told. --duration, --clients, --keys, --transactions",
         run: verify::run,
     },
     Subcommand {

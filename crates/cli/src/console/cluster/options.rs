@@ -72,6 +72,8 @@ pub(crate) struct ClusterOptions {
     pub(crate) clients: Option<usize>,
     /// How many keys they use.
     pub(crate) keys: usize,
+    /// They use keys of several shards together.
+    pub(crate) verifies_transactions: bool,
     /// Ask nothing.
     pub(crate) yes: bool,
 }
@@ -106,6 +108,7 @@ impl Default for ClusterOptions {
             duration: Duration::from_secs(30),
             clients: None,
             keys: 64,
+            verifies_transactions: false,
             yes: false,
         }
     }
@@ -307,6 +310,11 @@ pub(crate) static CLUSTER: &[Choice] = &[
         options.cluster_options.keys = count("--keys", value, 1..=SLOT_COUNT)?;
         Ok(())
     }),
+    flag(
+        &["--transactions"],
+        "verify: transactions across shards, through the proxy ports",
+        set!(options => options.cluster_options.verifies_transactions = true),
+    ),
 ];
 
 /// The value of an option that takes a whole number in a range.

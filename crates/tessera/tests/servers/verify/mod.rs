@@ -3,6 +3,7 @@
 mod durable;
 mod moves;
 mod rounds;
+mod transactions;
 mod verifier;
 
 use std::path::Path;

@@ -40,7 +40,13 @@ impl Verifier {
     /// Starts it for as long as the test needs, and waits until its clients run. Their pauses leave
     /// the processors to the nodes.
     pub(super) fn start(dir: &Path, address: SocketAddr) -> Verifier {
-        let verifier = Verifier::spawn(dir, address, &["--duration", "3600", "-i", "0.005"]);
+        Verifier::start_with(dir, address, &[])
+    }
+
+    /// The same with more options.
+    pub(super) fn start_with(dir: &Path, address: SocketAddr, more: &[&str]) -> Verifier {
+        let more = [&["--duration", "3600", "-i", "0.005"], more].concat();
+        let verifier = Verifier::spawn(dir, address, &more);
         eventually("the clients run", || {
             Some(verifier.text()).filter(|text| !text.contains("Running")).map_or(Ok(()), Err)
         });

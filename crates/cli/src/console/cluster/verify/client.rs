@@ -9,18 +9,18 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use tessera_admin::verify::{Event, Operation, Shape, Source};
+use tessera_admin::verify::{Event, Operation, Shape, Source, code};
 use tessera_client::{Redirection, Reply, encode};
 
 use super::Run;
 use super::topology::Topology;
-use super::workload::{Request, code};
+use super::workload::Request;
 use crate::console::options::text;
 use crate::console::session::{Failure, Session};
 use crate::load::Random;
 
 /// How many redirections a request follows.
-const REDIRECTIONS_MAX: usize = 4;
+pub(super) const REDIRECTIONS_MAX: usize = 4;
 
 /// How often a client asks a node for the slots. After an error it asks sooner.
 const REFRESH_EVERY: Duration = Duration::from_millis(500);
@@ -30,13 +30,13 @@ const REFRESH_AFTER_ERROR: Duration = Duration::from_millis(100);
 const AVOID_FOR: Duration = Duration::from_millis(500);
 
 /// The pause after a request that has failed.
-const RETRY_PAUSE: Duration = Duration::from_millis(10);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// How long the final reads wait for a cluster that is not served.
-const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long the deletion of the keys waits for it.
-const DELETE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const DELETE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How a client chooses its nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -273,12 +273,7 @@ impl<'a> Client<'a> {
             Entry::Occupied(known) => return Ok(known.into_mut()),
             Entry::Vacant(vacant) => vacant,
         };
-        let mut connecting = self.run.connecting.clone();
-        let timeout = Some(self.habit.reply_timeout());
-        connecting.reply_timeout = timeout;
-        connecting.connect_timeout = connecting.connect_timeout.min(timeout);
-        let (host, port) = self.run.addresses.get(node);
-        let mut session = super::super::connect(&connecting, &host, port)?;
+        let mut session = self.run.connect(node, self.habit.reply_timeout())?;
         if is_readonly {
             session.ask(&["READONLY"])?;
         }

@@ -1,10 +1,12 @@
 //! `verify`: runs clients against a cluster or a single server, and checks what they were told.
 //!
 //! [`workload`] has the keys and their commands, [`client`] sends them, and [`verdict`] shows the
-//! result. The history and its checker are in [`tessera_admin::verify`].
+//! result. The history and its checker are in [`tessera_admin::verify`]. [`transactions`] has the
+//! clients of `--transactions`.
 
 mod client;
 mod topology;
+mod transactions;
 mod verdict;
 mod workload;
 
@@ -16,13 +18,13 @@ use tessera_admin::verify::{History, Key, check};
 
 use client::{Client, Habit, Record};
 use topology::{Addresses, Topology};
-use verdict::Verdict;
+use verdict::{Counts, Verdict};
 use workload::Target;
 
 use super::Manager;
 use crate::console::options::Options;
 use crate::console::screen;
-use crate::console::session::Failure;
+use crate::console::session::{Failure, Session};
 use crate::console::stop::Stop;
 
 /// The most clients of a run. Each is a thread.
@@ -43,6 +45,7 @@ struct Run {
     start: Instant,
     /// The value of the next write.
     next_value: AtomicU64,
+    stop: Stop,
     is_over: AtomicBool,
 }
 
@@ -61,17 +64,13 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
 fn verify(manager: &mut Manager, words: &[Vec<u8>]) -> Result<Verdict, Failure> {
     manager.limit_waits();
     let run = Run::prepare(manager, words)?;
-    let stop = Stop::at_interrupt()?;
+    if manager.options.verifies_transactions {
+        return transactions::verify(manager, &run);
+    }
     let nodes = run.topology.nodes();
-    let count = manager.options.clients.unwrap_or((4 * nodes.len()).clamp(8, 256));
-    let duration = manager.options.duration;
-    manager.step(&format!(
-        "Running clients for {} s: {count} of them, with keys under {}",
-        duration.as_secs_f64(),
-        run.prefix
-    ));
-    let habits = (0..count).map(|number| Habit::of(number, &nodes));
-    let mut records = run.work(habits, || stop.is_wanted() || run.start.elapsed() >= duration)?;
+    let mut records = run.work(manager, |number, pause| {
+        Client::new(&run, Habit::of(number, &nodes), 1 + number as u64).work(pause)
+    })?;
     let elapsed = run.start.elapsed();
 
     manager.step("Reading all keys a last time");
@@ -82,7 +81,9 @@ fn verify(manager: &mut Manager, words: &[Vec<u8>]) -> Result<Verdict, Failure> 
     }
     records.push(last.record);
     let (history, errors) = run.history(records);
-    Ok(Verdict::new(&history, check(&history), errors, unread, elapsed))
+    let mut counts = Counts::default();
+    history.keys.iter().flat_map(|key| &key.operations).for_each(|one| counts.note(&one.event));
+    Ok(Verdict::new(counts, check(&history), errors, (unread, history.keys.len()), elapsed))
 }
 
 impl Run {
@@ -97,37 +98,56 @@ impl Run {
         let topology = Topology::discover(&mut manager.connect(&host, port)?, &addresses)?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let prefix = format!("verify:{:x}-{:x}:", now.as_micros(), std::process::id());
+        // Transactions use two strings in the slot of each target.
+        let count =
+            manager.options.keys.div_ceil(1 + usize::from(manager.options.verifies_transactions));
         Ok(Run {
-            targets: workload::targets(&prefix, manager.options.keys, &topology),
+            targets: workload::targets(&prefix, count, &topology),
             connecting,
             prefix,
             addresses,
             topology,
             start: Instant::now(),
             next_value: AtomicU64::new(1),
+            stop: Stop::at_interrupt()?,
             is_over: AtomicBool::new(false),
         })
     }
 
-    /// Runs a client for each habit, until `is_due` says so.
-    fn work(
+    /// Runs the clients until the time is up, or Ctrl-C. Each gets its number and its pause.
+    fn work<T: Send>(
         &self,
-        habits: impl Iterator<Item = Habit>,
-        is_due: impl Fn() -> bool,
-    ) -> Result<Vec<Record>, Failure> {
+        manager: &Manager,
+        client: impl Fn(usize, Duration) -> T + Sync,
+    ) -> Result<Vec<T>, Failure> {
+        let count = (4 * self.topology.nodes().len()).clamp(8, 256);
+        let (count, duration) =
+            (manager.options.clients.unwrap_or(count), manager.options.duration);
+        manager.step(&format!(
+            "Running clients for {} s: {count} of them, with keys under {}",
+            duration.as_secs_f64(),
+            self.prefix
+        ));
         let pause = Some(self.connecting.interval).filter(|pause| !pause.is_zero());
+        let (client, pause) = (&client, pause.unwrap_or(PAUSE));
         thread::scope(|scope| {
-            let spawn = |(seed, habit)| {
-                let work = move || Client::new(self, habit, seed).work(pause.unwrap_or(PAUSE));
-                thread::Builder::new().spawn_scoped(scope, work)
-            };
-            let clients: Result<Vec<_>, _> = (1..).zip(habits).map(spawn).collect();
-            while clients.is_ok() && !is_due() {
+            let spawn = |at| thread::Builder::new().spawn_scoped(scope, move || client(at, pause));
+            let clients: Result<Vec<_>, _> = (0..count).map(spawn).collect();
+            while clients.is_ok() && !self.stop.is_wanted() && self.start.elapsed() < duration {
                 thread::sleep(Duration::from_millis(20));
             }
             self.is_over.store(true, Ordering::Relaxed);
             Ok(clients?.into_iter().map(|one| one.join().expect("no client panics")).collect())
         })
+    }
+
+    /// Connects to a node, whose replies may take so long.
+    fn connect(&self, node: usize, timeout: Duration) -> Result<Session, Failure> {
+        let mut connecting = self.connecting.clone();
+        connecting.reply_timeout = Some(timeout);
+        connecting.connect_timeout = connecting.connect_timeout.min(Some(timeout));
+        let (host, port) = self.addresses.get(node);
+        super::connect(&connecting, &host, port)
     }
 
     /// Joins the records of all clients.

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Map, Value, json};
-use tessera_admin::verify::{Anomaly, AnomalyKind, Event, History, Outcome, Source};
+use tessera_admin::verify::transactions::Transaction;
+use tessera_admin::verify::{Anomaly, AnomalyKind, Event, Outcome, Source};
 
 use super::super::{Manager, Tone};
 use super::client::Errors;
@@ -20,7 +21,7 @@ const EXPLAINED_IN_JSON: usize = 20;
 
 /// The operations of a history, by how they ended. A take counts as a write.
 #[derive(Default)]
-struct Counts {
+pub(super) struct Counts {
     acknowledged: u64,
     refused: u64,
     unknown: u64,
@@ -29,7 +30,17 @@ struct Counts {
 }
 
 impl Counts {
-    fn note(&mut self, event: &Event) {
+    pub(super) fn note_transaction(&mut self, transaction: &Transaction) {
+        *match (transaction.outcome, transaction.is_read()) {
+            (Outcome::Done(()), true) => &mut self.reads,
+            (_, true) => return,
+            (Outcome::Done(()), false) => &mut self.acknowledged,
+            (Outcome::Refused(_), false) => &mut self.refused,
+            (Outcome::Unknown, false) => &mut self.unknown,
+        } += 1;
+    }
+
+    pub(super) fn note(&mut self, event: &Event) {
         *match event {
             Event::Read(Source::Replica, _) => &mut self.replica_reads,
             Event::Read(..) | Event::Take(Outcome::Done(None)) => &mut self.reads,
@@ -55,17 +66,14 @@ pub(super) struct Verdict {
 }
 
 impl Verdict {
-    /// `unread` is the number of keys without a final read.
+    /// `unread` of all `keys` have had no final read.
     pub(super) fn new(
-        history: &History,
+        counts: Counts,
         found: Vec<Anomaly>,
         errors: Errors,
-        unread: usize,
+        (unread, keys): (usize, usize),
         elapsed: Duration,
     ) -> Verdict {
-        let mut counts = Counts::default();
-        let operations = history.keys.iter().flat_map(|key| &key.operations);
-        operations.for_each(|operation| counts.note(&operation.event));
         let mut anomalies: BTreeMap<_, Vec<_>> = BTreeMap::new();
         found.into_iter().for_each(|one| anomalies.entry(one.kind).or_default().push(one));
         let mut problems = Vec::new();
@@ -78,8 +86,8 @@ impl Verdict {
         }
         if unread > 0 {
             problems.push(format!(
-                "[ERR] {unread} of {} keys could not be checked: no node served their final read.",
-                history.keys.len()
+                "[ERR] {unread} of {keys} keys could not be checked: no node served their final \
+                 read."
             ));
         }
         Verdict { elapsed, counts, errors, anomalies, problems }

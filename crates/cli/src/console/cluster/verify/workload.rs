@@ -1,6 +1,6 @@
 //! The keys of a run, the commands on them, and the meaning of the replies.
 
-use tessera_admin::verify::{Event, Outcome, Shape, Source, TAIL, Value};
+use tessera_admin::verify::{Event, Outcome, Shape, Source, TAIL, Value, refusal};
 use tessera_client::Reply;
 use tessera_slot::{SLOT_COUNT, Slot};
 
@@ -12,27 +12,6 @@ const SHAPES: [(Shape, &str); 4] = [
     (Shape::List, "list"),
     (Shape::Pair, "pair"),
     (Shape::Queue, "queue"),
-];
-
-/// The codes of the errors which promise that a command had no effect. After any other error, such
-/// as UNCOMMITTED, the outcome is unknown.
-const REFUSALS: [&str; 16] = [
-    "MOVED",
-    "ASK",
-    "REDIRECT",
-    "TRYAGAIN",
-    "CLUSTERDOWN",
-    "CROSSSLOT",
-    "MASTERDOWN",
-    "LOADING",
-    "NOREPLICAS",
-    "READONLY",
-    "OOM",
-    "MISCONF",
-    "BUSY",
-    "NOAUTH",
-    "NOPERM",
-    "EXECABORT",
 ];
 
 const APPEND_TO_BOTH: &str =
@@ -138,17 +117,9 @@ impl Request {
     }
 }
 
-/// The first word of an error.
-pub(super) fn code(error: &[u8]) -> &[u8] {
-    error.split(|byte| *byte == b' ').next().unwrap_or_default()
-}
-
 fn outcome<T>(reply: Option<&Reply>, read: impl Fn(&Reply) -> Option<T>) -> Outcome<T> {
     match reply {
-        Some(Reply::Error(why)) => {
-            let refusal = REFUSALS.into_iter().find(|known| known.as_bytes() == code(why));
-            refusal.map_or(Outcome::Unknown, Outcome::Refused)
-        }
+        Some(Reply::Error(why)) => refusal(why).map_or(Outcome::Unknown, Outcome::Refused),
         reply => reply.and_then(read).map_or(Outcome::Unknown, Outcome::Done),
     }
 }
