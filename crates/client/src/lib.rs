@@ -17,4 +17,4 @@ pub use connection::{
     Address, ConnectOptions, Connection, Fault, encode, reason, resolve, tls_session, without_login,
 };
 pub use interrupt::Interrupts;
-pub use reply::{Malformed, Redirection, Reply};
+pub use reply::{Malformed, Redirection, Reply, ReplyParser};

@@ -125,7 +125,7 @@ enum Element {
 
 /// Makes replies of bytes.
 #[derive(Debug, Default)]
-pub(crate) struct ReplyParser {
+pub struct ReplyParser {
     buffer: Vec<u8>,
     /// How much of the buffer's beginning is parsed.
     parsed: usize,
@@ -135,7 +135,7 @@ pub(crate) struct ReplyParser {
 
 impl ReplyParser {
     /// Takes what has arrived.
-    pub(crate) fn feed(&mut self, bytes: &[u8]) {
+    pub fn feed(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
 
@@ -148,7 +148,10 @@ impl ReplyParser {
     }
 
     /// The next reply, if all of it is there.
-    pub(crate) fn next_reply(&mut self) -> Result<Option<Reply>, Malformed> {
+    ///
+    /// # Errors
+    /// If the bytes are no reply.
+    pub fn next_reply(&mut self) -> Result<Option<Reply>, Malformed> {
         while let Some(element) = self.element()? {
             let whole = match element {
                 Element::Whole(reply) => Some(reply),

@@ -1,6 +1,6 @@
 //! Connections between processes: how they come about, what goes over them, how they end.
 
-use crate::net::{self, CLIENTS, DATA_LINKS, End, HostId, addr_of, ip_of};
+use crate::net::{self, CLIENTS, DATA_LINKS, End, HostId, ip_of};
 use crate::simulation::{Happening, Simulation};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ impl Simulation {
             return;
         };
         let at = self.now + self.net.delay(opener.host, target, &mut self.rng);
-        self.schedule(at, target, 0, Happening::Syn { opener, target });
+        self.schedule(at, target, 0, Happening::Syn { opener, target, port: addr.port() });
     }
 
     /// Whether the process that opened this end is still there.
@@ -26,7 +26,7 @@ impl Simulation {
         end.generation == CLIENTS || self.hosts[end.host].generation == end.generation
     }
 
-    pub(crate) fn syn_arrives(&mut self, opener: End, target: HostId) {
+    pub(crate) fn syn_arrives(&mut self, opener: End, target: HostId, port: u16) {
         // In a partition the packet is lost, and so are those that repeat it: the core gives up. So
         // it does where the reply is refused: that resets the target's side alone.
         let has_reply = self.net.is_refused(opener.host, target);
@@ -50,7 +50,7 @@ impl Simulation {
         let generation = self.hosts[target].generation;
         let number = self.net.connect(opener, End { host: target, generation, link });
         let peer = SocketAddr::new(ip_of(opener.host), 40_000);
-        let event = Event::LinkAccepted { link, peer, local: addr_of(target) };
+        let event = Event::LinkAccepted { link, peer, local: SocketAddr::new(ip_of(target), port) };
         self.schedule(self.now, target, generation, Happening::Event(event));
         self.schedule(back, opener.host, opener.generation, Happening::Connected { number });
     }

@@ -13,11 +13,15 @@ pub type HostId = usize;
 pub(crate) const BUS_PORT: u16 = 17_000;
 /// The port of every host's clients.
 pub(crate) const CLIENT_PORT: u16 = 7000;
+/// Every host's proxy port.
+pub(crate) const PROXY_PORT: u16 = 6379;
 
 /// The generation of ends that belong to clients: they are on a host, but in none of its processes.
 pub(crate) const CLIENTS: u64 = u64::MAX;
 /// The numbers of links to the clients' port begin here; those of the bus stay below.
 pub(crate) const DATA_LINKS: u64 = 1 << 32;
+/// The numbers of a coordinator's links begin here.
+pub(crate) const PROXY_LINKS: u64 = 2 << 32;
 
 /// Whether a link leads to a node's clients' port.
 pub(crate) fn is_data(link: LinkId) -> bool {

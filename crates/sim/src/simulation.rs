@@ -29,6 +29,7 @@ pub(crate) enum Happening {
     Syn {
         opener: End,
         target: HostId,
+        port: u16,
     },
     /// nodes.conf is on disk.
     Saved,
@@ -40,6 +41,8 @@ pub(crate) enum Happening {
     DataTick,
     /// The append-only file is written or synced.
     FileStep,
+    /// A timer of a coordinator is due.
+    ProxyDue,
     /// The data has wanted something of the core.
     CoreActed,
     /// A client's alarm rings.
@@ -243,6 +246,7 @@ impl Simulation {
             Some(Happening::Tick) => self.tick(host, generation),
             Some(Happening::Event(event)) => self.arrive(host, generation, event),
             Some(Happening::DataTick) => self.data_tick(host, generation),
+            Some(Happening::ProxyDue) => self.proxy_alarm(host),
             Some(Happening::CoreActed) if generation == self.hosts[host].generation => {
                 self.carry_out(host);
             }
@@ -251,7 +255,7 @@ impl Simulation {
             }
             Some(Happening::Client { number, alarm }) => self.client_alarm(number, alarm),
             Some(Happening::Saved) if generation == self.hosts[host].generation => self.saved(host),
-            Some(Happening::Syn { opener, target }) => self.syn_arrives(opener, target),
+            Some(Happening::Syn { opener, target, port }) => self.syn_arrives(opener, target, port),
             Some(Happening::Connected { number }) => self.connected(number),
             _ => {}
         }

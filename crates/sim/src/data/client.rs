@@ -161,6 +161,10 @@ impl Simulation {
         self.data.as_mut()?.clients.clients.get_mut(number)
     }
 
+    fn has_transactors(&self) -> bool {
+        self.data.as_ref().is_some_and(|data| data.transactors.is_some())
+    }
+
     /// The client's alarm rings after this time.
     fn set_alarm(&mut self, number: usize, after: u64) {
         let at = self.now + after;
@@ -180,6 +184,9 @@ impl Simulation {
     }
 
     pub(crate) fn client_alarm(&mut self, number: usize, alarm: u64) {
+        if self.has_transactors() {
+            return self.transactor_alarm(number, alarm);
+        }
         let Some(client) = self.client(number).filter(|client| client.alarm == alarm) else {
             return;
         };
@@ -307,6 +314,9 @@ impl Simulation {
     pub(crate) fn client_event(&mut self, event: Event) {
         let Some(LinkId::Outgoing(name)) = crate::net::link_of(&event) else { return };
         let number = ((name - DATA_LINKS) >> 20) as usize;
+        if self.has_transactors() {
+            return self.transactor_event(number, event);
+        }
         let is_present =
             |client: &Client| client.link.is_some_and(|(link, _)| link == LinkId::Outgoing(name));
         let Some(client) = self.client(number).filter(|client| is_present(client)) else { return };
@@ -406,6 +416,9 @@ impl Simulation {
     /// The clients read each key from its primary, and then stop. Gives the keys that they could
     /// not read within this time, in milliseconds.
     pub fn read_all_keys(&mut self, limit: u64) -> Vec<String> {
+        if self.has_transactors() {
+            return self.make_final_reads(limit);
+        }
         let Some(Data { clients, oracle, .. }) = &mut self.data else { return Vec::new() };
         (clients.unread, clients.last_reads) =
             ((0..clients.keys.len()).collect(), oracle.operations.len());
@@ -422,6 +435,9 @@ impl Simulation {
     /// The promise of durable writes begins or ends for the oracle. The clients go on with new keys
     /// in the same slots.
     pub fn expect_durable(&mut self, is_promised: bool) {
+        if self.has_transactors() {
+            self.renew_workload();
+        }
         let Some(data) = &mut self.data else { return };
         data.oracle.is_promised = is_promised;
         data.clients.keys.iter_mut().for_each(|key| key.push(b'.'));

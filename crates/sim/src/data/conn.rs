@@ -22,8 +22,8 @@ pub(crate) const LIMITS: Limits = Limits { max_bulk: 1 << 20, authenticated: tru
 /// A connection.
 pub(crate) struct Conn {
     pub(crate) session: Session,
-    input: Vec<u8>,
-    parser: RequestParser,
+    pub(super) input: Vec<u8>,
+    pub(super) parser: RequestParser,
     parked: Option<Park>,
     /// The replies that have not left, the number of bytes before them, and their holds.
     output: Vec<u8>,
@@ -54,10 +54,16 @@ impl Conn {
     }
 
     /// Holds a reply that depends on the log. Its place is counted from the output's end.
-    fn hold(&mut self, place: Range<usize>, depends: Option<Offset>, gate: &Gate) {
+    pub(super) fn hold(
+        &mut self,
+        kind: Held,
+        place: Range<usize>,
+        depends: Option<Offset>,
+        gate: &Gate,
+    ) {
         let at = |at: usize| self.gone + (self.output.len() + at) as u64;
         if let Some(offset) = depends {
-            self.held.hold(Held::Reply, at(place.start)..at(place.end), offset, gate.generation);
+            self.held.hold(kind, at(place.start)..at(place.end), offset, gate.generation);
         }
     }
 
@@ -95,17 +101,14 @@ impl Node {
     }
 
     /// Takes a new connection.
-    pub(crate) fn accepted(&mut self, link: LinkId, ctx: &Ctx<'_>) {
-        self.conns.insert(link, Conn::new(number_of(link), ctx.now.unix.0));
+    pub(crate) fn accepted(&mut self, link: LinkId, ctx: &Ctx<'_>) -> &mut Conn {
+        self.conns.entry(link).or_insert(Conn::new(number_of(link), ctx.now.unix.0))
     }
 
     /// Runs a command of an operator, who does not wait. Gives the reply.
     pub(crate) fn order(&mut self, words: &[&[u8]], ctx: &mut Ctx<'_>) -> Vec<u8> {
         let link = self.fresh_link();
-        self.accepted(link, ctx);
-        if let Some(conn) = self.conns.get_mut(&link) {
-            conn.input.extend_from_slice(&super::encoded(words));
-        }
+        self.accepted(link, ctx).input.extend_from_slice(&super::encoded(words));
         self.check_pulse(ctx);
         let mut reply = Reply::default();
         self.run(link, &mut reply, ctx);
@@ -137,7 +140,7 @@ impl Node {
         self.send_to_all(ctx);
     }
 
-    fn send_reply(&mut self, link: LinkId, reply: Reply, ctx: &mut Ctx<'_>) {
+    pub(super) fn send_reply(&mut self, link: LinkId, reply: Reply, ctx: &mut Ctx<'_>) {
         let Some(conn) = self.conns.get_mut(&link) else { return };
         conn.output.extend(reply.buf);
         let bytes = conn.release(&self.gate, ctx.now.mono);
@@ -187,6 +190,9 @@ impl Node {
                     conn.input.drain(..len);
                     self.go_on(link, args, outcome, ctx);
                 }
+            }
+            if let Outcome::Wait(park @ Park::Proxy { .. }) = outcome {
+                self.submit_job(link, park, ctx);
             }
         }
     }
@@ -250,7 +256,7 @@ impl Node {
         }
         if !matches!(outcome, Outcome::Wait(_)) {
             let depends = conn.session.depends.take();
-            conn.hold(start..reply.buf.len(), depends, &self.gate);
+            conn.hold(Held::Reply, start..reply.buf.len(), depends, &self.gate);
         }
         self.conns.insert(link, conn);
         outcome
@@ -322,7 +328,7 @@ impl Node {
     fn unblock(&mut self, link: LinkId, delayed: DelayedReply, ctx: &mut Ctx<'_>) {
         let reply = Reply { buf: delayed.bytes, ..Reply::default() };
         if let Some(conn) = self.conns.get_mut(&link) {
-            conn.hold(0..reply.buf.len(), delayed.depends, &self.gate);
+            conn.hold(Held::Reply, 0..reply.buf.len(), delayed.depends, &self.gate);
         }
         if delayed.close {
             self.send_reply(link, reply, ctx);
@@ -337,7 +343,7 @@ impl Node {
         self.unpark(link, reply, ctx);
     }
 
-    fn unpark(&mut self, link: LinkId, mut reply: Reply, ctx: &mut Ctx<'_>) {
+    pub(super) fn unpark(&mut self, link: LinkId, mut reply: Reply, ctx: &mut Ctx<'_>) {
         if let Some(conn) = self.conns.get_mut(&link) {
             conn.parked = None;
             self.run(link, &mut reply, ctx);

@@ -84,8 +84,13 @@ impl Digest {
 
     /// Looks at everything anew.
     pub(crate) fn compute(&mut self, keyspace: &Keyspace) {
+        self.compute_of(keyspace, Slot::all());
+    }
+
+    /// The same, where only these slots have keys.
+    pub(crate) fn compute_of(&mut self, keyspace: &Keyspace, slots: impl Iterator<Item = Slot>) {
         let mut keys = Vec::new();
-        for slot in Slot::all().filter(|slot| keyspace.peek_len(*slot) > 0) {
+        for slot in slots.filter(|slot| keyspace.peek_len(*slot) > 0) {
             keyspace.enter(0).lock(slot).keys(0, usize::MAX, |key| keys.push(key.to_vec()));
         }
         *self = Digest::default();

@@ -115,8 +115,9 @@ impl Node {
             let options = LoadOptions { expired: Expired::Keep, ..options };
             let mut target = Target::Shared { keyspace: &engine.keyspace, thread: 0 };
             let loaded = tessera_dataset::load(&base[..], &mut target, &options, &mut ());
-            let imports = loaded.expect("it was loaded before").origin.slot_imports;
-            engine.adopt_imports(imports.as_deref().unwrap_or_default());
+            let origin = loaded.expect("it was loaded before").origin;
+            engine.adopt_imports(origin.slot_imports.as_deref().unwrap_or_default());
+            engine.replace_transactions(origin.transactions.as_deref());
         }
         let (mut applier, mut session) = (Applier::default(), primary_session());
         applier.receive(&file.bytes);

@@ -390,7 +390,7 @@ impl ProcessHost for SimHost {
     }
 
     fn unix_us(&self) -> u64 {
-        0
+        self.now().0 * 1000
     }
 
     fn fill_random(&self, bytes: &mut [u8]) -> Result<(), Fail> {

@@ -112,8 +112,18 @@ impl Simulation {
             db: 0,
             keys: Vec::new(),
         };
-        let (now, mut restore) = (self.clock(from).unix, Vec::new());
-        let packed = engine.pack(0, now, &migration, key, Version::V80, &mut restore).ok()?;
+        let mut restore = Vec::new();
+        // Transactions may pin the key's slot.
+        let packed = (0..REPLY_TIMEOUT).find_map(|_| {
+            let is_alive = self.node(from).is_some_and(|node| Arc::ptr_eq(&node.engine, &engine));
+            let now = self.clock(from).unix;
+            let packed = (is_alive && self.is_running(from))
+                .then(|| engine.pack(0, now, &migration, key, Version::V80, &mut restore).ok());
+            packed.flatten().or_else(|| {
+                pass(self);
+                None
+            })
+        })?;
         let Packed::Whole(mut parcel) = packed else { return Some(()) };
         parcel.set_in_doubt(true);
         self.begin_request(to, &restore);

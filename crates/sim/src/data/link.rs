@@ -325,6 +325,7 @@ impl Node {
         let retained = loaded.origin.retained_slots.clone();
         let event = Event::Synchronised { open_slots, claimants, retained };
         self.host.with_core(|core, now| core.handle(now, event));
+        engine.replace_transactions(loaded.origin.transactions.as_deref());
         engine.adopt_imports(loaded.origin.slot_imports.as_deref().unwrap_or_default());
         self.digest.compute(&engine.keyspace);
         self.replace_file(Some(payload), ctx);

@@ -14,8 +14,10 @@
 //! | `slots.rs` | the source's side of slots that move as a whole |
 //! | `keys.rs` | keys that move one by one |
 //! | `commit.rs` | durable writes |
+//! | `proxy.rs` | the proxy port |
 //! | `file.rs` | the append-only file |
 //! | `client.rs`, `workload.rs` | simulated clients, and their requests |
+//! | `transactors.rs` | the clients of transactions that span shards |
 //! | `oracle/` | what clients were promised, compared with what they saw |
 //!
 //! A full synchronisation takes as long as chance says, and its primary may die in the middle of
@@ -34,9 +36,11 @@ mod keys;
 mod link;
 mod node;
 pub(crate) mod oracle;
+mod proxy;
 mod sender;
 mod slots;
 mod sync;
+mod transactors;
 mod workload;
 
 use crate::net::{self, End, HostId, Network, addr_of};
@@ -53,6 +57,7 @@ use tessera_cluster::{Effect, Event, LinkId, Now, PrimaryLink, ViewRole};
 use tessera_config::table::persistence::AppendFsync;
 use tessera_log::ReplId;
 use tessera_slot::{NodeId, Slot, SlotSet};
+use transactors::Transactors;
 pub use workload::Workload;
 
 /// How often a node looks at its timers, in milliseconds.
@@ -138,6 +143,8 @@ pub(crate) struct Data {
     pub(crate) options: DataOptions,
     pub(crate) oracle: Oracle,
     clients: Clients,
+    /// They stand in for those clients, if the workload is theirs.
+    transactors: Option<Transactors>,
 }
 
 /// A node's request to the network.
@@ -195,7 +202,12 @@ impl Simulation {
     pub(crate) fn new_node(&mut self, host: HostId) -> Option<Box<Node>> {
         let options = self.data.as_ref()?.options;
         let (seed, id) = (self.rng.next_u64(), random_id(&mut self.rng));
-        Some(Box::new(Node::new(options, seed, id, self.clock(host))))
+        let mut node = Node::new(options, seed, id, self.clock(host));
+        if options.workload == Workload::Transactions {
+            node.coordinator = Some(proxy::Coordinator::new(&node.engine, seed));
+            node.digested_slots = self.slots_in_use();
+        }
+        Some(Box::new(node))
     }
 
     /// Lets a node do something, and carries out what it wants of the network.
@@ -225,10 +237,13 @@ impl Simulation {
             file: &mut machine.disk.data,
             net: &self.net,
         };
+        node.advance_coordinator(&ctx);
         act(node, &mut ctx);
         node.settle(&mut ctx);
+        node.run_coordinator(&mut ctx);
         node.begin_exports(&mut ctx);
         node.close_killed(&mut ctx);
+        node.refresh_digest();
         let is_idle = !node.has_file_step;
         let file_step =
             is_idle.then(|| node.next_file_step(machine.disk_delay, &mut ctx)).flatten();
@@ -249,6 +264,7 @@ impl Simulation {
         for (migration, slots) in claimed {
             self.judge_claim(host, migration, &slots);
         }
+        self.set_proxy_alarm(host);
         let generation = self.hosts[host].generation;
         if let Some(delay) = file_step {
             self.schedule(self.now + delay, host, generation, Happening::FileStep);
@@ -265,7 +281,11 @@ impl Simulation {
             return;
         }
         self.with_node(host, |node, ctx| match event {
-            Event::LinkAccepted { link, .. } => node.accepted(link, ctx),
+            _ if let Some(link) = proxy::own_link(&event) => node.on_link(link, event, ctx),
+            Event::LinkAccepted { link, local, .. } if local.port() == net::PROXY_PORT => {
+                node.accepted(link, ctx).session.be_proxied();
+            }
+            Event::LinkAccepted { link, .. } => _ = node.accepted(link, ctx),
             Event::LinkConnected { link, .. } if node.is_to_primary(link) => {
                 node.connected_to_primary(ctx);
             }
@@ -410,7 +430,8 @@ impl Simulation {
 
     /// The slots of the keys that clients use.
     pub fn slots_in_use(&self) -> Vec<Slot> {
-        self.data.as_ref().map_or(Vec::new(), |data| data.clients.slots())
+        let Some(data) = &self.data else { return Vec::new() };
+        data.transactors.as_ref().map_or_else(|| data.clients.slots(), |all| all.slots.clone())
     }
 
     /// A difference between the nodes of a shard; `None` if all replicas match their primaries.
@@ -442,6 +463,7 @@ impl Simulation {
     pub fn stop_clients(&mut self) {
         if let Some(data) = &mut self.data {
             data.clients.stop();
+            data.transactors.iter_mut().for_each(|all| all.are_stopped = true);
         }
     }
 
@@ -473,7 +495,9 @@ impl Simulation {
     /// The violations that the oracle finds in the run so far.
     pub fn verdict(&mut self) -> Vec<Violation> {
         let now = self.now;
-        self.data.as_mut().map_or(Vec::new(), |data| data.oracle.verdict(now))
+        let Some(Data { oracle, transactors, .. }) = &mut self.data else { return Vec::new() };
+        transactors.iter().for_each(|all| all.judge(oracle, self.hosts.len(), now));
+        oracle.verdict(now)
     }
 
     /// The acknowledged tokens and increments that the primaries do not have now. Failures may lose
@@ -515,9 +539,11 @@ impl Simulation {
     pub(crate) fn give_data(&mut self, setup: crate::Setup, options: DataOptions) {
         let clients = Clients::new(setup, options);
         let mut oracle = Oracle::default();
-        oracle.is_strict = options.workload == Workload::Strict;
+        oracle.is_strict = options.workload != Workload::Basic;
         self.hosts.iter_mut().for_each(|host| host.is_durable = options.is_durable);
-        self.data = Some(Data { options, oracle, clients });
+        let transactors =
+            (options.workload == Workload::Transactions).then(|| Transactors::new(setup, options));
+        self.data = Some(Data { options, oracle, clients, transactors });
         for number in 0..options.clients {
             let at = 2000 + self.rng.below(500);
             self.schedule(at, 0, net::CLIENTS, Happening::Client { number, alarm: 0 });

@@ -16,6 +16,7 @@ use super::digest::Digest;
 use super::file::Appender;
 use super::host::SimHost;
 use super::link::Receiver;
+use super::proxy::Coordinator;
 use super::slots::Export;
 use super::sync::{Job, Pipe};
 use super::{Bug, Ctx, DataOptions, Output, Workload};
@@ -57,6 +58,12 @@ pub(crate) struct Node {
     /// When something last came from a primary.
     pub(crate) last_io: Option<Millis>,
     pub(crate) digest: Digest,
+    /// The slots whose keys are all looked at when the log has grown, and its position last time.
+    /// The request of a link does not show which keys it writes.
+    pub(crate) digested_slots: Vec<Slot>,
+    digested_at: Option<(ReplId, Offset)>,
+    /// `None`: the run has no proxy port.
+    pub(crate) coordinator: Option<Coordinator>,
     /// The writer of the append-only file, and whether its next step is scheduled.
     pub(crate) appender: Option<Appender>,
     pub(crate) has_file_step: bool,
@@ -130,6 +137,9 @@ impl Node {
             has_other_data: false,
             last_io: None,
             digest: Digest::default(),
+            digested_slots: Vec::new(),
+            digested_at: None,
+            coordinator: None,
             appender: None,
             has_file_step: false,
             commit: Commit::new(now.mono),
@@ -188,8 +198,16 @@ impl Node {
         })
     }
 
+    pub(crate) fn refresh_digest(&mut self) {
+        if !self.digested_slots.is_empty() && self.digested_at != self.position() {
+            self.digested_at = self.position();
+            self.digest.compute_of(&self.engine.keyspace, self.digested_slots.iter().copied());
+        }
+    }
+
     /// The log has come to its present end: the oracle compares.
-    pub(crate) fn note_moment(&self, ctx: &mut Ctx<'_>) {
+    pub(crate) fn note_moment(&mut self, ctx: &mut Ctx<'_>) {
+        self.refresh_digest();
         if self.engine.log.is_active() {
             let (identity, offset) = (self.engine.log.identity(), self.engine.log.offset());
             ctx.oracle.logs.reached(identity, offset, self.digest.sum(), ctx.me, ctx.at);
@@ -197,7 +215,7 @@ impl Node {
     }
 
     /// This node has added to the log itself, if its end was here before.
-    pub(crate) fn note_append(&self, before: Offset, ctx: &mut Ctx<'_>) {
+    pub(crate) fn note_append(&mut self, before: Offset, ctx: &mut Ctx<'_>) {
         let log = &self.engine.log;
         if log.is_active() && log.offset() > before {
             ctx.oracle.logs.extended(log.identity().id, ctx.me, ctx.at);
@@ -220,6 +238,7 @@ impl Node {
         drop(is_empty);
         self.clean_up(ctx);
         self.expire(ctx);
+        self.serve_timed(ctx);
         self.walk(ctx);
         self.tick_exports(ctx);
         self.pump_senders(ctx);
@@ -234,6 +253,13 @@ impl Node {
             expire_cycle(&self.engine, 0, ctx.now.unix, &mut ExpireCursor::default(), || true);
             self.note_append(before, ctx);
         }
+    }
+
+    /// Elements that were promised to a slow coordinator go to the next waiters.
+    fn serve_timed(&mut self, ctx: &mut Ctx<'_>) {
+        let before = self.engine.log.offset();
+        self.engine.serve_timed(0, ctx.now.unix);
+        self.note_append(before, ctx);
     }
 
     /// Shows replicas that their link is alive, and at once that there is a replication log.
@@ -425,6 +451,7 @@ impl Node {
     /// Drops all keys.
     pub(crate) fn flush(&mut self) {
         drop(self.engine.keyspace.enter_exclusive().flush(None));
+        self.engine.replace_transactions(None);
         self.digest = Digest::default();
     }
 
@@ -452,6 +479,9 @@ impl Node {
         let Some(mut conn) = self.conns.remove(&link) else { return false };
         if let Some(now) = self.host.noted().now.filter(|_| conn.sender.is_some()) {
             self.commit.lost(number_of(link), now.mono);
+        }
+        if let Some(coordinator) = self.coordinator.as_mut().filter(|_| conn.session.is_proxied()) {
+            coordinator.proxy.disconnect(number_of(link));
         }
         self.engine.forget(0, &mut conn.session);
         true

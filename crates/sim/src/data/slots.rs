@@ -75,6 +75,7 @@ impl Export {
     }
 
     fn read_log(&mut self) -> Result<(), String> {
+        self.drains_to = self.hold.as_mut().and_then(SlotHold::take_end).or(self.drains_to);
         let Some((reader, filter)) = &mut self.log else { return Ok(()) };
         loop {
             let bytes = reader.peek().map_err(|_| "The history was replaced")?;
@@ -273,7 +274,6 @@ impl Node {
             SourceOrder::Hold => {
                 let hold = SlotHold::new(&self.engine, export.job.name, &export.job.slots);
                 export.hold = Some(hold);
-                export.drains_to = Some(self.engine.log.offset());
             }
             SourceOrder::Ask => {
                 self.host.with_core(|core, now| core.ask(now, export.job.target));

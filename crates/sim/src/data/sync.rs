@@ -7,7 +7,7 @@ use super::Ctx;
 use super::node::Node;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
-use tessera_dataset::{EncodedBatch, EntryFormat, PreservedEntries, SnapshotEncoder};
+use tessera_dataset::{EncodedBatch, EntryFormat, PreservedEntries, SnapshotEncoder, TRANSACTIONS};
 use tessera_rdb::{Checksum, Version, Writer};
 use tessera_replication::{Payload, PayloadPiece, PayloadStart};
 use tessera_slot::{NodeId, SLOT_COUNT, SlotSet};
@@ -137,6 +137,7 @@ impl Node {
             pipe.state().start = Some(PayloadStart { id, reader, length: None });
         }
         let stream_db = engine.log.stream_db();
+        let transactions = engine.transactions.note().filter(|_| export.is_none());
         drop(global);
         let mut writer = Writer::new(Vec::new(), version, Checksum::On).expect("memory takes all");
         writer.aux(b"repl-stream-db", stream_db.to_string().as_bytes()).expect("memory takes all");
@@ -148,6 +149,9 @@ impl Node {
         writer.aux(b"cluster-slot-rivals", claimants.as_bytes()).expect("memory takes all");
         let retained = engine.host().retained_field().unwrap_or_default();
         writer.aux(b"cluster-slots-spared", retained.as_bytes()).expect("memory takes all");
+        if let Some(note) = transactions {
+            writer.aux(TRANSACTIONS.as_bytes(), &note).expect("memory takes all");
+        }
         let ticks = 1 + ctx.rng.below(LONGEST_WALK);
         self.job = Some(Job {
             snapshot,

@@ -33,6 +33,8 @@ pub enum Workload {
     /// Also pipelines, transactions, expiry and blocking pops. The rule is the promise of durable
     /// writes.
     Strict,
+    /// Transactions that span shards, through the proxy port. The rule is strict serializability.
+    Transactions,
 }
 
 impl Workload {
@@ -41,6 +43,7 @@ impl Workload {
         match self {
             Workload::Basic => &[('r', 3), ('c', 1), ('a', 2)],
             Workload::Strict => &[('r', 1), ('c', 1), ('a', 1), ('e', 1), ('m', 1), ('q', 1)],
+            Workload::Transactions => &[],
         }
     }
 
@@ -52,7 +55,7 @@ impl Workload {
             for number in 0.. {
                 let name = match self {
                     Workload::Basic => format!("{family}{number}"),
-                    Workload::Strict => format!("{family}{{{family}{number}}}"),
+                    _ => format!("{family}{{{family}{number}}}"),
                 };
                 let slot = Slot::of_key(name.as_bytes()).index();
                 let of = |shard: &usize| {

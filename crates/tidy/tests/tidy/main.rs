@@ -89,6 +89,8 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "http",
         ],
     ),
+    ("client", &["resp"]),
+    ("admin", &["slot", "client"]),
     (
         "sim",
         &[
@@ -103,10 +105,10 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "replication",
             "engine",
             "proxy",
+            "client",
+            "admin",
         ],
     ),
-    ("client", &["resp"]),
-    ("admin", &["slot", "client"]),
     ("cli", &["slot", "resp", "config", "tls", "rdb", "persist", "client", "admin"]),
     ("tessera", &["server", "cli", "config", "store"]),
     ("bench", &["cli", "client", "slot", "engine", "log", "resp", "store"]),

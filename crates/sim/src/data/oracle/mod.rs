@@ -17,6 +17,7 @@
 //! | [`Rule::Stale`] | Once a later reign has answered for a shard, an older one acknowledges nothing that was asked a moment later. |
 //! | [`Rule::Converges`] | After all faults, the nodes of a shard come to the same data and offset in time. |
 //! | [`Rule::Durable`] | The promise of durable writes (`strict.rs`). With it, only `Fork` and `Converges` are checked too. |
+//! | [`Rule::Serializable`] | The same for transactions that span shards (`tessera_admin::verify::transactions`). |
 //!
 //! The rule of WAIT: a write is *promised* when WAIT is answered with at least as many replicas as
 //! there are processes that follow the primary, and with one at least. Those processes and the
@@ -49,6 +50,7 @@ use logs::Logs;
 use promises::Promises;
 pub(crate) use reads::TOKEN;
 use std::collections::BTreeMap;
+use std::time::Duration;
 use tessera_cluster::LinkId;
 use tessera_log::ReplId;
 use tessera_slot::{Offset, Slot, SlotSet};
@@ -79,6 +81,8 @@ pub enum Rule {
     Converges,
     /// Operations are linearizable through all faults.
     Durable,
+    /// Transactions are strictly serializable through all faults, and get no error of a cluster.
+    Serializable,
 }
 
 /// A rule that was broken.
@@ -97,6 +101,8 @@ pub struct Violation {
 pub struct Counts {
     /// Operations that were acknowledged.
     pub acknowledged: u64,
+    /// Acknowledged transactions that write, with keys of several shards.
+    pub spanning: u64,
     /// Operations that were refused.
     pub refused: u64,
     /// Operations whose outcome is unknown.
@@ -273,6 +279,11 @@ impl Oracle {
     pub(crate) fn next_step(&mut self) -> u64 {
         self.step += 1;
         self.step
+    }
+
+    /// The time of something that happens now. No two are the same.
+    pub(crate) fn time(&mut self, now: u64) -> Duration {
+        Duration::from_millis(now) + Duration::from_nanos(self.next_step())
     }
 
     pub(crate) fn violated(&mut self, rule: Rule, at: u64, text: String) {

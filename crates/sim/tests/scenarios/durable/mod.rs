@@ -2,10 +2,12 @@
 //!
 //! `random.rs` has runs under random faults, `operator.rs` what an operator does meanwhile, and
 //! `anomalies.rs` a scenario for each anomaly that such protocols are known for.
+//! `transactions.rs` has the transactions that span shards.
 
 mod anomalies;
 mod operator;
 mod random;
+mod transactions;
 
 use tessera_cluster::{ClusterConfig, SyncState};
 use tessera_config::table::persistence::AppendFsync;

@@ -8,7 +8,7 @@ use crate::night::{number, seeds};
 use crate::whole_slots::move_some;
 use tessera_cluster::{ClusterConfig, SyncState};
 use tessera_config::table::persistence::AppendFsync::{self, Always, Everysec, No};
-use tessera_sim::{DataOptions, HostId, Rng, Rule, Setup, Simulation};
+use tessera_sim::{DataOptions, HostId, Rng, Rule, Setup, Simulation, Workload};
 
 const DEFAULT_SEEDS: u64 = 200;
 /// How long the faults of a run go on, in milliseconds.
@@ -27,7 +27,7 @@ enum Work {
 }
 
 /// A run, and the choices that its seed has made.
-struct Run {
+pub(super) struct Run {
     setup: Setup,
     append_fsync: Option<AppendFsync>,
     work: Work,
@@ -45,7 +45,7 @@ fn pick<T: Copy>(rng: &mut Rng, among: &[T]) -> T {
 }
 
 impl Run {
-    fn begin(seed: u64, is_durable: bool) -> (Run, Simulation) {
+    pub(super) fn begin(seed: u64, workload: Workload, is_durable: bool) -> (Run, Simulation) {
         let rng = &mut Rng::new(!seed);
         let (shards, replicas) = pick(rng, &[(3, 1), (3, 1), (3, 1), (3, 2), (3, 2), (4, 1)]);
         let setup = Setup { shards, replicas };
@@ -69,6 +69,7 @@ impl Run {
             is_durable,
             most_in_sync,
             least_in_sync,
+            workload,
             ..options(append_fsync)
         };
         let config = ClusterConfig {
@@ -127,7 +128,7 @@ impl Run {
     }
 
     /// Runs with faults, while the operator works.
-    fn suffer(&mut self, sim: &mut Simulation) {
+    pub(super) fn suffer(&mut self, sim: &mut Simulation) {
         let (end, setup, mut moving) = (sim.now + DURATION, self.setup, self.moving.take());
         while sim.now < end {
             (0..sim.rng.below(400)).for_each(|_| self.pass(sim));
@@ -174,7 +175,7 @@ impl Run {
     }
 
     /// A primary that waits, although the faults may have destroyed every copy that it waits for.
-    fn lost_shard(&self, sim: &Simulation) -> Option<HostId> {
+    pub(super) fn lost_shard(&self, sim: &Simulation) -> Option<HostId> {
         let is_lost = |host: HostId| {
             sim.has_restarted_empty(host)
                 || self.append_fsync != Some(Always) && sim.has_crashed(host)
@@ -191,7 +192,7 @@ impl Run {
     }
 
     /// Ends the run. False if an operator had to accept the loss of a shard.
-    fn end(&self, sim: &mut Simulation) -> bool {
+    pub(super) fn end(&self, sim: &mut Simulation) -> bool {
         let mut is_kept = true;
         for _ in 0..sim.host_count() {
             let is_open = |sim: &Simulation| !is_whole(sim) && self.lost_shard(sim).is_none();
@@ -227,7 +228,7 @@ impl Run {
 fn no_acknowledged_write_is_lost_under_faults() {
     let (mut runs, mut kept, mut acknowledged, mut promotions, mut moved) = (0, 0, 0, 0, 0);
     for seed in seeds(DEFAULT_SEEDS) {
-        let (mut run, mut sim) = Run::begin(seed, true);
+        let (mut run, mut sim) = Run::begin(seed, Workload::Strict, true);
         run.suffer(&mut sim);
         kept += u64::from(run.end(&mut sim));
         let counts = sim.counts();
@@ -252,7 +253,7 @@ fn runs_with_rare_coincidences_end_well() {
         // A primary reserves an epoch while nodes.conf is written, and dies.
         14_203,
     ] {
-        let (mut run, mut sim) = Run::begin(seed, true);
+        let (mut run, mut sim) = Run::begin(seed, Workload::Strict, true);
         run.suffer(&mut sim);
         run.end(&mut sim);
     }
@@ -261,7 +262,7 @@ fn runs_with_rare_coincidences_end_well() {
 #[test]
 fn with_the_mode_off_the_oracle_finds_losses() {
     let loses = |seed: &u64| {
-        let (mut run, mut sim) = Run::begin(*seed, false);
+        let (mut run, mut sim) = Run::begin(*seed, Workload::Strict, false);
         run.suffer(&mut sim);
         assert_eq!(sim.read_all_keys(WHOLE_WITHIN), [""; 0], "seed {seed}");
         let verdict = sim.verdict();

@@ -1,0 +1,135 @@
+//! Transactions that span shards, through the proxy port: strictly serializable through all faults
+//! and moves, and with their keys free again soon after them.
+
+use super::random::Run;
+use super::{WHOLE_WITHIN, await_that, begin, fail, hosts, must_end_well, options, state};
+use crate::night::{number, seeds};
+use std::collections::BTreeSet;
+use tessera_cluster::{ClusterState, SyncState};
+use tessera_config::table::persistence::AppendFsync::Always;
+use tessera_sim::{DataOptions, HostId, Rule, Setup, Simulation, Workload};
+
+const DEFAULT_SEEDS: u64 = 200;
+/// Keys are free so many milliseconds after all shards are served again.
+const FREE_WITHIN: u64 = 2000;
+
+/// Whether each slot in use has one primary that leads its shard, and all of these know that.
+fn is_served(sim: &Simulation) -> bool {
+    let leads =
+        |host: &HostId| sim.takes_writes(*host) && state(sim, *host) == Some(SyncState::Leading);
+    let views: Vec<_> =
+        hosts(sim).filter(leads).flat_map(|it| sim.cluster(it)?.routing_view()).collect();
+    let is_known = |slot| {
+        let owners: BTreeSet<_> = views.iter().map(|view| Some(view.owner(slot)?.id)).collect();
+        owners.len() == 1 && views.iter().any(|view| view.is_mine(slot))
+    };
+    views.iter().all(|view| view.state == ClusterState::Ok)
+        && sim.slots_in_use().into_iter().all(is_known)
+}
+
+/// The clients begin nothing new. What is open must end soon after all shards are served.
+#[track_caller]
+fn must_free_keys(sim: &mut Simulation) {
+    sim.stop_clients();
+    let begin = sim.now;
+    let (mut served_since, mut replied_at) = (sim.now, vec![sim.now; sim.host_count()]);
+    while sim.has_open_transactions() {
+        for host in hosts(sim).filter(|&it| !sim.takes_writes(it) || sim.held_replies(it) == 0) {
+            replied_at[host] = sim.now;
+        }
+        // A shard that waits for a silent replica is not served either.
+        if !is_served(sim) || replied_at.iter().any(|at| sim.now - at > 100) {
+            served_since = sim.now;
+        } else if sim.now - served_since > FREE_WITHIN {
+            fail(sim, &format!("keys are not free, though all is served since {served_since}"));
+        }
+        if sim.now - begin > WHOLE_WITHIN {
+            fail(sim, "the shards are not served");
+        }
+        sim.run_for(10);
+    }
+}
+
+/// A run under random faults. Gives the simulation at its end, and whether no shard was lost.
+fn suffer(seed: u64) -> (Simulation, bool) {
+    let (mut run, mut sim) = Run::begin(seed, Workload::Transactions, true);
+    run.suffer(&mut sim);
+    sim.run_while(WHOLE_WITHIN, |sim| !is_served(sim) && run.lost_shard(sim).is_none());
+    if is_served(&sim) {
+        must_free_keys(&mut sim);
+    }
+    let is_kept = run.end(&mut sim);
+    (sim, is_kept)
+}
+
+#[test]
+fn transactions_are_strictly_serializable_under_faults_and_moves() {
+    let (mut runs, mut kept, mut spanning, mut promotions, mut moved) = (0, 0, 0, 0, 0);
+    for seed in seeds(DEFAULT_SEEDS) {
+        let (sim, is_kept) = suffer(seed);
+        let counts = sim.counts();
+        (runs, kept, spanning) = (runs + 1, kept + u64::from(is_kept), spanning + counts.spanning);
+        (promotions, moved) = (promotions + counts.promotions, moved + counts.claimed);
+    }
+    println!(
+        "{runs} seeds, {kept} with a copy of every shard left: {spanning} commits across shards, \
+         {promotions} promotions, {moved} moves"
+    );
+    let has_tested = 2 * kept > runs && spanning > 20 * runs && promotions > 0 && moved > 0;
+    assert!(has_tested || number("TESSERA_SIM_SEED").is_some());
+}
+
+/// A whole cluster whose clients have worked for a while.
+fn begin_busy(seed: u64) -> Simulation {
+    let options =
+        DataOptions { workload: Workload::Transactions, clients: 16, ..options(Some(Always)) };
+    let mut sim = begin(seed, Setup { shards: 3, replicas: 1 }, options);
+    await_that(&mut sim, "transactions commit", |sim| sim.counts().spanning > 10);
+    sim
+}
+
+#[test]
+fn keys_are_free_soon_after_a_node_is_gone_for_good() {
+    for seed in seeds(12) {
+        let mut sim = begin_busy(seed);
+        await_that(&mut sim, "a transaction is open", Simulation::has_open_transactions);
+        // Each node is a coordinator, and the first three are participants too.
+        let host = (seed / 2 % 6) as HostId;
+        if seed % 2 == 0 {
+            sim.kill(host)
+        } else {
+            sim.pause(host)
+        }
+        must_free_keys(&mut sim);
+        await_that(&mut sim, "all shards are served", is_served);
+        must_free_keys(&mut sim);
+        must_end_well(&mut sim);
+    }
+}
+
+#[test]
+fn keys_are_free_soon_after_a_partition_has_swallowed_the_question_to_the_decider() {
+    for seed in seeds(8) {
+        let mut sim = begin_busy(seed);
+        await_that(&mut sim, "a transaction is open", Simulation::has_open_transactions);
+        [(0, 1), (0, 2), (1, 2)].into_iter().for_each(|(a, b)| sim.cut(a, b));
+        sim.kill(3 + seed as HostId % 3);
+        sim.run_for(200);
+        sim.mend_network();
+        must_free_keys(&mut sim);
+        must_end_well(&mut sim);
+    }
+}
+
+#[test]
+fn with_durable_writes_off_the_checker_finds_anomalies() {
+    let has_anomaly = |seed: &u64| {
+        let (mut run, mut sim) = Run::begin(*seed, Workload::Transactions, false);
+        run.suffer(&mut sim);
+        assert_eq!(sim.read_all_keys(WHOLE_WITHIN), [""; 0], "seed {seed}");
+        let verdict = sim.verdict();
+        assert!(verdict.iter().all(|it| it.rule == Rule::Serializable), "seed {seed}: {verdict:?}");
+        !verdict.is_empty()
+    };
+    assert!((0..10).filter(has_anomaly).count() >= 2);
+}
