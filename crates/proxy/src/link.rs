@@ -20,8 +20,8 @@ use tessera_slot::{Millis, NodeId, Slot};
 const STALLED: u64 = 250;
 /// A script waits behind another one for so long, before it takes a further link.
 const SLOW_SCRIPT: u64 = 20;
-/// The longest greeting.
-const GREETING: u64 = 3000;
+/// The longest greeting. Keys in doubt may wait so long for a link that a partition has swallowed.
+const GREETING: u64 = 1500;
 /// A node that could not be reached is not tried again for so long.
 const REST: u64 = 50;
 /// A node without links is asked again after so long, and an unused link is closed.

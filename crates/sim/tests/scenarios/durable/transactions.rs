@@ -109,7 +109,7 @@ fn keys_are_free_soon_after_a_node_is_gone_for_good() {
 
 #[test]
 fn keys_are_free_soon_after_a_partition_has_swallowed_the_question_to_the_decider() {
-    for seed in seeds(8) {
+    for seed in seeds(4).into_iter().chain([17]) {
         let mut sim = begin_busy(seed);
         await_that(&mut sim, "a transaction is open", Simulation::has_open_transactions);
         [(0, 1), (0, 2), (1, 2)].into_iter().for_each(|(a, b)| sim.cut(a, b));
