@@ -30,6 +30,11 @@ impl Interests {
         self.subscriptions.is_empty() && self.tracking.is_none()
     }
 
+    /// Whether the client's own writes must not invalidate its keys.
+    pub(crate) fn has_noloop(&self) -> bool {
+        matches!(self.tracking, Some(Interest::Track { noloop: true, .. }))
+    }
+
     /// Whether a note is still wanted.
     fn want(&self, note: &Note) -> bool {
         match note {

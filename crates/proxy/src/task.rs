@@ -173,7 +173,9 @@ impl Task {
 
     /// The lane for a request of the client. `is_slow`: it runs a script, and needs no watched key.
     pub(crate) fn lane(&self, node: NodeId, is_slow: bool) -> Lane {
-        if is_slow { self.hub().script_lane(node) } else { Lane::Commands }
+        // NOLOOP holds only for writes of the session that tracks the client's reads.
+        let has_noloop = || self.with_client(|client| client.interests.has_noloop()) == Some(true);
+        if is_slow && !has_noloop() { self.hub().script_lane(node) } else { Lane::Commands }
     }
 
     /// The lane for the client's plain commands in a database. `is_own`: they may block.

@@ -70,6 +70,16 @@ fn an_invalidation_follows_the_reply_of_the_move_that_has_caused_it() {
 }
 
 #[test]
+fn with_noloop_a_clients_own_script_invalidates_nothing() {
+    let shards = Shards::start("");
+    let mut client = shards.client(0);
+    assert_eq!(run(&mut client, "HELLO 3;CLIENT TRACKING on NOLOOP;GET a;GET {a}other"), "nil");
+    assert_eq!(run(&mut client, "EVAL return(redis.call('incr',KEYS[1])) 1 a"), "1");
+    assert_eq!(run(&mut shards.client(1), "INCR {a}other"), "1");
+    assert_eq!(read(&mut client), "[invalidate [{a}other]]");
+}
+
+#[test]
 fn info_counts_the_keys_of_all_shards() {
     let shards = Shards::start("");
     let mut client = shards.client(0);
