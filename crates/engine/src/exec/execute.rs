@@ -556,6 +556,7 @@ impl Engine {
             && !session.is_primary
             && session.remote.is_none()
             && !session.is_proxied()
+            && !session.brings_slots()
         {
             debug_assert!(!command.flags.contains(Flags::EXCLUSIVE));
             return Err(cross_slot());

@@ -63,7 +63,7 @@ impl Engine {
             return None;
         }
         if let Some(import) = &session.import {
-            return import.refusal(slot);
+            return slots_of(calls).find_map(|slot| import.refusal(slot));
         }
         // A slot that has left is redirected at once, while its migration may still hold it.
         let has_left = mode.intersects(Mode::CLUSTER) && matches!(state, SlotState::Remote { .. });
@@ -261,6 +261,11 @@ fn crosses_databases(db: &Db<'_, '_>, calls: &[Call<'_>]) -> bool {
                 .destination(call.args)
                 .is_some_and(|(to, _)| to != index && to < db.keyspace.databases())
     })
+}
+
+/// The slots of all keys. A migration's source may use several, for a client of a proxy port.
+fn slots_of<'c>(calls: &'c [Call<'_>]) -> impl Iterator<Item = tessera_slot::Slot> + 'c {
+    calls.iter().flat_map(|call| call.hashes.iter().map(|hash| hash.slot()))
 }
 
 pub(crate) fn cross_slot() -> Fail {

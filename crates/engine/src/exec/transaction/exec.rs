@@ -167,6 +167,7 @@ fn try_exec<'k>(
     let is_cluster = engine.mode().intersects(Mode::CLUSTER) && !session.is_primary;
     if is_cluster
         && session.remote.is_none()
+        && !session.brings_slots()
         && iteration.hashes.windows(2).any(|pair| pair[0].slot() != pair[1].slot())
     {
         return Err(crate::exec::redirect::cross_slot().into());

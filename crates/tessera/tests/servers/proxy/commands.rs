@@ -80,6 +80,23 @@ fn with_noloop_a_clients_own_script_invalidates_nothing() {
 }
 
 #[test]
+fn writes_of_several_slots_follow_these_slots_to_their_next_owner() {
+    let shards = Shards::start("--enable-debug-command yes");
+    let (mut client, source) = (shards.client(0), &shards.nodes[2]);
+    source.run_all(&["DEBUG SLOTMIGRATION PREVENT-PAUSE 1"]);
+    std::thread::scope(|scope| {
+        scope.spawn(|| shards.migrate(15_000, 16_383, 2, 1));
+        await_reply(&mut source.wire(), "CLUSTER GETSLOTMIGRATIONS", "waiting-to-pause");
+        // The slots of a and x move. That of d stays.
+        assert_eq!(run(&mut client, "MSET a 1 x 1;MULTI;INCR a;INCR x;INCR d;EXEC"), "[2 2 1]");
+        assert_eq!(run(&mut client, "MSET {a}2 3 {d}2 3;RENAME {d}2 {x}2"), "OK");
+        source.run_all(&["DEBUG SLOTMIGRATION PREVENT-PAUSE 0"]);
+    });
+    assert_eq!(run(&mut client, "MGET a x d {a}2 {x}2 {d}2"), "[2 2 1 3 3 nil]");
+    assert_eq!(shards.nodes[1].say("DBSIZE").integer(), 4);
+}
+
+#[test]
 fn info_counts_the_keys_of_all_shards() {
     let shards = Shards::start("");
     let mut client = shards.client(0);
