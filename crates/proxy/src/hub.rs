@@ -49,6 +49,8 @@ pub(crate) struct Client {
     pub(crate) is_blocked: bool,
     /// They wait for the reply of its job.
     pub(crate) invalidations: Vec<Note>,
+    /// When it was told to forget all keys, if it has had no job since.
+    pub(crate) emptied: Option<Millis>,
     pub(crate) is_gone: bool,
     pub(crate) lacks_room: bool,
     /// Its keys may be ready.
@@ -228,7 +230,7 @@ impl Hub {
     /// A client waits in a blocking command from now on.
     pub(crate) fn block(&mut self, id: u64) {
         if let Some(client) = self.clients.get_mut(&id).filter(|client| !client.is_blocked) {
-            client.is_blocked = true;
+            (client.is_blocked, client.emptied) = (true, None);
             self.released.extend(client.invalidations.drain(..).map(|note| (id, note)));
             self.effects.push(Effect::Blocked(id));
         }

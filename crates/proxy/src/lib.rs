@@ -137,6 +137,7 @@ impl Proxy {
         }
         let client = hub.clients.entry(caller.client).or_default();
         (client.is_busy, client.lacks_room, client.is_unblocked) = (true, !has_room, None);
+        client.emptied = None;
         let task = Task { shared: Arc::clone(&self.shared), caller, is_restricted };
         hub.spawn(async move {
             task.await_room().await;

@@ -16,6 +16,8 @@ use tessera_slot::NodeId;
 const WITHIN: u64 = 1000;
 /// The time between two tries to reach the primaries that lack some.
 const RETRY: u64 = 50;
+/// The shards' notes of one flush come within so many milliseconds.
+const ONE_FLUSH: u64 = 250;
 /// A client for which more invalidations wait is told to forget all keys instead.
 const MOST_INVALIDATIONS: usize = 10_000;
 
@@ -88,6 +90,16 @@ impl Hub {
     /// may have an older value.
     pub(crate) fn take_note(&mut self, engine: &Engine, id: u64, note: Note) {
         let Some(client) = self.clients.get_mut(&id) else { return };
+        // Each shard tells of a flush. A client that has read nothing since needs to hear it once.
+        // With BCAST it may read over other connections.
+        let reads_here =
+            matches!(client.interests.tracking, Some(Interest::Track { prefixes: None, .. }));
+        if note == Note::Invalid(None) && reads_here && !client.is_blocked {
+            if client.emptied.is_some_and(|at| self.now.since(at) < ONE_FLUSH) {
+                return;
+            }
+            client.emptied = Some(self.now);
+        }
         match note {
             Note::Wake => self.change_client(id, |client| client.is_woken = true),
             _ if !client.interests.want(&note) => {}

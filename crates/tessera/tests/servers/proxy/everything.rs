@@ -116,3 +116,17 @@ fn wait_counts_the_replicas_of_the_shards_that_were_written() {
     assert_eq!(shards.nodes[3].say("DBSIZE").integer(), 1);
     assert_eq!(run(&mut client, "MSET a 2 b 2; WAIT 1 50"), "0");
 }
+
+#[test]
+fn a_cache_hears_of_each_flush_after_which_it_has_read() {
+    let shards = Shards::start("");
+    let [mut client, mut cache] = [0, 1].map(|at| shards.client(at));
+    run(&mut cache, "HELLO 3; CLIENT TRACKING ON");
+    for _ in 0..2 {
+        super::send(&mut cache, "GET a");
+        // A slow shard's note of the last flush may come before the reply.
+        while read(&mut cache) != "nil" {}
+        run(&mut client, "FLUSHALL");
+        assert_eq!(read(&mut cache), "[invalidate nil]");
+    }
+}

@@ -60,8 +60,11 @@ fn transactions_and_a_scan_go_on_through_a_failover() {
     let (mut scanner, client) = (shards.client(4), shards.client(4));
     let keys = fill(&mut scanner, 600);
     let unknown = count_through(client, || {
-        let found =
-            scan(&mut scanner, |step| (step == 1).then(|| shards.nodes[0].kill()).unwrap_or(()));
+        let found = scan(&mut scanner, |step| {
+            if step == 1 {
+                shards.nodes[0].kill();
+            }
+        });
         assert!(found.is_superset(&keys));
     });
     assert!(unknown <= 1, "{unknown}");
