@@ -77,7 +77,7 @@ const SHARED: [&str; 9] = [
 impl Template {
     /// Reads words with spaces between them. A word may end in a place: `{n}` is the number of the
     /// key, `{n/100}` and `{n%100}` are made of it, `{100}` is a random number below 100, and
-    /// `{x64}` stands for 64 bytes. Numbers have twelve digits.
+    /// `{x64}` stands for 64 bytes. Numbers have twelve digits. A hash tag may precede a place.
     ///
     /// # Errors
     /// If a place is none of these, or not at the end of its word.
@@ -130,7 +130,7 @@ pub enum TemplateError {
 }
 
 fn parse_word(word: &str) -> Result<Vec<Piece>, TemplateError> {
-    let Some((text, place)) = word.split_once('{') else {
+    let Some((text, place)) = word.rsplit_once('{') else {
         return Ok(vec![Piece::Text(word.into())]);
     };
     let place = place.strip_suffix('}').ok_or_else(|| TemplateError::Unclosed(word.to_owned()))?;
