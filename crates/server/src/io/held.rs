@@ -11,7 +11,9 @@ use super::conns::ConnId;
 use super::thread::IoThread;
 use crate::server::commit::SharedGate;
 use crate::system::time;
+use std::mem::take;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_engine::Mode;
 use tessera_replication::Gate;
@@ -127,11 +129,14 @@ impl IoThread {
     /// Shows this thread's figures, and asks a replica's primary for prompt notices.
     fn count_held(&mut self, held: u64) {
         let (holding, server) = (&mut self.spare.holding, &self.server);
-        let (figures, (waits, waited)) = (&server.commits.figures[self.index], holding.waits);
+        let (figures, (waits, waited)) =
+            (&server.commits.figures[self.index], take(&mut holding.waits));
         figures.held.store(held, Relaxed);
-        figures.failed.store(holding.failed, Relaxed);
-        figures.waits.store(waits, Relaxed);
-        figures.waited.store(waited, Relaxed);
+        // The counts outlive this thread: each import has a new one.
+        let add = |count: &AtomicU64, more| count.store(count.load(Relaxed) + more, Relaxed);
+        add(&figures.failed, take(&mut holding.failed));
+        add(&figures.waits, waits);
+        add(&figures.waited, waited);
         if held > 0
             && server.engine.mode().contains(Mode::REPLICA.union(Mode::IN_SYNC))
             && server.commits.with(|commit| commit.note_readers(time::boot()))
