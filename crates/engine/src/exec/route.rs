@@ -147,6 +147,7 @@ mod tests {
         };
         let here = index::all().zip(ROUTES.iter()).filter(|(entry, route)| stays(entry, route));
         let names: Vec<_> = here.map(|((command, _), _)| command.name).collect();
-        assert_eq!(names, ["swapdb", "lolwut"]);
+        // All but LOLWUT are refused by their handlers.
+        assert_eq!(names, ["clusterscan", "swapdb", "lolwut", "trimslots", "flushslot"]);
     }
 }

@@ -65,7 +65,10 @@ fn a_backup_is_restored_on_a_shard_whose_replica_has_newer_data() {
     let backup = std::fs::read(primary.dir.join("dump.rdb")).expect("it was saved");
     primary.run_all(&["FLUSHALL", "WAIT 1 0"]);
     let stop = |node: &mut Server| {
-        node.signal(rustix::process::Signal::TERM);
+        // A node refuses to end while it writes its first append-only file, as after a resync.
+        eventually("it agrees to end", || {
+            node.wire().try_ask(&["SHUTDOWN"]).map_or(Ok(()), |refusal| Err(refusal.text()))
+        });
         node.await_end();
     };
     let remove_data = |node: &Server| {
