@@ -4,9 +4,9 @@
 //! every family of commands and `memory` for every type. `growth` loads millions of keys and looks
 //! for a slow command. `lru` compares hit rates under `maxmemory`. `saving`, `appendfsync` and
 //! `loading` measure the data on disk, `staleness` and `applying` replicas, `durable` the price of
-//! durable writes, `proxy` that of the proxy port, `moving` a cluster whose slots move. `matrix`
-//! has all sizes of strings, and `scaling` the engine on several threads. This folder's README.md
-//! says how to read the figures.
+//! durable writes, `proxy` that of the proxy port, `moving` a cluster whose slots move, `bus` a
+//! large cluster. `matrix` has all sizes of strings, and `scaling` the engine on several threads.
+//! This folder's README.md says how to read the figures.
 //!
 //! The load itself is made by `tessera_cli::load`, as in `tessera bench`. Deliberately not here:
 //! any shortcut for our own server. Both sides get the same bytes.
@@ -14,6 +14,7 @@
 pub mod appendfsync;
 pub mod applying;
 pub mod awake;
+pub mod bus;
 mod chart;
 pub mod compare;
 pub mod durable;

@@ -9,8 +9,8 @@ use clap::{Args, Parser, Subcommand};
 use tessera_bench::server::{self, Program};
 use tessera_bench::workload::Workload;
 use tessera_bench::{
-    appendfsync, applying, compare, durable, families, growth, loading, lru, matrix, moving, proxy,
-    saving, scaling, staleness,
+    appendfsync, applying, bus, compare, durable, families, growth, loading, lru, matrix, moving,
+    proxy, saving, scaling, staleness,
 };
 
 #[derive(Parser)]
@@ -50,6 +50,8 @@ enum Command {
     Proxy(ProxyArgs),
     /// Move hash slots between the nodes of a cluster, and see what clients notice.
     Moving(MovingArgs),
+    /// Measure the agreement, the idle traffic and the failovers of a large cluster.
+    Bus(BusArgs),
 }
 
 #[derive(Args)]
@@ -314,6 +316,37 @@ struct StalenessArgs {
     rounds: usize,
 }
 
+#[derive(Args)]
+struct BusArgs {
+    /// Our server: a path. A program called `tessera` is started as `tessera server`.
+    #[arg(long)]
+    server: PathBuf,
+    /// A server to compare with, such as Valkey or another build of ours; may be repeated.
+    #[arg(long)]
+    peer: Vec<PathBuf>,
+    /// Another argument for our server.
+    #[arg(long)]
+    server_arg: Vec<String>,
+    /// Another argument for the peers.
+    #[arg(long)]
+    peer_arg: Vec<String>,
+    /// How many nodes, with the replicas.
+    #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u16).range(3..=1000))]
+    nodes: u16,
+    /// Replicas of each primary. With 1, failovers are measured too.
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u16).range(0..=1))]
+    replicas: u16,
+    /// How many seconds the idle traffic is counted.
+    #[arg(short = 's', long, default_value_t = 30.0)]
+    seconds: f64,
+    /// How many seconds an agreement or a failover may take.
+    #[arg(long, default_value_t = 120.0)]
+    limit: f64,
+    /// The program that this process measures, in the namespaces that its parent has made.
+    #[arg(long, hide = true)]
+    inside: Option<usize>,
+}
+
 fn main() -> Result<()> {
     match Cli::parse().command {
         Command::Compare(args) => run_compare(args),
@@ -347,6 +380,7 @@ fn main() -> Result<()> {
         Command::Durable(args) => durable::run(&cluster_plan(&args)?),
         Command::Proxy(args) => proxy::run(&cluster_plan(&args.load)?, args.twemproxy.as_deref()),
         Command::Moving(args) => run_moving(args),
+        Command::Bus(args) => run_bus(&args),
     }
 }
 
@@ -530,4 +564,26 @@ fn run_moving(args: MovingArgs) -> Result<()> {
         flood: args.flood,
         tool: args.tool,
     })
+}
+
+fn run_bus(args: &BusArgs) -> Result<()> {
+    ensure!(args.nodes.is_multiple_of(1 + args.replicas), "with replicas, --nodes must be even");
+    let shards = usize::from(args.nodes / (1 + args.replicas));
+    ensure!(shards >= 3, "a cluster needs three primaries to fail over");
+    let mut programs = vec![program(&args.server, &args.server_arg)];
+    for path in &args.peer {
+        let mut peer = program(path, &args.peer_arg);
+        if programs.iter().any(|other| other.name == peer.name) {
+            peer.name = path.display().to_string();
+        }
+        programs.push(peer);
+    }
+    let plan = bus::Plan {
+        programs,
+        shards,
+        has_replicas: args.replicas > 0,
+        duration: seconds(args.seconds)?,
+        limit: seconds(args.limit)?,
+    };
+    args.inside.map_or_else(|| bus::run(&plan), |program| bus::run_inside(&plan, program))
 }

@@ -123,7 +123,12 @@ impl Server {
         })
     }
 
-    fn start_node(program: &Program, core: Option<usize>, cluster: bool) -> Result<Server> {
+    /// Starts it without slots or peers, and waits until it replies.
+    pub(crate) fn start_node(
+        program: &Program,
+        core: Option<usize>,
+        cluster: bool,
+    ) -> Result<Server> {
         let dir = TempDir::new()?;
         let port = free_port(cluster)?;
         let more = ["--cluster-enabled", if cluster { "yes" } else { "no" }];
@@ -144,6 +149,11 @@ impl Server {
             rustix::process::waitpid(Some(pid), WaitOptions::UNTRACED)?;
         }
         Ok(())
+    }
+
+    /// Kills it as `kill -9` does, without waiting for its end.
+    pub(crate) fn begin_kill(&mut self) -> Result<()> {
+        Ok(self.process.kill()?)
     }
 
     /// Kills it as `kill -9` does, and waits until it has ended.
