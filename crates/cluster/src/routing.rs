@@ -8,7 +8,7 @@ use crate::slot_sets::{minus, union};
 use crate::{ClientWay, ClusterConfig, ClusterState, Effect, NodeView, RoutingView, ViewRole};
 use std::net::IpAddr;
 use std::sync::Arc;
-use tessera_slot::{NodeId, Slot, SlotRange, SlotState};
+use tessera_slot::{Epoch, NodeId, Slot, SlotRange, SlotState};
 
 /// The state that was last reported.
 #[derive(Clone, Debug, Default)]
@@ -166,6 +166,7 @@ fn build_view(
             Role::Primary | Role::Unknown => ViewRole::Primary,
         },
         failed: node.has_failed(),
+        config_epoch: if node.slots.is_empty() { Epoch(0) } else { node.config_epoch },
     });
     let me = known.iter().position(|node| node.id == nodes.my_id());
     let me = me.expect("this node is in its own table and never in a handshake");

@@ -3,7 +3,7 @@
 use crate::{ClientAddress, ClientWay};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use tessera_slot::{NodeId, SLOT_COUNT, Slot, SlotRange, SlotSet, SlotState};
+use tessera_slot::{Epoch, NodeId, SLOT_COUNT, Slot, SlotRange, SlotSet, SlotState};
 
 /// Whether the cluster, as this node sees it, serves commands (`cluster_state`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -56,11 +56,13 @@ pub struct NodeView {
     pub role: ViewRole,
     /// Whether a majority says that it has failed.
     pub failed: bool,
+    /// The config epoch by which it owns its slots; 0 if it has none.
+    pub config_epoch: Epoch,
 }
 
 impl NodeView {
     /// Host and port for a client that is connected this way.
-    fn endpoint_for(&self, way: ClientWay) -> String {
+    pub fn endpoint_for(&self, way: ClientWay) -> String {
         let port = self.for_clients.port(way.tls).unwrap_or_else(|| self.client_port(way.tls));
         format!("{}:{port}", self.endpoints[usize::from(way.ipv6)])
     }
@@ -122,6 +124,16 @@ impl RoutingView {
     /// The node that owns a slot.
     pub fn owner(&self, slot: Slot) -> Option<&NodeView> {
         self.nodes.get(usize::from(self.owners[slot.index()]))
+    }
+
+    /// The longest ranges of slots that have one owner, in ascending order.
+    pub fn ranges(&self) -> impl Iterator<Item = (SlotRange, &NodeView)> {
+        let mut next = 0;
+        self.owners.chunk_by(|one, other| one == other).filter_map(move |run| {
+            let start = Slot::from_low_bits(next);
+            next += run.len() as u16;
+            Some((SlotRange { start, end: Slot::from_low_bits(next - 1) }, self.owner(start)?))
+        })
     }
 
     /// A node by its name.
@@ -230,6 +242,7 @@ mod tests {
             for_clients: ClientAddress { tls_port: 7777, ..ClientAddress::default() },
             role,
             failed: false,
+            config_epoch: Epoch(0),
         };
         let replica = ViewRole::Replica(Some(NodeId([1; 20])));
         let nodes = vec![node(1, ViewRole::Primary), node(2, replica)];

@@ -137,7 +137,7 @@ impl Engine {
             },
             is_of_redis: AtomicBool::new(false),
             waits: Waits::new(),
-            push: Push::new(options.threads),
+            push: Push::new(options.threads, options.replication_id),
             nobody: Arc::new(crate::ClientInfo::new(0, String::new(), String::new(), -1, 0, 0)),
             migration: Migrations::default(),
             transactions: Transactions::new(xxhash_rust::xxh3::xxh3_64(

@@ -79,6 +79,7 @@ pub use peer::transactions::{Overdue, Transactions};
 pub use peer::wire;
 pub use push::Push;
 pub use push::events::{Event, EventClass, EventSink, publish_event};
+pub use push::maintenance::Departure;
 pub use push::pubsub::{Delivery, Fanout, Kept, Mail, PubSub, Subscriber};
 pub use push::tracking::Tracking;
 pub use script::functions::{load_library, stage_library};

@@ -83,6 +83,8 @@ pub struct Session {
     pub(crate) tracking: Option<Box<crate::push::tracking::Mode>>,
     /// Clients in MONITOR know of the script that the client has called and that has to run again.
     pub(crate) is_shown_to_monitors: bool,
+    /// CLIENT MAINT_NOTIFICATIONS ON.
+    pub(crate) hears_maintenance: bool,
     /// CLIENT CAPA redirect: the client can be sent from a replica to its primary.
     pub(crate) takes_redirects: bool,
     /// The number of the first message to its thread that it has not got yet, if it has caught up
@@ -149,6 +151,7 @@ impl Session {
             subscriptions: None,
             tracking: None,
             is_shown_to_monitors: false,
+            hears_maintenance: false,
             takes_redirects: false,
             mail_seen: 0,
             side: None,

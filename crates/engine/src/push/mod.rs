@@ -1,6 +1,8 @@
-//! Messages that a client has not asked for: pub/sub, keyspace events and invalidations.
+//! Messages that a client has not asked for: pub/sub, keyspace events, invalidations and
+//! maintenance notifications.
 
 pub(crate) mod events;
+pub(crate) mod maintenance;
 pub(crate) mod outbox;
 pub(crate) mod pubsub;
 pub(crate) mod relay;
@@ -9,6 +11,7 @@ pub(crate) mod tracking;
 /// The sources of messages that clients get unasked.
 pub struct Push {
     pub(crate) events: events::Sink,
+    maintenance: maintenance::Maintenance,
     /// The subscriptions, and the messages in flight.
     pub pubsub: pubsub::PubSub,
     pub(crate) relay: relay::Relay,
@@ -17,9 +20,10 @@ pub struct Push {
 }
 
 impl Push {
-    pub(crate) fn new(threads: usize) -> Push {
+    pub(crate) fn new(threads: usize, run_id: tessera_log::ReplId) -> Push {
         Push {
             events: Default::default(),
+            maintenance: maintenance::Maintenance::new(run_id),
             pubsub: pubsub::PubSub::new(threads),
             relay: Default::default(),
             tracking: Default::default(),

@@ -56,6 +56,7 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("debug panic", "-ERR this DEBUG subcommand is not supported here"),
     ("debug segfault", "-ERR this DEBUG subcommand is not supported here"),
     ("client import-source off", "+OK"),
+    ("client maint_notifications off", "+OK"),
     ("debug replybuffer resizing 0", "+OK"),
     ("debug pause-cron 1", "-ERR this DEBUG subcommand is not supported here"),
     ("publish c m", ":0"),

@@ -23,7 +23,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Release};
 use tessera_cluster::{Effect, Event};
-use tessera_engine::{ClientInfo, DelayedReply, Mode, Operation, SlotMigration};
+use tessera_engine::{ClientInfo, DelayedReply, Departure, Mode, Operation, SlotMigration};
 use tessera_replication::Commit;
 use tessera_resp::Value;
 use tessera_slot::{Millis, Offset, SlotSet, SlotState, SyncDuty, SyncRole};
@@ -243,6 +243,7 @@ impl Applier {
         let engine = &self.server.engine;
         match effect {
             Effect::SetSlots(changes) => {
+                engine.announce_states(&changes);
                 let slots = changes.into_iter();
                 engine.set_states(slots.flat_map(|(range, state)| {
                     range.slots().map(move |slot| (slot, state)).collect::<Vec<_>>()
@@ -259,6 +260,8 @@ impl Applier {
             }
             Effect::Promote => crate::replication::role::set_primary(&self.server, None),
             Effect::Routing(view) => {
+                // First, so that the push precedes the MOVED of the writes that have waited.
+                engine.announce_view(&view);
                 self.cluster.set_routing(engine, Arc::clone(&view));
                 engine.settle_claims(&view);
                 engine.redirect_blocked(thread);
@@ -267,6 +270,7 @@ impl Applier {
                 self.server.wake_waiting();
             }
             Effect::PauseWrites { until } => {
+                engine.announce_departure(Departure::Failover, &SlotSet::FULL);
                 engine
                     .waits
                     .pause
@@ -360,6 +364,7 @@ impl Applier {
         let pause = self.pause.lock().take().unwrap_or_default();
         // The deletions are queued before writes go on, so a new import waits for them.
         pause.failed.iter().for_each(|job| self.cluster.clean_up(job));
+        self.server.engine.announce_end(Departure::Failover);
         self.server.log_closed.store(false, Release);
         self.server.engine.set_mode(Mode::WRITES_PAUSED, false);
         self.server.wake_waiting();

@@ -87,7 +87,8 @@ pub(crate) struct Conn {
     pub(super) kept: Vec<Kept>,
     /// The state of its job at the coordinator.
     pub(super) job: JobState,
-    /// For a link: the bytes of notes since its output was last empty.
+    /// The bytes of a link's notes, or of maintenance notifications, since the output was last
+    /// empty.
     pub(super) note_bytes: usize,
     /// The data that a replica is sent after its replies.
     pub(crate) sender: Option<Box<ReplicaSender>>,

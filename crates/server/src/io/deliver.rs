@@ -89,11 +89,20 @@ impl IoThread {
         });
         let written = conn.output.reply.buf.len() - before;
         conn.mark_dirty(index, &mut self.lists.dirty);
-        if conn.session.is_link() {
-            conn.note_bytes = (conn.note_bytes + written).min(conn.output.pending());
-            if conn.note_bytes > MOST_NOTES.max(written) {
-                self.close_over_limit(index);
+        // These receivers have no output limit, so the messages have one of their own.
+        let most = if conn.session.is_link() {
+            MOST_NOTES
+        } else if delivery.is_maintenance() {
+            match self.settings.config.network.client_output_buffer_limit.pubsub.hard_bytes {
+                0 => MOST_NOTES,
+                limit => limit as usize,
             }
+        } else {
+            return written;
+        };
+        conn.note_bytes = (conn.note_bytes + written).min(conn.output.pending());
+        if conn.note_bytes > most.max(written) {
+            self.close_over_limit(index);
         }
         written
     }

@@ -46,7 +46,9 @@ impl IoThread {
         let run = move || given.recv().map(|conn| thread.import(conn));
         std::thread::Builder::new().name("import".to_owned()).spawn(run)?;
         epoll::delete(&self.epoll, self.conns.get_mut(index).expect("it was found").fd())?;
-        let conn = self.conns.remove(index).expect("it was found");
+        let mut conn = self.conns.remove(index).expect("it was found");
+        // Its peer is a node, which takes no pushes.
+        self.server.engine.end_maintenance_notices(&mut conn.session);
         conn.info().set_thread(number);
         give.send(*conn).expect("the thread waits for it");
         Ok(())

@@ -97,7 +97,13 @@ impl IoThread {
         if !conn.info().begin_move() {
             return false;
         }
+        let engine = &self.server.engine;
+        if !engine.detach_listener(&conn.session) {
+            conn.info().end_move();
+            return false;
+        }
         if epoll::delete(&self.epoll, conn.fd()).is_err() {
+            engine.attach_listener(&conn.session);
             conn.info().end_move();
             return false;
         }
@@ -113,6 +119,7 @@ impl IoThread {
         let conn = self.conns.get_mut(index).expect("just added");
         conn.info().place.store(index.place(), Relaxed);
         conn.session.on_new_thread();
+        self.server.engine.attach_listener(&conn.session);
         let token = EventData::new_u64(index.token());
         if let Err(error) = epoll::add(&self.epoll, conn.fd(), token, EventFlags::IN) {
             limited!(warn, "Closing a client that cannot change its thread: epoll: {error}");

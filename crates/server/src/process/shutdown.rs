@@ -19,9 +19,9 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tessera_cluster::Event;
 use tessera_config::special::ShutdownOptions;
-use tessera_engine::{ClientInfo, Level, Mode, Promise, ShutdownMode};
+use tessera_engine::{ClientInfo, Departure, Level, Mode, Promise, ShutdownMode};
 use tessera_resp::Value;
-use tessera_slot::{Millis, Offset};
+use tessera_slot::{Millis, Offset, SlotSet};
 use tessera_store::WaitBudget;
 
 /// How often it is looked whether the replicas have everything.
@@ -30,6 +30,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(10);
 const DISK_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long SHUTDOWN NOSAVE waits for slow scripts, in milliseconds.
 const SCRIPT_TIMEOUT: u64 = 200;
+/// How long clients that are told of a failover get to leave this node, in milliseconds.
+const CLIENTS_LEAVE: u64 = 1000;
 /// The error that a client gets when its SHUTDOWN fails.
 const REFUSED: &str = "ERR Errors trying to SHUTDOWN. Check logs.";
 
@@ -173,7 +175,11 @@ fn prepare(server: &Arc<Server>) -> Option<Ending> {
     let fails_over =
         |request: ShutdownMode| request.failover && !(is_busy && request.save == Some(false));
     if server.stop.current().is_some_and(fails_over) && server.cluster.is_none() {
+        let was_primary = !engine.mode().intersects(Mode::REPLICA);
         Failover::to_any(server);
+        if was_primary && engine.mode().intersects(Mode::REPLICA) {
+            linger(server, engine.has_maintenance_listeners());
+        }
     }
     engine.set_mode(Mode::WRITES_PAUSED, true);
     if let Some(ending) = await_commands(server)
@@ -307,6 +313,8 @@ fn fail_over_to_replica(server: &Server, cluster: &ClusterHandle) -> bool {
     });
     let Some(heir) = heir.map(|id| id.to_string()) else { return false };
     tracing::info!("Perform auto failover to replica {heir} on shutdown.");
+    let has_listeners = engine.has_maintenance_listeners();
+    engine.announce_departure(Departure::Shutdown, &SlotSet::FULL);
     // All replicas hear it, and the one with this name obeys.
     let global = engine.keyspace.enter_exclusive();
     engine.log.append_control(&["CLUSTER", "FAILOVER", "FORCE", "REPLICAID", &heir]);
@@ -316,14 +324,30 @@ fn fail_over_to_replica(server: &Server, cluster: &ClusterHandle) -> bool {
     let deadline = time::monotonic().plus(timeout);
     while cluster.serves_slots() {
         if time::monotonic() >= deadline || server.stop.current().is_none() {
+            engine.announce_end(Departure::Shutdown);
             return false;
         }
         std::thread::sleep(LOOK_EVERY);
     }
+    engine.announce_end(Departure::Shutdown);
     // Clients whose writes wait are told who serves them now.
     engine.set_mode(Mode::WRITES_PAUSED, false);
     server.wake_waiting();
+    linger(server, has_listeners);
     true
+}
+
+/// Goes on replying for a moment after a failover, if clients have been told of it. Their commands
+/// may be on their way here. node-redis also connects here anew for the map, after it has closed
+/// its connection. So the end of the listeners' connections does not end the wait.
+fn linger(server: &Server, has_listeners: bool) {
+    let deadline = time::monotonic().plus(CLIENTS_LEAVE);
+    while has_listeners
+        && time::monotonic() < deadline
+        && server.stop.current().is_some_and(|request| !request.now)
+    {
+        std::thread::sleep(LOOK_EVERY);
+    }
 }
 
 /// Names the replicas that do not have what was written up to `offset`.

@@ -14,8 +14,8 @@ use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Release;
 use std::time::{Duration, Instant};
-use tessera_engine::{Fail, FailoverPhase, FailoverRequest, Mode};
-use tessera_slot::{Millis, Offset};
+use tessera_engine::{Departure, Fail, FailoverPhase, FailoverRequest, Mode};
+use tessera_slot::{Millis, Offset, SlotSet};
 
 /// How often it is looked whether a replica has everything.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
@@ -186,6 +186,7 @@ fn check(server: &Server, request: &FailoverRequest) -> Result<(), Fail> {
 
 /// The thread of one failover.
 fn run(server: &Arc<Server>, request: &FailoverRequest) {
+    server.engine.announce_departure(Departure::Failover, &SlotSet::FULL);
     let handed_over = pause_writes(server).and_then(|end| fail_over(server, request, end));
     if let Err(reason) = &handed_over {
         match &request.to {
@@ -195,6 +196,7 @@ fn run(server: &Arc<Server>, request: &FailoverRequest) {
         // It may have begun to follow the replica.
         set_primary(server, None);
     }
+    server.engine.announce_end(Departure::Failover);
     server.log_closed.store(false, Release);
     server.engine.set_mode(Mode::WRITES_PAUSED, false);
     server.failover.end();

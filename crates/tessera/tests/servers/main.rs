@@ -22,6 +22,7 @@ mod full_sync;
 mod gauges;
 mod hostile;
 mod lost_data;
+mod maintenance;
 mod monitoring;
 mod network;
 mod observing;

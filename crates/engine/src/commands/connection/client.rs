@@ -6,6 +6,7 @@ use crate::table::command::{Command, Flags, Group};
 use crate::table::container::{container, help};
 use crate::{Args, Cx, Db, Done, Fail, Handler, ReplyMode};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use tessera_resp::Protocol;
 
 const OWN: Flags = Flags::NOSCRIPT.union(Flags::LOADING).union(Flags::STALE);
 const ADMIN: Flags = OWN.union(Flags::ADMIN);
@@ -74,6 +75,14 @@ pub(super) const CLIENT: Command = Command::new("client", -2, container)
         )
         .flags(ADMIN)
         .tips(&["nondeterministic_output"]),
+        sub(
+            "maint_notifications",
+            -3,
+            maint_notifications,
+            "8.8.0",
+            "Says whether the client is told of moves of slots and of planned failovers.",
+            "<ON|OFF> [MOVING-ENDPOINT-TYPE type]",
+        ),
         sub("no-evict", 3, no_evict, "7.0.0", "Spares the connection when clients are evicted.", "<ON|OFF>")
             .flags(ADMIN),
         sub("no-touch", 3, no_touch, "7.2.0", "Lets reads leave the access clock alone.", "<ON|OFF>"),
@@ -147,6 +156,8 @@ fn show_help(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
             "    IDLE <seconds>, SKIPME (YES|NO).",
             "LIST [<option> <value> [...]]",
             "    A line about each client that meets all conditions. They are those of KILL.",
+            "MAINT_NOTIFICATIONS (ON|OFF) [MOVING-ENDPOINT-TYPE <type>]",
+            "    Whether this connection is told of moves of slots and of planned failovers.",
             "NO-EVICT (ON|OFF)",
             "    Spare this connection when clients are evicted.",
             "NO-TOUCH (ON|OFF)",
@@ -270,6 +281,33 @@ fn import_source(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     }
     cx.session.is_import_source = on;
     switch(cx, on, |client| &client.options.import_source)
+}
+
+fn maint_notifications(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    const TYPES: [&str; 5] =
+        ["internal-ip", "internal-fqdn", "external-ip", "external-fqdn", "none"];
+    let on = on_or_off(args)?;
+    // The type chooses the address in MOVING, which is never sent.
+    match args.len() {
+        3 => {}
+        5 if args.is(3, "moving-endpoint-type") => {
+            if !TYPES.iter().any(|name| args.is(4, name)) {
+                let types = TYPES.join(", ");
+                return Err(Fail::text(format!("ERR moving-endpoint-type must be one of {types}")));
+            }
+        }
+        _ => return Err(Fail::Syntax),
+    }
+    if !on {
+        cx.engine.end_maintenance_notices(cx.session);
+    } else if cx.reply.protocol != Protocol::Resp3 {
+        return Err(Fail::text("ERR maintenance notifications need RESP3: send HELLO 3 first"));
+    } else if cx.session.side.is_none() && cx.session.remote.is_none() {
+        // Clients of the proxy port see one server, which has nothing to tell.
+        cx.engine.begin_maintenance_notices(cx.session);
+    }
+    cx.reply.ok();
+    Ok(())
 }
 
 fn reply(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {

@@ -92,6 +92,9 @@ fn quit(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
 
 /// Remembers the protocol version where others see it.
 pub(super) fn set_protocol(cx: &mut Cx<'_>, protocol: Protocol) {
+    if protocol == Protocol::Resp2 {
+        cx.engine.end_maintenance_notices(cx.session);
+    }
     cx.reply.protocol = protocol;
     let version = if protocol == Protocol::Resp3 { 3 } else { 2 };
     cx.session.info.options.resp.store(version, Relaxed);

@@ -8,7 +8,7 @@
 //! disconnected: the thread has had no turn for long, and nobody may miss a message unnoticed.
 
 use super::subscriber::Subscriber;
-use crate::Session;
+use crate::{ClientKind, Session};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -53,6 +53,8 @@ pub(crate) enum Kind {
     RedirectBroken,
     /// A whole line for a client in MONITOR.
     Monitored,
+    /// A whole push for a client that has asked for maintenance notifications.
+    Maintenance,
 }
 
 /// A message in the queue.
@@ -163,6 +165,11 @@ impl Delivery<'_> {
         Kept { number: self.number, kind: self.kind, bytes: self.bytes.to_vec() }
     }
 
+    /// Whether it is a maintenance notification.
+    pub fn is_maintenance(&self) -> bool {
+        self.kind == Kind::Maintenance
+    }
+
     /// The receivers.
     pub fn receivers(&self) -> &[Subscriber] {
         self.to
@@ -185,6 +192,9 @@ impl Delivery<'_> {
     fn put(&self, session: &mut Session, reply: &mut Reply) -> bool {
         match self.kind {
             Kind::Event if session.is_proxied() => return false,
+            // A client that has become a replica would take the push for a part of its stream.
+            Kind::Maintenance
+                if !session.hears_maintenance || session.info.kind() == ClientKind::Replica => {}
             Kind::Push | Kind::OfWrite | Kind::Event => reply.encoded_push(self.bytes),
             Kind::Closed => session.lose_shard_channel(self.bytes, reply),
             Kind::Invalid { redirected } => {
@@ -205,12 +215,18 @@ impl Delivery<'_> {
                 reply.buf.extend_from_slice(b"\r\n");
             }
             Kind::RedirectBroken => {}
-            Kind::Monitored | Kind::Note { .. } => reply.buf.extend_from_slice(self.bytes),
+            Kind::Monitored | Kind::Maintenance | Kind::Note { .. } => {
+                reply.buf.extend_from_slice(self.bytes);
+            }
         }
         match self.kind {
             Kind::OfWrite | Kind::Event | Kind::Invalid { .. } | Kind::Flushed { .. } => true,
             Kind::Note { is_of_write } => is_of_write,
-            Kind::Push | Kind::Closed | Kind::RedirectBroken | Kind::Monitored => false,
+            Kind::Push
+            | Kind::Closed
+            | Kind::RedirectBroken
+            | Kind::Monitored
+            | Kind::Maintenance => false,
         }
     }
 }

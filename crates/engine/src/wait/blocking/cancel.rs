@@ -117,6 +117,7 @@ impl Engine {
         self.lose_source(session);
         tracking::untrack(self, session);
         self.end_monitoring(session);
+        self.end_maintenance_notices(session);
         if !session.watched.is_empty() {
             self.unwatch_all(&mut self.keyspace.enter(thread), session);
         }

@@ -35,8 +35,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tessera_dataset::{LoadOptions, Observer, Progress, Purpose, translate};
 use tessera_engine::{
-    Holder, Operation, Phase, SILENT, SlotFilter, SlotHold, SlotMigration, SlotSource, SourceEnd,
-    SourceEvent, SourceOrder, SourceView, TargetWord, may_lack,
+    Departure, Holder, Operation, Phase, SILENT, SlotFilter, SlotHold, SlotMigration, SlotSource,
+    SourceEnd, SourceEvent, SourceOrder, SourceView, TargetWord, may_lack,
 };
 use tessera_log::Reader;
 use tessera_replication::{Payload as _, PayloadPiece};
@@ -75,10 +75,12 @@ fn run(server: &Arc<Server>, job: &Arc<SlotMigration>) {
     let target = job.target;
     tracing::info!("Slot migration {} begins: {} to node {target}", job.name, job.ranges());
     let began = time::monotonic();
+    server.engine.announce_departure(Departure::Export(job.name), &job.slots);
     let end = match agree(server, job) {
         Ok((wire, news)) => Export::new(server, job, wire, news).run(),
         Err(end) => end,
     };
+    server.engine.announce_end(Departure::Export(job.name));
     server.wake_waiting();
     let took = time::monotonic().since(began);
     let (phase, why) = end.phase();
