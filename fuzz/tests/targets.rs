@@ -28,6 +28,7 @@ fuzz!(
     dump_payloads,
     restored_values,
     bus_packets,
+    compact_bus_packets,
     sealed_links,
     nodes_conf_text,
     commit_messages,

@@ -72,6 +72,9 @@ pub struct ClusterConfig {
     pub fast_failover: bool,
     /// `target-sync-replicas` is not 0: as a primary, this node makes its shard's writes durable.
     pub is_durable: bool,
+    /// Whether the node offers compact packets. Without them it speaks as Redis does, so that the
+    /// simulator can mix both kinds.
+    pub compact_bus: bool,
     /// Tells this start of the machine from any other; 0 if it is unknown.
     pub boot_id: u64,
 }
@@ -106,6 +109,7 @@ impl Default for ClusterConfig {
             blacklist_ttl: 60_000,
             fast_failover: true,
             is_durable: false,
+            compact_bus: true,
             boot_id: 0,
         }
     }

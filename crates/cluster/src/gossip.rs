@@ -2,10 +2,12 @@
 
 use crate::bus::{Extension, Gossip};
 use crate::context::Context;
+use crate::digest::BucketSet;
 use crate::forgotten::Forgotten;
 use crate::node::{Address, Node};
 use crate::nodes::Nodes;
 use crate::rng::Rng;
+use crate::unverified::PLACES_OF_ONE;
 use crate::{ClientAddress, ClusterConfig, Now};
 use tessera_slot::{Millis, NodeId};
 
@@ -61,21 +63,45 @@ pub(crate) fn section(
     context: &mut Context,
     receiver: Option<NodeId>,
 ) -> Vec<Gossip> {
-    let worth_telling = |node: &&Node| {
-        !node.is_unproven()
-            && (node.address.ip.is_some() || node.has_failed())
-            && !node.is_suspected()
+    let fits = |node: &&Node| {
+        is_worth_telling(node)
             && (node.links.outbound.is_some() || !node.slots.is_empty())
             && Some(node.id) != receiver
     };
     let wanted = (nodes.len() / GOSSIP_SHARE).max(MIN_GOSSIP);
-    let mut chosen = match nodes.len() > MANY {
-        true => choose(nodes, context.rng(), wanted, worth_telling),
-        false => choose_from_all(nodes, context.rng(), wanted, worth_telling),
+    let chosen = match nodes.len() > MANY {
+        true => choose(nodes, context.rng(), wanted, fits),
+        false => choose_from_all(nodes, context.rng(), wanted, fits),
     };
-    chosen.extend(nodes.suspected().filter(|node| !node.is_unproven()));
+    with_suspected(chosen, nodes, context)
+}
+
+/// The nodes in the buckets in which the receiver's view differs, and every suspected one. Of too
+/// many it is a random choice, and the next heartbeats bring the rest.
+pub(crate) fn difference(
+    nodes: &Nodes,
+    context: &mut Context,
+    receiver: NodeId,
+    buckets: BucketSet,
+) -> Vec<Gossip> {
+    let fits = |node: &&Node| buckets.has(node.id) && is_worth_telling(node) && node.id != receiver;
+    let wanted = (nodes.len() / GOSSIP_SHARE).max(PLACES_OF_ONE);
+    let chosen = match buckets.is_empty() {
+        true => Vec::new(),
+        false => choose_from_all(nodes, context.rng(), wanted, fits),
+    };
+    with_suspected(chosen, nodes, context)
+}
+
+/// Whether a node that is not suspected can be told of.
+fn is_worth_telling(node: &Node) -> bool {
+    !node.is_unproven() && (node.address.ip.is_some() || node.has_failed()) && !node.is_suspected()
+}
+
+fn with_suspected(chosen: Vec<&Node>, nodes: &Nodes, context: &Context) -> Vec<Gossip> {
+    let suspected = nodes.suspected().filter(|node| !node.is_unproven());
     let (config, now) = (context.config(), context.clocks());
-    chosen.into_iter().map(|node| entry(node, config, now)).collect()
+    chosen.into_iter().chain(suspected).map(|node| entry(node, config, now)).collect()
 }
 
 /// A choice of the nodes for which `fits` holds, of a few.

@@ -22,6 +22,7 @@ mod config;
 mod context;
 mod core;
 mod describe;
+mod digest;
 mod effect;
 mod election;
 mod epochs;

@@ -1,7 +1,9 @@
 //! Connections of the bus: which node each leads to, when it is opened again, what its end says.
 
 use crate::bus::MessageType;
+use crate::bus::compact::Codec;
 use crate::context::Context;
+use crate::digest::BucketSet;
 use crate::node::{Address, Node, Refusals};
 use crate::nodes::Nodes;
 use crate::unverified::pause_before_retry;
@@ -18,7 +20,7 @@ const RETRY: u64 = 100;
 const PROBE_EVERY: u32 = 10;
 
 /// One connection.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Link {
     pub(crate) node: Option<NodeId>,
     /// The name by which its other end has spoken.
@@ -34,6 +36,19 @@ pub(crate) struct Link {
     /// The pings that were sent over it, MEET included, and the pongs that came.
     pub(crate) pings: u64,
     pongs: u64,
+    /// `None` until its other end has shown that it takes compact packets.
+    compact: Option<Box<Compact>>,
+}
+
+/// The state of a link with compact packets.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Compact {
+    pub(crate) sent: Codec,
+    pub(crate) received: Codec,
+    /// The digest in the last heartbeat of the other end.
+    pub(crate) peer_digest: Option<u64>,
+    /// The buckets that the next heartbeat is to tell of.
+    pub(crate) differing: BucketSet,
 }
 
 /// Packets by type, for CLUSTER INFO.
@@ -77,6 +92,16 @@ impl Links {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (LinkId, &Link)> {
         self.table.iter().map(|(id, link)| (*id, link))
+    }
+
+    /// The state of a link's compact packets, if it has them.
+    pub(crate) fn compact(&mut self, link: LinkId) -> Option<&mut Compact> {
+        self.table.get_mut(&link)?.compact.as_deref_mut()
+    }
+
+    /// A link has compact packets from now on.
+    pub(crate) fn make_compact(&mut self, link: LinkId) -> Option<&mut Compact> {
+        Some(self.table.get_mut(&link)?.compact.get_or_insert_default())
     }
 
     /// The node that a link leads to.
@@ -146,6 +171,7 @@ impl Links {
             trusted: false,
             pings: 0,
             pongs: 0,
+            compact: None,
             peer: Some(addr.ip()),
             local: None,
         };
@@ -250,6 +276,7 @@ impl Links {
             trusted: false,
             pings: 0,
             pongs: 0,
+            compact: None,
             peer: Some(peer.ip()),
             local: Some(local.ip()),
         };

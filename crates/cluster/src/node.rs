@@ -192,6 +192,8 @@ pub(crate) struct Reported {
     pub(crate) is_provisional: bool,
     /// Whether the node may lack durable writes of its shard, by its own word.
     pub(crate) is_out_of_sync: bool,
+    /// Whether some node may have a failure report from it.
+    pub(crate) has_reported_failures: bool,
     /// The current epoch in its last packet.
     pub(crate) current_epoch: Epoch,
     pub(crate) offset: Offset,
@@ -281,6 +283,7 @@ impl Node {
                 is_loading: false,
                 is_provisional: false,
                 is_out_of_sync: false,
+                has_reported_failures: false,
                 current_epoch: Epoch(0),
                 offset: Offset(0),
             },

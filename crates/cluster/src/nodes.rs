@@ -57,6 +57,12 @@ impl Nodes {
         self.table.len()
     }
 
+    /// The least time between two runs of work that looks at all nodes, or tells them all, in
+    /// milliseconds: none in a small cluster, and a tick with 1,000 nodes.
+    pub(crate) fn pace(&self) -> u64 {
+        self.len() as u64 / 10
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Node> {
         self.table.values()
     }

@@ -88,7 +88,7 @@ pub(crate) fn common(a: &SlotSet, b: &SlotSet) -> SlotSet {
 }
 
 /// The slots as maximal ranges in ascending order.
-fn ranges(set: &SlotSet) -> Vec<SlotRange> {
+pub(crate) fn ranges(set: &SlotSet) -> Vec<SlotRange> {
     let bitmap = set.to_bitmap();
     let mut ranges = Vec::new();
     let mut next = 0;

@@ -15,7 +15,7 @@ use tessera_slot::{Millis, NodeId};
 /// acquaintance takes milliseconds.
 const PLACES: usize = 64;
 /// The number of places that one source may take.
-const PLACES_OF_ONE: usize = 40;
+pub(crate) const PLACES_OF_ONE: usize = 40;
 /// How long a node that was met is waited for before it gets a second MEET, in milliseconds.
 const FIRST_PAUSE: u64 = 1000;
 /// The longest pause between two attempts to connect to an unproven node, in milliseconds.

@@ -150,6 +150,8 @@ impl Simulation {
                     process.writes_paused = false;
                 }
             }
+            // The server limits the lines with a topic. A large cluster has millions of them.
+            Effect::Log { topic: Some(_), .. } if self.hosts.len() > 100 => {}
             Effect::Log { level, text, .. } if level >= LogLevel::Notice => {
                 self.log.push((self.now, host, text));
             }

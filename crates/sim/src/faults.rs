@@ -74,6 +74,13 @@ impl Simulation {
         }
     }
 
+    /// The node of a host restarts as a version with full packets only, or with compact ones.
+    pub fn restart_with_full_packets(&mut self, host: HostId, has_full_packets: bool) {
+        self.kill(host);
+        self.hosts[host].has_full_packets = has_full_packets;
+        self.start(host);
+    }
+
     /// The packets of a host take long from now on.
     pub fn slow_network(&mut self, host: HostId) {
         self.trouble(host);

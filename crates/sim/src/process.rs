@@ -46,6 +46,8 @@ pub(crate) struct Host {
     pub(crate) clock_error: i64,
     /// The configuration asks for durable writes.
     pub(crate) is_durable: bool,
+    /// The node sends full packets only, as Redis and Valkey do.
+    pub(crate) has_full_packets: bool,
     pub(crate) power_cuts: u64,
     /// A process has ended here without saving its data.
     pub(crate) has_crashed: bool,

@@ -2,6 +2,7 @@
 
 use crate::{Meter, Vary};
 use std::sync::LazyLock;
+use tessera_cluster::bus::compact::{BUCKETS, Codec, Heartbeat, Message};
 use tessera_cluster::bus::{
     Body, Extension, FrameError, Framer, Gossip, Header, MessageFlags, NodeFlags, Packet, PingKind,
     Publish, decode, encode,
@@ -73,6 +74,25 @@ static VALID: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
     full.into_iter().chain(light).collect()
 });
 
+/// The same as compact packets: the first of a link, and one that builds on it.
+static COMPACT: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
+    let compact = |bytes: &Vec<u8>| {
+        let Ok(Packet::Full(header, body)) = decode(bytes) else { return None };
+        let message = match body {
+            Body::Ping { kind, gossip, extensions } => {
+                let buckets = (kind == PingKind::Pong).then(|| Box::new([5; BUCKETS]));
+                Message::Heartbeat(Heartbeat { kind, digest: 3, buckets, gossip, extensions })
+            }
+            Body::Fail(node) => Message::Fail(vec![node, id(4)]),
+            Body::AuthRequest => Message::AuthRequest,
+            _ => return None,
+        };
+        let mut codec = Codec::default();
+        Some([codec.encode(&header, &message), codec.encode(&header, &message)])
+    };
+    VALID.iter().filter_map(compact).flatten().collect()
+});
+
 fn id(byte: u8) -> NodeId {
     NodeId::from_hex(format!("{byte:02x}").repeat(20).as_bytes()).expect("40 hexadecimal digits")
 }
@@ -80,14 +100,7 @@ fn id(byte: u8) -> NodeId {
 /// Packets: decoded alone, and framed from a stream of two.
 pub fn bus_packets(bytes: &[u8]) {
     let mut vary = Vary::new(bytes);
-    let keeps_length = vary.byte().is_multiple_of(4);
-    let mut input = vary.input(&VALID);
-    let length = (input.len() as u32).to_be_bytes();
-    if let Some(field) = input.get_mut(4..8)
-        && !keeps_length
-    {
-        field.copy_from_slice(&length);
-    }
+    let input = packet_like(&mut vary, &VALID);
     let meter = Meter::start();
     let packet = decode(&input);
     let allowed = FIXED_BYTES + DECODED_MAX * input.len();
@@ -104,6 +117,40 @@ pub fn bus_packets(bytes: &[u8]) {
     for packet in &whole.0 {
         let _ = decode(packet);
     }
+}
+
+/// Compact packets, on a link that has had a sound one or none.
+pub fn compact_bus_packets(bytes: &[u8]) {
+    let mut vary = Vary::new(bytes);
+    let mut codec = Codec::default();
+    let _ = codec.decode(&COMPACT[vary.below(COMPACT.len())]);
+    let input = packet_like(&mut vary, &COMPACT);
+    let meter = Meter::start();
+    let decoded = codec.decode(&input);
+    let allowed = FIXED_BYTES + DECODED_MAX * input.len();
+    assert!(meter.peak() <= allowed, "{} bytes for {}", meter.peak(), input.len());
+    let Ok((header, mut message)) = decoded else { return };
+    if let Message::Heartbeat(heartbeat) = &mut message {
+        heartbeat.extensions.retain(|extension| !matches!(extension, Extension::Other(_)));
+    }
+    let (mut sender, mut receiver) = (Codec::default(), Codec::default());
+    for _ in 0..2 {
+        let again = receiver.decode(&sender.encode(&header, &message));
+        assert_eq!(again, Ok((header.clone(), message.clone())));
+    }
+}
+
+/// A variation of one of these packets, mostly with its true length.
+fn packet_like(vary: &mut Vary<'_>, valid: &[Vec<u8>]) -> Vec<u8> {
+    let keeps_length = vary.byte().is_multiple_of(4);
+    let mut input = vary.input(valid);
+    let length = (input.len() as u32).to_be_bytes();
+    if let Some(field) = input.get_mut(4..8)
+        && !keeps_length
+    {
+        field.copy_from_slice(&length);
+    }
+    input
 }
 
 /// A packet that was read is written and read back. Parts that are not understood are not written.

@@ -18,7 +18,7 @@ mod tls;
 mod users;
 
 pub use aof::{aof_files, aof_manifests};
-pub use bus::bus_packets;
+pub use bus::{bus_packets, compact_bus_packets};
 pub use commit::commit_messages;
 pub use config::config_text;
 pub use hll::hyperloglogs;

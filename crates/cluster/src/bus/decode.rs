@@ -26,6 +26,12 @@ pub enum DecodeError {
     /// A light header on a type that does not allow it.
     #[error("a packet of type {0} has a light header")]
     Light(u16),
+    /// A compact packet of a type that has no such form.
+    #[error("a packet of type {0} is compact")]
+    Compact(u16),
+    /// A number, an address or a range of slots in a compact packet is malformed.
+    #[error("bad field in a compact packet")]
+    Field,
     /// A name that is not 40 hexadecimal digits.
     #[error("bad node name")]
     Name,
@@ -42,13 +48,28 @@ impl<'a> Reader<'a> {
         Reader(bytes)
     }
 
+    /// A reader of what follows a packet's signature, length and version, which are checked.
+    pub(super) fn of_packet(bytes: &'a [u8], version: u16) -> Result<Self, DecodeError> {
+        let mut reader = Reader(bytes);
+        if reader.bytes(layout::SIGNATURE.len())? != layout::SIGNATURE {
+            return Err(DecodeError::Signature);
+        }
+        if reader.u32()? as usize != bytes.len() {
+            return Err(DecodeError::Length);
+        }
+        match reader.u16()? {
+            found if found == version => Ok(reader),
+            other => Err(DecodeError::Version(other)),
+        }
+    }
+
     pub(super) fn bytes(&mut self, count: usize) -> Result<&'a [u8], DecodeError> {
         let (head, rest) = self.0.split_at_checked(count).ok_or(DecodeError::Short)?;
         self.0 = rest;
         Ok(head)
     }
 
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
+    pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
         Ok(self.bytes(N)?.try_into().expect("asked for N bytes"))
     }
 
@@ -68,11 +89,11 @@ impl<'a> Reader<'a> {
         NodeId::from_hex(self.bytes(layout::NAME_LEN)?).map_err(|_| DecodeError::Name)
     }
 
-    fn slots(&mut self) -> Result<SlotSet, DecodeError> {
+    pub(super) fn slots(&mut self) -> Result<SlotSet, DecodeError> {
         Ok(SlotSet::from_bitmap(&self.array()?))
     }
 
-    fn end(&self) -> Result<(), DecodeError> {
+    pub(super) fn end(&self) -> Result<(), DecodeError> {
         if self.0.is_empty() { Ok(()) } else { Err(DecodeError::Length) }
     }
 }
@@ -90,17 +111,7 @@ fn ip(field: &[u8]) -> Option<IpAddr> {
 
 /// Reads one packet, which must be exactly as long as it says.
 pub fn decode(bytes: &[u8]) -> Result<Packet, DecodeError> {
-    let mut reader = Reader::new(bytes);
-    if reader.bytes(layout::SIGNATURE.len())? != layout::SIGNATURE {
-        return Err(DecodeError::Signature);
-    }
-    if reader.u32()? as usize != bytes.len() {
-        return Err(DecodeError::Length);
-    }
-    match reader.u16()? {
-        layout::VERSION => {}
-        other => return Err(DecodeError::Version(other)),
-    }
+    Reader::of_packet(bytes, layout::VERSION)?;
     let number = at(bytes, layout::TYPE)?.u16()?;
     let kind = MessageType::from_number(number & !layout::LIGHT_BIT);
     if number & layout::LIGHT_BIT == 0 {

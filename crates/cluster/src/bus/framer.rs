@@ -5,12 +5,12 @@ use super::layout::{GOSSIP_LEN, HEADER_LEN, LIGHT_HEADER_LEN, SIGNATURE, TOTLEN}
 
 /// No packet is longer: PUBLISH carries at most a channel and a message of 512 MiB each.
 const MAX_PACKET: usize = 1 << 30;
-/// The longest packet of a node that is not known yet, some 320 KiB: a MEET or PING from a cluster
+/// The longest packet of a node that is not known yet, some 640 KiB: a MEET or PING from a cluster
 /// of this many nodes which speaks of all of them (suspected ones are all told of) and of as many
 /// forgotten ones, and as much again.
 const MAX_UNKNOWN_PACKET: usize = 2 * (HEADER_LEN + LARGEST_CLUSTER * (GOSSIP_LEN + FORGOTTEN_LEN));
 /// Nodes of the largest cluster that the protocol is meant for.
-const LARGEST_CLUSTER: usize = 1000;
+const LARGEST_CLUSTER: usize = 2000;
 
 /// The stream is not that of a cluster bus; the link must be closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn a_stranger_may_introduce_itself_and_say_no_more() {
-        // A node of a cluster of a thousand that suspects all others, as it is encoded.
+        // A node of the largest cluster that suspects all others, as it is encoded.
         let gossip = Gossip {
             node: NodeId([1; 20]),
             ping_sent: 0,

@@ -6,8 +6,10 @@ use tessera_slot::SLOT_COUNT;
 
 /// The signature that begins every packet.
 pub(super) const SIGNATURE: &[u8; 4] = b"RCmb";
-/// The only protocol version there is.
+/// The only protocol version of Redis and Valkey.
 pub(super) const VERSION: u16 = 1;
+/// The version in Tessera's compact packets.
+pub(super) const COMPACT_VERSION: u16 = 0x5401;
 /// The bit of the type field that marks a light header.
 pub(super) const LIGHT_BIT: u16 = 0x8000;
 

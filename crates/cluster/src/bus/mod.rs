@@ -3,8 +3,9 @@
 //! [`Framer`] cuts a TCP stream into packets, [`decode`] reads one, [`encode`] writes one. All
 //! numbers are big-endian, all texts are padded with zero bytes, names are 40 hexadecimal digits.
 //! The meaning of a packet is not decided here. Between nodes that share a secret the stream is
-//! sealed ([`seal`]).
+//! sealed ([`seal`]). Tessera nodes send each other [`compact`] packets.
 
+pub mod compact;
 mod decode;
 mod encode;
 mod extension;
@@ -75,6 +76,8 @@ bitflags::bitflags! {
         const PROVISIONAL = 1 << 6;
         /// The sender is loading its files, so its offset does not count yet.
         const LOADING = 1 << 7;
+        /// The sender takes [`compact`] packets on this link.
+        const COMPACT = 1 << 13;
         /// The sender knows durable writes, and takes [`Extension::InSync`].
         const DURABLE_WRITES = 1 << 14;
         /// The sender's shard has durable writes, and the sender may lack some of them.

@@ -90,14 +90,26 @@ impl Cluster {
     pub(super) fn act_on_finding(&mut self, id: NodeId, finding: Finding) {
         match finding {
             Finding::Nothing => {}
-            Finding::Suspected { shard } => self.broadcast_pong(|node| {
-                node.is_healthy() && (node.is_voter() || node.shard == shard)
-            }),
+            Finding::Suspected { shard } => self.suspicions.add(shard),
             Finding::Agreed => {
                 self.ask_replicas_of(id);
-                self.broadcast(Body::Fail(id), MessageFlags::default());
+                self.failures.add(id);
             }
             Finding::Reported => self.ask_replicas_of(id),
+        }
+    }
+
+    /// Sends the suspicions and failures that are due.
+    pub(super) fn tell_findings(&mut self) {
+        let (now, pace) = (self.context.now(), self.nodes.pace());
+        if let Some(shards) = self.suspicions.take_due(now, pace) {
+            self.broadcast_pong(|node| {
+                node.is_healthy() && (node.is_voter() || shards.contains(&node.shard))
+            });
+        }
+        if let Some(mut failed) = self.failures.take_due(now, pace) {
+            failed.retain(|id| self.nodes.get(*id).is_some_and(Node::has_failed));
+            self.broadcast_failures(failed.into_iter().collect());
         }
     }
 
@@ -199,7 +211,7 @@ impl Cluster {
                 if self.manual.is_under_way() {
                     flags |= MessageFlags::FORCE_ACK;
                 }
-                self.broadcast(Body::AuthRequest, flags);
+                self.broadcast_auth_request(flags);
             }
             Move::Won(epoch) => {
                 self.state.was_elected();
@@ -334,7 +346,7 @@ impl Cluster {
     pub(super) fn tick_lost_data(&mut self) {
         match self.lost_data.tick(&self.nodes, &mut self.context) {
             OwnFailure::Unannounced => {}
-            OwnFailure::Announce => self.broadcast(Body::Fail(self.id()), MessageFlags::default()),
+            OwnFailure::Announce => self.broadcast_failures(vec![self.id()]),
         }
     }
 

@@ -12,6 +12,7 @@ impl Cluster {
     /// Takes the gossip section of a known node.
     pub(super) fn take_gossip(&mut self, sender: NodeId, section: &[Gossip]) {
         let sender_votes = self.nodes.get(sender).is_some_and(Node::is_voter);
+        let mut quorum = None;
         for entry in section {
             if entry.node == self.id() || entry.flags.contains(NodeFlags::HANDSHAKE) {
                 continue;
@@ -26,7 +27,11 @@ impl Cluster {
                 continue;
             }
             if sender_votes {
-                let finding = self.detection().take_report(sender, entry.node, is_unreachable);
+                self.detection().take_report(sender, entry.node, is_unreachable);
+            }
+            if sender_votes && is_unreachable {
+                let quorum = *quorum.get_or_insert_with(|| self.nodes.quorum());
+                let finding = self.detection().fail_if_agreed(entry.node, quorum);
                 self.act_on_finding(entry.node, finding);
             }
             self.take_gossiped_address(entry);

@@ -7,6 +7,7 @@
 //! this one see the whole node.
 
 mod command;
+mod compact;
 mod consequences;
 mod cutover;
 mod figures;
@@ -20,15 +21,17 @@ mod tick;
 use crate::attention::Attention;
 use crate::context::{Context, Step};
 use crate::describe::Register;
+use crate::digest::Digest;
 use crate::election::{Candidacy, Election};
 use crate::epochs::Epochs;
-use crate::failure::FailureDetection;
+use crate::failure::{FailureDetection, News};
 use crate::forgotten::Forgotten;
 use crate::in_sync::InSync;
 use crate::links::Links;
 use crate::lost_data::LostData;
 use crate::manual_failover::ManualFailover;
 use crate::membership::Membership;
+use crate::node::ShardId;
 use crate::nodes::Nodes;
 use crate::nodes_conf::{self, Loaded, NodesConfError};
 use crate::open_slots::OpenSlots;
@@ -55,6 +58,11 @@ pub struct Cluster {
     context: Context,
     nodes: Nodes,
     links: Links,
+    digest: Digest,
+    /// The shards of the nodes that this voter has begun to suspect.
+    suspicions: News<ShardId>,
+    /// The nodes on whose failure this node has seen a majority agree.
+    failures: News<NodeId>,
     forgotten: Forgotten,
     attention: Attention,
     epochs: Epochs,
@@ -103,6 +111,9 @@ impl Cluster {
             awaited_copies: None,
             nodes: loaded.nodes,
             links: Links::default(),
+            digest: Digest::default(),
+            suspicions: News::default(),
+            failures: News::default(),
             forgotten: Forgotten::default(),
             attention: Attention::new(now.mono),
             epochs: loaded.epochs,
@@ -206,19 +217,16 @@ impl Cluster {
 
     /// When [`Event::Tick`] is due at the latest, by the monotonic clock.
     pub fn next_timeout(&self) -> Millis {
-        let mut next = self.attention.next_tick();
-        if let Some(at) = self.election.due() {
-            next = next.min(at);
-        }
-        if let Some(at) = self.links.next_retry(&self.nodes) {
-            next = next.min(at);
-        }
+        let retry = self.links.next_retry(&self.nodes);
+        let timers = [self.election.due(), retry, self.suspicions.due(), self.failures.due()];
+        let next = timers.into_iter().flatten().fold(self.attention.next_tick(), Millis::min);
         next.max(self.context.now().plus(1))
     }
 
     /// Takes the steps that a call has made necessary, then closes the batch. Every call but
     /// [`Cluster::command_unsettled`] ends so by itself.
     pub fn settle(&mut self) {
+        self.tell_findings();
         // A ballot and an election each take a step when the other has.
         loop {
             if self.context.take_wanted(Step::InSync) {

@@ -1,7 +1,9 @@
 //! Packets in: the sender is identified, then one handler per type.
 
 use super::Cluster;
-use crate::bus::{self, Body, Header, MessageFlags, NodeFlags, Packet, PingKind};
+use crate::bus::{
+    self, Body, DecodeError, Header, MessageFlags, NodeFlags, Packet, PingKind, compact,
+};
 use crate::membership::Responder;
 use crate::node::Node;
 use crate::{Effect, LinkId, LogLevel, LogTopic};
@@ -15,9 +17,12 @@ enum Go {
 
 impl Cluster {
     /// Counts a packet as received that the driver drops on purpose, as Redis does for its tests.
-    pub fn count_dropped(&mut self, bytes: &[u8]) {
-        if let Some(kind) = bus::decode(bytes).ok().and_then(|packet| packet.message_type()) {
-            self.links.count_received(kind, bytes.len());
+    /// A compact one is read all the same, since later ones build on it.
+    pub fn count_dropped(&mut self, link: LinkId, bytes: &[u8]) {
+        if compact::is_compact(bytes) {
+            let _ = self.decode_compact(link, bytes);
+        } else {
+            let _ = self.decode_full(bytes);
         }
     }
 
@@ -25,27 +30,50 @@ impl Cluster {
         if self.links.get(link).is_none() {
             return;
         }
-        let packet = match bus::decode(bytes) {
-            Ok(packet) => packet,
-            Err(error) => {
-                self.hang_up(link, &format!("an invalid packet: {error}"));
-                return;
+        if let Err(error) = self.take_packet(link, bytes) {
+            return self.hang_up(link, &format!("an invalid packet: {error}"));
+        }
+        self.links.trust_if_known(&self.nodes, &mut self.context, link);
+    }
+
+    fn take_packet(&mut self, link: LinkId, bytes: &[u8]) -> Result<(), DecodeError> {
+        let offers_compact = self.context.config().compact_bus;
+        if offers_compact && compact::is_compact(bytes) {
+            let (header, message) = self.decode_compact(link, bytes)?;
+            self.receive_compact(link, &header, message);
+            return Ok(());
+        }
+        match self.decode_full(bytes)? {
+            Packet::Light(publish) => self.receive_light(link, publish),
+            Packet::Full(header, body) => {
+                if offers_compact && header.message_flags.contains(MessageFlags::COMPACT) {
+                    self.links.make_compact(link);
+                }
+                self.receive_with_header(link, &header, body);
             }
-        };
+        }
+        Ok(())
+    }
+
+    /// Reads a packet that is not compact, and counts it.
+    fn decode_full(&mut self, bytes: &[u8]) -> Result<Packet, DecodeError> {
+        let packet = bus::decode(bytes)?;
         if let Some(kind) = packet.message_type() {
             self.links.count_received(kind, bytes.len());
         }
-        match packet {
-            Packet::Light(publish) => self.receive_light(link, publish),
-            Packet::Full(header, body) if !self.is_same_speaker(link, &header, &body) => {
-                self.hang_up(link, "a packet under another name than before");
-            }
-            Packet::Full(header, body) if header.sender == self.id() => {
-                self.receive_own(link, &body);
-            }
-            Packet::Full(header, body) => self.receive_full(link, &header, body),
+        Ok(packet)
+    }
+
+    pub(super) fn receive_with_header(&mut self, link: LinkId, header: &Header, body: Body) {
+        if self.links.get(link).is_none() {
+            // An earlier part of the same packet has closed it.
+        } else if !self.is_same_speaker(link, header, &body) {
+            self.hang_up(link, "a packet under another name than before");
+        } else if header.sender == self.id() {
+            self.receive_own(link, &body);
+        } else {
+            self.receive_full(link, header, body);
         }
-        self.links.trust_if_known(&self.nodes, &mut self.context, link);
     }
 
     /// Closes a link on which something has come that no sound node sends.
@@ -156,6 +184,7 @@ impl Cluster {
             (Body::Publish(publish), Some(_)) => self.publish_locally(publish),
             (Body::AuthRequest, Some(sender)) => {
                 self.hear_new_role(sender, header);
+                self.candidacy().hear_request(header.primary);
                 self.take_auth_request(sender, header);
             }
             (Body::AuthAck, Some(sender)) => {

@@ -3,6 +3,7 @@
 use super::Cluster;
 use crate::LinkId;
 use crate::attention::TICK;
+use crate::bus::compact::Message;
 use crate::bus::{
     self, Body, Extension, Header, MessageFlags, NodeFlags, Packet, PingKind, Publish,
 };
@@ -63,19 +64,24 @@ impl Cluster {
         {
             node.heartbeat.ping_sent.get_or_insert(now);
         }
-        // A stranger has no use for it: it does not believe a node that it does not know.
+        if !self.links.get(link).is_some_and(|known| known.up) {
+            return;
+        }
+        if kind != PingKind::Pong {
+            self.links.count_ping(link);
+        }
+        // A stranger has no use for gossip: it does not believe a node that it does not know.
         let is_stranger = node.and_then(|id| self.nodes.get(id)).is_none_or(Node::in_handshake);
+        if self.links.compact(link).is_some() {
+            let message = self.heartbeat((link, node.filter(|_| !is_stranger)), kind, extensions);
+            return self.send_compact(link, &self.header_with(flags), &message);
+        }
         let gossip = match (is_stranger, link) {
             (true, LinkId::Accepted(_)) => Vec::new(),
             _ => gossip::section(&self.nodes, &mut self.context, node),
         };
         let packet = self.packet(Body::Ping { kind, gossip, extensions }, flags);
-        if self.links.get(link).is_some_and(|known| known.up) {
-            if kind != PingKind::Pong {
-                self.links.count_ping(link);
-            }
-            self.send_to_links(&[link], &packet);
-        }
+        self.send_to_links(&[link], &packet);
     }
 
     /// Pings a node, if its link is up.
@@ -117,11 +123,37 @@ impl Cluster {
         }
     }
 
-    /// Sends to every node whose handshake is complete.
-    pub(super) fn broadcast(&mut self, body: Body, flags: MessageFlags) {
-        let packet = self.packet(body, flags);
-        let targets = self.targets(|_| true);
-        self.send_to_links(&targets, &packet);
+    /// Tells all nodes that these have failed.
+    pub(super) fn broadcast_failures(&mut self, failed: Vec<NodeId>) {
+        if !failed.is_empty() {
+            let bodies = failed.iter().copied().map(Body::Fail).collect();
+            self.broadcast(&Message::Fail(failed), bodies, MessageFlags::default());
+        }
+    }
+
+    pub(super) fn broadcast_auth_request(&mut self, flags: MessageFlags) {
+        self.broadcast(&Message::AuthRequest, vec![Body::AuthRequest], flags);
+    }
+
+    /// Sends to every node whose handshake is complete: one compact packet, or these full ones.
+    fn broadcast(&mut self, message: &Message, bodies: Vec<Body>, flags: MessageFlags) {
+        let (compact, full): (Vec<_>, Vec<_>) = self
+            .targets(|_| true)
+            .into_iter()
+            .partition(|link| self.links.compact(*link).is_some());
+        let header = self.header_with(flags);
+        for link in compact {
+            self.send_compact(link, &header, message);
+        }
+        for body in bodies.into_iter().filter(|_| !full.is_empty()) {
+            self.send_to_links(&full, &self.packet(body, flags));
+        }
+    }
+
+    fn send_compact(&mut self, link: LinkId, header: &Header, message: &Message) {
+        let Some(compact) = self.links.compact(link) else { return };
+        let bytes = compact.sent.encode(header, message).into();
+        self.links.send(&mut self.context, link, Some(message.message_type()), bytes);
     }
 
     /// Passes a client's message to the other nodes; with SPUBLISH to those of this shard.
@@ -162,9 +194,13 @@ impl Cluster {
     }
 
     fn packet(&self, body: Body, flags: MessageFlags) -> Packet {
+        Packet::Full(Box::new(self.header_with(flags)), body)
+    }
+
+    fn header_with(&self, flags: MessageFlags) -> Header {
         let mut header = self.header();
         header.message_flags |= flags;
-        Packet::Full(Box::new(header), body)
+        header
     }
 
     /// The header of every packet that this node sends now.
@@ -174,6 +210,7 @@ impl Cluster {
         let speaks_for = me.primary().and_then(|id| self.nodes.get(id)).unwrap_or(me);
         let (port, secondary_port) = me.address.wire_ports(config.base_port_is_tls());
         let mut message_flags = MessageFlags::EXT_DATA | MessageFlags::DURABLE_WRITES;
+        message_flags.set(MessageFlags::COMPACT, config.compact_bus);
         message_flags.set(MessageFlags::OUT_OF_SYNC, me.reported.is_out_of_sync);
         if me.is_primary() && self.manual.has_paused_writes() {
             message_flags |= MessageFlags::PAUSED;

@@ -3,6 +3,7 @@
 
 #[cfg(test)]
 mod tests;
+mod turn;
 
 use crate::LogLevel;
 use crate::context::{Context, Step};
@@ -54,6 +55,8 @@ enum Phase {
     Idle,
     /// Votes will be asked for at this time.
     Waiting { at: Millis, rank: u64, per_rank: u64 },
+    /// The candidates of other shards go first, until this time at the latest.
+    Queued { since: Millis, until: Millis },
     /// The witnesses of a shard with durable writes have been asked for a ballot.
     Standing { until: Millis },
     /// Votes have been asked for.
@@ -66,6 +69,7 @@ pub(crate) struct Election {
     phase: Phase,
     attempts: u32,
     complained_at: Option<Millis>,
+    last_request: Option<turn::Request>,
 }
 
 impl Election {
@@ -74,7 +78,9 @@ impl Election {
         match self.phase {
             Phase::Idle => None,
             Phase::Waiting { at, .. } => Some(at),
-            Phase::Standing { until } | Phase::Asking { until, .. } => Some(until),
+            Phase::Queued { until, .. }
+            | Phase::Standing { until }
+            | Phase::Asking { until, .. } => Some(until),
         }
     }
 }
@@ -118,6 +124,7 @@ impl Candidacy<'_> {
         match self.election.phase.clone() {
             Phase::Idle => self.schedule(primary),
             Phase::Waiting { at, rank, per_rank } => self.wait(primary, at, rank, per_rank),
+            Phase::Queued { since, .. } => self.stand_in_turn(primary, Some(since)),
             Phase::Standing { .. } if self.eligibility != Eligibility::InSync => {
                 self.ask_for_votes()
             }
@@ -270,6 +277,35 @@ impl Candidacy<'_> {
             let (at, rank) = (now.plus(LOOK_EVERY), self.rank(primary));
             self.election.phase = Phase::Waiting { at, rank, per_rank };
             return Move::Wait;
+        }
+        self.stand_in_turn(primary, None)
+    }
+
+    /// Another node asks for votes, to replace this primary.
+    pub(crate) fn hear_request(&mut self, primary: Option<NodeId>) {
+        if let Some(primary) = primary
+            && self.election.phase != Phase::Idle
+        {
+            self.election.last_request = Some(turn::Request { primary, at: self.context.now() });
+            self.context.want(Step::Election);
+        }
+    }
+
+    /// Stands, unless the candidates of other shards go first. They do for a node timeout at most.
+    fn stand_in_turn(&mut self, primary: NodeId, queued_since: Option<Millis>) -> Move {
+        let (now, config) = (self.context.now(), self.context.config());
+        if config.fast_failover && !self.manual.can_start() {
+            let (since, last) = (queued_since.unwrap_or(now), self.election.last_request);
+            // The replicas of a shard get its turn at the same moment. The better one goes first.
+            let behind_better = queued_since.map_or(0, |_| self.rank(primary));
+            let wait = turn::wait_for_turn(self.nodes, primary, last)
+                + behind_better * self.delay(primary).per_rank;
+            let from = last.map_or(since, |last| last.at.max(since));
+            let until = from.plus(wait).min(since.plus(config.node_timeout));
+            if now < until {
+                self.election.phase = Phase::Queued { since, until };
+                return Move::Wait;
+            }
         }
         if self.eligibility == Eligibility::Anyone {
             return self.ask_for_votes();

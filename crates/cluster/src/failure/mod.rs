@@ -1,8 +1,11 @@
 //! Failure detection: suspicion by one node (PFAIL), agreement of a majority (FAIL), and the way
 //! back. Others are told by the caller, whom a [`Finding`] says what there is to tell.
 
+mod news;
 #[cfg(test)]
 mod tests;
+
+pub(crate) use news::News;
 
 use crate::attention::Attention;
 use crate::context::{Context, Step};
@@ -70,7 +73,7 @@ impl FailureDetection<'_> {
         let name = self.nodes.name_of(id);
         self.context.log(LogLevel::Notice, format!("NODE {name} possibly failing."));
         self.context.changed();
-        match self.fail_if_agreed(id) {
+        match self.fail_if_agreed(id, self.nodes.quorum()) {
             Finding::Nothing
                 if self.context.config().fast_failover && self.nodes.me().is_voter() =>
             {
@@ -81,14 +84,12 @@ impl FailureDetection<'_> {
     }
 
     /// A voter says whether it can reach a node.
-    pub(crate) fn take_report(
-        &mut self,
-        from: NodeId,
-        about: NodeId,
-        is_unreachable: bool,
-    ) -> Finding {
+    pub(crate) fn take_report(&mut self, from: NodeId, about: NodeId, is_unreachable: bool) {
         let now = self.context.now();
-        let Some(node) = self.nodes.get_mut(about) else { return Finding::Nothing };
+        if let Some(voter) = self.nodes.get_mut(from) {
+            voter.reported.has_reported_failures |= is_unreachable;
+        }
+        let Some(node) = self.nodes.get_mut(about) else { return };
         let was_reported = match is_unreachable {
             true => node.reports.insert(from, now).is_some(),
             false => node.reports.remove(&from).is_some(),
@@ -99,16 +100,31 @@ impl FailureDetection<'_> {
             let text = format!("Node {from} reported node {about} {what}.");
             self.context.log_limited(LogTopic::Report, LogLevel::Notice, text);
         }
-        if is_unreachable { self.fail_if_agreed(about) } else { Finding::Nothing }
+    }
+
+    /// A node has the same view as this one, so it reaches the nodes that are healthy here.
+    pub(crate) fn withdraw_reports_about_healthy(&mut self, from: NodeId) {
+        if !self.nodes.get(from).is_some_and(|node| node.reported.has_reported_failures) {
+            return;
+        }
+        let reported = self.nodes.others().filter(|node| node.reports.contains_key(&from));
+        let (healthy, unhealthy): (Vec<&Node>, _) = reported.partition(|node| node.is_healthy());
+        let has_more = !unhealthy.is_empty();
+        for about in healthy.iter().map(|node| node.id).collect::<Vec<_>>() {
+            self.take_report(from, about, false);
+        }
+        if let Some(node) = self.nodes.get_mut(from) {
+            node.reported.has_reported_failures = has_more;
+        }
     }
 
     /// Turns suspicion into failure once a majority of the voters agree.
-    fn fail_if_agreed(&mut self, id: NodeId) -> Finding {
-        let Some(Health::Suspected { gone }) = self.nodes.get(id).map(|node| node.health) else {
-            return Finding::Nothing;
-        };
-        let agreeing = self.reports_about(id) + usize::from(self.nodes.me().is_voter());
-        if agreeing < self.nodes.quorum() {
+    pub(crate) fn fail_if_agreed(&mut self, id: NodeId, quorum: usize) -> Finding {
+        let Some(node) = self.nodes.get(id) else { return Finding::Nothing };
+        let Health::Suspected { gone } = node.health else { return Finding::Nothing };
+        let needed = quorum - usize::from(self.nodes.me().is_voter());
+        // The age of the reports is looked at only when they could be enough.
+        if node.reports.len() < needed || self.reports_about(id) < needed {
             return Finding::Nothing;
         }
         let name = self.nodes.name_of(id);

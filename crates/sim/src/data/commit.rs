@@ -109,7 +109,8 @@ impl Simulation {
     pub(crate) fn config_of(&self, host: HostId) -> ClusterConfig {
         let machine = &self.hosts[host];
         let (is_durable, boot_id) = (machine.is_durable, 1 + machine.power_cuts);
-        ClusterConfig { is_durable, boot_id, ..self.config.clone() }
+        let compact_bus = self.config.compact_bus && !machine.has_full_packets;
+        ClusterConfig { is_durable, boot_id, compact_bus, ..self.config.clone() }
     }
 
     /// Whether the run has begun with durable writes.

@@ -4,6 +4,7 @@ mod night;
 
 mod better_replica;
 mod closed_log;
+mod compact;
 mod cutover;
 mod data;
 mod durable;

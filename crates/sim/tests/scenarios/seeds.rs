@@ -18,7 +18,7 @@ fn config() -> ClusterConfig {
     ClusterConfig { node_timeout: 2000, ..ClusterConfig::default() }
 }
 
-fn must_agree(sim: &mut Simulation) {
+pub(crate) fn must_agree(sim: &mut Simulation) {
     let agreed = sim.run_while_looking_every(250, AGREE_WITHIN, |sim| disagreement(sim).is_some());
     if agreed.is_none() {
         for (at, host, text) in &sim.log {
@@ -41,8 +41,19 @@ fn safety_under_faults_and_agreement_after_them() {
             _ => Setup { shards: 5, replicas: 1 },
         };
         let mut sim = setup.resumed(seed, config);
+        // Two runs in five mix both kinds of packets, and nodes change their kind.
+        let is_mixed = seed % 5 < 2;
+        for host in (0..setup.nodes()).filter(|host| is_mixed && seed >> host & 1 == 1) {
+            sim.restart_with_full_packets(host, true);
+        }
         sim.run_for(3000);
-        sim.suffer(Faults { duration: 10_000, every: 350 });
+        sim.suffer_while(Faults { duration: 10_000, every: 350 }, |sim| {
+            if is_mixed && sim.rng.below(10) == 0 {
+                let host = sim.rng.below(setup.nodes() as u64) as usize;
+                let has_full_packets = sim.rng.below(2) == 0;
+                sim.restart_with_full_packets(host, has_full_packets);
+            }
+        });
         let healed = sim.now;
         must_agree(&mut sim);
         slowest = slowest.max((sim.now - healed, seed));

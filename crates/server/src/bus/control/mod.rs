@@ -209,8 +209,8 @@ impl Control {
             Event::Packet { bytes, .. } => cluster.filter.judge(bytes),
             _ => Verdict::Take,
         };
-        if let (Verdict::Drop | Verdict::Close, Event::Packet { bytes, .. }) = (verdict, &event) {
-            cluster.core.lock().count_dropped(bytes);
+        if let (Verdict::Drop | Verdict::Close, Event::Packet { link, bytes }) = (verdict, &event) {
+            cluster.core.lock().count_dropped(*link, bytes);
         }
         match (verdict, &event) {
             (Verdict::Close, Event::Packet { link, .. }) => {

@@ -1,0 +1,34 @@
+//! Candidates of different shards ask for votes in turn, in the order of their primaries' names.
+//!
+//! A voter has one vote in an epoch. Candidates that asked at the same moment would take the same
+//! epoch, and all but one would have to try again. So each asks when it has heard the request of
+//! the one before it, and takes the next epoch. A candidate that keeps silent is passed over.
+
+use crate::node::Node;
+use crate::nodes::Nodes;
+use std::collections::BTreeSet;
+use tessera_slot::{Millis, NodeId};
+
+/// How long a shard has for its turn, in milliseconds.
+const TURN: u64 = 100;
+
+/// The last request for votes that this node has heard.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Request {
+    /// The primary that was to be replaced.
+    pub(super) primary: NodeId,
+    pub(super) at: Millis,
+}
+
+/// How long after the last request the shard of this primary may ask, in milliseconds.
+pub(super) fn wait_for_turn(nodes: &Nodes, primary: NodeId, last: Option<Request>) -> u64 {
+    let passed = last.map(|last| last.primary).filter(|passed| *passed < primary);
+    let is_ahead = |id: &NodeId| {
+        *id < primary
+            && passed.is_none_or(|passed| *id > passed)
+            && nodes.get(*id).is_some_and(|node| node.has_failed() && node.is_voter())
+    };
+    let candidates = nodes.others().filter(|node| node.is_healthy() && node.may_stand());
+    let ahead: BTreeSet<NodeId> = candidates.filter_map(Node::primary).filter(is_ahead).collect();
+    ahead.len() as u64 * TURN
+}
