@@ -363,10 +363,17 @@ pub(crate) fn tcp_keepalive() {
 pub(crate) fn io_threads() {
     let (_temp, server) = start(&["--io-threads", "3"]);
     assert_eq!(server.wire().info("server", "io_threads_active"), "3");
-    let names = std::fs::read_dir(format!("/proc/{}/task", server.pid())).expect("it runs");
-    let names =
-        names.filter_map(|task| std::fs::read_to_string(task.ok()?.path().join("comm")).ok());
-    assert_eq!(names.filter(|name| name.starts_with("io-")).count(), 3);
+    // A thread sets its own name once it runs.
+    eventually("three threads have the name of an I/O thread", || {
+        let tasks = std::fs::read_dir(format!("/proc/{}/task", server.pid())).expect("it runs");
+        let names: Vec<String> = tasks
+            .filter_map(|task| std::fs::read_to_string(task.ok()?.path().join("comm")).ok())
+            .collect();
+        match names.iter().filter(|name| name.starts_with("io-")).count() {
+            3 => Ok(()),
+            _ => Err(format!("{names:?}")),
+        }
+    });
 }
 
 pub(crate) fn proto_max_bulk_len(wire: &mut Wire) {
