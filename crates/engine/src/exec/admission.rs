@@ -154,6 +154,16 @@ pub(crate) fn check_mode(
     Err(Fail::text(text).into())
 }
 
+/// The check of a part of a transaction across shards, in the place of [`check_mode`]. The part was
+/// admitted before, and other shards may have run theirs. So it only needs a primary that may add
+/// to its log.
+pub(super) fn check_part(mode: Mode) -> Result<(), Refusal> {
+    match mode.intersects(Mode::REPLICA | Mode::LOADING | Mode::WRITES_PAUSED) {
+        true => Err(Refusal::Wait(Park::WritesPaused)),
+        false => Ok(()),
+    }
+}
+
 /// Fails unless `enable-debug-command` lets this client use DEBUG.
 pub(crate) fn check_debug_allowed(config: &Config, session: &Session) -> Done {
     match config.general.enable_debug_command {

@@ -323,11 +323,13 @@ impl Engine {
         let alone =
             self.keyspace.enter_exclusive_within(iteration.wait_budget).map_err(Fail::from)?;
         // The role may have changed while this command waited to be alone.
-        let is_admitted = session.is_primary || is_exec && session.is_proxied();
-        if !is_admitted
-            && let Err(refusal) =
-                admission::check_mode(self, keys, flags, is_exec, self.mode(), iteration, session)
-        {
+        let mode = self.mode();
+        let admitted = match &session.remote {
+            Some(remote) if remote.ending.is_some() => admission::check_part(mode),
+            _ if session.is_primary || is_exec && session.is_proxied() => Ok(()),
+            _ => admission::check_mode(self, keys, flags, is_exec, mode, iteration, session),
+        };
+        if let Err(refusal) = admitted {
             *global = Some(alone.share(iteration.thread));
             return Err(refusal);
         }

@@ -23,6 +23,7 @@ mod migration;
 mod names;
 mod newer;
 mod notify;
+mod parts;
 mod payloads;
 mod propagation;
 mod pubsub;

@@ -9,9 +9,9 @@ use tessera_engine::{Mode, Outcome, Park, SlotHold};
 use tessera_slot::{Epoch, Millis, NodeId, Offset, Slot, SlotSet, SlotState};
 
 /// How long a node that has just started waits before it serves, milliseconds, and some more.
-const SETTLED: u64 = 3000;
+pub(crate) const SETTLED: u64 = 3000;
 
-fn id(byte: u8) -> NodeId {
+pub(crate) fn id(byte: u8) -> NodeId {
     NodeId([byte; 20])
 }
 
@@ -72,7 +72,7 @@ fn hear_primaries(cluster: &mut Cluster, me: u8, now: Now) {
 }
 
 /// A client of node `me`, whose slots are as the cluster core would have them.
-fn client_of(me: u8, after: u64) -> Client {
+pub(crate) fn client_of(me: u8, after: u64) -> Client {
     let mut config = tessera_config::Config::default();
     (config.cluster.enabled, config.cluster.databases) = (true, 2);
     config.general.enable_debug_command = tessera_config::table::general::ProtectedAction::Yes;
