@@ -30,6 +30,7 @@ mod event;
 mod failure;
 mod forgotten;
 mod gossip;
+mod grants;
 mod in_sync;
 mod links;
 mod lost_data;

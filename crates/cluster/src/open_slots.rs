@@ -2,6 +2,7 @@
 
 use crate::LogLevel;
 use crate::context::Context;
+use crate::grants::Grants;
 use crate::nodes::Nodes;
 use crate::provisional::ProvisionalClaim;
 use crate::slot_sets::{common, minus, union};
@@ -39,6 +40,7 @@ pub(crate) struct OpenSlots {
     outdone: BTreeSet<NodeId>,
     pub(crate) claimants: StaleClaimants,
     pub(crate) provisional: ProvisionalClaim,
+    pub(crate) grants: Grants,
     /// Slots that this shard has lost to a claim which may be provisional. Their keys stay until
     /// the new owner says that it is not. After a restart they are orphaned keys
     /// (`orphaned_keys.rs`).
@@ -234,6 +236,7 @@ impl OpenSlots {
         self.disowned = minus(&self.disowned, slots);
         self.unconfirmed = minus(&self.unconfirmed, slots);
         self.promised = minus(&self.promised, slots);
+        self.grants.end(slots);
     }
 
     /// Slots have a new owner, by the word of the former one. It may have given some away.

@@ -197,25 +197,33 @@ impl Cluster {
     /// defended against it any more. Drain [`Cluster::poll_batch`] afterwards.
     pub fn grant_slots(&mut self, now: Now, slots: &SlotSet, to: NodeId) {
         self.context.set_now(now);
+        let mut stale_up_to = self.nodes.me().config_epoch;
         if self.open.claimants.release(to, slots) {
             self.context.save_durably();
             self.context.want(Step::Hurry);
+        } else {
+            // The target may not have heard this node's epoch, and choose a lower one.
+            stale_up_to = stale_up_to.min(self.nodes.epoch_of(to));
         }
+        self.open.grants.add(to, slots, stale_up_to);
         self.settle();
     }
 
     /// Claims this node's slots by an epoch that beats the claim of a node which was allowed to
-    /// take some of them, and of which it is not known whether it has. Drain
+    /// take the `granted` ones, and of which it is not known whether it has. Drain
     /// [`Cluster::poll_batch`] afterwards.
     ///
     /// # Errors
     /// Why it does not.
-    pub fn reclaim_slots(&mut self, now: Now) -> Result<(), CannotTake> {
+    pub fn reclaim_slots(&mut self, now: Now, granted: &SlotSet) -> Result<(), CannotTake> {
         self.context.set_now(now);
         self.check_up_to_date()?;
-        if self.open.provisional.is_open() || self.open.has_hearsay() {
+        let is_recent = |at| self.context.now().since(at) <= self.context.config().node_timeout;
+        let is_claimed = self.open.grants.claimed_at(granted).is_some_and(is_recent);
+        if is_claimed || self.open.provisional.is_open() || self.open.has_hearsay() {
             return Err(CannotTake::NotYet);
         }
+        self.open.grants.end(granted);
         self.ownership().reclaim();
         self.broadcast_pong(|_| true);
         self.settle();

@@ -71,6 +71,9 @@ impl Ownership<'_> {
         let is_news = was_replica
             || *node.slots.set() != header.slots
             || self.open.awaits_claim(&header.slots);
+        if header.config_epoch >= node.config_epoch {
+            self.open.grants.note_claim(sender, header, self.context.now());
+        }
         let mut outcomes = self.outdo(sender, header.config_epoch);
         self.open.hear_from(sender, header.config_epoch);
         // A packet that still claims the slots by a lower epoch may be an old one.

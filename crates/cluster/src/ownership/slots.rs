@@ -94,10 +94,8 @@ impl Ownership<'_> {
                 || has_replaced_me && node.id == me && node.config_epoch == epoch;
             let held = match wins {
                 true => held,
-                // The source's shard does not yield to an equal epoch, so a provisional claim must.
-                false if node.id == me && node.config_epoch == epoch => {
-                    let provisional = self.open.provisional.sources.slots_of(sender);
-                    common(&held, &union(&unclaimed, provisional.unwrap_or(&SlotSet::EMPTY)))
+                false if node.id == me => {
+                    common(&held, &union(&unclaimed, &self.conceded(sender, claim)))
                 }
                 // Whoever does not claim a slot any longer has given it away.
                 false => common(&held, &unclaimed),
@@ -126,6 +124,20 @@ impl Ownership<'_> {
             self.note_change(taken.all == unowned, Context::changed_durably);
         }
         taken
+    }
+
+    /// The slots that this node leaves to a claim whose epoch does not beat its own.
+    fn conceded(&self, sender: NodeId, claim: Claim<'_>) -> SlotSet {
+        // A Redis or Valkey node defends nothing. It may be yielding to this node's epoch just now.
+        let defends = self.nodes.get(sender).is_some_and(|node| node.dialect.durable_writes);
+        let granted = match defends && !claim.may_be_provisional {
+            true => self.open.grants.to(sender, claim.epoch),
+            false => SlotSet::EMPTY,
+        };
+        // The source's shard does not yield to an equal epoch, so a provisional claim must.
+        let is_equal = self.nodes.me().config_epoch == claim.epoch;
+        let provisional = self.open.provisional.sources.slots_of(sender).filter(|_| is_equal);
+        union(&granted, provisional.unwrap_or(&SlotSet::EMPTY))
     }
 
     /// The consequences of lost slots for this node.

@@ -4,6 +4,7 @@ mod common;
 
 mod commands;
 mod gone;
+mod grants;
 mod hostile;
 mod nodes_conf;
 mod provisional;

@@ -9,7 +9,7 @@ use tessera_slot::{Epoch, Slot, SlotSet, SlotState};
 /// The reply of a Redis or Valkey node.
 const NO_VERDICT: MessageFlags = MessageFlags::empty();
 
-fn started(me: u8) -> Node {
+pub(crate) fn started(me: u8) -> Node {
     let mut node = Node::from_conf(&three_shards(me));
     pass_in_majority(&mut node, 3000);
     node

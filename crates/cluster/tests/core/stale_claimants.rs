@@ -33,7 +33,7 @@ pub(crate) fn pass_in_majority(node: &mut Node, millis: u64) {
 }
 
 /// Node 1 or its replica 4, with node 3 as a stale claimant. Node 1 has outbid it by epoch 5.
-fn with_claimant(me: u8) -> Node {
+pub(crate) fn with_claimant(me: u8) -> Node {
     let text = format!("{} slotRivals {}:{IMPORTED}\n", three_shards(me).trim_end(), id(3));
     let mut node = Node::from_conf(&text);
     pass_in_majority(&mut node, 3000);
@@ -53,7 +53,7 @@ fn epoch(node: &Node) -> u64 {
 }
 
 /// Node 1 takes a slot from node 2 as a whole, by epoch 8.
-fn take_whole(node: &mut Node) {
+pub(crate) fn take_whole(node: &mut Node) {
     node.cluster.expect_slots(at(node.now), id(2));
     hear(node, Header { current_epoch: Epoch(9), ..header(2) });
     let slots = SlotSet::from_iter([Slot::from_low_bits(7000)]);

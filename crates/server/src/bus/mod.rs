@@ -286,9 +286,9 @@ impl ClusterHandle {
     }
 
     /// Claims this node's slots anew, where another node may have been allowed to take some.
-    pub(crate) fn reclaim_slots(&self) -> Result<(), CannotTake> {
+    pub(crate) fn reclaim_slots(&self, granted: &SlotSet) -> Result<(), CannotTake> {
         let mut core = self.core.lock();
-        let reclaimed = core.reclaim_slots(crate::system::time::now());
+        let reclaimed = core.reclaim_slots(crate::system::time::now(), granted);
         self.queue_batches(&mut core);
         reclaimed
     }

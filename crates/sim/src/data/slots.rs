@@ -282,7 +282,8 @@ impl Node {
                 self.host.with_core(|core, now| core.ask_voters(now));
             }
             SourceOrder::Reclaim => {
-                let reclaimed = self.host.with_core(|core, now| core.reclaim_slots(now));
+                let slots = &export.job.slots;
+                let reclaimed = self.host.with_core(|core, now| core.reclaim_slots(now, slots));
                 if reclaimed.is_some_and(|reclaimed| reclaimed.is_ok()) {
                     ctx.oracle.reclaimed(ctx.me);
                     return Some(SourceEvent::Reclaimed);

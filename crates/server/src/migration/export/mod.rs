@@ -273,7 +273,7 @@ impl<'a> Export<'a> {
             SourceOrder::AskVoters => self.server.cluster.as_ref()?.ask_voters(),
             SourceOrder::Reclaim => {
                 let cluster = self.server.cluster.as_ref()?;
-                return cluster.reclaim_slots().is_ok().then(|| {
+                return cluster.reclaim_slots(&self.job.slots).is_ok().then(|| {
                     limited!(
                         warn,
                         "Node {} was allowed to claim slots, and has not: they stay here",
