@@ -49,7 +49,9 @@ impl Digest {
             return;
         }
         *self = Digest { valid_until: now.plus(nodes.pace()), ..Digest::default() };
-        for node in nodes.iter().filter(|node| !node.in_handshake()) {
+        // Gossip introduces no failed node that has lost its address.
+        let is_lost = |node: &Node| node.has_failed() && node.address.ip.is_none();
+        for node in nodes.iter().filter(|node| !node.in_handshake() && !is_lost(node)) {
             let hash = hash(node, node.id == nodes.my_id());
             self.whole ^= hash;
             self.buckets[bucket_of(node.id)] ^= hash as u32;

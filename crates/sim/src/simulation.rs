@@ -466,10 +466,11 @@ impl Simulation {
         } else {
             self.replicate(host);
         }
-        self.deliver(host, Event::Tick);
-        self.beat(host);
+        // First, since the tick may set a timer that is due earlier.
         let next = self.now + 95 + self.rng.below(10);
         self.schedule_tick(host, generation, next);
+        self.deliver(host, Event::Tick);
+        self.beat(host);
     }
 
     pub(crate) fn schedule_tick(&mut self, host: HostId, generation: u64, at: u64) {

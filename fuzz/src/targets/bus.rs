@@ -130,6 +130,9 @@ pub fn compact_bus_packets(bytes: &[u8]) {
     let allowed = FIXED_BYTES + DECODED_MAX * input.len();
     assert!(meter.peak() <= allowed, "{} bytes for {}", meter.peak(), input.len());
     let Ok((header, mut message)) = decoded else { return };
+    let meter = Meter::start();
+    let _ = codec.decode(&COMPACT[1]);
+    assert!(meter.peak() <= FIXED_BYTES + DECODED_MAX * 4096, "little is remembered");
     if let Message::Heartbeat(heartbeat) = &mut message {
         heartbeat.extensions.retain(|extension| !matches!(extension, Extension::Other(_)));
     }

@@ -19,6 +19,10 @@ pub type BucketHashes = [u32; BUCKETS];
 
 /// With so many ranges of slots, and more, their bitmap is shorter.
 const BITMAP_FROM: usize = SLOTS_LEN / 4;
+/// A longer section is not remembered, in bytes. Each short packet would cost the work of reading it.
+const REMEMBERED_MAX: usize = 4096;
+/// The most entries of a list, as in a full packet.
+const ENTRIES_MAX: usize = u16::MAX as usize;
 
 bitflags::bitflags! {
     /// What a packet contains. It stands where a full packet has the port.
@@ -162,6 +166,7 @@ impl Codec {
             self.extensions = section(&mut reader)?;
         }
         let extensions = all(Reader::new(&self.extensions), Extension::read)?;
+        forget_if_long(&mut self.extensions);
         let mut buckets = parts.contains(Parts::BUCKETS).then(|| Box::new([0; BUCKETS]));
         for hash in buckets.iter_mut().flat_map(|buckets| buckets.iter_mut()) {
             *hash = reader.u32()?;
@@ -178,6 +183,9 @@ fn all<T>(
 ) -> Result<Vec<T>, DecodeError> {
     let mut items = Vec::new();
     while reader.end().is_err() {
+        if items.len() == ENTRIES_MAX {
+            return Err(DecodeError::Field);
+        }
         items.push(item(&mut reader)?);
     }
     Ok(items)
@@ -190,8 +198,15 @@ fn put_if_new(out: &mut Vec<u8>, remembered: &mut Box<[u8]>, section: Vec<u8>) -
         put_number(out, section.len() as u64);
         out.extend(&section);
         *remembered = section.into();
+        forget_if_long(remembered);
     }
     is_new
+}
+
+fn forget_if_long(remembered: &mut Box<[u8]>) {
+    if remembered.len() > REMEMBERED_MAX {
+        *remembered = Box::default();
+    }
 }
 
 fn section(reader: &mut Reader<'_>) -> Result<Box<[u8]>, DecodeError> {
@@ -360,6 +375,9 @@ mod tests {
         header.primary = Some(id(3));
         assert!(length(&header, &named) > 70);
         assert_eq!(length(&header, &ping(Vec::new())), 32, "the extensions are withdrawn");
+        let long = ping(vec![Extension::ShardId(id(9)); 100]);
+        assert_eq!(length(&header, &long), length(&header, &long), "they are not remembered");
+        assert_eq!(length(&header, &ping(Vec::new())), 31);
     }
 
     #[test]

@@ -29,7 +29,7 @@ pub enum DecodeError {
     /// A compact packet of a type that has no such form.
     #[error("a packet of type {0} is compact")]
     Compact(u16),
-    /// A number, an address or a range of slots in a compact packet is malformed.
+    /// A number, an address, a range of slots or a list in a compact packet is malformed.
     #[error("bad field in a compact packet")]
     Field,
     /// A name that is not 40 hexadecimal digits.

@@ -7,6 +7,7 @@ use super::Cluster;
 use crate::LinkId;
 use crate::bus::compact::{Heartbeat, Message};
 use crate::bus::{Body, DecodeError, Extension, Header, PingKind};
+use crate::digest::BucketSet;
 use crate::gossip;
 use crate::node::Node;
 use tessera_slot::NodeId;
@@ -52,7 +53,9 @@ impl Cluster {
         match message {
             Message::Heartbeat(heartbeat) => self.receive_heartbeat(link, header, heartbeat),
             Message::AuthRequest => self.receive_with_header(link, header, Body::AuthRequest),
-            Message::Fail(nodes) => {
+            Message::Fail(mut nodes) => {
+                nodes.retain(|node| self.nodes.get(*node).is_some());
+                nodes.truncate(self.nodes.len());
                 for node in nodes {
                     self.receive_with_header(link, header, Body::Fail(node));
                 }
@@ -63,12 +66,16 @@ impl Cluster {
     fn receive_heartbeat(&mut self, link: LinkId, header: &Header, heartbeat: Heartbeat) {
         let Heartbeat { kind, digest, buckets, gossip, extensions } = heartbeat;
         self.digest.refresh(&self.nodes, self.context.now());
-        let differing = buckets.map(|theirs| self.digest.difference(&theirs)).unwrap_or_default();
+        let known_to_differ = match buckets {
+            Some(theirs) => Some(self.digest.difference(&theirs)),
+            None => (digest == self.digest.whole()).then(BucketSet::default),
+        };
+        let differing = known_to_differ.unwrap_or_default();
         if let Some(compact) = self.links.compact(link) {
             (compact.peer_digest, compact.differing) = (Some(digest), differing);
         }
-        if digest == self.digest.whole() && self.links.node_of(link) == Some(header.sender) {
-            self.detection().withdraw_reports_about_healthy(header.sender);
+        if known_to_differ.is_some() && self.links.node_of(link) == Some(header.sender) {
+            self.detection().withdraw_reports_about_healthy(header.sender, differing);
         }
         self.receive_with_header(link, header, Body::Ping { kind, gossip, extensions });
         let is_reply = kind == PingKind::Pong && matches!(link, LinkId::Outgoing(_));

@@ -211,6 +211,9 @@ impl Cluster {
                 if self.manual.is_under_way() {
                     flags |= MessageFlags::FORCE_ACK;
                 }
+                // A voter must know of the failure before it is asked.
+                self.failures.hurry();
+                self.tell_findings();
                 self.broadcast_auth_request(flags);
             }
             Move::Won(epoch) => {

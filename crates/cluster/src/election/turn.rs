@@ -1,8 +1,8 @@
 //! Candidates of different shards ask for votes in turn, in the order of their primaries' names.
 //!
 //! A voter has one vote in an epoch. Candidates that asked at the same moment would take the same
-//! epoch, and all but one would have to try again. So each asks when it has heard the request of
-//! the one before it, and takes the next epoch. A candidate that keeps silent is passed over.
+//! epoch, and all but one would have to try again. A later epoch that overtakes a request voids it
+//! too. So each asks when the one before it has won. A candidate that takes long is passed over.
 
 use crate::node::Node;
 use crate::nodes::Nodes;
@@ -22,10 +22,10 @@ pub(super) struct Request {
 
 /// How long after the last request the shard of this primary may ask, in milliseconds.
 pub(super) fn wait_for_turn(nodes: &Nodes, primary: NodeId, last: Option<Request>) -> u64 {
-    let passed = last.map(|last| last.primary).filter(|passed| *passed < primary);
+    let asking = last.map(|last| last.primary).filter(|asking| *asking != primary);
+    let passed = asking.filter(|passed| *passed < primary);
     let is_ahead = |id: &NodeId| {
-        *id < primary
-            && passed.is_none_or(|passed| *id > passed)
+        (Some(*id) == asking || *id < primary && passed.is_none_or(|passed| *id > passed))
             && nodes.get(*id).is_some_and(|node| node.has_failed() && node.is_voter())
     };
     let candidates = nodes.others().filter(|node| node.is_healthy() && node.may_stand());

@@ -9,6 +9,7 @@ pub(crate) use news::News;
 
 use crate::attention::Attention;
 use crate::context::{Context, Step};
+use crate::digest::BucketSet;
 use crate::links::Link;
 use crate::node::{Health, Node, ShardId};
 use crate::nodes::Nodes;
@@ -102,13 +103,15 @@ impl FailureDetection<'_> {
         }
     }
 
-    /// A node has the same view as this one, so it reaches the nodes that are healthy here.
-    pub(crate) fn withdraw_reports_about_healthy(&mut self, from: NodeId) {
+    /// A node has this one's view outside the `differing` buckets. So it reaches the nodes there
+    /// that are healthy here.
+    pub(crate) fn withdraw_reports_about_healthy(&mut self, from: NodeId, differing: BucketSet) {
         if !self.nodes.get(from).is_some_and(|node| node.reported.has_reported_failures) {
             return;
         }
         let reported = self.nodes.others().filter(|node| node.reports.contains_key(&from));
-        let (healthy, unhealthy): (Vec<&Node>, _) = reported.partition(|node| node.is_healthy());
+        let (healthy, unhealthy): (Vec<&Node>, _) =
+            reported.partition(|node| node.is_healthy() && !differing.has(node.id));
         let has_more = !unhealthy.is_empty();
         for about in healthy.iter().map(|node| node.id).collect::<Vec<_>>() {
             self.take_report(from, about, false);

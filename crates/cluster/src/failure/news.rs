@@ -26,6 +26,11 @@ impl<T: Ord> News<T> {
         self.untold.insert(item);
     }
 
+    /// The news is due at once.
+    pub(crate) fn hurry(&mut self) {
+        self.next_at = Millis(0);
+    }
+
     /// When there is something to tell.
     pub(crate) fn due(&self) -> Option<Millis> {
         (!self.untold.is_empty()).then_some(self.next_at)

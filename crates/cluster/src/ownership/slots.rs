@@ -143,6 +143,8 @@ impl Ownership<'_> {
     /// The consequences of lost slots for this node.
     fn after_transfer(&mut self, sender: NodeId, claim: Claim<'_>, taken: &Taken) -> Vec<Outcome> {
         let Claim { epoch, slots: claimed, .. } = claim;
+        // The candidate whose turn it was may have won.
+        self.context.want(Step::Election);
         let same_shard = self.nodes.same_shard(sender, self.nodes.my_id());
         let keeps_keys = claim.may_be_provisional && !same_shard;
         if keeps_keys {

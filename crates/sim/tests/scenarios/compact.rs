@@ -32,6 +32,10 @@ fn heartbeats_are_small_while_views_agree_whoever_has_died() {
     sim.meet(newcomer, 1);
     sim.run_for(3000);
     assert!(packet_length(&mut sim) < 32, "nor to a node that has never seen them");
+    sim.replace_node(8);
+    sim.meet(8, 1);
+    sim.run_for(6000);
+    assert!(packet_length(&mut sim) < 32, "nor is a node whose address another one has taken");
     sim.restart_with_full_packets(2, true);
     assert!(packet_length(&mut sim) > 300, "an older version gets full packets again");
 }

@@ -65,6 +65,25 @@ pub(crate) fn await_well(nodes: &[&Server]) {
     }
 }
 
+/// Waits until the packets that a node gets are compact: a full one has more than 2,000 bytes.
+#[track_caller]
+pub(crate) fn await_compact_packets(node: &Server) {
+    let received = || {
+        let info = node.say("CLUSTER INFO").text();
+        ["messages", "bytes"].map(|unit| {
+            let count = field_of(&info, &format!("cluster_stats_{unit}_received"));
+            count.parse::<u64>().expect("a number")
+        })
+    };
+    let mut before = received();
+    eventually("heartbeats are small", || {
+        let now = received();
+        let (packets, bytes) = (now[0] - before[0], now[1] - before[1]);
+        before = now;
+        if bytes < packets * 100 { Ok(()) } else { Err(format!("{bytes} bytes in {packets}")) }
+    });
+}
+
 /// Waits until a node serves as a primary and has then run several ticks of its cluster timer, each
 /// of which deletes the keys that it takes for orphaned. The timer's pings show the ticks.
 #[track_caller]

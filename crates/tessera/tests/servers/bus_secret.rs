@@ -1,7 +1,7 @@
 //! Changes of `cluster-bus-secret` and `cluster-bus-trusted` in a cluster that runs.
 
 use crate::common::eventually;
-use crate::common::primaries::{await_well, id, join};
+use crate::common::primaries::{await_compact_packets, await_well, id, join};
 use crate::common::server::Server;
 use std::time::Duration;
 
@@ -87,5 +87,6 @@ fn a_secret_is_introduced_and_changed_without_a_failover() {
         await_pongs_after(&nodes, clock(primary) + 3000);
         await_well(&nodes.each_ref());
         assert_eq!(primary.say("SET b 2").text(), "OK");
+        await_compact_packets(primary);
     }
 }

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use crate::common::certificates::Certificates;
 use crate::common::cluster::tag_in;
+use crate::common::primaries::await_compact_packets;
 use crate::common::server::Server;
 use crate::common::wire::{Reply, Wire, field_of};
 use crate::common::{eventually, free_ports, installed, valkey_server};
@@ -274,6 +275,7 @@ fn a_cluster_over_tls_survives_the_loss_of_a_primary() {
     let conf = conf.expect("it is there");
     assert!(conf.contains(&format!(",tls-port={},", owner.tls_port)), "{conf}");
 
+    await_compact_packets(&cluster.nodes[0].server);
     slots_move_as_a_whole(&cluster);
 
     // When a primary is killed, then its replica takes over, over TLS.
