@@ -62,6 +62,8 @@ impl Ownership<'_> {
         let me = self.nodes.me();
         let has_replaced_me =
             node.is_replica_of(me.id) && me.failover.elected_in != Some(header.config_epoch);
+        // Also as a replica it refutes what a third node has said of its slots.
+        self.open.hear_from(sender, header.config_epoch);
         match header.primary {
             None => self.make_primary(sender),
             Some(primary) => return self.take_replica_role(sender, primary, header.config_epoch),
@@ -75,7 +77,6 @@ impl Ownership<'_> {
             self.open.grants.note_claim(sender, header, self.context.now());
         }
         let mut outcomes = self.outdo(sender, header.config_epoch);
-        self.open.hear_from(sender, header.config_epoch);
         // A packet that still claims the slots by a lower epoch may be an old one.
         if self.open.must_outdo(sender)
             && (!outcomes.is_empty() || !self.nodes.me().slots.meets(&header.slots))
