@@ -67,7 +67,11 @@ impl Ownership<'_> {
     /// to the primary that this node has replaced since, or whose claim it has forgotten. True if
     /// this node owns them now.
     fn take_released(&mut self, former: NodeId, released: &SlotSet) -> bool {
-        let mine = minus(&common(released, &self.open.imports_from(former)), &self.open.promised);
+        // The import may name the node that `former` has replaced.
+        let imports = self.open.importing().iter();
+        let from_shard = imports.filter(|(_, from)| self.nodes.same_shard(**from, former));
+        let imported: SlotSet = from_shard.map(|(slot, _)| *slot).collect();
+        let mine = minus(&common(released, &imported), &self.open.promised);
         if mine.is_empty() || self.is_behind || self.open.has_successor {
             return false;
         }
