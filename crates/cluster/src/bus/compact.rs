@@ -19,13 +19,13 @@ pub type BucketHashes = [u32; BUCKETS];
 
 /// With so many ranges of slots, and more, their bitmap is shorter.
 const BITMAP_FROM: usize = SLOTS_LEN / 4;
-/// A longer section is not remembered, in bytes. Each short packet would cost the work of reading it.
+/// The longest section that is remembered, in bytes. It is read again for each packet.
 const REMEMBERED_MAX: usize = 4096;
 /// The most entries of a list, as in a full packet.
 const ENTRIES_MAX: usize = u16::MAX as usize;
 
 bitflags::bitflags! {
-    /// What a packet contains. It stands where a full packet has the port.
+    /// The contents of a packet. They stand where a full packet has the port.
     #[derive(Clone, Copy, PartialEq, Eq, Debug)]
     struct Parts: u16 {
         const DESCRIPTION = 1;
@@ -51,7 +51,7 @@ pub struct Heartbeat {
     pub extensions: Vec<Extension>,
 }
 
-/// What a compact packet says beside its header.
+/// The part of a compact packet beside its header.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Message {
     /// PING, PONG, MEET.
@@ -64,7 +64,7 @@ pub enum Message {
 
 impl Message {
     /// The type that it has on the wire and in CLUSTER INFO.
-    pub fn message_type(&self) -> MessageType {
+    pub(crate) fn message_type(&self) -> MessageType {
         match self {
             Message::Heartbeat(Heartbeat { kind: PingKind::Ping, .. }) => MessageType::Ping,
             Message::Heartbeat(Heartbeat { kind: PingKind::Pong, .. }) => MessageType::Pong,
@@ -80,7 +80,7 @@ pub fn is_compact(bytes: &[u8]) -> bool {
     bytes.get(layout::VER..layout::VER + 2) == Some(&layout::COMPACT_VERSION.to_be_bytes())
 }
 
-/// What is remembered of one direction of a link. The sender and the receiver each have one, and
+/// The memory of one direction of a link. The sender and the receiver each have one, and
 /// every compact packet must pass both, in order.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Codec {
