@@ -26,7 +26,9 @@ pub mod value;
 pub use args::{UnbalancedQuotes, quote, split_args};
 pub use command_line::{CommandLine, command_line};
 pub use glob::{Glob, glob_match};
-pub use parse::{Checked, IncludeError, Loaded, ParseError, RenamedCommand, Source, check, load};
+pub use parse::{
+    Checked, IncludeError, Loaded, ParseError, RenamedCommand, SentinelLine, Source, check, load,
+};
 pub use reference::reference;
 pub use set::{SetContext, SetError};
 pub use table::{Directive, Effect, directives, find};
@@ -65,6 +67,8 @@ pub struct Config {
     /// `user` lines, in order, split into arguments: the name first, then its rules. Only who knows
     /// the commands can tell whether they are good.
     pub users: Vec<Vec<Vec<u8>>>,
+    /// `sentinel` lines, in order; `None`: this is a server, and has none.
+    pub sentinel: Option<Vec<SentinelLine>>,
     /// Cores of the machine, which the default of `io-threads` is.
     cores: u16,
 }
@@ -94,13 +98,24 @@ impl Config {
             observe: Default::default(),
             renamed_commands: Vec::new(),
             users: Vec::new(),
+            sentinel: None,
             cores,
         }
     }
 
-    /// The defaults of the machine that this configuration was made for.
+    /// The defaults of a Sentinel. Other hosts must reach it, so it has no protected mode.
+    pub fn for_sentinel() -> Self {
+        let mut config = Config { sentinel: Some(Vec::new()), ..Config::default() };
+        (config.network.port, config.network.protected_mode) = (26_379, false);
+        config
+    }
+
+    /// The defaults of the machine and the role that this configuration was made for.
     pub fn defaults(&self) -> Config {
-        Config::for_cores(usize::from(self.cores))
+        match self.sentinel {
+            Some(_) => Config::for_sentinel(),
+            None => Config::for_cores(usize::from(self.cores)),
+        }
     }
 
     /// The reply of CONFIG GET to these patterns: names and values, each name once, in the order of

@@ -1,5 +1,9 @@
 //! Configuration files: from text to [`Config`].
 
+mod sentinel;
+
+pub use sentinel::SentinelLine;
+
 use std::collections::HashMap;
 
 use crate::args::split_args;
@@ -460,9 +464,7 @@ impl Loader {
             (b"loadmodule", [_, ..]) => {
                 return Err(LineError::Module);
             }
-            (b"sentinel", [_, ..]) => {
-                return Err(LineError::Sentinel);
-            }
+            (b"sentinel", [_, ..]) => self.sentinel(args, place)?,
             (_, [_]) if IGNORED.iter().any(|ignored| ignored.as_bytes() == name) => {}
             _ => return Err(LineError::UnknownDirective),
         }
@@ -494,6 +496,9 @@ impl Loader {
     fn conflict(&self) -> Option<ParseError> {
         let config = &self.config;
         let refused = |name, reason: &str| Some(refused(&self.places, name, reason.to_owned()));
+        if config.cluster.enabled && config.sentinel.is_some() {
+            return refused("cluster-enabled", "a Sentinel is no node of a cluster");
+        }
         if config.cluster.enabled && config.replication.replicaof.0.is_some() {
             return refused("replicaof", "replicaof directive not allowed in cluster mode");
         }

@@ -98,9 +98,8 @@ impl Engine {
     /// If [`check_renamed`](crate::commands::check_renamed) refuses the configuration's renamed
     /// commands.
     pub fn new(options: EngineOptions) -> Engine {
-        let renamed = &options.config.renamed_commands;
-        let renamed = (!renamed.is_empty())
-            .then(|| crate::commands::Renamed::new(renamed).expect("they were checked before"));
+        let renamed = crate::commands::Renamed::new(&options.config);
+        let renamed = renamed.expect("they were checked before");
         let cluster = options.config.cluster.enabled;
         let seed = match options.config.data.hash_seed.as_bytes() {
             b"" => options.seed,

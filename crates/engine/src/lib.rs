@@ -49,8 +49,8 @@ pub use host::{
     AofStatus, BackgroundSave, CertificateStatus, ClusterHost, ConfigChange, CpuTime, DebugRequest,
     DurableStatus, FailoverPhase, FailoverRequest, Health, Host, HostStatus, LoadStatus,
     MigrationHost, PersistenceHost, PersistenceStatus, PrimaryStatus, ProcessHost, Rates,
-    ReplicaStatus, Replication, ReplicationHost, SaveStatus, SettingsError, SettingsHost,
-    ShutdownMode, ThreadHost,
+    ReplicaStatus, Replication, ReplicationHost, SaveStatus, SentinelHost, SettingsError,
+    SettingsHost, ShutdownMode, ThreadHost,
 };
 pub use keys::KeyRemoval;
 pub use keys::db::{Db, Key, deletion};

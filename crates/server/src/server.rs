@@ -1,6 +1,7 @@
 //! The state that the threads of the server share.
 
 pub(crate) mod commit;
+pub(crate) mod sentinel;
 
 use crate::bus::ClusterHandle;
 use crate::io::{Mailbox, Message};
@@ -51,6 +52,8 @@ pub(crate) struct Server {
     pub(crate) persistence: Persistence,
     pub(crate) receiver: Arc<ReceiverHandle>,
     pub(crate) cluster: Option<Arc<ClusterHandle>>,
+    /// Set at the start of a Sentinel.
+    pub(crate) sentinel: std::sync::OnceLock<sentinel::SentinelHandle>,
     pub(crate) stop: Stop,
     pub(crate) sampler: crate::monitoring::rates::Sampler,
     pub(crate) purge: crate::background::purge::Purge,
@@ -119,6 +122,7 @@ impl Server {
             persistence: Persistence::new(),
             receiver,
             cluster,
+            sentinel: Default::default(),
             stop: Stop::default(),
             sampler: Default::default(),
             purge: Default::default(),

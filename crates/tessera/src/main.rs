@@ -1,9 +1,8 @@
-//! The multi-call binary: `tessera server`, `cli`, `cluster`, `bench`, `up`, `check-rdb`,
-//! `check-aof`, `health`, `version`. Started under the name of a server (`redis-server`,
-//! `valkey-server`, `tessera-server`) it is the server. Under that of a client (`redis-cli`,
-//! `valkey-cli`), a load generator (`redis-benchmark`, `valkey-benchmark`) or a checker
-//! (`redis-check-rdb`, `valkey-check-aof`) it is that; under that of a Sentinel it says that it is
-//! none.
+//! The multi-call binary: `tessera server`, `sentinel`, `cli`, `cluster`, `bench`, `up`,
+//! `check-rdb`, `check-aof`, `health`, `version`. Started under the name of a server
+//! (`redis-server`, `valkey-server`, `tessera-server`) it is the server. Under that of a Sentinel
+//! (`redis-sentinel`), a client (`redis-cli`, `valkey-cli`), a load generator (`redis-benchmark`,
+//! `valkey-benchmark`) or a checker (`redis-check-rdb`, `valkey-check-aof`) it is that.
 
 use clap::{Parser, Subcommand};
 use std::ffi::OsString;
@@ -28,6 +27,13 @@ enum Command {
     /// Run one server: `tessera server [redis.conf] [--port 7000 …]`.
     Server {
         /// The arguments of redis-server: a configuration file, then `--directive value …`.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true, num_args = 0..)]
+        args: Vec<OsString>,
+    },
+    /// Watch primaries outside a cluster, and replace those that fail: `tessera sentinel
+    /// sentinel.conf`.
+    Sentinel {
+        /// The arguments of redis-sentinel: a configuration file, then `--directive value …`.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true, num_args = 0..)]
         args: Vec<OsString>,
     },
@@ -88,14 +94,13 @@ fn main() -> ExitCode {
             let args: Vec<OsString> = args.collect();
             return tessera_cli::check::rdb::main_as(name, &args, tessera_server::VERSION);
         }
-        "redis-sentinel" | "valkey-sentinel" => {
-            eprintln!("{}", tessera_server::NO_SENTINEL);
-            return ExitCode::FAILURE;
-        }
+        "redis-sentinel" => return sentinel(CalledAs::Redis, args.collect()),
+        "valkey-sentinel" => return sentinel(CalledAs::Valkey, args.collect()),
         _ => {}
     }
     match Cli::parse().command {
         Command::Server { args } => server(CalledAs::Tessera, args),
+        Command::Sentinel { args } => sentinel(CalledAs::Tessera, args),
         Command::Cli { args } => cli("redis-cli", args),
         Command::Cluster { args } => tessera_cli::console::cluster_main(args, &client_version()),
         Command::Bench { args } => bench("tessera", args),
@@ -122,6 +127,10 @@ fn server(name: CalledAs, args: Vec<OsString>) -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+fn sentinel(name: CalledAs, args: Vec<OsString>) -> ExitCode {
+    server(name, ["--sentinel".into()].into_iter().chain(args).collect())
 }
 
 fn cli(name: &str, args: Vec<OsString>) -> ExitCode {

@@ -3,7 +3,7 @@
 //!
 //! Handlers do not need it, but for those of COMMAND, INFO and the like, which show all commands.
 
-use super::{cluster, connection, generic, peer, pubsub, scripting, server, transaction};
+use super::{cluster, connection, generic, peer, pubsub, scripting, sentinel, server, transaction};
 use crate::Args;
 use crate::table::command::Command;
 use crate::types::{bitmap, geo, hash, hyperloglog, list, set, sorted_set, stream, string};
@@ -29,6 +29,7 @@ const FAMILIES: &[&[Command]] = &[
     server::COMMANDS,
     cluster::COMMANDS,
     peer::COMMANDS,
+    sentinel::COMMANDS,
 ];
 
 /// A command in the index.
@@ -60,7 +61,10 @@ struct Names([(u64, u16); BUCKETS]);
 
 static BY_NAME: LazyLock<Box<Names>> = LazyLock::new(|| {
     let mut names = Box::new(Names([(0, 0); BUCKETS]));
-    for (index, indexed) in ALL.iter().enumerate().filter(|(_, entry)| entry.parent.is_none()) {
+    // A Sentinel finds its own command as a renamed one, so a server does not pay for looking.
+    let is_listed =
+        |entry: &Indexed| entry.parent.is_none() && entry.command.name != sentinel::NAME;
+    for (index, indexed) in ALL.iter().enumerate().filter(|(_, entry)| is_listed(entry)) {
         let word = first_word(indexed.command.name.as_bytes());
         let mut at = bucket(word);
         while names.0[at].1 != 0 {
@@ -241,7 +245,8 @@ mod tests {
 
     #[test]
     fn every_command_is_found_by_its_name_in_any_case() {
-        for (index, entry) in ALL.iter().enumerate() {
+        let first_of_sentinel = entry_named(sentinel::NAME).expect("it is in the table").0;
+        for (index, entry) in ALL.iter().enumerate().take(first_of_sentinel as usize) {
             let mut request = Vec::new();
             let mut spans = Vec::new();
             let mut add = |word: &str| {

@@ -12,6 +12,7 @@ mod peer;
 mod pubsub;
 mod renamed;
 mod scripting;
+mod sentinel;
 mod server;
 mod transaction;
 
@@ -26,3 +27,4 @@ pub(crate) use server::acl::UserQuery;
 pub(crate) use server::config as server_config;
 pub(crate) use server::info::key_sizes;
 pub(crate) use server::latency::times;
+pub use server::mode_name;

@@ -266,6 +266,9 @@ fn unsubscribe(cx: &mut Cx<'_>, args: Args<'_>, space: Space) -> Done {
 }
 
 fn publish(cx: &mut Cx<'_>, args: Args<'_>, sharded: bool) -> Done {
+    if cx.config.sentinel.is_some() {
+        return super::sentinel::defer(cx, "publish", args);
+    }
     let (channel, message) = (args.at(1), args.at(2));
     let receivers = if cx.may_block {
         match cx.engine.try_publish(channel, message, sharded) {

@@ -1,24 +1,41 @@
-//! The names of commands on this server: `rename-command`.
+//! The names of commands on this server: `rename-command`, and the few commands of a Sentinel.
 //!
 //! A renamed command is the same entry of the table under another name, and the old name is
 //! unknown. A write in the log keeps the name that the client has used, as in Redis; a primary's
 //! commands are found by their names in the table too, whatever they are called here.
 
 use super::index::{self, ALL, by_name};
+use super::sentinel;
 use crate::table::command::Command;
 use crate::{Args, Engine};
-use tessera_config::{ParseError, RenamedCommand};
+use tessera_config::{Config, ParseError};
 
 /// Names that lead to another entry here than in the table; `None`: to none. There are few, so they
 /// are looked through one after the other.
-#[derive(Default, Debug)]
-pub(crate) struct Renamed(Vec<(Vec<u8>, Option<u32>)>);
+#[derive(Debug)]
+pub(crate) struct Renamed {
+    names: Vec<(Vec<u8>, Option<u32>)>,
+    is_sentinel: bool,
+}
+
+/// Whether the entry with this index exists in a role.
+fn exists(index: u32, is_sentinel: bool) -> bool {
+    let entry = &ALL[index as usize];
+    sentinel::exists(entry.command, entry.parent.map(index::entry), is_sentinel)
+}
 
 impl Renamed {
-    /// Takes the lines in order; a later one may name what an earlier one has made.
-    pub(crate) fn new(lines: &[RenamedCommand]) -> Result<Renamed, ParseError> {
-        let mut renamed = Renamed::default();
-        for line in lines {
+    /// Takes the lines in order; a later one may name what an earlier one has made. `None`: all
+    /// names are those of the table.
+    pub(crate) fn new(config: &Config) -> Result<Option<Renamed>, ParseError> {
+        let mut renamed = Renamed { names: Vec::new(), is_sentinel: config.sentinel.is_some() };
+        if renamed.is_sentinel {
+            let entry = index::entry_named(sentinel::NAME).map(|(index, _)| index);
+            renamed.set(sentinel::NAME.as_bytes(), entry);
+        } else if config.renamed_commands.is_empty() {
+            return Ok(None);
+        }
+        for line in &config.renamed_commands {
             let entry = renamed.top(&line.from);
             let entry = entry.ok_or_else(|| line.refused("No such command in rename-command"))?;
             renamed.set(&line.from, None);
@@ -30,38 +47,43 @@ impl Renamed {
             }
             renamed.set(&line.to, Some(entry));
         }
-        Ok(renamed)
+        Ok(Some(renamed))
     }
 
     fn set(&mut self, name: &[u8], entry: Option<u32>) {
-        self.0.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
+        self.names.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
         // Only a usual name must be remembered as free. So the list is bounded by the table.
         if entry.is_some() || by_name(name).is_some() {
-            self.0.push((name.to_vec(), entry));
+            self.names.push((name.to_vec(), entry));
         }
     }
 
     /// The entry that has this name here.
     fn top(&self, name: &[u8]) -> Option<u32> {
-        match self.0.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)) {
+        match self.names.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)) {
             Some((_, entry)) => *entry,
-            None => by_name(name),
+            None => by_name(name).filter(|index| !self.is_sentinel || exists(*index, true)),
         }
+    }
+
+    fn find(&self, args: Args<'_>) -> Option<(&'static Command, u32)> {
+        let found = index::find_below(self.top(args.at(0))?, args);
+        found.filter(|(_, index)| !self.is_sentinel || exists(*index, true))
     }
 
     /// Whether the entry has a name here.
     fn has(&self, index: u32) -> bool {
         let usual = ALL[index as usize].command.name.as_bytes();
-        self.top(usual) == Some(index) || self.0.iter().any(|&(_, entry)| entry == Some(index))
+        self.top(usual) == Some(index) || self.names.iter().any(|&(_, entry)| entry == Some(index))
     }
 }
 
-/// Whether these `rename-command` lines name commands that are there, and free names.
+/// Whether the `rename-command` lines name commands that are there, and free names.
 ///
 /// # Errors
 /// The first line that does not.
-pub fn check_renamed(lines: &[RenamedCommand]) -> Result<(), ParseError> {
-    Renamed::new(lines).map(|_| ())
+pub fn check_renamed(config: &Config) -> Result<(), ParseError> {
+    Renamed::new(config).map(|_| ())
 }
 
 impl Engine {
@@ -70,7 +92,7 @@ impl Engine {
     pub(crate) fn find(&self, args: Args<'_>) -> Option<(&'static Command, u32)> {
         match &self.renamed {
             None => super::find(args),
-            Some(renamed) => index::find_below(renamed.top(args.at(0))?, args),
+            Some(renamed) => renamed.find(args),
         }
     }
 
@@ -79,11 +101,16 @@ impl Engine {
         &self,
         name: &[u8],
     ) -> Option<(&'static Command, Option<&'static Command>)> {
-        let Some(renamed) = &self.renamed else { return super::find_named(name) };
+        let is_sentinel = self.renamed.as_ref().is_some_and(|renamed| renamed.is_sentinel);
+        let find = |name: &[u8]| {
+            super::find_named(name)
+                .filter(|(it, parent)| sentinel::exists(it, *parent, is_sentinel))
+        };
+        let Some(renamed) = &self.renamed else { return find(name) };
         let bar = name.iter().position(|&byte| byte == b'|').unwrap_or(name.len());
         let (top, rest) = name.split_at(bar);
         let usual = ALL[renamed.top(top)? as usize].command.name;
-        super::find_named(&[usual.as_bytes(), rest].concat())
+        find(&[usual.as_bytes(), rest].concat())
     }
 
     /// Whether `rename-command` has removed the command with this index.
@@ -98,12 +125,23 @@ impl Engine {
         &self,
     ) -> impl Iterator<Item = (&'static Command, Option<&'static Command>)> {
         let has_name = move |(index, entry): &(usize, &index::Indexed)| match &self.renamed {
-            None => true,
-            Some(renamed) => renamed.has(entry.parent.unwrap_or(*index as u32)),
+            None => exists(*index as u32, false),
+            Some(renamed) => {
+                exists(*index as u32, renamed.is_sentinel)
+                    && renamed.has(entry.parent.unwrap_or(*index as u32))
+            }
         };
         ALL.iter().enumerate().filter(has_name).map(|(_, entry)| {
             (entry.command, entry.parent.map(|parent| ALL[parent as usize].command))
         })
+    }
+
+    /// Every command and subcommand of this role, whatever it is called here.
+    pub(crate) fn commands_of_role(
+        &self,
+    ) -> impl Iterator<Item = (&'static Command, Option<&'static Command>)> {
+        let is_sentinel = self.renamed.as_ref().is_some_and(|renamed| renamed.is_sentinel);
+        index::all().filter(move |(it, parent)| sentinel::exists(it, *parent, is_sentinel))
     }
 
     /// The command of which a request names a subcommand that nobody knows; `None`: the command is

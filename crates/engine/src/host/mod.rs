@@ -7,6 +7,7 @@ mod migration;
 mod persistence;
 mod process;
 mod replication;
+mod sentinel;
 mod settings;
 mod threads;
 
@@ -22,6 +23,7 @@ pub use process::{
 pub use replication::{
     FailoverPhase, FailoverRequest, PrimaryStatus, ReplicaStatus, Replication, ReplicationHost,
 };
+pub use sentinel::SentinelHost;
 pub use settings::{ConfigChange, SettingsError, SettingsHost};
 pub use threads::ThreadHost;
 
@@ -33,6 +35,7 @@ pub trait Host:
     + ReplicationHost
     + PersistenceHost
     + ThreadHost
+    + SentinelHost
     + SettingsHost
     + ProcessHost
     + Send

@@ -124,6 +124,8 @@ pub struct HostStatus {
     pub cluster_links: (usize, usize),
     /// The state of durable writes; `None` outside cluster mode.
     pub durable: Option<DurableStatus>,
+    /// The state of the Sentinel role; `None` for a server.
+    pub sentinel: Option<tessera_sentinel::Status>,
     /// The certificate for clients, that for other servers, and the authorities' that ends first.
     pub certificates: [Option<CertificateStatus>; 3],
 }

@@ -151,6 +151,8 @@ pub enum Group {
     Transactions,
     /// Publish/subscribe.
     PubSub,
+    /// The Sentinel role.
+    Sentinel,
 }
 
 impl Group {
@@ -173,6 +175,7 @@ impl Group {
             Group::Scripting => "scripting",
             Group::Transactions => "transactions",
             Group::PubSub => "pubsub",
+            Group::Sentinel => "sentinel",
         }
     }
 
@@ -193,7 +196,7 @@ impl Group {
             Group::Scripting => Categories::SCRIPTING,
             Group::Transactions => Categories::TRANSACTION,
             Group::PubSub => Categories::PUBSUB,
-            Group::Server | Group::Cluster => Categories::empty(),
+            Group::Server | Group::Cluster | Group::Sentinel => Categories::empty(),
         }
     }
 }

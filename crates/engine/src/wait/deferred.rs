@@ -48,6 +48,8 @@ pub(crate) enum Task {
     QueryUsers(UserQuery, OwnedArgs, crate::client::acl::Selected),
     /// ACL SAVE.
     SaveUsers,
+    /// SENTINEL, or PUBLISH to a Sentinel.
+    Sentinel(Vec<Vec<u8>>),
 }
 
 /// A task, and where its reply belongs.
@@ -110,8 +112,7 @@ impl Task {
                 engine.host().cluster(client, call.args(), false, reply);
             }
             Task::RewriteConfig => {
-                let rewritten = engine.host().rewrite_config();
-                rewritten.map_err(|reason| Fail::text(format!("ERR {reason}")))?;
+                engine.host().rewrite_config().map_err(|why| Fail::text(format!("ERR {why}")))?;
                 reply.ok();
             }
             Task::Debug(request) => {
@@ -155,6 +156,7 @@ impl Task {
             Task::QueryUsers(query, call, db) => {
                 query.send_reply(engine, call.args(), *db, reply)?
             }
+            Task::Sentinel(words) => reply.value(&engine.host().sentinel(words.clone())),
             Task::SaveUsers => {
                 let saved = engine.host().save_users(&engine.acl.user_lines());
                 saved.map_err(|reason| Fail::text(format!("ERR {reason}")))?;

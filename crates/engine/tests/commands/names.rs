@@ -104,11 +104,11 @@ fn names_that_cannot_be_given_are_refused_with_their_line() {
         ("rename-command get SET", 1, "Target command name already exists"),
         ("rename-command get \"\"\nrename-command GET x", 2, "No such command in rename-command"),
     ] {
-        let error = check_renamed(&config(text).renamed_commands).expect_err(text);
+        let error = check_renamed(&config(text)).expect_err(text);
         assert_eq!((error.line_number, error.reason.as_str()), (line, reason), "{text}");
     }
     let chain = "rename-command get a\nrename-command a b\nrename-command set get";
-    assert!(check_renamed(&config(chain).renamed_commands).is_ok());
+    assert!(check_renamed(&config(chain)).is_ok());
 }
 
 #[test]

@@ -222,6 +222,12 @@ impl ThreadHost for FakeHost {
     }
 }
 
+impl tessera_engine::SentinelHost for FakeHost {
+    fn sentinel(&self, _: Vec<Vec<u8>>) -> tessera_resp::Value {
+        unreachable!("this is no Sentinel")
+    }
+}
+
 impl SettingsHost for FakeHost {
     fn prepare_config(
         &self,

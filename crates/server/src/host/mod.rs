@@ -5,6 +5,7 @@ mod migration;
 mod persistence;
 mod process;
 mod replication;
+mod sentinel;
 mod settings;
 mod threads;
 

@@ -27,6 +27,7 @@ pub(crate) fn status(server: &Server) -> HostStatus {
         shutdown_in_ms: server.stop.left(),
         cluster_links: server.cluster.as_ref().map_or((0, 0), |cluster| cluster.links()),
         durable: server.cluster.is_some().then(|| server.durable_status()),
+        sentinel: server.sentinel.get().map(|sentinel| sentinel.status()),
         certificates: certificates(server),
     }
 }

@@ -96,11 +96,16 @@ pub(crate) fn load(server: &Arc<Server>, thread: usize) -> Result<()> {
         engine.set_mode(Mode::REPLICA.union(Mode::STALE), true);
         engine.set_mode(Mode::READ_ONLY, engine.config().replication.replica_read_only);
     }
+    end_loading(server);
+    Ok(())
+}
+
+/// Commands are served from now on.
+pub(crate) fn end_loading(server: &Arc<Server>) {
     server.persistence.saves.note_loaded(server);
-    engine.set_mode(Mode::LOADING, false);
+    server.engine.set_mode(Mode::LOADING, false);
     server.persistence.loading.end();
     server.wake_waiting();
-    Ok(())
 }
 
 /// The number of keys. `thread` is a shard of the global lock that nobody else uses.

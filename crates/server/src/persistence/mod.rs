@@ -21,7 +21,7 @@ mod temporary;
 pub(crate) use aof::{Aof, run as run_aof};
 pub use file_client::CommandTrial;
 pub(crate) use fill::{Into, Watch, fill};
-pub(crate) use load::{count_keys, load, reload, reload_snapshot};
+pub(crate) use load::{count_keys, end_loading, load, reload, reload_snapshot};
 pub(crate) use loading::Loading;
 pub(crate) use saves::{NOT_WHOLE, Saved, Saves};
 pub(crate) use temporary::temporary_name;

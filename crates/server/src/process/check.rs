@@ -7,7 +7,6 @@
 //!
 //! Not here: whether addresses exist and ports are free. This is known when the server starts.
 
-use crate::process::start::default_config;
 use crate::process::usage::Information;
 use crate::system::sources::{read_include, read_text};
 use std::path::Path;
@@ -16,7 +15,7 @@ use tessera_engine::Users;
 use tessera_engine::commands::check_renamed;
 
 /// Checks files one by one.
-pub(crate) fn check_files(paths: &[Vec<u8>]) -> Information {
+pub(crate) fn check_files(paths: &[Vec<u8>], defaults: &Config) -> Information {
     if paths.is_empty() {
         return Information::Bad("Usage: tessera server --check-config FILE...".to_owned());
     }
@@ -26,7 +25,7 @@ pub(crate) fn check_files(paths: &[Vec<u8>]) -> Information {
     let (mut text, mut is_good) = (String::new(), true);
     for path in paths {
         let path = String::from_utf8_lossy(path);
-        let report = check_file(&path);
+        let report = check_file(&path, defaults);
         // The check of the file may have gone to its `dir`.
         let _ = std::env::set_current_dir(&here);
         is_good &= report.errors.is_empty();
@@ -59,7 +58,7 @@ impl Report {
     }
 }
 
-fn check_file(path: &str) -> Report {
+fn check_file(path: &str, defaults: &Config) -> Report {
     let text = match read_text(path) {
         Ok(text) => text,
         Err(error) => {
@@ -69,11 +68,12 @@ fn check_file(path: &str) -> Report {
         }
     };
     let sources = [Source::new(path, text)];
-    let checked = check(default_config(), sources, &mut |path| read_include(Path::new(""), path));
+    let checked = check(defaults.clone(), sources, &mut |path| read_include(Path::new(""), path));
     let mut errors = checked.errors.clone();
-    errors.extend(check_renamed(&checked.config.renamed_commands).err());
+    errors.extend(check_renamed(&checked.config).err());
     errors.extend(wrong_users(&checked));
     errors.extend(beyond_the_text(&checked));
+    errors.extend(crate::sentinel::core(&checked.config).err());
     errors.extend(missing_directories(&checked));
     errors.extend(wrong_ports(&checked));
     errors.sort_by_key(|error| (error.source_name.clone(), error.line_number));

@@ -28,7 +28,7 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt, f
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tessera_config::{Config, Directive, Effect, SetError, Source, check};
+use tessera_config::{Config, Directive, Effect, SentinelLine, SetError, Source, check};
 use tessera_engine::{ConfigChange, Engine, Mode, SettingsError};
 use tessera_store::assert_unlocked;
 
@@ -468,6 +468,24 @@ fn descriptors_for_clients(config: &Config) -> Result<Raised, EffectError> {
 /// Why it could not be written; the old file is then still whole.
 pub(crate) fn rewrite(server: &Server, says_defaults: bool) -> Result<(), SettingsError> {
     assert_unlocked("CONFIG REWRITE");
+    write_back(server, (*server.engine.config()).clone(), says_defaults)
+}
+
+/// The same for a Sentinel, with these lines of its own.
+pub(crate) fn save_sentinel(
+    server: &Server,
+    lines: Vec<Vec<Vec<u8>>>,
+) -> Result<(), SettingsError> {
+    let mut config = (*server.engine.config()).clone();
+    config.sentinel = Some(lines.into_iter().map(SentinelLine::new).collect());
+    write_back(server, config, false)
+}
+
+fn write_back(
+    server: &Server,
+    mut config: Config,
+    says_defaults: bool,
+) -> Result<(), SettingsError> {
     let path = server.paths.config_file.as_ref();
     let path = Path::new(path.ok_or(SettingsError::NoConfigFile)?);
     let failed = |error: io::Error| SettingsError::NotRewritten(words(&error));
@@ -476,7 +494,6 @@ pub(crate) fn rewrite(server: &Server, says_defaults: bool) -> Result<(), Settin
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
         Err(error) => return Err(failed(error)),
     };
-    let mut config = (*server.engine.config()).clone();
     // REPLICAOF changes it, too.
     config.replication.replicaof = server.followed();
     let mut include = |path: &str| read_include(&server.paths.started_in, path);

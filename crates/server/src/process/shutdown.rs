@@ -400,8 +400,9 @@ fn bring_to_disk(server: &Arc<Server>, ending: Ending) -> Option<Files> {
         }
     }
     let saves = &server.persistence.saves;
-    let has_rules = !server.engine.config().persistence.save.0.is_empty();
-    if !request.save.unwrap_or(has_rules) {
+    let config = server.engine.config();
+    // A Sentinel may share its directory with a server, whose snapshot it must not replace.
+    if config.sentinel.is_some() || !request.save.unwrap_or(!config.persistence.save.0.is_empty()) {
         if saves.cancel() && ending == Ending::Orderly {
             tracing::warn!("A snapshot is being written. It is given up.");
             saves.wait();

@@ -26,6 +26,7 @@ use tessera_cluster::{Cluster, Event};
 use tessera_config::{Config, Source, command_line, load};
 use tessera_engine::commands::check_renamed;
 use tessera_engine::{Engine, EngineOptions, Mode, Users};
+use tessera_sentinel::Sentinel;
 use tessera_slot::{Slot, SlotState};
 
 /// Threads beside the I/O threads that run commands, walk the keyspace or count: the one for
@@ -44,10 +45,19 @@ pub struct StartError(#[from] anyhow::Error);
 /// # Errors
 /// Why it could not start; nothing is left behind then.
 pub fn run(name: CalledAs, args: &[Vec<u8>]) -> Result<(), StartError> {
-    match information(name, args) {
+    // `--sentinel` with arguments is a line of the configuration too.
+    let is_flag = |at: &usize| {
+        args[*at] == b"--sentinel"
+            && (*at == 0 || args.get(at + 1).is_none_or(|next| next.starts_with(b"-")))
+    };
+    let is_sentinel = args.iter().any(|arg| arg == b"--sentinel");
+    let args: Vec<_> =
+        (0..args.len()).filter(|at| !is_flag(at)).map(|at| args[at].clone()).collect();
+    let defaults = if is_sentinel { Config::for_sentinel() } else { default_config() };
+    match information(name, &args, &defaults) {
         Some(Information::Good(text)) => println!("{text}"),
         Some(Information::Bad(text)) => return Err(anyhow::Error::msg(text).into()),
-        None => start(name, args)?,
+        None => start(name, &args, defaults)?,
     }
     Ok(())
 }
@@ -59,7 +69,7 @@ struct Settings {
     file: Option<PathBuf>,
 }
 
-fn settings(args: &[Vec<u8>]) -> Result<Settings> {
+fn settings(args: &[Vec<u8>], defaults: Config) -> Result<Settings> {
     let line = command_line(args);
     let mut sources = Vec::new();
     let mut file = None;
@@ -75,9 +85,9 @@ fn settings(args: &[Vec<u8>]) -> Result<Settings> {
         sources.push(Source::new("stdin", text));
     }
     sources.push(line.options);
-    let loaded = load(default_config(), sources, &mut |path| read_include(Path::new(""), path))
+    let loaded = load(defaults, sources, &mut |path| read_include(Path::new(""), path))
         .map_err(|error| anyhow::anyhow!("{error}"))?;
-    check_renamed(&loaded.config.renamed_commands).map_err(|error| anyhow::anyhow!("{error}"))?;
+    check_renamed(&loaded.config).map_err(|error| anyhow::anyhow!("{error}"))?;
     Ok(Settings { config: loaded.config, warnings: loaded.warnings, file })
 }
 
@@ -86,8 +96,8 @@ pub(crate) fn default_config() -> Config {
     Config::for_cores(std::thread::available_parallelism().map_or(1, std::num::NonZero::get))
 }
 
-fn start(name: CalledAs, args: &[Vec<u8>]) -> Result<()> {
-    let Settings { mut config, mut warnings, file } = settings(args)?;
+fn start(name: CalledAs, args: &[Vec<u8>], defaults: Config) -> Result<()> {
+    let Settings { mut config, mut warnings, file } = settings(args, defaults)?;
     let executable = std::env::current_exe().unwrap_or_default();
     let started_in = std::env::current_dir().unwrap_or_default();
     if config.general.disable_thp {
@@ -96,6 +106,7 @@ fn start(name: CalledAs, args: &[Vec<u8>]) -> Result<()> {
     enter_dir(&mut config)?;
     raise_descriptor_limit(&mut config, &mut warnings)?;
 
+    let sentinel = log_failure(&config, open_sentinel(&config, file.as_deref()))?;
     let opened = open(&config, &mut warnings);
     let Opened { users, encryption, listeners, administration, monitoring, cluster } =
         log_failure(&config, opened)?;
@@ -120,6 +131,7 @@ fn start(name: CalledAs, args: &[Vec<u8>]) -> Result<()> {
     // Before anybody is answered: whoever has seen the server may ask it to end.
     watch_signals(&server)?;
     server.replication_tick();
+    sentinel.into_iter().try_for_each(|core| start_sentinel(&server, core))?;
 
     server.listeners.note_clients(&listeners);
     let quit = Arc::new(Flag::default());
@@ -191,6 +203,20 @@ fn open(config: &Config, warnings: &mut Vec<String>) -> Result<Opened> {
     Ok(Opened { users, encryption, listeners, administration, monitoring, cluster })
 }
 
+fn open_sentinel(config: &Config, file: Option<&Path>) -> Result<Option<Sentinel>> {
+    let core = crate::sentinel::core(config)?;
+    if core.is_some() {
+        logging::set_role(logging::Role::Sentinel);
+        crate::sentinel::check_file(file)?;
+    }
+    Ok(core)
+}
+
+fn start_sentinel(server: &Arc<Server>, core: Sentinel) -> Result<()> {
+    let started = crate::sentinel::start(server, core, crate::process::settings::save_sentinel);
+    started.inspect_err(|error| tracing::error!("{error:#}"))
+}
+
 /// The state of a server that has no threads yet, and loads its data.
 fn make_server(config: &Config, core: Option<Cluster>, paths: Paths) -> Result<Arc<Server>> {
     let io_threads = usize::from(config.network.io_threads);
@@ -227,7 +253,9 @@ fn make_server(config: &Config, core: Option<Cluster>, paths: Paths) -> Result<A
 /// Loads the data, and then follows whom the configuration names. False: the server was asked to
 /// stop meanwhile.
 fn load_data(server: &Arc<Server>, config: &Config) -> Result<bool> {
-    if let Err(error) = crate::persistence::load(server, server.mailboxes.len()) {
+    if config.sentinel.is_some() {
+        crate::persistence::end_loading(server);
+    } else if let Err(error) = crate::persistence::load(server, server.mailboxes.len()) {
         if server.stop.is_asked() {
             tracing::warn!("The server is told to stop while it loads its data. It does.");
             return Ok(false);
@@ -235,7 +263,7 @@ fn load_data(server: &Arc<Server>, config: &Config) -> Result<bool> {
         tracing::error!("{error:#}. Exiting.");
         return Err(error);
     }
-    if let Some(primary) = &config.replication.replicaof.0 {
+    if let (Some(primary), None) = (&config.replication.replicaof.0, &config.sentinel) {
         let primary = Primary { host: primary.host.clone(), port: primary.port, id: None };
         crate::replication::role::set_primary(server, Some(primary));
     }
@@ -349,7 +377,7 @@ fn open_cluster(config: &Config, warnings: &mut Vec<String>) -> Result<ClusterPa
 }
 
 fn announce(config: &Config, warnings: &[String], file: Option<&Path>) {
-    let mode = if config.cluster.enabled { "cluster" } else { "standalone" };
+    let mode = tessera_engine::commands::mode_name(config);
     tracing::info!("oO0OoO0OoO0Oo Tessera is starting oO0OoO0OoO0Oo");
     tracing::info!(
         "Tessera version={VERSION}, bits=64, io-threads={}, pid={}, just started",

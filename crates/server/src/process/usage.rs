@@ -38,25 +38,21 @@ pub(crate) enum Information {
 }
 
 /// The reply that these arguments ask for; `None`: they are those of a server.
-pub(crate) fn information(name: CalledAs, args: &[Vec<u8>]) -> Option<Information> {
-    if args.iter().any(|arg| arg == b"--sentinel") {
-        return Some(Information::Bad(NO_SENTINEL.to_owned()));
-    }
+pub(crate) fn information(
+    name: CalledAs,
+    args: &[Vec<u8>],
+    defaults: &Config,
+) -> Option<Information> {
     Some(match args.first()?.as_slice() {
         b"-v" | b"--version" => Information::Good(version(name)),
         b"-h" | b"--help" => help(name),
         b"--check-system" => check_system(),
-        b"--check-config" => crate::process::check::check_files(&args[1..]),
+        b"--check-config" => crate::process::check::check_files(&args[1..], defaults),
         b"--default-config" => Information::Good(tessera_config::reference().trim_end().to_owned()),
         b"--test-memory" => Information::Bad(NO_MEMORY_TEST.to_owned()),
         _ => return None,
     })
 }
-
-/// The reply to a start as a Sentinel.
-pub const NO_SENTINEL: &str = "Sentinel mode is not available: this program is a server. A cluster \
-    replaces failed primaries by itself;\nfor a primary and replicas without a cluster use the \
-    redis-sentinel or valkey-sentinel that you have.";
 
 const NO_MEMORY_TEST: &str = "--test-memory is not available in this version. Use memtest86 (at \
     boot) or memtester (under the running system).";
@@ -84,6 +80,7 @@ fn help(name: CalledAs) -> Information {
     };
     let text = format!(
         "Usage: {program} [FILE] [--DIRECTIVE VALUE ...] [-]\n       \
+         {program} FILE --sentinel [--DIRECTIVE VALUE ...]\n       \
          {program} -v or --version\n       {program} -h or --help\n       \
          {program} --check-config FILE...\n       {program} --default-config\n       \
          {program} --check-system\n\n\
@@ -148,7 +145,7 @@ mod tests {
 
     fn asked(name: CalledAs, args: &[&str]) -> Option<Information> {
         let args: Vec<Vec<u8>> = args.iter().map(|arg| arg.as_bytes().to_vec()).collect();
-        information(name, &args)
+        information(name, &args, &Config::default())
     }
 
     #[test]
@@ -174,8 +171,7 @@ mod tests {
         assert!(matches!(asked(Tessera, &["-h"]), Some(Information::Good(_))));
         assert!(matches!(asked(Redis, &["--test-memory", "4096"]), Some(Information::Bad(_))));
         assert!(asked(Redis, &["--check-system"]).is_some());
-        let sentinel = asked(Redis, &["sentinel.conf", "--sentinel"]);
-        assert_eq!(sentinel, Some(Information::Bad(NO_SENTINEL.to_owned())));
+        assert_eq!(asked(Redis, &["sentinel.conf", "--sentinel"]), None);
         assert_eq!(asked(Redis, &["--port", "7000"]), None);
         assert_eq!(asked(Redis, &[]), None);
     }

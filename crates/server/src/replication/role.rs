@@ -37,7 +37,7 @@ pub(crate) fn set_primary(server: &Server, primary: Option<Primary>) {
         }
         drop(global);
         server.disconnect_replicas();
-        crate::system::logging::set_role(false);
+        crate::system::logging::set_role(crate::system::logging::Role::Primary);
         server.adjust_oom_score();
         tracing::info!("PRIMARY MODE enabled");
         return;
@@ -54,7 +54,7 @@ pub(crate) fn set_primary(server: &Server, primary: Option<Primary>) {
     server.wake_waiting();
     engine.unblock_all(0);
     engine.leave_imports_to_primary();
-    crate::system::logging::set_role(true);
+    crate::system::logging::set_role(crate::system::logging::Role::Replica);
     server.adjust_oom_score();
     server.receiver.set(Some(primary));
 }

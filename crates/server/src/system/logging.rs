@@ -10,7 +10,7 @@ use std::io::Write;
 use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI32, AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{LazyLock, OnceLock};
 use std::time::Duration;
@@ -26,7 +26,7 @@ use tracing_subscriber::prelude::*;
 static LEAST: AtomicU8 = AtomicU8::new(LogLevel::Notice as u8);
 static FORMAT: AtomicU8 = AtomicU8::new(LogFormat::Legacy as u8);
 static TIMES: AtomicU8 = AtomicU8::new(LogTimestampFormat::Legacy as u8);
-static IS_REPLICA: AtomicBool = AtomicBool::new(false);
+static ROLE: AtomicU8 = AtomicU8::new(Role::Primary as u8);
 static FILE: OnceLock<Mutex<LogFile>> = OnceLock::new();
 /// The descriptor of `FILE`, or of standard output.
 static DESCRIPTOR: AtomicI32 = AtomicI32::new(nix::libc::STDOUT_FILENO);
@@ -71,9 +71,17 @@ pub(crate) fn configure(general: &General) {
     crate::system::crash::set_logged(general.crash_log_enabled);
 }
 
-/// Changes the letter before the time: `M` for a primary, `S` for a replica.
-pub(crate) fn set_role(is_replica: bool) {
-    IS_REPLICA.store(is_replica, Relaxed);
+/// The role of the process, as the letter before the time.
+#[derive(Clone, Copy)]
+#[repr(u8)]
+pub(crate) enum Role {
+    Primary = b'M',
+    Replica = b'S',
+    Sentinel = b'X',
+}
+
+pub(crate) fn set_role(role: Role) {
+    ROLE.store(role as u8, Relaxed);
 }
 
 /// Starts logging; into `logfile`, or to standard output where that is empty, and to syslog.
@@ -256,13 +264,13 @@ impl<S: Subscriber> Layer<S> for Lines {
         if let Some(syslog) = SYSLOG.get() {
             syslog.send(level, time, &message);
         }
-        let is_replica = IS_REPLICA.load(Relaxed);
+        let role = char::from(ROLE.load(Relaxed));
         let line = match FORMAT.load(Relaxed) {
             form if form == LogFormat::Logfmt as u8 => logfmt_line,
             form if form == LogFormat::Json as u8 => json_line,
             _ => legacy_line,
         };
-        let line = line(level, time, is_replica, &message);
+        let line = line(level, time, role, &message);
         // A log that cannot be written has nobody to complain to.
         let _ = match FILE.get() {
             Some(file) => file.lock().append(&line),
@@ -271,26 +279,25 @@ impl<S: Subscriber> Layer<S> for Lines {
     }
 }
 
-fn legacy_line(level: LogLevel, time: DateTime<Local>, is_replica: bool, message: &str) -> String {
+fn legacy_line(level: LogLevel, time: DateTime<Local>, role: char, message: &str) -> String {
     let mark = match level {
         LogLevel::Debug => '.',
         LogLevel::Verbose => '-',
         LogLevel::Notice => '*',
         LogLevel::Warning | LogLevel::Nothing => '#',
     };
-    let role = if is_replica { 'S' } else { 'M' };
     format!("{}:{role} {} {mark} {message}\n", std::process::id(), timestamp(time))
 }
 
-fn logfmt_line(level: LogLevel, time: DateTime<Local>, is_replica: bool, message: &str) -> String {
-    let (role, level) = role_and_level(is_replica, level);
+fn logfmt_line(level: LogLevel, time: DateTime<Local>, role: char, message: &str) -> String {
+    let (role, level) = role_and_level(role, level);
     let (time, message) = (timestamp(time), message.replace('"', "'"));
     let pid = std::process::id();
     format!("pid={pid} role={role} timestamp=\"{time}\" level={level} message=\"{message}\"\n")
 }
 
-fn json_line(level: LogLevel, time: DateTime<Local>, is_replica: bool, message: &str) -> String {
-    let (role, level) = role_and_level(is_replica, level);
+fn json_line(level: LogLevel, time: DateTime<Local>, role: char, message: &str) -> String {
+    let (role, level) = role_and_level(role, level);
     let (pid, time) = (std::process::id(), timestamp(time));
     let message = serde_json::Value::from(message);
     let head = format!(r#""pid":{pid},"role":"{role}","timestamp":"{time}","level":"{level}""#);
@@ -298,14 +305,19 @@ fn json_line(level: LogLevel, time: DateTime<Local>, is_replica: bool, message: 
 }
 
 /// The words for both in structured lines.
-fn role_and_level(is_replica: bool, level: LogLevel) -> (&'static str, &'static str) {
+fn role_and_level(role: char, level: LogLevel) -> (&'static str, &'static str) {
     let level = match level {
         LogLevel::Debug => "debug",
         LogLevel::Verbose => "info",
         LogLevel::Notice => "notice",
         LogLevel::Warning | LogLevel::Nothing => "warning",
     };
-    (if is_replica { "replica" } else { "primary" }, level)
+    let role = match role {
+        'S' => "replica",
+        'X' => "sentinel",
+        _ => "primary",
+    };
+    (role, level)
 }
 
 fn timestamp(time: DateTime<Local>) -> String {

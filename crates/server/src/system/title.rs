@@ -47,12 +47,15 @@ fn title(config: &Config, called: &str, config_file: &str) -> String {
         (0, 0) => network.unixsocket.clone(),
         (0, port) | (port, _) => format!("{address}:{port}"),
     };
-    let mode = if config.cluster.enabled { "[cluster]" } else { "" };
+    let mode = match tessera_engine::commands::mode_name(config) {
+        "standalone" => String::new(),
+        mode => format!("[{mode}]"),
+    };
     let mut title = config.general.proc_title_template.clone();
     for (name, value) in [
         ("{title}", called),
         ("{listen-addr}", &listens),
-        ("{server-mode}", mode),
+        ("{server-mode}", &mode),
         ("{port}", &network.port.to_string()),
         ("{tls-port}", &config.tls.port.to_string()),
         ("{unixsocket}", &network.unixsocket),

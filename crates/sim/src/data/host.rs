@@ -344,6 +344,12 @@ impl ThreadHost for SimHost {
     }
 }
 
+impl tessera_engine::SentinelHost for SimHost {
+    fn sentinel(&self, _: Vec<Vec<u8>>) -> tessera_resp::Value {
+        unreachable!("this is no Sentinel")
+    }
+}
+
 impl SettingsHost for SimHost {
     fn prepare_config(
         &self,

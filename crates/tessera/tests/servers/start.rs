@@ -119,13 +119,11 @@ fn options_that_run_no_server_are_answered_with_the_exit_codes_of_redis() {
     assert_eq!(code, Some(i32::from(said.contains("WARNING"))), "{said}");
     let (code, _, stderr) = run_as("valkey-server", &["--test-memory", "10"], temp.path());
     assert!(code == Some(1) && stderr.contains("memtester"), "{stderr}");
-    for (name, args) in [
-        ("redis-sentinel", &["sentinel.conf"][..]),
-        ("valkey-sentinel", &[]),
-        ("redis-server", &["sentinel.conf", "--sentinel"]),
-    ] {
+    for (name, args) in
+        [("redis-sentinel", &[][..]), ("valkey-sentinel", &[]), ("redis-server", &["--sentinel"])]
+    {
         let (code, _, stderr) = run_as(name, args, temp.path());
-        assert!(code == Some(1) && stderr.starts_with("Sentinel mode is not available"), "{name}");
+        assert!(code == Some(1) && stderr.starts_with("Sentinel needs config file"), "{name}");
     }
 }
 

@@ -13,7 +13,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "server",
-        "system net server background persistence replication bus io migration monitoring host process",
+        "system net server background persistence replication bus io migration monitoring sentinel host process",
     ),
 ];
 

@@ -175,7 +175,8 @@ fn introduce(cx: &mut Cx<'_>) {
     let replica = cx.engine.mode().intersects(Mode::REPLICA) && !is_proxied;
     let reply = &mut *cx.reply;
     let zone = &cx.config.general.availability_zone;
-    reply.map(7 + usize::from(!zone.is_empty()));
+    let has_role = cx.config.sentinel.is_none();
+    reply.map(6 + usize::from(has_role) + usize::from(!zone.is_empty()));
     reply.bulk(b"server");
     reply.bulk(b"redis");
     reply.bulk(b"version");
@@ -186,8 +187,10 @@ fn introduce(cx: &mut Cx<'_>) {
     reply.integer(cx.session.info.id as i64);
     reply.bulk(b"mode");
     reply.bulk(if is_proxied { "standalone" } else { server::mode_name(cx.config) }.as_bytes());
-    reply.bulk(b"role");
-    reply.bulk(if replica { b"replica" } else { b"master" });
+    if has_role {
+        reply.bulk(b"role");
+        reply.bulk(if replica { b"replica" } else { b"master" });
+    }
     reply.bulk(b"modules");
     reply.array(0);
     if !zone.is_empty() {

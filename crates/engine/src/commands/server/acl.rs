@@ -164,7 +164,9 @@ fn cat(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
                 return Err(Fail::text(format!("ERR Unknown category '{name}'")));
             };
             let is_in = |&(command, _): &(&Command, _)| command.all_categories().contains(category);
-            let names: Vec<String> = commands::all()
+            let names: Vec<String> = cx
+                .engine
+                .commands_of_role()
                 .filter(is_in)
                 .map(|(command, parent)| commands::joined_name(command, parent))
                 .collect();

@@ -66,8 +66,12 @@ pub(super) const COMMANDS: &[Command] = &[
 ];
 
 /// How the server runs, as HELLO and INFO name it.
-pub(super) fn mode_name(config: &Config) -> &'static str {
-    if config.cluster.enabled { "cluster" } else { "standalone" }
+pub fn mode_name(config: &Config) -> &'static str {
+    match (config.cluster.enabled, &config.sentinel) {
+        (true, _) => "cluster",
+        (false, Some(_)) => "sentinel",
+        (false, None) => "standalone",
+    }
 }
 
 fn time(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {

@@ -57,6 +57,14 @@ pub(super) const SYNC: Command = Command::new("sync", 1, to_replication).flags(S
 );
 
 fn role(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
+    if cx.config.sentinel.is_some() {
+        let primaries = cx.engine.host().status().sentinel.unwrap_or_default().primaries;
+        cx.reply.array(2);
+        cx.reply.bulk(b"sentinel");
+        cx.reply.array(primaries.len());
+        primaries.iter().for_each(|primary| cx.reply.bulk(primary.name.as_bytes()));
+        return Ok(());
+    }
     let replication = cx.engine.host().replication();
     let offset = cx.engine.log.offset().0 as i64;
     if let Some(primary) = replication.primary.as_ref().filter(|_| !cx.session.is_proxied()) {

@@ -11,6 +11,7 @@ mod durable;
 mod exposition;
 pub(crate) mod families;
 mod proxy;
+mod sentinel;
 mod stats;
 mod table;
 
@@ -21,6 +22,7 @@ use crate::{Engine, Health, HostStatus, Replication};
 pub(crate) use durable::DURABLE;
 pub use exposition::Exposition;
 pub(crate) use proxy::PROXY;
+pub(crate) use sentinel::SENTINEL;
 pub(crate) use stats::STATS;
 use std::cell::OnceCell;
 use std::fmt;
@@ -319,6 +321,7 @@ pub(crate) const SECTIONS: &[(&str, Metrics)] = &[
     ("replication", REPLICATION),
     ("replication", DURABLE),
     ("cpu", CPU),
+    ("sentinel", SENTINEL),
 ];
 
 /// All metrics, by the name of their section of INFO.

@@ -107,7 +107,8 @@ fn info(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let status = cx.engine.host().status();
     let source = Source::new(cx.engine, &status, cx.config, cx.now);
     let mut text = String::new();
-    for section in SECTIONS.iter().filter(|section| wanted(section)) {
+    let is_sentinel = cx.config.sentinel.is_some();
+    for section in SECTIONS.iter().filter(|it| wanted(it) && sections::exists(it, is_sentinel)) {
         let mut lines = Lines::default();
         (section.lines)(db, &source, &mut lines);
         if cx.session.is_proxied() || cx.session.remote.is_some() {
@@ -116,7 +117,7 @@ fn info(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         lines.append_to(&mut text, section.heading);
     }
     // This section walks through all keys, so neither `all` nor `everything` includes it.
-    if (1..args.len()).any(|at| args.is(at, "keysizes")) {
+    if !is_sentinel && (1..args.len()).any(|at| args.is(at, "keysizes")) {
         if cx.may_block {
             return cx.defer(Task::KeySizes { other_sections: text });
         }

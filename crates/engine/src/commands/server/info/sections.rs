@@ -38,7 +38,28 @@ pub(super) const SECTIONS: &[Section] = &[
     section("cluster_info", "Cluster Info", false, cluster_info),
     section("scriptingengines", "Scripting Engines", false, scripting_engines),
     section("keyspace", "Keyspace", true, keyspace),
+    section("sentinel", "Sentinel", true, sentinel),
 ];
+
+/// Whether a section exists in this role.
+pub(super) fn exists(section: &Section, is_sentinel: bool) -> bool {
+    match section.name {
+        "server" | "tls" | "clients" | "stats" | "cpu" => true,
+        name => is_sentinel == (name == "sentinel"),
+    }
+}
+
+fn sentinel(_: &mut Db<'_, '_>, source: &Source<'_>, lines: &mut Lines) {
+    lines.metrics(metrics::SENTINEL, source);
+    for (index, primary) in source.status.sentinel.iter().flat_map(|it| &it.primaries).enumerate() {
+        let tessera_sentinel::PrimaryStatus { name, state, address, replicas, sentinels } = primary;
+        let counts = format!("slaves={replicas},sentinels={sentinels}");
+        lines.add(
+            format!("master{index}"),
+            format!("name={name},status={state},address={address},{counts}"),
+        );
+    }
+}
 
 /// A directive as CONFIG GET shows it.
 fn directive(source: &Source<'_>, name: &str) -> String {
