@@ -44,4 +44,5 @@ fuzz!(
     acl_files,
     tls_records,
     http_requests,
+    sentinel_messages,
 );

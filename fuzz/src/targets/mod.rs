@@ -14,6 +14,7 @@ mod resp;
 mod samples;
 mod scripts;
 mod sealed;
+mod sentinel;
 mod tls;
 mod users;
 
@@ -30,5 +31,6 @@ pub use rdb::{compressed_files, dump_payloads, rdb_streams};
 pub use resp::requests;
 pub use scripts::{function_payloads, lua_sources, script_inputs};
 pub use sealed::sealed_links;
+pub use sentinel::sentinel_messages;
 pub use tls::tls_records;
 pub use users::acl_files;

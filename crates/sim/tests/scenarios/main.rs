@@ -19,4 +19,5 @@ mod open_slots;
 mod refused;
 mod replacement;
 mod seeds;
+mod sentinel;
 mod whole_slots;

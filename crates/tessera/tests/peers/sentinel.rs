@@ -8,7 +8,7 @@ use crate::common::wire::{Reply, Wire, field_of};
 use crate::common::{await_halted, eventually, installed, valkey_server};
 use rustix::process::Signal;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// The address that the servers tell others, as behind a NAT.
@@ -17,16 +17,23 @@ const ANNOUNCED: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 #[test]
 fn sentinels_replace_a_primary_that_fails() {
     let Some(redis) = installed("redis-server") else { return };
-    fail_over_twice(&redis);
+    fail_over_twice([&redis; 3]);
 }
 
 #[test]
 fn sentinels_of_valkey_replace_a_primary_that_fails() {
     let Some(valkey) = valkey_server() else { return };
-    fail_over_twice(&valkey.with_file_name("valkey-sentinel"));
+    fail_over_twice([&valkey.with_file_name("valkey-sentinel"); 3]);
 }
 
-fn fail_over_twice(program: &Path) {
+#[test]
+fn sentinels_of_tessera_redis_and_valkey_form_one_quorum() {
+    let (Some(redis), Some(valkey)) = (installed("redis-server"), valkey_server()) else { return };
+    let temp = tempfile::tempdir().expect("a directory");
+    fail_over_twice([&crate::sentinel_role::own_program(temp.path()), &redis, &valkey]);
+}
+
+fn fail_over_twice(programs: [&PathBuf; 3]) {
     let temp = tempfile::tempdir().expect("a directory");
     let mut servers: Vec<Server> = (0..3).map(|_| server(temp.path())).collect();
     for replica in &servers[1..] {
@@ -34,7 +41,7 @@ fn fail_over_twice(program: &Path) {
         assert_eq!(replica.say(&order).text(), "OK");
     }
     let watched = servers[0].port;
-    let sentinels: Vec<Server> = (0..3).map(|_| sentinel(program, temp.path(), watched)).collect();
+    let sentinels = programs.map(|program| sentinel(program, temp.path(), watched));
     await_watch(&sentinels);
 
     // A primary that is killed is replaced, and comes back as a replica.
@@ -159,7 +166,7 @@ fn role(server: &Server) -> String {
 }
 
 /// A value in a reply whose names and values alternate.
-fn value(fields: &Reply, name: &str) -> String {
+pub(crate) fn value(fields: &Reply, name: &str) -> String {
     let mut pairs = fields.array().chunks_exact(2);
     pairs.find(|pair| pair[0].text() == name).map_or_else(String::new, |pair| pair[1].text())
 }
