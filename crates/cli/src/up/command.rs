@@ -68,6 +68,9 @@ pub struct UpArgs {
     /// ends the view, and the cluster goes on
     #[arg(long)]
     pub watch: bool,
+    /// Run a primary, two replicas and three Sentinels instead of a cluster
+    #[arg(long, conflicts_with_all = ["masters", "replicas", "durable", "no_durable", "tls", "watch"])]
+    pub sentinel: bool,
     /// The action to take on a node of a running cluster
     #[command(subcommand)]
     pub action: Option<Action>,
@@ -406,8 +409,13 @@ pub fn main(args: UpArgs, program: PathBuf, program_args: Vec<String>) -> std::p
         return std::process::ExitCode::FAILURE;
     }
     let extras = Extras { is_live, turns_persistence_on: args.persistence };
+    let has_sentinels = args.sentinel;
     let options = args.into_options(program, program_args);
     let outcome = match &action {
+        Some(_) if has_sentinels => Err(UpError::ActionOnSentinels),
+        None if has_sentinels => end_is_wanted().and_then(|ended| {
+            super::sentinel::run(&options, &mut io::stdout(), &|| ended.load(Ordering::Relaxed))
+        }),
         Some(action) => act(action, &options, yes, &mut io::stdout()),
         None => super::nodes_to_make(&options)
             .and_then(|nodes| confirm(nodes, yes))

@@ -25,10 +25,10 @@ use std::time::SystemTime;
 use super::certificates::Certificates;
 use super::plan::Plan;
 use super::process::Node;
-use super::{Options, UpError, durable, proxy};
+use super::{Options, UpError, durable, proxy, sentinel};
 
-const MARKER: &str = "tessera-up.conf";
-const LOCK: &str = "tessera-up.lock";
+pub(super) const MARKER: &str = "tessera-up.conf";
+pub(super) const LOCK: &str = "tessera-up.lock";
 const SCALE_LOCK: &str = "tessera-up.scale";
 /// The second line of the lock file, if the nodes run without persistence.
 const MEMORY_ONLY: &str = "no-persistence";
@@ -83,7 +83,7 @@ fn asked(options: &Options, marker: Option<&Marker>) -> Result<Plan, UpError> {
     Plan::asked(options, before)
 }
 
-fn root_of(options: &Options) -> Result<PathBuf, UpError> {
+pub(super) fn root_of(options: &Options) -> Result<PathBuf, UpError> {
     std::path::absolute(&options.dir).map_err(UpError::file(&options.dir))
 }
 
@@ -212,7 +212,7 @@ impl Directory {
 }
 
 /// Writes a new node's redis.conf. It holds secrets, so only its owner may read it.
-fn write_config(path: &Path, text: &[u8]) -> Result<(), UpError> {
+pub(super) fn write_config(path: &Path, text: &[u8]) -> Result<(), UpError> {
     let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
     file.and_then(|mut file| file.write_all(text)).map_err(UpError::file(path))
 }
@@ -236,7 +236,7 @@ pub(super) fn set_directive(path: &Path, name: &str, value: Option<&str>) -> Res
 }
 
 /// Removes a directory, if it is there.
-fn remove(dir: &Path) -> Result<(), UpError> {
+pub(super) fn remove(dir: &Path) -> Result<(), UpError> {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
             Err(UpError::file(dir)(error))
@@ -388,7 +388,7 @@ impl Visited {
     }
 }
 
-fn still_running(dir: PathBuf, mut left: Vec<Node>, formed: bool) -> UpError {
+pub(super) fn still_running(dir: PathBuf, mut left: Vec<Node>, formed: bool) -> UpError {
     let ports = left.iter().map(|node| node.port).collect();
     let pids = left.iter_mut().filter_map(Node::pid).collect();
     UpError::StillRunning { dir, ports, pids, formed }
@@ -402,6 +402,9 @@ struct Marker {
 /// The marker, `None` if there is none; a file of its name which `up` has not written belongs to
 /// another program.
 fn read_marker(root: &Path) -> Result<Option<Marker>, UpError> {
+    if root.join(sentinel::files::MARKER).exists() {
+        return Err(UpError::HoldsSentinels(root.to_owned()));
+    }
     let path = root.join(MARKER);
     let text = match read_text(&path) {
         Ok(text) => String::from_utf8_lossy(&text).into_owned(),
@@ -448,7 +451,7 @@ fn differs(options: &Options, found: &Plan) -> bool {
         || other(options.port, found.port)
 }
 
-fn is_empty_or_absent(root: &Path) -> Result<bool, UpError> {
+pub(super) fn is_empty_or_absent(root: &Path) -> Result<bool, UpError> {
     match fs::read_dir(root) {
         Ok(mut entries) => Ok(entries.all(|entry| entry.is_ok_and(|e| e.file_name() == LOCK))),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(true),
@@ -469,7 +472,7 @@ fn holder(text: &str) -> Option<u32> {
 }
 
 /// Locks a file of this name, which is there for nothing else.
-fn lock(root: &Path, name: &str) -> Result<File, UpError> {
+pub(super) fn lock(root: &Path, name: &str) -> Result<File, UpError> {
     let path = root.join(name);
     let mut open = File::options();
     open.create(true).read(true).write(true).truncate(false);

@@ -270,7 +270,7 @@ impl<'a> Formation<'a> {
 
     /// Asks each node in turn until it has nothing missing; a time-out's error says what is
     /// missing.
-    fn until(
+    pub(super) fn until(
         &mut self,
         what: &str,
         missing: impl Fn(&mut Node) -> Result<Option<String>, ClientError>,

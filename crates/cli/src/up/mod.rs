@@ -6,6 +6,8 @@
 //! has found itself again. The result is a [`RunningCluster`]: tests kill and restart its nodes,
 //! the command watches it ([`watch`]) until Ctrl-C.
 //!
+//! With `--sentinel` there is no cluster: `sentinel` runs one primary with replicas and Sentinels.
+//!
 //! Deliberately not here: any knowledge of the server's insides. The nodes may be any program that
 //! takes a redis.conf and speaks the protocol.
 
@@ -21,6 +23,7 @@ pub mod plan;
 pub mod process;
 mod proxy;
 mod scale;
+mod sentinel;
 pub mod watch;
 
 use std::io;
@@ -147,6 +150,30 @@ pub enum UpError {
         "{0} holds a cluster without TLS; run without --tls to resume it, or with --reset to start afresh"
     )]
     Plain(PathBuf),
+    /// `up --sentinel` has met the directory of a cluster.
+    #[error("{0} holds a cluster; run without --sentinel, or choose another directory with --dir")]
+    HoldsCluster(PathBuf),
+    /// A command for a cluster has met the directory of `up --sentinel`.
+    #[error(
+        "{0} holds Sentinels and no cluster; resume them with `up --sentinel`, or choose another directory with --dir"
+    )]
+    HoldsSentinels(PathBuf),
+    /// The directory of `up --sentinel` has other ports than asked for.
+    #[error(
+        "{dir} holds servers and Sentinels from port {port} on; run without --port to resume them, or with --reset to start afresh"
+    )]
+    OtherPorts {
+        /// The directory.
+        dir: PathBuf,
+        /// Its first port.
+        port: u16,
+    },
+    /// The ports of `up --sentinel` do not all exist.
+    #[error("--sentinel needs six ports in a row, so --port must be from 1 to 65530, not {0}")]
+    NoSixPorts(u16),
+    /// An action was combined with `--sentinel`.
+    #[error("the commands of `up` act on a cluster, and cannot be used with --sentinel")]
+    ActionOnSentinels,
     /// A file cannot be read or written.
     #[error("{path}: {source}")]
     File {

@@ -147,7 +147,7 @@ pub(super) fn is_free(port: u16) -> bool {
     check_port(port, false).is_ok()
 }
 
-fn check_port(port: u16, bus: bool) -> Result<(), UpError> {
+pub(super) fn check_port(port: u16, bus: bool) -> Result<(), UpError> {
     match TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
         Ok(_) => Ok(()),
         Err(error) if error.kind() == ErrorKind::AddrInUse => Err(UpError::PortInUse { port, bus }),

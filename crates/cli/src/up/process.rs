@@ -49,6 +49,8 @@ pub struct Node {
     encryption: Option<Arc<ClientConfig>>,
     /// Its id in the cluster, once it has reported it.
     id: Option<String>,
+    /// It belongs to no cluster, so it is recognised by the path of its configuration file.
+    is_standalone: bool,
 }
 
 /// The process of a node.
@@ -109,7 +111,22 @@ impl Node {
             client: None,
             encryption: None,
             id: None,
+            is_standalone: false,
         }
+    }
+
+    /// A server outside a cluster, or a Sentinel, that takes these arguments behind its
+    /// configuration file. It is not started.
+    pub(super) fn standalone(
+        port: u16,
+        files: NodeFiles,
+        options: &Options,
+        arguments: &[&str],
+    ) -> Node {
+        let mut node = Node::elsewhere(port, files, options);
+        node.directives = arguments.iter().map(|word| (*word).to_owned()).collect();
+        (node.proxy_port, node.is_standalone) = (None, true);
+        node
     }
 
     /// The node with these files if it runs already: what replies on its port has the id that its
@@ -135,9 +152,14 @@ impl Node {
 
     /// Takes over the node's new process, if it was started again by hand or by `up start`.
     pub(super) fn adopt_successor(&mut self) {
-        if self.ended().is_some()
-            && let Some(process) = self.find_process()
-        {
+        if self.ended().is_some() {
+            self.adopt_running();
+        }
+    }
+
+    /// Takes over the process that replies for this node, if there is one.
+    pub(super) fn adopt_running(&mut self) {
+        if let Some(process) = self.find_process() {
             self.process = process;
         }
     }
@@ -288,6 +310,11 @@ impl Node {
     /// Whether what replies on its port is this node, not a stranger; it may have been started by
     /// hand.
     fn is_the_one(&mut self) -> bool {
+        if self.is_standalone {
+            let Ok(own) = fs::canonicalize(&self.files.config) else { return false };
+            let path = self.field(&["INFO", "server"], "config_file");
+            return path.is_ok_and(|path| fs::canonicalize(path).is_ok_and(|path| path == own));
+        }
         let known = self.id.clone();
         let id = self.ask(&["CLUSTER", "MYID"]).ok().and_then(|reply| reply.text());
         known.is_some() && id == known

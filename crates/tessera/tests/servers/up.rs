@@ -36,7 +36,7 @@ impl Up {
         let port = port.map(|port| port.to_string());
         let mut words: Vec<&str> = before.to_vec();
         words.extend([TESSERA, "up", "--dir", "data"]);
-        if !more.contains(&"--replicas") {
+        if !more.contains(&"--replicas") && !more.contains(&"--sentinel") {
             words.extend(["--replicas", "0"]);
         }
         words.extend(port.iter().flat_map(|port| ["--port", port]));
@@ -127,6 +127,49 @@ fn act(dir: &Path, words: &[&str]) -> String {
     let output = command.arg("up").args(words).args(["--dir", "data"]).current_dir(dir).output();
     let output = output.expect("it runs");
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+}
+
+#[test]
+fn sentinels_replace_a_killed_primary_and_the_next_run_resumes_with_the_new_one() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let first = free_ports(6);
+    let log_in = |port: u16| {
+        let mut wire = Wire::connect(port).expect("it runs");
+        assert_eq!(wire.try_ask(&["AUTH", "a secret"]).expect("it replies").text(), "OK");
+        wire
+    };
+    let more = ["--sentinel", "--password", "a secret"];
+    let mut up = Up::start_with(&[], temp.path(), Some(first), "first", &more);
+    up.await_line("Ctrl-C stops all");
+    let text = up.text();
+    let row = text.lines().find(|line| line.starts_with("  primary")).expect(&text);
+    let pid = row.split_whitespace().last().and_then(|pid| pid.parse().ok()).expect(row);
+    kill_process(Pid::from_raw(pid).expect("positive"), Signal::KILL).expect("it runs");
+    up.await_line(&format!("server {first} has ended"));
+    up.await_line(&format!("the primary {first} is down"));
+    up.await_line(&format!("it is the primary in place of {first}"));
+    let is_promoted = |port: &u16| up.text().contains(&format!("replica {port} is promoted"));
+    let promoted = (first + 1..first + 3).find(is_promoted).expect("a replica");
+    up.await_line(&format!("follows the primary {promoted}"));
+    assert_eq!(log_in(promoted).say("SET k v").text(), "OK");
+    up.signal(Signal::INT);
+    assert!(up.await_end().ends_with("Stopped.\n"));
+    assert!((first..first + 6).all(|port| Wire::connect(port).is_err()));
+
+    // Refusals lose nothing.
+    for (words, error) in [
+        (&["--reset"][..], "holds Sentinels and no cluster"),
+        (&["--sentinel", "--reset", "--tls"], "cannot be used with"),
+        (&["--sentinel", "--reset", "--port", "65531"], "needs six ports"),
+        (&["--sentinel", "status"], "cannot be used with"),
+    ] {
+        let text = act(temp.path(), words);
+        assert!(text.contains(error), "{words:?}: {text}");
+    }
+
+    let up = Up::start_with(&[], temp.path(), None, "second", &["--sentinel"]);
+    up.await_line(&format!("Connect with: tessera cli -p {promoted} --askpass"));
+    assert_eq!(log_in(first).say("GET k").text(), "v", "the old primary follows the new one");
 }
 
 #[test]
