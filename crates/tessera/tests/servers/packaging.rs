@@ -63,12 +63,17 @@ fn the_service_starts_as_its_unit_says() {
 }
 
 #[test]
-fn systemd_accepts_the_unit() {
+fn systemd_accepts_the_units() {
+    check_unit("tessera.service");
+    check_unit("tessera-sentinel.service");
+}
+
+fn check_unit(name: &str) {
     let Some(analyze) = installed("systemd-analyze") else { return };
     let temp = tempfile::tempdir().expect("a directory");
-    let file = temp.path().join("tessera.service");
+    let file = temp.path().join(name);
     // It looks for the program, and for the user, which the package makes.
-    let unit = text("packaging/tessera.service");
+    let unit = text(&format!("packaging/{name}"));
     let unit = unit.replace("/usr/bin/tessera", TESSERA).replace("User=tessera\n", "");
     let unit = unit.replace("Group=tessera\n", "");
     std::fs::write(&file, unit).expect("writable");
