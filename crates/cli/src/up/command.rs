@@ -256,11 +256,14 @@ fn run_as(
         cluster.stop();
         return Err(error);
     }
+    // A user may kill a node as soon as it is named. Its role must be known by then.
+    let mut watcher = Watcher::default();
+    watcher.see(Instant::now(), &watch::look(&mut cluster));
     greet(options, &mut cluster, out)?;
     if extras.is_live {
-        super::live::show(&mut cluster, options, out, ended);
+        super::live::show(&mut cluster, &mut watcher, options, out, ended);
     }
-    watch(&mut cluster, options, out, ended);
+    watch(&mut cluster, &mut watcher, options, out, ended);
     say(out, format_args!("Stopping {} nodes…", cluster.nodes.len()));
     let unsaved = cluster.unsaved_keys();
     let killed = cluster.stop();
@@ -336,6 +339,7 @@ fn client_for(cluster: &RunningCluster) -> String {
 /// Looks after the nodes, and tells what happens to them.
 pub(super) fn watch(
     cluster: &mut RunningCluster,
+    watcher: &mut Watcher,
     options: &Options,
     out: &mut dyn Write,
     ended: &dyn Fn() -> bool,
@@ -344,7 +348,6 @@ pub(super) fn watch(
     let report = |out: &mut dyn Write, what: &dyn Display| {
         say(out, format_args!("[{:>8.1} s] {what}", started.elapsed().as_secs_f64()));
     };
-    let mut watcher = Watcher::default();
     while !ended() {
         if cluster.has_new_plan() {
             match cluster.adapt(options, ended) {

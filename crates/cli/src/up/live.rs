@@ -7,6 +7,8 @@ use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+use tessera_admin::watch::Watcher;
+
 use super::command::{say, watch};
 use super::scale::connecting;
 use super::{Options, RunningCluster};
@@ -15,6 +17,7 @@ use crate::console::cluster::watch::watch_until;
 /// Shows the cluster until a key ends the view, or `ended` says so.
 pub(super) fn show(
     cluster: &mut RunningCluster,
+    watcher: &mut Watcher,
     options: &Options,
     out: &mut dyn Write,
     ended: &dyn Fn() -> bool,
@@ -30,7 +33,7 @@ pub(super) fn show(
             is_closed.store(true, Relaxed);
             shown.map_err(|failure| failure.to_string())
         });
-        watch(cluster, options, &mut output, &|| ended() || is_closed.load(Relaxed));
+        watch(cluster, watcher, options, &mut output, &|| ended() || is_closed.load(Relaxed));
         is_over.store(true, Relaxed);
         view.join().expect("it does not panic")
     });
