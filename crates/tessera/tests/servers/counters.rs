@@ -16,7 +16,8 @@ use tessera_engine::MetricKind;
 type Counters = BTreeMap<&'static str, f64>;
 
 fn counters() -> impl Iterator<Item = (&'static str, bool)> {
-    let all = tessera_engine::metrics().iter().flat_map(|(_, metrics)| metrics.iter());
+    let of_servers = tessera_engine::metrics().iter().filter(|(section, _)| *section != "sentinel");
+    let all = of_servers.flat_map(|(_, metrics)| metrics.iter());
     let counters = all.filter(|metric| metric.kind == MetricKind::Counter && metric.has_subject);
     // Only a node of a cluster has these. `durable.rs` and `proxy/` move them.
     let is_of_cluster =
