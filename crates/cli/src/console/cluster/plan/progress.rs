@@ -5,16 +5,8 @@ use std::time::{Duration, Instant};
 use tessera_admin::size::Size;
 
 use super::super::Manager;
+use super::super::meter::{LINE_EVERY, bar, pace, redrawn};
 use crate::table::human;
-
-/// How wide the bar is.
-const BAR: usize = 20;
-
-/// How often a plain line is worth it.
-const LINE_EVERY: Duration = Duration::from_secs(5);
-
-/// The width of a terminal that does not tell its own.
-const WIDTH: usize = 80;
 
 /// The amount moved so far, out of the total.
 #[derive(Debug)]
@@ -61,10 +53,8 @@ impl Progress {
             self.begun.map_or(Duration::ZERO, |begun| begun.elapsed()),
         );
         if manager.shows_progress() {
-            let width = rustix::termios::tcgetwinsize(std::io::stdout()).map(|size| size.ws_col);
-            let width = width.map_or(WIDTH, usize::from).max(2) - 1;
             self.is_open = true;
-            manager.print(format!("\r{}\x1b[K", line.chars().take(width).collect::<String>()));
+            manager.print(redrawn(&line, std::io::stdout()));
         } else if self.reported.elapsed() >= LINE_EVERY || self.done == self.all {
             manager.print(format!("{line}\n"));
             self.reported = Instant::now();
@@ -83,35 +73,17 @@ fn line(all: Size, done: Size, elapsed: Duration) -> String {
     // Slots without keys move fast, but they do take time.
     let effort = |size: Size| size.bytes as f64 + size.slots as f64 * 1000.0;
     let part = if all == Size::default() { 1.0 } else { effort(done) / effort(all) };
-    let filled = (part * BAR as f64) as usize;
-    let bar = format!("{}{}", "#".repeat(filled), "-".repeat(BAR.saturating_sub(filled)));
-    let seconds = elapsed.as_secs_f64();
-    let rate = human((done.bytes as f64 / seconds.max(0.001)) as i64);
-    let left = match part {
-        0.0 => String::new(),
-        part => format!(
-            ", {} left",
-            clock(Duration::from_secs_f64(seconds * (1.0 / part - 1.0).max(0.0)))
-        ),
-    };
     format!(
-        "[{bar}] {} of {} slots, {} of {} keys, {} of {}, {rate}/s{left}",
+        "{} {} of {} slots, {} of {} keys, {} of {}, {}",
+        bar(part),
         done.slots,
         all.slots,
         done.keys,
         all.keys,
         human(done.bytes as i64),
         human(all.bytes as i64),
+        pace(done.bytes, part, elapsed),
     )
-}
-
-/// A time for people.
-fn clock(time: Duration) -> String {
-    match time.as_secs() {
-        seconds @ 0..60 => format!("{seconds} s"),
-        seconds @ 60..3600 => format!("{} min {:02} s", seconds / 60, seconds % 60),
-        seconds => format!("{} h {:02} min", seconds / 3600, seconds / 60 % 60),
-    }
 }
 
 #[cfg(test)]
@@ -130,6 +102,5 @@ mod tests {
         let nothing = line(all, Size::default(), Duration::ZERO);
         assert!(nothing.starts_with("[--------------------] 0 of") && !nothing.contains("left"));
         assert!(line(all, all, Duration::from_secs(1)).ends_with(" 0 s left"));
-        assert_eq!(clock(Duration::from_secs(7384)), "2 h 03 min");
     }
 }
