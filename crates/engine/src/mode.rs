@@ -21,7 +21,7 @@ bitflags::bitflags! {
         const WRITES_PAUSED = 1 << 6;
         /// This node is a replica.
         const REPLICA = 1 << 7;
-        /// Clients are, or were until a moment that has passed, paused by CLIENT PAUSE.
+        /// Clients are paused by CLIENT PAUSE or for a cut, or were until a moment ago.
         const PAUSED = 1 << 8;
         /// The disk does not take what is to be kept: writes are refused.
         const DISK_ERROR = 1 << 9;

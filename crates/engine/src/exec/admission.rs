@@ -145,7 +145,7 @@ pub(crate) fn check_mode(
     } else if mode.intersects(Mode::PAUSED)
         && session.info.kind() != ClientKind::Replica
         && !session.info.socket.admin
-        && engine.is_held_back(flags.intersects(PROPAGATED), iteration.now)
+        && engine.is_held_back(flags, iteration.now)
     {
         return Err(Refusal::Wait(Park::WritesPaused));
     } else {

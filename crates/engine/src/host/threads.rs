@@ -13,6 +13,8 @@ pub trait ThreadHost {
     fn wake(&self, thread: usize);
     /// Something was left to do: an I/O thread is to call [`crate::Engine::run_cleanup`] soon.
     fn wake_for_cleanup(&self);
+    /// A pause has ended: the threads are to look at their clients that wait.
+    fn wake_waiting(&self);
     /// Passes the reply on to a client that waits in a blocking command. Called with slots locked:
     /// it only leaves a message for the client's thread.
     fn send_reply(&self, client: &ClientInfo, reply: crate::DelayedReply);

@@ -66,6 +66,10 @@ pub fn expire_cycle(
         // wait for a whole round.
         let mut global = engine.keyspace.enter(thread);
         let mode = engine.mode();
+        if mode.intersects(Mode::PAUSED) {
+            // A pause that has run out would keep commands from their short way.
+            engine.note_pauses(now);
+        }
         let keeps_keys = Mode::WRITES_PAUSED.union(Mode::KEEPS_EXPIRED);
         let is_paused = mode.intersects(keeps_keys) || engine.pause_end(now).is_some();
         if !engine.debug.active_expiry.load(Relaxed) || is_paused {

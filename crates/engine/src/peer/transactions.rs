@@ -307,6 +307,11 @@ impl Table {
         self.prepared.len()
     }
 
+    /// Whether no part is prepared or running.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.prepared.is_empty() && self.running.is_empty()
+    }
+
     pub(crate) fn has_decision(&self, id: TransactionId) -> bool {
         self.decisions.contains_key(&id)
     }

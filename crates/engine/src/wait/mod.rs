@@ -2,6 +2,7 @@
 
 pub(crate) mod blocking;
 pub(crate) mod cleanup;
+pub(crate) mod cut;
 pub(crate) mod deferred;
 pub(crate) mod durable;
 pub(crate) mod pause;
@@ -13,6 +14,8 @@ pub struct Waits {
     pub(crate) slot_offsets: SlotOffsets,
     /// The pause of CLIENT PAUSE or of a manual failover.
     pub pause: pause::Pause,
+    /// The hold of a backup's cut.
+    pub cut: cut::Cut,
     /// The clients that wait for keys.
     pub blocking: blocking::Blocking,
     /// The work that is left for an I/O thread.
@@ -24,6 +27,7 @@ impl Waits {
         Waits {
             slot_offsets: SlotOffsets::new(),
             pause: Default::default(),
+            cut: Default::default(),
             blocking: Default::default(),
             cleanups: Default::default(),
         }

@@ -2,7 +2,9 @@
 //! meanwhile, so that the data does not change at all.
 
 use crate::exec::execute::PROPAGATED;
+use crate::table::command::Flags;
 use crate::{Args, Engine, Mode};
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use tessera_slot::Millis;
 
@@ -23,9 +25,15 @@ pub struct Pause {
     all: AtomicBool,
     /// When the last pause for a manual failover ends at the latest, Unix ms. Only INFO reads it.
     failover_until: AtomicU64,
+    /// Held while [`Mode::PAUSED`] is brought up to date. A leaf.
+    noting: Mutex<()>,
 }
 
 impl Pause {
+    fn end(&self, now: Millis) -> Option<Millis> {
+        Some(Millis(self.until.load(Relaxed))).filter(|&until| until > now)
+    }
+
     /// Notes for INFO when a manual failover lets writes go on at the latest, in Unix ms.
     pub fn note_failover_end(&self, until: Millis) {
         self.failover_until.store(until.0, Relaxed);
@@ -35,24 +43,37 @@ impl Pause {
 impl Engine {
     /// Pauses clients. If a pause is in effect, the later end and the stricter kind hold.
     pub fn pause_clients(&self, kind: PauseKind, until: Millis, now: Millis) {
-        let present = self.pause_end(now);
-        let all = kind == PauseKind::All || present.is_some() && self.waits.pause.all.load(Relaxed);
-        self.waits.pause.all.store(all, Relaxed);
-        self.waits.pause.until.store(until.0.max(present.map_or(0, |present| present.0)), Relaxed);
-        self.set_mode(Mode::PAUSED, true);
+        let pause = &self.waits.pause;
+        let present = pause.end(now);
+        let all = kind == PauseKind::All || present.is_some() && pause.all.load(Relaxed);
+        pause.all.store(all, Relaxed);
+        pause.until.store(until.0.max(present.map_or(0, |present| present.0)), Relaxed);
+        self.note_pauses(now);
     }
 
     /// Ends the pause that clients have asked for.
-    pub(crate) fn unpause_clients(&self) {
-        self.set_mode(Mode::PAUSED, false);
+    pub(crate) fn unpause_clients(&self, now: Millis) {
+        self.waits.pause.until.store(0, Relaxed);
+        self.note_pauses(now);
     }
 
-    /// When the pause that clients have asked for ends; `None`: there is none, or it is over.
+    /// Brings [`Mode::PAUSED`] up to date.
+    pub(crate) fn note_pauses(&self, now: Millis) {
+        let noting = self.waits.pause.noting.lock();
+        let is_paused = self.waits.pause.end(now).or(self.waits.cut.end(now)).is_some();
+        self.set_mode(Mode::PAUSED, is_paused);
+        drop(noting);
+        if !is_paused {
+            self.host().wake_waiting();
+        }
+    }
+
+    /// When the pause of clients, and the hold of a cut, have ended; `None`: they have.
     pub fn pause_end(&self, now: Millis) -> Option<Millis> {
         if !self.mode().intersects(Mode::PAUSED) {
             return None;
         }
-        Some(Millis(self.waits.pause.until.load(Relaxed))).filter(|&until| until > now)
+        self.waits.pause.end(now).max(self.waits.cut.end(now))
     }
 
     /// The pause as INFO shows it: the paused actions, the reason, and the milliseconds left (0 if
@@ -62,9 +83,12 @@ impl Engine {
         now: Millis,
         shutdown: Option<u64>,
     ) -> (&'static str, &'static str, u64) {
-        if let Some(until) = self.pause_end(now) {
+        if let Some(until) = self.waits.pause.end(now) {
             let what = if self.waits.pause.all.load(Relaxed) { "all" } else { "write" };
             return ("client_pause", what, until.since(now));
+        }
+        if let Some(until) = self.waits.cut.end(now) {
+            return ("backup_in_progress", "write", until.since(now));
         }
         let mode = self.mode();
         let failover = Millis(self.waits.pause.failover_until.load(Relaxed)).since(now);
@@ -89,11 +113,18 @@ impl Engine {
         let prepared = self.prepare_replicated(args);
         let writes = prepared.is_exec()
             || prepared.command.is_some_and(|command| command.flags.intersects(PROPAGATED));
-        self.is_held_back(writes, now)
+        self.is_paused(writes, now)
     }
 
-    /// Whether a command of a client has to wait for the end of a pause.
-    pub(crate) fn is_held_back(&self, writes: bool, now: Millis) -> bool {
-        self.pause_end(now).is_some() && (writes || self.waits.pause.all.load(Relaxed))
+    /// Whether a command of a client has to wait for the end of a pause, or of a cut. The target of
+    /// a MIGRATE takes its keys during a cut, so that the source becomes quiet.
+    pub(crate) fn is_held_back(&self, flags: Flags, now: Millis) -> bool {
+        let writes = flags.intersects(PROPAGATED);
+        self.is_paused(writes, now)
+            || writes && !flags.contains(Flags::ASKING) && self.waits.cut.end(now).is_some()
+    }
+
+    fn is_paused(&self, writes: bool, now: Millis) -> bool {
+        self.waits.pause.end(now).is_some() && (writes || self.waits.pause.all.load(Relaxed))
     }
 }

@@ -199,6 +199,8 @@ impl ThreadHost for FakeHost {
 
     fn wake_for_cleanup(&self) {}
 
+    fn wake_waiting(&self) {}
+
     fn send_reply(&self, client: &ClientInfo, reply: DelayedReply) {
         self.replies.lock().unwrap().push((client.id, reply.bytes));
     }

@@ -65,6 +65,8 @@ pub struct Contents {
     pub data: bool,
     /// Libraries of functions.
     pub functions: bool,
+    /// The payload is the node's part of a backup's cut.
+    pub is_cut: bool,
 }
 
 /// The events of a session.
@@ -245,7 +247,7 @@ struct Announced {
 
 impl Default for Announced {
     fn default() -> Announced {
-        let contents = Contents { data: true, functions: true };
+        let contents = Contents { data: true, functions: true, is_cut: false };
         let (eof, psync2, rdb_only) = (false, false, false);
         Announced {
             ip: None,

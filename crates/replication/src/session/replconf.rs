@@ -68,6 +68,12 @@ impl ReplicaSession {
             }
             b"rdb-only" => self.on_rdb_only(value),
             b"rdb-filter-only" => self.on_rdb_filter(value),
+            b"rdb-cut" => {
+                // A cut lacks keys that a replica needs, so no stream follows it.
+                self.announced.contents.is_cut = value == b"1";
+                self.announced.rdb_only |= value == b"1";
+                Outcome::Next
+            }
             b"set-cluster-node-id" => self.on_node_id(value),
             b"primary-node-id" => match self.own_id {
                 Some(id) if id.to_hex() == value => Outcome::Next,
@@ -130,7 +136,7 @@ impl ReplicaSession {
     }
 
     fn on_rdb_filter(&mut self, value: &[u8]) -> Outcome {
-        let mut contents = Contents { data: false, functions: false };
+        let mut contents = Contents { data: false, functions: false, is_cut: false };
         for word in value.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty()) {
             if !word.eq_ignore_ascii_case(b"functions") {
                 let word = shown(word);

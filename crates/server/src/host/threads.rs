@@ -18,6 +18,10 @@ impl ThreadHost for ServerHost {
         }
     }
 
+    fn wake_waiting(&self) {
+        self.server().wake_waiting();
+    }
+
     fn wake_for_cleanup(&self) {
         let server = self.server();
         if let Some(mailbox) = server.mailboxes.first() {

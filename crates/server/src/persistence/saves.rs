@@ -264,7 +264,8 @@ impl Saves {
         let state = self.state.lock();
         let has_rested = state.health == Health::Good
             || state.tried_at.is_none_or(|at| time::monotonic().since(at) >= RETRY);
-        if state.running.is_some() || !has_rested {
+        let is_deferred = server.engine.waits.cut.is_announced(time::unix());
+        if state.running.is_some() || !has_rested || is_deferred {
             return None;
         }
         let rules = &config.persistence.save.0;

@@ -238,7 +238,8 @@ fn carry_out(
                 let mailbox = Arc::clone(&server.mailboxes[thread]);
                 // Without a mark at its end the payload goes through a file.
                 let config = server.engine.config();
-                let is_direct = eof_capable && config.replication.repl_diskless_sync;
+                let is_direct =
+                    eof_capable && (config.replication.repl_diskless_sync || contents.is_cut);
                 let versions =
                     versions_for(sender.inner.session.software(), &server.engine, &config);
                 let pipe = server.snapshots.request(is_direct, contents, versions, mailbox);

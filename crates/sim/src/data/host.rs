@@ -327,6 +327,8 @@ impl ThreadHost for SimHost {
 
     fn wake_for_cleanup(&self) {}
 
+    fn wake_waiting(&self) {}
+
     fn send_reply(&self, client: &ClientInfo, reply: DelayedReply) {
         self.noted().replies.push((client.id, reply));
     }

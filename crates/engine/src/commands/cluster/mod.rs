@@ -3,6 +3,7 @@
 //! Questions about keys are answered here; everything else is the cluster core's and goes through
 //! the host.
 
+mod cut;
 mod migrations;
 mod slots;
 mod tasks;
@@ -134,6 +135,15 @@ const SUBCOMMANDS: &[Command] = &[
         "3.0.0",
         "Answers the number of keys in a slot.",
         "slot",
+    ),
+    here(
+        "cut",
+        -3,
+        Flags::ADMIN.union(Flags::EXCLUSIVE).union(Flags::NOSCRIPT).union(Flags::NO_MULTI),
+        cut::cut,
+        "7.2.0",
+        "Holds writes back while a backup takes its cut of the cluster.",
+        "<ANNOUNCE|<HOLD milliseconds>|RELEASE>",
     ),
     sub("delslots", -3, CHANGE, "3.0.0", "Leaves slots without an owner.", "slot [slot ...]")
         .costs(N_SLOTS),

@@ -23,7 +23,7 @@ pub(super) fn pause(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done
 }
 
 pub(super) fn unpause(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
-    cx.engine.unpause_clients();
+    cx.engine.unpause_clients(cx.now);
     cx.reply.ok();
     Ok(())
 }

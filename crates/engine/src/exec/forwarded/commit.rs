@@ -45,10 +45,17 @@ impl Serving<'_, '_, '_> {
 
     fn check_part(&mut self, part: &Part) -> Result<(), Detour> {
         self.check_role(true)?;
+        self.check_cut()?;
         if self.engine.mode().intersects(Mode::CLUSTER_DOWN) {
             return Err(Detour::Down("CLUSTERDOWN The cluster is down".to_owned()));
         }
         self.check_calls(&part.calls)
+    }
+
+    /// Makes a transaction start again during a cut. If it waited, its prepared parts would keep
+    /// other nodes from becoming quiet.
+    pub(super) fn check_cut(&self) -> Result<(), Detour> {
+        if self.engine.holds_for_cut(self.iteration.now) { Err(Detour::Lost) } else { Ok(()) }
     }
 
     /// Runs a part that has begun.

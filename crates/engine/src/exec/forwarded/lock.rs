@@ -81,6 +81,9 @@ impl<'k> Serving<'_, '_, 'k> {
     fn lock_and_look(&mut self, lock: &Lock) -> Served {
         let engine = self.engine;
         self.check_role(lock.is_exclusive)?;
+        if lock.is_exclusive {
+            self.check_cut()?;
+        }
         self.check_calls(&lock.checks)?;
         self.check_calls(&lock.looks)?;
         self.used(lock.patterns.iter())?;

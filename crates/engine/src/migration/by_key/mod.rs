@@ -176,7 +176,8 @@ impl Engine {
         let (config, wait_budget) = (self.config(), WaitBudget::for_iteration());
         let mut global = self.keyspace.enter(thread);
         let mut guard = global.lock_within(hash.slot(), &wait_budget)?;
-        if self.waits_for_transactions(Some(hash.slot()), now) {
+        let waits_for_cut = self.holds_for_cut(now) && !self.mode().intersects(Mode::HOLDS_KEYS);
+        if waits_for_cut || self.waits_for_transactions(Some(hash.slot()), now) {
             return Err(Busy::slot(hash.slot()));
         }
         // No script that may use the key is running: it would have the slot, or the write token.

@@ -163,6 +163,7 @@ impl Rewrites {
             || percent == 0
             || size <= limits.auto_aof_rewrite_min_size.0
             || state.is_pausing()
+            || server.engine.waits.cut.is_announced(crate::system::time::unix())
         {
             return;
         }

@@ -117,6 +117,16 @@ pub(super) fn begin_payload(
     Some(writer)
 }
 
+/// The data that a snapshot has.
+#[derive(Clone, Copy)]
+pub(super) enum Extent<'a> {
+    All,
+    /// The keys of these slots, which become commands before they leave the process.
+    Slots(&'a SlotSet),
+    /// The functions, and the keys that clients can reach at this node.
+    Cut,
+}
+
 /// A snapshot on its way.
 pub(super) struct Job {
     engine: Arc<Engine>,
@@ -136,12 +146,11 @@ pub(super) struct Job {
 }
 
 impl Job {
-    /// Starts a snapshot of these slots; the data that is no key is only in one of all. It is
-    /// for the first of the `waiting` sinks, and for all that can read the same. They are taken out
-    /// of the list. `None`: they were refused.
+    /// Starts a snapshot for the first of the `waiting` sinks, and for all that can read the same.
+    /// They are taken out of the list. `None`: they were refused.
     pub(super) fn start(
         engine: &Arc<Engine>,
-        slots: &SlotSet,
+        extent: Extent<'_>,
         waiting: &mut Vec<Box<dyn Sink>>,
         stall: Duration,
     ) -> Option<Job> {
@@ -163,9 +172,7 @@ impl Job {
         // Redis' form of fields that expire is written only in its own version.
         let types = if version == Version::V12 { version } else { plain };
         let mut format = EntryFormat::of(&config, &engine.keyspace, types, now);
-        let is_whole = *slots == SlotSet::FULL;
-        if !is_whole {
-            // A snapshot of some slots is turned into commands before it leaves the process.
+        if matches!(extent, Extent::Slots(_)) {
             format.options.compression = Compression::Off;
         }
         let preserved = Arc::new(PreservedEntries::new(format));
@@ -173,12 +180,20 @@ impl Job {
             // The replication log begins, if it did not yet, exactly where the snapshot stands.
             engine.log.activate(random_id());
         }
+        let (slots, keyless) = match extent {
+            Extent::All => (SlotSet::FULL, Keyless::of(engine)),
+            Extent::Slots(slots) => (slots.clone(), Keyless::default()),
+            // No part is prepared in a cut, so its decisions are of no use.
+            Extent::Cut => (
+                engine.take_cut(&mut global),
+                Keyless { transactions: None, ..Keyless::of(engine) },
+            ),
+        };
         let kept: Arc<dyn SnapshotSink> = Arc::clone(&preserved) as Arc<dyn SnapshotSink>;
-        let Ok(snapshot) = Snapshot::start_of(&engine.keyspace, &global, slots, kept) else {
+        let Ok(snapshot) = Snapshot::start_of(&engine.keyspace, &global, &slots, kept) else {
             drop(global);
             return refuse(sinks, UNDER_WAY, UNDER_WAY);
         };
-        let keyless = if is_whole { Keyless::of(engine) } else { Keyless::default() };
         let moment = moment(engine, has_aging);
         sinks.iter_mut().for_each(|sink| sink.begin(engine, &moment));
         drop(global);
@@ -188,7 +203,7 @@ impl Job {
             sinks,
             stall,
             snapshot,
-            slots: slots.clone(),
+            slots,
             preserved,
             db: None,
             version,

@@ -1,7 +1,7 @@
 //! Snapshots: one thread walks the keyspace and writes RDB into the sinks of all who were waiting
 //! when it started (`sink.rs`): replicas, BGSAVE, a rewrite of the append-only file. Whoever asks
 //! meanwhile shares the next walk. None makes another fail. Slots that move to another node have a
-//! walk of their own.
+//! walk of their own, and so has the cut of a backup.
 //!
 //! Not here: how values are written (`dataset`), what a replica's connection does with what it gets
 //! (`sender.rs`), when files are wanted and what becomes of them (`persistence/`).
@@ -22,7 +22,7 @@ pub(crate) use spool::{KeptFile, Spool, Spooled};
 use crate::io::Mailbox;
 use crate::server::random_id;
 use file::FileSink;
-use job::{Job, Keyless, begin_payload};
+use job::{Extent, Job, Keyless, begin_payload};
 use parking_lot::{Condvar, Mutex};
 use sink::{Nobody, Sink, SpoolSink, StallLimit};
 use std::path::Path;
@@ -50,13 +50,18 @@ struct Waiting {
     files: Vec<(Box<dyn FileOwner>, Arc<AtomicBool>)>,
     /// Slots that move to another node.
     moves: Vec<(SlotSet, Arc<Pipe>)>,
+    /// Backups, for which writes wait.
+    cuts: Vec<Arc<Pipe>>,
     /// Since when a replica has waited for others to share its snapshot.
     since: Option<Instant>,
 }
 
 impl Waiting {
     fn is_empty(&self) -> bool {
-        self.pipes.is_empty() && self.files.is_empty() && self.moves.is_empty()
+        self.pipes.is_empty()
+            && self.files.is_empty()
+            && self.moves.is_empty()
+            && self.cuts.is_empty()
     }
 
     /// How long the replicas still wait for others (`repl-diskless-sync-delay`): not at all if one
@@ -81,7 +86,8 @@ impl Waiting {
         let wait = self.wait_for_others(replication);
         let pipes = if wait.is_none() { std::mem::take(&mut self.pipes) } else { Vec::new() };
         let files = std::mem::take(&mut self.files);
-        let due = Waiting { pipes, files, moves: std::mem::take(&mut self.moves), since: None };
+        let (moves, cuts) = (std::mem::take(&mut self.moves), std::mem::take(&mut self.cuts));
+        let due = Waiting { pipes, files, moves, cuts, since: None };
         if wait.is_none() {
             self.since = None;
         }
@@ -111,7 +117,9 @@ impl SnapshotService {
         mailbox: Arc<Mailbox>,
     ) -> Arc<Pipe> {
         let pipe = Arc::new(Pipe::new(!eof_capable, contents.data, versions, mailbox));
-        self.waiting.lock().pipes.push(Arc::clone(&pipe));
+        let mut waiting = self.waiting.lock();
+        let queue = if contents.is_cut { &mut waiting.cuts } else { &mut waiting.pipes };
+        queue.push(Arc::clone(&pipe));
         self.wanted.notify_one();
         pipe
     }
@@ -145,9 +153,14 @@ impl SnapshotService {
     /// The thread. `thread` is its shard of the global lock.
     pub(crate) fn run(&self, engine: &Arc<Engine>, thread: usize) {
         loop {
-            let Some(Waiting { pipes, files, moves, .. }) = self.next(engine) else { return };
+            let Some(Waiting { pipes, files, moves, cuts, .. }) = self.next(engine) else { return };
+            for pipe in cuts.into_iter().filter(|pipe| !pipe.is_closed()) {
+                self.walk(engine, thread, Extent::Cut, sinks(vec![pipe]));
+                self.renew_marks(engine, thread);
+            }
             for (slots, pipe) in moves {
-                self.walk_slots(engine, thread, &slots, pipe);
+                self.renew_marks(engine, thread);
+                self.walk(engine, thread, Extent::Slots(&slots), vec![Box::new(pipe)]);
             }
             let (pipes, bare): (Vec<_>, Vec<_>) =
                 pipes.into_iter().partition(|pipe| pipe.with_keys);
@@ -160,9 +173,9 @@ impl SnapshotService {
             // A file of a fixed, newer version is no payload for replicas.
             let (fixed, shared): (Vec<_>, Vec<_>) =
                 files.partition(|file| file.versions().plain != Version::V10);
-            self.walk(engine, thread, &SlotSet::FULL, fixed);
+            self.walk(engine, thread, Extent::All, fixed);
             let shared = sinks(pipes).into_iter().chain(shared).collect();
-            self.walk(engine, thread, &SlotSet::FULL, shared);
+            self.walk(engine, thread, Extent::All, shared);
         }
     }
 
@@ -184,25 +197,24 @@ impl SnapshotService {
         }
     }
 
-    /// Takes a snapshot of some slots.
-    fn walk_slots(&self, engine: &Arc<Engine>, thread: usize, slots: &SlotSet, pipe: Arc<Pipe>) {
+    /// Walks through all slots if many walks have passed over some. Otherwise one of the next
+    /// snapshots would look at all entries under the global lock.
+    fn renew_marks(&self, engine: &Arc<Engine>, thread: usize) {
         if engine.keyspace.has_old_marks() {
-            // Otherwise one of the next snapshots would look at all entries under the global lock.
-            self.walk(engine, thread, &SlotSet::FULL, vec![Box::new(Nobody)]);
+            self.walk(engine, thread, Extent::All, vec![Box::new(Nobody)]);
         }
-        self.walk(engine, thread, slots, vec![Box::new(pipe)]);
     }
 
-    /// Takes a snapshot of these slots for these sinks, or one for each version that they need.
+    /// Takes a snapshot for these sinks, or one for each version that they need.
     fn walk(
         &self,
         engine: &Arc<Engine>,
         thread: usize,
-        slots: &SlotSet,
+        extent: Extent<'_>,
         mut sinks: Vec<Box<dyn Sink>>,
     ) {
         while !sinks.is_empty() {
-            let job = Job::start(engine, slots, &mut sinks, STALL);
+            let job = Job::start(engine, extent, &mut sinks, STALL);
             let has_more = !sinks.is_empty();
             let others_wait = || has_more || !self.waiting.lock().is_empty();
             job.into_iter().for_each(|job| job.run(thread, &others_wait, &self.progress));

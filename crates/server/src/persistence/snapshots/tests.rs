@@ -6,11 +6,11 @@ use crate::server::Server;
 use tessera_replication::Software;
 use tessera_replication::{Payload, PayloadPiece};
 
-const ALL: Contents = Contents { data: true, functions: true };
+const ALL: Contents = Contents { data: true, functions: true, is_cut: false };
 const OLD: Versions = Versions { plain: Version::V10, aging: None };
 
 fn start(server: &Server, pipes: Vec<Arc<Pipe>>, stall: Duration) -> Job {
-    Job::start(&server.engine, &SlotSet::FULL, &mut sinks(pipes), stall).expect("it starts")
+    Job::start(&server.engine, Extent::All, &mut sinks(pipes), stall).expect("it starts")
 }
 
 /// All has come.
@@ -58,7 +58,7 @@ fn sinks_of_several_kinds_share_one_walk_and_get_the_same() {
     let kept = Arc::default();
     let mut all = sinks(vec![Arc::clone(&reading), Arc::clone(&waiting)]);
     all.push(Box::new(Memory(Arc::clone(&kept))));
-    let job = Job::start(&server.engine, &SlotSet::FULL, &mut all, STALL).expect("it starts");
+    let job = Job::start(&server.engine, Extent::All, &mut all, STALL).expect("it starts");
     job.run(0, &|| false, &Progress::default());
 
     let (file, ended) = kept.lock().clone();

@@ -1,0 +1,152 @@
+//! A node's part in the cut of a backup: writes wait until all shards have begun their snapshots.
+//!
+//! The *hold* is a pause of writes that ends by itself. Work that has changed one shard and must
+//! still change another goes on: prepared parts end, and MIGRATE delivers the keys that it holds.
+//! No new work of that kind begins. The node is *quiet* when none is left.
+//!
+//! The hold begins and ends under the exclusive global lock. docs/protocols.md has the protocol.
+
+use crate::{Engine, Mode};
+use parking_lot::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use tessera_log::ReplId;
+use tessera_slot::{Millis, Slot, SlotSet, SlotState};
+use tessera_store::ExclusiveGuard;
+
+/// The longest hold, in milliseconds.
+pub(crate) const LONGEST_HOLD: u64 = 10_000;
+/// How long an announced cut defers automatic snapshots, in milliseconds.
+const DEFERS: u64 = 3000;
+
+/// The slots of which a node has keys in a cut.
+#[derive(Clone, Default, PartialEq, Debug)]
+pub(crate) struct CutSlots {
+    pub(crate) served: SlotSet,
+    pub(crate) migrating: SlotSet,
+    pub(crate) importing: SlotSet,
+}
+
+/// Why a step of a cut fails.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum CutError {
+    /// Another client holds writes.
+    Taken,
+    NotPrimary,
+    RanOut,
+    /// The hold has not seen exactly one snapshot of a quiet node.
+    NoSnapshot,
+}
+
+/// The last hold.
+struct Hold {
+    client: u64,
+    snapshots: u32,
+    /// The slots of the last snapshot, and the id of the log then.
+    snapshot: Option<(Box<CutSlots>, ReplId)>,
+}
+
+/// The state of a node's cuts.
+#[derive(Default)]
+pub struct Cut {
+    /// The end of the hold, in Unix ms.
+    until: AtomicU64,
+    /// When a cut was last announced, in Unix ms.
+    announced: AtomicU64,
+    /// A leaf.
+    hold: Mutex<Option<Hold>>,
+}
+
+impl Cut {
+    /// The end of the hold, if writes wait for a cut. A clock that was set back ends it too.
+    pub(crate) fn end(&self, now: Millis) -> Option<Millis> {
+        let until = Millis(self.until.load(Relaxed));
+        (until > now && until.since(now) <= 2 * LONGEST_HOLD).then_some(until)
+    }
+
+    pub(crate) fn announce(&self, now: Millis) {
+        self.announced.store(now.0, Relaxed);
+    }
+
+    /// Whether a backup waits for the snapshot thread. Automatic snapshots let it go first.
+    pub fn is_announced(&self, now: Millis) -> bool {
+        now.0.abs_diff(self.announced.load(Relaxed)) < DEFERS
+    }
+}
+
+impl Engine {
+    /// Whether writes wait for a cut.
+    pub(crate) fn holds_for_cut(&self, now: Millis) -> bool {
+        self.mode().intersects(Mode::PAUSED) && self.waits.cut.end(now).is_some()
+    }
+
+    /// Holds writes for `lasts` milliseconds, unless this client holds them already. Gives whether
+    /// the node is quiet. The caller has the exclusive global lock.
+    pub(crate) fn hold_for_cut(
+        &self,
+        client: u64,
+        now: Millis,
+        lasts: u64,
+    ) -> Result<bool, CutError> {
+        if self.mode().intersects(Mode::REPLICA) {
+            return Err(CutError::NotPrimary);
+        }
+        let cut = &self.waits.cut;
+        let mut hold = cut.hold.lock();
+        match (hold.as_ref().is_some_and(|hold| hold.client == client), cut.end(now)) {
+            (true, Some(_)) => {}
+            (true, None) => return Err(CutError::RanOut),
+            (false, Some(_)) => return Err(CutError::Taken),
+            (false, None) => {
+                *hold = Some(Hold { client, snapshots: 0, snapshot: None });
+                cut.until.store(now.plus(lasts).0, Relaxed);
+            }
+        }
+        drop(hold);
+        self.note_pauses(now);
+        Ok(self.is_quiet())
+    }
+
+    fn is_quiet(&self) -> bool {
+        !self.mode().intersects(Mode::HOLDS_KEYS) && self.transactions.lock().is_settled()
+    }
+
+    /// The snapshot of a cut begins. Gives its slots: those whose keys clients can reach here.
+    pub fn take_cut(&self, global: &mut ExclusiveGuard<'_>) -> SlotSet {
+        let mut slots = Box::<CutSlots>::default();
+        let mut all = SlotSet::EMPTY;
+        for slot in Slot::all() {
+            match global.lock(slot).state() {
+                SlotState::Served => slots.served.insert(slot),
+                SlotState::Migrating { .. } => slots.migrating.insert(slot),
+                SlotState::Importing { .. } => slots.importing.insert(slot),
+                SlotState::Provisional | SlotState::Remote { .. } => continue,
+            };
+            all.insert(slot);
+        }
+        let is_good = self.is_quiet() && !self.mode().intersects(Mode::REPLICA | Mode::LOADING);
+        let id = self.log.identity().id;
+        if let Some(hold) = &mut *self.waits.cut.hold.lock() {
+            hold.snapshots = hold.snapshots.saturating_add(1);
+            hold.snapshot = is_good.then_some((slots, id));
+        }
+        all
+    }
+
+    /// Ends this client's hold. Gives the slots of its snapshot, if the hold has lasted until now.
+    /// The caller has the exclusive global lock.
+    pub(crate) fn release_cut(&self, client: u64, now: Millis) -> Result<Box<CutSlots>, CutError> {
+        let cut = &self.waits.cut;
+        let hold = cut.hold.lock().take_if(|hold| hold.client == client);
+        let hold = hold.ok_or(CutError::RanOut)?;
+        let has_lasted = cut.end(now).is_some();
+        cut.until.store(0, Relaxed);
+        self.note_pauses(now);
+        match hold.snapshot.filter(|_| hold.snapshots == 1) {
+            _ if self.mode().intersects(Mode::REPLICA) => Err(CutError::NotPrimary),
+            _ if !has_lasted => Err(CutError::RanOut),
+            Some((_, id)) if id != self.log.identity().id => Err(CutError::NotPrimary),
+            Some((slots, _)) => Ok(slots),
+            None => Err(CutError::NoSnapshot),
+        }
+    }
+}
