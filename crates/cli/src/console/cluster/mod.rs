@@ -201,7 +201,7 @@ static SUBCOMMANDS: &[Subcommand] = &[
         name: "backup",
         arity: 2,
         words: "host:port directory",
-        help: "Fetch a snapshot from each primary, and describe the nodes in nodes.json",
+        help: "Fetch the snapshots of all primaries, as one cut of the cluster",
         run: backup::run,
     },
     Subcommand {

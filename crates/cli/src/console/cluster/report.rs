@@ -15,11 +15,17 @@ pub(super) struct Report {
     problems: Vec<String>,
     /// The replies to `call`, by the addresses of the nodes.
     replies: Map<String, Value>,
+    /// Further fields of the object.
+    fields: Map<String, Value>,
 }
 
 impl Report {
     pub(super) fn note_problem(&mut self, text: &str) {
         self.problems.push(text.trim().to_owned());
+    }
+
+    pub(super) fn note(&mut self, field: &str, value: Value) {
+        self.fields.insert(field.to_owned(), value);
     }
 
     pub(super) fn note_reply(&mut self, place: String, outcome: &Result<Reply, Failure>) {
@@ -54,6 +60,7 @@ pub(super) fn print(
         Err(failure) => report.note_problem(&failure.to_string()),
     }
     let mut all = json!({ "ok": outcome.is_ok(), "problems": report.problems });
+    report.fields.into_iter().for_each(|(field, value)| all[field] = value);
     match name {
         "call" => all["answers"] = report.replies.into(),
         // Its first word is the new node, which may not have joined.

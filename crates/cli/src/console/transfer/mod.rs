@@ -31,7 +31,7 @@ enum End {
 }
 
 /// A snapshot that a primary sends.
-struct Snapshot {
+pub(crate) struct Snapshot {
     end: End,
     /// Bytes held back because they may be the beginning of the end mark.
     held: Vec<u8>,
@@ -41,10 +41,18 @@ impl Snapshot {
     /// Reads how the reply to SYNC or PSYNC begins; `None`: there is no snapshot, and the stream
     /// goes on where it was.
     fn begin(connection: &mut Connection) -> Result<Option<Snapshot>, Failure> {
-        let mut line = read_line(connection)?;
+        let line = read_line(connection)?;
         if line.starts_with(b"+CONTINUE") {
             return Ok(None);
         }
+        Snapshot::after(line, connection).map(Some)
+    }
+
+    /// The snapshot of a reply whose first line has been read.
+    pub(crate) fn after(
+        mut line: Vec<u8>,
+        connection: &mut Connection,
+    ) -> Result<Snapshot, Failure> {
         if line.starts_with(b"+FULLRESYNC") {
             line = read_line(connection)?;
         }
@@ -58,11 +66,11 @@ impl Snapshot {
                 _ => End::After(u64::try_from(number(length)).unwrap_or_default()),
             },
         };
-        Ok(Some(Snapshot { end, held: Vec::new() }))
+        Ok(Snapshot { end, held: Vec::new() })
     }
 
     /// The next bytes of it; `None`: that was all.
-    fn next(&mut self, connection: &mut Connection) -> Result<Option<Vec<u8>>, Failure> {
+    pub(crate) fn next(&mut self, connection: &mut Connection) -> Result<Option<Vec<u8>>, Failure> {
         match &mut self.end {
             End::After(0) => Ok(None),
             End::After(left) => {
@@ -87,7 +95,7 @@ impl Snapshot {
 }
 
 /// The next line that is not empty: primaries send empty ones while a snapshot is in the making.
-fn read_line(connection: &mut Connection) -> Result<Vec<u8>, Failure> {
+pub(crate) fn read_line(connection: &mut Connection) -> Result<Vec<u8>, Failure> {
     let mut text = Vec::new();
     loop {
         text.extend(connection.receive_raw()?);

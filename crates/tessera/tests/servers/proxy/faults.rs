@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 const INCREMENT: &str = "MULTI; INCR a; INCR b; INCR c; EXEC";
 
-fn durable() -> Shards {
+pub(super) fn durable() -> Shards {
     let mut shards = Shards::start("--target-sync-replicas -1 --cluster-node-timeout 3000");
     for primary in 0..3 {
         shards.add();

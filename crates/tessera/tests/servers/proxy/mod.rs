@@ -1,5 +1,6 @@
 //! The proxy port. The differential test has its replies, and the simulator its protocol.
 
+mod backup;
 mod commands;
 mod everything;
 mod faults;

@@ -1,0 +1,183 @@
+//! `backup`: fetches the snapshots of all primaries, as one cut of the cluster.
+//!
+//! `cut.rs` makes the snapshots begin, `fetch.rs` receives them, and `files.rs` puts them in place.
+//! An earlier backup in the directory stays whole until all of the new one has arrived.
+
+mod cut;
+mod fetch;
+mod files;
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+use tessera_client::reason;
+use tessera_slot::SlotSet;
+
+use super::Manager;
+use super::check::{Verdict, check};
+use super::manifest::Cut;
+use super::nodes::Cluster;
+use crate::console::options::path;
+use crate::console::session::Failure;
+
+/// How long a node may take to reply.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long attempts may fail in a row. That is enough for a failover.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// How often the transfer may break off.
+const MOST_TRANSFERS: u32 = 5;
+/// How often nodes without a cut of their own are paused.
+const MOST_PAUSES: u32 = 6;
+
+/// Why an attempt has given no backup.
+enum Setback {
+    /// A node has failed, or slots have moved.
+    Changed(String),
+    /// The snapshots have not begun while writes waited.
+    Late(String),
+    /// A snapshot has not arrived.
+    Torn(String),
+    /// Another attempt would fail too.
+    Fatal(Failure),
+}
+
+impl From<Failure> for Setback {
+    fn from(failure: Failure) -> Setback {
+        Setback::Changed(failure.to_string())
+    }
+}
+
+/// A backup over its attempts.
+struct Backup<'a> {
+    directory: &'a Path,
+    /// The addresses at which the cluster may be found.
+    places: Vec<(String, u16)>,
+    /// The slots that had a primary, or a replica to replace it.
+    slots: SlotSet,
+    verdict: Option<Verdict>,
+    /// The attempts that were late. Each lets writes wait longer.
+    late: u32,
+    /// The best kind of cut that the last attempt could try.
+    kind: Cut,
+    /// A cut is given up.
+    is_separate: bool,
+}
+
+/// Writes the files into a directory, which is made if need be.
+pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failure> {
+    let directory = path(&words[1]);
+    manager.connecting.reply_timeout = Some(REPLY_TIMEOUT);
+    manager.connecting.connect_timeout.get_or_insert(REPLY_TIMEOUT);
+    let cluster = manager.load(&words[..1])?;
+    if let Err(error) = std::fs::create_dir_all(&directory) {
+        let (shown, why) = (directory.display(), reason(&error));
+        return manager.fail(&format!("[ERR] Could not make the directory {shown}: {why}"));
+    }
+    let has_replica = |id: &String| cluster.nodes.iter().any(|it| it.primary.as_ref() == Some(id));
+    let replaceable = cluster.missing.iter().filter(|node| has_replica(&node.id));
+    let owned = cluster.nodes.iter().map(|node| &node.slots);
+    let mut backup = Backup {
+        directory: &directory,
+        places: cluster.nodes.iter().map(|node| (node.host.clone(), node.port)).collect(),
+        slots: owned.chain(replaceable.map(|node| &node.slots)).flat_map(SlotSet::iter).collect(),
+        verdict: None,
+        late: 0,
+        kind: Cut::Consistent,
+        is_separate: false,
+    };
+    backup.persist(manager, cluster)?;
+    if backup.verdict.is_some_and(|verdict| !verdict.is_well) {
+        manager.warn(
+            "Cluster seems to have some problems, please be aware of it if you're going to restore \
+             this backup.",
+        );
+    }
+    manager.ok(&format!("Backup created into: {}", directory.display()));
+    Ok(())
+}
+
+impl Backup<'_> {
+    /// Makes attempts until one succeeds.
+    fn persist(&mut self, manager: &mut Manager, cluster: Cluster) -> Result<(), Failure> {
+        let (mut loaded, mut since) = (Ok(cluster), None);
+        let (mut transfers, mut said) = (0, String::new());
+        loop {
+            let outcome = loaded.map_err(Setback::from).and_then(|it| self.attempt(manager, it));
+            let why = match outcome {
+                Ok(()) => return Ok(()),
+                Err(Setback::Fatal(failure)) => return Err(failure),
+                Err(Setback::Changed(why)) => why,
+                Err(Setback::Late(why)) => {
+                    self.late += 1;
+                    self.is_separate |= self.kind == Cut::Paused && self.late >= MOST_PAUSES;
+                    why
+                }
+                Err(Setback::Torn(why)) => {
+                    (transfers, since) = (transfers + 1, None);
+                    why
+                }
+            };
+            let is_overdue = since.get_or_insert_with(Instant::now).elapsed() > PATIENCE;
+            let is_ill = self.verdict.is_some_and(|verdict| !verdict.is_well);
+            if is_overdue && is_ill && !self.is_separate {
+                // Of a cluster that stays broken, any backup is better than none.
+                (self.is_separate, self.slots, since) = (true, SlotSet::EMPTY, None);
+            } else if is_overdue || transfers >= MOST_TRANSFERS {
+                return manager.fail(&format!("[ERR] No backup could be taken: {why}"));
+            }
+            if said != why {
+                manager.warn(&format!("Starting again: {why}"));
+                said = why;
+            }
+            std::thread::sleep(Duration::from_millis(50 << self.late.min(5)));
+            loaded = self.load(manager);
+        }
+    }
+
+    /// The cluster, from the first node that replies.
+    fn load(&mut self, manager: &mut Manager) -> Result<Cluster, Failure> {
+        // The first look has said which nodes are gone.
+        manager.expects_faults = true;
+        let (host, port) = &self.places[0];
+        let cluster = Cluster::load(manager, host, *port);
+        self.places.rotate_left(usize::from(cluster.is_err()));
+        cluster
+    }
+
+    fn attempt(&mut self, manager: &mut Manager, mut cluster: Cluster) -> Result<(), Setback> {
+        let verdict = match self.verdict {
+            Some(verdict) => verdict,
+            None => *self.verdict.insert(check(manager, &mut cluster, false, false)?),
+        };
+        let mut sources = cut::prepare(manager, &mut cluster, self.is_separate)?;
+        self.kind = cut::kind_of(&sources);
+        let taken = cut::take(&mut cluster, &mut sources, &self.slots, self.late)?;
+        let fetched = fetch::all(manager, &mut cluster, sources, self.directory)?;
+        let problems = if verdict.is_well { 0 } else { verdict.problems };
+        let manifest = files::put(manager, &cluster, problems, &taken, fetched, self.directory)
+            .map_err(Setback::Fatal)?;
+        let mut json = manifest.to_json();
+        json["writes_held_ms"] = json!(taken.held.as_secs_f64() * 1000.0);
+        manager.report.borrow_mut().note("backup", json);
+        say_kind(manager, &taken);
+        Ok(())
+    }
+}
+
+fn say_kind(manager: &Manager, taken: &cut::Taken) {
+    let (held, spread) = (taken.held.as_millis().max(1), taken.spread.as_millis().max(1));
+    match taken.kind {
+        Cut::Consistent => manager.ok(&format!(
+            "The snapshots are one consistent cut of the cluster. Writes waited {held} ms at most."
+        )),
+        Cut::Paused => manager.warn(&format!(
+            "Not all primaries take a consistent cut, so writes were paused for {held} ms. The \
+             snapshots are of one moment, but a key that was moving may be in two files."
+        )),
+        Cut::Separate => manager.warn(&format!(
+            "The snapshots are not one cut, since writes could not be held back. They began within \
+             {spread} ms of each other."
+        )),
+    }
+}
