@@ -8,7 +8,7 @@
 
 use crate::{Engine, Mode};
 use parking_lot::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use tessera_log::ReplId;
 use tessera_slot::{Millis, Slot, SlotSet, SlotState};
 use tessera_store::ExclusiveGuard;
@@ -52,6 +52,8 @@ pub struct Cut {
     until: AtomicU64,
     /// When a cut was last announced, in Unix ms.
     announced: AtomicU64,
+    /// The snapshot of the hold has begun, so all nodes are quiet.
+    has_begun: AtomicBool,
     /// A leaf.
     hold: Mutex<Option<Hold>>,
 }
@@ -61,6 +63,12 @@ impl Cut {
     pub(crate) fn end(&self, now: Millis) -> Option<Millis> {
         let until = Millis(self.until.load(Relaxed));
         (until > now && until.since(now) <= 2 * LONGEST_HOLD).then_some(until)
+    }
+
+    /// Whether a write has to wait. The target of a MIGRATE takes keys until the snapshots begin,
+    /// so that its source becomes quiet.
+    pub(crate) fn holds_back(&self, is_of_migrate: bool, now: Millis) -> bool {
+        self.end(now).is_some() && (!is_of_migrate || self.has_begun.load(Relaxed))
     }
 
     pub(crate) fn announce(&self, now: Millis) {
@@ -98,6 +106,7 @@ impl Engine {
             (false, Some(_)) => return Err(CutError::Taken),
             (false, None) => {
                 *hold = Some(Hold { client, snapshots: 0, snapshot: None });
+                cut.has_begun.store(false, Relaxed);
                 cut.until.store(now.plus(lasts).0, Relaxed);
             }
         }
@@ -125,6 +134,7 @@ impl Engine {
         }
         let is_good = self.is_quiet() && !self.mode().intersects(Mode::REPLICA | Mode::LOADING);
         let id = self.log.identity().id;
+        self.waits.cut.has_begun.store(true, Relaxed);
         if let Some(hold) = &mut *self.waits.cut.hold.lock() {
             hold.snapshots = hold.snapshots.saturating_add(1);
             hold.snapshot = is_good.then_some((slots, id));

@@ -116,12 +116,11 @@ impl Engine {
         self.is_paused(writes, now)
     }
 
-    /// Whether a command of a client has to wait for the end of a pause, or of a cut. The target of
-    /// a MIGRATE takes its keys during a cut, so that the source becomes quiet.
+    /// Whether a command of a client has to wait for the end of a pause, or of a cut.
     pub(crate) fn is_held_back(&self, flags: Flags, now: Millis) -> bool {
         let writes = flags.intersects(PROPAGATED);
         self.is_paused(writes, now)
-            || writes && !flags.contains(Flags::ASKING) && self.waits.cut.end(now).is_some()
+            || writes && self.waits.cut.holds_back(flags.contains(Flags::ASKING), now)
     }
 
     fn is_paused(&self, writes: bool, now: Millis) -> bool {

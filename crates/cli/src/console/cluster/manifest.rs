@@ -32,6 +32,8 @@ pub(super) enum Cut {
     Paused,
     /// They are of different moments.
     Separate,
+    /// Some shard has no snapshot.
+    Partial,
 }
 
 impl Cut {
@@ -41,6 +43,7 @@ impl Cut {
             Cut::Consistent => "consistent",
             Cut::Paused => "paused",
             Cut::Separate => "separate",
+            Cut::Partial => "partial",
         }
     }
 }
@@ -137,7 +140,8 @@ impl Manifest {
         }
         let name = field(json, "cut", Value::as_str)?;
         // An unknown kind of cut promises nothing.
-        let cut = [Cut::Consistent, Cut::Paused].into_iter().find(|cut| cut.name() == name);
+        let cut =
+            [Cut::Consistent, Cut::Paused, Cut::Partial].into_iter().find(|cut| cut.name() == name);
         let mut files: Vec<Listed> = Vec::new();
         for file in field(json, "files", Value::as_array)? {
             let file = Listed::from_json(file)?;

@@ -178,6 +178,22 @@ fn a_backup_starts_again_after_a_failover() {
 }
 
 #[test]
+fn a_backup_that_lacks_a_shard_says_so_and_replaces_no_whole_one() {
+    let mut shards = Shards::start("");
+    let [whole, other] = ["whole", "other"].map(|name| shards.temp.path().join(name));
+    finish(spawn_backup(&shards.nodes[0], &whole));
+    shards.nodes[2].kill();
+    let refused = spawn_backup(&shards.nodes[0], &whole).wait_with_output().unwrap();
+    assert!(!refused.status.success());
+    assert_has(&String::from_utf8_lossy(&refused.stderr), "name another directory");
+    assert_has(&std::fs::read_to_string(whole.join("manifest.json")).unwrap(), "consistent");
+    shards.nodes[..2].iter().for_each(|it| it.run_all(&["CONFIG SET repl-diskless-sync-delay 0"]));
+    let (report, text) = finish(spawn_backup(&shards.nodes[0], &other));
+    assert_eq!(report["cut"], "partial");
+    assert_has(&text, "PARTIAL");
+}
+
+#[test]
 fn nodes_of_redis_and_valkey_are_paused_for_the_cut() {
     let (Some(redis), Some(valkey)) = (installed("redis-server"), valkey_server()) else { return };
     let (temp, flags) = (tempfile::tempdir().unwrap(), ["--cluster-enabled", "yes"]);

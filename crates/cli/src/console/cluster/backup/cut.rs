@@ -4,6 +4,7 @@
 //! itself. Each step is sent to all nodes before a reply is read, so a large cluster waits no
 //! longer than a small one.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime};
 
 use tessera_client::{Reply, info_field};
@@ -20,7 +21,7 @@ use crate::console::transfer::read_line;
 /// The longest wait of writes in the first attempt, in milliseconds. A pause lasts all of it.
 const FIRST_WAIT: u64 = 125;
 /// How often that wait is doubled.
-const DOUBLINGS: u32 = 5;
+const DOUBLINGS: u32 = 4;
 /// How long other snapshots are waited for.
 const LONGEST_SAVE: Duration = Duration::from_secs(3600);
 const DELAY: &str = "repl-diskless-sync-delay";
@@ -54,6 +55,11 @@ pub(super) struct Taken {
     pub(super) spread: Duration,
 }
 
+/// The longest wait of writes after so many attempts whose wait was too short.
+pub(super) fn wait_after(late: u32) -> Duration {
+    Duration::from_millis(FIRST_WAIT << late.min(DOUBLINGS))
+}
+
 /// The kind of cut that these sources can give.
 pub(super) fn kind_of(sources: &[Source]) -> Cut {
     match () {
@@ -68,10 +74,11 @@ pub(super) fn prepare(
     manager: &Manager,
     cluster: &mut Cluster,
     is_separate: bool,
+    delays: &mut BTreeMap<String, String>,
 ) -> Result<Vec<Source>, Setback> {
     let mut sources = Vec::new();
     for (at, node) in cluster.nodes.iter_mut().enumerate().filter(|(_, node)| node.is_primary()) {
-        let way = if is_separate { Way::None } else { way_of(node)? };
+        let way = if is_separate { Way::None } else { way_of(node, delays)? };
         let stream = manager.connect(&node.host, node.port)?;
         sources.push(Source { node: at, stream, first_line: Vec::new(), way });
     }
@@ -85,7 +92,7 @@ pub(super) fn prepare(
             let reply = source.stream.ask(&["REPLCONF", option, value])?;
             if let (Reply::Error(why), Some(_)) = (reply, cut) {
                 manager.warn(&cluster.nodes[source.node].refusal(&why).to_string());
-                return prepare(manager, cluster, true);
+                return prepare(manager, cluster, true, delays);
             }
         }
     }
@@ -93,7 +100,7 @@ pub(super) fn prepare(
     Ok(sources)
 }
 
-fn way_of(node: &mut Node) -> Result<Way, Setback> {
+fn way_of(node: &mut Node, delays: &mut BTreeMap<String, String>) -> Result<Way, Setback> {
     match node.try_ask(&["CLUSTER", "CUT", "ANNOUNCE"])? {
         Reply::Error(why) if why.starts_with(b"LOADING") || why.starts_with(b"BUSY") => {
             return Err(node.refusal(&why).into());
@@ -106,6 +113,8 @@ fn way_of(node: &mut Node) -> Result<Way, Setback> {
         _ => None,
     };
     let Some(delay) = delay else { return Ok(Way::None) };
+    // An earlier attempt may have left its own value behind.
+    let delay = delays.entry(node.id.clone()).or_insert(delay).clone();
     // These change nothing, and show whether the user has the rights.
     for probe in [["CONFIG", "SET", DELAY, &delay], ["CLIENT", "PAUSE", "0", "WRITE"]] {
         if matches!(node.try_ask(&probe)?, Reply::Error(_)) {
@@ -159,7 +168,7 @@ pub(super) fn take(
     if let Some(slot) = wanted.iter().find(|&slot| !owned.contains(slot)) {
         return Err(Setback::Changed(format!("slot {slot} has no primary")));
     }
-    let wait = Duration::from_millis(FIRST_WAIT << late.min(DOUBLINGS));
+    let wait = wait_after(late);
     let mut cutter = Cutter { cluster, sources, wait, begun: Instant::now(), spread: wait };
     let begun = cutter.set_delays(Some("0")).and_then(|()| cutter.begin());
     let time = SystemTime::now();
@@ -190,7 +199,7 @@ pub(super) fn take(
     let held = match kind {
         Cut::Consistent => elapsed,
         Cut::Paused => wait,
-        Cut::Separate => Duration::ZERO,
+        Cut::Separate | Cut::Partial => Duration::ZERO,
     };
     Ok(Taken { kind, time, held, spread })
 }
@@ -227,11 +236,17 @@ impl Cutter<'_> {
         for source in self.sources.iter().filter(|source| matches!(source.way, Way::Pause(_))) {
             self.cluster.nodes[source.node].ask(&["CLIENT", "PAUSE", &wait, "WRITE"])?;
         }
-        // A quiet node stays quiet. The loop ends with an error when the hold has run out.
+        // A quiet node stays quiet.
         loop {
             self.send(&["CLUSTER", "CUT", "HOLD", &wait])?;
-            if self.replies()?.iter().all(|(_, reply)| reply.integer() == Some(1)) {
+            let replies = self.replies()?;
+            let Some((at, _)) = replies.iter().find(|(_, it)| it.integer() != Some(1)) else {
                 break;
+            };
+            if self.begun.elapsed() > self.wait / 2 {
+                let place = self.cluster.nodes[*at].place();
+                let why = format!("node {place} has a transaction or a MIGRATE under way");
+                return Err(Setback::Late(why));
             }
             std::thread::sleep(Duration::from_micros(500));
         }
@@ -329,6 +344,15 @@ fn assign_slots(
     }
     let owner = |slot: tessera_slot::Slot| owners[usize::from(slot.number())];
     for (at, [_, migrating, importing]) in &claims {
+        // The keys that have left a slot must be in the cut too.
+        let has_target = |slot| {
+            let named = cluster.nodes[*at].migrating.get(&slot);
+            named.is_some_and(|id| cluster.nodes.iter().any(|node| node.id == *id))
+                || claims.iter().any(|(_, sets)| sets[0].contains(slot) || sets[2].contains(slot))
+        };
+        if !migrating.iter().all(has_target) {
+            return Err(moved());
+        }
         let sources = importing.iter().filter_map(|slot| Some((slot, owner(slot)?)));
         let sources = sources.filter(|(_, source)| source != at);
         let importing = sources.map(|(slot, at)| (slot, cluster.nodes[at].id.clone())).collect();

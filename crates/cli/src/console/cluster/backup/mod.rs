@@ -7,6 +7,7 @@ mod cut;
 mod fetch;
 mod files;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -16,7 +17,7 @@ use tessera_slot::SlotSet;
 
 use super::Manager;
 use super::check::{Verdict, check};
-use super::manifest::Cut;
+use super::manifest::{Cut, Manifest};
 use super::nodes::Cluster;
 use crate::console::options::path;
 use crate::console::session::Failure;
@@ -25,10 +26,12 @@ use crate::console::session::Failure;
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long attempts may fail in a row. That is enough for a failover.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// The attempts that are made in any case, and before a primary that does not reply is left out.
+const LEAST_ATTEMPTS: u32 = 8;
 /// How often the transfer may break off.
 const MOST_TRANSFERS: u32 = 5;
 /// How often nodes without a cut of their own are paused.
-const MOST_PAUSES: u32 = 6;
+const MOST_PAUSES: u32 = 4;
 
 /// Why an attempt has given no backup.
 enum Setback {
@@ -56,6 +59,9 @@ struct Backup<'a> {
     /// The slots that had a primary, or a replica to replace it.
     slots: SlotSet,
     verdict: Option<Verdict>,
+    /// The nodes' own values of the directive that a paused cut changes, by their ids.
+    delays: BTreeMap<String, String>,
+    attempts: u32,
     /// The attempts that were late. Each lets writes wait longer.
     late: u32,
     /// The best kind of cut that the last attempt could try.
@@ -82,6 +88,8 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
         places: cluster.nodes.iter().map(|node| (node.host.clone(), node.port)).collect(),
         slots: owned.chain(replaceable.map(|node| &node.slots)).flat_map(SlotSet::iter).collect(),
         verdict: None,
+        delays: BTreeMap::new(),
+        attempts: 0,
         late: 0,
         kind: Cut::Consistent,
         is_separate: false,
@@ -104,11 +112,15 @@ impl Backup<'_> {
         let (mut transfers, mut said) = (0, String::new());
         loop {
             let outcome = loaded.map_err(Setback::from).and_then(|it| self.attempt(manager, it));
+            let mut rest = Duration::from_millis(100);
+            self.attempts += 1;
             let why = match outcome {
                 Ok(()) => return Ok(()),
                 Err(Setback::Fatal(failure)) => return Err(failure),
                 Err(Setback::Changed(why)) => why,
                 Err(Setback::Late(why)) => {
+                    // Writes run for most of the time, even if no attempt succeeds.
+                    rest = 8 * cut::wait_after(self.late);
                     self.late += 1;
                     self.is_separate |= self.kind == Cut::Paused && self.late >= MOST_PAUSES;
                     why
@@ -118,9 +130,9 @@ impl Backup<'_> {
                     why
                 }
             };
-            let is_overdue = since.get_or_insert_with(Instant::now).elapsed() > PATIENCE;
-            let is_ill = self.verdict.is_some_and(|verdict| !verdict.is_well);
-            if is_overdue && is_ill && !self.is_separate {
+            let is_overdue = since.get_or_insert_with(Instant::now).elapsed() > PATIENCE
+                && self.attempts >= LEAST_ATTEMPTS;
+            if is_overdue && !self.is_separate && self.is_ill(manager) {
                 // Of a cluster that stays broken, any backup is better than none.
                 (self.is_separate, self.slots, since) = (true, SlotSet::EMPTY, None);
             } else if is_overdue || transfers >= MOST_TRANSFERS {
@@ -130,7 +142,7 @@ impl Backup<'_> {
                 manager.warn(&format!("Starting again: {why}"));
                 said = why;
             }
-            std::thread::sleep(Duration::from_millis(50 << self.late.min(5)));
+            std::thread::sleep(rest);
             loaded = self.load(manager);
         }
     }
@@ -145,14 +157,52 @@ impl Backup<'_> {
         cluster
     }
 
+    /// Whether the cluster has problems now.
+    fn is_ill(&mut self, manager: &mut Manager) -> bool {
+        let verdict = self.load(manager).and_then(|mut it| check(manager, &mut it, true, false));
+        self.verdict = verdict.ok();
+        self.verdict.is_some_and(|verdict| !verdict.is_well)
+    }
+
+    /// Whether slots have a primary that does not reply. Such a backup replaces no whole one.
+    fn is_partial(&self, cluster: &Cluster) -> Result<bool, Setback> {
+        let is_lacking = |slot| !cluster.nodes.iter().any(|node| node.slots.contains(slot));
+        let Some(gone) = cluster.missing.iter().find(|node| node.slots.iter().any(is_lacking))
+        else {
+            return Ok(false);
+        };
+        let why = format!("primary {} does not reply", gone.place);
+        if self.attempts < LEAST_ATTEMPTS || self.slots.iter().any(is_lacking) {
+            return Err(Setback::Changed(why));
+        }
+        match Manifest::read(self.directory) {
+            _ if !cluster.nodes.iter().any(|node| !node.slots.is_empty()) => {
+                Err(Setback::Fatal(Failure::Said(format!("[ERR] There is no data: {why}."))))
+            }
+            Ok(Some(earlier)) if earlier.cut != Cut::Partial => {
+                Err(Setback::Fatal(Failure::Said(format!(
+                    "[ERR] The backup would lack a shard, since {why}. It does not replace the \
+                     whole one in {}: name another directory.",
+                    self.directory.display()
+                ))))
+            }
+            _ => Ok(true),
+        }
+    }
+
     fn attempt(&mut self, manager: &mut Manager, mut cluster: Cluster) -> Result<(), Setback> {
         let verdict = match self.verdict {
             Some(verdict) => verdict,
             None => *self.verdict.insert(check(manager, &mut cluster, false, false)?),
         };
-        let mut sources = cut::prepare(manager, &mut cluster, self.is_separate)?;
+        let is_partial = self.is_partial(&cluster)?;
+        let is_separate = self.is_separate || is_partial;
+        let mut sources = cut::prepare(manager, &mut cluster, is_separate, &mut self.delays)?;
         self.kind = cut::kind_of(&sources);
-        let taken = cut::take(&mut cluster, &mut sources, &self.slots, self.late)?;
+        let mut taken = cut::take(&mut cluster, &mut sources, &self.slots, self.late)?;
+        if is_partial {
+            taken.kind = Cut::Partial;
+        }
         let fetched = fetch::all(manager, &mut cluster, sources, self.directory)?;
         let problems = if verdict.is_well { 0 } else { verdict.problems };
         let manifest = files::put(manager, &cluster, problems, &taken, fetched, self.directory)
@@ -175,6 +225,10 @@ fn say_kind(manager: &Manager, taken: &cut::Taken) {
             "Not all primaries take a consistent cut, so writes were paused for {held} ms. The \
              snapshots are of one moment, but a key that was moving may be in two files."
         )),
+        Cut::Partial => manager.warn(
+            "The backup is PARTIAL: it lacks the shards whose primaries do not reply. The other \
+             snapshots are not one cut.",
+        ),
         Cut::Separate => manager.warn(&format!(
             "The snapshots are not one cut, since writes could not be held back. They began within \
              {spread} ms of each other."
