@@ -11,6 +11,8 @@ const BUFFER: usize = 64 * 1024;
 const GROWTH_STEP: u64 = 1024 * 1024;
 /// LZF's best case: three bytes for 264.
 const LZF_MAX_EXPANSION: u64 = 88;
+/// The longest distance of a back reference in LZF.
+const LZF_WINDOW: usize = 8192;
 
 /// A length field: a plain number, or the announcement of a specially encoded string.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -116,16 +118,89 @@ impl<R: Read> Input<R> {
 
     /// The rest of a string whose length field is this.
     pub(crate) fn append_text(&mut self, length: Length, to: &mut Vec<u8>) -> Result<(), Error> {
-        let number = match length {
-            Length::Plain(len) => return self.append_bytes(len, to),
+        match length {
+            Length::Plain(len) => self.append_bytes(len, to),
+            Length::Special(special::LZF) => self.append_unpacked(to),
+            Length::Special(_) => {
+                to.extend_from_slice(itoa::Buffer::new().format(self.integer(length)?).as_bytes());
+                Ok(())
+            }
+        }
+    }
+
+    /// The rest of a string that is stored as a number.
+    fn integer(&mut self, length: Length) -> Result<i32, Error> {
+        Ok(match length {
             Length::Special(special::INT8) => i32::from(i8::from_le_bytes(self.array()?)),
             Length::Special(special::INT16) => i32::from(i16::from_le_bytes(self.array()?)),
             Length::Special(special::INT32) => i32::from_le_bytes(self.array()?),
-            Length::Special(special::LZF) => return self.append_unpacked(to),
-            Length::Special(_) => return Err(self.corrupt("unknown string encoding")),
+            _ => return Err(self.corrupt("unknown string encoding")),
+        })
+    }
+
+    /// Shows a string of any length in pieces, each with the bytes taken so far.
+    pub(crate) fn string_in_pieces<E: From<Error>>(
+        &mut self,
+        see: &mut impl FnMut(&[u8], u64) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut left = match self.length()? {
+            Length::Plain(len) => len,
+            Length::Special(special::LZF) => return self.unpack_in_pieces(see),
+            length => {
+                let number = self.integer(length)?;
+                return see(itoa::Buffer::new().format(number).as_bytes(), self.taken);
+            }
         };
-        to.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
-        Ok(())
+        loop {
+            if left > 0 && self.start == self.end {
+                self.sum_up();
+                self.end = read_some(&mut self.source, &mut self.buffer, self.taken)?;
+                (self.start, self.summed) = (0, 0);
+            }
+            let count = left.min((self.end - self.start) as u64);
+            let piece = self.start..self.start + count as usize;
+            (self.start, self.taken, left) = (piece.end, self.taken + count, left - count);
+            see(&self.buffer[piece], self.taken)?;
+            if left == 0 {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Unpacks LZF as it arrives. The format is described in [`tessera_collections::lzf`].
+    fn unpack_in_pieces<E: From<Error>>(
+        &mut self,
+        see: &mut impl FnMut(&[u8], u64) -> Result<(), E>,
+    ) -> Result<(), E> {
+        const WRONG: &str = "a compressed string that cannot be unpacked";
+        let (packed_len, len) = (self.plain_length()?, self.plain_length()?);
+        let end = self.taken.saturating_add(packed_len);
+        let mut text = Vec::with_capacity(len.min(BUFFER as u64) as usize);
+        let mut shown = 0;
+        while self.taken < end {
+            let control = usize::from(self.byte()?);
+            if control < 32 {
+                self.append_bytes(control as u64 + 1, &mut text)?;
+            } else {
+                let more = if control >> 5 == 7 { usize::from(self.byte()?) } else { 0 };
+                let distance = ((control & 31) << 8 | usize::from(self.byte()?)) + 1;
+                let from = text.len().checked_sub(distance).ok_or_else(|| self.corrupt(WRONG))?;
+                // A repetition may overlap its own bytes.
+                let goal = text.len() + (control >> 5) + more + 2;
+                while text.len() < goal {
+                    text.extend_from_within(from..text.len().min(from + goal - text.len()));
+                }
+            }
+            if text.len() >= BUFFER + LZF_WINDOW {
+                see(&text[..BUFFER], self.taken)?;
+                text.drain(..BUFFER);
+                shown += BUFFER as u64;
+            }
+        }
+        if self.taken != end || shown + text.len() as u64 != len {
+            return Err(self.corrupt(WRONG).into());
+        }
+        see(&text, self.taken)
     }
 
     pub(crate) fn length(&mut self) -> Result<Length, Error> {

@@ -39,7 +39,8 @@ pub(crate) fn skip_key_meta<R: Read>(input: &mut Input<R>) -> Result<(), Error> 
     Ok(())
 }
 
-fn skip_parts<R: Read>(input: &mut Input<R>) -> Result<(), Error> {
+/// Reads past a module's data, up to its end mark.
+pub(crate) fn skip_parts<R: Read>(input: &mut Input<R>) -> Result<(), Error> {
     loop {
         match input.plain_length()? {
             module::EOF => return Ok(()),

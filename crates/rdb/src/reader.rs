@@ -1,5 +1,7 @@
 //! The pull parser.
 
+mod pieces;
+
 use std::io::Read;
 use std::ops::Range;
 
@@ -14,6 +16,8 @@ use crate::input::Input;
 use crate::module;
 use crate::templates::Templates;
 use crate::value::{PackedValue, Value, parse_elements, parse_packed, parse_value, part_len};
+
+pub use pieces::{Head, Piece, Step};
 
 /// Bytes of the name of a migration of slots.
 const JOB_NAME_LEN: usize = 40;

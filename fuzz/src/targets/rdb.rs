@@ -5,8 +5,8 @@ use crate::{Meter, Vary};
 use std::io::{self, Read};
 use std::sync::LazyLock;
 use tessera_rdb::{
-    Checksum, Compression, Crc64, Entry, Error, Eviction, Item, Limits, Packed, Reader, Unwrapped,
-    ValueRef, Version, Writer, check, dump, encode_entry, parse_dump,
+    Checksum, Compression, Crc64, Entry, Error, Eviction, Item, Limits, Packed, Piece, Reader,
+    Step, Unwrapped, ValueRef, Version, Writer, check, dump, encode_entry, parse_dump,
 };
 use tessera_slot::Millis;
 
@@ -127,10 +127,40 @@ pub fn rdb_streams(bytes: &[u8]) {
     assert_eq!((&items, shown(&error)), (&again.0, shown(&again.1)), "read in pieces");
     let entries = items.iter().filter(|item| matches!(item, Item::Entry(_))).count();
     assert_eq!(read_packed(&input), (entries, shown(&error)), "read for loading");
+    let mut strings = Vec::new();
+    if read_strings(&input, &mut strings).is_ok() && error.is_none() {
+        let whole = items.iter().filter_map(|item| match item {
+            Item::Entry(Entry { value: tessera_rdb::Value::String(text), .. }) => Some(text),
+            _ => None,
+        });
+        assert!(whole.eq(&strings), "read piece by piece");
+    }
     for item in items {
         if let Item::Entry(entry) = item {
             check_entry(entry);
         }
+    }
+}
+
+/// Reads all values piece by piece, as a restore does, and collects the strings.
+fn read_strings(input: &[u8], strings: &mut Vec<Vec<u8>>) -> Result<(), Error> {
+    let mut reader = Reader::new(input, LIMITS)?;
+    loop {
+        let head = match reader.next_key(&mut Vec::new())? {
+            Step::Item(Item::End) => return Ok(()),
+            Step::Item(_) => continue,
+            Step::Key(head) => head,
+        };
+        let mut text: Option<Vec<u8>> = None;
+        reader.read_value(head.kind, &mut |piece, _| {
+            match piece {
+                Piece::Bytes(bytes) => text.get_or_insert_default().extend_from_slice(bytes),
+                Piece::Node(node) => assert!(node.entries().is_some(), "a node was checked"),
+                _ => {}
+            }
+            Ok::<(), Error>(())
+        })?;
+        strings.extend(text);
     }
 }
 

@@ -7,7 +7,7 @@
 mod encode;
 mod idempotence;
 mod packed;
-mod parse;
+pub(crate) mod parse;
 mod stream;
 mod strings;
 

@@ -37,7 +37,10 @@ pub(crate) fn parse_value<R: Read>(
             return parse_elements(input, kind, count);
         }
         T::ListZiplist => Value::List(List::Elements(ziplist_elements(input)?)),
-        T::ListQuicklistZiplist => Value::List(List::Elements(ziplists(input)?)),
+        T::ListQuicklistZiplist => {
+            let count = input.plain_length()?;
+            Value::List(List::Elements(ziplists(input, count)?))
+        }
         T::SetIntset => Value::Set(Set::Intset(input.string()?)),
         T::SetListpack => Value::Set(Set::Listpack(input.string()?)),
         T::ZsetZiplist => Value::SortedSet(ziplist_sorted_set(input)?),
@@ -121,8 +124,7 @@ fn append_ziplist<R: Read>(input: &mut Input<R>, to: &mut Strings) -> Result<(),
         .ok_or_else(|| input.corrupt("a ziplist that is none"))
 }
 
-fn ziplists<R: Read>(input: &mut Input<R>) -> Result<Strings, Error> {
-    let count = input.plain_length()?;
+pub(crate) fn ziplists<R: Read>(input: &mut Input<R>, count: u64) -> Result<Strings, Error> {
     let mut elements = Strings::new();
     for _ in 0..count {
         append_ziplist(input, &mut elements)?;
@@ -224,11 +226,26 @@ fn zipmap_hash<R: Read>(input: &mut Input<R>) -> Result<Hash, Error> {
 /// The expiry is one more than what it is later than the earliest, or 0 for never; in release
 /// candidates it is Unix ms.
 fn expiring_hash<R: Read>(input: &mut Input<R>, kind: ValueType) -> Result<Hash, Error> {
-    let earliest = match kind {
+    let earliest = earliest_expiry(input, kind)?;
+    let count = input.plain_length()?;
+    expiring_fields(input, earliest, count)
+}
+
+pub(crate) fn earliest_expiry<R: Read>(
+    input: &mut Input<R>,
+    kind: ValueType,
+) -> Result<Option<u64>, Error> {
+    Ok(match kind {
         ValueType::HashExpiryPreGa => None,
         _ => Some(expiry(input)?.0),
-    };
-    let count = input.plain_length()?;
+    })
+}
+
+pub(crate) fn expiring_fields<R: Read>(
+    input: &mut Input<R>,
+    earliest: Option<u64>,
+    count: u64,
+) -> Result<Hash, Error> {
     let (mut texts, mut expiries) = (Strings::new(), Vec::new());
     for _ in 0..count {
         let at = match (input.plain_length()?, earliest) {
@@ -272,7 +289,18 @@ fn valkey_hash<R: Read>(input: &mut Input<R>, count: u64) -> Result<Hash, Error>
 }
 
 fn stream<R: Read>(input: &mut Input<R>, kind: ValueType) -> Result<Stream, Error> {
-    let mut stream = Stream { nodes: stream_nodes(input)?, ..Stream::default() };
+    let count = input.plain_length()?;
+    let nodes = (0..count).map(|_| stream_node(input)).collect::<Result<_, _>>()?;
+    stream_rest(input, kind, nodes)
+}
+
+/// Reads what follows the nodes of a stream.
+pub(crate) fn stream_rest<R: Read>(
+    input: &mut Input<R>,
+    kind: ValueType,
+    nodes: Vec<StreamNode>,
+) -> Result<Stream, Error> {
+    let mut stream = Stream { nodes, ..Stream::default() };
     stream.length = input.plain_length()?;
     stream.last_id = id_of_lengths(input)?;
     if kind != ValueType::Stream {
@@ -292,15 +320,10 @@ fn stream<R: Read>(input: &mut Input<R>, kind: ValueType) -> Result<Stream, Erro
     Ok(stream)
 }
 
-fn stream_nodes<R: Read>(input: &mut Input<R>) -> Result<Vec<StreamNode>, Error> {
-    let count = input.plain_length()?;
-    let mut nodes = Vec::new();
-    for _ in 0..count {
-        let id = input.string()?;
-        let id = id.try_into().map_err(|_| input.corrupt("a stream id that is not of 16 bytes"))?;
-        nodes.push(StreamNode { id: StreamId::from_bytes(id), listpack: input.string()? });
-    }
-    Ok(nodes)
+pub(crate) fn stream_node<R: Read>(input: &mut Input<R>) -> Result<StreamNode, Error> {
+    let id = input.string()?;
+    let id = id.try_into().map_err(|_| input.corrupt("a stream id that is not of 16 bytes"))?;
+    Ok(StreamNode { id: StreamId::from_bytes(id), listpack: input.string()? })
 }
 
 fn id_of_lengths<R: Read>(input: &mut Input<R>) -> Result<StreamId, Error> {
