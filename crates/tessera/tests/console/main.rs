@@ -14,6 +14,7 @@ mod json;
 mod modes;
 mod operations;
 mod plan;
+mod restore;
 mod running;
 mod table;
 mod terminal;

@@ -25,6 +25,7 @@ mod plan;
 mod rebalance;
 mod report;
 mod reshard;
+mod restore;
 mod status;
 mod verify;
 pub(crate) mod watch;
@@ -61,7 +62,8 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 const NODE: &str = "host:port";
 
 /// The subcommands that print JSON themselves. All others end with a [`Report`].
-const HAVE_OWN_JSON: [&str; 7] = ["status", "doctor", "watch", "verify", "plan", "apply", "help"];
+const HAVE_OWN_JSON: [&str; 8] =
+    ["restore", "status", "doctor", "watch", "verify", "plan", "apply", "help"];
 
 static SUBCOMMANDS: &[Subcommand] = &[
     Subcommand {
@@ -203,6 +205,14 @@ static SUBCOMMANDS: &[Subcommand] = &[
         words: "host:port directory",
         help: "Fetch the snapshots of all primaries, as one cut of the cluster",
         run: backup::run,
+    },
+    Subcommand {
+        name: "restore",
+        arity: 2,
+        words: "host:port directory|file",
+        help: "Load a backup or an RDB file into a cluster of any number of shards. The same \
+               command finishes an interrupted restore. --cluster-replace, --cluster-timeout",
+        run: restore::run,
     },
     Subcommand {
         name: "help",

@@ -157,7 +157,7 @@ pub(crate) static CLUSTER: &[Choice] = &[
     value(
         &["--cluster-timeout"],
         "ms",
-        "How long the move of some keys may take (60000)",
+        "How long the move of some keys may take, or restore waits for a node (60000)",
         set!(options, value =>
         options.cluster_options.timeout = number(value)),
     ),
