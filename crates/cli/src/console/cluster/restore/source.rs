@@ -101,7 +101,7 @@ impl Backup {
                 Cut::Consistent => Slot::all()
                     .filter(|&slot| shard.slots.contains(slot) || !file.imported.contains(slot))
                     .collect(),
-                Cut::Paused | Cut::Separate => shard.slots,
+                Cut::Paused | Cut::Separate | Cut::Partial => shard.slots,
             };
             files.push(Snapshot { sum: Some(listed.sum), ..file });
         }
