@@ -58,6 +58,14 @@ pub struct NodeStatus {
 }
 
 impl NodeStatus {
+    /// Takes the figures that change all the time from a newer reply to INFO.
+    pub fn refresh(&mut self, info: &str) {
+        let new = read(info, 0);
+        (self.keys, self.memory, self.rate) = (new.keys, new.memory, new.rate);
+        (self.offset, self.is_linked, self.durability) =
+            (new.offset, new.is_linked, new.durability);
+    }
+
     /// The id of its shard's primary, which may be its own.
     pub(crate) fn primary_id(&self) -> &str {
         self.replica_of.as_ref().unwrap_or(&self.id)

@@ -3,13 +3,15 @@
 //! [`console`] is the client for people and scripts. [`up`] runs a whole cluster on one machine.
 //! Both use the protocol only, so they work with any server that speaks it. [`health`] asks
 //! a server's port for monitoring. [`check`] looks at data files. [`load`] makes load and
-//! measures it, for [`bench`] and for the developers' own measurements.
+//! measures it, for [`bench`] and for the developers' own measurements. [`dashboard`] is the
+//! command line of the view in a browser.
 //!
 //! Deliberately not here: the server itself.
 
 pub mod bench;
 pub mod check;
 pub mod console;
+pub mod dashboard;
 pub mod health;
 pub mod load;
 mod table;

@@ -1,5 +1,5 @@
 //! The multi-call binary: `tessera server`, `sentinel`, `cli`, `cluster`, `bench`, `up`,
-//! `check-rdb`, `check-aof`, `health`, `version`. Started under the name of a server
+//! `dashboard`, `check-rdb`, `check-aof`, `health`, `version`. Started under the name of a server
 //! (`redis-server`, `valkey-server`, `tessera-server`) it is the server. Under that of a Sentinel
 //! (`redis-sentinel`), a client (`redis-cli`, `valkey-cli`), a load generator (`redis-benchmark`,
 //! `valkey-benchmark`) or a checker (`redis-check-rdb`, `valkey-check-aof`) it is that.
@@ -60,6 +60,8 @@ enum Command {
     },
     /// Run a whole cluster on this machine, and watch it.
     Up(tessera_cli::up::command::UpArgs),
+    /// Show a cluster in a browser.
+    Dashboard(Box<tessera_cli::dashboard::DashboardArgs>),
     /// Check an append-only file, and cut off what is not valid.
     CheckAof(tessera_cli::check::aof::CheckAofArgs),
     /// Check a snapshot file, and say what it holds or what is wrong.
@@ -105,6 +107,7 @@ fn main() -> ExitCode {
         Command::Cluster { args } => tessera_cli::console::cluster_main(args, &client_version()),
         Command::Bench { args } => bench("tessera", args),
         Command::Up(args) => up(args),
+        Command::Dashboard(args) => tessera_cli::dashboard::main(*args),
         Command::CheckAof(args) => {
             let mut trial = CommandTrial::default();
             tessera_cli::check::aof::main(&args, &mut |command| trial.objection(command))

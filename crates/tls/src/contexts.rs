@@ -139,6 +139,11 @@ impl Contexts {
         })
     }
 
+    /// For clients that connect.
+    pub fn for_clients(&self) -> Arc<ServerConfig> {
+        Arc::clone(&self.clients)
+    }
+
     /// For nodes that connect to the cluster bus.
     pub fn for_peers(&self) -> Option<Arc<ServerConfig>> {
         self.peers.clone()

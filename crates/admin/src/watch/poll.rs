@@ -31,20 +31,32 @@ pub(super) struct Moving {
 /// A node's reply to one poll.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
-    pub(super) status: NodeStatus,
+    /// Its report about itself.
+    pub status: NodeStatus,
     /// The cluster, as it sees it.
-    pub(super) seen: Vec<SeenNode>,
+    pub seen: Vec<SeenNode>,
     pub(super) moving: Vec<Moving>,
     /// Microseconds of processor time that the commands on its slots have taken; `None`: it does
     /// not measure that.
     pub(super) times: Option<Vec<(Slot, u64)>>,
 }
 
+impl Report {
+    /// Asks a node about itself, its cluster and the slots that it gives away.
+    pub fn ask<Q: Query>(session: &mut Q, host: &str, port: u16) -> Result<Report, Q::Error> {
+        let (status, seen) = survey::ask(session, host, port)?;
+        let moving = if status.replica_of.is_none() { moving(session, &seen)? } else { Vec::new() };
+        Ok(Report { status, seen, moving, times: None })
+    }
+}
+
 /// A node's address, and what it has said or why it has not.
 #[derive(Debug)]
 pub struct Outcome<E> {
-    pub(super) id: Option<String>,
-    pub(super) place: String,
+    /// Its node id, if that is known.
+    pub id: Option<String>,
+    /// Its address as `host:port`.
+    pub place: String,
     /// Its reply, or why there is none.
     pub reply: Result<Report, E>,
 }
@@ -52,7 +64,8 @@ pub struct Outcome<E> {
 /// All nodes at one moment.
 #[derive(Debug)]
 pub struct Look<E> {
-    pub(super) at: Instant,
+    /// When they were asked.
+    pub at: Instant,
     /// One for each known node.
     pub outcomes: Vec<Outcome<E>>,
 }
@@ -141,13 +154,11 @@ impl<Q: Query> Known<Q> {
             Some(session) => session,
             none => none.insert(connect(&self.host, self.port)?),
         };
-        let (status, seen) = survey::ask(session, &self.host, self.port)?;
-        if status.replica_of.is_some() {
-            return Ok(Report { status, seen, ..Report::default() });
+        let mut report = Report::ask(session, &self.host, self.port)?;
+        if report.status.replica_of.is_none() {
+            report.times = slot_times(session, BUSIEST)?;
         }
-        let moving = moving(session, &seen)?;
-        let times = slot_times(session, BUSIEST)?;
-        Ok(Report { status, seen, moving, times })
+        Ok(report)
     }
 }
 

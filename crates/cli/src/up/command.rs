@@ -68,6 +68,9 @@ pub struct UpArgs {
     /// ends the view, and the cluster goes on
     #[arg(long)]
     pub watch: bool,
+    /// Do not serve the dashboard, which shows the cluster in a browser
+    #[arg(long)]
+    pub no_dashboard: bool,
     /// Run a primary, two replicas and three Sentinels instead of a cluster
     #[arg(long, conflicts_with_all = ["masters", "replicas", "durable", "no_durable", "tls", "watch"])]
     pub sentinel: bool,
@@ -156,6 +159,8 @@ struct Extras {
     is_live: bool,
     /// Nodes without an append-only file get one.
     turns_persistence_on: bool,
+    /// The cluster is shown in a browser.
+    has_dashboard: bool,
 }
 
 /// As [`run`], with these options too.
@@ -259,7 +264,8 @@ fn run_as(
     // A user may kill a node as soon as it is named. Its role must be known by then.
     let mut watcher = Watcher::default();
     watcher.see(Instant::now(), &watch::look(&mut cluster));
-    greet(options, &mut cluster, out)?;
+    let dashboard = extras.has_dashboard.then(|| super::dashboard::start(&cluster, options));
+    greet(options, &mut cluster, dashboard.as_deref(), out)?;
     if extras.is_live {
         super::live::show(&mut cluster, &mut watcher, options, out, ended);
     }
@@ -288,6 +294,7 @@ pub(super) fn say(out: &mut dyn Write, line: std::fmt::Arguments<'_>) {
 fn greet(
     options: &Options,
     cluster: &mut RunningCluster,
+    dashboard: Option<&str>,
     out: &mut dyn Write,
 ) -> Result<(), UpError> {
     let shards = cluster.shards()?;
@@ -318,6 +325,9 @@ fn greet(
             out,
             format_args!("Metrics and health: http://127.0.0.1:{port}/ and the ports after it"),
         );
+    }
+    if let Some(line) = dashboard {
+        say(out, format_args!("{line}"));
     }
     say(out, format_args!("Ctrl-C stops all nodes.\n"));
     Ok(())
@@ -411,7 +421,8 @@ pub fn main(args: UpArgs, program: PathBuf, program_args: Vec<String>) -> std::p
         eprintln!("error: --watch needs a terminal");
         return std::process::ExitCode::FAILURE;
     }
-    let extras = Extras { is_live, turns_persistence_on: args.persistence };
+    let has_dashboard = !args.no_dashboard;
+    let extras = Extras { is_live, turns_persistence_on: args.persistence, has_dashboard };
     let has_sentinels = args.sentinel;
     let options = args.into_options(program, program_args);
     let outcome = match &action {

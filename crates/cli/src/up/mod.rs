@@ -14,6 +14,7 @@
 mod act;
 pub mod certificates;
 pub mod command;
+mod dashboard;
 pub mod directory;
 mod durable;
 pub mod form;

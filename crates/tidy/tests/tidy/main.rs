@@ -114,7 +114,8 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "admin",
         ],
     ),
-    ("cli", &["slot", "resp", "config", "tls", "rdb", "persist", "client", "admin"]),
+    ("dashboard", &["slot", "client", "admin"]),
+    ("cli", &["slot", "resp", "config", "tls", "rdb", "persist", "client", "admin", "dashboard"]),
     ("tessera", &["server", "cli", "config", "store"]),
     ("bench", &["cli", "client", "slot", "engine", "log", "resp", "store"]),
     (

@@ -1,0 +1,171 @@
+//! The command line of `tessera dashboard`.
+
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use tessera_client::{reason, without_login};
+use tessera_config::table::tls::{Tls, TlsAuthClients};
+use tessera_dashboard::{ActionSettings, Credentials, Dashboard, Place, Settings};
+use tessera_tls::Contexts;
+
+use crate::console::options::{Options, text};
+use crate::console::session::{Disk, Failure, Session};
+use crate::console::{Names, find_password};
+
+/// The command's arguments.
+#[derive(Clone, Debug, clap::Args)]
+pub struct DashboardArgs {
+    /// Any node of the cluster
+    #[arg(value_name = "HOST:PORT", default_value = "127.0.0.1:7000")]
+    node: String,
+    /// The IP address and port for browsers; a port alone is on loopback, and 0 is any free one
+    #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:8461", value_parser = listen_address)]
+    listen: SocketAddr,
+    /// The certificate that browsers are shown; with it they connect by HTTPS
+    #[arg(long, value_name = "FILE", requires = "listen_key")]
+    listen_cert: Option<String>,
+    /// Its private key
+    #[arg(long, value_name = "FILE", requires = "listen_cert")]
+    listen_key: Option<String>,
+    /// A name or address under which browsers reach it, besides localhost and its own address; may
+    /// be repeated
+    #[arg(long, value_name = "NAME", value_parser = host_name)]
+    allow_host: Vec<String>,
+    /// Let users fail over, rebalance, and add and remove nodes, as far as their rights go
+    #[arg(long)]
+    allow_actions: bool,
+    /// Let users make backups, each in a new directory under this one
+    #[arg(long, value_name = "DIR", requires = "allow_actions")]
+    backup_dir: Option<PathBuf>,
+    #[command(flatten, next_help_heading = "Connecting to the nodes")]
+    connecting: Connecting,
+}
+
+/// The options that `tessera cluster` has too.
+#[derive(Clone, Debug, clap::Args)]
+struct Connecting {
+    /// Record the history from the start with this password; browsers log in all the same. The
+    /// environment variable REDISCLI_AUTH is safer
+    #[arg(short = 'a', long = "pass", value_name = "PASSWORD", allow_hyphen_values = true)]
+    password: Option<String>,
+    /// The ACL user of that password
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+    /// Ask for that password
+    #[arg(long)]
+    askpass: bool,
+    /// Connect with TLS
+    #[arg(long)]
+    tls: bool,
+    /// Authorities to trust [default: those of the system]
+    #[arg(long, value_name = "FILE", requires = "tls")]
+    cacert: Option<String>,
+    /// Certificate to show to the nodes
+    #[arg(long, value_name = "FILE", requires = "tls")]
+    cert: Option<String>,
+    /// Its private key
+    #[arg(long, value_name = "FILE", requires = "tls")]
+    key: Option<String>,
+}
+
+fn listen_address(text: &str) -> Result<SocketAddr, &'static str> {
+    let port = text.strip_prefix("localhost:").unwrap_or(text).parse::<u16>();
+    let address = port.map(|port| (Ipv4Addr::LOCALHOST, port).into()).or_else(|_| text.parse());
+    address.map_err(|_| "it takes a port, or an IP address with a port such as 0.0.0.0:8461")
+}
+
+fn host_name(text: &str) -> Result<String, &'static str> {
+    let is_name = !text.contains(':') && Place::parse(&format!("{text}:1")).is_some();
+    let is_address = text.parse::<std::net::IpAddr>().is_ok();
+    (is_name || is_address)
+        .then(|| text.to_owned())
+        .ok_or("it takes a name without scheme and port")
+}
+
+/// Serves the dashboard until the process is ended. An error is one line on standard error.
+pub fn main(args: DashboardArgs) -> ExitCode {
+    match start(args) {
+        Ok(dashboard) => {
+            crate::console::screen::print(format!("Dashboard: {}\n", dashboard.url()));
+            dashboard.serve();
+            ExitCode::SUCCESS
+        }
+        Err(failure) => {
+            eprintln!("error: {failure}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn start(args: DashboardArgs) -> Result<Dashboard, Failure> {
+    let Some(Place { host, port }) = Place::parse(&args.node) else {
+        return Err(Failure::Said(format!("{} is not host:port", without_login(&args.node))));
+    };
+    let mut options =
+        Options::new(Names { program: "tessera dashboard", product: "Tessera" }, false);
+    let Connecting { password, user, askpass, tls, cacert, cert, key } = args.connecting;
+    (options.host, options.port, options.tls, options.asks_password) = (host, port, tls, askpass);
+    (options.user, options.password) =
+        (user.map(String::into_bytes), password.map(String::into_bytes));
+    options.tls_files.ca_cert_file = cacert.unwrap_or_default();
+    options.tls_files.cert_file = cert.unwrap_or_default();
+    options.tls_files.key_file = key.unwrap_or_default();
+    find_password(&mut options)?;
+
+    let mut settings = settings(&options)?;
+    settings.allowed_hosts = args.allow_host;
+    settings.tls = args.listen_cert.zip(args.listen_key).map(encryption).transpose()?;
+    if args.allow_actions {
+        settings.actions = Some(actions(&options, args.backup_dir)?);
+    }
+    let listener = TcpListener::bind(args.listen).map_err(|error| {
+        let (address, why) = (args.listen, reason(&error));
+        Failure::Said(format!("cannot listen on {address}: {why}; choose another with --listen"))
+    })?;
+    if !args.listen.ip().is_loopback() && settings.tls.is_none() {
+        eprintln!(
+            "Warning: without --listen-cert, passwords and data cross the network in the clear."
+        );
+    }
+    Dashboard::new(settings, listener).map_err(|error| Failure::Said(error.to_string()))
+}
+
+/// The settings of a dashboard without actions, for the node and the user of these options.
+pub(crate) fn settings(options: &Options) -> Result<Settings, Failure> {
+    let user = options.user.as_deref().map_or_else(|| "default".to_owned(), text);
+    Ok(Settings {
+        seed: Place { host: options.host.clone(), port: options.port },
+        connect_options: Session::new(options.clone())?.connect_options().clone(),
+        credentials: options.password.clone().map(|password| Credentials { user, password }),
+        tls: None,
+        allowed_hosts: Vec::new(),
+        actions: None,
+    })
+}
+
+/// The settings for actions that this program carries out.
+pub(crate) fn actions(
+    options: &Options,
+    backup_dir: Option<PathBuf>,
+) -> std::io::Result<ActionSettings> {
+    let Tls { ca_cert_file, cert_file, key_file, .. } = &options.tls_files;
+    let files = [("--cacert", ca_cert_file), ("--cert", cert_file), ("--key", key_file)];
+    let files = files.into_iter().filter(|(_, file)| !file.is_empty());
+    let words = options.tls.then_some("--tls").into_iter();
+    let words = words.chain(files.flat_map(|(option, file)| [option, file.as_str()]));
+    Ok(ActionSettings {
+        program: std::env::current_exe()?,
+        tls_arguments: words.map(str::to_owned).collect(),
+        backup_dir: backup_dir.map(std::path::absolute).transpose()?,
+    })
+}
+
+fn encryption(
+    (cert_file, key_file): (String, String),
+) -> Result<Arc<rustls::ServerConfig>, Failure> {
+    let tls = Tls { cert_file, key_file, auth_clients: TlsAuthClients::No, ..Tls::default() };
+    let contexts = Contexts::new(&tls, &Disk).map_err(|error| Failure::Said(error.to_string()))?;
+    Ok(contexts.for_clients())
+}

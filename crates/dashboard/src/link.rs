@@ -1,0 +1,197 @@
+//! Connections to nodes, each logged in as one user.
+
+use std::fmt;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use tessera_client::{Address, ConnectOptions, Connection, Fault, Reply, encode, reason};
+
+use crate::failure::{Code, Failure};
+
+/// How long a node may be silent before it counts as gone.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a whole reply may take.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How many reads a reply may take. At 16 KiB each, this bounds it to 64 MiB.
+const READS_MAX: usize = 4096;
+
+/// The address of a node.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Place {
+    /// Its host's name or address.
+    pub host: String,
+    /// Its port for clients.
+    pub port: u16,
+}
+
+impl Place {
+    /// Reads `host:port`. The result can be neither an option nor a URI on a command line.
+    pub fn parse(text: &str) -> Option<Place> {
+        let (host, port) = text.rsplit_once(':')?;
+        let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+        let is_plain =
+            host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_:".contains(&byte));
+        let is_host = is_plain && (1..=253).contains(&host.len()) && !host.starts_with('-');
+        let port = port.parse().ok().filter(|port| *port != 0)?;
+        is_host.then(|| Place { host: host.to_owned(), port })
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}:{}", self.host, self.port)
+    }
+}
+
+/// An ACL user with its password.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Credentials {
+    /// The user's name.
+    pub user: String,
+    /// Empty for a user that needs none.
+    pub password: Vec<u8>,
+}
+
+impl Credentials {
+    /// Those of a client that does not log in.
+    pub(crate) fn anonymous() -> Credentials {
+        Credentials { user: "default".to_owned(), password: Vec::new() }
+    }
+}
+
+impl fmt::Debug for Credentials {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_struct("Credentials").field("user", &self.user).finish_non_exhaustive()
+    }
+}
+
+/// The way to the cluster, which all users share.
+pub(crate) struct Cluster {
+    pub(crate) seed: Place,
+    options: ConnectOptions,
+    /// The members that replied last. Logins go there, so they work when the seed is gone.
+    pub(crate) members: Mutex<Vec<Place>>,
+}
+
+impl Cluster {
+    pub(crate) fn new(seed: Place, options: ConnectOptions) -> Cluster {
+        let options = ConnectOptions { timeout: Some(SILENCE_TIMEOUT), ..options };
+        Cluster { seed, options, members: Mutex::default() }
+    }
+
+    fn connect(&self, place: &Place) -> Result<Link, Failure> {
+        let address = Address::Tcp(place.host.clone(), place.port);
+        let unreachable = |error| Code::Unreachable.because(format!("{place}: {}", reason(&error)));
+        let connection = Connection::open(&address, &self.options).map_err(unreachable)?;
+        connection.set_timeout(SILENCE_TIMEOUT).map_err(unreachable)?;
+        Ok(Link { connection, place: place.clone() })
+    }
+
+    /// Connects to a node as this user.
+    pub(crate) fn open(&self, place: &Place, credentials: &Credentials) -> Result<Link, Failure> {
+        let mut link = self.connect(place)?;
+        link.log_in(credentials)?;
+        Ok(link)
+    }
+
+    /// Connects to some member, and does not log in.
+    pub(crate) fn any(&self) -> Result<Link, Failure> {
+        let members = self.members.lock().clone();
+        let mut members = members.iter().take(5);
+        members
+            .find_map(|place| self.connect(place).ok())
+            .map_or_else(|| self.connect(&self.seed), Ok)
+    }
+}
+
+/// A connection to a node, on which every wait and every reply has a limit.
+pub(crate) struct Link {
+    connection: Connection,
+    pub(crate) place: Place,
+}
+
+impl Link {
+    /// Logs in. Even the anonymous user does, since a client certificate may stand for another.
+    pub(crate) fn log_in(&mut self, credentials: &Credentials) -> Result<(), Failure> {
+        match self.ask(&[b"AUTH", credentials.user.as_bytes(), &credentials.password])? {
+            Reply::Error(why) if why.starts_with(b"WRONGPASS") => {
+                Err(Code::Login
+                    .because("The user or the password is wrong, or the user is disabled."))
+            }
+            Reply::Error(why) => Err(Failure::of_reply(&why)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Sends a command. An error reply is `Ok`.
+    pub(crate) fn ask<A: AsRef<[u8]>>(&mut self, words: &[A]) -> Result<Reply, Failure> {
+        self.connection.send(words).map_err(|fault| self.lost(&fault))?;
+        self.receive()
+    }
+
+    /// Sends a command that must succeed.
+    pub(crate) fn call<A: AsRef<[u8]>>(&mut self, words: &[A]) -> Result<Reply, Failure> {
+        match self.ask(words)? {
+            Reply::Error(why) => Err(Failure::of_reply(&why)),
+            reply => Ok(reply),
+        }
+    }
+
+    /// Sends commands with short replies in batches.
+    pub(crate) fn ask_all<A: AsRef<[u8]>, C: AsRef<[A]>>(
+        &mut self,
+        commands: &[C],
+    ) -> Result<Vec<Reply>, Failure> {
+        let mut replies = Vec::new();
+        for batch in commands.chunks(256) {
+            let mut request = Vec::new();
+            batch.iter().for_each(|words| encode(&mut request, words.as_ref()));
+            self.connection.send_raw(&request).map_err(|fault| self.lost(&fault))?;
+            for _ in batch {
+                replies.push(self.receive()?);
+            }
+        }
+        Ok(replies)
+    }
+
+    /// Whether the node has closed the connection.
+    pub(crate) fn is_closed(&mut self) -> bool {
+        self.connection.is_closed()
+    }
+
+    fn receive(&mut self) -> Result<Reply, Failure> {
+        let begun = Instant::now();
+        for _ in 0..READS_MAX {
+            if let Some(reply) = self.connection.arrived().map_err(|fault| self.lost(&fault))? {
+                return Ok(reply);
+            }
+            if begun.elapsed() > REPLY_TIMEOUT {
+                break;
+            }
+            self.connection.fill().map_err(|fault| self.lost(&fault))?;
+        }
+        Err(Code::Unreachable.because(format!("{}: the reply is too large to show", self.place)))
+    }
+
+    fn lost(&self, fault: &Fault) -> Failure {
+        Code::Unreachable.because(format!("{}: {fault}", self.place))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_is_never_an_option() {
+        let parse = |text| Place::parse(text).map(|place| place.to_string());
+        assert_eq!(parse("db-1.example:7000").as_deref(), Some("db-1.example:7000"));
+        assert_eq!(parse("[::1]:7000").as_deref(), Some("::1:7000"));
+        for bad in ["--eval:1", "[-a]:1", ":1", "a:0", "a", "a b:1", "u:p@a:1", "a:1@2", "a:65536"]
+        {
+            assert_eq!(parse(bad), None, "{bad}");
+        }
+    }
+}

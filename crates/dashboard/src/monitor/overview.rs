@@ -1,0 +1,178 @@
+//! The reply to `/api/overview`.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tessera_admin::doctor::{self, Finding};
+use tessera_admin::survey::{Missing, NodeStatus, Survey};
+use tessera_admin::watch::Scene;
+use tessera_slot::SLOT_COUNT;
+
+use super::observer::Readings;
+use super::probe::Topology;
+use crate::failure::Code;
+
+/// Everything that is known at one moment.
+pub(super) struct Picture<'a> {
+    pub(super) scene: &'a Scene,
+    pub(super) readings: &'a Readings,
+    pub(super) agrees: bool,
+    pub(super) topology: Topology,
+    pub(super) last_contact: Option<u64>,
+    /// The time of the scene, since 1970.
+    pub(super) taken: Duration,
+}
+
+impl Picture<'_> {
+    pub(super) fn json(&self) -> Value {
+        let findings = self.findings();
+        let (state, text) = self.health(&findings);
+        let event = |(age, text): &(Duration, String)| json!({ "time": self.taken.saturating_sub(*age).as_millis() as u64, "text": text });
+        let moving = self.scene.moving.iter();
+        let moving = moving.map(
+            |one| json!({ "slots": one.slots, "from": one.from, "to": one.to, "state": one.state }),
+        );
+        json!({
+            "time": crate::now_ms(),
+            "health": { "state": state, "text": text },
+            "last_contact": self.last_contact,
+            "standalone": self.topology == Topology::Standalone,
+            "durable": self.scene.survey.is_durable(),
+            "shards": self.shards(),
+            "moving": moving.collect::<Value>(),
+            "events": self.scene.events.iter().map(event).collect::<Value>(),
+            "findings": doctor::json(&findings),
+            "gaps": self.gaps(),
+        })
+    }
+
+    fn is_up(&self, node: &NodeStatus) -> bool {
+        !self.scene.down.contains_key(&node.id)
+    }
+
+    fn is_lost(&self) -> bool {
+        !self.scene.survey.nodes.iter().any(|node| self.is_up(node))
+    }
+
+    /// Whether a node runs, but does not accept the user.
+    fn refuses(&self, node: &NodeStatus) -> bool {
+        matches!(self.readings.get(&node.id), Some(Err(failure)) if failure.code == Code::Login)
+    }
+
+    fn findings(&self) -> Vec<Finding> {
+        if self.is_lost() || self.topology != Topology::Cluster {
+            return Vec::new();
+        }
+        let (up, down): (Vec<_>, Vec<_>) =
+            self.scene.survey.nodes.iter().cloned().partition(|node| self.is_up(node));
+        let missing =
+            down.into_iter().map(|NodeStatus { place, host, id, replica_of, slots, .. }| Missing {
+                place,
+                host,
+                id,
+                primary: replica_of,
+                slots,
+            });
+        let mut findings = doctor::examine(&Survey::of(up, missing.collect(), self.agrees));
+        // Without INFO every replica seems to be cut off, and nothing seems to be saved.
+        if self.readings.values().flatten().any(|one| !one.figures.are_known) {
+            findings.retain(|finding| finding.what.starts_with("No answer"));
+        }
+        findings
+    }
+
+    fn health(&self, findings: &[Finding]) -> (&'static str, String) {
+        let nodes = &self.scene.survey.nodes;
+        if self.is_lost() {
+            return ("lost", "The dashboard has lost the cluster: no node answers.".to_owned());
+        }
+        match self.topology {
+            Topology::Standalone => {
+                return ("ok", "One server answers. It is not a cluster.".to_owned());
+            }
+            Topology::Hidden => {
+                let text = "This user may not run CLUSTER NODES, so only one node is shown.";
+                return ("warning", text.to_owned());
+            }
+            Topology::Cluster => {}
+        }
+        let primaries = || nodes.iter().filter(|node| !node.slots.is_empty());
+        let serving = primaries().filter(|node| self.is_up(node) || self.refuses(node));
+        let mut is_served = vec![false; SLOT_COUNT];
+        for range in serving.flat_map(|node| node.slots.ranges()) {
+            is_served[range.start.index()..=range.end.index()].fill(true);
+        }
+        let unserved = is_served.iter().filter(|is_served| !**is_served).count();
+        if unserved > 0 {
+            return (
+                "down",
+                format!("{unserved} of {SLOT_COUNT} slots have no primary that answers."),
+            );
+        }
+        if self.readings.values().flatten().all(|reading| reading.says_down) {
+            return ("down", "The nodes say that the cluster is down.".to_owned());
+        }
+        if let Some(urgent) = findings.iter().find(|finding| finding.is_urgent) {
+            let first = urgent.what.split(". ").next().unwrap_or_default();
+            return ("warning", format!("{first}."));
+        }
+        let (shards, nodes) = (primaries().count(), nodes.len());
+        ("ok", format!("All {SLOT_COUNT} slots are served: {shards} shards, {nodes} nodes."))
+    }
+
+    /// The survey has the nodes shard by shard. A replica of an unknown node is a shard itself.
+    fn shards(&self) -> Value {
+        let nodes = &self.scene.survey.nodes;
+        let shard_of =
+            |node: &'_ NodeStatus| node.replica_of.clone().unwrap_or_else(|| node.id.clone());
+        let shards = nodes.chunk_by(|one, other| shard_of(one) == shard_of(other));
+        let shard = |nodes: &[NodeStatus]| {
+            let ranges = nodes[0].slots.ranges();
+            let ranges = ranges.map(|range| json!([range.start.number(), range.end.number()]));
+            let members = nodes.iter().map(|node| self.node(node, &nodes[0]));
+            json!({ "slots": ranges.collect::<Value>(), "nodes": members.collect::<Value>() })
+        };
+        shards.map(shard).collect()
+    }
+
+    fn node(&self, node: &NodeStatus, primary: &NodeStatus) -> Value {
+        let reading = self.readings.get(&node.id).and_then(|reading| reading.as_ref().ok());
+        let figures = reading.map(|reading| reading.figures);
+        let is_replica = node.replica_of.is_some();
+        let is_known = is_replica && figures.is_none_or(|figures| figures.are_known);
+        let durability = primary.durability.as_ref().filter(|report| report.is_on());
+        json!({
+            "id": node.id,
+            "address": node.place,
+            "role": if is_replica { "replica" } else { "primary" },
+            "state": self.scene.down.get(&node.id).unwrap_or(&"up"),
+            "version": node.version,
+            "zone": node.zone,
+            "keys": figures.map_or(node.keys, |figures| figures.keys as i64),
+            "memory": node.memory,
+            "memory_limit": node.memory_limit,
+            "commands_per_second": figures.map_or(0, |figures| figures.commands.round() as u64),
+            "clients": figures.map_or(0, |figures| figures.clients),
+            "lag": is_known.then(|| primary.offset.saturating_sub(node.offset).max(0)),
+            "linked": is_known.then_some(node.is_linked),
+            "in_sync": durability.map(|report| report.members.contains(&node.id)),
+        })
+    }
+
+    /// The nodes that deny the user something. Equal refusals are reported once.
+    fn gaps(&self) -> Value {
+        let mut gaps = BTreeMap::new();
+        for node in &self.scene.survey.nodes {
+            let failure = match self.readings.get(&node.id) {
+                Some(Ok(reading)) => reading.denied.as_ref(),
+                Some(Err(failure)) if failure.code != Code::Unreachable => Some(failure),
+                _ => None,
+            };
+            if let Some(failure) = failure {
+                gaps.entry(&failure.text).or_insert_with(|| failure.gap(&node.place));
+            }
+        }
+        gaps.into_values().collect()
+    }
+}
