@@ -10,6 +10,7 @@ RUN cargo build --release --locked && mkdir /data
 
 FROM gcr.io/distroless/cc-debian12:nonroot
 COPY --from=build /src/target/release/tessera /usr/bin/tessera
+COPY --from=build /src/crates/dashboard/page/vendor/LICENSE /usr/share/doc/tessera/LICENSE-uPlot
 COPY --from=build --chown=nonroot:nonroot /data /data
 WORKDIR /data
 VOLUME /data

@@ -1,0 +1,153 @@
+// The first view: slots, charts, shards, findings and events.
+/** @import { ClusterNode, Overview, Shard } from "./api.d.ts" */
+/** @import { View } from "./state.js" */
+import { drawCharts, refreshCharts } from "./charts.js";
+import { h } from "./dom.js";
+import * as format from "./format.js";
+import { Mosaic } from "./mosaic.js";
+import { bar, button, card, empty, Filter, gaps, prose, scrolling, status } from "./parts.js";
+import { isOn, propose } from "./run.js";
+import { allNodes, numberOf, slotCount } from "./state.js";
+import { css, shardColour } from "./theme.js";
+
+/** With more shards than this the table scrolls, and those in trouble come first. */
+const FEW_SHARDS = 6;
+
+const mosaic = new Mosaic("Owner");
+const filter = new Filter();
+
+/** @param {ClusterNode} node */
+function isTroubled(node) {
+  return node.state !== "up" || node.linked === false || node.in_sync === false;
+}
+
+/** @param {ClusterNode} node */
+function condition(node) {
+  if (node.state !== "up") return status(node.state === "failed" ? "bad" : "warn", node.state);
+  if (node.linked === false) return status("warn", "no link");
+  if (node.in_sync === false) return status("warn", "not in sync");
+  return status("ok", node.in_sync ? "in sync" : "up");
+}
+
+/** @param {ClusterNode} node */
+function memory({ memory, memory_limit }) {
+  const used = format.bytes(memory);
+  if (memory_limit === 0) return h("td.number", {}, used);
+  const title = `of ${format.bytes(memory_limit)}`;
+  return h("td.number", { title }, bar(memory / memory_limit, used));
+}
+
+/** @param {ClusterNode} node */
+function promotion(node) {
+  const offered = isOn("failover") && node.role === "replica" && node.state === "up";
+  const promote = () => propose({ kind: "failover", node: node.id });
+  const props = { class: "small", "aria-label": `Promote ${node.address}` };
+  return offered && button("Promote", promote, props);
+}
+
+/** @param {Shard} shard */
+function shardRows(shard) {
+  const number = numberOf(shard);
+  const head = h(
+    "th",
+    { scope: "rowgroup", rowspan: shard.nodes.length, title: format.ranges(shard.slots) },
+    h("span.tile", { css: { background: css(shardColour(number)) } }, String(number)),
+    format.plural(slotCount(shard), "slot"),
+  );
+  const rows = shard.nodes.map((node, at) =>
+    h(
+      "tr",
+      { key: node.id, class: node.state !== "up" && "down" },
+      at === 0 && head,
+      h(
+        "td.address",
+        { title: `${node.version}\n${node.id}` },
+        node.address,
+        node.zone && h("span.muted", {}, ` ${node.zone}`),
+      ),
+      h("td", { class: node.role }, node.role),
+      h("td", {}, condition(node)),
+      h("td.number", {}, node.lag !== null && format.bytes(node.lag)),
+      h("td.number", {}, format.compact(node.keys)),
+      memory(node),
+      h("td.number", {}, format.compact(Math.round(node.commands_per_second))),
+      h("td.act", {}, promotion(node)),
+    ),
+  );
+  return h("tbody", { key: number }, rows);
+}
+
+/** @param {Overview} overview */
+function shards({ shards: all, gaps: missing }) {
+  const many = all.length > FEW_SHARDS;
+  const rank = (/** @type {Shard} */ shard) => Number(many && shard.nodes.some(isTroubled));
+  const matches = (/** @type {ClusterNode} */ node) =>
+    filter.matches(node.address, node.id, node.zone, node.state, node.version);
+  const shown = all
+    .filter((shard) => !many || shard.nodes.some(matches))
+    .sort((a, b) => rank(b) - rank(a) || numberOf(a) - numberOf(b));
+  const heads = [
+    ...["Shard", "Node", "Role", "State"].map((title) => h("th", { scope: "col" }, title)),
+    ...["Lag", "Keys", "Memory", "Cmd/s"].map((title) => h("th.number", { scope: "col" }, title)),
+    h("th.act", { scope: "col" }, h("span.unseen", {}, "Action")),
+  ];
+  const up = allNodes().filter((node) => node.state === "up").length;
+  const summary = h("span.muted", {}, `${up} of ${format.plural(allNodes().length, "node")} up`);
+  const head = h("thead", {}, h("tr", {}, heads));
+  return card(
+    "Shards",
+    [summary, many && filter.draw("Filter nodes")],
+    gaps(missing),
+    scrolling("Nodes", h("table.shards", { "aria-label": "Nodes" }, head, shown.map(shardRows))),
+    shown.length === 0 && empty("No node matches."),
+  );
+}
+
+/** @param {Overview} overview */
+function findings({ findings: all }) {
+  const items = all.map(({ urgent, what, advice }) =>
+    h(
+      "li",
+      {},
+      status(urgent ? "bad" : "warn", urgent ? "Urgent" : "Advice"),
+      h("div", {}, h("p", {}, prose(what)), h("p.muted", {}, prose(advice))),
+    ),
+  );
+  return card(
+    "Doctor",
+    all.length > 0 && h("span.muted", {}, format.plural(all.length, "finding")),
+    all.length > 0 ? scrolling("Findings", h("ul.findings", {}, items)) : empty("No findings."),
+  );
+}
+
+/** @param {Overview} overview */
+function events({ events: all, moving }) {
+  const moves = moving.map(({ slots, from, to, state }) =>
+    h("li", {}, h("strong", {}, "now"), h("span", {}, `Slots ${slots}: ${from} → ${to}, ${state}`)),
+  );
+  const past = all.map(({ time, text }) =>
+    h("li", { key: `${time} ${text}` }, h("time", {}, format.clock(time)), h("span", {}, text)),
+  );
+  return card(
+    "Events",
+    null,
+    moves.length + past.length > 0
+      ? scrolling("List of events", h("ul.events", {}, moves, past))
+      : empty("Failovers and moves of slots appear here."),
+  );
+}
+
+/** @type {View} */
+export const overviewView = {
+  name: "overview",
+  title: "Overview",
+  live: true,
+  refresh() {
+    refreshCharts();
+    mosaic.refresh();
+  },
+  draw: (overview) => [
+    h("div.column", {}, mosaic.draw(overview), events(overview)),
+    h("div.column", {}, drawCharts(overview), shards(overview), findings(overview)),
+  ],
+};
