@@ -37,7 +37,7 @@ pub use encoder::{Encode, Encoder, Options};
 pub use envelope::Unwrapped;
 pub use error::Error;
 pub use format::{Dialect, SourceVersion, ValueType, Version, VersionCheck};
-pub use reader::{Entry, Head, Item, Limits, Packed, PackedEntry, Piece, Reader, Step};
+pub use reader::{Entry, Head, Item, Limits, Packed, PackedEntry, Piece, Reader, Step, Text};
 pub use strings::Compression;
 pub use value::{PackedValue, Value};
 pub use writer::{Checksum, Writer};

@@ -17,7 +17,7 @@ use crate::module;
 use crate::templates::Templates;
 use crate::value::{PackedValue, Value, parse_elements, parse_packed, parse_value, part_len};
 
-pub use pieces::{Head, Piece, Step};
+pub use pieces::{Head, Piece, Step, Text};
 
 /// Bytes of the name of a migration of slots.
 const JOB_NAME_LEN: usize = 40;

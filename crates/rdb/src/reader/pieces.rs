@@ -1,7 +1,7 @@
 //! Reading a value piece by piece, so that memory does not depend on its size.
 //!
-//! Every encoding of a type gives the same pieces. The largest thing held at once is one element,
-//! one listpack, or the consumer groups of one stream.
+//! Every encoding of a type gives the same pieces. The largest thing held at once is one listpack,
+//! or the consumer groups of one stream.
 
 use std::io::Read;
 
@@ -10,18 +10,15 @@ use tessera_slot::Millis;
 
 use super::{Attributes, Item, Next, Reader};
 use crate::error::Error;
-use crate::format::ValueType;
+use crate::format::{ValueType, list_node};
 use crate::input::Input;
 use crate::module;
 use crate::value::{
-    Hash, List, ListNode, Set, SortedSet, Stream, StreamId, StreamNode, Strings, Value, parse,
+    Hash, List, Set, SortedSet, Stream, StreamId, StreamNode, Strings, Value, parse,
 };
 
-/// About how many bytes of input are parsed at once.
-const STEP_BYTES: u64 = 64 * 1024;
-
-/// The most elements that are parsed at once.
-const STEP_MAX: u64 = 16;
+/// The longest element that is held, in bytes.
+const HELD_MAX: u64 = 256 * 1024;
 
 /// What [`Reader::next_key`] has read.
 #[derive(Clone, PartialEq, Debug)]
@@ -43,19 +40,45 @@ pub struct Head {
     pub expires_at: Option<Millis>,
 }
 
+/// An element of a collection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Text<'a> {
+    /// Its bytes.
+    Held(&'a [u8]),
+    /// It is too long to hold. It has been checked, and stands in the input as a string.
+    Skipped {
+        /// The offset of that string.
+        start: u64,
+        /// The offset behind it.
+        end: u64,
+        /// The element's length in bytes, unpacked.
+        len: u64,
+    },
+}
+
+impl Text<'_> {
+    /// Its length in bytes.
+    pub fn size(self) -> u64 {
+        match self {
+            Text::Held(bytes) => bytes.len() as u64,
+            Text::Skipped { len, .. } => len,
+        }
+    }
+}
+
 /// A piece of a value.
 #[derive(Debug)]
 pub enum Piece<'a> {
     /// The next bytes of a string. An empty string has one piece.
     Bytes(&'a [u8]),
     /// The next element of a list.
-    Element(&'a [u8]),
+    Element(Text<'a>),
     /// A member of a set.
-    Member(&'a [u8]),
+    Member(Text<'a>),
     /// A member of a sorted set, and its score.
-    Scored(&'a [u8], f64),
+    Scored(Text<'a>, f64),
     /// A field of a hash, its value, and when it expires.
-    Field(&'a [u8], &'a [u8], Option<Millis>),
+    Field(Text<'a>, Text<'a>, Option<Millis>),
     /// The next node of a stream. It has been checked.
     Node(StreamNode),
     /// The last piece of a stream: all but its nodes.
@@ -106,14 +129,9 @@ impl<R: Read> Reader<R> {
                 let rest = parse::stream_rest(input, kind, Vec::new())?;
                 see(Piece::StreamRest(Box::new(rest)), input.offset())
             }
-            T::HashExpiry | T::HashExpiryPreGa => {
-                let earliest = parse::earliest_expiry(input, kind)?;
-                in_steps(input, see, |input, count| {
-                    parse::expiring_fields(input, earliest, count).map(Value::Hash)
-                })
-            }
-            T::ListQuicklistZiplist => in_steps(input, see, |input, count| {
-                Ok(Value::List(List::Elements(parse::ziplists(input, count)?)))
+            T::ListQuicklistZiplist => (0..input.plain_length()?).try_for_each(|_| {
+                let node = Value::List(List::Elements(parse::ziplists(input, 1)?));
+                show(&node, input.offset(), see)
             }),
             T::List
             | T::ListQuicklist
@@ -121,9 +139,9 @@ impl<R: Read> Reader<R> {
             | T::ZsetText
             | T::ZsetBinary
             | T::Hash
-            | T::HashValkeyExpiry => in_steps(input, see, |input, count| {
-                Ok(parse::parse_elements(input, kind, count)?.expect("the type has elements"))
-            }),
+            | T::HashExpiry
+            | T::HashExpiryPreGa
+            | T::HashValkeyExpiry => elements(input, kind, see),
             _ => {
                 let value = self.parse_value(kind)?.ok_or(Error::UnsupportedPayload { kind })?;
                 show(&value, self.input.offset(), see)
@@ -132,74 +150,110 @@ impl<R: Read> Reader<R> {
     }
 }
 
-/// Reads a count, and then that many elements. Small elements are parsed several at a time.
-fn in_steps<R: Read, E: From<Error>>(
+/// Reads a value that is a count and its elements.
+fn elements<R: Read, E: From<Error>>(
     input: &mut Input<R>,
+    kind: ValueType,
     see: &mut impl FnMut(Piece<'_>, u64) -> Result<(), E>,
-    parse: impl Fn(&mut Input<R>, u64) -> Result<Value, Error>,
 ) -> Result<(), E> {
-    let (mut left, mut step) = (input.plain_length()?, 1);
-    while left > 0 {
-        let (start, count) = (input.offset(), left.min(step));
-        let value = parse(input, count)?;
-        show(&value, input.offset(), see)?;
-        left -= count;
-        let each = (input.offset() - start) / count;
-        step = if each * STEP_MAX <= STEP_BYTES { STEP_MAX } else { 1 };
+    use ValueType as T;
+    let is_redis_form = matches!(kind, T::HashExpiry | T::HashExpiryPreGa);
+    let earliest = if is_redis_form { parse::earliest_expiry(input, kind)? } else { None };
+    let (mut first, mut second) = (Vec::new(), Vec::new());
+    for _ in 0..input.plain_length()? {
+        if kind == T::ListQuicklist && parse::list_node_kind(input)? == list_node::PACKED {
+            let (blob, offset) = (input.string()?, input.offset());
+            rows(&blob, offset, |[text]| see(Piece::Element(Text::Held(text)), offset))?;
+            continue;
+        }
+        let expiry = if is_redis_form { parse::field_expiry(input, earliest)? } else { None };
+        let element = text(input, &mut first)?;
+        let piece = match kind {
+            T::List | T::ListQuicklist => Piece::Element(element),
+            T::Set => Piece::Member(element),
+            T::ZsetText | T::ZsetBinary => {
+                let read =
+                    if kind == T::ZsetText { parse::text_score } else { parse::binary_score };
+                let score = read(input)?;
+                Piece::Scored(element, parse::number(input, score)?)
+            }
+            T::HashValkeyExpiry => {
+                Piece::Field(element, text(input, &mut second)?, parse::valkey_expiry(input)?)
+            }
+            _ => Piece::Field(element, text(input, &mut second)?, expiry),
+        };
+        see(piece, input.offset())?;
     }
     Ok(())
 }
 
-/// Shows the elements of a collection that ends at `offset`.
+/// Reads an element into `buffer`, or past it if it is long.
+fn text<'a, R: Read>(input: &mut Input<R>, buffer: &'a mut Vec<u8>) -> Result<Text<'a>, Error> {
+    let (start, mut len) = (input.offset(), 0);
+    buffer.clear();
+    input.string_in_pieces(&mut |bytes, _| {
+        len += bytes.len() as u64;
+        if len <= HELD_MAX {
+            buffer.extend_from_slice(bytes);
+        }
+        Ok::<(), Error>(())
+    })?;
+    let skipped = Text::Skipped { start, end: input.offset(), len };
+    Ok(if len <= HELD_MAX { Text::Held(buffer) } else { skipped })
+}
+
+/// Shows the elements of a collection that was read whole and ends at `offset`.
 fn show<E: From<Error>>(
     value: &Value,
     offset: u64,
     see: &mut impl FnMut(Piece<'_>, u64) -> Result<(), E>,
 ) -> Result<(), E> {
+    use Text::Held;
     let wrong = |what| E::from(Error::Corrupt { offset, what });
     let mut see = |piece: Piece<'_>| see(piece, offset);
     match value {
         Value::List(List::Elements(texts)) => {
-            texts.iter().try_for_each(|text| see(Piece::Element(text)))
+            texts.iter().try_for_each(|text| see(Piece::Element(Held(text))))
         }
-        Value::List(List::Nodes(nodes)) => nodes.iter().try_for_each(|node| match node {
-            ListNode::Plain(text) => see(Piece::Element(text)),
-            ListNode::Packed(blob) => rows(blob, offset, |[text]| see(Piece::Element(text))),
-        }),
-        Value::Set(Set::Members(texts)) => {
-            texts.iter().try_for_each(|text| see(Piece::Member(text)))
+        Value::Set(Set::Listpack(blob)) => {
+            rows(blob, offset, |[text]| see(Piece::Member(Held(text))))
         }
-        Value::Set(Set::Listpack(blob)) => rows(blob, offset, |[text]| see(Piece::Member(text))),
         Value::Set(Set::Intset(blob)) => {
             let set = IntSet::from_bytes(blob).map_err(|_| wrong("an intset that is none"))?;
             let mut digits = Digits::default();
-            set.iter().try_for_each(|number| see(Piece::Member(digits.format(number))))
+            set.iter().try_for_each(|number| see(Piece::Member(Held(digits.format(number)))))
         }
         Value::SortedSet(SortedSet::Members { members, scores }) => members
             .iter()
             .zip(scores)
-            .try_for_each(|(text, score)| see(Piece::Scored(text, *score))),
+            .try_for_each(|(text, score)| see(Piece::Scored(Held(text), *score))),
         Value::SortedSet(SortedSet::Listpack(blob)) => rows(blob, offset, |[member, score]| {
             let score = number::<f64>(score).filter(|score| !score.is_nan());
-            see(Piece::Scored(member, score.ok_or_else(|| wrong("a score that is no number"))?))
+            see(Piece::Scored(
+                Held(member),
+                score.ok_or_else(|| wrong("a score that is no number"))?,
+            ))
         }),
-        Value::Hash(Hash::Fields { texts, expiries }) => {
-            let (mut texts, mut expiries) = (texts.iter(), expiries.iter());
+        Value::Hash(Hash::Fields { texts, .. }) => {
+            let mut texts = texts.iter();
             while let (Some(field), Some(value)) = (texts.next(), texts.next()) {
-                see(Piece::Field(field, value, expiries.next().copied().flatten()))?;
+                see(Piece::Field(Held(field), Held(value), None))?;
             }
             Ok(())
         }
         Value::Hash(Hash::Listpack(blob)) => {
-            rows(blob, offset, |[field, value]| see(Piece::Field(field, value, None)))
+            rows(blob, offset, |[field, value]| see(Piece::Field(Held(field), Held(value), None)))
         }
         Value::Hash(Hash::ExpiringListpack { listpack, .. }) => {
             rows(listpack, offset, |[field, value, at]| {
                 let at = number::<u64>(at).ok_or_else(|| wrong("an expiry that is no time"))?;
-                see(Piece::Field(field, value, (at > 0).then_some(Millis(at))))
+                see(Piece::Field(Held(field), Held(value), (at > 0).then_some(Millis(at))))
             })
         }
-        Value::String(_) | Value::Stream(_) => unreachable!("these are read in their own way"),
+        Value::String(_)
+        | Value::Stream(_)
+        | Value::List(List::Nodes(_))
+        | Value::Set(Set::Members(_)) => unreachable!("these are never read whole"),
     }
 }
 

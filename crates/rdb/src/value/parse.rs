@@ -147,7 +147,7 @@ pub(super) fn list_nodes<R: Read>(
 }
 
 /// One of [`list_node`].
-pub(super) fn list_node_kind<R: Read>(input: &mut Input<R>) -> Result<u64, Error> {
+pub(crate) fn list_node_kind<R: Read>(input: &mut Input<R>) -> Result<u64, Error> {
     match input.plain_length()? {
         kind @ (list_node::PLAIN | list_node::PACKED) => Ok(kind),
         _ => Err(input.corrupt("an unknown node of a list")),
@@ -168,16 +168,16 @@ fn sorted_set<R: Read>(
     Ok(SortedSet::Members { members, scores })
 }
 
-fn number<R: Read>(input: &Input<R>, score: f64) -> Result<f64, Error> {
+pub(crate) fn number<R: Read>(input: &Input<R>, score: f64) -> Result<f64, Error> {
     if score.is_nan() { Err(input.corrupt("a score that is no number")) } else { Ok(score) }
 }
 
-fn binary_score<R: Read>(input: &mut Input<R>) -> Result<f64, Error> {
+pub(crate) fn binary_score<R: Read>(input: &mut Input<R>) -> Result<f64, Error> {
     Ok(f64::from_le_bytes(input.array()?))
 }
 
 /// One byte of length, then as many of text; three lengths have a meaning of their own.
-fn text_score<R: Read>(input: &mut Input<R>) -> Result<f64, Error> {
+pub(crate) fn text_score<R: Read>(input: &mut Input<R>) -> Result<f64, Error> {
     let mut text = [0; 252];
     let text = match input.byte()? {
         255 => return Ok(f64::NEG_INFINITY),
@@ -228,7 +228,13 @@ fn zipmap_hash<R: Read>(input: &mut Input<R>) -> Result<Hash, Error> {
 fn expiring_hash<R: Read>(input: &mut Input<R>, kind: ValueType) -> Result<Hash, Error> {
     let earliest = earliest_expiry(input, kind)?;
     let count = input.plain_length()?;
-    expiring_fields(input, earliest, count)
+    let (mut texts, mut expiries) = (Strings::new(), Vec::new());
+    for _ in 0..count {
+        expiries.push(field_expiry(input, earliest)?);
+        texts.push_with(|bytes| input.append_string(bytes))?;
+        texts.push_with(|bytes| input.append_string(bytes))?;
+    }
+    Ok(Hash::Fields { texts, expiries })
 }
 
 pub(crate) fn earliest_expiry<R: Read>(
@@ -241,23 +247,16 @@ pub(crate) fn earliest_expiry<R: Read>(
     })
 }
 
-pub(crate) fn expiring_fields<R: Read>(
+pub(crate) fn field_expiry<R: Read>(
     input: &mut Input<R>,
     earliest: Option<u64>,
-    count: u64,
-) -> Result<Hash, Error> {
-    let (mut texts, mut expiries) = (Strings::new(), Vec::new());
-    for _ in 0..count {
-        let at = match (input.plain_length()?, earliest) {
-            (0, _) => None,
-            (at, None) => Some(at),
-            (later, Some(earliest)) => Some(earliest.saturating_add(later - 1)),
-        };
-        expiries.push(at.map(|at| in_time(input, at)).transpose()?);
-        texts.push_with(|bytes| input.append_string(bytes))?;
-        texts.push_with(|bytes| input.append_string(bytes))?;
-    }
-    Ok(Hash::Fields { texts, expiries })
+) -> Result<Option<Millis>, Error> {
+    let at = match (input.plain_length()?, earliest) {
+        (0, _) => None,
+        (at, None) => Some(at),
+        (later, Some(earliest)) => Some(earliest.saturating_add(later - 1)),
+    };
+    at.map(|at| in_time(input, at)).transpose()
 }
 
 fn expiry<R: Read>(input: &mut Input<R>) -> Result<Millis, Error> {
@@ -280,12 +279,16 @@ fn valkey_hash<R: Read>(input: &mut Input<R>, count: u64) -> Result<Hash, Error>
     for _ in 0..count {
         texts.push_with(|bytes| input.append_string(bytes))?;
         texts.push_with(|bytes| input.append_string(bytes))?;
-        expiries.push(match i64::from_le_bytes(input.array()?) {
-            -1 => None,
-            at => Some(Millis(u64::try_from(at).unwrap_or(0))),
-        });
+        expiries.push(valkey_expiry(input)?);
     }
     Ok(Hash::Fields { texts, expiries })
+}
+
+pub(crate) fn valkey_expiry<R: Read>(input: &mut Input<R>) -> Result<Option<Millis>, Error> {
+    Ok(match i64::from_le_bytes(input.array()?) {
+        -1 => None,
+        at => Some(Millis(u64::try_from(at).unwrap_or(0))),
+    })
 }
 
 fn stream<R: Read>(input: &mut Input<R>, kind: ValueType) -> Result<Stream, Error> {

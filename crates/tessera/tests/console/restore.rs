@@ -106,6 +106,13 @@ fn three_shards_go_into_two_with_all_that_they_hold() {
     let (old, new) = (cluster::<3>(&temp), cluster::<2>(&temp));
     fill(&old[0], "{b}");
     expiring_hashes(&old[0]);
+    // These elements are too long to hold, and are copied from the file.
+    let long: String = (0..60_000).map(|n| format!("{n},")).collect();
+    for (name, before) in [("RPUSH", "first"), ("SADD", "short"), ("ZADD", "0.1"), ("HSET", &long)]
+    {
+        old[0].wire().ask(&[name, &format!("{{b}}long:{name}"), before, &long]);
+    }
+    old[0].run_all(&["RPUSH {b}long:RPUSH last"]);
     old[1].run_all(&[&format!("SET c 1 PXAT {FAR}"), "SELECT 3", "SET c three"]);
     old[2].run_all(&["SADD a 1 2", "SELECT 1", "RPUSH a one"]);
     for node in &old {

@@ -150,13 +150,11 @@ impl Facts {
         let mut ends_at = NEVER;
         let len = match *piece {
             Piece::Bytes(bytes) => self.longest + bytes.len() as u64,
-            Piece::Element(text) | Piece::Member(text) | Piece::Scored(text, _) => {
-                text.len() as u64
-            }
+            Piece::Element(text) | Piece::Member(text) | Piece::Scored(text, _) => text.size(),
             Piece::Field(field, value, at) => {
                 ends_at = at.unwrap_or(NEVER);
                 self.has_expiring_field |= at.is_some_and(|at| at > now);
-                field.len().max(value.len()) as u64
+                field.size().max(value.size())
             }
             Piece::Node(_) | Piece::StreamRest(_) => 0,
             Piece::Module(id) => {

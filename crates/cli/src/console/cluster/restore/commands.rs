@@ -5,7 +5,7 @@
 //! which appends elements.
 
 use tessera_rdb::value::{Stream, StreamId, Strings, idempotence_note};
-use tessera_rdb::{Compression, DumpPieces, Encoder, Piece, ValueType};
+use tessera_rdb::{Compression, DumpPieces, Encoder, Piece, Text, ValueType};
 use tessera_slot::Millis;
 
 /// A value is large from this many bytes on, and its parts are about as large. The lowest
@@ -116,7 +116,7 @@ impl Texts {
     }
 }
 
-fn header(out: &mut Vec<u8>, mark: u8, number: u64) {
+pub(super) fn header(out: &mut Vec<u8>, mark: u8, number: u64) {
     out.push(mark);
     out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
     out.extend_from_slice(b"\r\n");
@@ -164,28 +164,30 @@ pub(super) struct Part {
 }
 
 impl Part {
-    /// Pieces of streams and of module values are ignored.
-    pub(super) fn add(&mut self, piece: &Piece<'_>) {
+    /// Adds a piece of one of these types. False: it has an element that is not held.
+    pub(super) fn add(&mut self, piece: &Piece<'_>) -> bool {
         let (kind, text) = match *piece {
             Piece::Bytes(bytes) => {
                 self.kind = Some(ValueType::String);
-                return self.texts.bytes.extend_from_slice(bytes);
+                self.texts.bytes.extend_from_slice(bytes);
+                return true;
             }
-            Piece::Element(text) => (ValueType::List, text),
-            Piece::Member(text) => (ValueType::Set, text),
-            Piece::Scored(text, score) => {
+            Piece::Element(Text::Held(text)) => (ValueType::List, text),
+            Piece::Member(Text::Held(text)) => (ValueType::Set, text),
+            Piece::Scored(Text::Held(text), score) => {
                 self.scores.push(score);
                 (ValueType::ZsetBinary, text)
             }
-            Piece::Field(field, value, at) => {
+            Piece::Field(Text::Held(field), Text::Held(value), at) => {
                 self.texts.push(field);
                 self.expiries.push(at);
                 (ValueType::Hash, value)
             }
-            Piece::Node(_) | Piece::StreamRest(_) | Piece::Module(_) => return,
+            _ => return false,
         };
         self.kind = Some(kind);
         self.texts.push(text);
+        true
     }
 
     pub(super) fn is_empty(&self) -> bool {

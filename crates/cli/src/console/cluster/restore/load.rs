@@ -1,20 +1,20 @@
 //! The second reading of a backup: each key goes to the cluster as it is read.
 
-use std::io::{self, Read, Write};
-use std::ops::Range;
+use std::io::Read;
 use std::path::Path;
 
 use tessera_rdb::value::{Counters, Stream, StreamNode};
-use tessera_rdb::{DumpPieces, Head, Item, Piece, Reader, Step, ValueType};
+use tessera_rdb::{Head, Item, Piece, Reader, Step, Text, ValueType};
 use tessera_slot::{Millis, Slot, SlotSet};
 
 use super::Error;
 use super::check::{Contents, Progress, Watched};
 use super::commands::{
-    Commands, Formats, PART_BYTES, Part, RESTORE_TAIL, payload_len, restore_head, stream_payload,
+    Commands, Formats, PART_BYTES, Part, payload_len, restore_head, stream_payload,
 };
 use super::pipeline::{Address, Pipeline, Repeat, Request};
-use super::source::{Backup, Cursor, Snapshot, unreadable};
+use super::reread::{Cursor, LongCommand, RawRestore};
+use super::source::{Backup, Snapshot, unreadable};
 
 /// What is written, and how.
 pub(super) struct Plan<'a> {
@@ -139,20 +139,22 @@ impl<'a> Loader<'a> {
     fn elements(&mut self, reader: &mut Reader<impl Read>, key: Key<'_>) -> Result<(), Error> {
         let (mut is_large, mut last_expired) = (false, Millis(0));
         reader.read_value(key.head.kind, &mut |piece, _| {
-            match piece {
-                Piece::Field(_, _, Some(at)) if at <= self.plan.now => {
-                    last_expired = last_expired.max(at);
-                }
-                _ => self.part.add(&piece),
+            if let Piece::Field(_, _, Some(at)) = piece
+                && at <= self.plan.now
+            {
+                last_expired = last_expired.max(at);
+                return Ok(());
             }
-            if !self.part.is_full() {
+            let is_added = self.part.add(&piece);
+            if is_added && !self.part.is_full() {
                 return Ok(());
             }
             if !std::mem::replace(&mut is_large, true) {
                 self.commands.add(&[b"UNLINK", key.name]);
             }
             self.part.take_appended(key.name, &mut self.commands);
-            self.call(key)
+            self.call(key)?;
+            if is_added { Ok(()) } else { self.long_element(key, &piece) }
         })?;
         if is_large {
             self.part.take_appended(key.name, &mut self.commands);
@@ -164,6 +166,29 @@ impl<'a> Loader<'a> {
         let Loader { pipeline, part, payload, plan, .. } = self;
         let whole = (key.name, key.head.expires_at);
         pipeline.send(key.address, |out| part.take_whole(whole, plan.formats, payload, out))
+    }
+
+    /// Appends an element that is too long to hold.
+    fn long_element(&mut self, key: Key<'_>, piece: &Piece<'_>) -> Result<(), Error> {
+        use Text::Held;
+        let mut call = |name: &str, rest: &[Text<'_>]| {
+            let mut command =
+                LongCommand::new([name.as_bytes(), key.name], rest, self.path, &mut self.cursor);
+            self.pipeline.call(key.address, &mut command, Repeat::Harmful).map(drop)
+        };
+        match *piece {
+            Piece::Element(text) => call("RPUSH", &[text]),
+            Piece::Member(text) => call("SADD", &[text]),
+            Piece::Scored(text, score) => {
+                call("ZADD", &[Held(format!("{score:e}").as_bytes()), text])
+            }
+            Piece::Field(field, value, expiry) => {
+                call("HSET", &[field, value])?;
+                let Some(at) = expiry.map(|at| at.0.to_string()) else { return Ok(()) };
+                call("HPEXPIREAT", &[Held(at.as_bytes()), Held(b"FIELDS"), Held(b"1"), field])
+            }
+            _ => unreachable!("only these pieces have elements"),
+        }
     }
 
     /// Sends the commands of a large value. After a loss the rest is dropped, for the next round.
@@ -216,8 +241,7 @@ impl<'a> Loader<'a> {
         let (mut kept, mut len) = (self.cursor.take(), 0);
         let cursor = Cursor::at(&mut kept, self.path, key.head.offset);
         let cursor = cursor.map_err(|error| unreadable(self.path, &error))?;
-        let mut again = cursor.entry(end - key.head.offset)?;
-        again.next_key(&mut Vec::new())?;
+        let mut again = cursor.value(&[], end - key.head.offset)?;
         again.read_value(key.head.kind, &mut |piece, _| match piece {
             Piece::Node(node) => self.stream_node(key, &node, &mut len),
             _ => Ok(()),
@@ -250,70 +274,5 @@ impl<'a> Loader<'a> {
         self.payload.clear();
         request.write(0, &mut self.payload).map_err(|error| unreadable(self.path, &error))?;
         self.pipeline.send(key.address, |out| out.push(&self.payload))
-    }
-}
-
-/// A RESTORE of a module's value, which is copied from the file as it is sent.
-struct RawRestore<'a> {
-    head: Vec<u8>,
-    range: Range<u64>,
-    path: &'a Path,
-    cursor: &'a mut Option<Cursor>,
-}
-
-impl Request for RawRestore<'_> {
-    fn count(&self) -> usize {
-        1
-    }
-
-    fn write(&mut self, _: usize, out: &mut dyn Write) -> io::Result<()> {
-        let cursor = Cursor::at(self.cursor, self.path, self.range.start)?;
-        let mut buffer = self.head.clone();
-        let mut payload = DumpPieces::begin(ValueType::Module, &mut buffer);
-        let mut left = self.range.end - self.range.start;
-        while left > 0 {
-            let step = left.min(PART_BYTES as u64) as usize;
-            let mut read = Ok(());
-            payload.put(&mut buffer, |buffer| {
-                let start = buffer.len();
-                buffer.resize(start + step, 0);
-                read = cursor.read_exact(&mut buffer[start..]);
-            });
-            read.and_then(|()| out.write_all(&buffer))?;
-            buffer.clear();
-            left -= step as u64;
-        }
-        payload.end(&mut buffer);
-        buffer.extend_from_slice(RESTORE_TAIL);
-        out.write_all(&buffer)
-    }
-
-    fn head(&self, _: usize) -> &[u8] {
-        &self.head
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use tessera_rdb::{Checksum, DumpBody};
-
-    use super::*;
-
-    #[test]
-    fn a_module_value_is_sent_as_it_stands_in_the_file_and_can_be_sent_again() {
-        let value: Vec<u8> = (0..2 * PART_BYTES + 7).map(|at| (at % 251) as u8).collect();
-        let file = tempfile::NamedTempFile::new().expect("a file");
-        std::fs::write(&file, [b"REDIS0010\x07\x01k", &value[..], b"\xff"].concat())
-            .expect("written");
-        let (range, head) = (12..12 + value.len() as u64, b"head".to_vec());
-        let mut request = RawRestore { head, range, path: file.path(), cursor: &mut None };
-        for _ in 0..2 {
-            let mut sent = Vec::new();
-            request.write(0, &mut sent).expect("sent");
-            let payload = sent[4..].strip_suffix(RESTORE_TAIL).expect("the options");
-            assert_eq!(payload.len() as u64, payload_len(value.len() as u64));
-            assert!(payload[0] == 7 && payload[1..].starts_with(&value));
-            DumpBody::verify(payload, Checksum::On).expect("a payload");
-        }
     }
 }

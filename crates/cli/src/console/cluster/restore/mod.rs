@@ -13,6 +13,7 @@ mod counts;
 mod links;
 mod load;
 mod pipeline;
+mod reread;
 mod source;
 mod target;
 

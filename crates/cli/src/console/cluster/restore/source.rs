@@ -1,7 +1,7 @@
 //! The files of a backup, and the slots that each has keys for.
 
 use std::fs::{self, File};
-use std::io::{self, BufReader, Read};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
@@ -14,11 +14,8 @@ use super::{Error, shown};
 
 const NODES: &str = "nodes.json";
 
-/// The size of an RDB file's header, in bytes.
-const HEADER_LEN: usize = 9;
-
-/// The longest key or element that is read. String values have no limit.
-const LIMITS: Limits = Limits { string: u32::MAX as u64 };
+/// The longest key or listpack that is read. Strings and elements have no limit.
+pub(super) const LIMITS: Limits = Limits { string: u32::MAX as u64 };
 
 /// A backup whose files are there.
 pub(super) struct Backup {
@@ -181,48 +178,6 @@ impl Snapshot {
             (error, Some(key)) => format!("{path}: key {key}: {error}."),
             (error, None) => format!("{path}: {error}."),
         })
-    }
-}
-
-/// A second position in a file, for values that are read again. It moves forward cheaply.
-pub(super) struct Cursor {
-    source: BufReader<Unwrapped<File>>,
-    header: [u8; HEADER_LEN],
-    offset: u64,
-}
-
-impl Cursor {
-    /// Moves the cursor in `kept` to `offset`. A compressed file cannot seek, so this reads up to it.
-    pub(super) fn at<'a>(
-        kept: &'a mut Option<Cursor>,
-        path: &Path,
-        offset: u64,
-    ) -> io::Result<&'a mut Cursor> {
-        let cursor = match kept.take().filter(|cursor| cursor.offset <= offset) {
-            Some(cursor) => kept.insert(cursor),
-            None => {
-                let mut source = BufReader::new(Unwrapped::new(File::open(path)?)?);
-                let mut header = [0; HEADER_LEN];
-                source.read_exact(&mut header)?;
-                kept.insert(Cursor { source, header, offset: HEADER_LEN as u64 })
-            }
-        };
-        let gap = offset - cursor.offset;
-        io::copy(&mut cursor.by_ref().take(gap), &mut io::sink())?;
-        Ok(cursor)
-    }
-
-    /// A reader of the entry of `len` bytes that begins here.
-    pub(super) fn entry(&mut self, len: u64) -> Result<Reader<impl Read + '_>, Error> {
-        Ok(Reader::new(io::Cursor::new(self.header).chain(self.take(len)), LIMITS)?)
-    }
-}
-
-impl Read for Cursor {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.source.read(buffer)?;
-        self.offset += count as u64;
-        Ok(count)
     }
 }
 
