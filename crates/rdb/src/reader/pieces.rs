@@ -20,7 +20,7 @@ use crate::value::{
 /// The longest element that is held, in bytes.
 const HELD_MAX: u64 = 256 * 1024;
 
-/// What [`Reader::next_key`] has read.
+/// The key or item that [`Reader::next_key`] has read.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Step {
     /// A key. [`Reader::read_value`] must be called next.
@@ -29,7 +29,7 @@ pub enum Step {
     Item(Item),
 }
 
-/// What is known of an entry before its value.
+/// The attributes of an entry, which precede its value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Head {
     /// Where its type stands in the input, in bytes.

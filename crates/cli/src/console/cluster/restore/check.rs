@@ -1,4 +1,4 @@
-//! The first reading of a backup: checks every file, and notes what the cluster must be able to take.
+//! The first reading of a backup: checks every file, and notes what the cluster must support.
 //!
 //! Nothing is kept for a key, unless its slot was moving and it may be in two files.
 
@@ -22,7 +22,7 @@ use super::{Error, shown};
 /// The expiry of what never expires.
 pub(super) const NEVER: Millis = Millis(u64::MAX);
 
-/// What a backup holds.
+/// The contents of a backup.
 pub(super) struct Contents {
     /// The same for all copies of a backup, wherever they are.
     pub(super) fingerprint: String,

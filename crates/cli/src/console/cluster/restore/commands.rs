@@ -12,7 +12,7 @@ use tessera_slot::Millis;
 /// `proto-max-bulk-len` is 1 MiB.
 pub(super) const PART_BYTES: usize = 256 << 10;
 
-/// What an element adds to a request at most, beside its own bytes.
+/// The most bytes that an element adds to a request, beside its own.
 const ELEMENT_OVERHEAD: usize = 32;
 
 /// The forms of values that the target reads.
@@ -205,7 +205,7 @@ impl Part {
         self.expiries.clear();
     }
 
-    /// Moves the elements into one command that makes the key of them. `scratch` is for the payload.
+    /// Moves the elements into one command that makes the key. `scratch` is for the payload.
     pub(super) fn take_whole(
         &mut self,
         (key, expires_at): (&[u8], Option<Millis>),

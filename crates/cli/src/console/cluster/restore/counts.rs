@@ -21,7 +21,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(3);
 /// The pause between two counts.
 const COUNT_EVERY: Duration = Duration::from_millis(200);
 
-/// The keys of a backup, by database and by the binary logarithm of the milliseconds they have left.
+/// The keys of a backup, by database and by the binary logarithm of their time to live in ms.
 pub(super) struct Tally {
     begun: Millis,
     databases: BTreeMap<u32, [u64; 64]>,

@@ -16,7 +16,7 @@ use super::pipeline::{Address, Pipeline, Repeat, Request};
 use super::reread::{Cursor, LongCommand, RawRestore};
 use super::source::{Backup, Snapshot, unreadable};
 
-/// What is written, and how.
+/// The data to write, and the rules for it.
 pub(super) struct Plan<'a> {
     pub(super) contents: &'a Contents,
     pub(super) formats: Formats,

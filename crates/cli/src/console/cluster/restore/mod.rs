@@ -1,7 +1,7 @@
 //! `restore`: loads a backup or an RDB file into a cluster of any number of shards.
 //!
-//! [`source`] finds the files, [`check`] reads them through, and [`target`] asks whether the cluster
-//! can take them. Only then does [`load`] read them again and send each key through [`pipeline`].
+//! [`source`] finds the files, [`check`] reads them through, and [`target`] asks whether the
+//! cluster can take them. Then [`load`] reads them again and sends each key through [`pipeline`].
 //!
 //! Every key is written in a way that replaces it, so writing it again does no harm. That is all
 //! the recovery there is: the slots of a primary that fails are written again in another round, and
@@ -54,7 +54,7 @@ impl From<Failure> for Error {
     }
 }
 
-/// What `--json` prints beside `ok` and `problems`.
+/// The fields that `--json` prints beside `ok` and `problems`.
 #[derive(Default)]
 struct Summary {
     counts: Value,

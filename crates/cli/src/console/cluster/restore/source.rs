@@ -31,7 +31,7 @@ pub(super) struct Backup {
 pub(super) struct Snapshot {
     pub(super) path: PathBuf,
     pub(super) bytes: u64,
-    /// What the manifest says of it.
+    /// Its size and checksum in the manifest.
     pub(super) sum: Option<Sum>,
     /// Its keys in other slots than these and the imported ones are left out.
     pub(super) owned: SlotSet,
