@@ -5,7 +5,9 @@ use std::time::Instant;
 use tessera_client::info_field;
 
 /// The commands with which nodes and tools watch a node. They would hide the clients' own.
-const WATCHING: [&str; 7] = ["info", "cluster", "auth", "ping", "replconf", "config", "role"];
+const WATCHING: [&str; 10] = [
+    "info", "cluster", "auth", "ping", "replconf", "config", "role", "client", "slowlog", "hotkeys",
+];
 
 /// A node's latest numbers.
 #[derive(Clone, Copy, Debug, Default)]

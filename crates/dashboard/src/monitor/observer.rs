@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use tessera_admin::view::SeenNode;
@@ -61,6 +62,15 @@ impl Observer {
             }
             let readings = self.readings();
             let reference = reference(&readings).cloned();
+            // A new probe cannot know that its node has accepted the password before.
+            let is_refusal =
+                |one: &Result<_, Failure>| one.as_ref().is_err_and(|why| why.code == Code::Login);
+            if reference.is_none()
+                && readings.len() >= self.probes.len()
+                && readings.values().any(is_refusal)
+            {
+                self.shared.has_ended.store(true, Relaxed);
+            }
             if let Some(reference) = &reference {
                 self.learn(reference, &readings);
                 self.ask_again(reference, &readings, tick);

@@ -13,7 +13,9 @@ use rustls::{ClientConfig, ConfigBuilder, RootCertStore};
 use super::wire::Wire;
 
 /// The start of a client configuration that trusts this authority. A certificate may be added.
-fn trusting(authority: CertificateDer<'static>) -> ConfigBuilder<ClientConfig, WantsClientCert> {
+pub(crate) fn trusting(
+    authority: CertificateDer<'static>,
+) -> ConfigBuilder<ClientConfig, WantsClientCert> {
     let mut authorities = RootCertStore::empty();
     authorities.add(authority).expect("it is one");
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());

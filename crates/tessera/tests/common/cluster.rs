@@ -30,9 +30,10 @@ impl Cluster {
     pub(crate) fn start_as(program: &Path, replicas: u16, config: &[&str]) -> Cluster {
         let dir = tempfile::tempdir().expect("a directory");
         let count = 3 * (1 + replicas);
+        let is_peer = program.ends_with("redis-server") || program.ends_with("valkey-server");
         let options = Options {
             program: program.to_owned(),
-            program_args: vec!["server".to_owned()],
+            program_args: (!is_peer).then(|| "server".to_owned()).into_iter().collect(),
             persistence: config.contains(&"appendonly yes"),
             metrics: false,
             tls: false,

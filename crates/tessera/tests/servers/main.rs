@@ -12,6 +12,7 @@ mod client_memory;
 mod cluster;
 mod counters;
 mod crashes;
+mod dashboard;
 mod data_files;
 mod durable;
 mod failover;

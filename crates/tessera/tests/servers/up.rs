@@ -121,6 +121,32 @@ fn a_hangup_ends_it_in_order_and_the_data_is_back_next_time() {
     up.await_end();
 }
 
+#[test]
+fn it_serves_a_dashboard_that_ends_with_it() {
+    use crate::dashboard::browser::Browser;
+    let [secured, other, without] = [(); 3].map(|()| tempfile::tempdir().expect("a directory"));
+    let start = |dir: &Path, more| Up::start_with(&[], dir, Some(free_ports(3)), "out", more);
+    let mut ups = [
+        start(secured.path(), &["--tls", "--password", "open sesame"][..]),
+        start(other.path(), &[]),
+        start(without.path(), &["--no-dashboard"]),
+    ];
+    ups.iter().for_each(|up| up.await_line("Ctrl-C stops"));
+    assert!(!ups[2].text().contains("Dashboard"));
+    let [mut browser, beside] = [0, 1].map(|at| Browser::at(&ups[at].text()));
+    assert_eq!(beside.get("session")["user"], "default", "two run side by side");
+
+    assert_eq!(browser.try_get("overview").status, 401);
+    assert_eq!(browser.log_in("default", "open sesame").status, 200);
+    browser.await_health("ok");
+    browser.act(&serde_json::json!({ "kind": "backup" }));
+    let backups = std::fs::read_dir(secured.path().join("data/backups")).expect("it is made");
+    assert!(backups.flatten().any(|backup| backup.path().join("nodes.json").exists()));
+    // It does not keep the process alive.
+    ups[0].signal(Signal::TERM);
+    ups[0].await_end();
+}
+
 /// The output of `tessera up` with these arguments, run as from another terminal.
 fn act(dir: &Path, words: &[&str]) -> String {
     let mut command = Command::new(TESSERA);
