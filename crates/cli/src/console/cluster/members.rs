@@ -1,5 +1,7 @@
 //! `add-node` and `del-node`: nodes join a cluster, and leave it.
 
+use std::time::{Duration, Instant};
+
 use tessera_client::{Reply, restore_functions};
 
 use super::check::check;
@@ -11,6 +13,9 @@ use crate::console::session::Failure;
 
 /// How a node replies that has forgotten another already.
 const UNKNOWN: &[u8] = b"ERR Unknown node";
+
+/// How long a node that has left may load data before it is reset.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Adds a new node, as a primary without slots or as a replica.
 pub(super) fn add(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failure> {
@@ -160,5 +165,15 @@ pub(super) fn forget(manager: &Manager, cluster: &mut Cluster, id: &str) -> Resu
 /// Makes a node that has left forget the others.
 pub(super) fn reset(manager: &Manager, gone: &mut Node) -> Result<(), Failure> {
     manager.step("Sending CLUSTER RESET SOFT to the deleted node.");
-    gone.ask(&["CLUSTER", "RESET", "SOFT"]).map(|_| ())
+    let begun = Instant::now();
+    loop {
+        match gone.try_ask(&["CLUSTER", "RESET", "SOFT"])? {
+            // A primary that has given its last slot away loads the data of its new primary.
+            Reply::Error(why) if why.starts_with(b"LOADING") && begun.elapsed() < LOAD_TIMEOUT => {
+                std::thread::sleep(Duration::from_millis(50));
+            }
+            Reply::Error(why) => return Err(gone.refusal(&why)),
+            _ => return Ok(()),
+        }
+    }
 }
