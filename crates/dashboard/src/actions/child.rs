@@ -122,7 +122,7 @@ fn relay(report: impl Read, say: &dyn Fn(String)) -> String {
 
 /// The part that is done, in a line with a bar such as `[###-------]`.
 pub(super) fn progress_in(line: &str) -> Option<f64> {
-    let (bar, _) = line.strip_prefix('[')?.split_once(']')?;
+    let (bar, _) = line.split_once('[')?.1.split_once(']')?;
     let is_bar = !bar.is_empty() && bar.bytes().all(|byte| matches!(byte, b'#' | b'-'));
     is_bar.then(|| bar.matches('#').count() as f64 / bar.len() as f64)
 }
@@ -134,6 +134,7 @@ mod tests {
     #[test]
     fn the_report_gives_progress_and_the_reason_of_a_failure() {
         assert_eq!(progress_in("[#---] 5 of 20 slots"), Some(0.25));
+        assert_eq!(progress_in("Fetching [##--] 1 MiB of 2 MiB"), Some(0.5));
         assert_eq!(progress_in("[OK] Done."), None);
         let reason = |report: &str| relay(report.as_bytes(), &|_| {});
         assert_eq!(reason(">>> Step\n[ERR] It is full.\nBye\n"), "It is full.");

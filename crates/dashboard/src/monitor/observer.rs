@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use tessera_admin::survey::{NodeStatus, Survey};
 use tessera_admin::view::SeenNode;
 use tessera_admin::watch::{Look, Outcome, Past, Scene};
 
@@ -31,6 +32,8 @@ pub(super) struct Observer {
     /// By node id. The first has an empty id until it has replied.
     probes: BTreeMap<String, Probe>,
     past: Past,
+    /// The nodes as they were when the last one replied.
+    last_survey: Survey,
     /// The layout that each node has reported, and the tick of the last change among them.
     layouts: (Vec<u64>, u64),
     topology: Topology,
@@ -46,6 +49,7 @@ impl Observer {
             shared,
             probes,
             past: Past::default(),
+            last_survey: Survey::default(),
             layouts: (Vec::new(), 0),
             topology: Topology::Cluster,
             last_contact: None,
@@ -174,13 +178,23 @@ impl Observer {
             let id = Some(id.clone()).filter(|id| !id.is_empty());
             Some(Outcome { id, place: probe.place.to_string(), reply })
         };
-        self.past.take(Look { at, outcomes: self.probes.iter().filter_map(outcome).collect() })
+        let outcomes = self.probes.iter().filter_map(outcome).collect();
+        let mut scene = self.past.take(Look { at, outcomes });
+        if readings.values().any(Result::is_ok) {
+            self.last_survey = scene.survey.clone();
+        } else {
+            // The last report of a replaced primary still claims its slots.
+            scene.survey = self.last_survey.clone();
+            scene.down =
+                scene.survey.nodes.iter().map(|node| (node.id.clone(), "no answer")).collect();
+        }
+        scene
     }
 
     fn publish(&mut self, readings: &Readings, reference: Option<&Reading>, tick: u64) {
         let at = Instant::now();
         let scene = self.scene(readings, reference, at);
-        let member = |node: &tessera_admin::survey::NodeStatus| {
+        let member = |node: &NodeStatus| {
             Some(Member {
                 id: node.id.clone(),
                 place: self.probes.get(&node.id)?.place.clone(),

@@ -125,13 +125,16 @@ fn a_hangup_ends_it_in_order_and_the_data_is_back_next_time() {
 fn it_serves_a_dashboard_that_ends_with_it() {
     use crate::dashboard::browser::Browser;
     let [secured, other, without] = [(); 3].map(|()| tempfile::tempdir().expect("a directory"));
-    let start = |dir: &Path, more| Up::start_with(&[], dir, Some(free_ports(3)), "out", more);
+    let start = |dir: &Path, more| {
+        let up = Up::start_with(&[], dir, Some(free_ports(3)), "out", more);
+        up.await_line("Ctrl-C stops");
+        up
+    };
     let mut ups = [
         start(secured.path(), &["--tls", "--password", "open sesame"][..]),
         start(other.path(), &[]),
         start(without.path(), &["--no-dashboard"]),
     ];
-    ups.iter().for_each(|up| up.await_line("Ctrl-C stops"));
     assert!(!ups[2].text().contains("Dashboard"));
     let [mut browser, beside] = [0, 1].map(|at| Browser::at(&ups[at].text()));
     assert_eq!(beside.get("session")["user"], "default", "two run side by side");

@@ -117,7 +117,7 @@ fn with_a_certificate_it_speaks_https() {
         Dashboard::start(server.port, &["--listen-cert", &cert, "--listen-key", &key]);
     let authority = CertificateDer::from_pem_file(certificates.path("ca", "crt")).expect("there");
     let config = Arc::new(trusting(authority).with_no_client_auth());
-    let session = rustls::ClientConnection::new(config, "localhost".try_into().expect("a name"));
+    let session = rustls::ClientConnection::new(config, "127.0.0.1".try_into().expect("a name"));
     let socket = rustls::StreamOwned::new(session.expect("usable"), browser.connect());
     let head = "POST /api/login HTTP/1.1\r\nHost: localhost\r\nOrigin: https://localhost\r\n\
                 Content-Type: application/json\r\n";

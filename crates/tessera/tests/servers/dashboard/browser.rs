@@ -131,6 +131,7 @@ impl Browser {
         eventually("the action is done", || {
             let plan = self.post("plan", action);
             let run = if plan.status == 200 { self.run(&plan.body) } else { plan.body.clone() };
+            println!("{action}: {run}");
             if run["state"] == "done" { Ok(plan.body) } else { Err(run.to_string()) }
         })
     }
