@@ -5,8 +5,8 @@ import { post, Resource } from "./client.js";
 import { h, submitted } from "./dom.js";
 import * as format from "./format.js";
 import { showKey } from "./keys.js";
-import { Mosaic, slots, SLOTS_AGE_MS } from "./mosaic.js";
-import { bar, binary, card, empty, loaded, select, table } from "./parts.js";
+import { Mosaic, NO_LOAD, slots, SLOTS_AGE_MS } from "./mosaic.js";
+import { bar, binary, card, empty, loaded, prose, select, table } from "./parts.js";
 
 const mosaic = new Mosaic("Load");
 let seconds = "3";
@@ -15,7 +15,7 @@ const hotKeys = new Resource(() => post("hot-keys", { seconds: Number(seconds) }
 
 /** @param {Slots} reply */
 function slotTable({ hot, load }) {
-  if (load === null) return empty("No node measures the load of slots.");
+  if (load === null) return empty(prose(NO_LOAD));
   if (hot.length === 0) return empty("No load so far. It is measured every five seconds.");
   return table(
     "Slots by load",

@@ -7,8 +7,10 @@ import * as format from "./format.js";
 import { binary, button, card, empty, field, loaded, select, table } from "./parts.js";
 
 const TYPES = ["string", "list", "set", "zset", "hash", "stream", "ReJSON-RL", "MBbloom--"];
-/** A rare pattern gives empty pages. One click skips at most this many. */
-const EMPTY_PAGES_MAX = 20;
+/** A rare pattern gives short replies. A page joins them until it has this many keys. */
+const PAGE_KEYS_MIN = 50;
+/** The limit of replies for one page, since each scans a part of the cluster. */
+const PAGE_REPLIES_MAX = 20;
 
 /**
  * Pages of a reply. A cursor only leads on, so the earlier ones are kept.
@@ -61,12 +63,16 @@ let chosen = null;
 
 const keys = new Pages(async (cursor) => {
   const query = search;
-  for (let skipped = 0; ; skipped += 1) {
+  /** @type {Keys["keys"]} */
+  const found = [];
+  for (let replies = 1; ; replies += 1) {
     /** @type {Keys} */
     const page = await get("keys", { ...query, cursor });
     databases = page.databases;
+    found.push(...page.keys);
     const ends = page.cursor === null || page.gaps.length > 0 || query !== search;
-    if (page.keys.length > 0 || ends || skipped === EMPTY_PAGES_MAX) return page;
+    const full = found.length >= PAGE_KEYS_MIN || replies === PAGE_REPLIES_MAX;
+    if (ends || full) return { ...page, keys: found };
     cursor = page.cursor;
   }
 });

@@ -1,5 +1,5 @@
 // The frame of the page: login, navigation, the line of health, and the loop that polls.
-/** @import { Overview, Session } from "./api.d.ts" */
+/** @import { Overview, Session, Shard } from "./api.d.ts" */
 import { actionsView } from "./actions.js";
 import { Failed, get, post } from "./client.js";
 import { h, render, submitted } from "./dom.js";
@@ -57,7 +57,7 @@ function brand() {
 }
 
 function loginForm() {
-  const user = { name: "user", placeholder: "default", autocomplete: "username", autofocus: true };
+  const user = { name: "user", placeholder: "default", autocomplete: "username" };
   const password = { name: "password", type: "password", autocomplete: "current-password" };
   return h(
     "form.card.login",
@@ -150,8 +150,10 @@ function draw() {
   const { session, overview } = state;
   const view = currentView();
   if (!session) render(main);
-  else if (!session.user) render(main, loginForm());
-  else if (!overview) render(main, empty("No data yet."));
+  else if (!session.user) {
+    render(main, loginForm());
+    if (document.activeElement === document.body) main.querySelector("input")?.focus();
+  } else if (!overview) render(main, empty("No data yet."));
   else render(main, h(`div.${view.name}`, { key: view.name }, view.draw(overview)));
 }
 
@@ -185,11 +187,17 @@ async function poll() {
   else drawFrame();
 }
 
+/** @param {Shard} shard */
+function lacksPrimary({ slots, nodes }) {
+  return slots.length > 0 && nodes[0]?.state !== "up";
+}
+
 async function keepPolling() {
   try {
     if (!document.hidden) await poll();
   } finally {
-    setTimeout(keepPolling, state.failure ? 4 * POLL_MS : POLL_MS);
+    const awaitsFailover = !isStale() && state.overview?.shards.some(lacksPrimary);
+    setTimeout(keepPolling, POLL_MS * (state.failure ? 4 : awaitsFailover ? 0.5 : 1));
   }
 }
 

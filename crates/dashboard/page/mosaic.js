@@ -3,7 +3,7 @@
 import { get, Resource } from "./client.js";
 import { h } from "./dom.js";
 import * as format from "./format.js";
-import { card, choice, gaps, problem } from "./parts.js";
+import { card, choice, gaps, problem, prose } from "./parts.js";
 import { changed, numberOf, slotCount } from "./state.js";
 import { css, isDark, palette, shardColour } from "./theme.js";
 import { isServed, movingSlots, paint, PLACES, SIDE, slotAt, SLOTS } from "./tiles.js";
@@ -11,6 +11,7 @@ import { isServed, movingSlots, paint, PLACES, SIDE, slotAt, SLOTS } from "./til
 /** @type {Resource<Slots>} */
 export const slots = new Resource(() => get("slots"));
 export const SLOTS_AGE_MS = 5000;
+export const NO_LOAD = "No node measures load. `cluster-slot-stats-enabled yes` turns that on.";
 
 /** With more shards the legend refers to the table. */
 const LEGEND_SHARDS = 8;
@@ -116,8 +117,8 @@ export class Mosaic {
       const top = this.mode === "Keys" ? format.plural(most, "key") : `${format.micros(most)}/s`;
       entries = [entry("none", "none"), h("li", {}, "little", ramp, `${top} (log scale)`)];
     } else if (this.mode !== "Owner") {
-      const text = slots.data ? `No node reports the ${this.mode.toLowerCase()} of slots.` : "…";
-      entries = [h("li", {}, text)];
+      const why = this.mode === "Load" ? NO_LOAD : "No node counts the keys of slots.";
+      entries = [h("li", {}, h("span", {}, prose(slots.data ? why : "Loading…")))];
     } else if (serving.length > LEGEND_SHARDS) {
       entries = [h("li", {}, `${serving.length} shards, by number`)];
     } else {

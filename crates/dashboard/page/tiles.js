@@ -48,7 +48,7 @@ export function isServed(shard) {
   return shard?.nodes[0]?.state === "up";
 }
 
-/** The scale is logarithmic, or one hot slot would hide all others. @param {number} share */
+/** @param {number} share From 0 to 1. */
 function heat(share) {
   const stops = palette().heat;
   const at = share * (stops.length - 1);
@@ -63,6 +63,7 @@ function heat(share) {
 function colouring(overview, owners, values) {
   const { bad, empty, ink, surface } = palette();
   const moving = movingSlots(overview);
+  // The scale is logarithmic, or one hot slot would hide all others.
   const most = Math.log1p(Math.max(...(values ?? [0])));
   return (slot) => {
     const [x, y] = PLACES[slot];
