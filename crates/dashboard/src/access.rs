@@ -74,7 +74,7 @@ impl Attempts {
     }
 }
 
-/// Who may see the cluster.
+/// The sessions, and the monitors of their users.
 pub(crate) struct Access {
     cluster: Arc<Cluster>,
     sessions: Mutex<HashMap<String, Session>>,

@@ -1,9 +1,10 @@
 //! The dashboard: a web server that shows a cluster in a browser. `page/api.d.ts` has its routes.
 //!
 //! `listener` speaks HTTP, `guard` refuses requests of other sites, and `routes` replies to the
-//! rest on a thread that may block. `access` finds the user of a request. Each user has a `monitor`,
-//! which polls the nodes with that user's password, so no user sees what another's rights fetched.
-//! `closer` asks the nodes on demand, and `actions` runs `tessera cluster` as a child process.
+//! rest on a thread that may block. `access` finds the user of a request. Each user has a
+//! `monitor`, which polls the nodes with that user's password, so no user sees what another's
+//! rights fetched. `closer` asks the nodes on demand, and `actions` runs `tessera cluster` as a
+//! child process.
 //!
 //! Deliberately not here: argument parsing, users and rights of its own, and any state on disk.
 
@@ -50,7 +51,7 @@ pub struct Settings {
 pub struct ActionSettings {
     /// The executable that has the command `cluster`.
     pub program: PathBuf,
-    /// That command's options for TLS.
+    /// The options of `cluster` for TLS.
     pub tls_arguments: Vec<String>,
     /// The absolute path under which backups go; `None`: there are none.
     pub backup_dir: Option<PathBuf>,

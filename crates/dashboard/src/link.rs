@@ -55,7 +55,7 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// Those of a client that does not log in.
+    /// The credentials of a client that does not log in.
     pub(crate) fn anonymous() -> Credentials {
         Credentials { user: "default".to_owned(), password: Vec::new() }
     }

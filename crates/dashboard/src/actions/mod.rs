@@ -1,7 +1,7 @@
 //! Actions: a plan is shown first, and only a plan that was shown can run.
 //!
-//! `tessera cluster` does the work, as a child process with the user's password. A plan keeps a hash
-//! of the cluster's layout, and does not run once that has changed. One action runs at a time.
+//! `tessera cluster` does the work, as a child process with the user's password. A plan keeps a
+//! hash of the cluster's layout, and does not run once that has changed. One action runs at a time.
 
 mod child;
 mod failover;

@@ -44,7 +44,7 @@ pub(super) struct Planner<'a> {
     monitor: &'a Monitor,
     settings: &'a ActionSettings,
     link: Link,
-    /// That node's address.
+    /// The address of the node that was asked.
     entry: String,
     pub(super) seen: Vec<SeenNode>,
 }

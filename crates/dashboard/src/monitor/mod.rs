@@ -1,8 +1,9 @@
 //! Follows the cluster for one user.
 //!
-//! Each node has a thread (`probe`), so one that hangs delays no other. One more thread (`observer`)
-//! puts their latest readings together, and publishes a [`Snapshot`] that requests only read. All
-//! threads wake at the same ticks, so the offsets of a primary and its replicas are comparable.
+//! Each node has a thread (`probe`), so one that hangs delays no other. One more thread
+//! (`observer`) puts their latest readings together, and publishes a [`Snapshot`] that requests
+//! only read. All threads wake at the same ticks, so the offsets of a primary and its replicas are
+//! comparable.
 
 mod figures;
 mod history;

@@ -1,7 +1,7 @@
 //! The thread that asks one node.
 //!
-//! Each tick costs the node one CLUSTER INFO, and each second one INFO. CLUSTER NODES grows with the
-//! cluster, so it is asked only if CLUSTER INFO has changed or the observer wants it.
+//! Each tick costs the node one CLUSTER INFO, and each second one INFO. CLUSTER NODES grows with
+//! the cluster, so it is asked only if CLUSTER INFO has changed or the observer wants it.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
@@ -45,7 +45,7 @@ pub(super) enum Topology {
     Hidden,
 }
 
-/// What a node has said.
+/// A node's latest replies.
 #[derive(Clone, Default)]
 pub(super) struct Reading {
     /// Its `seen` is empty, so that a copy is cheap.

@@ -1,4 +1,4 @@
-//! Who gets what from the dashboard: other sites, users and their rights, TLS.
+//! Access to the dashboard: other sites, users and their rights, TLS.
 
 use std::sync::Arc;
 
