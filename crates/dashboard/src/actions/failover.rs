@@ -15,17 +15,26 @@ const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(15);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 pub(super) fn run(monitor: &Monitor, replica: &Place, run: &Run) -> Result<(), Failure> {
-    let mut link = monitor.open(replica)?;
-    link.call(&["CLUSTER", "FAILOVER"])?;
+    monitor.open(replica)?.call(&["CLUSTER", "FAILOVER"])?;
     run.say(format!("{replica} is catching up with its primary."));
     let begun = Instant::now();
     while begun.elapsed() < TAKEOVER_TIMEOUT {
-        let seen = parse_nodes(&link.call(&["CLUSTER", "NODES"])?.text().unwrap_or_default());
-        if seen.iter().flatten().any(|node| node.myself && node.primary.is_none()) {
+        // The failover goes on while the replica is too busy to reply.
+        let is_done = match is_primary(monitor, replica) {
+            Err(failure) if failure.code == Code::Unreachable => false,
+            outcome => outcome?,
+        };
+        if is_done {
             run.say(format!("{replica} is the primary, after {} ms.", begun.elapsed().as_millis()));
             return Ok(());
         }
         std::thread::sleep(LOOK_EVERY);
     }
     Err(Code::Refused.because(format!("{replica} has not taken over. Its log says why.")))
+}
+
+fn is_primary(monitor: &Monitor, node: &Place) -> Result<bool, Failure> {
+    let reply = monitor.open(node)?.call(&["CLUSTER", "NODES"])?;
+    let seen = parse_nodes(&reply.text().unwrap_or_default());
+    Ok(seen.iter().flatten().any(|node| node.myself && node.primary.is_none()))
 }
