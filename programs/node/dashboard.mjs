@@ -218,7 +218,8 @@ async function aFailoverAsksFirst() {
   assert.equal(await roleAt(replica), "master");
   await cell(replica, "primary").waitFor();
   await health("Healthy");
-  assert.equal(await row(replica).locator(".tile").innerText(), "3", "the shard keeps its number");
+  // The shard keeps its number.
+  await row(replica).locator(".tile").getByText("3", { exact: true }).waitFor();
 }
 
 async function aRebalanceEvensTheSlots() {

@@ -157,17 +157,22 @@ function draw() {
   else render(main, h(`div.${view.name}`, { key: view.name }, view.draw(overview)));
 }
 
+async function refreshSession() {
+  const before = state.session;
+  /** @type {Session} */
+  const session = await get("session", {}, POLL_TIMEOUT_MS);
+  // A login has overtaken this request.
+  if (state.session !== before) return;
+  if (before?.user && !session.user) location.reload();
+  state.session = session;
+  changed();
+}
+
 async function poll() {
   try {
-    // A server that was restarted may have other options.
-    if (!state.session || state.failure) {
-      /** @type {Session} */
-      const session = await get("session", {}, POLL_TIMEOUT_MS);
-      if (state.session?.user && !session.user) location.reload();
-      state.session = session;
-      changed();
-    }
-    if (state.session.user) {
+    // A cluster without a password may come up later, and a restarted server has other options.
+    if (!state.session?.user || state.failure) await refreshSession();
+    if (state.session?.user) {
       /** @type {Overview} */
       const overview = await get("overview", {}, POLL_TIMEOUT_MS);
       numberShards(overview.shards);
@@ -197,7 +202,8 @@ async function keepPolling() {
     if (!document.hidden) await poll();
   } finally {
     const awaitsFailover = !isStale() && state.overview?.shards.some(lacksPrimary);
-    setTimeout(keepPolling, POLL_MS * (state.failure ? 4 : awaitsFailover ? 0.5 : 1));
+    const waits = state.failure !== null || !state.session?.user;
+    setTimeout(keepPolling, POLL_MS * (waits ? 4 : awaitsFailover ? 0.5 : 1));
   }
 }
 

@@ -43,35 +43,26 @@ export function slotCount(shard) {
 
 /** The number of each node's shard, by node id. @type {Map<string, number>} */
 let numbers = new Map();
-/**
- * The same, from when the node's shard last had slots. During a failover a node can look like a
- * shard of its own for a moment.
- * @type {Map<string, number>}
- */
-let lasting = new Map();
 
 /**
  * Numbers the shards from 1. A shard keeps its number, and so its colour, through failovers and
- * moves of slots.
+ * moves of slots. During a failover it can look like two, and the lower number then outlasts that.
  * @param {Shard[]} shards
  */
 export function numberShards(shards) {
   const taken = new Set();
   const known = shards.map((shard) => {
-    const number = shard.nodes.map((node) => lasting.get(node.id)).find((n) => n && !taken.has(n));
+    const earlier = shard.nodes.flatMap((node) => numbers.get(node.id) ?? []);
+    const number = earlier.sort((a, b) => a - b).find((n) => !taken.has(n));
     taken.add(number);
     return number;
   });
-  const before = lasting;
-  [numbers, lasting] = [new Map(), new Map()];
+  numbers = new Map();
   let free = 1;
   shards.forEach((shard, at) => {
     while (taken.has(free)) free += 1;
     const number = known[at] ?? free++;
-    for (const { id } of shard.nodes) {
-      numbers.set(id, number);
-      lasting.set(id, shard.slots.length > 0 ? number : (before.get(id) ?? number));
-    }
+    for (const node of shard.nodes) numbers.set(node.id, number);
   });
 }
 
