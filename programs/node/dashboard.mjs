@@ -14,7 +14,7 @@ import { promisify } from "node:util";
 import { chromium } from "playwright-core";
 
 const PASSWORD = "open sesame";
-const TIMEOUT_MS = 60_000;
+const TIMEOUT_MS = 120_000;
 const SCRIPT = `<img src=x onerror="alert(1)"><script>alert(2)</script>`;
 
 const tessera = process.argv[2];
