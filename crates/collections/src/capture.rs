@@ -9,6 +9,7 @@
 //! Deliberately not here: which values are large enough for it, and how parts are written.
 
 use crate::listpack::Element;
+use crate::module::Module;
 use crate::{Idempotence, NodeRef, StreamHistory, StreamId};
 
 /// A part of a value, in the order in which RDB files have them: first the number of nodes, members
@@ -91,6 +92,8 @@ pub enum Part<'a> {
     Owned(StreamId),
     /// The records of a stream's producers. They come last, if it has any.
     Idempotence(&'a Idempotence),
+    /// All of a module's value. The reader copies it, and writes the copy when nothing is locked.
+    Module(&'a Module),
 }
 
 /// The cost of passing over a part that is not shown.

@@ -3,6 +3,7 @@
 
 use crate::capture::{Part, Remains};
 use crate::hasher::HashCode;
+use crate::module::Module;
 use crate::{Hash, List, Set, SortedSet, Stream};
 use std::fmt::Debug;
 use std::ptr::NonNull;
@@ -23,10 +24,12 @@ pub enum Kind {
     SortedSet = 4,
     /// A stream.
     Stream = 5,
+    /// One of the types that Redis has as modules.
+    Module = 6,
 }
 
 impl Kind {
-    /// The name that TYPE answers.
+    /// The name that TYPE answers. The types of modules have their own.
     pub fn name(self) -> &'static str {
         match self {
             Kind::String => "string",
@@ -35,6 +38,7 @@ impl Kind {
             Kind::Hash => "hash",
             Kind::SortedSet => "zset",
             Kind::Stream => "stream",
+            Kind::Module => "module",
         }
     }
 }
@@ -127,6 +131,8 @@ pub enum AnyCollection {
     SortedSet(SortedSet),
     /// A stream.
     Stream(Stream),
+    /// A value of a module's type.
+    Module(Module),
 }
 
 /// Runs the same expression for whichever type it is.
@@ -138,6 +144,7 @@ macro_rules! for_any {
             AnyCollection::Hash($collection) => $do,
             AnyCollection::SortedSet($collection) => $do,
             AnyCollection::Stream($collection) => $do,
+            AnyCollection::Module($collection) => $do,
         }
     };
 }
@@ -174,6 +181,7 @@ impl AnyCollection {
                 Kind::Hash => Hash::from_parts(form, pointer).into(),
                 Kind::SortedSet => SortedSet::from_parts(form, pointer).into(),
                 Kind::Stream => Stream::from_parts(form, pointer).into(),
+                Kind::Module => Module::from_parts(form, pointer).into(),
             }
         }
     }
@@ -256,4 +264,4 @@ macro_rules! from_collection {
     };
 }
 
-from_collection!(List Set Hash SortedSet Stream);
+from_collection!(List Set Hash SortedSet Stream Module);

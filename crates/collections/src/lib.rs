@@ -21,6 +21,7 @@ pub mod hasher;
 mod list;
 mod listpack;
 pub mod lzf;
+pub mod module;
 pub mod set;
 mod shared;
 pub mod sorted_set;

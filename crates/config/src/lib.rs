@@ -27,7 +27,8 @@ pub use args::{UnbalancedQuotes, quote, split_args};
 pub use command_line::{CommandLine, command_line};
 pub use glob::{Glob, glob_match};
 pub use parse::{
-    Checked, IncludeError, Loaded, ParseError, RenamedCommand, SentinelLine, Source, check, load,
+    Checked, IncludeError, Loaded, ModuleLine, ParseError, RenamedCommand, SentinelLine, Source,
+    check, load,
 };
 pub use reference::reference;
 pub use set::{SetContext, SetError};
@@ -64,6 +65,8 @@ pub struct Config {
     pub observe: observe::Observe,
     /// `rename-command` lines, in order.
     pub renamed_commands: Vec<RenamedCommand>,
+    /// The `loadmodule` lines.
+    pub modules: Vec<ModuleLine>,
     /// `user` lines, in order, split into arguments: the name first, then its rules. Only who knows
     /// the commands can tell whether they are good.
     pub users: Vec<Vec<Vec<u8>>>,
@@ -97,6 +100,7 @@ impl Config {
             proxy: Default::default(),
             observe: Default::default(),
             renamed_commands: Vec::new(),
+            modules: Vec::new(),
             users: Vec::new(),
             sentinel: None,
             cores,

@@ -61,8 +61,6 @@ enum LineError {
     TooDeep,
     #[error("more than {SOURCES_MAX} files are included")]
     TooManyFiles,
-    #[error("modules are not available in this version")]
-    Module,
     #[error("sentinel directive while not in sentinel mode")]
     Sentinel,
     #[error("Bad directive or wrong number of arguments")]
@@ -112,6 +110,23 @@ impl PartialEq for RenamedCommand {
 }
 
 impl RenamedCommand {
+    /// The error for this line.
+    pub fn refused(&self, reason: impl Into<String>) -> ParseError {
+        self.place.refused(reason.into())
+    }
+}
+
+/// A `loadmodule` line. Only who knows the modules that are built in can tell whether it is good.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ModuleLine {
+    /// The module's file.
+    pub path: Vec<u8>,
+    /// Arguments follow the file.
+    pub has_arguments: bool,
+    place: Place,
+}
+
+impl ModuleLine {
     /// The error for this line.
     pub fn refused(&self, reason: impl Into<String>) -> ParseError {
         self.place.refused(reason.into())
@@ -461,8 +476,9 @@ impl Loader {
                 self.config.renamed_commands.push(RenamedCommand { from, to, place });
             }
             (b"user", [_, ..]) => self.user(args, place)?,
-            (b"loadmodule", [_, ..]) => {
-                return Err(LineError::Module);
+            (b"loadmodule", [path, rest @ ..]) => {
+                let (path, has_arguments, place) = (path.clone(), !rest.is_empty(), place.clone());
+                self.config.modules.push(ModuleLine { path, has_arguments, place });
             }
             (b"sentinel", [_, ..]) => self.sentinel(args, place)?,
             (_, [_]) if IGNORED.iter().any(|ignored| ignored.as_bytes() == name) => {}
@@ -742,13 +758,6 @@ mod tests {
             loaded.warnings,
             ["'activedefrag' is accepted but has no effect: there is no defragmentation"]
         );
-    }
-
-    #[test]
-    fn protection_that_is_not_there_is_refused_with_its_line_and_the_reason() {
-        let error = read("port 1\nloadmodule /usr/lib/guard.so\nport 2").expect_err("no modules");
-        assert_eq!((error.source_name.as_str(), error.line_number), ("redis.conf", 2));
-        assert!(error.reason.starts_with("modules are not available"), "{}", error.reason);
     }
 
     #[test]

@@ -158,7 +158,7 @@ fn measure(path: &str, inserters: usize, is_cluster: bool) {
 }
 
 fn options() -> LoadOptions {
-    LoadOptions::of(&Config::default(), NOW)
+    LoadOptions::of(&Config::default(), &[], NOW)
 }
 
 /// One thread reads, others insert; batches that are used up go back to be filled again.

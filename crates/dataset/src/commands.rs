@@ -385,6 +385,7 @@ impl<W: FnMut(&[u8]) -> IoResult<()>> Commands<'_, W> {
             }
             AnyCollection::Hash(hash) => self.hash(key, hash),
             AnyCollection::Stream(stream) => self.stream_entries(key, stream).map(drop),
+            AnyCollection::Module(_) => self.restore_collection(key, collection, None),
         }
     }
 
@@ -457,7 +458,7 @@ mod tests {
     }
 
     fn translated(file: &[u8]) -> (Option<u64>, String) {
-        let (mut out, options) = (Vec::new(), LoadOptions::of(&Config::default(), Millis(1)));
+        let (mut out, options) = (Vec::new(), LoadOptions::of(&Config::default(), &[], Millis(1)));
         let keys = translate(
             file,
             &mut |bytes| out.write_all(bytes),

@@ -13,6 +13,7 @@ pub use origin::{OF_REDIS, OWN_CHANGES, Origin, TRANSACTIONS, WRITER};
 use crate::{Refused, Thresholds};
 use std::io::Read;
 use std::ops::ControlFlow;
+use tessera_collections::module::Loader;
 use tessera_config::Config;
 use tessera_rdb::{Eviction, VersionCheck};
 use tessera_slot::{Millis, Slot};
@@ -69,9 +70,9 @@ pub struct LoadOptions {
 
 impl LoadOptions {
     /// The options for this configuration: existing keys are replaced, expired keys are kept.
-    pub fn of(config: &Config, now: Millis) -> LoadOptions {
+    pub fn of(config: &Config, modules: &'static [Loader], now: Millis) -> LoadOptions {
         LoadOptions {
-            thresholds: Thresholds::of(config),
+            thresholds: Thresholds::of(config, modules),
             now,
             existing: Existing::Replace,
             expired: Expired::Keep,

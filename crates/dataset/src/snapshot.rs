@@ -3,16 +3,18 @@
 //! Writers encode what they hand over themselves ([`PreservedEntries`]), the thread that walks
 //! encodes what the walk shows ([`SnapshotEncoder`]). Large values come part by part, and are
 //! written as they come. A large string that is to be compressed is first put together, and
-//! compressed when nothing is locked.
+//! compressed when nothing is locked. A large value of a module is written then too.
 //!
 //! Deliberately not here: where the bytes go.
 
 use crate::Payload;
 use crate::pieces::Pieces;
-use crate::value::{large_value_type, put_part};
+use crate::value::{large_value_type, put_module, put_part};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use tessera_collections::Kind;
+use tessera_collections::capture::Part;
+use tessera_collections::module::Module;
 use tessera_config::Config;
 use tessera_config::table::memory::MaxmemoryPolicy;
 use tessera_rdb::{Compression, Encoder, Eviction, Options, Version, encode_entry, encode_head};
@@ -150,17 +152,22 @@ impl EncodedBatch {
 /// A large value that is being written.
 struct LargeValue {
     head: LargeHead,
+    whole: Option<Whole>,
+}
+
+/// A large value that is written at once, when nothing is locked.
+enum Whole {
     /// A string that is to be compressed, as far as it has come.
-    text: Option<Vec<u8>>,
+    Text(Vec<u8>),
+    Module(Module),
 }
 
 /// Makes bytes of what the walk of a snapshot shows.
 pub struct SnapshotEncoder {
     format: EntryFormat,
     large: Option<LargeValue>,
-    /// A large string that has come whole, with its database. It is compressed when nobody waits
-    /// for it.
-    whole: Option<(usize, Vec<u8>)>,
+    /// A value that has come whole, with its database.
+    whole: Option<(usize, Whole)>,
     is_for_commands: bool,
     pieces: Option<Pieces>,
 }
@@ -178,8 +185,8 @@ impl SnapshotEncoder {
         SnapshotEncoder { is_for_commands: true, ..SnapshotEncoder::new(format) }
     }
 
-    /// Whether a large string waits for [`SnapshotEncoder::finish_string`].
-    pub fn has_string(&self) -> bool {
+    /// Whether a large value waits for [`SnapshotEncoder::finish_whole`].
+    pub fn has_whole(&self) -> bool {
         self.whole.is_some()
     }
 
@@ -215,37 +222,42 @@ impl SnapshotEncoder {
                 let large = large.insert(LargeValue::of(head, format));
                 batch.add(head.db, |out| large.encode_head(out, format));
             }
-            (Shown::Text(bytes), Some(LargeValue { text: Some(text), .. })) => {
+            (Shown::Text(bytes), Some(LargeValue { whole: Some(Whole::Text(text)), .. })) => {
                 text.extend_from_slice(bytes);
                 batch.bytes += bytes.len();
             }
             (Shown::Text(bytes), Some(large)) => {
                 batch.add(large.head.db, |out| out.extend_from_slice(bytes));
             }
+            (Shown::Part(Part::Module(module)), Some(large)) => {
+                large.whole = Some(Whole::Module(module.clone()));
+            }
             (Shown::Part(part), Some(LargeValue { head, .. })) => batch.add(head.db, |out| {
                 put_part(head, part, &mut Encoder::new(out, format.options));
             }),
             (Shown::End, large) => {
                 let large = large.take();
-                self.whole = large.and_then(|large| Some((large.head.db, large.text?)));
+                self.whole = large.and_then(|large| Some((large.head.db, large.whole?)));
             }
             (Shown::Text(_) | Shown::Part(_), None) => unreachable!("parts come after their head"),
         }
     }
 
-    /// Writes a large string that has come whole.
-    pub fn finish_string(&mut self, batch: &mut EncodedBatch) {
-        if let Some((db, text)) = self.whole.take() {
-            batch.add(db, |out| Encoder::new(out, self.format.options).string(&text));
-        }
+    /// Writes a large value that has come whole.
+    pub fn finish_whole(&mut self, batch: &mut EncodedBatch) {
+        let Some((db, whole)) = self.whole.take() else { return };
+        batch.add(db, |out| match whole {
+            Whole::Text(text) => Encoder::new(out, self.format.options).string(&text),
+            Whole::Module(it) => put_module(&it, &mut Encoder::new(out, self.format.options)),
+        });
     }
 }
 
 impl LargeValue {
     fn of(head: &LargeHead, format: EntryFormat) -> LargeValue {
         let is_compressed = head.is_string() && format.options.compression != Compression::Off;
-        let text = is_compressed.then(|| Vec::with_capacity(head.len));
-        LargeValue { head: head.clone(), text }
+        let whole = is_compressed.then(|| Whole::Text(Vec::with_capacity(head.len)));
+        LargeValue { head: head.clone(), whole }
     }
 
     fn encode_head(&self, out: &mut Vec<u8>, format: EntryFormat) {
@@ -253,7 +265,7 @@ impl LargeValue {
         let value_type = large_value_type(head, options.version);
         let eviction = format.eviction(head.access);
         encode_head(out, &head.key, head.expiry, eviction, value_type, options);
-        if head.is_string() && self.text.is_none() {
+        if head.is_string() && self.whole.is_none() {
             Encoder::new(out, options).length(head.len as u64);
         }
     }

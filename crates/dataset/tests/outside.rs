@@ -56,7 +56,7 @@ fn through_us(file: &[u8], wanted: RdbSaveVersion) -> Result<(u64, Vec<u8>), Str
     let options = KeyspaceOptions { databases: 16, placement, seed: 5, threads: 1 };
     let keyspace = Keyspace::new(options);
     let config = Config::default();
-    let options = LoadOptions { expired: Expired::Drop, ..LoadOptions::of(&config, now()) };
+    let options = LoadOptions { expired: Expired::Drop, ..LoadOptions::of(&config, &[], now()) };
     let mut global = keyspace.enter_exclusive();
     let loaded = load(file, &mut Target::Alone(&mut global), &options, &mut ())
         .map_err(|error| error.to_string())?;

@@ -49,6 +49,8 @@ pub struct Engine {
     pub(crate) debug: DebugSwitches,
     /// The last snapshot that was loaded has come from Redis. So the data may go back there.
     pub is_of_redis: AtomicBool,
+    /// The replicas that are connected, and may lack the types of modules.
+    pub replicas_without_modules: AtomicUsize,
     /// The clients that wait, and the work that is deferred.
     pub waits: Waits,
     /// The sources of messages that clients get unasked.
@@ -135,6 +137,7 @@ impl Engine {
                 skip_checksums: AtomicBool::new(false),
             },
             is_of_redis: AtomicBool::new(false),
+            replicas_without_modules: AtomicUsize::new(0),
             waits: Waits::new(),
             push: Push::new(options.threads, options.replication_id),
             nobody: Arc::new(crate::ClientInfo::new(0, String::new(), String::new(), -1, 0, 0)),

@@ -91,7 +91,7 @@ pub use table::args::Args;
 pub use table::categories::{Categories, KeyUse};
 pub use table::command::{Command, Flags, Group, Handler, KeyPlace, Keys, Role};
 pub use table::error::{Done, Fail};
-pub use types::hll;
+pub use types::{hll, modules};
 pub use wait::Waits;
 pub use wait::blocking::{
     Blocked, Blocking, DelayedReply, Served, Waiter, deadline_in_ms, deadline_in_seconds,

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::io::Read;
 
 use tessera_collections::Listpack;
+use tessera_collections::module::Loader;
 use tessera_collections::set::IntSet;
 use tessera_slot::Millis;
 
@@ -62,13 +63,14 @@ pub enum Seen<'a> {
 /// Keys between two reports of progress.
 const STEP: u64 = 4096;
 
-/// Checks a file. `now`, Unix ms: which keys have expired.
+/// Checks a file. `now`, Unix ms: which keys have expired. `modules`: the types that are known.
 ///
 /// # Errors
 /// [`CheckFailure`] with all that is known; boxed, for it is large.
 pub fn check(
     source: impl Read,
     now: Millis,
+    modules: &[Loader],
     mut see: impl FnMut(Seen<'_>),
 ) -> Result<CheckReport, Box<CheckFailure>> {
     let mut report = CheckReport {
@@ -103,7 +105,7 @@ pub fn check(
                 }
                 Ok(())
             }
-            Ok(Packed::Entry(entry)) => take(&entry, &texts, now, &mut report),
+            Ok(Packed::Entry(entry)) => take(entry, &texts, now, modules, &mut report),
             Err(error) => Err(error),
         };
         if let Err(error) = checked {
@@ -117,17 +119,25 @@ pub fn check(
 }
 
 fn take(
-    entry: &PackedEntry,
+    entry: PackedEntry,
     texts: &[u8],
     now: Millis,
+    modules: &[Loader],
     report: &mut CheckReport,
 ) -> Result<(), Error> {
-    let name = match &entry.value {
+    let offset = entry.offset;
+    let name = match entry.value {
+        PackedValue::Plain(Value::Module(id, items)) => {
+            let unknown = || Error::UnknownModule { offset, key: texts[entry.key].to_vec(), id };
+            let loader = modules.iter().find(|loader| (loader.reads)(id)).ok_or_else(unknown)?;
+            let loaded = (loader.load)(id.version(), items);
+            loaded.map_err(|what| Error::Corrupt { offset, what })?.value().type_name()
+        }
         PackedValue::Blob(kind, place) => {
-            check_blob(*kind, &texts[place.clone()], entry.offset)?;
+            check_blob(kind, &texts[place], offset)?;
             kind.name()
         }
-        PackedValue::Plain(value) => check_plain(value, entry.offset)?,
+        PackedValue::Plain(value) => check_plain(&value, offset)?,
     };
     report.keys += 1;
     report.expires += u64::from(entry.expires_at.is_some());
@@ -148,6 +158,7 @@ fn check_blob(kind: ValueType, bytes: &[u8], offset: u64) -> Result<(), Error> {
 fn check_plain(value: &Value, offset: u64) -> Result<&'static str, Error> {
     Ok(match value {
         Value::String(_) => ValueType::String.name(),
+        Value::Module(..) => ValueType::Module.name(),
         Value::List(list) => {
             if let List::Nodes(nodes) = list {
                 for node in nodes {
@@ -225,7 +236,7 @@ mod tests {
         ]);
         let mut items = 0;
         let seen = |seen: Seen<'_>| items += usize::from(matches!(seen, Seen::Item(..)));
-        let report = check(&*file, Millis(10), seen).expect("it is all right");
+        let report = check(&*file, Millis(10), &[], seen).expect("it is all right");
         assert_eq!((report.keys, report.expires, report.expired, report.functions), (3, 2, 1, 1));
         assert_eq!(report.bytes, file.len() as u64);
         let types: Vec<_> = report.types.into_iter().collect();
@@ -237,19 +248,20 @@ mod tests {
     fn a_fault_is_reported_with_its_key() {
         let value = || Value::String(vec![b'v'; 100]);
         let good = file(&[(b"first", None, value()), (b"second", None, value())]);
-        let cut = check(&good[..good.len() - 60], Millis(0), |_| {}).expect_err("it is cut off");
+        let cut =
+            check(&good[..good.len() - 60], Millis(0), &[], |_| {}).expect_err("it is cut off");
         assert_eq!((cut.key.as_deref(), cut.report.keys), (Some(&b"second"[..]), 1));
         assert!(matches!(cut.error, Error::Truncated { .. }), "{}", cut.error);
 
         let bad = file(&[(b"k", None, Value::Set(Set::Listpack(b"none".to_vec())))]);
-        let wrong = check(&*bad, Millis(0), |_| {}).expect_err("no listpack");
+        let wrong = check(&*bad, Millis(0), &[], |_| {}).expect_err("no listpack");
         assert_eq!(wrong.key.as_deref(), Some(&b"k"[..]));
 
         let mut changed = good.clone();
         *changed.last_mut().expect("a file") ^= 1;
-        let sum = check(&*changed, Millis(0), |_| {}).expect_err("another checksum");
+        let sum = check(&*changed, Millis(0), &[], |_| {}).expect_err("another checksum");
         assert!(matches!(sum.error, Error::Checksum { .. }), "{}", sum.error);
         assert_eq!((sum.key, sum.report.keys), (None, 2));
-        assert_eq!(check(&b"hello"[..], Millis(0), |_| {}).expect_err("none").report.keys, 0);
+        assert_eq!(check(&b"hello"[..], Millis(0), &[], |_| {}).expect_err("none").report.keys, 0);
     }
 }

@@ -83,6 +83,10 @@ impl<'a> Encoder<'a> {
         self.out.extend_from_slice(packed);
     }
 
+    pub(crate) fn float(&mut self, value: f32) {
+        self.out.extend_from_slice(&value.to_le_bytes());
+    }
+
     /// A score.
     pub fn double(&mut self, value: f64) {
         self.out.extend_from_slice(&value.to_le_bytes());

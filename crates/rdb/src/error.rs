@@ -1,5 +1,7 @@
 //! Errors of an RDB file or a DUMP payload.
 
+use tessera_collections::module::ModuleId;
+
 use crate::format::ValueType;
 
 /// Why reading stopped. Every variant says at which byte of the input; nothing after that byte has
@@ -58,6 +60,19 @@ pub enum Error {
         key: Vec<u8>,
         /// The value's type.
         kind: ValueType,
+    },
+    /// A value of a module that is not built in.
+    #[error(
+        "key '{}' at byte {offset} has the module type {id}, which is not supported",
+        String::from_utf8_lossy(key)
+    )]
+    UnknownModule {
+        /// Bytes from the start of the input.
+        offset: u64,
+        /// The key.
+        key: Vec<u8>,
+        /// The value's type.
+        id: ModuleId,
     },
     /// A DUMP payload of a type that cannot be loaded.
     #[error("the payload is a {kind}, which is not supported")]

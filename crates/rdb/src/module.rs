@@ -1,10 +1,13 @@
-//! Data of modules: read past, never understood.
+//! Data of modules. A value is read as its items, and all else is read past.
 //!
 //! Sources: the RDB files of Redis 4.0 to 8.10; key metadata as public parsers of Redis 8.6's files
 //! read it (librdb 93). Not verified against a server.
 
 use std::io::Read;
 
+use tessera_collections::module::{Item, ModuleId};
+
+use crate::encoder::Encoder;
 use crate::error::Error;
 use crate::format::module;
 use crate::input::Input;
@@ -50,5 +53,51 @@ pub(crate) fn skip_parts<R: Read>(input: &mut Input<R>) -> Result<(), Error> {
             module::STRING => input.skip_string()?,
             _ => return Err(input.corrupt("data of a module in an unknown form")),
         }
+    }
+}
+
+/// Reads a value: the id of its type, and its items.
+pub(crate) fn parse_value<R: Read>(
+    input: &mut Input<R>,
+) -> Result<(ModuleId, Vec<Item<'static>>), Error> {
+    let (id, mut items) = (ModuleId(input.plain_length()?), Vec::new());
+    loop {
+        items.push(match input.plain_length()? {
+            module::EOF => return Ok((id, items)),
+            module::SINT => Item::Signed(input.plain_length()?.cast_signed()),
+            module::UINT => Item::Unsigned(input.plain_length()?),
+            module::FLOAT => Item::Float(f32::from_le_bytes(input.array()?)),
+            module::DOUBLE => Item::Double(f64::from_le_bytes(input.array()?)),
+            module::STRING => Item::Text(input.string()?.into()),
+            _ => return Err(input.corrupt("data of a module in an unknown form")),
+        });
+    }
+}
+
+impl Encoder<'_> {
+    /// A module's value, whose items `save` shows.
+    pub fn module(&mut self, id: ModuleId, save: impl FnOnce(&mut dyn FnMut(Item<'_>))) {
+        self.length(id.0);
+        save(&mut |item| match item {
+            Item::Signed(number) => {
+                [module::SINT, number.cast_unsigned()].into_iter().for_each(|it| self.length(it))
+            }
+            Item::Unsigned(number) => {
+                [module::UINT, number].into_iter().for_each(|it| self.length(it))
+            }
+            Item::Float(number) => {
+                self.length(module::FLOAT);
+                self.float(number);
+            }
+            Item::Double(number) => {
+                self.length(module::DOUBLE);
+                self.double(number);
+            }
+            Item::Text(text) => {
+                self.length(module::STRING);
+                self.string(&text);
+            }
+        });
+        self.length(module::EOF);
     }
 }

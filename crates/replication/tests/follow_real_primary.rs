@@ -43,6 +43,7 @@ impl Receiver {
             user: None,
             password: Some(b"secret".to_vec()),
             version: "8.1.0".to_owned(),
+            types: Vec::new(),
             timeout_ms: 10_000,
             fails_over: false,
         };

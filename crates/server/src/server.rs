@@ -8,6 +8,7 @@ use crate::io::{Mailbox, Message};
 use crate::persistence::Persistence;
 use crate::persistence::snapshots::SnapshotService;
 use crate::process::shutdown::Stop;
+use crate::replication::modules::PlainLog;
 use crate::replication::receiver::{Primary, ReceiverHandle};
 use crate::replication::stream::Streams;
 use parking_lot::Mutex;
@@ -49,6 +50,7 @@ pub(crate) struct Server {
     pub(crate) commits: commit::Commits,
     pub(crate) tls: crate::net::tls::Encryption,
     pub(crate) snapshots: SnapshotService,
+    pub(crate) plain_log: PlainLog,
     pub(crate) persistence: Persistence,
     pub(crate) receiver: Arc<ReceiverHandle>,
     pub(crate) cluster: Option<Arc<ClusterHandle>>,
@@ -119,6 +121,7 @@ impl Server {
             streams: Streams::default(),
             tls: Default::default(),
             snapshots: SnapshotService::default(),
+            plain_log: PlainLog::default(),
             persistence: Persistence::new(),
             receiver,
             cluster,

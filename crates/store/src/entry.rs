@@ -428,6 +428,14 @@ impl Entry {
         self.header().form.kind()
     }
 
+    /// The name that TYPE answers.
+    pub fn type_name(&self) -> &'static str {
+        match self.any_collection().as_deref() {
+            Some(AnyCollection::Module(module)) => module.value().type_name(),
+            _ => self.kind().name(),
+        }
+    }
+
     /// The value, if it is a string.
     #[inline]
     pub fn string(&self) -> Option<StringRef<'_>> {

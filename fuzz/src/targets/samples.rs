@@ -141,7 +141,12 @@ mod tests {
     #[test]
     fn the_files_are_valid() {
         for file in super::FILES {
-            let checked = tessera_rdb::check(*file, tessera_slot::Millis(0), |_| {});
+            let checked = tessera_rdb::check(
+                *file,
+                tessera_slot::Millis(0),
+                tessera_engine::modules::loaders(),
+                |_| {},
+            );
             checked.unwrap_or_else(|failure| panic!("{} ({:?})", failure.error, failure.key));
         }
     }
@@ -150,7 +155,10 @@ mod tests {
     fn the_samples_are_valid() {
         for payload in PAYLOADS.iter() {
             let value = tessera_rdb::parse_dump(payload, LIMITS).expect("a valid payload");
-            let thresholds = tessera_dataset::Thresholds::of(&Default::default());
+            let thresholds = tessera_dataset::Thresholds::of(
+                &Default::default(),
+                tessera_engine::modules::loaders(),
+            );
             tessera_dataset::take_in(value, &thresholds).expect("a valid value");
         }
     }

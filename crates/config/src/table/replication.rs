@@ -92,6 +92,9 @@ family! {
         /// Replicas for which that wait ends early; 0: none.
         repl_diskless_sync_max_replicas: u32 = 0,
             "repl-diskless-sync-max-replicas", COUNT.effective();
+        /// Whether replicas that do not say so have JSON and Bloom filters, as Redis 8 with its
+        /// modules. With `no`, such a replica keeps those types from being used.
+        replicas_have_modules: bool = false, "replicas-have-modules", FLAG.effective();
         /// Whether a replica keeps its data until a full sync has come whole.
         repl_diskless_load: ReplDisklessLoad = ReplDisklessLoad::Disabled,
             "repl-diskless-load", choice(ReplDisklessLoad::WORDS).deny_loading().effective();

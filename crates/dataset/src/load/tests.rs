@@ -17,7 +17,7 @@ fn keyspace() -> Keyspace {
 }
 
 fn options() -> LoadOptions {
-    LoadOptions::of(&Config::default(), NOW)
+    LoadOptions::of(&Config::default(), &[], NOW)
 }
 
 fn put(keyspace: &Keyspace, db: usize, key: &[u8], value: &[u8]) {

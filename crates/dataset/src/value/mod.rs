@@ -17,6 +17,7 @@ mod stream;
 pub use dump::LargePayload;
 pub(crate) use parts::{large_value_type, put_part};
 pub(crate) use stream::{WithoutProducers, take_in as take_in_stream};
+use tessera_collections::module::{Loader, Module, ModuleId};
 use tessera_collections::set::Limits as SetLimits;
 use tessera_collections::sorted_set::Limits as SortedSetLimits;
 use tessera_collections::{
@@ -76,6 +77,7 @@ impl Encode for CollectionPayload<'_> {
             AnyCollection::Set(set) => set::value_type(set, version),
             AnyCollection::SortedSet(set) => sorted_set::value_type(set),
             AnyCollection::Stream(_) => stream::value_type(version),
+            AnyCollection::Module(_) => ValueType::Module,
         }
     }
 
@@ -86,8 +88,13 @@ impl Encode for CollectionPayload<'_> {
             AnyCollection::Set(set) => set::encode(set, encoder),
             AnyCollection::SortedSet(set) => sorted_set::encode(set, encoder),
             AnyCollection::Stream(stream) => stream::encode(stream, encoder),
+            AnyCollection::Module(module) => put_module(module, encoder),
         }
     }
+}
+
+pub(crate) fn put_module(module: &Module, encoder: &mut Encoder<'_>) {
+    encoder.module(module.value().id(), |put| module.value().save(put));
 }
 
 /// Appends an element of a listpack as a string.
@@ -98,18 +105,19 @@ pub(crate) fn put_element(encoder: &mut Encoder<'_>, element: Element<'_>) {
     }
 }
 
-/// Thresholds between encodings, which decide how a value is kept.
+/// Thresholds between encodings, which decide how a value is kept, and the types of modules.
 #[derive(Clone, Copy, Debug)]
 pub struct Thresholds {
     list: ListLimits,
     hash: HashLimits,
     set: SetLimits,
     sorted_set: SortedSetLimits,
+    modules: &'static [Loader],
 }
 
 impl Thresholds {
     /// The thresholds of the configuration.
-    pub fn of(config: &Config) -> Thresholds {
+    pub fn of(config: &Config, modules: &'static [Loader]) -> Thresholds {
         let data = &config.data;
         let many = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
         Thresholds {
@@ -127,6 +135,7 @@ impl Thresholds {
                 value: many(data.zset_max_listpack_value.0),
             },
             list: ListLimits::new(data.list_max_listpack_size, data.list_compress_depth),
+            modules,
         }
     }
 }
@@ -140,6 +149,9 @@ pub enum Refused {
     /// A collection without elements. Old servers have written such; a key must not hold one.
     #[error("the value has no elements")]
     Empty,
+    /// A value of a module that is not built in.
+    #[error("the value has the module type {0}, which is not supported")]
+    Module(ModuleId),
 }
 
 /// Makes a value of the keyspace of what a file or payload holds.
@@ -156,6 +168,11 @@ pub fn take_in(value: RdbValue, thresholds: &Thresholds) -> Result<Value, Refuse
             sorted_set::take_in(value, thresholds.sorted_set).map(collection)
         }
         RdbValue::Stream(value) => stream::take_in(*value).map(collection),
+        RdbValue::Module(id, items) => {
+            let loader = thresholds.modules.iter().find(|loader| (loader.reads)(id));
+            let loaded = (loader.ok_or(Refused::Module(id))?.load)(id.version(), items);
+            loaded.map(collection).map_err(Refused::Corrupt)
+        }
     }
 }
 

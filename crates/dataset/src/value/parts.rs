@@ -3,7 +3,7 @@
 //! Deliberately not here: which parts there are, and when they come
 //! (`tessera_collections::capture`).
 
-use super::{hash, list, stream};
+use super::{hash, list, put_module, stream};
 use tessera_collections::capture::Part;
 use tessera_collections::{FieldRef, Kind, StreamHistory};
 use tessera_rdb::{Encoder, ValueType, Version};
@@ -22,6 +22,7 @@ pub(crate) fn large_value_type(head: &LargeHead, version: Version) -> ValueType 
         Kind::Hash => hash::table_type(head.is_aging, version),
         Kind::SortedSet => ValueType::ZsetBinary,
         Kind::Stream => stream::value_type(version),
+        Kind::Module => ValueType::Module,
     }
 }
 
@@ -79,5 +80,6 @@ pub(crate) fn put_part(head: &LargeHead, part: Part<'_>, encoder: &mut Encoder<'
         }
         Part::Owned(id) => encoder.raw_id(id),
         Part::Idempotence(idempotence) => encoder.idempotence(idempotence),
+        Part::Module(module) => put_module(module, encoder),
     }
 }

@@ -5,7 +5,9 @@
 
 use super::{cluster, connection, generic, peer, pubsub, scripting, sentinel, server, transaction};
 use crate::Args;
-use crate::table::command::Command;
+use crate::table::command::{Categories, Command};
+use crate::types::modules::TYPES;
+pub(crate) use crate::types::modules::loaders;
 use crate::types::{bitmap, geo, hash, hyperloglog, list, set, sorted_set, stream, string};
 use std::ops::Range;
 use std::sync::LazyLock;
@@ -29,7 +31,6 @@ const FAMILIES: &[&[Command]] = &[
     server::COMMANDS,
     cluster::COMMANDS,
     peer::COMMANDS,
-    sentinel::COMMANDS,
 ];
 
 /// A command in the index.
@@ -42,7 +43,9 @@ pub(super) struct Indexed {
 /// Every command in the order of the tables, each followed by its subcommands.
 pub(super) static ALL: LazyLock<Vec<Indexed>> = LazyLock::new(|| {
     let mut all = Vec::new();
-    for command in FAMILIES.iter().flat_map(|family| family.iter()) {
+    let of_modules = TYPES.iter().map(|registered| registered.commands);
+    let families = FAMILIES.iter().copied().chain(of_modules).chain([sentinel::COMMANDS]);
+    for command in families.flatten() {
         let at = all.len() as u32;
         all.push(Indexed { command, parent: None });
         for command in command.subcommands {
@@ -122,6 +125,11 @@ pub(super) fn by_name(name: &[u8]) -> Option<u32> {
         }
         at = (at + 1) % BUCKETS;
     }
+}
+
+/// The names of all ACL categories, each with the `@`.
+pub(crate) fn categories() -> impl Iterator<Item = &'static str> {
+    Categories::all().words().chain(TYPES.iter().map(|registered| registered.family.category))
 }
 
 /// The number of commands and subcommands: indices are below.

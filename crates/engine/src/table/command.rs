@@ -153,6 +153,21 @@ pub enum Group {
     PubSub,
     /// The Sentinel role.
     Sentinel,
+    /// A type that Redis has as a module.
+    Module(&'static Family),
+}
+
+/// A module of Redis that is built in.
+#[derive(PartialEq, Eq, Debug)]
+pub struct Family {
+    /// The name in MODULE LIST.
+    pub(crate) name: &'static str,
+    /// The version there: that of the module whose commands these are.
+    pub(crate) version: i64,
+    /// The ACL category of its commands, with the `@`.
+    pub(crate) category: &'static str,
+    /// The files that `loadmodule` may name, without `lib` and the ending.
+    pub(crate) files: &'static [&'static str],
 }
 
 impl Group {
@@ -176,6 +191,7 @@ impl Group {
             Group::Transactions => "transactions",
             Group::PubSub => "pubsub",
             Group::Sentinel => "sentinel",
+            Group::Module(family) => &family.category[1..],
         }
     }
 
@@ -196,7 +212,9 @@ impl Group {
             Group::Scripting => Categories::SCRIPTING,
             Group::Transactions => Categories::TRANSACTION,
             Group::PubSub => Categories::PUBSUB,
-            Group::Server | Group::Cluster | Group::Sentinel => Categories::empty(),
+            Group::Server | Group::Cluster | Group::Sentinel | Group::Module(_) => {
+                Categories::empty()
+            }
         }
     }
 }
@@ -473,7 +491,12 @@ impl Command {
                 }
             }
             (
-                Group::List | Group::Stream | Group::HyperLogLog | Group::Bitmap | Group::Geo,
+                Group::List
+                | Group::Stream
+                | Group::HyperLogLog
+                | Group::Bitmap
+                | Group::Geo
+                | Group::Module(_),
                 Keys::Range { first: 1, .. },
             ) => Touches::Value,
             _ => Touches::Key,
@@ -545,7 +568,17 @@ impl Command {
         if self.arity >= 0 { args == self.arity as usize } else { args >= -self.arity as usize }
     }
 
-    /// All ACL categories.
+    /// The module that has it in Redis.
+    pub(crate) fn family(&self) -> Option<&'static Family> {
+        if let Group::Module(family) = self.group { Some(family) } else { None }
+    }
+
+    /// The names of all its ACL categories, each with the `@`.
+    pub(crate) fn category_names(&self) -> impl Iterator<Item = &'static str> {
+        self.all_categories().words().chain(self.family().map(|family| family.category))
+    }
+
+    /// All ACL categories, but that of a module.
     pub(crate) fn all_categories(&self) -> Categories {
         let by_flag = [
             (Flags::WRITE, Categories::WRITE),

@@ -56,8 +56,9 @@ pub(crate) struct Options<'a> {
 
 /// The name of a type, if there is one of that name.
 fn known_type(name: &[u8]) -> Result<&[u8], Fail> {
-    const TYPES: [&[u8]; 6] = [b"string", b"list", b"set", b"zset", b"hash", b"stream"];
-    if TYPES.iter().any(|known| known.eq_ignore_ascii_case(name)) {
+    const TYPES: [&str; 6] = ["string", "list", "set", "zset", "hash", "stream"];
+    let mut all = TYPES.into_iter().chain(super::modules::type_names());
+    if all.any(|known| known.as_bytes().eq_ignore_ascii_case(name)) {
         return Ok(name);
     }
     let name = String::from_utf8_lossy(name);

@@ -9,6 +9,7 @@ pub(crate) mod hash;
 pub mod hll;
 pub(crate) mod hyperloglog;
 pub(crate) mod list;
+pub mod modules;
 pub(crate) mod repeated;
 pub(crate) mod set;
 pub(crate) mod simd;

@@ -252,6 +252,7 @@ fn show<E: From<Error>>(
         }
         Value::String(_)
         | Value::Stream(_)
+        | Value::Module(..)
         | Value::List(List::Nodes(_))
         | Value::Set(Set::Members(_)) => unreachable!("these are never read whole"),
     }

@@ -25,6 +25,7 @@ impl Encode for Value {
             Value::Hash(Hash::ExpiringListpack { .. }) => ValueType::HashListpackExpiry,
             Value::Stream(stream) if stream.counters.is_none() => ValueType::Stream,
             Value::Stream(_) => ValueType::Stream3,
+            Value::Module(..) => ValueType::Module,
         }
     }
 
@@ -63,6 +64,9 @@ impl Encode for Value {
                 encoder.string(listpack);
             }
             Value::Stream(stream) => put_stream(encoder, stream),
+            Value::Module(id, items) => {
+                encoder.module(*id, |put| items.iter().cloned().for_each(put))
+            }
         }
     }
 }

@@ -62,7 +62,10 @@ pub(crate) fn parse_value<R: Read>(
         // Hashes by templates need the file's templates: the reader reads them itself.
         T::HashTemplateListpack | T::HashTemplateFields => return Ok(None),
         T::HashTemplateListpackWhole | T::HashTemplateFieldsWhole => return Ok(None),
-        T::ModulePreGa | T::Module | T::Array | T::RateLimiter | T::PathHash => return Ok(None),
+        T::Module => {
+            crate::module::parse_value(input).map(|(id, items)| Value::Module(id, items))?
+        }
+        T::ModulePreGa | T::Array | T::RateLimiter | T::PathHash => return Ok(None),
     };
     Ok(Some(value))
 }

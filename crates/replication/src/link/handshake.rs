@@ -82,7 +82,9 @@ pub(crate) fn announce(config: &LinkConfig) -> Vec<u8> {
     if let Some(ip) = &config.announce_ip {
         encode_command(&mut out, &[b"REPLCONF", &b"ip-address"[..], ip.as_bytes()]);
     }
-    encode_command(&mut out, &["REPLCONF", "capa", "eof", "capa", "psync2", "capa", "prompt-ack"]);
+    let capabilities = ["eof", "psync2", "prompt-ack"].iter().chain(&config.types);
+    let pairs = capabilities.flat_map(|&capability| ["capa", capability]);
+    encode_command(&mut out, &["REPLCONF"].into_iter().chain(pairs).collect::<Vec<_>>());
     encode_command(&mut out, &["REPLCONF", "version", &config.version]);
     if let Some(id) = config.node_id {
         encode_command(&mut out, &["REPLCONF", "set-cluster-node-id", &id.to_string()]);

@@ -55,6 +55,8 @@ pub struct LinkConfig {
     pub password: Option<Vec<u8>>,
     /// Version for REPLCONF VERSION, as `x.y.z`: the primary may adapt to it.
     pub version: String,
+    /// The types of modules that this node has.
+    pub types: Vec<&'static str>,
     /// Silence of the primary that ends the link (`repl-timeout`), in milliseconds.
     pub timeout_ms: u64,
     /// The other side is still this node's replica: PSYNC tells it to become the primary.

@@ -17,6 +17,7 @@ fn config() -> LinkConfig {
         user: None,
         password: None,
         version: "8.1.0".to_owned(),
+        types: Vec::new(),
         timeout_ms: TIMEOUT,
         fails_over: false,
     }

@@ -46,6 +46,8 @@ pub enum SyncPermission {
     FailingOver,
     /// The replica is a node of a cluster, and may mean another node that had this address.
     Mistaken,
+    /// The replica may lack the types of some values.
+    LacksTypes,
 }
 
 /// How the payload's end is made known.
@@ -240,6 +242,8 @@ struct Announced {
     psync2: bool,
     rdb_channel: bool,
     prompt_ack: bool,
+    /// The other capabilities, among which are the types of modules.
+    others: Vec<Vec<u8>>,
     version: Option<[u8; 3]>,
     rdb_only: bool,
     contents: Contents,
@@ -251,6 +255,7 @@ impl Default for Announced {
         let (eof, psync2, rdb_only) = (false, false, false);
         Announced {
             ip: None,
+            others: Vec::new(),
             node_id: None,
             port: 0,
             eof,
@@ -327,6 +332,12 @@ impl ReplicaSession {
     /// The offset up to which the replica has the replication log on disk, if it said so.
     pub fn fsynced(&self) -> Option<Offset> {
         self.fsynced
+    }
+
+    /// Whether the replica follows the stream, and has not announced all of these types.
+    pub fn lacks(&self, mut types: impl Iterator<Item = &'static str>) -> bool {
+        let has = |name: &str| self.announced.others.iter().any(|other| other == name.as_bytes());
+        !self.announced.rdb_only && !types.all(has)
     }
 
     /// The replica's software, as far as its handshake shows it.
@@ -576,6 +587,12 @@ fn permit(permission: SyncPermission, effects: &mut Vec<SessionEffect>) -> bool 
         SyncPermission::Granted => return true,
         SyncPermission::OwnLinkDown => "Can't SYNC while not connected with my master",
         SyncPermission::FailingOver => "Can't SYNC while failing over",
+        SyncPermission::LacksTypes => {
+            let why = "Can't SYNC: I have values of modules, such as JSON, and you may lack them. \
+                       Upgrade, or set replicas-have-modules here if you have the modules";
+            send(effects, wrong(why));
+            return false;
+        }
         SyncPermission::Mistaken => {
             "Can't SYNC: I have no slots, and do not know you as my replica"
         }

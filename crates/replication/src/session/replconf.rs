@@ -5,6 +5,10 @@ use tessera_slot::{Millis, Offset};
 
 use super::{Contents, ReplicaSession, SessionEffect, SessionState, send, wrong};
 
+/// How many further capabilities are kept, and the bytes of each.
+const MOST_OTHERS: usize = 32;
+const LONGEST_NAME: usize = 16;
+
 /// An announced address is shorter than this (bytes).
 const ADDRESS_LIMIT: usize = 256;
 
@@ -54,6 +58,11 @@ impl ReplicaSession {
                     b"psync2" => self.announced.psync2 = true,
                     b"prompt-ack" => self.announced.prompt_ack = true,
                     b"rdb-channel-repl" => self.announced.rdb_channel = true,
+                    _ if value.len() <= LONGEST_NAME
+                        && self.announced.others.len() < MOST_OTHERS =>
+                    {
+                        self.announced.others.push(value.to_vec());
+                    }
                     _ => {}
                 }
                 Outcome::Next

@@ -268,7 +268,11 @@ mod tests {
         const KEYS: usize = 20_000;
         let server = Server::without_threads(tessera_config::Config::default(), None);
         let into = Into { keyspace: &server.engine.keyspace, thread: 0 };
-        let options = LoadOptions::of(&server.engine.config(), crate::system::time::unix());
+        let options = LoadOptions::of(
+            &server.engine.config(),
+            tessera_engine::modules::loaders(),
+            crate::system::time::unix(),
+        );
         let file = a_file(KEYS);
         let loaded = fill(&*file, into, &options, &mut Until(u64::MAX)).expect("it is whole");
         assert_eq!((loaded.keys, loaded.bytes), (KEYS as u64, file.len() as u64));
@@ -281,7 +285,11 @@ mod tests {
     fn what_is_damaged_or_no_longer_wanted_ends_in_an_error() {
         let server = Server::without_threads(tessera_config::Config::default(), None);
         let into = Into { keyspace: &server.engine.keyspace, thread: 0 };
-        let options = LoadOptions::of(&server.engine.config(), crate::system::time::unix());
+        let options = LoadOptions::of(
+            &server.engine.config(),
+            tessera_engine::modules::loaders(),
+            crate::system::time::unix(),
+        );
         let mut file = a_file(5_000);
         let stopped = fill(&*file, into, &options, &mut Until(100_000));
         assert!(matches!(stopped, Err(LoadError::Stopped)));

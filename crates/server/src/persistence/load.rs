@@ -234,7 +234,14 @@ fn is_replica(server: &Server) -> bool {
 /// expired.
 pub(super) fn options(server: &Server) -> LoadOptions {
     let expired = if is_replica(server) { Expired::Keep } else { Expired::Drop };
-    LoadOptions { expired, ..LoadOptions::of(&server.engine.config(), crate::system::time::unix()) }
+    LoadOptions {
+        expired,
+        ..LoadOptions::of(
+            &server.engine.config(),
+            tessera_engine::modules::loaders(),
+            crate::system::time::unix(),
+        )
+    }
 }
 
 /// Loading goes on until the server is asked to stop.

@@ -11,8 +11,8 @@ use crate::process::usage::Information;
 use crate::system::sources::{read_include, read_text};
 use std::path::Path;
 use tessera_config::{Checked, Config, ParseError, Source, check};
-use tessera_engine::Users;
 use tessera_engine::commands::check_renamed;
+use tessera_engine::{Users, modules};
 
 /// Checks files one by one.
 pub(crate) fn check_files(paths: &[Vec<u8>], defaults: &Config) -> Information {
@@ -71,6 +71,7 @@ fn check_file(path: &str, defaults: &Config) -> Report {
     let checked = check(defaults.clone(), sources, &mut |path| read_include(Path::new(""), path));
     let mut errors = checked.errors.clone();
     errors.extend(check_renamed(&checked.config).err());
+    errors.extend(checked.config.modules.iter().filter_map(|it| modules::check_line(it).err()));
     errors.extend(wrong_users(&checked));
     errors.extend(beyond_the_text(&checked));
     errors.extend(crate::sentinel::core(&checked.config).err());

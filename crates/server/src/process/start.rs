@@ -25,7 +25,7 @@ use std::thread::JoinHandle;
 use tessera_cluster::{Cluster, Event};
 use tessera_config::{Config, Source, command_line, load};
 use tessera_engine::commands::check_renamed;
-use tessera_engine::{Engine, EngineOptions, Mode, Users};
+use tessera_engine::{Engine, EngineOptions, Mode, Users, modules};
 use tessera_sentinel::Sentinel;
 use tessera_slot::{Slot, SlotState};
 
@@ -88,7 +88,11 @@ fn settings(args: &[Vec<u8>], defaults: Config) -> Result<Settings> {
     let loaded = load(defaults, sources, &mut |path| read_include(Path::new(""), path))
         .map_err(|error| anyhow::anyhow!("{error}"))?;
     check_renamed(&loaded.config).map_err(|error| anyhow::anyhow!("{error}"))?;
-    Ok(Settings { config: loaded.config, warnings: loaded.warnings, file })
+    let mut warnings = loaded.warnings;
+    for line in &loaded.config.modules {
+        warnings.push(modules::check_line(line).map_err(|error| anyhow::anyhow!("{error}"))?);
+    }
+    Ok(Settings { config: loaded.config, warnings, file })
 }
 
 /// The defaults of this machine.

@@ -7,6 +7,7 @@
 use crate::io::Conn;
 use crate::net::socket::ClientSocket;
 use crate::persistence::snapshots::{Pipe, versions_for};
+use crate::replication::modules::{LACKS, PlainReplica};
 use crate::replication::stream::{Stream, StreamState};
 use crate::server::Server;
 use crate::system::logging::limited;
@@ -35,6 +36,8 @@ pub(crate) struct ReplicaSender {
     signs: bool,
     /// This node is taking over from the other side; set when it has.
     takes_over: Option<Arc<AtomicBool>>,
+    /// The replica may lack the types of modules.
+    plain: Option<PlainReplica>,
 }
 
 impl ReplicaSender {
@@ -58,7 +61,7 @@ impl ReplicaSender {
 
     fn new(now: Millis, timeout_ms: u64, own_id: Option<NodeId>) -> ReplicaSender {
         let inner = Sender::new(ReplicaSession::new(now, timeout_ms).with_own_id(own_id));
-        ReplicaSender { inner, stream: None, signs: false, takes_over: None }
+        ReplicaSender { inner, stream: None, signs: false, takes_over: None, plain: None }
     }
 
     /// Whether this node is taking over from the other side, which is no replica yet.
@@ -123,8 +126,8 @@ pub(crate) fn command(
     let args: Vec<&[u8]> = command[1..].iter().map(Vec::as_slice).collect();
     let event = match command[0].to_ascii_lowercase().as_slice() {
         b"replconf" => SessionEvent::Replconf(&args),
-        b"psync" => SessionEvent::Psync(&args, permission(server, sender.inner.session.node_id())),
-        _ => SessionEvent::Sync(permission(server, sender.inner.session.node_id())),
+        b"psync" => SessionEvent::Psync(&args, permission(server, sender)),
+        _ => SessionEvent::Sync(permission(server, sender)),
     };
     let mut effects = Vec::new();
     sender.inner.handle(now, event, &mut effects);
@@ -133,8 +136,8 @@ pub(crate) fn command(
     }
 }
 
-/// `replica`: the replica's name in its cluster, if it has announced one.
-fn permission(server: &Server, replica: Option<NodeId>) -> SyncPermission {
+fn permission(server: &Server, sender: &mut ReplicaSender) -> SyncPermission {
+    let replica = sender.inner.session.node_id();
     if server.failover.is_in_progress() {
         return SyncPermission::FailingOver;
     }
@@ -143,11 +146,20 @@ fn permission(server: &Server, replica: Option<NodeId>) -> SyncPermission {
         return SyncPermission::Mistaken;
     }
     let withholds = server.cluster.as_ref().is_some_and(|cluster| cluster.withholds_data());
-    if server.receiver.is_link_usable() && !withholds {
-        SyncPermission::Granted
-    } else {
-        SyncPermission::OwnLinkDown
+    if !server.receiver.is_link_usable() || withholds {
+        return SyncPermission::OwnLinkDown;
     }
+    if sender.inner.session.lacks(tessera_engine::modules::type_names())
+        && !server.engine.config().replication.replicas_have_modules
+        && sender.plain.is_none()
+    {
+        sender.plain = server.plain_log.admit(&server.engine);
+        if sender.plain.is_none() {
+            limited!(warn, "A replica gets no resync: {LACKS}");
+            return SyncPermission::LacksTypes;
+        }
+    }
+    SyncPermission::Granted
 }
 
 /// `repl-timeout` in milliseconds.
@@ -175,6 +187,11 @@ pub(crate) fn pump(
     config: &Config,
 ) -> Next {
     let Some(sender) = &mut conn.sender else { return Next::Stay };
+    sender.plain.take_if(|_| config.replication.replicas_have_modules);
+    if sender.plain.as_ref().is_some_and(PlainReplica::is_behind) {
+        limited!(warn, "Disconnecting replica {}: {LACKS}", conn.info().socket.addr);
+        return Next::Close;
+    }
     sender.inner.session.set_timeout(timeout_ms(config));
     let mut effects = Vec::new();
     if std::mem::take(&mut sender.signs) {
@@ -218,6 +235,11 @@ fn carry_out(
             SessionEffect::Send(_) => unreachable!("the sender keeps what it is to send"),
             SessionEffect::Acknowledged(..) => unreachable!("it is carried out above"),
             SessionEffect::AckRequested => server.receiver.request_ack(),
+            SessionEffect::TryResume { offset, .. }
+                if sender.plain.as_ref().is_some_and(|plain| !plain.may_resume(offset)) =>
+            {
+                sender.inner.handle(now, SessionEvent::NotResumable, &mut more);
+            }
             SessionEffect::TryResume { id, offset } => {
                 let resumed = sender.inner.resume(now, &server.engine.log, (id, offset), &mut more);
                 note_resumed(&server.engine, thread, resumed, offset, &addr);

@@ -111,7 +111,8 @@ impl Node {
         let engine = Arc::clone(&self.engine);
         engine.set_mode(Mode::LOADING, true);
         if let Some(base) = &file.base {
-            let options = LoadOptions::of(&engine.config(), ctx.now.unix);
+            let options =
+                LoadOptions::of(&engine.config(), tessera_engine::modules::loaders(), ctx.now.unix);
             let options = LoadOptions { expired: Expired::Keep, ..options };
             let mut target = Target::Shared { keyspace: &engine.keyspace, thread: 0 };
             let loaded = tessera_dataset::load(&base[..], &mut target, &options, &mut ());

@@ -75,6 +75,7 @@ impl Receiver {
             user: None,
             password: None,
             version: "7.2.0".to_owned(),
+            types: tessera_engine::modules::type_names().collect(),
             timeout_ms: node.options.repl_timeout,
             fails_over: false,
         };
@@ -311,7 +312,8 @@ impl Node {
         let Some(receiver) = &mut self.receiver else { return };
         let payload = std::mem::take(&mut receiver.payload);
         let engine = Arc::clone(&self.engine);
-        let options = LoadOptions::of(&engine.config(), ctx.now.unix);
+        let options =
+            LoadOptions::of(&engine.config(), tessera_engine::modules::loaders(), ctx.now.unix);
         let mut target = Target::Shared { keyspace: &engine.keyspace, thread: 0 };
         let loaded = tessera_dataset::load(&payload[..], &mut target, &options, &mut ());
         let Ok(loaded) = loaded else {

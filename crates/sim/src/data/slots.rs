@@ -322,7 +322,10 @@ impl Node {
         let Some(export) = self.exports.iter_mut().find(|export| export.job.name == name) else {
             return;
         };
-        let (mut commands, options) = (Vec::new(), LoadOptions::of(&engine.config(), ctx.now.unix));
+        let (mut commands, options) = (
+            Vec::new(),
+            LoadOptions::of(&engine.config(), tessera_engine::modules::loaders(), ctx.now.unix),
+        );
         let mut write = |bytes: &[u8]| {
             commands.extend_from_slice(bytes);
             Ok(())

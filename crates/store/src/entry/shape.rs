@@ -63,6 +63,7 @@ impl Form {
             3 => Kind::Hash,
             4 => Kind::SortedSet,
             5 => Kind::Stream,
+            6 => Kind::Module,
             other => unreachable!("no kind {other}"),
         }
     }

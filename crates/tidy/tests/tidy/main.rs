@@ -115,7 +115,21 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     ("dashboard", &["slot", "client", "admin"]),
-    ("cli", &["slot", "resp", "config", "tls", "rdb", "persist", "client", "admin", "dashboard"]),
+    (
+        "cli",
+        &[
+            "slot",
+            "resp",
+            "config",
+            "tls",
+            "rdb",
+            "persist",
+            "engine",
+            "client",
+            "admin",
+            "dashboard",
+        ],
+    ),
     ("tessera", &["server", "cli", "config", "store"]),
     ("bench", &["cli", "client", "slot", "engine", "log", "resp", "store"]),
     (

@@ -7,7 +7,7 @@ use super::selector::has_spaces;
 use super::user::Fault;
 use crate::Args;
 use crate::commands::index;
-use crate::table::command::{Categories, Command};
+use crate::table::command::Command;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The commands that are allowed.
@@ -68,14 +68,14 @@ impl AllowedCommands {
     pub(super) fn set(&mut self, rule: &[u8], allowed: bool) -> Result<(), Fault> {
         let Ok(text) = std::str::from_utf8(rule) else { return Err(Fault::UnknownCommand) };
         let name = text.to_ascii_lowercase();
-        if is_absent(&name) && index::entry_named(&name).is_none() {
+        let is_category = index::categories().any(|category| category == name);
+        if is_absent(&name) && !is_category && index::entry_named(&name).is_none() {
             self.are_all &= allowed;
-        } else if name.starts_with('@') {
-            let known = Categories::WORDS.iter().find(|&&(_, word)| word == name);
-            let &(category, _) = known.ok_or(Fault::UnknownCommand)?;
-            let is_in = |command: &Command| command.all_categories().contains(category);
+        } else if name.starts_with('@') && !is_category {
+            return Err(Fault::UnknownCommand);
+        } else if is_category {
             for (index, (command, _)) in (0..).zip(index::all()) {
-                if is_in(command) {
+                if command.category_names().any(|category| category == name) {
                     self.set_entry(index, command, allowed);
                 }
             }

@@ -98,6 +98,6 @@ fn touch(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
 
 fn type_of(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let found = db.look(db.key(args.at(1), 0));
-    cx.reply.simple(found.map_or("none", |found| found.kind().name()));
+    cx.reply.simple(found.map_or("none", |found| found.entry().type_name()));
     Ok(())
 }

@@ -4,12 +4,15 @@ use super::{GENERIC, READ, WRITE};
 use crate::push::events::EventClass;
 use crate::table::command::{Categories, Command, Flags, KeyUse};
 use crate::table::values::integer;
+use crate::types::modules;
 use crate::{Args, Cx, Db, Done, Fail};
 use std::sync::atomic::Ordering::Relaxed;
 use tessera_collections::Stream;
 use tessera_collections::table::Item;
 use tessera_config::Config;
-use tessera_dataset::{Payload, Thresholds, left_out, neutral_payload, take_in, version_check};
+use tessera_dataset::{
+    Payload, Refused, Thresholds, left_out, neutral_payload, take_in, version_check,
+};
 use tessera_rdb::{Checksum, Compression, DumpBody, Encode, Encoder, Limits, Version};
 use tessera_slot::Millis;
 use tessera_store::{Entry, Lookup, NewValue, Value};
@@ -126,7 +129,14 @@ fn parse(cx: &Cx<'_>, payload: &[u8]) -> Result<(Value, bool), Fail> {
     let longest = cx.config.network.proto_max_bulk_len.0;
     let limits = Limits { string: if cx.session.follows() { u32::MAX.into() } else { longest } };
     let value = body.parse(limits).map_err(|_| bad_format())?;
-    let value = take_in(value, &Thresholds::of(cx.config)).map_err(|_| bad_format())?;
+    if matches!(value, tessera_rdb::Value::Module(..)) {
+        modules::check_replicas(cx)?;
+    }
+    let value = take_in(value, &Thresholds::of(cx.config, modules::loaders()));
+    let value = value.map_err(|refused| match refused {
+        Refused::Module(_) => Fail::text(format!("ERR Bad data format: {refused}")),
+        _ => bad_format(),
+    })?;
     Ok((value, body.version().number() <= Version::V10.number()))
 }
 

@@ -55,7 +55,7 @@ pub(super) struct Filter<'a> {
 impl Filter<'_> {
     #[inline]
     fn lets_through(&self, entry: &Entry) -> bool {
-        self.kind.is_none_or(|kind| kind.eq_ignore_ascii_case(entry.kind().name().as_bytes()))
+        self.kind.is_none_or(|kind| kind.eq_ignore_ascii_case(entry.type_name().as_bytes()))
             && self.pattern.as_ref().is_none_or(|pattern| pattern.matches(entry.key()))
     }
 }

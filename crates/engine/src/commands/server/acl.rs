@@ -3,8 +3,9 @@
 use super::{ALWAYS, SERVER};
 use crate::client::acl::{Selected, Selector, access};
 use crate::commands;
+use crate::commands::index;
 use crate::table::args::OwnedArgs;
-use crate::table::command::{Categories, Command, Flags};
+use crate::table::command::{Command, Flags};
 use crate::table::container::{container, help};
 use crate::table::values::integer;
 use crate::wait::deferred::Task;
@@ -152,18 +153,17 @@ fn show_help(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
 fn cat(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     match args.len() {
         2 => {
-            cx.reply.array(Categories::WORDS.len());
-            let names = Categories::WORDS.iter().map(|(_, word)| &word[1..]);
-            names.for_each(|name| cx.reply.bulk(name.as_bytes()));
+            cx.reply.array(index::categories().count());
+            index::categories().for_each(|name| cx.reply.bulk(&name.as_bytes()[1..]));
         }
         3 => {
-            let is_it = |&&(_, word): &&(Categories, &str)| args.is(2, &word[1..]);
-            let Some(&(category, _)) = Categories::WORDS.iter().find(is_it) else {
+            let Some(category) = index::categories().find(|name| args.is(2, &name[1..])) else {
                 let name = &args.at(2)[..args.at(2).len().min(128)];
                 let name = String::from_utf8_lossy(name);
                 return Err(Fail::text(format!("ERR Unknown category '{name}'")));
             };
-            let is_in = |&(command, _): &(&Command, _)| command.all_categories().contains(category);
+            let is_in =
+                |&(command, _): &(&Command, _)| command.category_names().any(|it| it == category);
             let names: Vec<String> = cx
                 .engine
                 .commands_of_role()

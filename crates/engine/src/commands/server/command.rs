@@ -151,7 +151,7 @@ fn describe(reply: &mut Reply, command: &Command, parent: Option<&Command>) {
         Keys::None | Keys::Search { .. } => (0, 0, 0),
     };
     [first, last, step].into_iter().for_each(|number| reply.integer(number));
-    simple_set(reply, &command.all_categories().words().collect::<Vec<_>>());
+    simple_set(reply, &command.category_names().collect::<Vec<_>>());
     reply.set(command.tips.len());
     command.tips.iter().for_each(|tip| reply.bulk(tip.as_bytes()));
     key_specs(reply, command);
@@ -319,8 +319,7 @@ fn getkeysandflags(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done 
 /// The commands that COMMAND LIST names.
 enum Filter {
     All,
-    /// Commands of a module: there are none.
-    Module,
+    Module(Vec<u8>),
     Category(String),
     Pattern(Glob),
 }
@@ -330,7 +329,7 @@ impl Filter {
         match args.len() {
             2 => Ok(Filter::All),
             5 if !args.is(2, "filterby") => Err(Fail::Syntax),
-            5 if args.is(3, "module") => Ok(Filter::Module),
+            5 if args.is(3, "module") => Ok(Filter::Module(args.at(4).to_vec())),
             5 if args.is(3, "aclcat") => {
                 let category = String::from_utf8_lossy(args.at(4)).to_ascii_lowercase();
                 Ok(Filter::Category(format!("@{category}")))
@@ -343,10 +342,8 @@ impl Filter {
     fn lets_through(&self, command: &Command, name: &str) -> bool {
         match self {
             Filter::All => true,
-            Filter::Module => false,
-            Filter::Category(category) => {
-                command.all_categories().words().any(|word| word == category)
-            }
+            Filter::Module(name) => command.family().is_some_and(|it| it.name.as_bytes() == name),
+            Filter::Category(category) => command.category_names().any(|word| word == category),
             Filter::Pattern(pattern) => pattern.matches(name.as_bytes()),
         }
     }

@@ -1,15 +1,15 @@
-//! MODULE: there is no interface for modules, so there are none. Clients and tools that ask which
-//! are loaded are told so.
+//! MODULE: there is no interface for modules. Clients look here for those that are built in.
 
 use super::{ALWAYS, SERVER};
 use crate::table::command::{Command, Flags};
 use crate::table::container::{container, help};
+use crate::types::modules::TYPES;
 use crate::{Args, Cx, Db, Done, Fail};
 
 const FLAGS: Flags = ALWAYS.union(Flags::ADMIN).union(Flags::NOSCRIPT);
 
 pub(super) const MODULE: Command = Command::new("module", -2, container)
-    .doc(SERVER, "4.0.0", "Depends on subcommand.", "Modules, which this server does not have.", "")
+    .doc(SERVER, "4.0.0", "Depends on subcommand.", "The modules that are built in.", "")
     .subcommands(&[
         Command::new("help", 2, show_help).flags(ALWAYS).doc(
             SERVER,
@@ -21,7 +21,7 @@ pub(super) const MODULE: Command = Command::new("module", -2, container)
         Command::new("list", 2, list)
             .flags(Flags::ADMIN.union(Flags::NOSCRIPT))
             .tips(&["nondeterministic_output_order"])
-            .doc(SERVER, "4.0.0", "O(1)", "Answers an empty list.", ""),
+            .doc(SERVER, "4.0.0", "O(1)", "Answers the modules that are built in.", ""),
         Command::new("load", -3, refuse).flags(FLAGS).doc(
             SERVER,
             "4.0.0",
@@ -51,7 +51,7 @@ fn show_help(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
         "MODULE",
         &[
             "LIST",
-            "    Answers an empty list: this server has no interface for modules.",
+            "    Answers the modules that are built in.",
             "LOAD <path> [<arg> ...], LOADEX <path> [...], UNLOAD <name>",
             "    Are refused.",
         ],
@@ -60,7 +60,19 @@ fn show_help(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
 }
 
 fn list(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
-    cx.reply.array(0);
+    let reply = &mut *cx.reply;
+    reply.array(TYPES.len());
+    for family in TYPES.iter().map(|registered| registered.family) {
+        reply.map(4);
+        reply.bulk(b"name");
+        reply.bulk(family.name.as_bytes());
+        reply.bulk(b"ver");
+        reply.integer(family.version);
+        reply.bulk(b"path");
+        reply.bulk(b"");
+        reply.bulk(b"args");
+        reply.array(0);
+    }
     Ok(())
 }
 
@@ -68,6 +80,9 @@ fn refuse(_: &mut Db<'_, '_>, _: &mut Cx<'_>, _: Args<'_>) -> Done {
     Err(Fail::text("ERR Error loading the extension: this server has no interface for modules"))
 }
 
-fn unload(_: &mut Db<'_, '_>, _: &mut Cx<'_>, _: Args<'_>) -> Done {
+fn unload(_: &mut Db<'_, '_>, _: &mut Cx<'_>, args: Args<'_>) -> Done {
+    if TYPES.iter().any(|registered| registered.family.name.as_bytes() == args.at(2)) {
+        return Err(Fail::text("ERR Error unloading module: it is built in"));
+    }
     Err(Fail::text("ERR Error unloading module: no such module with that name"))
 }

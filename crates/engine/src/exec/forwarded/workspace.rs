@@ -117,7 +117,9 @@ fn load(db: &mut Db<'_, '_>, config: &Config, copy: &KeyCopy) -> Result<(), Deto
     let value = DumpBody::verify_with(&copy.payload, Checksum::Off, VersionCheck::Strict)
         .ok()
         .and_then(|body| body.parse(Limits { string: u32::MAX.into() }).ok())
-        .and_then(|value| take_in(value, &Thresholds::of(config)).ok());
+        .and_then(|value| {
+            take_in(value, &Thresholds::of(config, crate::commands::index::loaders())).ok()
+        });
     let value =
         value.ok_or_else(|| Detour::Refused("ERR A key's copy cannot be read".to_owned()))?;
     let (key, access) = (db.place(&copy.name.key), db.access());

@@ -130,15 +130,13 @@ impl<'e> LargeParcel<'e> {
             true => guard.read_on(self.hash, &mut self.reading, see),
             false => None,
         };
-        let mut remains = None;
-        if more == Some(false) {
-            if let Some(payload) = self.payload.take() {
-                payload.end(piece);
-            }
-            remains = Some(guard.read_again(self.hash, &mut self.reading));
-        }
+        let is_last = more == Some(false);
+        let remains = is_last.then(|| guard.read_again(self.hash, &mut self.reading));
         drop(guard);
         drop(global);
+        if let Some(payload) = self.payload.take_if(|_| is_last) {
+            payload.end(piece);
+        }
         drop(remains);
         Ok(more)
     }

@@ -379,7 +379,11 @@ impl<'a> Export<'a> {
         };
         self.log = Some((start.reader, SlotFilter::new(self.job.slots.clone())));
         self.job.enter(Phase::Snapshotting, time::unix());
-        let options = LoadOptions::of(&self.server.engine.config(), time::unix());
+        let options = LoadOptions::of(
+            &self.server.engine.config(),
+            tessera_engine::modules::loaders(),
+            time::unix(),
+        );
         let job = self.job;
         let shared = RefCell::new(self);
         let payload = Payload { pipe, export: &shared, chunk: Arc::default(), taken: 0 };

@@ -340,7 +340,7 @@ impl Base {
                 file.write(OWN_CHANGES)?;
             }
         }
-        let options = LoadOptions::of(config, time::unix());
+        let options = LoadOptions::of(config, tessera_engine::modules::loaders(), time::unix());
         translate(input, &mut |bytes| file.write(bytes), &options, Purpose::File, &mut wanted)?;
         Ok(file.keep()?)
     }

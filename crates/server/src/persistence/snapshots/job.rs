@@ -253,12 +253,12 @@ impl Job {
             while more && batch.bytes < PORTION {
                 more = self.snapshot.step(&mut global, |shown| encoder.take(&mut batch, shown));
                 // A step through a large value takes its time, even one that shows little.
-                if self.snapshot.is_within_large() || encoder.has_string() {
+                if self.snapshot.is_within_large() || encoder.has_whole() {
                     break;
                 }
             }
             drop(global);
-            encoder.finish_string(&mut batch);
+            encoder.finish_whole(&mut batch);
             if !self.snapshot.is_within_large() {
                 batch.entries.append(&mut self.preserved.take());
             }

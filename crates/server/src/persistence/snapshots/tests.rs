@@ -76,8 +76,11 @@ fn sinks_of_several_kinds_share_one_walk_and_get_the_same() {
     assert!(payload(&reading) == file && payload(&waiting) == file);
     let keyspace =
         &Server::without_threads(tessera_config::Config::default(), None).engine.keyspace;
-    let options =
-        tessera_dataset::LoadOptions::of(&server.engine.config(), crate::system::time::unix());
+    let options = tessera_dataset::LoadOptions::of(
+        &server.engine.config(),
+        tessera_engine::modules::loaders(),
+        crate::system::time::unix(),
+    );
     let mut target = tessera_dataset::Target::Shared { keyspace, thread: 0 };
     let loaded = tessera_dataset::load(&*file, &mut target, &options, &mut ());
     assert_eq!(loaded.expect("it is whole").keys, 100);

@@ -511,6 +511,7 @@ fn link_config(server: &Server, node_id: Option<NodeId>, primary_id: Option<Node
         user: some(&replication.masteruser),
         password: replication.masterauth.reveal().map(<[u8]>::to_vec),
         version: crate::server::REPLICA_VERSION.to_owned(),
+        types: tessera_engine::modules::type_names().collect(),
         timeout_ms: u64::from(replication.repl_timeout) * 1000,
         fails_over: server.failover.is_in_progress(),
     }

@@ -463,7 +463,11 @@ fn adopt<T>(
 /// Reads a whole payload into a keyspace.
 fn take_in(payload: &mut impl Read, into: Into<'_>, taking: &mut Taking) -> Result<Loaded, String> {
     tracing::info!("PRIMARY <-> REPLICA sync: Loading DB in memory");
-    let options = LoadOptions::of(&taking.server.engine.config(), crate::system::time::unix());
+    let options = LoadOptions::of(
+        &taking.server.engine.config(),
+        tessera_engine::modules::loaders(),
+        crate::system::time::unix(),
+    );
     let loaded = fill(&mut *payload, into, &options, taking);
     let loaded = loaded.map_err(|error| format!("Internal error in RDB: {error}"))?;
     // The payload's end mark may come after the data's own end: only then is the link ready to go

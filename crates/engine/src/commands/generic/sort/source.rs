@@ -14,7 +14,7 @@ pub(super) fn all(collection: &AnyCollection) -> Vec<Row> {
         AnyCollection::List(list) => part_of_list(list, 0..list.len(), false),
         AnyCollection::Set(set) => set.iter().map(row).collect(),
         AnyCollection::SortedSet(set) => part_of_sorted_set(set, 0..set.len(), false),
-        AnyCollection::Hash(_) | AnyCollection::Stream(_) => Vec::new(),
+        _ => Vec::new(),
     }
 }
 
@@ -24,7 +24,7 @@ pub(super) fn part(collection: &AnyCollection, range: Range<usize>, reverse: boo
     match collection {
         AnyCollection::List(list) => part_of_list(list, range, reverse),
         AnyCollection::SortedSet(set) => part_of_sorted_set(set, range, reverse),
-        AnyCollection::Set(_) | AnyCollection::Hash(_) | AnyCollection::Stream(_) => Vec::new(),
+        _ => Vec::new(),
     }
 }
 

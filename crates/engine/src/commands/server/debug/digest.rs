@@ -10,6 +10,7 @@ use crate::types::string;
 use crate::{Args, Cx, Db, Done, Fail};
 use sha1::{Digest as _, Sha1};
 use std::ops::ControlFlow;
+use tessera_collections::module::Item;
 use tessera_collections::{
     AnyCollection, Digits, Direction, DoubleText, Element, Hash, List, Set, SortedSet, Stream,
     StreamId,
@@ -57,6 +58,7 @@ impl Digest {
             Some(AnyCollection::Set(_)) => 2,
             Some(AnyCollection::SortedSet(_)) => 3,
             Some(AnyCollection::Hash(_)) => 4,
+            Some(AnyCollection::Module(_)) => 5,
             Some(AnyCollection::Stream(_)) => 6,
         };
         self.chain(&number.to_be_bytes());
@@ -70,6 +72,10 @@ impl Digest {
             Some(AnyCollection::Set(set)) => self.add_set(set),
             Some(AnyCollection::SortedSet(set)) => self.add_sorted_set(set),
             Some(AnyCollection::Hash(hash)) => self.add_hash(hash, now),
+            Some(AnyCollection::Module(module)) => module.value().save(&mut |item| match item {
+                Item::Text(text) => self.chain(&text),
+                number => self.chain(format!("{number:?}").as_bytes()),
+            }),
         }
         if entry.expiry().is_some() {
             self.join(b"!!expire!!");

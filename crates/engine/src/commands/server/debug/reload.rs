@@ -42,7 +42,8 @@ pub(super) fn reload(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Do
         return Err(Fail::text(format!("{FAILED}: a library of functions is there already")));
     }
     let existing = if merge { Existing::Replace } else { Existing::Refuse };
-    let options = LoadOptions { existing, ..LoadOptions::of(cx.config, now) };
+    let options =
+        LoadOptions { existing, ..LoadOptions::of(cx.config, crate::modules::loaders(), now) };
     load(&*file, &mut Target::Alone(global), &options, &mut ())
         .map_err(|error| Fail::text(format!("{FAILED}: {error}")))?;
     cx.defer(Task::Debug(DebugRequest::Save))

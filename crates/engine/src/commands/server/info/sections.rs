@@ -30,7 +30,7 @@ pub(super) const SECTIONS: &[Section] = &[
     }),
     section("replication", "Replication", true, replication),
     section("cpu", "CPU", true, cpu),
-    section("modules", "Modules", true, |_, _, _| {}),
+    section("modules", "Modules", true, modules),
     section("commandstats", "Commandstats", false, command_stats),
     section("errorstats", "Errorstats", true, error_stats),
     section("latencystats", "Latencystats", false, latency_stats),
@@ -46,6 +46,14 @@ pub(super) fn exists(section: &Section, is_sentinel: bool) -> bool {
     match section.name {
         "server" | "tls" | "clients" | "stats" | "cpu" => true,
         name => is_sentinel == (name == "sentinel"),
+    }
+}
+
+fn modules(_: &mut Db<'_, '_>, _: &Source<'_>, lines: &mut Lines) {
+    for family in crate::modules::TYPES.iter().map(|registered| registered.family) {
+        let (name, version) = (family.name, family.version);
+        let rest = "api=1,filters=0,usedby=[],using=[],options=[]";
+        lines.add("module", format!("name={name},ver={version},{rest}"));
     }
 }
 

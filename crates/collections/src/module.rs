@@ -1,0 +1,321 @@
+//! Values of the types that Redis has as modules. This crate knows them only by [`ModuleValue`].
+//!
+//! A capture is a copy of the value. So a type shares the parts of a large value between its
+//! copies, and copies a part before it changes it.
+
+use crate::capture::{Part, Remains};
+use crate::hasher::HashCode;
+use crate::{Collection, Kind};
+use std::any::Any;
+use std::borrow::Cow;
+use std::fmt::{self, Debug};
+use std::ptr::NonNull;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// The characters of a type's name, by their six bits.
+const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+const NAME_LEN: usize = 9;
+const VERSION_BITS: u32 = 10;
+
+/// The name of a type and the version of its layout, as RDB has them in one number.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ModuleId(pub u64);
+
+impl ModuleId {
+    /// # Panics
+    /// Unless the name has nine letters, digits, `-` or `_`, and the version is below 1,024.
+    pub const fn new(name: &str, version: u16) -> ModuleId {
+        assert!(name.len() == NAME_LEN && version >> VERSION_BITS == 0);
+        let (mut id, mut at) = (0, 0);
+        while at < NAME_LEN {
+            let mut code = 0;
+            while ALPHABET[code] != name.as_bytes()[at] {
+                code += 1;
+            }
+            (id, at) = (id << 6 | code as u64, at + 1);
+        }
+        ModuleId(id << VERSION_BITS | version as u64)
+    }
+
+    /// The version of the layout.
+    pub fn version(self) -> u16 {
+        (self.0 % (1 << VERSION_BITS)) as u16
+    }
+
+    /// The name of the type.
+    pub fn name(self) -> String {
+        let code = |at| (self.0 >> (VERSION_BITS as usize + 6 * at)) as usize % ALPHABET.len();
+        (0..NAME_LEN).rev().map(|at| char::from(ALPHABET[code(at)])).collect()
+    }
+}
+
+impl fmt::Display for ModuleId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "'{}' (version {})", self.name(), self.version())
+    }
+}
+
+/// One of the items that such a value consists of in RDB.
+#[derive(Clone, PartialEq, Debug)]
+#[allow(missing_docs, reason = "each variant's type says what it is")]
+pub enum Item<'a> {
+    Signed(i64),
+    Unsigned(u64),
+    Float(f32),
+    Double(f64),
+    Text(Cow<'a, [u8]>),
+}
+
+/// A type, as far as files are read.
+#[derive(Clone, Copy, Debug)]
+pub struct Loader {
+    /// The type's name with each version that is read.
+    pub reads: fn(ModuleId) -> bool,
+    /// Makes a value of the items of this version. The error says what is wrong with them.
+    pub load: fn(u16, Vec<Item<'static>>) -> Result<Module, &'static str>,
+}
+
+/// A value of such a type.
+pub trait ModuleValue: Any + Debug + Send + Sync {
+    /// The name that TYPE answers.
+    fn type_name(&self) -> &'static str;
+    /// The type and the layout that [`ModuleValue::save`] writes.
+    fn id(&self) -> ModuleId;
+    /// The bytes of its allocations, as [`Collection::memory`].
+    fn memory(&self, samples: usize) -> usize;
+    /// A copy. That of a large value takes no time to speak of.
+    fn copy(&self) -> Module;
+    /// Shows its items in RDB.
+    fn save(&self, put: &mut dyn FnMut(Item<'_>));
+    /// Asks for the memory that a command is going to read first.
+    fn prefetch(&self);
+}
+
+/// The allocation of a value. It begins with the way to a pointer that knows the value's type, so
+/// an entry needs only its address.
+#[repr(C)]
+struct Holder<T: ?Sized> {
+    widen: fn(NonNull<u8>) -> NonNull<Holder<dyn ModuleValue>>,
+    captured: Option<Module>,
+    value: T,
+}
+
+/// A value of any such type.
+pub struct Module(NonNull<u8>);
+
+// SAFETY: it owns its holder as a box would, and all in there is `Send` and `Sync`.
+unsafe impl Send for Module {}
+// SAFETY: as above.
+unsafe impl Sync for Module {}
+
+/// How many values the process has made, and has dropped.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Census {
+    /// The values that were made.
+    pub made: u64,
+    /// The values that were dropped.
+    pub dropped: u64,
+}
+
+/// A part of the counts. Threads allocate from different pages, so they mostly use different parts.
+#[repr(align(64))]
+struct Counts([AtomicU64; 2]);
+
+static COUNTS: [Counts; 16] = [const { Counts([const { AtomicU64::new(0) }; 2]) }; 16];
+
+impl Module {
+    /// Takes a value of some type.
+    pub fn new<T: ModuleValue>(value: T) -> Module {
+        let widen = |address: NonNull<u8>| address.cast::<Holder<T>>() as NonNull<Holder<_>>;
+        let holder = Box::new(Holder { widen, captured: None, value });
+        let module = Module(NonNull::from(Box::leak(holder)).cast());
+        module.counts()[0].fetch_add(1, Relaxed);
+        module
+    }
+
+    /// The values of the whole process so far.
+    pub fn census() -> Census {
+        let sum = |at: usize| COUNTS.iter().map(|counts| counts.0[at].load(Relaxed)).sum();
+        Census { dropped: sum(1), made: sum(0) }
+    }
+
+    fn counts(&self) -> &'static [AtomicU64; 2] {
+        &COUNTS[(self.0.addr().get() >> 16) % COUNTS.len()].0
+    }
+
+    #[inline]
+    fn pointer(&self) -> NonNull<Holder<dyn ModuleValue>> {
+        // SAFETY: it points to a holder, whose first fields do not depend on the value's type.
+        let widen = unsafe { (*self.0.cast::<Holder<()>>().as_ptr()).widen };
+        widen(self.0)
+    }
+
+    #[inline]
+    fn holder(&self) -> &Holder<dyn ModuleValue> {
+        // SAFETY: the holder lives as long as this does.
+        unsafe { self.pointer().as_ref() }
+    }
+
+    #[inline]
+    fn holder_mut(&mut self) -> &mut Holder<dyn ModuleValue> {
+        // SAFETY: the holder lives as long as this does, and this is its only owner.
+        unsafe { self.pointer().as_mut() }
+    }
+
+    /// The value.
+    #[inline]
+    pub fn value(&self) -> &dyn ModuleValue {
+        &self.holder().value
+    }
+
+    /// The value, if it has this type.
+    #[inline]
+    pub fn get<T: ModuleValue>(&self) -> Option<&T> {
+        (self.value() as &dyn Any).downcast_ref()
+    }
+
+    /// The value, to be changed, if it has this type.
+    #[inline]
+    pub fn get_mut<T: ModuleValue>(&mut self) -> Option<&mut T> {
+        (&mut self.holder_mut().value as &mut dyn Any).downcast_mut()
+    }
+}
+
+impl Drop for Module {
+    fn drop(&mut self) {
+        self.counts()[1].fetch_add(1, Relaxed);
+        // SAFETY: the pointer came from a box, and this is its only owner.
+        drop(unsafe { Box::from_raw(self.pointer().as_ptr()) });
+    }
+}
+
+impl Clone for Module {
+    fn clone(&self) -> Module {
+        self.value().copy()
+    }
+}
+
+impl Debug for Module {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.value().fmt(f)
+    }
+}
+
+// SAFETY: the parts are the one pointer, and the form is 0.
+unsafe impl Collection for Module {
+    const KIND: Kind = Kind::Module;
+
+    fn into_parts(self) -> (u8, NonNull<u8>) {
+        (0, std::mem::ManuallyDrop::new(self).0)
+    }
+
+    unsafe fn from_parts(_: u8, pointer: NonNull<u8>) -> Module {
+        Module(pointer)
+    }
+
+    /// Such a value is one element, and never empty.
+    fn len(&self) -> usize {
+        1
+    }
+
+    fn memory(&self, samples: usize) -> usize {
+        size_of_val(self.holder()) + self.value().memory(samples)
+    }
+
+    fn free_effort(&self) -> usize {
+        1 + self.memory(1) / 1024
+    }
+
+    fn extent(&self) -> usize {
+        0
+    }
+
+    fn fit(&mut self) {}
+
+    fn is_capturable(&self) -> bool {
+        self.holder().captured.is_none()
+    }
+
+    fn begin_capture(&mut self) {
+        assert!(self.is_capturable(), "it is captured already");
+        self.holder_mut().captured = Some(self.clone());
+    }
+
+    fn capture_step(&mut self, _: usize, see: &mut dyn FnMut(Part<'_>)) -> bool {
+        see(Part::Module(self.holder().captured.as_ref().expect("it is captured")));
+        false
+    }
+
+    fn end_capture(&mut self) -> Remains {
+        Remains::of(self.holder_mut().captured.take().map(Box::new))
+    }
+
+    fn encoding(&self) -> &'static str {
+        "raw"
+    }
+
+    fn prefetch(&self, step: u8, _: HashCode) -> bool {
+        match step {
+            0 => crate::table::prefetch(self.0.as_ptr()),
+            _ => self.value().prefetch(),
+        }
+        step == 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Clone, Debug, PartialEq)]
+    struct Numbers(Vec<u64>);
+
+    impl ModuleValue for Numbers {
+        fn type_name(&self) -> &'static str {
+            "numbers--"
+        }
+
+        fn id(&self) -> ModuleId {
+            ModuleId::new(self.type_name(), 1)
+        }
+
+        fn memory(&self, _: usize) -> usize {
+            8 * self.0.capacity()
+        }
+
+        fn copy(&self) -> Module {
+            Module::new(self.clone())
+        }
+
+        fn save(&self, put: &mut dyn FnMut(Item<'_>)) {
+            self.0.iter().for_each(|&number| put(Item::Unsigned(number)));
+        }
+
+        fn prefetch(&self) {}
+    }
+
+    #[test]
+    fn an_id_is_that_of_redis() {
+        let id = ModuleId::new("ReJSON-RL", 3);
+        assert_eq!(id.0, 0x45e2_5238_df91_2c03);
+        assert_eq!(id.to_string(), "'ReJSON-RL' (version 3)");
+    }
+
+    #[test]
+    fn a_capture_shows_the_value_as_it_was() {
+        let before = Module::census();
+        let mut module = Module::new(Numbers(vec![1]));
+        module.begin_capture();
+        module.get_mut::<Numbers>().expect("its type").0.push(2);
+        let mut shown = None;
+        module.capture_step(0, &mut |part| {
+            let Part::Module(old) = part else { panic!("{part:?}") };
+            shown = old.get::<Numbers>().cloned();
+        });
+        assert_eq!(shown, Some(Numbers(vec![1])));
+        drop(module.end_capture());
+        assert!(module.is_capturable() && module.get() == Some(&Numbers(vec![1, 2])));
+        drop(module);
+        assert_eq!(Module::census(), Census { made: before.made + 2, dropped: before.dropped + 2 });
+    }
+}

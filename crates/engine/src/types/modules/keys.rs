@@ -1,0 +1,85 @@
+//! The way of handlers to the values of their type.
+
+use super::data_type::{DataType, Stored};
+use crate::keys::db::Key;
+use crate::{Cx, Db, Done, Fail, FoundAs};
+use std::marker::PhantomData;
+use std::sync::atomic::Ordering::Relaxed;
+use tessera_collections::module::Module;
+
+const CHECKED: &str = "the type was checked when it was found";
+
+/// A key whose value is a `T`.
+pub(super) struct Held<'g, 'k, T>(FoundAs<'g, 'k, Module>, PhantomData<T>);
+
+impl<'g, 'k, T: DataType> Held<'g, 'k, T> {
+    #[inline]
+    fn of(found: FoundAs<'g, 'k, Module>) -> Result<Held<'g, 'k, T>, Fail> {
+        let is_of_type = found.get().get::<Stored<T>>().is_some();
+        if is_of_type { Ok(Held(found, PhantomData)) } else { Err(Fail::WrongType) }
+    }
+
+    /// Reads the value.
+    #[inline]
+    pub(super) fn with<R>(&self, read: impl FnOnce(&T) -> R) -> R {
+        read(&self.0.get().get::<Stored<T>>().expect(CHECKED).0)
+    }
+
+    /// Changes the value. WATCH and snapshots count that as a change, so a command that may change
+    /// nothing looks first. The handler then calls [`Cx::changed`].
+    #[inline]
+    pub(super) fn edit<R>(&mut self, edit: impl FnOnce(&mut T) -> R) -> R {
+        edit(&mut self.0.edit().get_mut::<Stored<T>>().expect(CHECKED).0)
+    }
+
+    /// Deletes the key.
+    pub(super) fn delete(self) {
+        self.0.delete();
+    }
+}
+
+/// The value of a key that is to be read. Another type is [`Fail::WrongType`].
+#[inline]
+pub(super) fn read<'g, 'w, 'k: 'g, T: DataType>(
+    db: &'g mut Db<'w, 'k>,
+    key: Key<'_>,
+) -> Result<Option<Held<'g, 'w, T>>, Fail> {
+    db.read_as(key)?.map(Held::of).transpose()
+}
+
+/// The value of a key that is to be changed. Another type is [`Fail::WrongType`].
+#[inline]
+pub(super) fn find<'g, 'w, 'k: 'g, T: DataType>(
+    db: &'g mut Db<'w, 'k>,
+    key: Key<'_>,
+) -> Result<Option<Held<'g, 'w, T>>, Fail> {
+    db.find_as(key)?.map(Held::of).transpose()
+}
+
+/// Gives a value to a key that has none, and sends the event `new`. It fails while a replica lacks
+/// these types. No key has such a value then, so the command has changed nothing yet.
+pub(super) fn create<T: DataType>(
+    db: &mut Db<'_, '_>,
+    cx: &Cx<'_>,
+    key: Key<'_>,
+    value: T,
+) -> Done {
+    check_replicas(cx)?;
+    db.put(key, Module::new(Stored(value)));
+    cx.notify_new(key.bytes);
+    Ok(())
+}
+
+/// Fails if a replica would miss a new value of these types. Writes that other nodes have made
+/// already cannot be refused: the server disconnects such a replica then.
+pub(crate) fn check_replicas(cx: &Cx<'_>) -> Done {
+    let is_decided = cx.session.is_primary
+        || cx.session.remote.as_ref().is_some_and(|remote| remote.ending.is_some());
+    if is_decided || cx.engine.replicas_without_modules.load(Relaxed) == 0 {
+        return Ok(());
+    }
+    Err(Fail::text(
+        "NOREPLICAS A replica may lack this data type. Upgrade it, or set replicas-have-modules \
+         if it has the modules for JSON and Bloom filters.",
+    ))
+}

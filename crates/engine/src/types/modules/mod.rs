@@ -1,0 +1,48 @@
+//! The types that Redis has as modules. Each implements [`DataType`], and has a line in [`TYPES`].
+//!
+//! Expiry, eviction, files, replication, moves of slots and the proxy port then work for it. Its
+//! handlers reach their keys through `keys.rs`.
+
+mod data_type;
+mod keys;
+
+pub(crate) use data_type::{DataType, Items, Registered};
+pub(crate) use keys::check_replicas;
+pub use tessera_collections::module::Module;
+
+use std::sync::LazyLock;
+use tessera_collections::module::Loader;
+use tessera_config::{ModuleLine, ParseError};
+
+/// All such types.
+pub(crate) const TYPES: &[Registered] = &[];
+
+/// The way from their values in files to values in the keyspace.
+pub fn loaders() -> &'static [Loader] {
+    static ALL: LazyLock<Vec<Loader>> =
+        LazyLock::new(|| TYPES.iter().map(|it| it.loader).collect());
+    &ALL
+}
+
+/// Their names. A replica announces them as capabilities.
+pub fn type_names() -> impl Iterator<Item = &'static str> {
+    TYPES.iter().map(|registered| registered.name)
+}
+
+/// The warning for a `loadmodule` line of a module that is built in.
+///
+/// # Errors
+/// If the line names another module. Its users may rely on it, so the server does not start.
+pub fn check_line(line: &ModuleLine) -> Result<String, ParseError> {
+    let file = line.path.rsplit(|&byte| byte == b'/').next().unwrap_or_default();
+    let file = String::from_utf8_lossy(file).to_ascii_lowercase();
+    let stem = file.trim_start_matches("lib").split('.').next().unwrap_or_default();
+    let families = || TYPES.iter().map(|registered| registered.family);
+    let Some(family) = families().find(|family| family.files.contains(&stem)) else {
+        let names = families().map(|family| family.name).collect::<Vec<_>>().join(" and ");
+        let why = format!("modules are not available in this version. Only {names} are built in");
+        return Err(line.refused(why));
+    };
+    let arguments = if line.has_arguments { ", and its arguments have no effect" } else { "" };
+    Ok(format!("The module {} is built in. {file} is not loaded{arguments}", family.name))
+}
