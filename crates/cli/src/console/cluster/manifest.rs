@@ -86,7 +86,8 @@ pub(super) struct Sum {
 #[derive(Clone, Default)]
 pub(super) struct Hasher {
     digest: Sha256,
-    bytes: u64,
+    /// The bytes so far.
+    pub(super) bytes: u64,
 }
 
 impl Hasher {

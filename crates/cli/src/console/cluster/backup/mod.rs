@@ -133,7 +133,7 @@ impl Backup<'_> {
             let is_overdue = since.get_or_insert_with(Instant::now).elapsed() > PATIENCE
                 && self.attempts >= LEAST_ATTEMPTS;
             if is_overdue && !self.is_separate && self.is_ill(manager) {
-                // Of a cluster that stays broken, any backup is better than none.
+                // Any backup is better than none if the cluster stays broken.
                 (self.is_separate, self.slots, since) = (true, SlotSet::EMPTY, None);
             } else if is_overdue || transfers >= MOST_TRANSFERS {
                 return manager.fail(&format!("[ERR] No backup could be taken: {why}"));

@@ -4,7 +4,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
-use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
@@ -16,7 +15,7 @@ use tessera_slot::{Millis, Slot};
 use super::super::manifest::{Hasher, Sum};
 use super::super::meter::Meter;
 use super::counts::Tally;
-use super::source::{Backup, Snapshot, unreadable};
+use super::source::{Backup, OpenFile, Snapshot, unreadable};
 use super::{Error, shown};
 
 /// The expiry of what never expires.
@@ -57,7 +56,7 @@ struct KeyCopy {
 
 /// A file that is read for a meter. It may also compute its checksum.
 pub(super) struct Watched<'a> {
-    pub(super) file: File,
+    pub(super) file: OpenFile,
     pub(super) progress: &'a Progress,
     pub(super) hasher: Option<&'a mut Hasher>,
 }
@@ -92,18 +91,19 @@ pub(super) fn check(backup: &Backup, now: Millis) -> Result<Contents, Error> {
     let mut contents = Contents::new(now);
     let progress = Progress::new("Checking", backup.bytes());
     for (path, expected) in &backup.others {
-        let file = File::open(path).map_err(|error| unreadable(path, &error))?;
+        let file = OpenFile::open(path).map_err(|error| unreadable(path, &error))?;
         finish_sum(path, &file, Hasher::default(), Some(expected))?;
     }
     let mut sums = Vec::new();
     for (index, snapshot) in backup.files.iter().enumerate() {
-        let (file, mut hasher) = (snapshot.open()?, Hasher::default());
-        let rest = file.try_clone().map_err(|error| unreadable(&snapshot.path, &error))?;
+        let (file, mut hasher) = (snapshot.file.at(0), Hasher::default());
         let source = Watched { file, progress: &progress, hasher: Some(&mut hasher) };
         let read = snapshot.reader(source).and_then(|reader| contents.read(backup, index, reader));
         // A wrong checksum explains any other error, so it comes first.
         if read.is_ok() || snapshot.sum.is_some() {
-            sums.push(finish_sum(&snapshot.path, &rest, hasher, snapshot.sum.as_ref())?.sha256);
+            sums.push(
+                finish_sum(&snapshot.path, &snapshot.file, hasher, snapshot.sum.as_ref())?.sha256,
+            );
         }
         read?;
     }
@@ -118,11 +118,11 @@ pub(super) fn check(backup: &Backup, now: Millis) -> Result<Contents, Error> {
 /// Adds the unread rest of a file to its checksum, and compares that with the manifest's.
 fn finish_sum(
     path: &Path,
-    mut file: &File,
+    file: &OpenFile,
     mut hasher: Hasher,
     expected: Option<&Sum>,
 ) -> Result<Sum, Error> {
-    let mut buffer = vec![0; 64 << 10];
+    let (mut file, mut buffer) = (file.at(hasher.bytes), vec![0; 64 << 10]);
     while let count @ 1.. = file.read(&mut buffer).map_err(|error| unreadable(path, &error))? {
         hasher.update(&buffer[..count]);
     }

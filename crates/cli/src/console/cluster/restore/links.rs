@@ -17,6 +17,9 @@ pub(super) const RETRY_EVERY: Duration = Duration::from_millis(50);
 /// How long connecting may take, unless an option says otherwise.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A connection that has been idle for so long is replaced, since a node's `timeout` may close it.
+pub(super) const IDLE: Duration = Duration::from_millis(500);
+
 /// All nodes that were ever named. A node is known by its index, which stays the same.
 pub(super) struct Links {
     options: Options,
@@ -32,6 +35,15 @@ struct Link {
     port: u16,
     /// The session for commands whose replies are awaited, and its database.
     session: Option<(Session, u32)>,
+    used: Instant,
+    /// Its [`Links::identity`] when the cluster was last discovered.
+    identity: Option<String>,
+}
+
+impl Link {
+    fn new(host: String, port: u16) -> Link {
+        Link { host, port, session: None, used: Instant::now(), identity: None }
+    }
 }
 
 impl Links {
@@ -41,7 +53,7 @@ impl Links {
         let mut options = manager.connecting.clone();
         options.reply_timeout = Some(timeout);
         options.connect_timeout.get_or_insert(CONNECT_TIMEOUT);
-        let nodes = vec![Link { host, port, session: None }];
+        let nodes = vec![Link::new(host, port)];
         let owners = vec![0; SLOT_COUNT];
         let mut links = Links { options, timeout, nodes, primaries: Vec::new(), owners };
         let covered: usize = links.view(0)?.iter().map(|node| node.slots().len()).sum();
@@ -90,7 +102,10 @@ impl Links {
         }
         for &node in &primaries {
             let state = self.ask(node, &["CLUSTER", "INFO"])?.text().unwrap_or_default();
-            if info_field(&state, "cluster_state") != Some("ok") || !self.is_primary(node)? {
+            self.nodes[node].identity = self.identity(node)?;
+            if info_field(&state, "cluster_state") != Some("ok")
+                || self.nodes[node].identity.is_none()
+            {
                 return Err(Error::Said(format!("{} does not serve its slots.", self.place(node))));
             }
         }
@@ -104,8 +119,16 @@ impl Links {
         parse_nodes(&nodes).ok_or_else(|| Error::Said(format!("{place}: invalid CLUSTER NODES.")))
     }
 
-    pub(super) fn is_primary(&mut self, node: usize) -> Result<bool, Error> {
-        Ok(info_field(&self.info(node, "replication")?, "role") == Some("master"))
+    /// A text that changes when a primary restarts, or follows another node; `None` for a replica.
+    pub(super) fn identity(&mut self, node: usize) -> Result<Option<String>, Error> {
+        let info = self.ask(node, &["INFO", "server", "replication"])?.text().unwrap_or_default();
+        let field = |name| info_field(&info, name).unwrap_or_default();
+        Ok((field("role") == "master").then(|| [field("run_id"), field("master_replid")].concat()))
+    }
+
+    /// The identity that a node had before this round's writes, if it was a primary then.
+    pub(super) fn discovered_identity(&self, node: usize) -> Option<String> {
+        self.nodes[node].identity.clone()
     }
 
     /// The node at an address that `source` has named. An empty host is that of `source`.
@@ -113,7 +136,7 @@ impl Links {
         let host = if host.is_empty() { &self.nodes[source].host } else { host }.to_owned();
         let known = self.nodes.iter().position(|link| link.host == host && link.port == port);
         known.unwrap_or_else(|| {
-            self.nodes.push(Link { host, port, session: None });
+            self.nodes.push(Link::new(host, port));
             self.nodes.len() - 1
         })
     }
@@ -150,7 +173,9 @@ impl Links {
         node: usize,
         database: u32,
     ) -> Result<&mut Connection, Failure> {
-        let (mut session, selected) = match self.nodes[node].session.take() {
+        let used = std::mem::replace(&mut self.nodes[node].used, Instant::now());
+        let kept = self.nodes[node].session.take().filter(|_| used.elapsed() < IDLE);
+        let (mut session, selected) = match kept {
             Some(kept) => kept,
             None => (self.connect(node)?, 0),
         };

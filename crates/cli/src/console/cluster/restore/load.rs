@@ -1,7 +1,6 @@
 //! The second reading of a backup: each key goes to the cluster as it is read.
 
 use std::io::Read;
-use std::path::Path;
 
 use tessera_rdb::value::{Counters, Stream, StreamNode};
 use tessera_rdb::{Head, Item, Piece, Reader, Step, Text, ValueType};
@@ -51,9 +50,9 @@ pub(super) fn keys(
     let files = || backup.files.iter().enumerate().filter(|(_, file)| is_needed(file));
     let progress = Progress::new("Restoring", files().map(|(_, file)| file.bytes).sum());
     for (index, file) in files() {
-        let source = Watched { file: file.open()?, progress: &progress, hasher: None };
+        let source = Watched { file: file.file.at(0), progress: &progress, hasher: None };
         let mut reader = file.reader(source)?;
-        let mut loader = Loader::new(pipeline, plan, &file.path);
+        let mut loader = Loader::new(pipeline, plan, file);
         let (mut name, mut database) = (Vec::new(), 0);
         loop {
             let step = reader.next_key(&mut name).map_err(|why| file.explain(why.into(), None))?;
@@ -98,7 +97,7 @@ struct Key<'a> {
 struct Loader<'a> {
     pipeline: &'a mut Pipeline,
     plan: &'a Plan<'a>,
-    path: &'a Path,
+    snapshot: &'a Snapshot,
     cursor: Option<Cursor>,
     part: Part,
     payload: Vec<u8>,
@@ -107,9 +106,9 @@ struct Loader<'a> {
 }
 
 impl<'a> Loader<'a> {
-    fn new(pipeline: &'a mut Pipeline, plan: &'a Plan<'a>, path: &'a Path) -> Loader<'a> {
+    fn new(pipeline: &'a mut Pipeline, plan: &'a Plan<'a>, snapshot: &'a Snapshot) -> Loader<'a> {
         let (cursor, part, payload, commands) = Default::default();
-        Loader { pipeline, plan, path, cursor, part, payload, commands }
+        Loader { pipeline, plan, snapshot, cursor, part, payload, commands }
     }
 
     fn load(&mut self, reader: &mut Reader<impl Read>, key: Key<'_>) -> Result<(), Error> {
@@ -172,8 +171,12 @@ impl<'a> Loader<'a> {
     fn long_element(&mut self, key: Key<'_>, piece: &Piece<'_>) -> Result<(), Error> {
         use Text::Held;
         let mut call = |name: &str, rest: &[Text<'_>]| {
-            let mut command =
-                LongCommand::new([name.as_bytes(), key.name], rest, self.path, &mut self.cursor);
+            let mut command = LongCommand::new(
+                [name.as_bytes(), key.name],
+                rest,
+                &self.snapshot.file,
+                &mut self.cursor,
+            );
             self.pipeline.call(key.address, &mut command, Repeat::Harmful).map(drop)
         };
         match *piece {
@@ -239,8 +242,8 @@ impl<'a> Loader<'a> {
         self.commands.restore(key.name, None, &self.payload);
 
         let (mut kept, mut len) = (self.cursor.take(), 0);
-        let cursor = Cursor::at(&mut kept, self.path, key.head.offset);
-        let cursor = cursor.map_err(|error| unreadable(self.path, &error))?;
+        let cursor = Cursor::at(&mut kept, &self.snapshot.file, key.head.offset);
+        let cursor = cursor.map_err(|error| unreadable(&self.snapshot.path, &error))?;
         let mut again = cursor.value(&[], end - key.head.offset)?;
         again.read_value(key.head.kind, &mut |piece, _| match piece {
             Piece::Node(node) => self.stream_node(key, &node, &mut len),
@@ -267,12 +270,15 @@ impl<'a> Loader<'a> {
         let (range, mut head) = (start..reader.offset(), Vec::new());
         let len = range.end - range.start;
         restore_head(&mut head, key.name, key.head.expires_at, payload_len(len));
-        let mut request = RawRestore { head, range, path: self.path, cursor: &mut self.cursor };
+        let mut request =
+            RawRestore { head, range, file: &self.snapshot.file, cursor: &mut self.cursor };
         if len >= PART_BYTES as u64 {
             return self.pipeline.call(key.address, &mut request, Repeat::Harmless).map(drop);
         }
         self.payload.clear();
-        request.write(0, &mut self.payload).map_err(|error| unreadable(self.path, &error))?;
+        request
+            .write(0, &mut self.payload)
+            .map_err(|error| unreadable(&self.snapshot.path, &error))?;
         self.pipeline.send(key.address, |out| out.push(&self.payload))
     }
 }

@@ -123,6 +123,9 @@ fn restore(manager: &Manager, words: &[Vec<u8>], summary: &mut Summary) -> Resul
     pipeline.links.discover()?;
     let found = counts::compare(&mut pipeline.links, &contents.tally, start.is_exact, &evicted)?;
     summary.counts["in_cluster"] = json!(found);
+    if let Some((_, why)) = pipeline.end_round()? {
+        return Err(Error::Said(format!("{why}. Its successor may lack writes.")));
+    }
     marker.remove(&mut pipeline)?;
     let Contents { tally, expired, functions, .. } = &contents;
     manager.ok(&format!(

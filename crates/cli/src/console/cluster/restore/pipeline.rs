@@ -5,6 +5,7 @@
 //! its replies on a second connection. It sends the parts of large values, and repeats the commands
 //! of a batch that were redirected or refused for the moment.
 
+use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write};
 use std::time::Instant;
 
@@ -12,7 +13,7 @@ use tessera_client::{Connection, Fault, Redirection, Reply};
 use tessera_slot::{Slot, SlotSet};
 
 use super::commands::Commands;
-use super::links::{Links, RETRY_EVERY};
+use super::links::{IDLE, Links, RETRY_EVERY};
 use super::{Error, shown};
 use crate::console::options::text;
 use crate::console::session::{Failure, Session};
@@ -66,6 +67,8 @@ pub(super) struct Pipeline {
     pub(super) links: Links,
     /// By the index of the node.
     lanes: Vec<Lane>,
+    /// The nodes that have got writes in any round: their identities then, and the slots.
+    written: BTreeMap<usize, (Option<String>, SlotSet)>,
     /// The slots that must be written again.
     lost: SlotSet,
     /// The first reason for a loss in this round.
@@ -77,6 +80,8 @@ struct Lane {
     session: Option<Session>,
     /// The database after the last command of `filling`.
     database: u32,
+    /// When `sent` was sent, and the database after it.
+    last_sent: (Instant, u32),
     filling: Batch,
     sent: Batch,
     /// The slots that the node has got writes for.
@@ -93,7 +98,14 @@ struct Batch {
 impl Lane {
     fn new() -> Lane {
         let (filling, sent) = Default::default();
-        Lane { session: None, database: 0, filling, sent, written: SlotSet::EMPTY }
+        Lane {
+            session: None,
+            database: 0,
+            last_sent: (Instant::now(), 0),
+            filling,
+            sent,
+            written: SlotSet::EMPTY,
+        }
     }
 
     /// Reads the replies to the batch in flight, and sends the next. Gives the refused commands.
@@ -122,7 +134,18 @@ impl Lane {
                 index += 1;
             }
         }
-        connection.send_raw(&self.filling.commands.bytes)?;
+        let (time, database) =
+            std::mem::replace(&mut self.last_sent, (Instant::now(), self.database));
+        if time.elapsed() >= IDLE {
+            *session = links.connect(node)?;
+            if database != 0 {
+                let reply = session.ask(&["SELECT", &database.to_string()])?;
+                if let Reply::Error(why) = reply {
+                    return Err(Failure::Said(text(&why)));
+                }
+            }
+        }
+        session.connection()?.send_raw(&self.filling.commands.bytes)?;
         std::mem::swap(&mut self.filling, &mut self.sent);
         self.filling.commands.clear();
         self.filling.addresses.clear();
@@ -147,7 +170,13 @@ struct Stumble {
 
 impl Pipeline {
     pub(super) fn new(links: Links) -> Pipeline {
-        Pipeline { links, lanes: Vec::new(), lost: SlotSet::EMPTY, why_lost: None }
+        Pipeline {
+            links,
+            lanes: Vec::new(),
+            written: BTreeMap::new(),
+            lost: SlotSet::EMPTY,
+            why_lost: None,
+        }
     }
 
     /// Whether a slot will be written again, so that more writes in this round are of no use.
@@ -275,7 +304,9 @@ impl Pipeline {
     fn lose_node(&mut self, node: usize, why: &str) {
         let lane = std::mem::replace(self.lane(node), Lane::new());
         let owned = Slot::all().filter(|&slot| self.links.owner(slot) == node);
-        self.lost = self.lost.iter().chain(owned).chain(lane.written.iter()).collect();
+        let (_, earlier) = self.written.remove(&node).unwrap_or_default();
+        let written = lane.written.iter().chain(earlier.iter());
+        self.lost = self.lost.iter().chain(owned).chain(written).collect();
         self.links.disconnect(node);
         let why = why.trim_start_matches("Error: ");
         self.why_lost.get_or_insert(format!("Lost {} ({why})", self.links.place(node)));
@@ -292,14 +323,18 @@ impl Pipeline {
                 }
             }
         }
-        for node in 0..self.lanes.len() {
-            if self.lanes[node].written.is_empty() {
-                continue;
-            }
-            // A node that has restarted shows it by its broken connection.
-            match self.links.is_primary(node) {
-                Ok(true) => {}
-                Ok(false) => self.lose_node(node, "it is no primary any more"),
+        for (node, lane) in self.lanes.iter().enumerate().filter(|(_, it)| !it.written.is_empty()) {
+            let first = || (self.links.discovered_identity(node), SlotSet::EMPTY);
+            let (_, slots) = self.written.entry(node).or_insert_with(first);
+            *slots = slots.iter().chain(lane.written.iter()).collect();
+        }
+        for (node, (before, _)) in self.written.clone() {
+            match self.links.identity(node) {
+                Ok(None) => self.lose_node(node, "it is no primary any more"),
+                Ok(now) if before.is_some() && now != before => {
+                    self.lose_node(node, "it has restarted or was replaced");
+                }
+                Ok(now) => drop(self.written.entry(node).and_modify(|entry| entry.0 = now)),
                 Err(error) => self.lose_node(node, &error.to_string()),
             }
         }

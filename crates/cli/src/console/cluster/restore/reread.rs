@@ -1,9 +1,7 @@
 //! Commands whose bytes are too many to hold, and are copied from the file as they are sent.
 
-use std::fs::File;
-use std::io::{self, BufReader, Read, Seek as _, SeekFrom, Write};
+use std::io::{self, BufReader, Read, Write};
 use std::ops::Range;
-use std::path::Path;
 
 use tessera_rdb::{DumpPieces, Piece, Reader, Text, Unwrapped, ValueType};
 
@@ -11,6 +9,7 @@ use super::Error;
 use super::commands::{Commands, PART_BYTES, RESTORE_TAIL, header};
 use super::pipeline::Request;
 use super::source::LIMITS;
+use super::source::OpenFile;
 
 /// The size of an RDB file's header, in bytes.
 const HEADER_LEN: usize = 9;
@@ -31,7 +30,7 @@ impl Cursor {
     /// Moves the cursor in `kept` to `offset`.
     pub(super) fn at<'a>(
         kept: &'a mut Option<Cursor>,
-        path: &Path,
+        file: &OpenFile,
         offset: u64,
     ) -> io::Result<&'a mut Cursor> {
         let is_near = |cursor: &Cursor| {
@@ -40,7 +39,7 @@ impl Cursor {
         };
         let cursor = match kept.take().filter(is_near) {
             Some(cursor) => kept.insert(cursor),
-            None => kept.insert(Cursor::open(path, offset)?),
+            None => kept.insert(Cursor::open(file, offset)?),
         };
         let gap = offset - cursor.offset;
         io::copy(&mut cursor.by_ref().take(gap), &mut io::sink())?;
@@ -48,15 +47,14 @@ impl Cursor {
     }
 
     /// A cursor at `offset`, or behind the header if the file cannot seek.
-    fn open(path: &Path, offset: u64) -> io::Result<Cursor> {
-        let mut file = File::open(path)?;
-        let mut unwrapped = Unwrapped::new(file.try_clone()?)?;
+    fn open(file: &OpenFile, offset: u64) -> io::Result<Cursor> {
+        let mut unwrapped = Unwrapped::new(file.at(0))?;
         let mut header = [0; HEADER_LEN];
         unwrapped.read_exact(&mut header)?;
         let is_compressed = unwrapped.is_compressed();
         let (offset, source): (u64, Box<dyn Read>) = match is_compressed {
             true => (HEADER_LEN as u64, Box::new(unwrapped)),
-            false => (file.seek(SeekFrom::Start(offset))?, Box::new(file)),
+            false => (offset, Box::new(file.at(offset))),
         };
         Ok(Cursor { source: BufReader::new(source), header, offset, is_compressed })
     }
@@ -87,7 +85,7 @@ pub(super) struct LongCommand<'a> {
     /// The name and the key alone, for messages.
     head: Commands,
     words: Vec<Text<'a>>,
-    path: &'a Path,
+    file: &'a OpenFile,
     cursor: &'a mut Option<Cursor>,
 }
 
@@ -95,12 +93,12 @@ impl<'a> LongCommand<'a> {
     pub(super) fn new(
         name_and_key: [&'a [u8]; 2],
         rest: &[Text<'a>],
-        path: &'a Path,
+        file: &'a OpenFile,
         cursor: &'a mut Option<Cursor>,
     ) -> LongCommand<'a> {
         let mut head = Commands::default();
         head.add(&name_and_key);
-        LongCommand { head, words: [&name_and_key.map(Text::Held), rest].concat(), path, cursor }
+        LongCommand { head, words: [&name_and_key.map(Text::Held), rest].concat(), file, cursor }
     }
 }
 
@@ -118,7 +116,7 @@ impl Request for LongCommand<'_> {
             match word {
                 Text::Held(bytes) => out.write_all(bytes)?,
                 Text::Skipped { start, end, .. } => {
-                    let cursor = Cursor::at(self.cursor, self.path, start)?;
+                    let cursor = Cursor::at(self.cursor, self.file, start)?;
                     copy_string(cursor, end - start, out).map_err(io::Error::other)?;
                 }
             }
@@ -145,7 +143,7 @@ fn copy_string(cursor: &mut Cursor, len: u64, out: &mut dyn Write) -> Result<(),
 pub(super) struct RawRestore<'a> {
     pub(super) head: Vec<u8>,
     pub(super) range: Range<u64>,
-    pub(super) path: &'a Path,
+    pub(super) file: &'a OpenFile,
     pub(super) cursor: &'a mut Option<Cursor>,
 }
 
@@ -155,7 +153,7 @@ impl Request for RawRestore<'_> {
     }
 
     fn write(&mut self, _: usize, out: &mut dyn Write) -> io::Result<()> {
-        let cursor = Cursor::at(self.cursor, self.path, self.range.start)?;
+        let cursor = Cursor::at(self.cursor, self.file, self.range.start)?;
         let mut buffer = self.head.clone();
         let mut payload = DumpPieces::begin(ValueType::Module, &mut buffer);
         let mut left = self.range.end - self.range.start;
@@ -195,7 +193,8 @@ mod tests {
         std::fs::write(&file, [b"REDIS0010\x07\x01k", &value[..], b"\xff"].concat())
             .expect("written");
         let (range, head) = (12..12 + value.len() as u64, b"head".to_vec());
-        let mut request = RawRestore { head, range, path: file.path(), cursor: &mut None };
+        let file = &OpenFile::open(file.path()).expect("it is there");
+        let mut request = RawRestore { head, range, file, cursor: &mut None };
         for _ in 0..2 {
             let mut sent = Vec::new();
             request.write(0, &mut sent).expect("sent");

@@ -2,7 +2,9 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use serde_json::Value;
 use tessera_client::reason;
@@ -30,12 +32,34 @@ pub(super) struct Backup {
 /// An RDB file.
 pub(super) struct Snapshot {
     pub(super) path: PathBuf,
+    pub(super) file: OpenFile,
     pub(super) bytes: u64,
     /// Its size and checksum in the manifest.
     pub(super) sum: Option<Sum>,
     /// Its keys in other slots than these and the imported ones are left out.
     pub(super) owned: SlotSet,
     pub(super) imported: SlotSet,
+}
+
+/// A file that stays the same even if a server saves another under its name. Each copy has its own
+/// position.
+#[derive(Clone)]
+pub(super) struct OpenFile(Arc<File>, u64);
+
+impl OpenFile {
+    pub(super) fn open(path: &Path) -> io::Result<OpenFile> {
+        Ok(OpenFile(Arc::new(File::open(path)?), 0))
+    }
+
+    pub(super) fn at(&self, offset: u64) -> OpenFile {
+        OpenFile(Arc::clone(&self.0), offset)
+    }
+}
+
+impl Read for OpenFile {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read_at(buffer, self.1).inspect(|&count| self.1 += count as u64)
+    }
 }
 
 /// The error for a file that cannot be used.
@@ -154,11 +178,9 @@ impl Snapshot {
             return Err(Error::Said(format!("{path} is no regular file, and must be read twice.")));
         }
         let (owned, imported) = (Slot::all().collect(), SlotSet::EMPTY);
-        Ok(Snapshot { path, bytes: metadata.len(), sum: None, owned, imported })
-    }
-
-    pub(super) fn open(&self) -> Result<File, Error> {
-        File::open(&self.path).map_err(|error| unreadable(&self.path, &error))
+        let opened = OpenFile::open(&path).and_then(|file| Ok((file.0.metadata()?.len(), file)));
+        let (bytes, file) = opened.map_err(|error| unreadable(&path, &error))?;
+        Ok(Snapshot { path, file, bytes, sum: None, owned, imported })
     }
 
     /// A reader of the file, whose bytes come from `source`.

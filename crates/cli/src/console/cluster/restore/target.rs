@@ -1,6 +1,7 @@
 //! Decides, before anything is written, whether the cluster can take the backup and may get it.
 
 use tessera_client::{Reply, info_field};
+use tessera_engine::modules::{ModuleId, loaders};
 use tessera_rdb::ValueType;
 use tessera_slot::{Millis, Slot};
 
@@ -10,9 +11,11 @@ use super::links::Links;
 use super::pipeline::{Pipeline, Repeat};
 use super::{Error, counts};
 
+/// How long after its start an attempt is taken up again without a question, in milliseconds.
+const RESUME_WITHIN: u64 = 3_600_000;
+
 /// Types of module values, each with a command of the servers that know it.
-const MODULE_COMMANDS: [(&str, &str); 3] =
-    [("ReJSON-RL", "JSON.SET"), ("MBbloom--", "BF.ADD"), ("bloomfltr", "BF.ADD")];
+const MODULE_COMMANDS: [(&str, &str); 2] = [("ReJSON-RL", "JSON.SET"), ("MBbloom--", "BF.ADD")];
 
 /// Asks every primary, and gives the formats that all of them read.
 pub(super) fn check_abilities(links: &mut Links, contents: &Contents) -> Result<Formats, Error> {
@@ -66,12 +69,14 @@ fn lack(links: &mut Links, node: usize, contents: &Contents) -> Result<Option<St
         )));
     }
     for (&id, key) in &contents.modules {
-        let name = module_type_name(id);
+        let name = ModuleId(id).name();
         let reply = match MODULE_COMMANDS.iter().find(|(known, _)| *known == name) {
             Some((_, command)) => links.try_ask(node, &["COMMAND", "INFO", command])?,
             None => links.try_ask(node, &["MODULE", "LIST"])?,
         };
-        if matches!(reply.array(), Some([] | [Reply::Null])) {
+        let is_tessera = info_field(&links.info(node, "server")?, "tessera_version").is_some();
+        let is_built_in = loaders().iter().any(|loader| (loader.reads)(ModuleId(id)));
+        if matches!(reply.array(), Some([] | [Reply::Null])) || is_tessera && !is_built_in {
             return Ok(Some(format!(
                 "key {key} has the module type {name}, which the node lacks."
             )));
@@ -87,17 +92,11 @@ fn version(info: &str, field: &str) -> (u32, u32) {
     (next(), next())
 }
 
-/// The id of a module's type has nine characters of six bits, and ten bits of version.
-fn module_type_name(id: u64) -> String {
-    const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    (0..9).map(|at| char::from(LETTERS[(id >> (58 - 6 * at) & 63) as usize])).collect()
-}
-
 /// The key that marks an unfinished restore of one backup. It is written first and removed last.
 ///
-/// Its value is the time of the first attempt in Unix ms, a space, and `empty` or `used` for the
-/// cluster's state at that time. As a key it is replicated and saved with the data, and FLUSHALL
-/// removes it with the data.
+/// Its value has three words: the time of the first attempt in Unix ms, `empty` or `used` for the
+/// cluster's state at that time, and the time of the last attempt. As a key it is replicated and
+/// saved with the data, and FLUSHALL removes it with the data.
 pub(super) struct Marker {
     key: String,
     slot: Slot,
@@ -120,8 +119,9 @@ impl Marker {
         Marker { slot: Slot::of_key(key.as_bytes()), key }
     }
 
-    /// The time and `was_empty` of an earlier attempt.
-    fn read(&self, links: &mut Links) -> Result<Option<(Millis, bool)>, Error> {
+    /// The time and `was_empty` of an earlier attempt. After [`RESUME_WITHIN`] the cluster counts as
+    /// used.
+    fn read(&self, links: &mut Links, now: Millis) -> Result<Option<(Millis, bool)>, Error> {
         let owner = links.owner(self.slot);
         let mut reply = links.try_ask(owner, &["GET", &self.key])?;
         if let Reply::Error(why) = &reply {
@@ -133,14 +133,18 @@ impl Marker {
             reply = links.ask(node, &["GET", &self.key])?;
         }
         Ok(reply.text().and_then(|value| {
-            let (time, state) = value.split_once(' ')?;
-            Some((Millis(time.parse().ok()?), state == "empty"))
+            let [first, state, last] = value.split(' ').collect::<Vec<_>>()[..] else {
+                return None;
+            };
+            let is_recent = now.since(Millis(last.parse().ok()?)) < RESUME_WITHIN;
+            Some((Millis(first.parse().ok()?), state == "empty" && is_recent))
         }))
     }
 
     /// Whether the write was acknowledged.
     pub(super) fn set(&self, pipeline: &mut Pipeline, start: &Start) -> Result<bool, Error> {
-        let value = format!("{} {}", start.first.0, if start.was_empty { "empty" } else { "used" });
+        let state = if start.was_empty { "empty" } else { "used" };
+        let value = format!("{} {state} {}", start.first.0, super::now().0);
         self.call(pipeline, &[b"SET", self.key.as_bytes(), value.as_bytes()])
     }
 
@@ -168,7 +172,7 @@ impl Start {
         now: Millis,
     ) -> Result<Start, Error> {
         let keys: u64 = counts::keys(links)?.values().sum();
-        let earlier = marker.read(links)?;
+        let earlier = marker.read(links, now)?;
         let (first, was_empty) = earlier.unwrap_or((now, keys == 0));
         let start = Start {
             is_resumed: earlier.is_some(),
