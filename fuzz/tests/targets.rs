@@ -27,6 +27,7 @@ fuzz!(
     compressed_files,
     dump_payloads,
     restored_values,
+    bloom_headers,
     bus_packets,
     compact_bus_packets,
     sealed_links,

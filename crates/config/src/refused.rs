@@ -50,6 +50,8 @@ pub enum Refused {
     NotPercentile,
     #[error("latency-tracking-info-percentiles parameters should sit between [0.0,100.0]")]
     PercentileOutOfRange,
+    #[error("argument must be a number between 0 and 1")]
+    NotRate,
     #[error("shutdown options SAVE and NOSAVE can't be used simultaneously")]
     SaveAndNoSave,
     #[error("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.")]

@@ -1,6 +1,7 @@
 //! The targets. Each takes a fuzzer's bytes and panics if a promise of its crate is broken.
 
 mod aof;
+mod bloom;
 mod bus;
 mod commit;
 mod config;
@@ -19,6 +20,7 @@ mod tls;
 mod users;
 
 pub use aof::{aof_files, aof_manifests};
+pub use bloom::bloom_headers;
 pub use bus::{bus_packets, compact_bus_packets};
 pub use commit::commit_messages;
 pub use config::config_text;

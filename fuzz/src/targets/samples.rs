@@ -1,5 +1,6 @@
 //! Values of every type, and in every form that files have, for targets to change.
 
+use tessera_collections::module::{Item, ModuleId};
 use tessera_collections::{Idempotence, Retention};
 use tessera_rdb::value::{
     Consumer, Counters, Group, Hash, List, ListNode, Pending, Set, SortedSet, Stream, StreamId,
@@ -14,6 +15,15 @@ fn listpack(texts: &[&str]) -> Vec<u8> {
     listpack.as_bytes().to_vec()
 }
 
+/// A filter with one item, and one layer of 64 bits.
+fn bloom_filter() -> Value {
+    use Item::{Double, Text, Unsigned};
+    let head = [1, 1, 5, 2].map(Unsigned);
+    let sizes = [Unsigned(5), Double(0.005), Unsigned(8), Double(11.03), Unsigned(64), Unsigned(0)];
+    let items = head.into_iter().chain(sizes).chain([Text(vec![0x10; 8].into()), Unsigned(1)]);
+    Value::Module(ModuleId::new("MBbloom--", 4), items.collect())
+}
+
 /// Values of every type in every form that is written.
 pub(super) fn values() -> Vec<Value> {
     let texts = |texts: &[&str]| texts.iter().collect();
@@ -24,6 +34,7 @@ pub(super) fn values() -> Vec<Value> {
         Value::String(b"text".to_vec()),
         Value::String(vec![b'a'; 500]),
         Value::String(b"-7".to_vec()),
+        bloom_filter(),
         Value::List(List::Elements(texts(&["a", "1", "-300", ""]))),
         Value::List(List::Nodes(vec![
             ListNode::Packed(pairs.clone()),

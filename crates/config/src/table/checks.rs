@@ -12,6 +12,12 @@ pub(super) fn anything(_: &str) -> Result<(), Refused> {
     Ok(())
 }
 
+/// Accepts a number between 0 and 1, without those two.
+pub(super) fn rate(text: &str) -> Result<(), Refused> {
+    let rate = text.parse().ok().filter(|&rate: &f64| rate > 0.0 && rate < 1.0);
+    rate.map(drop).ok_or(Refused::NotRate)
+}
+
 fn base_name(directive: &'static str, what: &'static str, text: &str) -> Result<(), Refused> {
     if text.is_empty() {
         return Err(Refused::Empty(directive));

@@ -1,6 +1,6 @@
 //! How data is kept: thresholds between encodings of data types, and the seed of tables.
 
-use super::{COUNT, FLAG, INT_MAX, LONG_COUNT, SIZE_MAX, TEXT, bytes, family, integer};
+use super::{COUNT, FLAG, INT_MAX, LONG_COUNT, RATE, SIZE_MAX, TEXT, bytes, family, integer};
 use crate::value::Bytes;
 
 family! {
@@ -45,6 +45,12 @@ family! {
         /// Bytes up to which a HyperLogLog is sparse.
         hll_sparse_max_bytes: Bytes = Bytes(3000),
             "hll-sparse-max-bytes", bytes(0, SIZE_MAX).effective();
+        /// The rate of false positives of a Bloom filter that is made without one.
+        bf_error_rate: String = "0.01".to_owned(), "bf-error-rate", RATE.effective();
+        /// The items that the first layer of such a filter holds.
+        bf_initial_size: u64 = 100, "bf-initial-size", integer(1, 1 << 30).effective();
+        /// The factor by which each further layer of such a filter is larger; 0: it gets none.
+        bf_expansion_factor: u32 = 2, "bf-expansion-factor", integer(0, 32_768).effective();
         /// Elements of a slice of an array.
         array_slice_size: u32 = 4096,
             "array-slice-size", integer(256, 65_536).ignored("there are no arrays");

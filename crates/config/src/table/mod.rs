@@ -170,6 +170,8 @@ impl Spec {
 const FLAG: Spec = Spec::new(Kind::Flag);
 /// Any text.
 const TEXT: Spec = Spec::new(Kind::Text(checks::anything));
+/// A number between 0 and 1.
+const RATE: Spec = Spec::new(Kind::Text(checks::rate));
 /// Several arguments in a form of their own.
 const LIST: Spec = Spec::new(Kind::List);
 /// A password.

@@ -5,7 +5,19 @@ use tessera_resp::Protocol;
 
 /// One call of every command, with the beginning of its reply.
 pub(crate) const CALLS: &[(&str, &str)] = &[
-    ("acl cat", "*21"),
+    ("acl cat", "*22"),
+    ("bf.reserve bloom 0.1 10", "+OK"),
+    ("bf.add bloom a", ":1"),
+    ("bf.madd bloom a", "*1|:0"),
+    ("bf.insert bloom ITEMS a", "*1|:0"),
+    ("bf.exists bloom a", ":1"),
+    ("bf.mexists bloom a", "*1|:1"),
+    ("bf.card bloom", ":1"),
+    ("bf.info bloom", "*10"),
+    ("bf.debug bloom", "*2"),
+    ("bf.scandump bloom 0", "*2|:1"),
+    ("bf.loadchunk bloom 2 x", "+OK"),
+    ("del bloom", ":1"),
     ("delex none", ":0"),
     ("digest none", "$-1"),
     ("increx none UBOUND 0", "*2|:0|:0"),
@@ -137,6 +149,7 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("cluster flushslots", "+CORE"),
     ("trimslots ranges 1 0 1", "-ERR This instance has cluster support disabled"),
     ("cluster slot-stats slotsrange 0 9", "*0"),
+    ("cluster cut announce", "+OK"),
     ("cluster forget x", "+CORE"),
     ("cluster getkeysinslot 1 1", "*0"),
     ("cluster help", "+CORE"),
@@ -202,7 +215,7 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("debug populate 2", "+OK"),
     ("debug hold k 0", "+OK"),
     ("module help", "*"),
-    ("module list", "*0"),
+    ("module list", "*1"),
     (
         "module load x.so",
         "-ERR Error loading the extension: this server has no interface for modules",

@@ -9,6 +9,7 @@ mod harness;
 mod acl;
 mod bitmaps;
 mod blocking;
+mod bloom_filters;
 mod connection;
 mod coverage;
 mod geo;

@@ -70,7 +70,7 @@ fn a_command_that_was_renamed_is_found_by_its_new_name_alone() {
         ("put k v", "+OK"),
         ("put k", "-ERR wrong number of arguments for 'set' command"),
         ("get k", "$1|v"),
-        ("part list", "*0"),
+        ("part unload x", "-ERR Error unloading module: no such module with that name"),
         ("module list", "-ERR unknown command 'module', with args beginning with: 'list' "),
         ("command getkeys put k v", "*1|$1|k"),
         ("command getkeys del k", "-ERR Invalid command specified"),

@@ -9,6 +9,7 @@ pub(crate) mod chance;
 pub(crate) mod cluster;
 pub(crate) mod http;
 pub(crate) mod load;
+pub(crate) mod modules;
 pub(crate) mod primaries;
 pub(crate) mod server;
 pub(crate) mod values;

@@ -33,6 +33,8 @@ const IN_MIGRATIONS: &str = "crates/tessera/tests/servers/slot_migrations.rs";
 const IN_SLOT_STATS: &str = "crates/tessera/tests/servers/slot_stats.rs";
 const IN_ADDRESSES: &str = "crates/tessera/tests/servers/addresses.rs";
 const IN_OBSERVING: &str = "crates/tessera/tests/servers/observing.rs";
+const IN_MODULES: &str = "crates/tessera/tests/servers/modules.rs";
+const DEFAULTS: &str = "a_replica_with_other_defaults_has_the_same_values";
 const IN_NEWER: &str = "crates/engine/tests/commands/newer.rs";
 const DUPLICATES: &str = "a_message_is_a_duplicate_until_it_is_forgotten";
 const SLOW: &str = "single_slow_commands_are_logged_among_quick_ones";
@@ -429,4 +431,11 @@ pub(crate) const EFFECTS: &[(&str, Seen)] = &[
     ("stream-idmp-duration", By(IN_NEWER, DUPLICATES)),
     ("stream-idmp-maxsize", By(IN_NEWER, DUPLICATES)),
     ("hll-sparse-max-bytes", Running(hll_sparse_max_bytes)),
+    ("bf-error-rate", By(IN_MODULES, DEFAULTS)),
+    ("bf-initial-size", By(IN_MODULES, DEFAULTS)),
+    ("bf-expansion-factor", By(IN_MODULES, DEFAULTS)),
+    (
+        "replicas-have-modules",
+        By(IN_MODULES, "a_replica_without_the_types_never_diverges_in_silence"),
+    ),
 ];

@@ -173,7 +173,9 @@ fn commands_are_in_the_acl_categories_of_valkey() {
     let mut shared = &names(&ours, "COMMAND LIST") & &names(&theirs, "COMMAND LIST");
     // Valkey leaves this one out of the category of its command.
     shared.remove("pubsub|help");
-    for category in names(&ours, "ACL CAT") {
+    let (own, known) = (names(&ours, "ACL CAT"), names(&theirs, "ACL CAT"));
+    assert!(own.difference(&known).all(|name| name == "bloom" || name == "json"));
+    for category in own.intersection(&known) {
         let members = |server| &names(server, &format!("ACL CAT {category}")) & &shared;
         let different = &members(&ours) ^ &members(&theirs);
         assert!(different.is_empty(), "@{category}: {different:?}");

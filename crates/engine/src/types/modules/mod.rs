@@ -3,19 +3,20 @@
 //! Expiry, eviction, files, replication, moves of slots and the proxy port then work for it. Its
 //! handlers reach their keys through `keys.rs`.
 
+pub mod bloom;
 mod data_type;
 mod keys;
 
 pub(crate) use data_type::{DataType, Items, Registered};
 pub(crate) use keys::check_replicas;
-pub use tessera_collections::module::Module;
+pub use tessera_collections::module::{Module, ModuleId};
 
 use std::sync::LazyLock;
 use tessera_collections::module::Loader;
 use tessera_config::{ModuleLine, ParseError};
 
 /// All such types.
-pub(crate) const TYPES: &[Registered] = &[];
+pub(crate) const TYPES: &[Registered] = &[bloom::TYPE];
 
 /// The way from their values in files to values in the keyspace.
 pub fn loaders() -> &'static [Loader] {

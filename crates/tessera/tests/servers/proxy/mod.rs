@@ -5,6 +5,7 @@ mod commands;
 mod everything;
 mod faults;
 mod limits;
+mod modules;
 mod others;
 mod security;
 mod transactions;

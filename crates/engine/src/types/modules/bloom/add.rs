@@ -1,0 +1,271 @@
+//! Filters are made, and items are added.
+//!
+//! Replicas get the parameters of a new filter in full, since their directives may differ.
+
+use super::filter::{Filter, NoRoom, Plan};
+use super::{BLOOM, NOT_FOUND, WRITE};
+use crate::table::command::{Command, Flags, KeyUse};
+use crate::table::values::integer;
+use crate::types::modules::keys::{self, Held};
+use crate::{Args, Cx, Db, Done, EventClass, Fail};
+use std::ops::RangeInclusive;
+use tessera_collections::parse_double;
+
+const CAPACITIES: RangeInclusive<i64> = 1..=1 << 30;
+const EXPANSIONS: RangeInclusive<i64> = 0..=1 << 15;
+/// A higher error counts as this one.
+const HIGHEST_ERROR: f64 = 0.25;
+
+const EACH_ITEM: &str = "O(K*N) where K is the number of hashes, and N that of the items";
+const INSERTS: &[KeyUse] = &[KeyUse::RW_INSERT];
+
+pub(super) const RESERVE: Command = Command::new("bf.reserve", -4, reserve)
+    .flags(WRITE.union(Flags::FAST))
+    .keys(1, 1, 1)
+    .uses(INSERTS)
+    .doc(
+        BLOOM,
+        "8.0.0",
+        "O(1)",
+        "Makes an empty Bloom filter.",
+        "key error_rate capacity [EXPANSION expansion] [NONSCALING]",
+    );
+pub(super) const ADD: Command =
+    Command::new("bf.add", 3, add).flags(WRITE.union(Flags::FAST)).keys(1, 1, 1).uses(INSERTS).doc(
+        BLOOM,
+        "8.0.0",
+        "O(K) where K is the number of hashes",
+        "Adds an item to a Bloom filter, which is made if there is none.",
+        "key item",
+    );
+pub(super) const MADD: Command =
+    Command::new("bf.madd", -3, madd).flags(WRITE).keys(1, 1, 1).uses(INSERTS).doc(
+        BLOOM,
+        "8.0.0",
+        EACH_ITEM,
+        "Adds items to a Bloom filter, which is made if there is none.",
+        "key item [item ...]",
+    );
+pub(super) const INSERT: Command =
+    Command::new("bf.insert", -4, insert).flags(WRITE).keys(1, 1, 1).uses(INSERTS).doc(
+        BLOOM,
+        "8.0.0",
+        EACH_ITEM,
+        "Adds items to a Bloom filter, and says how it is made if there is none.",
+        "key [CAPACITY capacity] [ERROR error] [EXPANSION expansion] [NOCREATE] [NONSCALING] \
+         ITEMS item [item ...]",
+    );
+
+impl From<NoRoom> for Fail {
+    fn from(why: NoRoom) -> Fail {
+        Fail::text(match why {
+            NoRoom::Full => "ERR non scaling filter is full",
+            NoRoom::TooLarge => "ERR problem inserting into filter: it cannot grow beyond 3 GiB",
+        })
+    }
+}
+
+/// The plan of the directives.
+fn default_plan(cx: &Cx<'_>) -> Plan {
+    let data = &cx.config.data;
+    let error = data.bf_error_rate.parse().map_or(HIGHEST_ERROR, |it: f64| it.min(HIGHEST_ERROR));
+    Plan { error, capacity: data.bf_initial_size, expansion: data.bf_expansion_factor }
+}
+
+fn error_rate(number: f64) -> Option<f64> {
+    (number > 0.0 && number < 1.0).then(|| number.min(HIGHEST_ERROR))
+}
+
+fn within(number: i64, range: RangeInclusive<i64>) -> Option<u32> {
+    range.contains(&number).then_some(number as u32)
+}
+
+/// Makes the filter, and sends its events.
+fn create(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, key: &[u8], plan: Plan) -> Done {
+    let too_large = |_| Fail::text("ERR could not create filter: it would be larger than 3 GiB");
+    keys::create(db, cx, db.key(key, 0), Filter::new(plan).map_err(too_large)?)?;
+    cx.changed(1);
+    cx.notify(EventClass::Module, "bloom.reserve", key);
+    Ok(())
+}
+
+/// The words of a command for replicas: its name, its key, and a text without arguments of users.
+fn words(name: &str, key: &[u8], rest: &str) -> Vec<Vec<u8>> {
+    [name.as_bytes(), key]
+        .into_iter()
+        .chain(rest.split(' ').map(str::as_bytes))
+        .map(Vec::from)
+        .collect()
+}
+
+fn scaling(plan: Plan) -> String {
+    match plan.expansion {
+        0 => "NONSCALING".to_owned(),
+        factor => format!("EXPANSION {factor}"),
+    }
+}
+
+fn reserve(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    if args.len() > 7 {
+        return Err(Fail::Arity("bf.reserve".into()));
+    }
+    let error = parse_double(args.at(2)).ok_or(Fail::text("ERR bad error rate"))?;
+    let error = error_rate(error)
+        .ok_or(Fail::text("ERR error rate must be in the range (0.000000, 1.000000)"))?;
+    let capacity = integer(args.at(3)).map_err(|_| Fail::text("ERR bad capacity"))?;
+    let capacity = within(capacity, CAPACITIES)
+        .ok_or(Fail::text("ERR capacity must be in the range [1, 1073741824]"))?;
+    let (mut expansion, mut is_fixed, mut at) = (None, false, 4);
+    while at < args.len() {
+        if args.is(at, "expansion") {
+            at += 1;
+            let factor = args.from(at).next().ok_or(Fail::text("ERR no expansion"))?;
+            let factor = integer(factor).map_err(|_| Fail::text("ERR bad expansion"))?;
+            let why = "ERR expansion must be in the range [0, 32768]";
+            expansion = Some(within(factor, EXPANSIONS).ok_or(Fail::text(why))?);
+        } else if args.is(at, "nonscaling") {
+            is_fixed = true;
+        } else {
+            return Err(Fail::Syntax);
+        }
+        at += 1;
+    }
+    let expansion = match (expansion, is_fixed) {
+        (Some(1..), true) => return Err(Fail::text("Nonscaling filters cannot expand")),
+        (_, true) => 0,
+        (factor, false) => factor.unwrap_or(cx.config.data.bf_expansion_factor),
+    };
+    let (key, plan) = (args.at(1), Plan { error, capacity: capacity.into(), expansion });
+    if keys::find::<Filter>(db, db.key(key, 0))?.is_some() {
+        return Err(Fail::text("ERR item exists"));
+    }
+    create(db, cx, key, plan)?;
+    cx.propagate_instead(|| {
+        words("BF.RESERVE", key, &format!("{error:e} {capacity} {}", scaling(plan)))
+    });
+    cx.reply.ok();
+    Ok(())
+}
+
+/// Adds an item; whether it was new.
+#[inline]
+fn add_item(filter: &mut Held<'_, '_, Filter>, item: &[u8]) -> Result<bool, NoRoom> {
+    let new = filter.with(|filter| {
+        let probe = filter.probe(item);
+        filter.prefetch_bits(probe);
+        (!filter.contains(probe)).then(|| Ok((probe, filter.next_layer()?))).transpose()
+    })?;
+    Ok(new.map(|(probe, next)| filter.edit(|filter| filter.insert(probe, next))).is_some())
+}
+
+/// Makes the filter for a command whose items begin at `first`.
+#[cold]
+fn create_for(
+    db: &mut Db<'_, '_>,
+    cx: &mut Cx<'_>,
+    args: Args<'_>,
+    first: usize,
+    plan: Plan,
+) -> Done {
+    create(db, cx, args.at(1), plan)?;
+    cx.propagate_instead(|| {
+        let Plan { error, capacity, .. } = plan;
+        let options = format!("CAPACITY {capacity} ERROR {error:e} {} ITEMS", scaling(plan));
+        let mut words = words("BF.INSERT", args.at(1), &options);
+        words.extend(args.from(first).map(Vec::from));
+        words
+    });
+    Ok(())
+}
+
+fn note_added(cx: &mut Cx<'_>, key: &[u8], count: u64) {
+    if count > 0 {
+        cx.changed(count);
+        cx.notify(EventClass::Module, "bloom.add", key);
+    }
+}
+
+fn add(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    let Some(mut filter) = keys::find::<Filter>(db, db.key(args.at(1), 0))? else {
+        create_for(db, cx, args, 2, default_plan(cx))?;
+        return add(db, cx, args);
+    };
+    let is_new = add_item(&mut filter, args.at(2))?;
+    note_added(cx, args.at(1), is_new.into());
+    cx.reply.boolean(is_new);
+    Ok(())
+}
+
+fn madd(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    add_many(db, cx, args, 2, Some(default_plan(cx)))
+}
+
+/// Adds the items from `first` on. The reply ends with the first one that finds no room.
+fn add_many(
+    db: &mut Db<'_, '_>,
+    cx: &mut Cx<'_>,
+    args: Args<'_>,
+    first: usize,
+    plan: Option<Plan>,
+) -> Done {
+    let Some(mut filter) = keys::find::<Filter>(db, db.key(args.at(1), 0))? else {
+        create_for(db, cx, args, first, plan.ok_or(Fail::text(NOT_FOUND))?)?;
+        return add_many(db, cx, args, first, None);
+    };
+    let (start, mut replies, mut added) = (cx.reply.buf.len(), 0, 0);
+    for item in args.from(first) {
+        replies += 1;
+        match add_item(&mut filter, item) {
+            Ok(is_new) => {
+                added += u64::from(is_new);
+                cx.reply.boolean(is_new);
+            }
+            Err(why) => {
+                cx.reply.error(Fail::from(why).to_string());
+                break;
+            }
+        }
+    }
+    let end = cx.reply.buf.len();
+    cx.reply.array(replies);
+    let header = cx.reply.buf.len() - end;
+    cx.reply.buf[start..].rotate_right(header);
+    note_added(cx, args.at(1), added);
+    Ok(())
+}
+
+fn insert(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    let (mut plan, mut is_fixed, mut may_create) = (default_plan(cx), false, true);
+    let arity = || Fail::Arity("bf.insert".into());
+    let mut at = 2;
+    while !args.is(at, "items") {
+        let value = args.from(at + 1).next().ok_or_else(arity)?;
+        let number = |range, why| {
+            integer(value).ok().and_then(|it| within(it, range)).ok_or(Fail::text(why))
+        };
+        if args.is(at, "nocreate") || args.is(at, "nonscaling") {
+            may_create &= !args.is(at, "nocreate");
+            is_fixed |= args.is(at, "nonscaling");
+            at += 1;
+            continue;
+        } else if args.is(at, "capacity") {
+            plan.capacity = number(CAPACITIES, "Bad capacity")?.into();
+        } else if args.is(at, "expansion") {
+            plan.expansion = number(EXPANSIONS, "Bad expansion")?;
+        } else if args.is(at, "error") {
+            plan.error =
+                parse_double(value).and_then(error_rate).ok_or(Fail::text("Bad error rate"))?;
+        } else {
+            return Err(Fail::text("Unknown argument received"));
+        }
+        at += 2;
+        if at == args.len() {
+            return Err(arity());
+        }
+    }
+    if at + 1 == args.len() {
+        return Err(arity());
+    }
+    plan.expansion *= u32::from(!is_fixed);
+    add_many(db, cx, args, at + 1, may_create.then_some(plan))
+}

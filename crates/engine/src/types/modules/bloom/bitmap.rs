@@ -1,0 +1,123 @@
+//! The bits of a filter. Those of a large one stand in blocks that its copies share.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+/// The bytes of a block.
+const BLOCK: usize = 64 << 10;
+
+#[derive(Clone, Debug)]
+pub(super) enum Bitmap {
+    Small(Box<[u8]>),
+    /// The blocks, and the bytes in all. Only the last block may be shorter.
+    Large(Box<[Arc<[u8]>]>, usize),
+}
+
+impl Bitmap {
+    /// So many bytes of zeros. A block takes memory when its first bit is set.
+    pub(super) fn zeros(len: usize) -> Bitmap {
+        if len <= BLOCK {
+            return Bitmap::Small(vec![0; len].into());
+        }
+        let zeros: Arc<[u8]> = vec![0; BLOCK].into();
+        let last = (!len.is_multiple_of(BLOCK)).then(|| zeros[..len % BLOCK].into());
+        Bitmap::Large(std::iter::repeat_n(zeros, len / BLOCK).chain(last).collect(), len)
+    }
+
+    pub(super) fn of(bytes: Vec<u8>) -> Bitmap {
+        match bytes.len() {
+            ..=BLOCK => Bitmap::Small(bytes.into()),
+            len => Bitmap::Large(bytes.chunks(BLOCK).map(Arc::from).collect(), len),
+        }
+    }
+
+    /// Its bytes.
+    pub(super) fn len(&self) -> usize {
+        match self {
+            Bitmap::Small(bytes) => bytes.len(),
+            Bitmap::Large(_, len) => *len,
+        }
+    }
+
+    #[inline]
+    pub(super) fn byte(&self, at: usize) -> &u8 {
+        match self {
+            Bitmap::Small(bytes) => &bytes[at],
+            Bitmap::Large(blocks, _) => &blocks[at / BLOCK][at % BLOCK],
+        }
+    }
+
+    /// The bytes from `at` to the end of their block, to be changed.
+    #[inline]
+    fn rest_mut(&mut self, at: usize) -> &mut [u8] {
+        match self {
+            Bitmap::Small(bytes) => &mut bytes[at..],
+            Bitmap::Large(blocks, _) => &mut Arc::make_mut(&mut blocks[at / BLOCK])[at % BLOCK..],
+        }
+    }
+
+    #[inline]
+    pub(super) fn get(&self, bit: u64) -> bool {
+        self.byte((bit / 8) as usize) >> (bit % 8) & 1 == 1
+    }
+
+    #[inline]
+    pub(super) fn set(&mut self, bit: u64) {
+        self.rest_mut((bit / 8) as usize)[0] |= 1 << (bit % 8);
+    }
+
+    /// So many of its bytes, from `at` on.
+    pub(super) fn read(&self, at: usize, len: usize) -> Cow<'_, [u8]> {
+        let blocks = match self {
+            Bitmap::Small(bytes) => return bytes[at..at + len].into(),
+            Bitmap::Large(blocks, _) => blocks,
+        };
+        let mut bytes = Vec::with_capacity(len);
+        while bytes.len() < len {
+            let at = at + bytes.len();
+            let rest = &blocks[at / BLOCK][at % BLOCK..];
+            bytes.extend_from_slice(&rest[..rest.len().min(len - bytes.len())]);
+        }
+        bytes.into()
+    }
+
+    /// Overwrites bytes that it has.
+    pub(super) fn write(&mut self, mut at: usize, mut bytes: &[u8]) {
+        while !bytes.is_empty() {
+            let place = self.rest_mut(at);
+            let len = place.len().min(bytes.len());
+            place[..len].copy_from_slice(&bytes[..len]);
+            (at, bytes) = (at + len, &bytes[len..]);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(32))]
+        #[test]
+        fn it_is_a_vector_and_its_copy_stays_as_it_was(
+            len in prop_oneof![1..100usize, BLOCK - 2..BLOCK + 3, 2 * BLOCK..2 * BLOCK + 2],
+            bits in prop::collection::vec(any::<u64>(), 0..20),
+            start in any::<usize>(),
+        ) {
+            let (mut bitmap, mut model) = (Bitmap::zeros(len), vec![0u8; len]);
+            let (copy, start) = (bitmap.clone(), start % len);
+            bitmap.write(start, &vec![0x11; (len - start) / 2]);
+            model[start..][..(len - start) / 2].fill(0x11);
+            for bit in bits.iter().map(|bit| bit % (8 * len as u64)) {
+                let (byte, mask) = (&mut model[bit as usize / 8], 1 << (bit % 8));
+                prop_assert_eq!(bitmap.get(bit), *byte & mask != 0);
+                bitmap.set(bit);
+                *byte |= mask;
+            }
+            prop_assert!(*bitmap.read(start, len - start) == model[start..]);
+            prop_assert!(*Bitmap::of(model.clone()).read(0, len) == model);
+            prop_assert!(*copy.read(0, len) == vec![0; len]);
+        }
+    }
+}

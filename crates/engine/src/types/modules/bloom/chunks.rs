@@ -1,0 +1,79 @@
+//! A filter is read and written in chunks: BF.SCANDUMP and BF.LOADCHUNK.
+
+use super::filter::Filter;
+use super::{BLOOM, NOT_FOUND, WRITE, format};
+use crate::table::command::{Command, Flags, KeyUse};
+use crate::table::values::integer;
+use crate::types::modules::keys;
+use crate::{Args, Cx, Db, Done, EventClass, Fail};
+
+/// The most bytes of a chunk that is read.
+const CHUNK: usize = 1 << 20;
+const BAD_DATA: &str = "ERR received bad data";
+const EACH_BYTE: &str = "O(N) where N is the length of the chunk";
+
+pub(super) const SCANDUMP: Command = Command::new("bf.scandump", 3, scandump)
+    .flags(Flags::READONLY)
+    .keys(1, 1, 1)
+    .doc(BLOOM, "8.0.0", EACH_BYTE, "Answers the next chunk of a Bloom filter.", "key iterator");
+pub(super) const LOADCHUNK: Command = Command::new("bf.loadchunk", 4, loadchunk)
+    .flags(WRITE)
+    .keys(1, 1, 1)
+    .uses(&[KeyUse::RW_UPDATE])
+    .doc(
+        BLOOM,
+        "8.0.0",
+        EACH_BYTE,
+        "Writes a chunk that BF.SCANDUMP has answered.",
+        "key iterator data",
+    );
+
+fn scandump(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    let filter = keys::read::<Filter>(db, db.key(args.at(1), 0))?.ok_or(Fail::text(NOT_FOUND))?;
+    let cursor = integer(args.at(2)).map_err(|_| Fail::text("Second argument must be numeric"))?;
+    filter.with(|filter| {
+        let (next, chunk) = match format::locate(filter, cursor) {
+            None if cursor == 0 => (1, format::header(filter).into()),
+            None => (0, [][..].into()),
+            Some((layer, at)) => {
+                let bitmap = &filter.layers[layer].bitmap;
+                let len = CHUNK.min(bitmap.len() - at);
+                (cursor + len as i64, bitmap.read(at, len))
+            }
+        };
+        cx.reply.array(2);
+        cx.reply.integer(next);
+        cx.reply.bulk(&chunk);
+    });
+    Ok(())
+}
+
+/// The cursor is the one that came with the chunk, so it points behind it.
+fn loadchunk(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    let (key, chunk) = (db.key(args.at(1), 0), args.at(3));
+    let cursor =
+        integer(args.at(2)).map_err(|_| Fail::text("ERR Second argument must be numeric"))?;
+    match keys::find::<Filter>(db, key)? {
+        Some(mut filter) => {
+            let start = cursor.saturating_sub(chunk.len() as i64);
+            if start < 0 {
+                return Err(Fail::text(BAD_DATA));
+            }
+            let place = filter.with(|filter| format::locate(filter, start));
+            let (layer, at) = place.ok_or(Fail::text("ERR invalid offset - no link found"))?;
+            if chunk.len() > filter.with(|filter| filter.layers[layer].bitmap.len()) - at {
+                return Err(Fail::text("ERR invalid chunk - Too big for current filter"));
+            }
+            filter.edit(|filter| filter.layers[layer].bitmap.write(at, chunk));
+        }
+        None if cursor == 1 => {
+            let filter = format::of_header(chunk).map_err(|_| Fail::text(BAD_DATA))?;
+            keys::create(db, cx, key, filter)?;
+        }
+        None => return Err(Fail::text(NOT_FOUND)),
+    }
+    cx.changed(1);
+    cx.notify(EventClass::Module, "bloom.loadchunk", key.bytes);
+    cx.reply.ok();
+    Ok(())
+}

@@ -1,0 +1,66 @@
+//! Bloom filters: the commands `BF.*` of Redis 8.
+
+mod add;
+mod bitmap;
+mod chunks;
+mod filter;
+mod format;
+mod read;
+
+pub use filter::Filter;
+pub use format::{header, of_header};
+
+use super::{DataType, Items, Registered};
+use crate::table::command::{Command, Family, Flags, Group};
+use filter::Layer;
+use tessera_collections::module::Item;
+use tessera_collections::table::prefetch;
+
+const FAMILY: &Family = &Family {
+    name: "bf",
+    version: 80_800,
+    category: "@bloom",
+    files: &["redisbloom", "rebloom", "valkey_bloom"],
+};
+const BLOOM: Group = Group::Module(FAMILY);
+const READ: Flags = Flags::READONLY.union(Flags::FAST);
+const WRITE: Flags = Flags::WRITE.union(Flags::DENYOOM);
+
+const NOT_FOUND: &str = "ERR not found";
+
+pub(super) const TYPE: Registered = Registered::of::<Filter>();
+
+impl DataType for Filter {
+    const NAME: &'static str = "MBbloom--";
+    const VERSIONS: &'static [u16] = &[4];
+    const FAMILY: &'static Family = FAMILY;
+    const COMMANDS: &'static [Command] = &[
+        add::RESERVE,
+        add::ADD,
+        add::MADD,
+        add::INSERT,
+        read::EXISTS,
+        read::MEXISTS,
+        read::CARD,
+        read::INFO,
+        read::DEBUG,
+        chunks::SCANDUMP,
+        chunks::LOADCHUNK,
+    ];
+
+    fn memory(&self, _: usize) -> usize {
+        self.layers.capacity() * size_of::<Layer>() + self.bytes() as usize
+    }
+
+    fn save(&self, put: &mut dyn FnMut(Item<'_>)) {
+        format::save(self, put);
+    }
+
+    fn load(_: u16, items: &mut Items) -> Result<Filter, &'static str> {
+        format::load(items)
+    }
+
+    fn prefetch(&self) {
+        prefetch(self.layers.as_ptr().wrapping_add(self.layers.len() - 1).cast());
+    }
+}
