@@ -23,6 +23,14 @@ pub enum ClientError {
     Protocol(String),
 }
 
+impl ClientError {
+    /// Whether the server was too slow, and may still reply.
+    pub fn is_timeout(&self) -> bool {
+        use io::ErrorKind::{TimedOut, WouldBlock};
+        matches!(self, ClientError::Io(error) if matches!(error.kind(), WouldBlock | TimedOut))
+    }
+}
+
 impl From<Fault> for ClientError {
     fn from(fault: Fault) -> ClientError {
         match fault {
@@ -70,7 +78,13 @@ impl Client {
 
     /// Sends a command and waits for its reply.
     pub fn command<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Reply, ClientError> {
-        match self.connection.ask(args)? {
+        self.connection.send(args)?;
+        self.receive()
+    }
+
+    /// Waits once more for the reply to a command that has timed out.
+    pub fn receive(&mut self) -> Result<Reply, ClientError> {
+        match self.connection.receive()? {
             Reply::Error(text) => {
                 Err(ClientError::Refused(String::from_utf8_lossy(&text).into_owned()))
             }

@@ -28,12 +28,11 @@ pub(super) fn switch(
 }
 
 /// A node's id, unless its user has edited its redis.conf to keep it out of the in-sync set.
-pub(super) fn id_if_eligible(node: &mut Node) -> Result<Option<String>, UpError> {
-    let mut ask = || match setting(node, "sync-eligible")?.as_deref() {
+pub(super) fn id_if_eligible(node: &mut Node) -> Result<Option<String>, ClientError> {
+    match setting(node, "sync-eligible")?.as_deref() {
         Some("no") => Ok(None),
         _ => Ok(node.ask(&["CLUSTER", "MYID"])?.text()),
-    };
-    ask().map_err(|source| UpError::Node { port: node.port, source })
+    }
 }
 
 /// The reason why a node's shard is not ready yet; `None` if it is, or if the node leads none.

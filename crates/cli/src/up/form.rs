@@ -98,7 +98,7 @@ impl<'a> Formation<'a> {
     /// Functions belong to no slot: each primary has all of them.
     fn copy_functions(&mut self, from: u16, to: u16) -> Result<(), UpError> {
         // Old servers have none.
-        let functions = self.nodes[usize::from(from)].ask(&["FUNCTION", "DUMP"]);
+        let functions = self.ask(from, &["FUNCTION", "DUMP"]);
         let Ok(Reply::Bulk(functions)) = functions else { return Ok(()) };
         let port = self.nodes[usize::from(to)].port;
         // With durable writes a new process holds its replies until earlier leases have ended.
@@ -106,8 +106,7 @@ impl<'a> Formation<'a> {
             let asked = (node.port == port).then(|| node.ask(&["FUNCTION", "LIST"]));
             Ok(asked.and_then(Result::err).map(|error| error.to_string()))
         })?;
-        let node = &mut self.nodes[usize::from(to)];
-        let restored = restore_functions(&functions, |words| match node.ask(words) {
+        let restored = restore_functions(&functions, |words| match self.ask(to, words) {
             Err(ClientError::Refused(why)) => Ok(Reply::Error(why.into_bytes())),
             reply => reply,
         });
@@ -121,10 +120,12 @@ impl<'a> Formation<'a> {
 
     /// Each node's view of the cluster.
     fn views(&mut self) -> Result<Vec<Vec<SeenNode>>, UpError> {
-        let view = |node: &mut Node| {
-            node.cluster_nodes().map_err(|source| UpError::Node { port: node.port, source })
-        };
-        self.nodes.iter_mut().map(view).collect()
+        let mut views = Vec::new();
+        self.until("the node answers", |node| {
+            views.push(node.cluster_nodes()?);
+            Ok(None)
+        })?;
+        Ok(views)
     }
 
     /// Has a replica take over from its primary, without any loss, and waits until it has.
@@ -193,11 +194,20 @@ impl<'a> Formation<'a> {
         })
     }
 
+    /// Sends a command once, and waits for its reply until the deadline.
+    fn ask<A: AsRef<[u8]>>(&mut self, index: u16, args: &[A]) -> Result<Reply, ClientError> {
+        let keeps_waiting = || Instant::now() <= self.deadline && !(self.interrupted)();
+        self.nodes[usize::from(index)].ask_while(args, &keeps_waiting)
+    }
+
     fn command(&mut self, index: u16, args: &[&str]) -> Result<String, UpError> {
-        let node = &mut self.nodes[usize::from(index)];
-        let port = node.port;
-        let reply = node.ask(args).map_err(|source| UpError::Node { port, source })?;
-        Ok(reply.text().unwrap_or_default())
+        let port = self.nodes[usize::from(index)].port;
+        match self.ask(index, args) {
+            Ok(reply) => Ok(reply.text().unwrap_or_default()),
+            Err(source) if !source.is_timeout() => Err(UpError::Node { port, source }),
+            Err(_) if (self.interrupted)() => Err(UpError::Interrupted),
+            Err(_) => Err(UpError::Timeout { what: format!("node {port} does not answer") }),
+        }
     }
 
     /// Waits until every node knows every other by name and address.
@@ -239,9 +249,11 @@ impl<'a> Formation<'a> {
         if !plan.durable {
             return Ok(());
         }
-        let ids =
-            self.nodes.iter_mut().filter_map(|node| durable::id_if_eligible(node).transpose());
-        let eligible = ids.collect::<Result<Vec<String>, UpError>>()?;
+        let mut eligible = Vec::new();
+        self.until("the node answers", |node| {
+            eligible.extend(durable::id_if_eligible(node)?);
+            Ok(None)
+        })?;
         self.until("writes are durable", |node| durable::lacking(node, &eligible))
     }
 
@@ -273,7 +285,7 @@ impl<'a> Formation<'a> {
     pub(super) fn until(
         &mut self,
         what: &str,
-        missing: impl Fn(&mut Node) -> Result<Option<String>, ClientError>,
+        mut missing: impl FnMut(&mut Node) -> Result<Option<String>, ClientError>,
     ) -> Result<(), UpError> {
         let started = Instant::now();
         let mut report_at = started + FIRST_WORD;

@@ -490,14 +490,21 @@ impl RunningCluster {
 
     /// The shards as the first node that replies sees them, by their first slot.
     pub fn shards(&mut self) -> Result<Vec<Shard>, UpError> {
-        let mut failure = UpError::Timeout { what: "no node answers".to_owned() };
-        for node in &mut self.nodes {
-            match node.cluster_nodes() {
-                Ok(seen) => return Ok(view::shards(&seen)),
-                Err(source) => failure = UpError::Node { port: node.port, source },
+        let deadline = Instant::now() + WAIT_TIMEOUT;
+        loop {
+            let mut is_any_slow = false;
+            let mut failure = UpError::Timeout { what: "no node answers".to_owned() };
+            for node in &mut self.nodes {
+                match node.cluster_nodes() {
+                    Ok(seen) => return Ok(view::shards(&seen)),
+                    Err(source) if source.is_timeout() => is_any_slow = true,
+                    Err(source) => failure = UpError::Node { port: node.port, source },
+                }
+            }
+            if !is_any_slow || Instant::now() > deadline {
+                return Err(failure);
             }
         }
-        Err(failure)
     }
 
     /// Leaves the nodes running, as a process does that is killed: nothing here holds them or the

@@ -334,15 +334,31 @@ impl Node {
     /// Sends a command and waits for the reply. A connection that fails is made anew by the next
     /// question.
     pub fn ask<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Reply, ClientError> {
-        let mut client = match self.client.take() {
-            Some(client) => client,
-            None => self.connect()?,
+        self.ask_while(args, &|| false)
+    }
+
+    /// As [`Node::ask`], but waits for a slow node as long as `keeps_waiting` says so. The command
+    /// is sent once, since not every command can be repeated.
+    pub(super) fn ask_while<A: AsRef<[u8]>>(
+        &mut self,
+        args: &[A],
+        keeps_waiting: &dyn Fn() -> bool,
+    ) -> Result<Reply, ClientError> {
+        let is_awaited = |error: &ClientError| error.is_timeout() && keeps_waiting();
+        let mut client = loop {
+            match self.client.take().map_or_else(|| self.connect(), Ok) {
+                Err(error) if is_awaited(&error) => {}
+                connected => break connected?,
+            }
         };
-        let id = client.command(args);
-        if matches!(id, Ok(_) | Err(ClientError::Refused(_))) {
+        let mut reply = client.command(args);
+        while reply.as_ref().is_err_and(is_awaited) {
+            reply = client.receive();
+        }
+        if matches!(reply, Ok(_) | Err(ClientError::Refused(_))) {
             self.client = Some(client);
         }
-        id
+        reply
     }
 
     fn connect(&mut self) -> Result<Client, ClientError> {
