@@ -1,6 +1,6 @@
 //! Fuzz targets for everything that reads bytes from outside: requests, RDB, cluster bus packets,
 //! their seals, nodes.conf, configuration, users, HyperLogLogs, append-only files and their
-//! manifests, TLS records, HTTP requests, the links between nodes.
+//! manifests, TLS records, HTTP requests, the dashboard's inputs, the links between nodes.
 //!
 //! A target is a function over bytes that panics when a promise is broken. The bytes are not the
 //! input itself: [`Vary`] takes them as instructions for changing one of the target's valid inputs,

@@ -45,5 +45,6 @@ fuzz!(
     acl_files,
     tls_records,
     http_requests,
+    dashboard_inputs,
     sentinel_messages,
 );

@@ -6,10 +6,11 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tessera_client::Reply;
 
 use crate::failure::{Code, Failure};
-use crate::link::{Cluster, Credentials, Place};
+use crate::link::{Cluster, Credentials, Link, Place};
 use crate::monitor::Monitor;
 
 /// A session ends after this time without a request.
@@ -23,6 +24,9 @@ const SESSIONS_PER_USER: usize = 32;
 
 /// Each monitor has a thread and a connection for each node.
 const MONITORS_MAX: usize = 16;
+
+/// The file descriptors that are kept for browsers, for actions and for the process itself.
+const DESCRIPTORS_RESERVED: usize = crate::listener::CONNECTIONS_MAX + 64;
 
 /// A user may have several passwords, and one with `nopass` has all.
 const MONITORS_PER_USER: usize = 3;
@@ -74,12 +78,39 @@ impl Attempts {
     }
 }
 
+/// Raises the limit of open files as far as the system allows, and gives it.
+fn raise_descriptor_limit() -> usize {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    // If the system refuses, the old limit holds.
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+    let limit = getrlimit(Resource::Nofile).current;
+    limit.and_then(|limit| limit.try_into().ok()).unwrap_or(usize::MAX)
+}
+
+/// Refuses one more monitor if there are too many, or if its connections would not fit.
+fn expect_room(monitors: usize, nodes: usize, descriptor_limit: usize) -> Result<(), Failure> {
+    if monitors >= MONITORS_MAX {
+        return Err(Code::Busy.because("Too many users are logged in."));
+    }
+    let per_monitor = nodes + nodes.min(crate::closer::THREADS_MAX);
+    let needed = DESCRIPTORS_RESERVED + (monitors + 1) * per_monitor;
+    // The first user may use the reserve, since nobody could get in otherwise.
+    if monitors > 0 && needed > descriptor_limit {
+        return Err(Code::Busy.because(format!(
+            "One more user needs {needed} open files, and the dashboard may have \
+             {descriptor_limit}. Raise its hard limit (ulimit -Hn), or wait until a user logs out."
+        )));
+    }
+    Ok(())
+}
+
 /// The sessions, and the monitors of their users.
 pub(crate) struct Access {
     cluster: Arc<Cluster>,
     sessions: Mutex<HashMap<String, Session>>,
     /// Oldest first. A monitor ends with its last session.
     monitors: Mutex<Vec<Weak<Monitor>>>,
+    descriptor_limit: usize,
     attempts: Mutex<Attempts>,
     /// The monitor of visitors without a session, while the cluster needs no password.
     anonymous: Mutex<Option<Arc<Monitor>>>,
@@ -98,6 +129,7 @@ impl Access {
             cluster: Arc::new(cluster),
             sessions: Mutex::default(),
             monitors: Mutex::default(),
+            descriptor_limit: raise_descriptor_limit(),
             attempts: Mutex::default(),
             anonymous: Mutex::default(),
             open_checked: Mutex::new(Instant::now()),
@@ -132,7 +164,7 @@ impl Access {
     /// Lets everybody in if the cluster does.
     fn check_open(&self) -> Result<(), Failure> {
         // A failed AUTH would fill the nodes' ACL log.
-        let reply = self.cluster.any()?.ask(&["PING"])?;
+        let reply = self.cluster.try_members(|mut link| link.ask(&["PING"]))?;
         if matches!(reply, Reply::Error(why) if why.starts_with(b"NOAUTH")) {
             return Ok(());
         }
@@ -151,8 +183,12 @@ impl Access {
             return Err(Code::Busy.because("Too many logins have failed. Try again in a minute."));
         }
         self.sweep();
-        let monitor = self.verify(credentials)?;
-        self.attempts.lock().0.retain(|attempt| *attempt != (peer, now));
+        let verified = self.verify(credentials);
+        // Only an attempt that a node has refused stays counted.
+        if matches!(verified, Ok(_) | Err(Failure { code: Code::Unreachable | Code::Busy, .. })) {
+            self.attempts.lock().0.retain(|attempt| *attempt != (peer, now));
+        }
+        let monitor = verified?;
         let mut sessions = self.sessions.lock();
         let own = || sessions.iter().filter(|(_, one)| Arc::ptr_eq(&one.monitor, &monitor));
         let oldest = own().min_by_key(|(_, one)| one.used).map(|(token, _)| token.clone());
@@ -175,9 +211,9 @@ impl Access {
 
     /// Asks the cluster whether the credentials are right, and gives their monitor.
     fn verify(&self, credentials: Credentials) -> Result<Arc<Monitor>, Failure> {
-        let mut link = self.cluster.any()?;
-        link.log_in(&credentials)?;
-        self.monitor_for(credentials, link.place)
+        let log_in = |mut link: Link| link.log_in(&credentials).map(|()| link.place);
+        let first = self.cluster.try_members(log_in)?;
+        self.monitor_for(credentials, first)
     }
 
     fn monitor_for(&self, credentials: Credentials, first: Place) -> Result<Arc<Monitor>, Failure> {
@@ -190,8 +226,8 @@ impl Access {
         }
         if own.len() >= MONITORS_PER_USER {
             own[own.len() - 1].end();
-        } else if monitors.len() >= MONITORS_MAX {
-            return Err(Code::Busy.because("Too many users are logged in."));
+        } else {
+            expect_room(monitors.len(), self.cluster.members.lock().len(), self.descriptor_limit)?;
         }
         let monitor = Arc::new(Monitor::start(Arc::clone(&self.cluster), credentials, first)?);
         monitors.push(Arc::downgrade(&monitor));
@@ -202,6 +238,15 @@ impl Access {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn users_are_admitted_while_their_connections_fit() {
+        let admitted = |nodes, limit| (0..).find(|&at| expect_room(at, nodes, limit).is_err());
+        assert_eq!(admitted(6, 1024), Some(MONITORS_MAX));
+        assert_eq!(admitted(200, 1024), Some(3));
+        assert_eq!(admitted(200, 256), Some(1));
+        assert!(expect_room(3, 200, 1024).is_err_and(|why| why.text.contains("1248 open files")));
+    }
 
     #[test]
     fn failed_logins_hold_back_their_address_for_a_minute() {

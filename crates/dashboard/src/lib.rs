@@ -16,6 +16,7 @@ mod guard;
 mod link;
 mod listener;
 mod monitor;
+pub mod parsers;
 mod routes;
 mod text;
 
@@ -55,6 +56,8 @@ pub struct ActionSettings {
     pub tls_arguments: Vec<String>,
     /// The absolute path under which backups go; `None`: there are none.
     pub backup_dir: Option<PathBuf>,
+    /// Why nodes cannot be added or removed, as a sentence for the user; `None`: they can.
+    pub fixed_members: Option<String>,
 }
 
 /// Why a dashboard does not start.
@@ -78,7 +81,8 @@ pub struct Dashboard {
 }
 
 impl Dashboard {
-    /// Connects to the cluster, and begins to record its history.
+    /// Connects to the cluster, and begins to record its history. It raises the process's limit of
+    /// open files.
     pub fn new(settings: Settings, listener: TcpListener) -> Result<Dashboard, StartError> {
         let Settings { seed, connect_options, credentials, tls, allowed_hosts, actions } = settings;
         let address = listener.local_addr()?;

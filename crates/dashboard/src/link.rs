@@ -17,6 +17,12 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many reads a reply may take. At 16 KiB each, this bounds it to 64 MiB.
 const READS_MAX: usize = 4096;
 
+/// How many members a login may try.
+const TRIES_MAX: usize = 5;
+
+/// How many of them may refuse it. A node that was restarted may have lost the user.
+const REFUSALS_MAX: usize = 3;
+
 /// The address of a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
@@ -71,17 +77,18 @@ impl fmt::Debug for Credentials {
 pub(crate) struct Cluster {
     pub(crate) seed: Place,
     options: ConnectOptions,
-    /// The members that replied last. Logins go there, so they work when the seed is gone.
+    /// Logins go to these: the seed until the members are known. Those that reply come first.
     pub(crate) members: Mutex<Vec<Place>>,
 }
 
 impl Cluster {
     pub(crate) fn new(seed: Place, options: ConnectOptions) -> Cluster {
         let options = ConnectOptions { timeout: Some(SILENCE_TIMEOUT), ..options };
-        Cluster { seed, options, members: Mutex::default() }
+        Cluster { members: Mutex::new(vec![seed.clone()]), seed, options }
     }
 
-    fn connect(&self, place: &Place) -> Result<Link, Failure> {
+    /// Connects to an address, and does not log in.
+    pub(crate) fn connect(&self, place: &Place) -> Result<Link, Failure> {
         let address = Address::Tcp(place.host.clone(), place.port);
         let unreachable = |error| Code::Unreachable.because(format!("{place}: {}", reason(&error)));
         let connection = Connection::open(&address, &self.options).map_err(unreachable)?;
@@ -96,13 +103,27 @@ impl Cluster {
         Ok(link)
     }
 
-    /// Connects to some member, and does not log in.
-    pub(crate) fn any(&self) -> Result<Link, Failure> {
-        let members = self.members.lock().clone();
-        let mut members = members.iter().take(5);
-        members
-            .find_map(|place| self.connect(place).ok())
-            .map_or_else(|| self.connect(&self.seed), Ok)
+    /// Tries members in turn on new connections, and gives the first success.
+    ///
+    /// The failure is `Unreachable` only if none has replied.
+    pub(crate) fn try_members<T>(
+        &self,
+        attempt: impl Fn(Link) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let places: Vec<Place> = self.members.lock().iter().take(TRIES_MAX).cloned().collect();
+        let (mut refusals, mut silence) = (Vec::new(), None);
+        for place in &places {
+            match self.connect(place).and_then(&attempt) {
+                Ok(value) => return Ok(value),
+                Err(failure) if failure.code == Code::Unreachable => silence = Some(failure),
+                Err(failure) => refusals.push(failure),
+            }
+            if refusals.len() == REFUSALS_MAX {
+                break;
+            }
+        }
+        let refusal = refusals.into_iter().min_by_key(|failure| failure.code != Code::Login);
+        Err(refusal.or(silence).expect("there is always a member"))
     }
 }
 

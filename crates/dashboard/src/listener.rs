@@ -19,7 +19,7 @@ use crate::failure::{Code, Failure};
 use crate::routes::{self, Request, Response, State};
 
 /// More connections wait in the system's queue.
-const CONNECTIONS_MAX: usize = 256;
+pub(crate) const CONNECTIONS_MAX: usize = 256;
 
 /// The size of a request's head, in bytes. It holds the name of a key, in hexadecimal.
 const HEAD_MAX: usize = 128 << 10;

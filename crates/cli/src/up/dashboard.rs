@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, TcpListener};
 
 use tessera_dashboard::Dashboard;
 
+use super::process::shell_word;
 use super::{Options, RunningCluster};
 use crate::console::session::Failure;
 use crate::dashboard::{actions, settings};
@@ -25,7 +26,14 @@ pub(super) fn start(cluster: &RunningCluster, options: &Options) -> String {
 fn serve(cluster: &RunningCluster, options: &Options) -> Result<String, Failure> {
     let connecting = super::scale::connecting(&cluster.nodes[0]);
     let mut settings = settings(&connecting)?;
-    settings.actions = Some(actions(&connecting, Some(options.dir.join("backups")))?);
+    let mut actions = actions(&connecting, Some(options.dir.join("backups")))?;
+    // The plan in the directory has whole shards on consecutive ports, and no node of another's.
+    actions.fixed_members = Some(format!(
+        "`tessera up` starts and ends the nodes of this cluster. To add or remove shards, run \
+         `tessera up scale PRIMARIES --dir {}`.",
+        shell_word(&std::path::absolute(&options.dir)?.display().to_string())
+    ));
+    settings.actions = Some(actions);
     let listen = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port));
     let listener = listen(PORT).or_else(|_| listen(0))?;
     let dashboard =

@@ -72,7 +72,11 @@ impl<'a> Planner<'a> {
     }
 
     pub(super) fn plan(&mut self, action: &Value) -> Result<Plan, Failure> {
-        match action["kind"].as_str() {
+        let kind = action["kind"].as_str();
+        if let (Some("add" | "remove"), Some(why)) = (kind, &self.settings.fixed_members) {
+            return Err(Code::Refused.because(why));
+        }
+        match kind {
             Some("failover") => self.failover(action),
             Some("rebalance") => self.rebalance(action),
             Some("add") => self.add(action),
@@ -131,39 +135,58 @@ impl<'a> Planner<'a> {
     }
 
     fn add(&mut self, action: &Value) -> Result<Plan, Failure> {
-        let new = address(action["address"].as_str().unwrap_or_default())?.to_string();
+        let place = address(action["address"].as_str().unwrap_or_default())?;
         // Only a user who may add nodes makes the dashboard connect to a new address. A node checks
         // the right before it refuses these arguments.
         match self.link.call(&["CLUSTER", "MEET", "-", "-"]) {
             Err(failure) if failure.code != Code::Refused => return Err(failure),
             _ => {}
         }
-        let mut plan = self.computed(format!("Add {new}"), &["grow", &self.entry, &new]);
-        if action["primary"].as_str().is_none_or(str::is_empty) {
-            return plan;
+        let new = place.to_string();
+        let has_password = !self.monitor.credentials().password.is_empty();
+        // `tessera cluster plan` would log in at the address, which the user has not confirmed yet.
+        let mut plan = match has_password {
+            true => self.grow_unseen(&place)?,
+            false => self.computed(format!("Add {new}"), &["grow", &self.entry, &new])?,
+        };
+        if action["primary"].as_str().is_some_and(|id| !id.is_empty()) {
+            plan = self.add_replica(&new, &action["primary"])?;
         }
-        // The plan of a new primary has shown that the node answers and is empty.
-        let (primary, name) = self.node(&action["primary"])?;
+        if has_password {
+            plan.warnings.push(format!(
+                "Running this plan sends your password to {new}. Make sure that it is your node."
+            ));
+        }
+        Ok(plan)
+    }
+
+    /// The plan of a new primary, made without a login there. `apply` checks that it is empty.
+    fn grow_unseen(&self, new: &Place) -> Result<Plan, Failure> {
+        match self.monitor.cluster().connect(new)?.call(&["CLUSTER", "INFO"]) {
+            Err(failure) if failure.code == Code::Refused => {
+                return Err(Code::Refused.because(format!("{new}: {failure}")));
+            }
+            Err(failure) if failure.code != Code::Forbidden => return Err(failure),
+            _ => {}
+        }
+        let steps = vec![
+            format!("{new} joins the cluster, if it is empty"),
+            format!("A share of the slots moves to {new}"),
+        ];
+        let command = words(&["apply", "grow", &self.entry, &new.to_string()]);
+        Ok(Plan::new(format!("Add {new}"), steps, Work::Command(command)))
+    }
+
+    fn add_replica(&self, new: &str, primary: &Value) -> Result<Plan, Failure> {
+        let (primary, name) = self.node(primary)?;
         if primary.primary.is_some() {
             return Err(Code::Refused.because(format!("{name} is a replica. Choose a primary.")));
         }
-        if let Ok(plan) = &mut plan {
-            let steps = vec![
-                format!("{new} joins the cluster"),
-                format!("{new} becomes a replica of {name}"),
-            ];
-            let command = [
-                "add-node",
-                &new,
-                &self.entry,
-                "--cluster-slave",
-                "--cluster-master-id",
-                &primary.id,
-            ];
-            *plan =
-                Plan::new(format!("Add {new} as a replica"), steps, Work::Command(words(&command)));
-        }
-        plan
+        let steps =
+            vec![format!("{new} joins the cluster"), format!("{new} becomes a replica of {name}")];
+        let command =
+            ["add-node", new, &self.entry, "--cluster-slave", "--cluster-master-id", &primary.id];
+        Ok(Plan::new(format!("Add {new} as a replica"), steps, Work::Command(words(&command))))
     }
 
     fn backup(&self) -> Result<Plan, Failure> {

@@ -70,7 +70,8 @@ pub(crate) fn page(monitor: &Monitor, request: &Request) -> Result<Value, Failur
     Ok(json!({ "keys": scan.keys, "cursor": cursor, "databases": databases, "gaps": gaps }))
 }
 
-fn read_cursor(text: &str) -> Option<(u16, &str, u64)> {
+/// Reads a cursor of the key browser: a slot, a node's id, and that node's own cursor.
+pub fn read_cursor(text: &str) -> Option<(u16, &str, u64)> {
     let (slot, rest) = text.split_once('/')?;
     let (id, position) = rest.split_once('/')?;
     Some((slot.parse().ok()?, id, position.parse().ok()?))

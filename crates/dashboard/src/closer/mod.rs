@@ -17,7 +17,7 @@ use crate::monitor::{Member, Monitor};
 use crate::text::{hex, shown};
 
 /// How many nodes one request asks at the same time.
-const THREADS_MAX: usize = 32;
+pub(crate) const THREADS_MAX: usize = 32;
 
 /// How much of a key's name is shown, in bytes.
 const NAME_SHOWN: usize = 1024;

@@ -142,7 +142,7 @@ impl Monitor {
         &self.shared.cluster
     }
 
-    /// Whether its sessions are over, as they are once a node stops accepting the credentials.
+    /// Whether its sessions are over, as they are once no node accepts the credentials.
     pub(crate) fn has_ended(&self) -> bool {
         self.shared.has_ended.load(Relaxed)
     }

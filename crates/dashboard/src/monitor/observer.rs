@@ -21,6 +21,9 @@ const DELAY: Duration = Duration::from_millis(60);
 /// For how many ticks nodes may differ about the slots before that is a finding.
 const SETTLES: u64 = 5 * SECOND;
 
+/// For how many ticks a new node may be silent before it is shown as not answering.
+const FIRST_REPLY_TIMEOUT: u64 = 3;
+
 /// The most nodes that are followed.
 const NODES_MAX: usize = 1000;
 
@@ -64,9 +67,9 @@ impl Observer {
             if !is_sampled && !self.shared.is_watched(tick) {
                 continue;
             }
-            let readings = self.readings();
+            let mut readings = self.readings();
             let reference = reference(&readings).cloned();
-            // A new probe cannot know that its node has accepted the password before.
+            // A single node may have lost the user in a restart, so the others must agree.
             let is_refusal =
                 |one: &Result<_, Failure>| one.as_ref().is_err_and(|why| why.code == Code::Login);
             if reference.is_none()
@@ -78,6 +81,7 @@ impl Observer {
             if let Some(reference) = &reference {
                 self.learn(reference, &readings);
                 self.ask_again(reference, &readings, tick);
+                self.add_overdue(&mut readings, tick);
             }
             // The first snapshot has all nodes.
             let is_complete = self.probes.keys().all(|id| readings.contains_key(id));
@@ -109,6 +113,16 @@ impl Observer {
             readings.extend(stranger.map(|reading| (String::new(), Ok(reading))));
         }
         readings
+    }
+
+    /// Counts the nodes whose first reply is late as not answering, so they delay no snapshot.
+    fn add_overdue(&self, readings: &mut Readings, tick: u64) {
+        for (id, probe) in &self.probes {
+            if tick >= probe.begun + FIRST_REPLY_TIMEOUT && !readings.contains_key(id) {
+                let late = Code::Unreachable.because(format!("{}: no answer yet", probe.place));
+                readings.insert(id.clone(), Err(late));
+            }
+        }
     }
 
     /// Starts and ends probes, so that each member has one. Passwords go to no other address.
@@ -204,12 +218,12 @@ impl Observer {
             })
         };
         let members: Vec<Member> = scene.survey.nodes.iter().filter_map(member).collect();
-        let up: Vec<Place> =
-            members.iter().filter(|one| one.is_up).map(|one| one.place.clone()).collect();
+        let (up, down): (Vec<_>, Vec<_>) = members.iter().partition(|one| one.is_up);
         if !up.is_empty() {
             self.last_contact = Some(crate::now_ms());
             if self.topology == Topology::Cluster {
-                *self.shared.cluster.members.lock() = up;
+                let places = up.iter().chain(&down).map(|one| one.place.clone());
+                *self.shared.cluster.members.lock() = places.collect();
             }
         }
         let picture = Picture {

@@ -17,7 +17,7 @@ use tessera_client::{Reply, info_field};
 use super::figures::Figures;
 use super::{SAMPLE_EVERY, SECOND, Shared};
 use crate::failure::{Code, Failure};
-use crate::link::{Link, Place};
+use crate::link::{Credentials, Link, Place};
 
 /// The fields of CLUSTER INFO that change with a node's role or with the cluster's health.
 const SIGNS: [&str; 6] = [
@@ -83,12 +83,14 @@ struct Mailbox {
 /// The observer's end of a probe. The thread ends when it is dropped.
 pub(super) struct Probe {
     pub(super) place: Place,
+    /// The tick at which it was started.
+    pub(super) begun: u64,
     mailbox: Arc<Mailbox>,
 }
 
 impl Probe {
     pub(super) fn start(shared: Arc<Shared>, place: Place) -> std::io::Result<Probe> {
-        let probe = Probe { place: place.clone(), mailbox: Arc::default() };
+        let probe = Probe { place: place.clone(), begun: shared.tick(), mailbox: Arc::default() };
         let mailbox = Arc::clone(&probe.mailbox);
         let worker = Worker { shared, place, mailbox, was_accepted: false, visit: None };
         std::thread::Builder::new().name("probe".to_owned()).spawn(move || worker.run())?;
@@ -122,7 +124,9 @@ impl Worker {
                 next = (tick / SAMPLE_EVERY + 1) * SAMPLE_EVERY;
                 let outcome = self.probe(tick);
                 if outcome.as_ref().is_err_and(|failure| failure.code == Code::Login) {
-                    self.shared.has_ended.fetch_or(self.was_accepted, Relaxed);
+                    // The first password on any node ends the visits without a login.
+                    let is_anonymous = self.shared.credentials == Credentials::anonymous();
+                    self.shared.has_ended.fetch_or(self.was_accepted && is_anonymous, Relaxed);
                     earliest = tick + LOGIN_RETRY;
                 }
                 *self.mailbox.latest.lock() = Some(outcome);

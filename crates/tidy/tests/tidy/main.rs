@@ -152,6 +152,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "script",
             "tls",
             "http",
+            "dashboard",
         ],
     ),
 ];

@@ -1,5 +1,7 @@
 //! Access to the dashboard: other sites, users and their rights, TLS.
 
+use std::io::{Read as _, Write as _};
+use std::net::TcpListener;
 use std::sync::Arc;
 
 use rustls::pki_types::CertificateDer;
@@ -10,7 +12,7 @@ use super::browser::{Dashboard, Response};
 use super::{hex, list, primaries, set};
 use crate::common::certificates::{Certificates, trusting};
 use crate::common::cluster::Cluster;
-use crate::common::server::start;
+use crate::common::server::{Server, start};
 use crate::common::{TESSERA, eventually};
 
 #[test]
@@ -98,7 +100,9 @@ fn each_request_has_the_rights_of_its_user() {
     assert_eq!(ann.post("run", &json!({ "plan": plan.body["id"] })).status, 409, "it is not hers");
 
     // A new password and a logout end sessions.
-    wires[2].say("ACL SETUSER ann resetpass >other");
+    for wire in &mut wires {
+        wire.say("ACL SETUSER ann resetpass >other");
+    }
     ann.await_reply("session", |session| session["user"].is_null());
     root.post("logout", &json!({}));
     assert_eq!(root.try_get("overview").status, 401);
@@ -106,6 +110,64 @@ fn each_request_has_the_rights_of_its_user() {
         429 => Ok(()),
         status => Err(status.to_string()),
     });
+}
+
+#[test]
+fn one_bad_node_keeps_nobody_out() {
+    let users = ["requirepass root", "user ann on >pw ~* +@all", "user bob on >pw ~* +@all"];
+    let mut cluster = Cluster::start_as(TESSERA.as_ref(), 0, &users);
+    let (seed, mut wires) = (cluster.ports()[0], primaries(&mut cluster));
+    let (_dashboard, mut ann) = Dashboard::start(seed, &[]);
+    let mut other = ann.clone();
+    assert_eq!(ann.log_in("ann", "pw").status, 200);
+    ann.await_health("ok");
+
+    // A restart loses a user in the same way.
+    for wire in &mut wires[..2] {
+        wire.say("AUTH root");
+        wire.say("ACL DELUSER bob");
+    }
+    assert_eq!(other.log_in("bob", "pw").status, 200);
+    wires[0].say("ACL DELUSER ann");
+    ann.await_reply("overview", |overview| overview["gaps"][0]["kind"] == "denied");
+    assert_eq!(ann.get("session")["user"], "ann");
+
+    cluster.nodes.pause(cluster.ports()[1]).expect("it runs");
+    assert_eq!(other.log_in("default", "root").status, 200);
+    let overview = other.try_get("overview").body;
+    assert_ne!(overview["shards"][1]["nodes"][0]["state"], "up");
+    assert_eq!(list(&overview["shards"]).len(), 3);
+
+    // A login that no node has judged is no failed login.
+    drop(cluster);
+    assert!((0..12).all(|_| other.log_in("default", "root").status == 502));
+}
+
+#[test]
+fn a_new_address_gets_the_password_only_after_the_confirmation() {
+    let cluster =
+        Cluster::start_as(TESSERA.as_ref(), 0, &["requirepass sesame", "masterauth sesame"]);
+    let (_dashboard, mut browser) = Dashboard::start(cluster.ports()[0], &["--allow-actions"]);
+    assert_eq!(browser.log_in("default", "sesame").status, 200);
+    browser.await_health("ok");
+    let stranger = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let address = stranger.local_addr().expect("it listens").to_string();
+    let listening = std::thread::spawn(move || {
+        let (mut socket, mut heard) = (stranger.accept().expect("a visit").0, String::new());
+        socket.write_all(b"-NOAUTH Authentication required.\r\n").expect("writable");
+        socket.read_to_string(&mut heard).expect("readable");
+        heard
+    });
+    let plan = browser.post("plan", &json!({ "kind": "add", "address": address }));
+    let warning = format!("sends your password to {address}");
+    assert!(plan.body["warnings"].to_string().contains(&warning), "{plan:?}");
+    assert!(!listening.join().expect("it does not panic").contains("sesame"));
+
+    let temp = tempfile::tempdir().expect("a directory");
+    let secured = ["--cluster-enabled", "yes", "--requirepass", "sesame", "--masterauth", "sesame"];
+    let new = Server::tessera(temp.path(), &secured);
+    browser.act(&json!({ "kind": "add", "address": format!("127.0.0.1:{}", new.port) }));
+    browser.await_reply("overview", |now| now["health"]["text"].to_string().contains("4 shards"));
 }
 
 #[test]

@@ -35,7 +35,7 @@ impl Drop for Dashboard {
 pub(crate) struct Response {
     pub(crate) status: u16,
     pub(super) head: String,
-    pub(super) body: Value,
+    pub(crate) body: Value,
 }
 
 impl Response {
@@ -87,7 +87,7 @@ impl Browser {
         self.send("GET", route, "")
     }
 
-    pub(super) fn post(&self, route: &str, body: &Value) -> Response {
+    pub(crate) fn post(&self, route: &str, body: &Value) -> Response {
         self.send("POST", route, &body.to_string())
     }
 
