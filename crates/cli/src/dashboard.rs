@@ -159,7 +159,7 @@ pub(crate) fn actions(
         program: std::env::current_exe()?,
         tls_arguments: words.map(str::to_owned).collect(),
         backup_dir: backup_dir.map(std::path::absolute).transpose()?,
-        fixed_members: None,
+        members_warning: None,
     })
 }
 

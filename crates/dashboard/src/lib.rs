@@ -56,8 +56,8 @@ pub struct ActionSettings {
     pub tls_arguments: Vec<String>,
     /// The absolute path under which backups go; `None`: there are none.
     pub backup_dir: Option<PathBuf>,
-    /// Why nodes cannot be added or removed, as a sentence for the user; `None`: they can.
-    pub fixed_members: Option<String>,
+    /// A warning for each plan that adds or removes a node.
+    pub members_warning: Option<String>,
 }
 
 /// Why a dashboard does not start.

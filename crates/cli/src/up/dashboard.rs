@@ -28,8 +28,9 @@ fn serve(cluster: &RunningCluster, options: &Options) -> Result<String, Failure>
     let mut settings = settings(&connecting)?;
     let mut actions = actions(&connecting, Some(options.dir.join("backups")))?;
     // The plan in the directory has whole shards on consecutive ports, and no node of another's.
-    actions.fixed_members = Some(format!(
-        "`tessera up` starts and ends the nodes of this cluster. To add or remove shards, run \
+    actions.members_warning = Some(format!(
+        "`tessera up` does not remember this. Its next start joins a removed node again, and \
+         needs an added primary to be running. For a lasting change, run \
          `tessera up scale PRIMARIES --dir {}`.",
         shell_word(&std::path::absolute(&options.dir)?.display().to_string())
     ));

@@ -73,10 +73,7 @@ impl<'a> Planner<'a> {
 
     pub(super) fn plan(&mut self, action: &Value) -> Result<Plan, Failure> {
         let kind = action["kind"].as_str();
-        if let (Some("add" | "remove"), Some(why)) = (kind, &self.settings.fixed_members) {
-            return Err(Code::Refused.because(why));
-        }
-        match kind {
+        let mut plan = match kind {
             Some("failover") => self.failover(action),
             Some("rebalance") => self.rebalance(action),
             Some("add") => self.add(action),
@@ -86,7 +83,11 @@ impl<'a> Planner<'a> {
             }
             Some("backup") => self.backup(),
             _ => Err(Code::Invalid.because("There is no such action.")),
+        }?;
+        if matches!(kind, Some("add" | "remove")) {
+            plan.warnings.extend(self.settings.members_warning.clone());
         }
+        Ok(plan)
     }
 
     /// The member with this id, and its address for people.

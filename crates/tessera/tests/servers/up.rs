@@ -145,10 +145,10 @@ fn it_serves_a_dashboard_that_ends_with_it() {
     browser.act(&serde_json::json!({ "kind": "backup" }));
     let backups = std::fs::read_dir(secured.path().join("data/backups")).expect("it is made");
     assert!(backups.flatten().any(|backup| backup.path().join("nodes.json").exists()));
-    for kind in ["add", "remove"] {
-        let refused = browser.post("plan", &serde_json::json!({ "kind": kind }));
-        assert!(refused.body["error"].to_string().contains("tessera up scale"), "{refused:?}");
-    }
+    let node = &browser.get("overview")["shards"][0]["nodes"][0]["id"];
+    let remove = serde_json::json!({ "kind": "remove", "node": node });
+    let plan = browser.post("plan", &remove);
+    assert!(plan.body["warnings"].to_string().contains("tessera up scale"), "{plan:?}");
     // It does not keep the process alive.
     ups[0].signal(Signal::TERM);
     ups[0].await_end();
