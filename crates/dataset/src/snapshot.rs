@@ -190,6 +190,15 @@ impl SnapshotEncoder {
         self.whole.is_some()
     }
 
+    /// The most memory that [`SnapshotEncoder::finish_whole`] takes for a module's value, in bytes:
+    /// its items, their compressed form, and the batch.
+    pub fn module_buffers(&self) -> u64 {
+        match &self.whole {
+            Some((_, Whole::Module(module))) => 3 * module.value().memory(1) as u64,
+            _ => 0,
+        }
+    }
+
     /// Appends what the walk shows.
     pub fn take(&mut self, batch: &mut EncodedBatch, shown: Shown<'_>) {
         let format = self.format;

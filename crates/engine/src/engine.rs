@@ -49,6 +49,8 @@ pub struct Engine {
     pub(crate) debug: DebugSwitches,
     /// The last snapshot that was loaded has come from Redis. So the data may go back there.
     pub is_of_redis: AtomicBool,
+    /// The most bytes that the snapshot needs for the large value that it is writing.
+    pub snapshot_buffers: AtomicU64,
     /// The replicas that are connected, and may lack the types of modules.
     pub replicas_without_modules: AtomicUsize,
     /// The clients that wait, and the work that is deferred.
@@ -137,6 +139,7 @@ impl Engine {
                 skip_checksums: AtomicBool::new(false),
             },
             is_of_redis: AtomicBool::new(false),
+            snapshot_buffers: AtomicU64::new(0),
             replicas_without_modules: AtomicUsize::new(0),
             waits: Waits::new(),
             push: Push::new(options.threads, options.replication_id),

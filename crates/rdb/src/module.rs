@@ -56,6 +56,10 @@ pub(crate) fn skip_parts<R: Read>(input: &mut Input<R>) -> Result<(), Error> {
     }
 }
 
+/// The most items of a value that are kept. The types that are built in have fewer, so they refuse
+/// such a value. Each item takes ten times the memory that it has in the input.
+const MOST_ITEMS: usize = 1 << 16;
+
 /// Reads a value: the id of its type, and its items.
 pub(crate) fn parse_value<R: Read>(
     input: &mut Input<R>,
@@ -71,6 +75,7 @@ pub(crate) fn parse_value<R: Read>(
             module::STRING => Item::Text(input.string()?.into()),
             _ => return Err(input.corrupt("data of a module in an unknown form")),
         });
+        items.truncate(MOST_ITEMS);
     }
 }
 

@@ -82,6 +82,25 @@ fn wrong_parameters_make_no_filter() {
 }
 
 #[test]
+fn a_filter_must_fit_into_maxmemory() {
+    let mut config = tessera_config::Config::default();
+    config.memory.maxmemory.0 = 1 << 30;
+    let refusal = "-ERR Insufficient memory to create filter: it exceeds maxmemory";
+    Client::with(config).expect(&[("bf.reserve f 0.01 1073741824", refusal)]);
+}
+
+#[test]
+fn a_replica_takes_what_redis_replicates() {
+    let mut client = Client::new();
+    client.session.is_primary = true;
+    client.expect(&[
+        ("bf.insert f CAP 1 NONS ITEMS a", "*1|:1"),
+        ("bf.add f b", ":0"),
+        ("bf.reserve g 0.1 1 COLOUR", "+OK"),
+    ]);
+}
+
+#[test]
 fn resp3_has_booleans_and_maps() {
     let mut client = Client::new();
     client.protocol = Protocol::Resp3;

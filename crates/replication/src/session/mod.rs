@@ -334,10 +334,10 @@ impl ReplicaSession {
         self.fsynced
     }
 
-    /// Whether the replica follows the stream, and has not announced all of these types.
+    /// Whether it is a server that follows the stream, and has not announced all of these types.
     pub fn lacks(&self, mut types: impl Iterator<Item = &'static str>) -> bool {
         let has = |name: &str| self.announced.others.iter().any(|other| other == name.as_bytes());
-        !self.announced.rdb_only && !types.all(has)
+        self.announced.psync2 && !self.announced.rdb_only && !types.all(has)
     }
 
     /// The replica's software, as far as its handshake shows it.

@@ -123,6 +123,10 @@ pub(crate) fn command(
     let own_id = || server.cluster.as_ref().map(|cluster| cluster.id());
     let sender =
         conn.sender.get_or_insert_with(|| Box::new(ReplicaSender::new(now, timeout, own_id())));
+    if sender.plain.as_ref().is_some_and(PlainReplica::is_behind) {
+        // Its acknowledgement may cover a command that it has passed over. `pump` disconnects it.
+        return;
+    }
     let args: Vec<&[u8]> = command[1..].iter().map(Vec::as_slice).collect();
     let event = match command[0].to_ascii_lowercase().as_slice() {
         b"replconf" => SessionEvent::Replconf(&args),

@@ -230,11 +230,11 @@ fn usage(engine: &Engine, limit: u64) -> Usage {
 
 /// Bytes that `maxmemory` does not count: what the log keeps for the append-only file and for
 /// replicas that are behind, what waits for the targets of slot migrations, and large values
-/// that were deleted, and are kept for a snapshot.
+/// that a snapshot keeps or is writing.
 pub(crate) fn uncounted_memory(engine: &Engine) -> u64 {
     let behind = engine.log.bytes_beyond_backlog();
     let exported = engine.migration.slots.export_buffers.load(Relaxed);
-    behind + exported + engine.keyspace.kept_for_snapshot()
+    behind + exported + engine.snapshot_buffers.load(Relaxed) + engine.keyspace.kept_for_snapshot()
 }
 
 /// Whether keys may be evicted now, or the matter is not this node's, or not this moment's.

@@ -224,6 +224,7 @@ impl Job {
         let is_for_replicas = self.sinks.iter().any(|sink| sink.is_for_replicas());
         progress.begin(counted.iter().map(|db| db.keys as u64).sum(), is_for_replicas);
         let complete = self.walk(thread, others_wait, progress);
+        self.engine.snapshot_buffers.store(0, Relaxed);
         progress.end();
         self.sinks.iter_mut().for_each(|sink| sink.end(complete));
     }
@@ -258,6 +259,7 @@ impl Job {
                 }
             }
             drop(global);
+            self.engine.snapshot_buffers.store(encoder.module_buffers(), Relaxed);
             encoder.finish_whole(&mut batch);
             if !self.snapshot.is_within_large() {
                 batch.entries.append(&mut self.preserved.take());

@@ -123,7 +123,7 @@ impl Links {
     pub(super) fn identity(&mut self, node: usize) -> Result<Option<String>, Error> {
         let info = self.ask(node, &["INFO", "server", "replication"])?.text().unwrap_or_default();
         let field = |name| info_field(&info, name).unwrap_or_default();
-        Ok((field("role") == "master").then(|| [field("run_id"), field("master_replid")].concat()))
+        Ok((field("role") == "master").then(|| [field("run_id"), field("master_replid2")].concat()))
     }
 
     /// The identity that a node had before this round's writes, if it was a primary then.

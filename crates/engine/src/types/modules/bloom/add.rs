@@ -80,10 +80,18 @@ fn within(number: i64, range: RangeInclusive<i64>) -> Option<u32> {
     range.contains(&number).then_some(number as u32)
 }
 
+/// Gives a new filter to a key. Its blocks take memory only later, so `maxmemory` is asked now.
+pub(super) fn store(db: &mut Db<'_, '_>, cx: &Cx<'_>, key: &[u8], filter: Filter) -> Done {
+    if (1..filter.bytes()).contains(&cx.config.memory.maxmemory.0) && !cx.session.follows() {
+        return Err(Fail::text("ERR Insufficient memory to create filter: it exceeds maxmemory"));
+    }
+    keys::create(db, cx, db.key(key, 0), filter)
+}
+
 /// Makes the filter, and sends its events.
 fn create(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, key: &[u8], plan: Plan) -> Done {
     let too_large = |_| Fail::text("ERR could not create filter: it would be larger than 3 GiB");
-    keys::create(db, cx, db.key(key, 0), Filter::new(plan).map_err(too_large)?)?;
+    store(db, cx, key, Filter::new(plan).map_err(too_large)?)?;
     cx.changed(1);
     cx.notify(EventClass::Module, "bloom.reserve", key);
     Ok(())
@@ -125,7 +133,8 @@ fn reserve(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
             expansion = Some(within(factor, EXPANSIONS).ok_or(Fail::text(why))?);
         } else if args.is(at, "nonscaling") {
             is_fixed = true;
-        } else {
+        } else if !cx.session.is_primary {
+            // Redis passes over other words.
             return Err(Fail::Syntax);
         }
         at += 1;
@@ -190,7 +199,11 @@ fn add(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         create_for(db, cx, args, 2, default_plan(cx))?;
         return add(db, cx, args);
     };
-    let is_new = add_item(&mut filter, args.at(2))?;
+    let is_new = match add_item(&mut filter, args.at(2)) {
+        // Redis replicates the command although it has failed.
+        Err(NoRoom::Full) if cx.session.is_primary => false,
+        added => added?,
+    };
     note_added(cx, args.at(1), is_new.into());
     cx.reply.boolean(is_new);
     Ok(())
@@ -237,22 +250,28 @@ fn add_many(
 fn insert(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let (mut plan, mut is_fixed, mut may_create) = (default_plan(cx), false, true);
     let arity = || Fail::Arity("bf.insert".into());
+    // Redis tells the options by their first letters, and replicates them as they came.
+    let is = |at, word: &str, letters: usize| {
+        let start = args.at(at).get(..letters).filter(|_| cx.session.is_primary);
+        args.is(at, word)
+            || start.is_some_and(|it| it.eq_ignore_ascii_case(&word.as_bytes()[..letters]))
+    };
     let mut at = 2;
-    while !args.is(at, "items") {
+    while !is(at, "items", 1) {
         let value = args.from(at + 1).next().ok_or_else(arity)?;
         let number = |range, why| {
             integer(value).ok().and_then(|it| within(it, range)).ok_or(Fail::text(why))
         };
-        if args.is(at, "nocreate") || args.is(at, "nonscaling") {
-            may_create &= !args.is(at, "nocreate");
-            is_fixed |= args.is(at, "nonscaling");
+        if is(at, "nocreate", 3) || is(at, "nonscaling", 3) {
+            may_create &= !is(at, "nocreate", 3);
+            is_fixed |= is(at, "nonscaling", 3);
             at += 1;
             continue;
-        } else if args.is(at, "capacity") {
+        } else if is(at, "capacity", 1) {
             plan.capacity = number(CAPACITIES, "Bad capacity")?.into();
-        } else if args.is(at, "expansion") {
+        } else if is(at, "expansion", 2) {
             plan.expansion = number(EXPANSIONS, "Bad expansion")?;
-        } else if args.is(at, "error") {
+        } else if is(at, "error", 2) {
             plan.error =
                 parse_double(value).and_then(error_rate).ok_or(Fail::text("Bad error rate"))?;
         } else {

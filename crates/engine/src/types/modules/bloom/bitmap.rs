@@ -25,10 +25,12 @@ impl Bitmap {
     }
 
     pub(super) fn of(bytes: Vec<u8>) -> Bitmap {
-        match bytes.len() {
-            ..=BLOCK => Bitmap::Small(bytes.into()),
-            len => Bitmap::Large(bytes.chunks(BLOCK).map(Arc::from).collect(), len),
+        if bytes.len() <= BLOCK {
+            return Bitmap::Small(bytes.into());
         }
+        let zeros: Arc<[u8]> = vec![0; BLOCK].into();
+        let block = |bytes: &[u8]| if *zeros == *bytes { Arc::clone(&zeros) } else { bytes.into() };
+        Bitmap::Large(bytes.chunks(BLOCK).map(block).collect(), bytes.len())
     }
 
     /// Its bytes.
