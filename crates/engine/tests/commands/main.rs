@@ -18,6 +18,7 @@ mod hashes;
 mod held_slots;
 mod hyperloglogs;
 mod importing;
+mod json;
 mod keys;
 mod lists;
 mod migration;

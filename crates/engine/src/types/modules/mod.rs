@@ -5,6 +5,7 @@
 
 pub mod bloom;
 mod data_type;
+mod json;
 mod keys;
 
 pub(crate) use data_type::{DataType, Items, Registered};
@@ -16,7 +17,7 @@ use tessera_collections::module::Loader;
 use tessera_config::{ModuleLine, ParseError};
 
 /// All such types.
-pub(crate) const TYPES: &[Registered] = &[bloom::TYPE];
+pub(crate) const TYPES: &[Registered] = &[bloom::TYPE, json::TYPE];
 
 /// The way from their values in files to values in the keyspace.
 pub fn loaders() -> &'static [Loader] {

@@ -1,0 +1,203 @@
+//! JSON documents, with the commands of RedisJSON.
+//!
+//! A JSONPath gets a reply with an element for each match. A legacy path gets one value, or an
+//! error. A write is planned and checked before the key is touched, so one that fails leaves no
+//! trace.
+
+mod arrays;
+mod get;
+mod inspect;
+mod reply;
+mod scalars;
+mod set;
+
+use super::keys::{self, Held};
+use super::{DataType, Items, Registered};
+use crate::keys::db::Key;
+use crate::table::command::{Command, Family, Flags, Group};
+use crate::{Args, Cx, Db, EventClass, Fail};
+use smallvec::SmallVec;
+use std::borrow::Cow;
+use tessera_collections::module::Item;
+use tessera_collections::table::prefetch_start;
+use tessera_json::{Change, Document, Error, Limits, Matches, Node, Path, Pending, prepare};
+
+pub(super) const TYPE: Registered = Registered::of::<Document>();
+
+const FAMILY: Family = Family {
+    name: "ReJSON",
+    version: 80800,
+    category: "@json",
+    files: &["rejson", "json", "redisjson"],
+};
+const JSON: Group = Group::Module(&FAMILY);
+const READ: Flags = Flags::READONLY;
+const GROW: Flags = Flags::WRITE.union(Flags::DENYOOM);
+
+/// The cost of a command that does little with each match.
+const BY_PATH: &str = "O(N) where N is the number of values that the path visits";
+/// The cost of a command that reads or writes whole values.
+const BY_SIZE: &str = "O(N+M) where N is the number of values that the path visits, and M is the \
+                       size of those that are read or written";
+
+const NO_KEY: Fail = error("ERR could not perform this operation on a key that doesn't exist");
+const NO_PATH: Fail = error("ERR Path does not exist");
+const NO_ARRAY: Fail = error("ERR Path does not exist or not an array");
+const NO_OBJECT: Fail = error("ERR Path does not exist or not an object");
+const NOT_A_STRING: Fail = error("WRONGTYPE wrong type of path value - expected string");
+
+const fn error(text: &'static str) -> Fail {
+    Fail::Text(Cow::Borrowed(text))
+}
+
+impl From<Error> for Fail {
+    fn from(error: Error) -> Fail {
+        Fail::text(format!("ERR {error}"))
+    }
+}
+
+impl DataType for Document {
+    const NAME: &'static str = "ReJSON-RL";
+    /// Versions 2 and 3 have text, which valkey-json reads too. Version 4 has CBOR.
+    const VERSIONS: &'static [u16] = &[3, 4, 2];
+    const FAMILY: &'static Family = &FAMILY;
+    const COMMANDS: &'static [Command] = &[
+        set::SET,
+        set::MSET,
+        set::MERGE,
+        set::DEL,
+        set::FORGET,
+        set::CLEAR,
+        get::GET,
+        get::MGET,
+        get::RESP,
+        inspect::TYPE,
+        inspect::STRLEN,
+        inspect::ARRLEN,
+        inspect::ARRINDEX,
+        inspect::OBJLEN,
+        inspect::OBJKEYS,
+        inspect::DEBUG,
+        scalars::NUMINCRBY,
+        scalars::NUMMULTBY,
+        scalars::NUMPOWBY,
+        scalars::TOGGLE,
+        scalars::STRAPPEND,
+        arrays::ARRAPPEND,
+        arrays::ARRINSERT,
+        arrays::ARRPOP,
+        arrays::ARRTRIM,
+    ];
+
+    fn memory(&self, _: usize) -> usize {
+        self.node().memory()
+    }
+
+    fn save(&self, put: &mut dyn FnMut(Item<'_>)) {
+        put(Item::Text(self.node().to_text().into()));
+    }
+
+    fn load(version: u16, items: &mut Items) -> Result<Document, &'static str> {
+        let bytes = items.text()?;
+        // Version 2 may name a search index, which Redis ignores too.
+        if version == 2 && items.unsigned()? > 0 {
+            items.text()?;
+            items.text()?;
+        }
+        let document = match version {
+            4 => Document::from_cbor(&bytes),
+            _ => Document::parse(&bytes, &Limits::STORED, None).ok(),
+        };
+        document.ok_or("a JSON document is malformed, or has more than 128 levels")
+    }
+
+    fn prefetch(&self) {
+        prefetch_start(self.first_bytes().as_ptr());
+    }
+}
+
+fn limits(cx: &Cx<'_>) -> &'static Limits {
+    if cx.session.is_primary { &Limits::STORED } else { &Limits::CLIENT }
+}
+
+/// Redis' words, behind the code that all other commands have.
+fn wrong_type(fail: Fail) -> Fail {
+    match fail {
+        Fail::WrongType => error("WRONGTYPE Existing key has wrong Redis type"),
+        other => other,
+    }
+}
+
+#[inline]
+fn read<'g, 'w, 'k: 'g>(
+    db: &'g mut Db<'w, 'k>,
+    key: Key<'_>,
+) -> Result<Option<Held<'g, 'w, Document>>, Fail> {
+    keys::read(db, key).map_err(wrong_type)
+}
+
+#[inline]
+fn find<'g, 'w, 'k: 'g>(
+    db: &'g mut Db<'w, 'k>,
+    key: Key<'_>,
+) -> Result<Option<Held<'g, 'w, Document>>, Fail> {
+    keys::find(db, key).map_err(wrong_type)
+}
+
+/// The path at a position. Without one, it is the root in the legacy form.
+#[inline]
+fn path_at(args: Args<'_>, at: usize) -> Result<Path<'_>, Error> {
+    Path::parse(args.get(at).unwrap_or(b"."))
+}
+
+#[inline]
+fn select<'d>(path: &Path<'_>, whole: &'d Document, limits: &Limits) -> Result<Matches<'d>, Error> {
+    path.select(whole, &mut limits.work(whole))
+}
+
+fn integer(arg: &[u8]) -> Result<i64, Fail> {
+    crate::table::values::integer(arg).map_err(|_| error("ERR Couldn't parse as integer"))
+}
+
+fn wrong_arity(name: &'static str) -> Fail {
+    Fail::Arity(name.into())
+}
+
+/// The position that an index names in an array that is not empty. A negative index counts from the
+/// end, and one outside names the nearest value.
+fn nearest(index: i64, len: usize) -> usize {
+    if index < 0 { len as i64 + index } else { index }.clamp(0, len as i64 - 1) as usize
+}
+
+#[inline]
+fn note_change(cx: &mut Cx<'_>, event: &'static str, key: &[u8]) {
+    cx.changed(1);
+    cx.notify(EventClass::Module, event, key);
+}
+
+/// Makes changes, if there are any, and says whether.
+#[inline]
+fn commit(held: &mut Held<'_, '_, Document>, pending: Option<Pending<'_>>) -> bool {
+    pending.map(|pending| held.edit(|document| pending.apply(document))).is_some()
+}
+
+/// The change of one match, if any, and its result. A match of the wrong type has no result.
+type Planned<'c, R> = Result<(Option<Change<'c>>, Option<R>), Fail>;
+
+/// Changes each value that a path selects in the first key, and returns the results.
+fn update<'c, R>(
+    db: &mut Db<'_, '_>,
+    cx: &mut Cx<'_>,
+    (key, path): (&[u8], &Path<'_>),
+    event: &'static str,
+    plan: impl FnMut(Node<'_>) -> Planned<'c, R>,
+) -> Result<SmallVec<[Option<R>; 1]>, Fail> {
+    let limits = limits(cx);
+    let mut held = find(db, db.key(key, 0))?.ok_or(NO_KEY)?;
+    let (pending, results) =
+        held.with(|document| prepare(document, &select(path, document, limits)?, limits, plan))?;
+    if commit(&mut held, pending) {
+        note_change(cx, event, key);
+    }
+    Ok(results)
+}

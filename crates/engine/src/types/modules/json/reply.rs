@@ -1,0 +1,189 @@
+//! Values as replies: as text, and as the protocol's own types.
+
+use super::error;
+use crate::{Done, Fail};
+use tessera_collections::DoubleText;
+use tessera_json::{Error, Match, Node, Number, Path, REPLY_BYTES_MAX, Shape, Style, Writer};
+use tessera_resp::{Protocol, Reply};
+
+/// The argument of FORMAT.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Format {
+    /// Text. It is called STRING in JSON.GET, and STRINGS in JSON.ARRPOP.
+    Text,
+    /// EXPAND1: numbers, booleans and null have their types, and the rest is text.
+    Scalars,
+    /// EXPAND: all values have their types.
+    Values,
+}
+
+impl Format {
+    pub(super) fn parse(word: &[u8], text_word: &[u8], reply: &Reply) -> Result<Format, Fail> {
+        match word {
+            _ if reply.protocol == Protocol::Resp2 => {
+                Err(error("ERR FORMAT argument is not supported on RESP2"))
+            }
+            b"EXPAND1" => Ok(Format::Scalars),
+            b"EXPAND" => Ok(Format::Values),
+            _ if word == text_word => Ok(Format::Text),
+            _ => Err(error("ERR wrong reply format")),
+        }
+    }
+}
+
+/// Limits the size of a command's reply. It holds the length that the buffer may reach.
+#[derive(Clone, Copy)]
+pub(super) struct Room(usize);
+
+impl Room {
+    #[inline]
+    pub(super) fn of(reply: &Reply) -> Room {
+        Room(reply.buf.len() + REPLY_BYTES_MAX)
+    }
+
+    #[inline]
+    pub(super) fn check(self, reply: &Reply) -> Result<(), Error> {
+        if reply.buf.len() > self.0 { Err(Error::Reply) } else { Ok(()) }
+    }
+
+    /// Refuses matches whose text is too long, before any of it is written.
+    #[inline]
+    pub(super) fn expect(self, reply: &Reply, matches: &[Match<'_>]) -> Result<(), Error> {
+        let fits = |len: fn(Node<'_>) -> usize| {
+            let add =
+                |sum: usize, it: &Match<'_>| Some(sum + len(it.node)).filter(|&n| n <= self.0);
+            matches.iter().try_fold(reply.buf.len(), add).is_some()
+        };
+        let is_short =
+            matches.len() < 2 || fits(|node| node.text_bound()) || fits(|node| node.text_len());
+        if is_short { self.check(reply) } else { Err(Error::Reply) }
+    }
+
+    /// Replies with the text that `write` makes, as a bulk string.
+    #[inline]
+    pub(super) fn text(
+        self,
+        reply: &mut Reply,
+        style: &Style<'_>,
+        write: impl FnOnce(&mut Writer<'_>) -> Result<(), Error>,
+    ) -> Done {
+        // The header gets room for one digit. The text moves if its length has more.
+        reply.buf.extend_from_slice(b"$0\r\n");
+        let start = reply.buf.len();
+        write(&mut Writer::new(&mut reply.buf, style, self.0))?;
+        let end = reply.buf.len();
+        let mut digits = itoa::Buffer::new();
+        let digits = digits.format(end - start).as_bytes();
+        let moved = start + digits.len() - 1;
+        if moved > start {
+            reply.buf.extend_from_slice(&digits[1..]);
+            reply.buf.copy_within(start - 2..end, moved - 2);
+        }
+        reply.buf[start - 3..moved - 2].copy_from_slice(digits);
+        reply.buf.extend_from_slice(b"\r\n");
+        Ok(())
+    }
+
+    /// Replies with a value in a format.
+    pub(super) fn value(
+        self,
+        reply: &mut Reply,
+        node: Node<'_>,
+        format: Format,
+        style: &Style<'_>,
+    ) -> Done {
+        self.check(reply)?;
+        match (node.shape(), format) {
+            (_, Format::Text)
+            | (Shape::String(_) | Shape::Array | Shape::Object, Format::Scalars) => {
+                self.text(reply, style, |writer| writer.node(node))?;
+            }
+            (Shape::Null, _) => reply.null(),
+            (Shape::Bool(value), _) => reply.boolean(value),
+            (Shape::Number(value), _) => number(reply, value),
+            (Shape::String(text), _) => reply.bulk(text),
+            (Shape::Array, _) => {
+                reply.array(node.len());
+                node.entries()
+                    .try_for_each(|(_, value)| self.value(reply, value, format, style))?;
+            }
+            (Shape::Object, _) => {
+                reply.map(node.len());
+                for (name, value) in node.entries() {
+                    reply.bulk(name);
+                    self.value(reply, value, format, style)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Replies with a value as JSON.RESP does.
+    pub(super) fn resp(self, reply: &mut Reply, node: Node<'_>) -> Done {
+        self.check(reply)?;
+        match node.shape() {
+            Shape::Null => reply.null(),
+            Shape::Bool(value) => reply.simple(if value { "true" } else { "false" }),
+            Shape::Number(value) => number(reply, value),
+            Shape::String(text) => reply.bulk(text),
+            Shape::Array => {
+                reply.array(1 + node.len());
+                reply.simple("[");
+                node.entries().try_for_each(|(_, value)| self.resp(reply, value))?;
+            }
+            Shape::Object => {
+                reply.array(1 + 2 * node.len());
+                reply.simple("{");
+                for (name, value) in node.entries() {
+                    reply.bulk(name);
+                    self.resp(reply, value)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The protocol's integers are signed, so a larger one is a double.
+pub(super) fn number(reply: &mut Reply, number: Number) {
+    match number {
+        Number::Integer(integer) => reply.integer(integer),
+        _ => reply.double_text(DoubleText::default().format(number.float())),
+    }
+}
+
+pub(super) fn count(reply: &mut Reply, count: usize) -> Done {
+    reply.integer(count as i64);
+    Ok(())
+}
+
+/// Replies with an array of results. A match without one gets a null.
+pub(super) fn each<R>(
+    reply: &mut Reply,
+    results: impl IntoIterator<Item = Option<R>, IntoIter: ExactSizeIterator>,
+    mut write: impl FnMut(&mut Reply, R) -> Done,
+) -> Done {
+    let results = results.into_iter();
+    reply.array(results.len());
+    for result in results {
+        match result {
+            Some(result) => write(reply, result)?,
+            None => reply.null(),
+        }
+    }
+    Ok(())
+}
+
+/// Replies with the results of a write. A legacy path gets the last one, or the error `none`.
+pub(super) fn results<R>(
+    reply: &mut Reply,
+    path: &Path<'_>,
+    results: impl IntoIterator<Item = Option<R>, IntoIter: ExactSizeIterator>,
+    none: Fail,
+    mut write: impl FnMut(&mut Reply, R) -> Done,
+) -> Done {
+    match path.is_legacy() {
+        true => write(reply, results.into_iter().flatten().last().ok_or(none)?),
+        false => each(reply, results, write),
+    }
+}

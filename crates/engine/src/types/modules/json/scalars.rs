@@ -1,0 +1,112 @@
+//! Commands that change numbers, booleans and strings.
+
+use super::reply::{self, Room, count, each, results};
+use super::{BY_PATH, BY_SIZE, GROW, JSON, NOT_A_STRING, error, limits, path_at, update};
+use crate::table::command::{Command, Flags, Handler};
+use crate::{Args, Cx, Db, Done};
+use std::borrow::Cow;
+use tessera_json::{Change, Document, Operation, Path, Shape, Style};
+use tessera_resp::Protocol;
+
+const fn arithmetic(name: &'static str, handler: Handler, summary: &'static str) -> Command {
+    let command = Command::new(name, 4, handler).flags(Flags::WRITE).keys(1, 1, 1);
+    command.doc(JSON, "1.0.0", BY_PATH, summary, "key path value")
+}
+
+pub(super) const NUMINCRBY: Command = arithmetic(
+    "json.numincrby",
+    |db, cx, args| calculate(db, cx, args, "json.numincrby", Operation::Add),
+    "Adds to JSON numbers.",
+);
+pub(super) const NUMMULTBY: Command = arithmetic(
+    "json.nummultby",
+    |db, cx, args| calculate(db, cx, args, "json.nummultby", Operation::Multiply),
+    "Multiplies JSON numbers.",
+);
+pub(super) const NUMPOWBY: Command = arithmetic(
+    "json.numpowby",
+    |db, cx, args| calculate(db, cx, args, "json.numpowby", Operation::Power),
+    "Raises JSON numbers to a power.",
+);
+pub(super) const TOGGLE: Command = Command::new("json.toggle", 3, toggle)
+    .flags(Flags::WRITE)
+    .keys(1, 1, 1)
+    .doc(JSON, "2.0.0", BY_PATH, "Negates JSON booleans.", "key path");
+pub(super) const STRAPPEND: Command = Command::new("json.strappend", -3, strappend)
+    .flags(GROW)
+    .keys(1, 1, 1)
+    .doc(JSON, "1.0.0", BY_SIZE, "Appends to JSON strings.", "key [path] value");
+
+fn replace(shape: Shape<'_>) -> Option<Change<'static>> {
+    Some(Change::Replace(Cow::Owned(Document::of(shape))))
+}
+
+fn calculate(
+    db: &mut Db<'_, '_>,
+    cx: &mut Cx<'_>,
+    args: Args<'_>,
+    event: &'static str,
+    operation: Operation,
+) -> Done {
+    let path = path_at(args, 2)?;
+    // As in Redis, a bad operand is an error only once a number is found.
+    let operand = Document::parse(args.at(3), limits(cx), None);
+    let numbers = update(db, cx, (args.at(1), &path), event, |node| {
+        let Shape::Number(old) = node.shape() else { return Ok((None, None)) };
+        let Shape::Number(operand) = operand.as_ref().map_err(Clone::clone)?.node().shape() else {
+            return Err(error("ERR bad input number"));
+        };
+        let new = old.apply(operation, operand)?;
+        Ok((replace(Shape::Number(new)), Some(new)))
+    })?;
+    if cx.reply.protocol == Protocol::Resp3 {
+        return each(cx.reply, numbers, |reply, number| {
+            reply::number(reply, number);
+            Ok(())
+        });
+    }
+    let last = numbers.iter().flatten().last();
+    if path.is_legacy() && last.is_none() {
+        return Err(error("ERR Path does not exist or does not contains a number"));
+    }
+    Room::of(cx.reply).text(cx.reply, &Style::default(), |writer| match path.is_legacy() {
+        true => writer.number(last.copied()),
+        false => writer.array(numbers.iter().copied(), |writer, number| writer.number(number)),
+    })
+}
+
+fn toggle(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    let path = path_at(args, 2)?;
+    let values = update(db, cx, (args.at(1), &path), "json.toggle", |node| match node.shape() {
+        Shape::Bool(old) => Ok((replace(Shape::Bool(!old)), Some(!old))),
+        _ => Ok((None, None)),
+    })?;
+    let none = error("ERR Path does not exist or not a bool");
+    results(cx.reply, &path, values, none, |reply, value| {
+        match path.is_legacy() {
+            true => reply.bulk(if value { b"true" } else { b"false" }),
+            false => reply.integer(value.into()),
+        }
+        Ok(())
+    })
+}
+
+fn strappend(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    let (path, suffix) = match args.get(3) {
+        Some(suffix) => (path_at(args, 2)?, suffix),
+        None => (Path::parse(b".")?, args.at(2)),
+    };
+    let suffix = Document::parse(suffix, limits(cx), None);
+    let lengths = update(db, cx, (args.at(1), &path), "json.strappend", |node| {
+        let Shape::String(old) = node.shape() else { return Ok((None, None)) };
+        match suffix.as_ref().map_err(Clone::clone)?.node().shape() {
+            Shape::String([]) => Ok((None, Some(old.len()))),
+            Shape::String(suffix) => {
+                let new = [old, suffix].concat();
+                Ok((replace(Shape::String(&new)), Some(new.len())))
+            }
+            _ => Err(NOT_A_STRING),
+        }
+    })?;
+    results(cx.reply, &path, lengths, error("ERR Path does not exist or not a string"), count)
+}

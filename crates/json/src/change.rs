@@ -1,0 +1,185 @@
+//! Changes of the values that a path has selected. All are made, or none.
+
+use crate::document::Edit;
+use crate::write::string_text_len;
+use crate::{Document, Error, Limits, Match, Node, Place, Shape};
+use smallvec::{SmallVec, smallvec};
+use std::borrow::Cow;
+use std::ops::Range;
+
+/// A change of one value.
+#[derive(Debug, Clone)]
+pub enum Change<'a> {
+    /// Another value takes its place.
+    Replace(Cow<'a, Document>),
+    /// A merge patch (RFC 7396) is applied to it.
+    Merge(&'a Document),
+    /// An object gets a member with a new name.
+    Add(&'a [u8], &'a Document),
+    /// An array gets values before this position.
+    Insert(usize, &'a [Document]),
+    /// An array loses the value at this position.
+    Remove(usize),
+    /// An array keeps only these positions.
+    Keep(Range<usize>),
+    /// Its parent loses it. It must not be the root, nor be selected twice.
+    Delete,
+}
+
+/// Changes that have been checked, and cannot fail.
+#[derive(Debug)]
+pub struct Pending<'a>(Step<'a>);
+
+#[derive(Debug)]
+enum Step<'a> {
+    One(Place, Change<'a>),
+    /// A copy with several changes.
+    Whole(Document),
+}
+
+impl Pending<'_> {
+    /// Makes the changes in the document that they were prepared for.
+    #[inline]
+    pub fn apply(self, document: &mut Document) {
+        match self.0 {
+            Step::One(place, change) => change.apply(document, &place),
+            Step::Whole(copy) => *document = copy,
+        }
+    }
+}
+
+/// Asks `plan` for the change of each match, and for a result. Returns the changes, if there are
+/// any, and the results in the order of the matches.
+///
+/// Several changes are made in a copy, from the document's end to its beginning, and inner values
+/// first. No change moves the place of a later one then.
+///
+/// # Errors
+/// If `plan` fails, or the document would exceed a limit.
+pub fn prepare<'c, R, E: From<Error>>(
+    document: &Document,
+    matches: &[Match<'_>],
+    limits: &Limits,
+    mut plan: impl FnMut(Node<'_>) -> Result<(Option<Change<'c>>, R), E>,
+) -> Result<(Option<Pending<'c>>, SmallVec<[R; 1]>), E> {
+    if let [only] = matches {
+        let (change, result) = plan(only.node)?;
+        let Some(change) = change else { return Ok((None, smallvec![result])) };
+        change.check_depth(only.place.len(), limits)?;
+        change.check_size(document, only.node, limits)?;
+        return Ok((Some(Pending(Step::One(only.place.clone(), change))), smallvec![result]));
+    }
+    let mut order: Vec<usize> = (0..matches.len()).collect();
+    order.sort_by(|&left, &right| matches[right].place.cmp(&matches[left].place));
+    let mut results: Vec<Option<R>> = matches.iter().map(|_| None).collect();
+    let (mut copy, mut is_changed) = (document.clone(), false);
+    let mut work = limits.work(document);
+    for at in order {
+        let place = &matches[at].place;
+        let target = copy.node().at(place);
+        let (change, result) = plan(target)?;
+        results[at] = Some(result);
+        if let Some(change) = change {
+            change.check_size(&copy, target, limits)?;
+            work.spend(change.steps())?;
+            change.check_depth(place.len(), limits)?;
+            change.apply(&mut copy, place);
+            is_changed = true;
+        }
+    }
+    Ok((is_changed.then_some(Pending(Step::Whole(copy))), results.into_iter().flatten().collect()))
+}
+
+impl Change<'_> {
+    /// The values that it brings.
+    fn values(&self) -> &[Document] {
+        match self {
+            Change::Replace(value) => std::slice::from_ref(value),
+            Change::Merge(value) | Change::Add(_, value) => std::slice::from_ref(value),
+            Change::Insert(_, values) => values,
+            Change::Remove(_) | Change::Keep(_) | Change::Delete => &[],
+        }
+    }
+
+    /// Its work, beside that of finding its place.
+    fn steps(&self) -> usize {
+        self.values().iter().map(|value| 1 + value.node().text_len() / 8).sum()
+    }
+
+    fn check_depth(&self, level: usize, limits: &Limits) -> Result<(), Error> {
+        let level = level + usize::from(matches!(self, Change::Add(..) | Change::Insert(..)));
+        let is_too_deep = |value: &Document| {
+            let depth = value.node().depth();
+            depth > 0 && level + depth > limits.depth
+        };
+        if self.values().iter().any(is_too_deep) { Err(Error::Depth) } else { Ok(()) }
+    }
+
+    /// A patch counts as if it only added, and each new entry as if it had a comma.
+    fn check_size(&self, whole: &Document, target: Node<'_>, limits: &Limits) -> Result<(), Error> {
+        let name = if let Change::Add(name, _) = self { string_text_len(name) + 1 } else { 0 };
+        let total = |len: &dyn Fn(Node<'_>) -> usize| {
+            let values = self.values().iter().map(|value| len(value.node()) + 1);
+            len(whole.node()) + name + values.sum::<usize>()
+        };
+        if self.values().is_empty() || total(&|node| node.text_bound()) <= limits.text_len {
+            return Ok(());
+        }
+        let gone = if let Change::Replace(_) = self { target.text_len() + 1 } else { 0 };
+        let fits = total(&|node| node.text_len()) - gone <= limits.text_len;
+        if fits { Ok(()) } else { Err(Error::Size) }
+    }
+
+    fn apply(self, document: &mut Document, place: &[u32]) {
+        let len = |document: &Document| document.node().at(place).len();
+        match self {
+            Change::Replace(value) => document.edit(place, &Edit::Replace(value.node())),
+            Change::Merge(patch) => merge(document, &mut place.into(), patch.node()),
+            Change::Add(name, value) => {
+                document.edit(place, &Edit::Insert(len(document), name, value.node()));
+            }
+            Change::Insert(position, values) => {
+                for (position, value) in (position..).zip(values) {
+                    document.edit(place, &Edit::Insert(position, &[], value.node()));
+                }
+            }
+            Change::Remove(position) => document.edit(place, &Edit::Remove(position..position + 1)),
+            Change::Keep(range) => {
+                document.edit(place, &Edit::Remove(range.end..len(document)));
+                document.edit(place, &Edit::Remove(0..range.start));
+            }
+            Change::Delete => {
+                let (&position, parent) = place.split_last().expect("the root is not deleted");
+                Change::Remove(position as usize).apply(document, parent);
+            }
+        }
+    }
+}
+
+fn merge(document: &mut Document, place: &mut Place, patch: Node<'_>) {
+    if !patch.is_object() {
+        return document.edit(place, &Edit::Replace(patch));
+    }
+    if !document.node().at(place).is_object() {
+        document.edit(place, &Edit::Replace(Document::of(Shape::Object).node()));
+    }
+    for (name, value) in patch.entries() {
+        let target = document.node().at(place);
+        let position = match (target.member(name), value.shape()) {
+            (None, Shape::Null) => continue,
+            (Some((position, _)), Shape::Null) => {
+                document.edit(place, &Edit::Remove(position..position + 1));
+                continue;
+            }
+            (Some((position, _)), _) => position,
+            (None, _) => {
+                let end = target.len();
+                document.edit(place, &Edit::Insert(end, name, Document::of(Shape::Null).node()));
+                end
+            }
+        };
+        place.push(position as u32);
+        merge(document, place, value);
+        place.pop();
+    }
+}

@@ -1,0 +1,72 @@
+//! The index of a large object: a hash table from names to chunks, with linear probing.
+//!
+//! A slot has 8 bits of the hash, 18 of the page's number and 6 of the chunk's. The names stay in
+//! the chunks. The slot of a removed member stays too, until the object is built anew.
+
+use super::Spot;
+use foldhash::quality::RandomState;
+use std::hash::BuildHasher;
+use triomphe::Arc;
+
+/// The slots that are shared, and copied, together.
+const BLOCK: usize = 4096;
+const CHUNK_BITS: u32 = 6;
+const SPOT_BITS: u32 = 24;
+const EMPTY: u32 = u32::MAX;
+
+#[derive(Clone)]
+pub(super) struct Index {
+    blocks: Vec<Arc<Vec<u32>>>,
+    slots: usize,
+    used: usize,
+    hasher: RandomState,
+}
+
+impl Index {
+    pub(super) fn for_names(count: usize) -> Index {
+        let slots = count * 3 / 2;
+        let block = |start: usize| Arc::new(vec![EMPTY; BLOCK.min(slots - start)]);
+        let blocks = (0..slots).step_by(BLOCK).map(block).collect();
+        Index { blocks, slots, used: 0, hasher: RandomState::default() }
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        self.slots * size_of::<u32>() + self.blocks.len() * 5 * size_of::<usize>()
+    }
+
+    /// Whether it suits an object of this size, and has room for one more name.
+    pub(super) fn suits(&self, members: usize, pages: usize) -> bool {
+        self.used * 8 < self.slots * 7
+            && members * 8 > self.slots
+            && pages + 2 < 1 << (SPOT_BITS - CHUNK_BITS)
+    }
+
+    /// The slots in which a name may be, in order, and its part of a slot.
+    fn probe(&self, name: &[u8]) -> (impl Iterator<Item = usize> + use<>, u32) {
+        let hash = self.hasher.hash_one(name);
+        let first = ((u128::from(hash) * self.slots as u128) >> 64) as usize;
+        ((first..self.slots).chain(0..first), hash as u32 & 0xff)
+    }
+
+    fn slot(&self, at: usize) -> u32 {
+        self.blocks[at / BLOCK][at % BLOCK]
+    }
+
+    /// Searches the chunks that may have a name.
+    pub(super) fn find<R>(&self, name: &[u8], search: impl Fn(Spot) -> Option<R>) -> Option<R> {
+        let (order, tag) = self.probe(name);
+        let slots = order.map(|at| self.slot(at)).take_while(|&slot| slot != EMPTY);
+        slots.filter(|slot| slot >> SPOT_BITS == tag).find_map(|slot| {
+            let spot = slot as usize % (1 << SPOT_BITS);
+            search(Spot { page: spot >> CHUNK_BITS, chunk: spot % (1 << CHUNK_BITS) })
+        })
+    }
+
+    pub(super) fn add(&mut self, name: &[u8], spot: Spot) {
+        let (mut order, tag) = self.probe(name);
+        let at = order.find(|&at| self.slot(at) == EMPTY).expect("the table is never full");
+        let slot = tag << SPOT_BITS | (spot.page << CHUNK_BITS | spot.chunk) as u32;
+        Arc::make_mut(&mut self.blocks[at / BLOCK])[at % BLOCK] = slot;
+        self.used += 1;
+    }
+}

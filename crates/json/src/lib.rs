@@ -1,0 +1,29 @@
+//! JSON documents: their form in memory, their text, and paths into them.
+//!
+//! A value of up to 1 KiB is one block of bytes (`packed.rs`). A larger array or object keeps its
+//! entries in chunks, which copies of the document share (`large/`). A [`Node`] shows a value in
+//! either form. A [`Path`] selects nodes, and [`prepare`] checks changes before any is made.
+//!
+//! Functions recurse over the levels of a document and of a filter. Both have a limit that is
+//! checked on the way in. The crate knows no commands, no replies and no I/O.
+
+mod build;
+mod cbor;
+mod change;
+mod document;
+mod large;
+mod limits;
+mod node;
+mod number;
+mod packed;
+mod parse;
+mod path;
+mod write;
+
+pub use change::{Change, Pending, prepare};
+pub use document::Document;
+pub use limits::{Error, Limits, REPLY_BYTES_MAX, Work};
+pub use node::{Entries, Node, Shape};
+pub use number::{Number, Operation, Precision};
+pub use path::{Last, Match, Matches, Path, Place, keep_outermost};
+pub use write::{Style, Writer};

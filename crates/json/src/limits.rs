@@ -1,0 +1,95 @@
+//! Limits, and the errors of this crate.
+//!
+//! Each limit is a function of a document's content, and not of its form in memory. A command that
+//! a primary has accepted therefore passes them wherever it is replayed.
+
+use crate::Document;
+
+/// The bytes of one reply at most.
+pub const REPLY_BYTES_MAX: usize = 1 << 30;
+
+/// The steps that a path may take in any document.
+const STEPS_MIN: usize = 20_000_000;
+/// The steps for each byte of a large document's text.
+const STEPS_PER_BYTE: usize = 16;
+/// The steps that a path may take in the largest documents.
+const STEPS_MAX: usize = 250_000_000;
+
+/// The reason for a refusal. Where Redis has the error, the text is its own.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// A text is no JSON.
+    #[error("{0}")]
+    Text(Box<str>),
+    /// A path is malformed at this byte, counted from 1. The words say what may stand there.
+    #[error("Error occurred at position {0}, expected one of the following: {1}")]
+    Path(u32, &'static str),
+    /// A path is too long, or its filters are nested too deeply.
+    #[error("path is too long or too deeply nested")]
+    PathSize,
+    /// A regular expression is too large.
+    #[error("regular expression is too large")]
+    Pattern,
+    /// A path takes too many steps in this document.
+    #[error("path needs too much work in this document")]
+    Work,
+    /// A document would have too many levels.
+    #[error("recursion limit exceeded")]
+    Depth,
+    /// A document's text would be too long.
+    #[error("document would exceed the maximum size of 512 MB")]
+    Size,
+    /// A reply would be too long.
+    #[error("reply would exceed the maximum size of 1 GB")]
+    Reply,
+    /// An integer result is out of range.
+    #[error("numeric overflow")]
+    Overflow,
+    /// A result is infinite or undefined.
+    #[error("result is not a number")]
+    NotANumber,
+}
+
+/// The limits of a command.
+#[derive(Debug, Clone, Copy)]
+pub struct Limits {
+    /// The levels of arrays and objects.
+    pub depth: usize,
+    /// The bytes of a document's compact text.
+    pub text_len: usize,
+    /// Whether the work of paths is limited.
+    pub counts_work: bool,
+}
+
+impl Limits {
+    /// The limits for clients. Redis reads 127 levels. The text must fit an argument of RESTORE.
+    pub const CLIENT: Limits =
+        Limits { depth: 127, text_len: (512 << 20) - 1024, counts_work: true };
+    /// The limits for files and for a primary's commands. Valkey allows 128 levels.
+    pub const STORED: Limits = Limits { depth: 128, text_len: usize::MAX, counts_work: false };
+
+    /// The steps that the paths of one command may take in a document.
+    #[inline]
+    pub fn work(&self, document: &Document) -> Work {
+        if !self.counts_work {
+            return Work(usize::MAX);
+        }
+        Work((document.node().text_bound() * STEPS_PER_BYTE).clamp(STEPS_MIN, STEPS_MAX))
+    }
+}
+
+/// The steps that paths may still take. A step is about the work of looking at one value.
+#[derive(Debug)]
+pub struct Work(pub usize);
+
+impl Work {
+    /// Takes steps away.
+    ///
+    /// # Errors
+    /// If there are not as many left.
+    #[inline]
+    pub fn spend(&mut self, steps: usize) -> Result<(), Error> {
+        self.0 = self.0.checked_sub(steps).ok_or(Error::Work)?;
+        Ok(())
+    }
+}
