@@ -241,7 +241,7 @@ pub(crate) const CALLS: &[(&str, &str)] = &[
     ("debug populate 2", "+OK"),
     ("debug hold k 0", "+OK"),
     ("module help", "*"),
-    ("module list", "*1"),
+    ("module list", "*2"),
     (
         "module load x.so",
         "-ERR Error loading the extension: this server has no interface for modules",

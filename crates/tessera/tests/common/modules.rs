@@ -3,7 +3,7 @@
 use super::wire::Wire;
 
 /// The keys behind a prefix.
-pub(crate) const KEYS: [&str; 2] = ["filter", "large-filter"];
+pub(crate) const KEYS: [&str; 4] = ["filter", "large-filter", "document", "large-document"];
 
 fn run(wire: &mut Wire, words: &[&str]) {
     let reply = wire.ask(words);
@@ -11,18 +11,23 @@ fn run(wire: &mut Wire, words: &[&str]) {
 }
 
 pub(crate) fn fill(wire: &mut Wire, prefix: &str) {
-    let [filter, large_filter] = KEYS.map(|key| format!("{prefix}{key}"));
+    let [filter, large_filter, document, large_document] = KEYS.map(|key| format!("{prefix}{key}"));
     run(wire, &["BF.INSERT", &filter, "CAPACITY", "2", "ITEMS", "a", "b", "c"]);
     run(wire, &["BF.INSERT", &large_filter, "CAPACITY", "200000", "ITEMS", "a"]);
+    run(wire, &["JSON.SET", &document, "$", r#"{"z":[1.5,"é",null],"a":18446744073709551615}"#]);
+    let members: Vec<String> = (0..5000).map(|at| format!(r#""m{at}":"{at:030}""#)).collect();
+    run(wire, &["JSON.SET", &large_document, "$", &format!("{{{}}}", members.join(","))]);
     run(wire, &["PEXPIREAT", &filter, "4102444800000"]);
 }
 
 /// Changes each value in a way of its own for each `round`.
 pub(crate) fn change(wire: &mut Wire, prefix: &str, round: u32) {
-    let ([filter, large_filter], round) =
+    let ([filter, large_filter, document, large_document], round) =
         (KEYS.map(|key| format!("{prefix}{key}")), round.to_string());
     run(wire, &["BF.ADD", &filter, &round]);
     run(wire, &["BF.ADD", &large_filter, &round]);
+    run(wire, &["JSON.ARRAPPEND", &document, "$.z", &round]);
+    run(wire, &["JSON.SET", &large_document, "$.m2500", &round]);
 }
 
 /// The digests of the values, which must be there. The server needs DEBUG.

@@ -104,6 +104,28 @@ fn a_replica_without_the_types_never_diverges_in_silence() {
 }
 
 #[test]
+fn values_expire_send_events_and_are_evicted() {
+    let (_temp, server) = start(&["--notify-keyspace-events", "KA"]);
+    let (mut wire, mut listener) = (server.wire(), server.wire());
+    listener.say("PSUBSCRIBE __keyspace@0__:*");
+    server.run_all(&["BF.ADD f a", "JSON.SET j $ 1", "PEXPIRE j 1"]);
+    for event in ["bloom.reserve", "bloom.add", "json.set", "expire", "expired"] {
+        assert_eq!(listener.read_reply().unwrap().array()[3].text(), event);
+    }
+    drop(listener);
+    fill(&mut wire, "");
+    for key in ["large-filter", "large-document"] {
+        let bytes = wire.say(&format!("MEMORY USAGE {key}")).integer();
+        assert!((150_000..400_000).contains(&bytes), "{key}: {bytes}");
+    }
+    server.run_all(&["CONFIG SET maxmemory-policy allkeys-lru maxmemory 1"]);
+    eventually("all keys are evicted", || {
+        let keys = wire.say("DBSIZE").integer();
+        if keys == 0 { Ok(()) } else { Err(keys.to_string()) }
+    });
+}
+
+#[test]
 fn modules_are_listed_and_their_lines_accepted() {
     let (_temp, server) = start(&["--loadmodule", "/opt/redis/modules/redisbloom.so"]);
     server.await_log("The module bf is built in");

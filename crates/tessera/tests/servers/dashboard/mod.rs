@@ -108,6 +108,10 @@ fn every_type_is_shown_in_pages() {
     let text: String = pages.iter().filter_map(|row| row[0]["text"].as_str()).collect();
     assert!(pages.len() == 4 && text == long);
     assert!(browser.get(&route("string"))["ttl"].is_u64());
+    server.run_all(&["JSON.SET json $ [1,true]", "BF.ADD bloom a"]);
+    assert_eq!(browser.get(&route("json"))["rows"][0][0]["text"], "[1,true]");
+    assert_eq!(browser.get(&route("bloom"))["rows"][0][1]["text"], "100");
+    assert_eq!(all_pages(&browser, "keys?type=ReJSON-RL", "keys").len(), 1);
     assert_eq!(all_pages(&browser, "keys?type=zset", "keys").len(), 1);
     assert_eq!(browser.try_get(&route("absent")).status, 404);
     for bad in ["key?id=zz", "keys?cursor=x", "keys?db=-1", "history?since=x"] {

@@ -19,6 +19,10 @@ fn values_cross_shards_and_move_with_their_slots() {
     }
     assert_eq!(digests(&mut shards.nodes[1].wire(), "{c}"), before);
     assert_eq!(run(&mut client, "MULTI; BF.ADD a 1; BF.ADD b 1; BF.CARD a; EXEC"), "[1 1 1]");
+    assert_eq!(run(&mut client, "JSON.MSET {a}j $ 1 {b}j $ 2; JSON.MGET {b}j {a}j $"), "[[2] [1]]");
+    // The shard of the first key changes nothing if the second cannot be set.
+    assert!(run(&mut client, "JSON.MSET {a}j $ 3 b $ 4").contains("type"));
+    assert_eq!(run(&mut client, "JSON.GET {a}j"), "1");
 
     let slot = Slot::of_key(b"c");
     shards.migrate(slot.number(), slot.number(), 1, 0);
