@@ -8,7 +8,6 @@ use crate::io::{Mailbox, Message};
 use crate::persistence::Persistence;
 use crate::persistence::snapshots::SnapshotService;
 use crate::process::shutdown::Stop;
-use crate::replication::modules::PlainLog;
 use crate::replication::receiver::{Primary, ReceiverHandle};
 use crate::replication::stream::Streams;
 use parking_lot::Mutex;
@@ -50,7 +49,6 @@ pub(crate) struct Server {
     pub(crate) commits: commit::Commits,
     pub(crate) tls: crate::net::tls::Encryption,
     pub(crate) snapshots: SnapshotService,
-    pub(crate) plain_log: PlainLog,
     pub(crate) persistence: Persistence,
     pub(crate) receiver: Arc<ReceiverHandle>,
     pub(crate) cluster: Option<Arc<ClusterHandle>>,
@@ -121,7 +119,6 @@ impl Server {
             streams: Streams::default(),
             tls: Default::default(),
             snapshots: SnapshotService::default(),
-            plain_log: PlainLog::default(),
             persistence: Persistence::new(),
             receiver,
             cluster,

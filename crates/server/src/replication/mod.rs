@@ -3,7 +3,7 @@
 //! The protocol itself is in the crate `replication`.
 
 pub(crate) mod failover;
-pub(crate) mod modules;
+mod modules;
 pub(crate) mod receiver;
 pub(crate) mod role;
 pub(crate) mod sender;

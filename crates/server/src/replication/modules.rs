@@ -15,28 +15,9 @@ use tessera_slot::Offset;
 pub(super) const LACKS: &str = "it may lack the types for JSON and Bloom filters, which this node \
     has values of. Upgrade it, or set replicas-have-modules if it has those modules";
 
-/// The part of the log that has no commands of modules.
-#[derive(Default)]
-pub(crate) struct PlainLog {
-    /// The values that had been made when it began, and its first offset. A leaf.
-    start: Mutex<(u64, Offset)>,
-}
-
-impl PlainLog {
-    /// Lets such a replica have a resync; `None`: there are values of modules.
-    pub(super) fn admit(&self, engine: &Arc<Engine>) -> Option<PlainReplica> {
-        let census = Module::census();
-        if census.made != census.dropped {
-            return None;
-        }
-        let (end, mut start) = (engine.log.offset(), self.start.lock());
-        if start.0 != census.made {
-            *start = (census.made, end);
-        }
-        engine.replicas_without_modules.fetch_add(1, Relaxed);
-        Some(PlainReplica { engine: Arc::clone(engine), made: start.0, from: start.1 })
-    }
-}
+/// The start of the part of the log that has no commands of modules: the values that the process
+/// had made then, and the offset. A leaf.
+static PLAIN_SINCE: Mutex<(u64, Offset)> = Mutex::new((0, Offset(0)));
 
 /// Counts such a replica until it is dropped.
 pub(super) struct PlainReplica {
@@ -46,6 +27,20 @@ pub(super) struct PlainReplica {
 }
 
 impl PlainReplica {
+    /// Lets such a replica have a resync; `None`: there are values of modules.
+    pub(super) fn admit(engine: &Arc<Engine>) -> Option<PlainReplica> {
+        let census = Module::census();
+        if census.made != census.dropped {
+            return None;
+        }
+        let (end, mut start) = (engine.log.offset(), PLAIN_SINCE.lock());
+        if start.0 != census.made {
+            *start = (census.made, end);
+        }
+        engine.replicas_without_modules.fetch_add(1, Relaxed);
+        Some(PlainReplica { engine: Arc::clone(engine), made: start.0, from: start.1 })
+    }
+
     pub(super) fn may_resume(&self, offset: Offset) -> bool {
         offset >= self.from
     }

@@ -157,7 +157,7 @@ fn permission(server: &Server, sender: &mut ReplicaSender) -> SyncPermission {
         && !server.engine.config().replication.replicas_have_modules
         && sender.plain.is_none()
     {
-        sender.plain = server.plain_log.admit(&server.engine);
+        sender.plain = PlainReplica::admit(&server.engine);
         if sender.plain.is_none() {
             limited!(warn, "A replica gets no resync: {LACKS}");
             return SyncPermission::LacksTypes;

@@ -22,8 +22,8 @@ pub(crate) trait DataType: Clone + Debug + Send + Sync + 'static {
     /// each level, unless that is 0.
     fn memory(&self, samples: usize) -> usize;
 
-    /// Shows its items in RDB, fewer than 65,536. DEBUG DIGEST hashes them too, so equal values have
-    /// equal items.
+    /// Shows its items in RDB, fewer than 65,536. DEBUG DIGEST hashes them too, so equal values
+    /// have equal items.
     fn save(&self, put: &mut dyn FnMut(Item<'_>));
 
     /// Makes a value of items that anybody may have written. The error says what is wrong.

@@ -119,8 +119,8 @@ impl Marker {
         Marker { slot: Slot::of_key(key.as_bytes()), key }
     }
 
-    /// The time and `was_empty` of an earlier attempt. After [`RESUME_WITHIN`] the cluster counts as
-    /// used.
+    /// The time and `was_empty` of an earlier attempt. After [`RESUME_WITHIN`] the cluster counts
+    /// as used.
     fn read(&self, links: &mut Links, now: Millis) -> Result<Option<(Millis, bool)>, Error> {
         let owner = links.owner(self.slot);
         let mut reply = links.try_ask(owner, &["GET", &self.key])?;

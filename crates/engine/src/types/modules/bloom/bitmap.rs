@@ -14,7 +14,7 @@ pub(super) enum Bitmap {
 }
 
 impl Bitmap {
-    /// So many bytes of zeros. A block takes memory when its first bit is set.
+    /// A bitmap of `len` bytes of zeros. A block takes memory when its first bit is set.
     pub(super) fn zeros(len: usize) -> Bitmap {
         if len <= BLOCK {
             return Bitmap::Small(vec![0; len].into());
@@ -68,7 +68,7 @@ impl Bitmap {
         self.rest_mut((bit / 8) as usize)[0] |= 1 << (bit % 8);
     }
 
-    /// So many of its bytes, from `at` on.
+    /// The `len` bytes from `at` on.
     pub(super) fn read(&self, at: usize, len: usize) -> Cow<'_, [u8]> {
         let blocks = match self {
             Bitmap::Small(bytes) => return bytes[at..at + len].into(),
