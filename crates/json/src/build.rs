@@ -4,12 +4,10 @@
 //! when it is closed, and leaves a link.
 
 use crate::document::Owned;
-use crate::large::Large;
+use crate::large::{Large, SeenNames};
 use crate::node::Run;
 use crate::packed::{self, HEADER, LINK, PACKED_MAX};
 use crate::{Document, Error, Number, Precision, Shape};
-use foldhash::fast::FixedState;
-use std::hash::BuildHasher;
 use triomphe::Arc;
 
 pub(crate) struct Builder {
@@ -114,14 +112,10 @@ impl Builder {
     }
 }
 
-/// Whether two members of a small object have the same name. A bitmap saves most searches.
+/// Whether two members of a small object have the same name.
 fn repeats_a_name(run: &Run<'_>) -> bool {
-    let mut seen = [0_u64; 16];
+    let mut seen = SeenNames::default();
     run.clone().enumerate().any(|(position, (name, _))| {
-        let hash = FixedState::default().hash_one(name) as usize;
-        let (word, bit) = (&mut seen[hash / 64 % 16], 1 << (hash % 64));
-        let is_suspect = *word & bit != 0;
-        *word |= bit;
-        is_suspect && run.clone().member(name).is_some_and(|(first, _)| first < position)
+        seen.add(name) && run.clone().member(name).is_some_and(|(first, _)| first < position)
     })
 }

@@ -246,7 +246,7 @@ impl<'a> Run<'a> {
         self
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn take_name(&mut self) -> &'a [u8] {
         if !self.is_object {
             return &[];
@@ -256,7 +256,7 @@ impl<'a> Run<'a> {
         name
     }
 
-    #[inline]
+    #[inline(always)]
     fn skip_value(&mut self) {
         if self.bytes[0] == LINK {
             self.links = &self.links[1..];

@@ -50,30 +50,52 @@ fn behind_tag<const N: usize>(bytes: &[u8]) -> [u8; N] {
     *bytes[1..].first_chunk().expect("a tag has its bytes behind it")
 }
 
-/// The size of the value at the beginning.
-#[inline]
+/// The size of a value by its tag, or 0 if a length follows the tag.
+static SIZES: [u8; 256] = {
+    let (mut sizes, mut at) = ([0; 256], 0);
+    while at < sizes.len() {
+        sizes[at] = match at as u8 {
+            len @ ..SMALL => 1 + len,
+            ARRAY..INTEGER | LONG_NAME => 0,
+            tag @ INTEGER..SHORT_DECIMAL => 2 + (tag & 7),
+            SHORT_DECIMAL..DECIMAL => 3,
+            DECIMAL..NULL => 5,
+            UNSIGNED | FLOAT => 9,
+            SMALL..ARRAY | NULL.. => 1,
+        };
+        at += 1;
+    }
+    sizes
+};
+
+/// The size of the value at the beginning. A search spends most of its time here.
+#[inline(always)]
 pub(crate) fn size(bytes: &[u8]) -> usize {
     let tag = bytes[0];
-    match tag {
-        ..SMALL => 1 + usize::from(tag),
-        ARRAY..INTEGER => HEADER + (usize::from(tag & 7) << 8 | usize::from(bytes[1])),
-        INTEGER..SHORT_DECIMAL => 2 + usize::from(tag & 7),
-        SHORT_DECIMAL..DECIMAL => 3,
-        DECIMAL..NULL => 5,
-        UNSIGNED | FLOAT => 9,
-        LONG_NAME => 9 + u64::from_le_bytes(behind_tag(bytes)) as usize,
-        _ => 1,
+    if tag < SMALL {
+        return 1 + usize::from(tag);
+    }
+    match SIZES[usize::from(tag)] {
+        0 if tag == LONG_NAME => long_name_size(bytes),
+        0 => HEADER + (usize::from(tag & 7) << 8 | usize::from(bytes[1])),
+        size => size.into(),
     }
 }
 
+#[cold]
+fn long_name_size(bytes: &[u8]) -> usize {
+    9 + u64::from_le_bytes(behind_tag(bytes)) as usize
+}
+
 /// The string at the beginning, and the bytes behind it.
-#[inline]
+#[inline(always)]
 pub(crate) fn string(bytes: &[u8]) -> (&[u8], &[u8]) {
-    match bytes[0] {
-        len @ ..SMALL => bytes[1..].split_at(len.into()),
-        LONG_NAME => bytes[9..].split_at(size(bytes) - 9),
-        _ => bytes[HEADER..].split_at(size(bytes) - HEADER),
+    let tag = bytes[0];
+    if tag < SMALL {
+        return bytes[1..].split_at(tag.into());
     }
+    let header = if tag == LONG_NAME { 9 } else { HEADER };
+    bytes[header..].split_at(size(bytes) - header)
 }
 
 #[inline]

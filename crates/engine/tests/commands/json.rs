@@ -41,6 +41,7 @@ fn values_are_read_by_both_forms_of_paths() {
         ("json.get j n $.t x", r#"={"n":[1],"$.t":[true],"x":[]}"#),
         ("json.get j INDENT _ o NEWLINE ; SPACE ~ NOESCAPE", r#"={;_"n":~null,;_"a":~[];}"#),
         ("json.get j FORMAT EXPAND", "-ERR FORMAT argument is not supported on RESP2"),
+        ("json.get j $.n FORMAT EXPAND", "=[1]"),
         ("json.get none", "$-1"),
         ("json.get string", WRONG_TYPE),
         ("json.mget j none string $.n", "*3|$3|[1]|$-1|$-1"),

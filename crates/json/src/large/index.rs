@@ -4,6 +4,7 @@
 //! the chunks. The slot of a removed member stays too, until the object is built anew.
 
 use super::Spot;
+use foldhash::fast::FixedState;
 use foldhash::quality::RandomState;
 use std::hash::BuildHasher;
 use triomphe::Arc;
@@ -68,5 +69,18 @@ impl Index {
         let slot = tag << SPOT_BITS | (spot.page << CHUNK_BITS | spot.chunk) as u32;
         Arc::make_mut(&mut self.blocks[at / BLOCK])[at % BLOCK] = slot;
         self.used += 1;
+    }
+}
+
+/// A bitmap of hashes of names. It saves most searches for repeated names where there is no index.
+#[derive(Default)]
+pub(crate) struct SeenNames([u64; 16]);
+
+impl SeenNames {
+    /// Adds a name, and says whether it may have been added before.
+    pub(crate) fn add(&mut self, name: &[u8]) -> bool {
+        let hash = FixedState::default().hash_one(name) as usize;
+        let (word, bit) = (&mut self.0[hash / 64 % 16], 1 << (hash % 64));
+        std::mem::replace(word, *word | bit) & bit != 0
     }
 }

@@ -13,6 +13,7 @@ use crate::node::Run;
 use crate::packed::{self, HEADER};
 use crate::{Document, Entries, Node};
 use index::Index;
+pub(crate) use index::SeenNames;
 use triomphe::Arc;
 
 /// The members up to which an object is searched without an index.
@@ -89,8 +90,9 @@ impl Large {
         let index = (is_object && count > UNINDEXED_MAX).then(|| Index::for_names(count));
         let mut large =
             Large { is_object, pages: Vec::new(), index, chunk_count: 0, bytes: 0, text: 0 };
+        let mut seen = SeenNames::default();
         for (name, value) in entries {
-            match is_object.then(|| large.member(name)).flatten() {
+            match (is_object && seen.add(name)).then(|| large.member(name)).flatten() {
                 Some((position, _)) => large.replace(position, value),
                 None => large.push(name, value),
             }

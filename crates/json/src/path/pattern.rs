@@ -87,7 +87,10 @@ fn size(tree: &Hir) -> usize {
         HirKind::Literal(literal) => literal.0.len(),
         HirKind::Capture(group) => size(&group.sub),
         HirKind::Repetition(it) => {
-            size(&it.sub).saturating_mul(it.max.unwrap_or(it.min).max(1) as usize)
+            // A search is in all optional copies at once, and in few of the others.
+            let copies = it.max.unwrap_or(it.min).max(1) as usize;
+            let optional = copies.saturating_sub(it.min as usize);
+            size(&it.sub).saturating_mul(copies).saturating_add(optional.saturating_mul(8))
         }
         HirKind::Concat(parts) | HirKind::Alternation(parts) => {
             parts.iter().map(size).fold(0, usize::saturating_add)

@@ -75,7 +75,9 @@ fn arrpop(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let (format, at) = match args.get(3) {
         // Redis sends FORMAT to its replicas, which have no use for the reply.
         Some(_) if args.is(2, "format") && cx.session.is_primary => (Format::Text, 4),
-        Some(word) if args.is(2, "format") => (Format::parse(word, b"STRINGS", cx.reply)?, 4),
+        Some(word) if args.is(2, "format") => {
+            (Format::parse(word, b"STRINGS")?.checked(cx.reply)?, 4)
+        }
         _ => (Format::Text, 2),
     };
     let path = path_at(args, at)?;

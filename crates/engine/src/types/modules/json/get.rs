@@ -55,7 +55,11 @@ impl<'a> Request<'a> {
             } else if is("space") {
                 request.style.space = value()?;
             } else if is("format") {
-                request.format = Format::parse(value()?, b"STRING", reply)?;
+                request.format = match Format::parse(value()?, b"STRING")?.checked(reply) {
+                    // In RESP2, Redis ignores the option behind a path.
+                    Err(_) if !request.paths.is_empty() => Format::Text,
+                    format => format?,
+                };
             } else if !is("noescape") {
                 request.paths.push(word);
             }

@@ -18,15 +18,20 @@ pub(super) enum Format {
 }
 
 impl Format {
-    pub(super) fn parse(word: &[u8], text_word: &[u8], reply: &Reply) -> Result<Format, Fail> {
+    pub(super) fn parse(word: &[u8], text_word: &[u8]) -> Result<Format, Fail> {
         match word {
-            _ if reply.protocol == Protocol::Resp2 => {
-                Err(error("ERR FORMAT argument is not supported on RESP2"))
-            }
             b"EXPAND1" => Ok(Format::Scalars),
             b"EXPAND" => Ok(Format::Values),
             _ if word == text_word => Ok(Format::Text),
             _ => Err(error("ERR wrong reply format")),
+        }
+    }
+
+    /// The format, if the client's protocol allows the option.
+    pub(super) fn checked(self, reply: &Reply) -> Result<Format, Fail> {
+        match reply.protocol {
+            Protocol::Resp2 => Err(error("ERR FORMAT argument is not supported on RESP2")),
+            Protocol::Resp3 => Ok(self),
         }
     }
 }
