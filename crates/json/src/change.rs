@@ -67,6 +67,9 @@ pub fn prepare<'c, R, E: From<Error>>(
         let Some(change) = change else { return Ok((None, smallvec![result])) };
         change.check_depth(only.place.len(), limits)?;
         change.check_size(document, only.node, limits)?;
+        if let Change::Insert(..) = change {
+            limits.work(document).spend(change.shifts(document, &only.place))?;
+        }
         return Ok((Some(Pending(Step::One(only.place.clone(), change))), smallvec![result]));
     }
     let mut order: Vec<usize> = (0..matches.len()).collect();
@@ -81,7 +84,7 @@ pub fn prepare<'c, R, E: From<Error>>(
         results[at] = Some(result);
         if let Some(change) = change {
             change.check_size(&copy, target, limits)?;
-            work.spend(change.steps())?;
+            work.spend(change.steps() + change.shifts(&copy, place))?;
             change.check_depth(place.len(), limits)?;
             change.apply(&mut copy, place);
             is_changed = true;
@@ -104,6 +107,18 @@ impl Change<'_> {
     /// Its work, beside that of finding its place.
     fn steps(&self) -> usize {
         self.values().iter().map(|value| 1 + value.node().text_len() / 8).sum()
+    }
+
+    /// The work of renumbering the entries behind those that it inserts or removes.
+    fn shifts(&self, whole: &Document, place: &[u32]) -> usize {
+        /// The entries of a large array that are renumbered in one step.
+        const AT_ONCE: usize = 1 << 15;
+        let (count, position, parent) = match (self, place) {
+            (Change::Insert(position, values), _) => (values.len(), *position, place),
+            (Change::Delete, [parent @ .., position]) => (1, *position as usize, parent),
+            _ => return 0,
+        };
+        count * (whole.node().at(parent).len().saturating_sub(position) / AT_ONCE)
     }
 
     fn check_depth(&self, level: usize, limits: &Limits) -> Result<(), Error> {

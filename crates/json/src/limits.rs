@@ -10,6 +10,8 @@ pub const REPLY_BYTES_MAX: usize = 1 << 30;
 
 /// The steps that a path may take in any document.
 const STEPS_MIN: usize = 20_000_000;
+/// The steps that each of very many paths of one command may take. Plain paths need fewer.
+const STEPS_OF_PART: usize = 5000;
 /// The steps for each byte of a large document's text.
 const STEPS_PER_BYTE: usize = 16;
 /// The steps that a path may take in the largest documents.
@@ -59,14 +61,23 @@ pub struct Limits {
     pub text_len: usize,
     /// Whether the work of paths is limited.
     pub counts_work: bool,
+    /// The number by which the steps of each path are divided.
+    pub divisor: usize,
 }
 
 impl Limits {
     /// The limits for clients. Redis reads 127 levels. The text must fit an argument of RESTORE.
     pub const CLIENT: Limits =
-        Limits { depth: 127, text_len: (512 << 20) - 1024, counts_work: true };
+        Limits { depth: 127, text_len: (512 << 20) - 1024, counts_work: true, divisor: 1 };
     /// The limits for files and for a primary's commands. Valkey allows 128 levels.
-    pub const STORED: Limits = Limits { depth: 128, text_len: usize::MAX, counts_work: false };
+    pub const STORED: Limits =
+        Limits { depth: 128, text_len: usize::MAX, counts_work: false, divisor: 1 };
+
+    /// The limits for each part of a command with so many. Together they get four times the work of
+    /// one.
+    pub fn shared_by(self, parts: usize) -> Limits {
+        Limits { divisor: (parts / 4).max(1), ..self }
+    }
 
     /// The steps that the paths of one command may take in a document.
     #[inline]
@@ -74,7 +85,8 @@ impl Limits {
         if !self.counts_work {
             return Work(usize::MAX);
         }
-        Work((document.node().text_bound() * STEPS_PER_BYTE).clamp(STEPS_MIN, STEPS_MAX))
+        let steps = (document.node().text_bound() * STEPS_PER_BYTE).clamp(STEPS_MIN, STEPS_MAX);
+        Work(if self.divisor == 1 { steps } else { (steps / self.divisor).max(STEPS_OF_PART) })
     }
 }
 

@@ -81,6 +81,10 @@ fn resp3_has_types_of_its_own() {
     let mut log = client.follow();
     expect(&mut client, &story);
     assert_eq!(logged(&mut log).last().unwrap(), "json.arrpop j $.a 0");
+    // A path must not be taken for the option when the log is read.
+    client.run("json.set j $.format [1,2]");
+    client.run("json.arrpop j FORMAT STRINGS format 0");
+    assert_eq!(logged(&mut log).last().unwrap(), "json.arrpop j .format 0");
 }
 
 #[test]

@@ -65,10 +65,14 @@ impl Index {
 
     pub(super) fn add(&mut self, name: &[u8], spot: Spot) {
         let (mut order, tag) = self.probe(name);
-        let at = order.find(|&at| self.slot(at) == EMPTY).expect("the table is never full");
         let slot = tag << SPOT_BITS | (spot.page << CHUNK_BITS | spot.chunk) as u32;
-        Arc::make_mut(&mut self.blocks[at / BLOCK])[at % BLOCK] = slot;
-        self.used += 1;
+        // A member that is deleted and set again finds its old slot.
+        let at = order.find(|&at| [EMPTY, slot].contains(&self.slot(at)));
+        let at = at.expect("the table is never full");
+        if self.slot(at) == EMPTY {
+            Arc::make_mut(&mut self.blocks[at / BLOCK])[at % BLOCK] = slot;
+            self.used += 1;
+        }
     }
 }
 
@@ -82,5 +86,17 @@ impl SeenNames {
         let hash = FixedState::default().hash_one(name) as usize;
         let (word, bit) = (&mut self.0[hash / 64 % 16], 1 << (hash % 64));
         std::mem::replace(word, *word | bit) & bit != 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_that_comes_again_in_its_chunk_takes_no_further_slot() {
+        let mut index = Index::for_names(200);
+        (0..1000).for_each(|_| index.add(b"lock", Spot { page: 1, chunk: 2 }));
+        assert_eq!((index.used, index.find(b"lock", |spot| Some(spot.chunk))), (1, Some(2)));
     }
 }

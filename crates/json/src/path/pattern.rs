@@ -62,7 +62,8 @@ fn compile(source: &[u8], is_whole: bool, work: &mut Work) -> Result<Option<Prog
     }
     let source = String::from_utf8_lossy(source);
     // Folding the case of a large class takes milliseconds.
-    let classes = if source.contains("(?") { source.matches(['[', '\\']).count() } else { 0 };
+    let parts = ["[", "\\", "&&", "--", "~~"].map(|sign| source.matches(sign).count());
+    let classes = if source.contains("(?") { parts.iter().sum() } else { 0 };
     work.spend(200 + 50 * source.len() + 100_000 * classes)?;
     // In the RFC a dot matches neither CR nor LF.
     let parsed = ParserBuilder::new().nest_limit(NESTING_MAX).crlf(true).build().parse(&source);

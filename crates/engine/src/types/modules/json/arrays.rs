@@ -96,8 +96,13 @@ fn arrpop(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     })?;
     if at > 2 && popped.iter().flatten().any(Option::is_some) {
         // FORMAT needs RESP3, which those who replay the log do not speak.
-        let words = || args.range(0, 2).chain(args.from(at)).map(<[u8]>::to_vec).collect();
-        cx.propagate_instead(words);
+        cx.propagate_instead(|| {
+            let mut words: Vec<_> = args.range(0, 2).chain(args.from(at)).map(Vec::from).collect();
+            if let Some(path) = words.get_mut(2).filter(|it| it.eq_ignore_ascii_case(b"format")) {
+                path.insert(0, b'.');
+            }
+            words
+        });
     }
     results(cx.reply, &path, popped, NO_ARRAY, |reply, value| match value {
         // The values were parts of one document, so the reply cannot be too long.

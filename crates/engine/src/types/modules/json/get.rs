@@ -154,7 +154,8 @@ fn reply_expanded(
 }
 
 fn mget(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    let (last, limits, room) = (args.len() - 1, limits(cx), Room::of(cx.reply));
+    let (last, limits, room) =
+        (args.len() - 1, &limits(cx).shared_by(args.len() - 2), Room::of(cx.reply));
     // As in Redis, a malformed path finds nothing, and a key of another type counts as missing.
     let path = path_at(args, last).ok();
     cx.reply.array(last - 1);

@@ -159,11 +159,13 @@ fn arrindex(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         Misses { key: Some(NO_PATH), legacy_key: Some(NO_PATH), path: Some(NO_PATH), shape };
     // One array is searched at any size. The limit is for a path that selects it many times.
     let (mut work, mut owed) = (limits.work(&wanted), 0);
+    // A comparison counts the entries of a small container.
+    let each = 1 + wanted.node().text_len().min(2048) / 16;
     inspect(db, cx, args, misses, is_array, |reply, array| {
         let len = array.len();
         let first = nearest(start, len.max(1));
         let end = if stop > 0 { stop } else { len as i64 + stop }.clamp(0, len as i64) as usize;
-        work.spend(std::mem::replace(&mut owed, array.text_bound() / 64))?;
+        work.spend(std::mem::replace(&mut owed, array.text_bound() / 64 + len * each))?;
         let mut candidates = (first..end).zip(array.entries_from(first));
         let found = candidates.find(|(_, (_, value))| value.is_same(wanted.node()));
         reply.integer(found.map_or(-1, |(position, _)| position as i64));

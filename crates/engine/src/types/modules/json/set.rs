@@ -188,7 +188,8 @@ fn mset(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     if args.len() % 3 != 1 {
         return Err(wrong_arity("json.mset"));
     }
-    let (limits, count) = (limits(cx), args.len() / 3);
+    let count = args.len() / 3;
+    let (limits, mut room) = (&limits(cx).shared_by(count), limits(cx).text_len);
     let mut copies = BTreeMap::<&[u8], Option<Document>>::new();
     let mut changed = Vec::with_capacity(count);
     for ordinal in 0..count {
@@ -203,7 +204,13 @@ fn mset(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         match copy {
             Some(document) if path.is_root() => *document = value,
             Some(document) => match plan(document, &path, &value, Mode::Always, limits) {
-                Ok(Some(pending)) => pending.apply(document),
+                Ok(Some(pending)) => {
+                    // All documents together may grow by as much as one may have.
+                    let before = document.node().text_len();
+                    pending.apply(document);
+                    let growth = document.node().text_len().saturating_sub(before);
+                    room = room.checked_sub(growth).ok_or(tessera_json::Error::Size)?;
+                }
                 Ok(None) => continue,
                 // Redis checks paths before any change, and skips one that a change has taken away.
                 Err(fail) if fail == NO_INDEX || fail == NOT_STATIC => {
