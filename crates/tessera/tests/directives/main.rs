@@ -140,6 +140,7 @@ fn another_value(directive: &Directive) -> Option<String> {
             "7",
             "70",
             "700",
+            "0.5",
             "2097152",
             "1 2 3",
             "KEA",
