@@ -117,13 +117,20 @@ impl RenamedCommand {
 }
 
 /// A `loadmodule` line. Only who knows the modules that are built in can tell whether it is good.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct ModuleLine {
     /// The module's file.
     pub path: Vec<u8>,
     /// Arguments follow the file.
     pub has_arguments: bool,
     place: Place,
+}
+
+impl PartialEq for ModuleLine {
+    /// Equality ignores where a directive stands.
+    fn eq(&self, other: &Self) -> bool {
+        (&self.path, self.has_arguments) == (&other.path, other.has_arguments)
+    }
 }
 
 impl ModuleLine {

@@ -264,7 +264,6 @@ fn streams_of_redis_8_are_read_whole() {
 fn types_that_are_not_here_are_named_with_their_keys() {
     for (header, kind, name) in [
         (&b"REDIS0008"[..], 6, "module value"),
-        (b"REDIS0012", 7, "module value"),
         (b"REDIS0014", 28, "array"),
         (b"REDIS0015", 29, "hash with a template of its own"),
         (b"REDIS0015", 31, "hash with a template of its own"),

@@ -230,7 +230,7 @@ fn a_claimed_length_is_not_believed() {
 fn what_is_not_supported_is_named() {
     let cases: [(&[u8], &str); 5] = [
         (
-            b"REDIS0010\x07\x04cart\x00",
+            b"REDIS0010\x06\x04cart\x00",
             "key 'cart' at byte 9 is a module value, which is not supported",
         ),
         (b"REDIS0010\x08\x01k", "unknown RDB opcode or value type 8 at byte 9"),

@@ -29,6 +29,10 @@ const OUR_CHOICE: &[(&str, &str)] = &[
 
 /// The directives that none of the peers has.
 const OURS_ONLY: &[&str] = &[
+    "bf-error-rate",
+    "bf-expansion-factor",
+    "bf-initial-size",
+    "replicas-have-modules",
     "admin-port",
     "admin-socket",
     "cluster-bus-secret",
