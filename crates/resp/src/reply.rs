@@ -127,6 +127,14 @@ impl Reply {
         self.buf.extend_from_slice(parts);
     }
 
+    /// Puts a header that is known only now before what was written from `start` on.
+    pub fn put_before(&mut self, start: usize, write: impl FnOnce(&mut Reply)) {
+        let end = self.buf.len();
+        write(self);
+        let size = self.buf.len() - end;
+        self.buf[start..].rotate_right(size);
+    }
+
     /// A boolean (an integer in RESP2).
     pub fn boolean(&mut self, value: bool) {
         self.buf.extend_from_slice(match (self.protocol, value) {

@@ -256,7 +256,7 @@ family! {
         /// The clients that may use MODULE.
         enable_module_command: ProtectedAction = ProtectedAction::No,
             "enable-module-command", choice(ProtectedAction::WORDS).immutable()
-                .ignored("there are no modules");
+                .ignored("no module can be loaded");
         /// The reaction when a command of the primary or of the append-only file fails here. With
         /// halt a replica stops following, and with panic it aborts. With either the start ends.
         /// With ignore the command is skipped, and the data then differs.

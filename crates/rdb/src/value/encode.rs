@@ -63,7 +63,9 @@ impl Encode for Value {
                 }
                 encoder.string(listpack);
             }
-            Value::Stream(stream) => put_stream(encoder, stream),
+            Value::Stream(stream) => {
+                put_stream(encoder, stream, self.value_type(encoder.version()))
+            }
             Value::Module(id, items) => {
                 encoder.module(*id, |put| items.iter().cloned().for_each(put))
             }
@@ -92,7 +94,9 @@ fn list_nodes(encoder: &mut Encoder<'_>, nodes: &[ListNode]) {
     }
 }
 
-fn put_stream(encoder: &mut Encoder<'_>, stream: &Stream) {
+/// Writes a stream as one of the first three types of streams. The first is for those without
+/// counters, and only the third has the times at which consumers were active.
+pub fn put_stream(encoder: &mut Encoder<'_>, stream: &Stream, kind: ValueType) {
     encoder.length(stream.nodes.len() as u64);
     for node in &stream.nodes {
         encoder.node_id(node.id);
@@ -107,16 +111,15 @@ fn put_stream(encoder: &mut Encoder<'_>, stream: &Stream) {
     }
     encoder.length(stream.groups.len() as u64);
     for group in &stream.groups {
-        put_group(encoder, group, stream.counters.is_some());
+        put_group(encoder, group, kind);
     }
     stream.idempotence.iter().for_each(|idempotence| encoder.idempotence(idempotence));
 }
 
-/// `is_new`: version 3 of the format, else version 1.
-fn put_group(encoder: &mut Encoder<'_>, group: &Group, is_new: bool) {
+fn put_group(encoder: &mut Encoder<'_>, group: &Group, kind: ValueType) {
     encoder.string(&group.name);
     encoder.id(group.last_id);
-    if is_new {
+    if kind != ValueType::Stream {
         encoder.entries_read(group.entries_read);
     }
     encoder.length(group.pending.len() as u64);
@@ -129,7 +132,7 @@ fn put_group(encoder: &mut Encoder<'_>, group: &Group, is_new: bool) {
     for consumer in &group.consumers {
         encoder.string(&consumer.name);
         encoder.time(Some(consumer.seen_at));
-        if is_new {
+        if kind == ValueType::Stream3 {
             encoder.time(consumer.active_at);
         }
         encoder.length(consumer.pending.len() as u64);

@@ -11,6 +11,7 @@ pub(crate) mod parse;
 mod stream;
 mod strings;
 
+pub use encode::put_stream;
 pub(crate) use idempotence::encode_field as encode_idempotence;
 pub use idempotence::{idempotence_note, parse_idempotence_note};
 pub use packed::PackedValue;

@@ -64,10 +64,7 @@ fn reply_member(reply: &mut Reply, member: Element<'_>) {
 fn reply_set(reply: &mut Reply, write: impl FnOnce(&mut Reply) -> usize) {
     let start = reply.buf.len();
     let count = write(reply);
-    let end = reply.buf.len();
-    reply.set(count);
-    let header = reply.buf.len() - end;
-    reply.buf[start..].rotate_right(header);
+    reply.put_before(start, |reply| reply.set(count));
 }
 
 /// Notifies that members have left a set, and its key with the last of them if `is_gone`.

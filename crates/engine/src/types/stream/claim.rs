@@ -1,10 +1,7 @@
 //! XCLAIM and XAUTOCLAIM: entries that one consumer has not acknowledged go to another.
 
 use super::propagated::Propagated;
-use super::{
-    STREAM, VARIES, WRITE_FAST, ids, no_group, notify, now, owner, put_before, reply_entry,
-    reply_id,
-};
+use super::{STREAM, VARIES, WRITE_FAST, ids, no_group, notify, now, owner, reply_entry, reply_id};
 use crate::keys::db::Key;
 use crate::table::command::{Command, KeyUse};
 use crate::table::values::integer;
@@ -236,7 +233,7 @@ fn xclaim(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
             claim.propagated.moved(claim.key, claim.name, claim.group);
             cx.changed(1);
         }
-        put_before(cx.reply, start, |reply| reply.array(claimed));
+        cx.reply.put_before(start, |reply| reply.array(claimed));
         claim.end(cx, args.at(3), is_new, claimed > 0);
     })
 }
@@ -304,7 +301,7 @@ fn sweep(
         next = id.next();
     }
     let next = next_pending(claim.group, next).unwrap_or(StreamId::MIN);
-    put_before(cx.reply, begin, |reply| {
+    cx.reply.put_before(begin, |reply| {
         reply.array(3);
         reply_id(reply, next);
         reply.array(claimed);

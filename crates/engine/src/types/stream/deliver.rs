@@ -2,9 +2,7 @@
 
 use super::propagated::Propagated;
 use super::read::{Question, key_positions, reply_stream, reply_streams};
-use super::{
-    STREAM, WRITE, ids, notify, now, owner, put_before, reply_entry, reply_entry_parts, reply_id,
-};
+use super::{STREAM, WRITE, ids, notify, now, owner, reply_entry, reply_entry_parts, reply_id};
 use crate::keys::db::Key;
 use crate::table::command::{Command, Flags, KeyPlace, KeyUse, Keys};
 use crate::{Args, Blocked, Cx, Db, Done, Fail, Served};
@@ -177,7 +175,7 @@ impl Reader {
         if served == 0 {
             return Ok(Served::No);
         }
-        put_before(cx.reply, start, |reply| reply_streams(reply, served));
+        cx.reply.put_before(start, |reply| reply_streams(reply, served));
         Ok(Served::Yes)
     }
 
@@ -290,7 +288,7 @@ impl Reader {
         if moved {
             propagated.moved(key, &self.group, group);
         }
-        put_before(cx.reply, start, |reply| reply.array(len));
+        cx.reply.put_before(start, |reply| reply.array(len));
     }
 
     /// Gives a consumer once more what it has not acknowledged.

@@ -100,16 +100,8 @@ fn reply_entries<'a>(
         reply_entry(reply, &entry);
         len += 1;
     }
-    put_before(reply, start, |reply| reply.array(len));
+    reply.put_before(start, |reply| reply.array(len));
     len
-}
-
-/// Puts what is known only now, the length of an array, before what was written from `start` on.
-fn put_before(reply: &mut Reply, start: usize, write: impl FnOnce(&mut Reply)) {
-    let end = reply.buf.len();
-    write(reply);
-    let size = reply.buf.len() - end;
-    reply.buf[start..].rotate_right(size);
 }
 
 /// The consumers that clients see.

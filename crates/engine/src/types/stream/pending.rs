@@ -1,8 +1,6 @@
 //! XPENDING: what consumers have not acknowledged.
 
-use super::{
-    READ, STREAM, VARIES, ids, limit, no_group, now, owner, put_before, reply_id, shown_consumers,
-};
+use super::{READ, STREAM, VARIES, ids, limit, no_group, now, owner, reply_id, shown_consumers};
 use crate::table::command::Command;
 use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, Fail};
@@ -84,7 +82,7 @@ fn reply_summary(reply: &mut Reply, group: &Group) {
         reply.bulk_integer(consumer.pending() as i64);
         len += 1;
     }
-    put_before(reply, start, |reply| reply.array(len));
+    reply.put_before(start, |reply| reply.array(len));
 }
 
 fn reply_range(reply: &mut Reply, group: &Group, query: &Query<'_>, now: i64) {
@@ -128,5 +126,5 @@ fn reply_pending(
             }
         }
     }
-    put_before(reply, start, |reply| reply.array(len));
+    reply.put_before(start, |reply| reply.array(len));
 }

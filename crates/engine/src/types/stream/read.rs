@@ -1,6 +1,6 @@
 //! XREAD, and what it shares with XREADGROUP: the arguments, and the shape of the reply.
 
-use super::{READ, STREAM, ids, limit, put_before, reply_entries};
+use super::{READ, STREAM, ids, limit, reply_entries};
 use crate::keys::db::Key;
 use crate::table::command::{Command, Flags, KeyPlace, KeyUse, Keys};
 use crate::table::values::integer;
@@ -207,7 +207,7 @@ fn xread(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         }
     }
     if served > 0 {
-        put_before(cx.reply, start, |reply| reply_streams(reply, served));
+        cx.reply.put_before(start, |reply| reply_streams(reply, served));
         return Ok(());
     }
     let Some(deadline) = question.block else {
@@ -253,7 +253,7 @@ impl Blocked for Wait {
         if served == 0 {
             return Ok(Served::No);
         }
-        put_before(cx.reply, start, |reply| reply_streams(reply, served));
+        cx.reply.put_before(start, |reply| reply_streams(reply, served));
         Ok(Served::Yes)
     }
 }

@@ -4,7 +4,7 @@
 //! server reads and converts to its own encoding. A large value is UNLINK and then parts, each of
 //! which appends elements.
 
-use tessera_rdb::value::{Stream, StreamId, Strings, idempotence_note};
+use tessera_rdb::value::{Stream, StreamId, Strings, idempotence_note, put_stream};
 use tessera_rdb::{Compression, DumpPieces, Encoder, Piece, Text, ValueType};
 use tessera_slot::Millis;
 
@@ -290,39 +290,11 @@ impl Part {
 
 /// Replaces the content of `out` by the payload of a stream.
 pub(super) fn stream_payload(out: &mut Vec<u8>, stream: Stream, formats: Formats) {
-    let Some(counters) = stream.counters.filter(|_| !formats.has_stream3) else {
-        *out = tessera_rdb::dump(tessera_rdb::Value::Stream(Box::new(stream)), Compression::Off);
-        return;
+    let (kind, stream) = match stream.counters {
+        None => (ValueType::Stream, stream),
+        Some(_) if formats.has_stream3 => (ValueType::Stream3, stream),
+        // Redis 7.0 knows neither the active time of consumers nor the records of producers.
+        Some(_) => (ValueType::Stream2, Stream { idempotence: None, ..stream }),
     };
-    // The form of Redis 7.0 lacks only the active time of consumers.
-    payload(out, ValueType::Stream2, |encoder| {
-        encoder.length(stream.nodes.len() as u64);
-        for node in &stream.nodes {
-            encoder.node_id(node.id);
-            encoder.string(&node.listpack);
-        }
-        encoder.length(stream.length);
-        let ids = [stream.last_id, counters.first_id, counters.max_deleted_id];
-        ids.into_iter().for_each(|id| encoder.id(id));
-        encoder.length(counters.entries_added);
-        encoder.length(stream.groups.len() as u64);
-        for group in &stream.groups {
-            encoder.string(&group.name);
-            encoder.id(group.last_id);
-            encoder.entries_read(group.entries_read);
-            encoder.length(group.pending.len() as u64);
-            for pending in &group.pending {
-                encoder.raw_id(pending.id);
-                encoder.time(Some(pending.delivered_at));
-                encoder.length(pending.deliveries);
-            }
-            encoder.length(group.consumers.len() as u64);
-            for consumer in &group.consumers {
-                encoder.string(&consumer.name);
-                encoder.time(Some(consumer.seen_at));
-                encoder.length(consumer.pending.len() as u64);
-                consumer.pending.iter().for_each(|id| encoder.raw_id(*id));
-            }
-        }
-    });
+    payload(out, kind, |encoder| put_stream(encoder, &stream, kind));
 }

@@ -239,10 +239,7 @@ fn add_many(
             }
         }
     }
-    let end = cx.reply.buf.len();
-    cx.reply.array(replies);
-    let header = cx.reply.buf.len() - end;
-    cx.reply.buf[start..].rotate_right(header);
+    cx.reply.put_before(start, |reply| reply.array(replies));
     note_added(cx, args.at(1), added);
     Ok(())
 }
