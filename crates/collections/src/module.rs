@@ -56,7 +56,7 @@ impl fmt::Display for ModuleId {
 }
 
 /// One of the items that such a value consists of in RDB.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, Debug)]
 #[allow(missing_docs, reason = "each variant's type says what it is")]
 pub enum Item<'a> {
     Signed(i64),
@@ -64,6 +64,20 @@ pub enum Item<'a> {
     Float(f32),
     Double(f64),
     Text(Cow<'a, [u8]>),
+}
+
+/// Items are equal if a file holds the same for them. So floats compare by their bits, NaN too.
+impl PartialEq for Item<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Item::Signed(a), Item::Signed(b)) => a == b,
+            (Item::Unsigned(a), Item::Unsigned(b)) => a == b,
+            (Item::Float(a), Item::Float(b)) => a.to_bits() == b.to_bits(),
+            (Item::Double(a), Item::Double(b)) => a.to_bits() == b.to_bits(),
+            (Item::Text(a), Item::Text(b)) => a == b,
+            _ => false,
+        }
+    }
 }
 
 /// A type, as far as files are read.
@@ -299,6 +313,14 @@ mod tests {
         let id = ModuleId::new("ReJSON-RL", 3);
         assert_eq!(id.0, 0x45e2_5238_df91_2c03);
         assert_eq!(id.to_string(), "'ReJSON-RL' (version 3)");
+    }
+
+    #[test]
+    fn floats_are_equal_if_their_bits_are() {
+        assert_eq!(Item::Double(f64::NAN), Item::Double(f64::NAN));
+        assert_eq!(Item::Float(f32::NAN), Item::Float(f32::NAN));
+        assert_ne!(Item::Double(0.0), Item::Double(-0.0));
+        assert_ne!(Item::Double(1.0), Item::Float(1.0));
     }
 
     #[test]
