@@ -155,15 +155,30 @@ impl Voter<'_> {
             return Verdict::Deferred;
         }
         self.epochs.vote();
-        if let Some(node) = self.nodes.get_mut(primary) {
-            node.failover.voted = Some((self.context.now(), node.config_epoch));
-        }
+        self.begin_pause(primary, candidate);
         self.note_vote(candidate, header);
         self.context.changed_durably();
         let (name, epoch) = (self.nodes.name_of(candidate), self.epochs.current());
         let text = format!("Failover auth granted to {name} for epoch {epoch}");
         self.context.log(LogLevel::Notice, text);
         Verdict::Granted
+    }
+
+    /// Begins the pause for the primary's other replicas. A repeated vote does not extend it: two
+    /// candidates that go on asking would keep half of the voters each, for ever.
+    fn begin_pause(&mut self, primary: NodeId, candidate: NodeId) {
+        let now = self.context.now();
+        let is_repeated = self.last_vote_for(candidate).is_some_and(|vote| now < vote.until);
+        let Some(node) = self.nodes.get_mut(primary) else { return };
+        if !is_repeated || node.failover.voted.is_none_or(|(_, epoch)| epoch < node.config_epoch) {
+            node.failover.voted = Some((now, node.config_epoch));
+        }
+    }
+
+    /// The last vote in a candidate's shard, if it was for this candidate.
+    fn last_vote_for(&self, candidate: NodeId) -> Option<&Cast> {
+        let is_of_shard = |vote: &&Cast| self.nodes.same_shard(vote.candidate, candidate);
+        self.voting.cast.iter().rfind(is_of_shard).filter(|vote| vote.candidate == candidate)
     }
 
     fn note_vote(&mut self, candidate: NodeId, header: &Header) {
@@ -244,9 +259,7 @@ impl Voter<'_> {
         let voted = primary.failover.voted.filter(|(_, epoch)| primary.config_epoch <= *epoch);
         let age = voted.map(|(at, _)| self.context.now().since(at));
         // A candidate that asks again has not won. Voters that took turns would never elect it.
-        let mut voted_for = self.voting.cast.iter().rev().map(|vote| vote.candidate);
-        let asks_again =
-            voted_for.find(|id| self.nodes.same_shard(*id, candidate)) == Some(candidate);
+        let asks_again = self.last_vote_for(candidate).is_some();
         if let Some(age) = age.filter(|age| *age < pause && !asks_again) {
             let left = pause - age;
             return Err(format!("can't vote about this primary before {left} milliseconds"));

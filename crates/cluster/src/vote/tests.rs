@@ -104,6 +104,17 @@ fn a_candidate_that_asks_again_gets_the_vote_again() {
 }
 
 #[test]
+fn a_candidate_that_never_wins_does_not_keep_the_voter() {
+    let mut elector = Elector::after_a_failure();
+    for epoch in 6..10 {
+        assert_eq!(elector.ask(4, epoch), Verdict::Granted);
+        pass(&mut elector.context, TIMEOUT);
+    }
+    assert_eq!(elector.ask(5, 10), Verdict::Granted);
+    assert_eq!(elector.ask(4, 11), Verdict::Denied, "the pause is the other one's now");
+}
+
+#[test]
 fn no_vote_without_cause() {
     type Change = fn(&mut Elector, &mut Header);
     let cases: [(&str, Change); 6] = [
