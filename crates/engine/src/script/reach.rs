@@ -112,6 +112,8 @@ impl Reach {
             {
                 Reach::Everything
             }
+            // A declared name is another key in another database.
+            Some((command, _)) if command.role == Role::Select => Reach::Unknown,
             Some((command, _)) if has_declared_keys(command, args, operands) => Reach::Declared,
             _ => Reach::Unknown,
         }
@@ -236,6 +238,7 @@ mod tests {
             ("redis.call('mset', KEYS[1], ARGV[1], KEYS[2], 2)", Reach::Declared),
             ("redis.call('zunionstore', KEYS[1], 2, KEYS[2], KEYS[3])", Reach::Declared),
             ("redis.call('mset', KEYS[1], unpack(ARGV))", Reach::Unknown),
+            ("redis.call('select', 1) redis.call('get', KEYS[1])", Reach::Unknown),
             ("redis.call('rename', KEYS[1], 'other')", Reach::Unknown),
             ("redis.call('sort', KEYS[1], 'by', 'w*')", Reach::Unknown),
             ("redis.call('sort', KEYS[1], 'by', KEYS[2])", Reach::Unknown),

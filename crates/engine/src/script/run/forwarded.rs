@@ -54,6 +54,9 @@ impl Run<'_, '_, '_, '_> {
             };
             return Err(self.leave(detour));
         }
+        if self.may_be_at_source(command, args) {
+            return Err(self.leave(Detour::NeedsCopies));
+        }
         let has_effect =
             command.flags.contains(Flags::WRITE) || command.channels == ChannelUse::Publish;
         if has_effect && self.undo.is_none() {

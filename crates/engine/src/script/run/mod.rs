@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use tessera_resp::{Reply, Span};
 use tessera_script::{Arguments, BadCommand, Caller, Control, Refusal, ScriptError, ScriptFlags};
-use tessera_slot::Slot;
+use tessera_slot::{Slot, SlotState};
 use tessera_store::KeyHash;
 
 /// How a script was called.
@@ -613,12 +613,30 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             Some(wait @ Fail::Locked(_)) => return Err(wait),
             Some(fail) => return Err(Fail::Text(elsewhere(&fail.to_string(), command))),
         }
+        if self.cx.engine.mode().intersects(Obstacles::IN_SYNC)
+            && self.may_be_at_source(command, args)
+        {
+            return Err(Fail::Text(elsewhere("TRYAGAIN", command)));
+        }
         if !self.rights.cross_slot && self.slot.is_some_and(|before| before != slot) {
             let text = "Script attempted to access keys that do not hash to the same slot";
             return Err(Fail::text(text));
         }
         self.slot = Some(slot);
         Ok(())
+    }
+
+    /// Whether a command uses an undeclared key of a slot that this node imports. The source's ASK
+    /// has only said that the declared keys have left, in the client's database.
+    fn may_be_at_source(&mut self, command: &Command, args: Args<'_>) -> bool {
+        let Db { hashes, locks, index, .. } = &mut *self.db;
+        let mut states = hashes.iter().map(|hash| locks.guard(hash.slot()).state());
+        if !states.any(|state| matches!(state, SlotState::Importing { .. })) {
+            return false;
+        }
+        let is_declared = |key| declared_keys(self.args).any(|at| self.args.at(at) == key);
+        let mut keys = crate::peer::keys_of(command, args, *index).into_iter();
+        keys.any(|(index, key, _)| index != self.home || !is_declared(key))
     }
 }
 

@@ -93,6 +93,30 @@ fn a_transaction_whose_coordinator_dies_is_all_or_nothing() {
 }
 
 #[test]
+fn a_script_at_the_target_of_a_move_does_not_miss_an_undeclared_key_of_the_source() {
+    let shards = Shards::start("--target-sync-replicas -1");
+    let (source, target, mut client) = (&shards.nodes[1], &shards.nodes[2], shards.client(0));
+    await_reply(&mut client, "MSET a 0 c 5", "OK");
+    await_reply(
+        &mut target.wire(),
+        &format!("CLUSTER SETSLOT 7365 IMPORTING {}", id(source)),
+        "OK",
+    );
+    source.run_all(&[&format!("CLUSTER SETSLOT 7365 MIGRATING {}", id(target))]);
+    // The declared key is missing, so the source sends the script to the target.
+    let increment = |key| ["EVAL", "return redis.call('INCR', ARGV[1])", "1", "{c}new", key];
+    assert_eq!(show(&client.ask(&increment("c"))), "6");
+
+    let mut direct = target.wire();
+    for (key, reply) in [("c", "undeclared keys"), ("{c}new", "1")] {
+        direct.say("ASKING");
+        let got = show(&direct.ask(&increment(key)));
+        assert!(got.contains(reply), "{got}");
+    }
+    assert_eq!(run(&mut client, "MGET c {c}new"), "[6 1]");
+}
+
+#[test]
 fn transactions_go_on_through_both_kinds_of_move() {
     let shards = Shards::start("");
     let unknown = count_through(shards.client(1), || {
