@@ -3,7 +3,7 @@
 use crate::{LinkId, RoutingView};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use tessera_slot::{Millis, NodeId, SlotRange, SlotSet, SlotState, SyncDuty};
+use tessera_slot::{Millis, NodeId, Slot, SlotRange, SlotSet, SlotState, SyncDuty};
 
 /// The content of nodes.conf.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -143,6 +143,9 @@ pub enum Effect {
     /// This node's part in the durable writes of its shard has changed. Before the first of these,
     /// they are off.
     InSync(SyncDuty),
+    /// Append SETSLOT MIGRATING to the log for these slots and targets. It precedes the
+    /// [`Effect::InSync`] that begins a reign, so no reply leaves before all members have it.
+    RepeatMigrations(Vec<(Slot, NodeId)>),
     /// The view by which commands are routed has changed.
     Routing(Arc<RoutingView>),
     /// Stop accepting writes (clients wait) and then send `WritesPaused` with the final offset.

@@ -159,6 +159,7 @@ impl Simulation {
             | Effect::DropKeys(_)
             | Effect::DropAllKeys
             | Effect::InSync(_)
+            | Effect::RepeatMigrations(_)
             | Effect::PauseWrites { .. }
             | Effect::ResumeWrites => self.data_effect(host, &effect),
             _ => {}

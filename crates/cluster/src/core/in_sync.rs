@@ -4,7 +4,7 @@ use super::Cluster;
 use crate::bus::Extension;
 use crate::context::Step;
 use crate::in_sync::{Lead, SyncStatus};
-use crate::{LogLevel, Now};
+use crate::{Effect, LogLevel, Now};
 use tessera_slot::{NodeId, Offset, SyncRequest};
 
 impl Cluster {
@@ -93,6 +93,21 @@ impl Cluster {
             });
         }
         self.note_awaited_copies();
+    }
+
+    /// Gives the driver its duty. A new reign first repeats the slots that migrate: a former
+    /// primary may have logged SETSLOT and never run it. If that node led again, it would create
+    /// keys that ASK has sent to the target meanwhile.
+    pub(super) fn publish_duty(&mut self) {
+        let me = self.nodes.me();
+        if self.in_sync.begins_reign() {
+            let migrating = self.open.migrating().iter().map(|(slot, to)| (*slot, *to));
+            let own: Vec<_> = migrating.filter(|(slot, _)| me.slots.contains(*slot)).collect();
+            if !own.is_empty() {
+                self.context.push(Effect::RepeatMigrations(own));
+            }
+        }
+        self.in_sync.publish(me, &mut self.context);
     }
 
     /// Lets the other handlers see this node's part.

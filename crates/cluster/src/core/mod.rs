@@ -237,7 +237,7 @@ impl Cluster {
                 break;
             }
         }
-        self.in_sync.publish(self.nodes.me(), &mut self.context);
+        self.publish_duty();
         if self.context.take_wanted(Step::State) {
             self.update_state();
         }

@@ -306,6 +306,13 @@ impl InSync {
         }
     }
 
+    /// Whether this node leads in a reign that the driver has not been told of.
+    pub(crate) fn begins_reign(&self) -> bool {
+        self.committed.as_ref().is_some_and(|set| {
+            !matches!(&self.published.role, SyncRole::Leading(told) if told.reign == set.reign)
+        })
+    }
+
     fn publish_role(&mut self, role: SyncRole, context: &mut Context) {
         let duty = match role {
             SyncRole::Off if self.copy.kept().is_none() => SyncDuty::default(),

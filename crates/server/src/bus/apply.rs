@@ -55,7 +55,11 @@ pub(super) enum Task {
 pub(super) fn is_for_applier(effect: &Effect) -> bool {
     matches!(
         effect,
-        Effect::SetSlots(_) | Effect::Routing(_) | Effect::ResumeWrites | Effect::InSync(_)
+        Effect::SetSlots(_)
+            | Effect::Routing(_)
+            | Effect::ResumeWrites
+            | Effect::InSync(_)
+            | Effect::RepeatMigrations(_)
     ) || needs_exclusive(effect)
 }
 
@@ -291,6 +295,7 @@ impl Applier {
             }
             Effect::ResumeWrites => self.resume_writes(),
             Effect::InSync(duty) => self.take_duty(duty),
+            Effect::RepeatMigrations(slots) => engine.repeat_migrations(thread, &slots),
             Effect::OpenLink { .. }
             | Effect::CloseLink { .. }
             | Effect::LinkKnown { .. }

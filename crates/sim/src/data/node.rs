@@ -349,6 +349,11 @@ impl Node {
                 self.pausing = Some((self.engine.log.offset(), ctx.now.mono.plus(LAST_COMMIT)));
             }
             Effect::InSync(duty) => self.take_duty(duty, ctx),
+            Effect::RepeatMigrations(slots) => {
+                let before = self.engine.log.offset();
+                self.engine.repeat_migrations(0, slots);
+                self.note_append(before, ctx);
+            }
             Effect::ResumeWrites => self.resume_writes(ctx),
             _ => {}
         }

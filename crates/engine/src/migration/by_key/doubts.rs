@@ -16,7 +16,7 @@
 use crate::{Engine, Mode};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use tessera_slot::{Offset, Slot, SlotState};
+use tessera_slot::{NodeId, Offset, Slot, SlotState};
 use tessera_store::{Busy, WaitBudget};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -79,6 +79,16 @@ impl Doubts {
 }
 
 impl Engine {
+    /// Tells replicas again that these slots migrate. `thread` is the number of the calling
+    /// thread, which is not under the global lock.
+    pub fn repeat_migrations(&self, thread: usize, slots: &[(Slot, NodeId)]) {
+        let _global = self.keyspace.enter(thread);
+        for (slot, to) in slots {
+            let (slot, to) = (slot.to_string(), to.to_string());
+            self.log.append_control(&["CLUSTER", "SETSLOT", &slot, "MIGRATING", &to]);
+        }
+    }
+
     /// Appends the note that these keys of one slot are about to leave. They may when the log is
     /// committed up to the result; `None`: at once. `thread` is the number of the calling thread,
     /// which is not under the global lock.

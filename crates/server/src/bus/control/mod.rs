@@ -547,6 +547,7 @@ impl Control {
             | Effect::Follow { .. }
             | Effect::Promote
             | Effect::InSync(_)
+            | Effect::RepeatMigrations(_)
             | Effect::PauseWrites { .. } => unreachable!("the applier has it"),
         }
     }

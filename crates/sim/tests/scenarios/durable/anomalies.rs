@@ -344,6 +344,29 @@ fn a_removal_outlives_the_voters_that_have_stored_it() {
 }
 
 #[test]
+fn a_primary_that_has_logged_setslot_and_not_run_it_knows_the_move_when_it_leads_again() {
+    tell(2, None, |sim| {
+        let (slot, target) = (Slot::of_key(KEY.as_bytes()), 1);
+        let [from, to] = [PRIMARY, target].map(|host| sim.id(host).expect("it runs"));
+        let pass = &mut |sim: &mut Simulation| sim.run_for(1);
+        set_slot(sim, target, slot, &format!("IMPORTING {from}"), pass).expect("it is opened");
+        // Only the first replica gets the order, so it times out.
+        sim.cut(PRIMARY, SECOND);
+        assert_eq!(set_slot(sim, PRIMARY, slot, &format!("MIGRATING {to} TIMEOUT 50"), pass), None);
+        sim.mend_network();
+        for host in [FIRST, PRIMARY] {
+            sim.run_for(5000);
+            sim.command(host, "FAILOVER");
+            await_that(sim, "it leads", |sim| state(sim, host) == Some(Leading) && is_whole(sim));
+            let reply = ask(sim, host, &format!("SET {{{KEY}}}new 1"));
+            assert!(reply.starts_with("-ASK "), "seed {}, host {host}: {reply}", sim.seed);
+        }
+        let setup = Setup { shards: 3, replicas: 2 };
+        Move { slot, shards: [0, 1] }.attempt(sim, setup, pass).expect("the move ends");
+    });
+}
+
+#[test]
 fn under_appendfsync_always_all_nodes_may_lose_power_at_once() {
     tell(2, Some(Always), |sim| {
         sim.run_for(500);
