@@ -98,7 +98,9 @@ impl Request {
         match self.replies.len() {
             count if count < opening.len() => opening,
             count if count > opening.len() => Vec::new(),
-            _ if self.errors().next().is_some() => vec![command(["DISCARD"])],
+            _ if self.errors().next().is_some() => {
+                Vec::from_iter(opening.contains(&command(["MULTI"])).then(|| command(["DISCARD"])))
+            }
             _ => self.body(),
         }
     }
