@@ -19,7 +19,6 @@ impl Simulation {
                 break;
             };
             process.link_at_decision = process.primary_link;
-            process.epoch_at_decision = process.cluster.claims().current_epoch;
             let waits = disk_delay > 0 && batch.save.as_ref().is_some_and(|save| save.durable);
             if waits {
                 process.saving = Some(batch);
@@ -80,7 +79,7 @@ impl Simulation {
         disk.file = Some(save.text.clone());
         if save.durable {
             disk.synced = Some(save.text.clone());
-            self.invariants.saved_durably(host, &self.hosts[host]);
+            self.invariants.saved_durably(host, &save.text);
         }
         if fault == Some(SaveFault::After) {
             self.kill(host);

@@ -4,7 +4,7 @@ use crate::data::{DataFile, Node};
 use crate::net::HostId;
 use std::ops::{Deref, DerefMut};
 use tessera_cluster::{Batch, Cluster, Event, PrimaryLink};
-use tessera_slot::{Epoch, SlotSet};
+use tessera_slot::SlotSet;
 
 /// The disk of a host, which survives its process.
 #[derive(Clone, Debug, Default)]
@@ -93,8 +93,6 @@ pub(crate) struct Process {
     pub(crate) primary_link: PrimaryLink,
     /// The link when the core decided on the batch that is being carried out.
     pub(crate) link_at_decision: PrimaryLink,
-    /// The current epoch at that time. The data may raise it while the batch waits for the disk.
-    pub(crate) epoch_at_decision: Epoch,
     /// How many ticks more a full synchronisation takes once the primary can be read.
     pub(crate) sync_ticks: u64,
     pub(crate) writes_paused: bool,

@@ -12,7 +12,7 @@ use tessera_cluster::{
     Snapshot,
 };
 use tessera_resp::Value;
-use tessera_slot::{Epoch, Millis, NodeId, Offset, Slot, SlotSet};
+use tessera_slot::{Millis, NodeId, Offset, Slot, SlotSet};
 
 /// The wall clock when a run begins, in milliseconds since 1970.
 const EPOCH_START: u64 = 1_700_000_000_000;
@@ -296,7 +296,6 @@ impl Simulation {
             linked_to: 0,
             primary_link: PrimaryLink::Down { since: None },
             link_at_decision: PrimaryLink::Down { since: None },
-            epoch_at_decision: Epoch(0),
             sync_ticks: 0,
             writes_paused: false,
             saving: None,

@@ -26,8 +26,11 @@ impl EpochsGrow {
         self.synced.remove(&host);
     }
 
-    pub(crate) fn saved(&mut self, host: HostId, epoch: Epoch) {
-        self.synced.insert(host, epoch);
+    /// The epoch is the file's. The core may have gone on while the text waited for the disk.
+    pub(crate) fn saved(&mut self, host: HostId, nodes_conf: &str) {
+        let vars = nodes_conf.rsplit_once("currentEpoch ");
+        let epoch = vars.and_then(|(_, rest)| rest.split(' ').next()?.parse().ok());
+        self.synced.insert(host, Epoch(epoch.expect("nodes.conf has the epoch")));
     }
 
     pub(crate) fn check(&mut self, host: HostId, claims: &Claims<'_>, seed: u64) {

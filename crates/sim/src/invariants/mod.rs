@@ -44,10 +44,8 @@ impl Invariants {
         self.votes.excuse(node);
     }
 
-    pub(crate) fn saved_durably(&mut self, host: HostId, machine: &Host) {
-        if let Some(process) = &machine.process {
-            self.epochs.saved(host, process.epoch_at_decision);
-        }
+    pub(crate) fn saved_durably(&mut self, host: HostId, nodes_conf: &str) {
+        self.epochs.saved(host, nodes_conf);
     }
 
     pub(crate) fn sent(&mut self, bytes: &[u8], machine: &Host, seed: u64) {
