@@ -132,6 +132,11 @@ impl Serving<'_, '_, '_> {
         if let Some(ended) = ended {
             return Ok(Response::Ended(ended));
         }
+        // In a cutover the target may serve the slot already, unheard. The hold is read first: it
+        // ends after the slot's state has changed.
+        if self.engine.migration.slots.held.has(anchor.slot) {
+            return Err(Detour::Moving);
+        }
         let wait_budget = self.iteration.wait_budget;
         let state =
             self.global().lock_within(anchor.slot, wait_budget).map_err(|_| Detour::Busy)?.state();

@@ -79,6 +79,13 @@ fn transactions_are_strictly_serializable_under_faults_and_moves() {
     assert!(has_tested || number("TESSERA_SIM_SEED").is_some());
 }
 
+#[test]
+fn a_source_that_has_not_heard_the_claim_of_its_target_denies_no_decision() {
+    // In this run a prepared part asks the former owner of the decider's anchor.
+    let (sim, is_kept) = suffer(1948);
+    assert!(is_kept && sim.counts().claimed > 0);
+}
+
 /// A whole cluster whose clients have worked for a while.
 fn begin_busy(seed: u64) -> Simulation {
     let options =
