@@ -227,7 +227,10 @@ impl Ownership<'_> {
     /// no node has a newer claim, it takes its place again; otherwise the slots would stay without
     /// service.
     fn take_reminder(&mut self, epoch: Epoch, slots: &SlotSet) -> Option<Outcome> {
-        if self.nodes.me().config_epoch >= epoch {
+        let me = self.nodes.me();
+        // Its replica may be winning an election without these slots. They are offered to it then.
+        let is_replaced = me.is_voter() && me.reported.is_out_of_sync;
+        if me.config_epoch >= epoch || is_replaced {
             return None;
         }
         let newer = self.nodes.others().filter(|node| node.config_epoch >= epoch);
@@ -284,21 +287,24 @@ impl Ownership<'_> {
         if let Some(node) = self.nodes.get_mut(primary) {
             node.failover.had_replicas = true;
         }
+        let own_shard = self.nodes.me().shard;
         if let Some(shard) = self.nodes.get(primary).map(|node| node.shard) {
             self.nodes.set_shard(replica, shard);
         }
-        self.leave_replica_chain()
+        self.leave_replica_chain(own_shard)
     }
 
-    /// A replica of a replica follows that one's primary instead.
-    fn leave_replica_chain(&mut self) -> Option<Outcome> {
+    /// A replica of a replica follows that one's primary instead. Its slots stay open if that is a
+    /// failover within `own_shard`.
+    fn leave_replica_chain(&mut self, own_shard: ShardId) -> Option<Outcome> {
         let my_primary = self.nodes.me().primary();
         let above = my_primary.and_then(|id| self.nodes.get(id)).and_then(|node| node.primary());
         let above = above.filter(|above| *above != self.nodes.my_id())?;
         let name = self.nodes.name_of(above);
         let text = format!("I'm a sub-replica! Reconfiguring myself as a replica of {name}");
         self.context.log(LogLevel::Notice, text);
-        Some(self.replicate(above, true))
+        let leaves_shard = self.nodes.get(above).is_none_or(|node| node.shard != own_shard);
+        Some(self.replicate(above, leaves_shard))
     }
 
     /// This node, which owns no slots (any more), replicates another from now on.

@@ -216,7 +216,10 @@ impl Ownership<'_> {
         let owns_kept = |node: &&Node| node.slots.meets(&self.open.kept);
         let Some(node) = self.nodes.get(owner).filter(owns_kept) else { return Vec::new() };
         let moved = common(&common(&self.open.kept, claimed), node.slots.set());
-        if moved.is_empty() || self.nodes.me().is_replica_of(owner) {
+        let me = self.nodes.me();
+        // A deposed primary that has got slots back gives them up. The only copy is here then.
+        let is_sibling = me.failover.is_durable && self.nodes.same_shard(owner, me.id);
+        if moved.is_empty() || me.is_replica_of(owner) || is_sibling {
             return Vec::new();
         }
         self.open.kept = minus(&self.open.kept, &moved);

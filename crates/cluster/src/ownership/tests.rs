@@ -263,6 +263,18 @@ fn a_replica_of_a_replica_moves_up() {
 }
 
 #[test]
+fn a_replica_that_moves_up_keeps_its_open_slots_only_within_its_shard() {
+    for (above, open) in [(4, 1), (3, 0)] {
+        let mut replica = Owner::new(5);
+        replica.open.import(Slot::from_low_bits(6000), id(2));
+        let mut header = header(&replica.nodes, 1);
+        (header.primary, header.config_epoch) = (Some(id(above)), Epoch(9));
+        assert_eq!(replica.take(&header), [Outcome::NowReplica]);
+        assert_eq!(replica.open.importing().len(), open, "under node {above}");
+    }
+}
+
+#[test]
 fn an_elected_replica_takes_role_slots_and_epoch() {
     let mut replica = Owner::new(4);
     assert_eq!(replica.borrow().replace_primary(Some(Epoch(6))), Some(id(1)));

@@ -251,7 +251,8 @@ fn runs_with_rare_coincidences_end_well() {
         11_261, // A deposed primary restarts with a provisional claim.
         12_454, 12_957,
         // A primary reserves an epoch while nodes.conf is written, and dies.
-        14_203,
+        14_203, // Slots are given back to a primary whose replica is being elected.
+        7982,
     ] {
         let (mut run, mut sim) = Run::begin(seed, Workload::Strict, true);
         run.suffer(&mut sim);
