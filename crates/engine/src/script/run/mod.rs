@@ -631,7 +631,8 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
     fn may_be_at_source(&mut self, command: &Command, args: Args<'_>) -> bool {
         let Db { hashes, locks, index, .. } = &mut *self.db;
         let mut states = hashes.iter().map(|hash| locks.guard(hash.slot()).state());
-        if !states.any(|state| matches!(state, SlotState::Importing { .. })) {
+        let imports = states.any(|state| matches!(state, SlotState::Importing { .. }));
+        if !imports || command.flags.contains(Flags::PUBSUB) {
             return false;
         }
         let is_declared = |key| declared_keys(self.args).any(|at| self.args.at(at) == key);
