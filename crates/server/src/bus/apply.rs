@@ -295,7 +295,10 @@ impl Applier {
             }
             Effect::ResumeWrites => self.resume_writes(),
             Effect::InSync(duty) => self.take_duty(duty),
-            Effect::RepeatMigrations(slots) => engine.repeat_migrations(thread, &slots),
+            Effect::RepeatMigrations(slots) => {
+                engine.repeat_migrations(thread, &slots);
+                self.server.wake_senders(usize::MAX);
+            }
             Effect::OpenLink { .. }
             | Effect::CloseLink { .. }
             | Effect::LinkKnown { .. }

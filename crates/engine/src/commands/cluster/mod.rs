@@ -351,6 +351,7 @@ fn setslot(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     }
     migrations::check_no_migration(cx)?;
     if let Some(is_known) = cx.session.replicas_confirmed.take() {
+        repeat_open_slot(db, cx, args, is_known)?;
         if !is_known {
             return Err(Fail::text("NOREPLICAS Not enough good replicas to write."));
         }
@@ -376,9 +377,34 @@ fn setslot(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     Ok(())
 }
 
+/// With durable writes: logs that a slot is open, after SETSLOT has waited for its commit. A full
+/// resync that began meanwhile lacks the order. And replicas run an order that has failed here.
+fn repeat_open_slot(db: &mut Db<'_, '_>, cx: &Cx<'_>, args: Args<'_>, runs: bool) -> Done {
+    let (engine, mode) = (cx.engine, cx.engine.mode());
+    if !mode.intersects(crate::Mode::IN_SYNC) || mode.intersects(crate::Mode::REPLICA) {
+        return Ok(());
+    }
+    let slot = plain_slot(args.at(2))?;
+    let guard = db.lock_slot(slot)?;
+    let end = match guard.state() {
+        _ if runs && (args.is(3, "migrating") || args.is(3, "importing")) => {
+            engine.repeat_setslot(slot, args.at(3), args.at(4))
+        }
+        tessera_slot::SlotState::Migrating { to } if !runs && args.is(3, "stable") => {
+            engine.repeat_setslot(slot, b"MIGRATING", to.to_string().as_bytes())
+        }
+        _ => return Ok(()),
+    };
+    // ASK waits for its commit, as for that of a write.
+    engine.waits.slot_offsets.look_at(slot, end, true);
+    Ok(())
+}
+
 /// Notes that no key is in doubt, if SETSLOT is about to open a slot that was closed.
 fn note_opening(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
-    let Some(slot) = plain_slot(args.at(2)).ok().filter(|_| args.is(3, "migrating")) else {
+    let opens =
+        args.is(3, "migrating") && !args.is(args.len() - 1, crate::migration::by_key::REPEATED);
+    let Some(slot) = plain_slot(args.at(2)).ok().filter(|_| opens) else {
         return Ok(());
     };
     let state = match cx.session.is_primary {

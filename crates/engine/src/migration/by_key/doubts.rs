@@ -21,6 +21,8 @@ use tessera_store::{Busy, WaitBudget};
 use xxhash_rust::xxh3::xxh3_64;
 
 const NOTE: &str = "in-doubt";
+/// The last word of a SETSLOT that was logged before. Keys may have left since, so doubts stay.
+pub(crate) const REPEATED: &str = "repeated";
 /// A slot with more keys in doubt has all in doubt.
 const MOST_KEYS: usize = 1024;
 
@@ -84,9 +86,14 @@ impl Engine {
     pub fn repeat_migrations(&self, thread: usize, slots: &[(Slot, NodeId)]) {
         let _global = self.keyspace.enter(thread);
         for (slot, to) in slots {
-            let (slot, to) = (slot.to_string(), to.to_string());
-            self.log.append_control(&["CLUSTER", "SETSLOT", &slot, "MIGRATING", &to]);
+            self.repeat_setslot(*slot, b"MIGRATING", to.to_string().as_bytes());
         }
+    }
+
+    /// Appends a SETSLOT that opens a slot again, under the global lock. Gives the log's end.
+    pub(crate) fn repeat_setslot(&self, slot: Slot, action: &[u8], node: &[u8]) -> Offset {
+        let (slot, mark) = (slot.to_string(), REPEATED.as_bytes());
+        self.log.append_control(&[b"CLUSTER", &b"SETSLOT"[..], slot.as_bytes(), action, node, mark])
     }
 
     /// Appends the note that these keys of one slot are about to leave. They may when the log is

@@ -24,6 +24,7 @@ use crate::push::events::EventClass;
 use crate::table::command::{Command, Flags};
 use crate::{Args, Engine, Iteration, Mode, Session};
 pub use doubts::Doubts;
+pub(crate) use doubts::REPEATED;
 use large::Order;
 pub use large::{LargeParcel, Piece};
 use parking_lot::Mutex;
