@@ -134,9 +134,8 @@ fn one_bad_node_keeps_nobody_out() {
 
     cluster.nodes.pause(cluster.ports()[1]).expect("it runs");
     assert_eq!(other.log_in("default", "root").status, 200);
-    let overview = other.try_get("overview").body;
+    let overview = other.await_reply("overview", |overview| list(&overview["shards"]).len() == 3);
     assert_ne!(overview["shards"][1]["nodes"][0]["state"], "up");
-    assert_eq!(list(&overview["shards"]).len(), 3);
 
     // A login that no node has judged is no failed login.
     drop(cluster);
