@@ -82,6 +82,8 @@ impl Observer {
                 self.learn(reference, &readings);
                 self.ask_again(reference, &readings, tick);
                 self.add_overdue(&mut readings, tick);
+            } else if matches!(readings.get(""), Some(Err(why)) if why.code == Code::Unreachable) {
+                self.try_next_member();
             }
             // The first snapshot has all nodes.
             let is_complete = self.probes.keys().all(|id| readings.contains_key(id));
@@ -94,6 +96,18 @@ impl Observer {
                 let nodes = nodes.map(|one| (one.figures, one.report.status.replica_of.is_none()));
                 self.shared.history.lock().add(crate::now_ms(), &nodes.collect::<Vec<_>>());
             }
+        }
+    }
+
+    /// Replaces the first node, which has fallen silent before it has named the others.
+    fn try_next_member(&mut self) {
+        let Some(probe) = self.probes.get_mut("") else { return };
+        let members = self.shared.cluster.members.lock().clone();
+        let later = members.iter().skip_while(|place| **place != probe.place);
+        if let Some(place) = later.chain(&members).find(|place| **place != probe.place)
+            && let Ok(next) = Probe::start(Arc::clone(&self.shared), place.clone())
+        {
+            *probe = next;
         }
     }
 
