@@ -287,6 +287,8 @@ fn a_transaction_is_not_sent_to_the_copy_of_a_key_that_the_source_still_has() {
         let [source, target] = [PRIMARY, TARGET].map(|host| sim.id(host).expect("it runs"));
         set_slot(sim, TARGET, slot, &format!("IMPORTING {source}"), pass).expect("it opens");
         set_slot(sim, PRIMARY, slot, &format!("MIGRATING {target}"), pass).expect("it opens");
+        // The read waits until the open slot is committed. The next replies then come in one piece.
+        assert_eq!(read(sim, PRIMARY).as_deref(), Some("old"));
         let mut transact = |keys: &[&str]| {
             let writes: String = keys.iter().map(|key| format!("SET {key} new\n")).collect();
             ask(sim, PRIMARY, &format!("MULTI\n{writes}EXEC"))
