@@ -332,7 +332,7 @@ impl IoThread {
             }
             conn.hold_reply(before, &mut self.spare);
             conn.executed(request.end());
-            if conn.output.is_much() && !conn.output.may_wait(&self.settings.config) {
+            if conn.output.is_much() {
                 row.stop();
                 self.send_much(self.batch.requests[last].conn, &mut global);
             }

@@ -25,7 +25,7 @@ use tessera_slot::Millis;
 use tessera_tls::{Fault, Names};
 
 /// One client may have this many times `MUCH_OUTPUT` answered in a loop iteration, 2 MiB, so that
-/// clients which ask for more take turns. Of shared strings that is 8 MiB.
+/// clients which ask for more take turns.
 const SHARES: u32 = 8;
 
 /// How far a connection is. It is in one of these states at a time.

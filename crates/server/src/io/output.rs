@@ -25,8 +25,6 @@ use tessera_store::SharedBytes;
 /// How much output is sent before the iteration ends, if the peer takes it: a part of the
 /// second-level cache.
 const MUCH_OUTPUT: usize = 256 << 10;
-/// The same for shared strings. They fill no buffer, and the kernel sends large writes for less.
-const MUCH_SHARED: usize = 1 << 20;
 /// So much output does not count against a client: elsewhere every client has a buffer of this
 /// size, which its limit is not about.
 const SMALL_OUTPUT: usize = 16 << 10;
@@ -131,14 +129,6 @@ impl Output {
     #[inline]
     pub(super) fn is_much(&self) -> bool {
         self.reply.buf.len() + self.shared.kept() >= self.much_output
-    }
-
-    /// Whether [much](Output::is_much) output may wait for more, since it is mostly shared strings.
-    /// It never waits under a limit, which a client that reads promptly could reach that way.
-    pub(super) fn may_wait(&self, config: &Config) -> bool {
-        let limit = &config.network.client_output_buffer_limit.normal;
-        let has_limit = limit.hard_bytes > 0 || limit.soft_bytes > 0;
-        !has_limit && self.reply.buf.len() < MUCH_OUTPUT && self.pending() < MUCH_SHARED
     }
 
     /// Closes a gate behind what was written so far: what follows stays until it is opened.
@@ -557,22 +547,6 @@ mod tests {
             all += &peer.received();
         }
         assert!(all == expected && peer.output.pending() == 0);
-    }
-
-    #[test]
-    fn shared_strings_wait_for_a_larger_write_unless_output_has_a_limit() {
-        let (mut peer, config, much) = (a_peer(), Config::default(), "x".repeat(MUCH_OUTPUT));
-        let mut limited = Config::default();
-        limited.network.client_output_buffer_limit.normal.hard_bytes = 2 * MUCH_OUTPUT as u64;
-        peer.write_shared(&much);
-        assert!(peer.output.is_much() && peer.output.may_wait(&config));
-        assert!(!peer.output.may_wait(&limited));
-        peer.write_shared(&"x".repeat(MUCH_SHARED - MUCH_OUTPUT));
-        assert!(!peer.output.may_wait(&config));
-
-        peer.output.discard();
-        peer.write(&much);
-        assert!(!peer.output.may_wait(&config), "own bytes leave while they are cached");
     }
 
     #[test]

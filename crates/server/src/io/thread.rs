@@ -31,7 +31,7 @@ use tessera_slot::Millis;
 pub(super) const EVENTS: usize = 256;
 /// This many times 256 KiB of output is made in a loop iteration, 16 MiB, for the clients that ask
 /// for so much. Without the limit replies that are not read would cost the thread's other clients
-/// any time, the more such clients there are. Shared strings count a quarter.
+/// any time, the more such clients there are.
 const SHARES: u32 = 64;
 /// Bytes of requests longer than a buffer that are read in a loop iteration.
 const READ_BUDGET: usize = 2 << 20;
