@@ -114,6 +114,7 @@ impl Visited {
 
     /// Starts nodes, and waits until they reply.
     fn launch(&self, ports: &[u16], out: &mut dyn Write) -> Result<(), UpError> {
+        super::ports::move_buses(ports.iter().copied(), |port| self.node(port))?;
         let nodes = ports.iter().map(|&port| Node::start(port, self.node(port), &self.options));
         let mut nodes = nodes.collect::<Result<Vec<Node>, UpError>>()?;
         let replied = Formation::new(&mut nodes, WAIT_TIMEOUT, &|| false).await_replies();

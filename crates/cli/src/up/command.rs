@@ -48,8 +48,8 @@ pub struct UpArgs {
     /// Keep the data in memory only, and start without what is on disk
     #[arg(long, overrides_with = "persistence")]
     pub no_persistence: bool,
-    /// Acknowledge a write only when the replicas have it, so that no failover loses it; the
-    /// directory remembers this
+    /// Acknowledge a write only when the replicas and the disk have it, so that no failover or
+    /// reboot loses it; the directory remembers this
     #[arg(long, overrides_with = "no_durable")]
     pub durable: bool,
     /// Turn durable writes off for a directory that has them
@@ -310,6 +310,9 @@ fn greet(
     }
     if cluster.plan.durable {
         say(out, format_args!("Writes are durable: no failover loses an acknowledged write."));
+        if let Some(warning) = super::durable::reboot_warning(&mut cluster.nodes) {
+            say(out, format_args!("{warning}"));
+        }
     }
     for warning in cluster.nodes.iter().filter_map(Node::proxy_warning) {
         say(out, format_args!("{warning}"));

@@ -25,7 +25,7 @@ use std::time::SystemTime;
 use super::certificates::Certificates;
 use super::plan::Plan;
 use super::process::Node;
-use super::{Options, UpError, durable, proxy, sentinel};
+use super::{Options, UpError, durable, ports, proxy, sentinel};
 
 pub(super) const MARKER: &str = "tessera-up.conf";
 pub(super) const LOCK: &str = "tessera-up.lock";
@@ -169,6 +169,8 @@ impl Directory {
         let mut more = options.config.clone();
         if plan.durable {
             more.insert(0, format!("{} {}", durable::DIRECTIVE, durable::ALL_REPLICAS));
+            // After a reboot a node trusts its append-only file only if every write was synced.
+            more.insert(0, "appendfsync always".to_owned());
         }
         for port in plan.ports() {
             let files = self.node(port);
@@ -289,6 +291,7 @@ impl Shared {
             let text = config_like(&first, plan, port, has_proxy, &files);
             write_config(&files.config, &text)?;
         }
+        ports::move_buses(plan.ports(), |port| self.node(port))?;
         self.write(plan)
     }
 
@@ -303,6 +306,7 @@ fn config_like(text: &[u8], plan: &Plan, port: u16, has_proxy: bool, files: &Nod
     let own = [
         ("port", if files.certificates.is_none() { port } else { 0 }.to_string()),
         ("tls-port", port.to_string()),
+        ("cluster-port", "0".to_owned()),
         ("dir", quoted(&files.dir)),
         ("metrics-port", plan.metrics_port(port).unwrap_or_default().to_string()),
         (proxy::directive(files), if has_proxy { proxy::usual_port(port) } else { 0 }.to_string()),

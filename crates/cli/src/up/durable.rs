@@ -3,9 +3,9 @@
 use tessera_admin::durability::Durability;
 use tessera_client::{ClientError, Reply};
 
-use super::UpError;
 use super::directory::{NodeFiles, set_directive};
-use super::process::Node;
+use super::process::{Node, configured};
+use super::{UpError, listed};
 
 /// The directive that turns durable writes on.
 pub(super) const DIRECTIVE: &str = "target-sync-replicas";
@@ -19,12 +19,37 @@ pub(super) fn switch(
     running: Option<&mut Node>,
     is_on: bool,
 ) -> Result<(), UpError> {
+    let is_turned_on = is_on && configured(files, DIRECTIVE).is_none();
+    let adds_sync = is_turned_on && configured(files, "appendfsync").is_none();
     if let Some(node) = running {
-        let set = node.ask(&["CONFIG", "SET", DIRECTIVE, if is_on { ALL_REPLICAS } else { "0" }]);
-        set.map_err(|source| UpError::Node { port: node.port, source })?;
+        let mut words = vec!["CONFIG", "SET", DIRECTIVE, if is_on { ALL_REPLICAS } else { "0" }];
+        if adds_sync {
+            words.extend(["appendfsync", "always"]);
+        }
+        node.ask(&words).map_err(|source| UpError::Node { port: node.port, source })?;
+    }
+    if adds_sync {
+        set_directive(&files.config, "appendfsync", Some("always"))?;
     }
     // Without the line, a version that does not know the directive starts too.
     set_directive(&files.config, DIRECTIVE, is_on.then_some(ALL_REPLICAS))
+}
+
+/// The line for the user if some nodes would not trust their files after a reboot.
+pub(super) fn reboot_warning(nodes: &mut [Node]) -> Option<String> {
+    let mut ports = Vec::new();
+    for node in nodes {
+        if matches!(setting(node, "appendfsync"), Ok(Some(policy)) if policy != "always") {
+            ports.push(node.port);
+        }
+    }
+    (!ports.is_empty()).then(|| {
+        format!(
+            "The nodes {} lack `appendfsync always` in their redis.conf: after a crash of this \
+             machine, their shards wait for you to accept a loss.",
+            listed(ports.iter())
+        )
+    })
 }
 
 /// A node's id, unless its user has edited its redis.conf to keep it out of the in-sync set.

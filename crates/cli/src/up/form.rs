@@ -71,6 +71,14 @@ impl<'a> Formation<'a> {
         Ok(views.iter().any(|view| view.len() == 1 || own(view).is_some_and(is_empty)))
     }
 
+    /// Has a member of the cluster meet a new node.
+    fn introduce(&mut self, member: u16, new: usize) -> Result<(), UpError> {
+        let node = &self.nodes[new];
+        let port = node.port.to_string();
+        let bus = super::ports::bus_port(node.port, &node.files).to_string();
+        self.command(member, &["CLUSTER", "MEET", "127.0.0.1", &port, &bus]).map(drop)
+    }
+
     /// Has the nodes join that know nobody, and gives each primary its share of the replicas.
     pub(super) fn settle(&mut self, plan: &Plan) -> Result<(), UpError> {
         self.await_replies()?;
@@ -78,8 +86,7 @@ impl<'a> Formation<'a> {
         let known = views.iter().position(|view| view.len() > 1).unwrap_or_default() as u16;
         for index in (0..plan.node_count()).filter(|at| views[usize::from(*at)].len() == 1) {
             self.copy_functions(known, index)?;
-            let port = self.nodes[usize::from(index)].port.to_string();
-            self.command(known, &["CLUSTER", "MEET", "127.0.0.1", &port])?;
+            self.introduce(known, index.into())?;
         }
         self.await_acquaintance(plan.node_count().into())?;
         let views = self.views()?;
@@ -351,8 +358,7 @@ impl NewNodes for Formation<'_> {
     }
 
     fn meet(&mut self, node: usize) -> Result<(), UpError> {
-        let port = self.nodes[node].port.to_string();
-        self.run(0, &["CLUSTER", "MEET", "127.0.0.1", &port])
+        self.introduce(0, node)
     }
 
     fn await_join(&mut self) -> Result<(), UpError> {

@@ -21,6 +21,7 @@ pub mod form;
 mod live;
 mod persistence;
 pub mod plan;
+mod ports;
 pub mod process;
 mod proxy;
 mod scale;
@@ -366,6 +367,7 @@ impl Checked {
             plan.durable = is_on;
             directory.mark_formed(&plan)?;
         }
+        ports::move_buses(plan.ports(), |port| directory.node(port))?;
         let starts_empty = !options.persistence && left.is_empty();
         let mut cluster = RunningCluster { nodes: Vec::new(), plan, resumed, directory };
         for port in cluster.plan.ports() {

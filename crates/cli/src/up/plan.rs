@@ -7,13 +7,13 @@ use std::net::{Ipv4Addr, TcpListener};
 use tessera_admin::plan::Layout;
 use tessera_slot::{SLOT_COUNT, Slot};
 
-use super::{Options, UpError};
+use super::{Options, UpError, ports};
 
 /// How far a node's bus port is above its port.
-const BUS_OFFSET: u16 = 10_000;
+pub(super) const BUS_OFFSET: u16 = 10_000;
 
 /// How far above its port a node listens for monitoring: above the bus ports of a thousand nodes.
-const METRICS_OFFSET: u16 = BUS_OFFSET + 1000;
+pub(super) const METRICS_OFFSET: u16 = BUS_OFFSET + 1000;
 
 /// The fewest primaries that can agree on a failover when one is lost.
 const MASTERS_MIN: u16 = 3;
@@ -81,7 +81,7 @@ impl Plan {
     pub(super) fn metrics_port(&self, node: u16) -> Option<u16> {
         let is_above_buses = self.node_count() <= METRICS_OFFSET - BUS_OFFSET;
         let port = node.checked_add(METRICS_OFFSET).filter(|_| is_above_buses)?;
-        is_free(port).then_some(port)
+        if is_free(port) { Some(port) } else { ports::spare_metrics_port(node) }
     }
 
     /// First and last slot of the primary with this index.
@@ -113,7 +113,9 @@ impl Plan {
     pub(crate) fn check_ports(&self, there: &[u16]) -> Result<(), UpError> {
         for port in self.ports().filter(|port| !there.contains(port)) {
             check_port(port, false)?;
-            check_port(port + BUS_OFFSET, true)?;
+            if ports::spare_bus_port(port).is_none() {
+                check_port(port + BUS_OFFSET, true)?;
+            }
         }
         Ok(())
     }

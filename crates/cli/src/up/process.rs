@@ -19,7 +19,7 @@ use tessera_config::split_args;
 
 use super::directory::{NodeFiles, is_directive, read_text};
 use super::proxy::{self, ProxyPort};
-use super::{Options, UpError};
+use super::{Options, UpError, ports};
 
 /// How long a node may take to reply. A halted node costs this much each time.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
@@ -43,6 +43,8 @@ pub struct Node {
     directives: Vec<String>,
     /// The proxy port of its last start; `None` if the program knows none.
     proxy_port: Option<ProxyPort>,
+    /// The metrics port of its last start, if the configured one was in use.
+    metrics_port: Option<u16>,
     process: Process,
     client: Option<Client>,
     /// How to connect to a node that speaks TLS, once that was needed.
@@ -107,6 +109,7 @@ impl Node {
             program_args: options.program_args.clone(),
             directives: directives(options),
             proxy_port: options.metrics.then_some(ProxyPort::Configured),
+            metrics_port: None,
             process: Process::Absent,
             client: None,
             encryption: None,
@@ -170,6 +173,7 @@ impl Node {
             return Ok(());
         }
         self.proxy_port = self.proxy_port.map(|_| ProxyPort::choose(self.port, &self.files));
+        self.metrics_port = ports::substitute_metrics_port(self.port, &self.files);
         let log = || {
             let file = File::options().create(true).append(true).open(&self.files.log);
             file.map_err(UpError::file(&self.files.log))
@@ -196,7 +200,11 @@ impl Node {
     /// All arguments behind its configuration file.
     fn arguments(&self) -> Vec<String> {
         let proxy = self.proxy_port.iter().flat_map(|port| port.arguments(&self.files));
-        self.directives.iter().cloned().chain(proxy).collect()
+        let metrics = self
+            .metrics_port
+            .iter()
+            .flat_map(|port| ["--metrics-port".to_owned(), port.to_string()]);
+        self.directives.iter().cloned().chain(proxy).chain(metrics).collect()
     }
 
     /// The line for the user if it was started without its proxy port.

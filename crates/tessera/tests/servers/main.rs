@@ -50,6 +50,7 @@ mod tls;
 mod tls_files;
 mod tls_nodes;
 mod up;
+mod up_machine;
 mod users;
 mod verify;
 mod waiting;
