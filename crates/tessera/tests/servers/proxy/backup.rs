@@ -181,16 +181,23 @@ fn a_backup_starts_again_after_a_failover() {
 fn a_backup_that_lacks_a_shard_says_so_and_replaces_no_whole_one() {
     let mut shards = Shards::start("");
     let [whole, other] = ["whole", "other"].map(|name| shards.temp.path().join(name));
+    let stale = whole.join(format!("redis-node-old-host-7000-{}.rdb", "a".repeat(40)));
+    let foreign = whole.join("dump.rdb");
+    std::fs::create_dir(&whole).unwrap();
+    [&stale, &foreign].iter().for_each(|path| std::fs::write(path, "").unwrap());
     finish(spawn_backup(&shards.nodes[0], &whole));
+    assert!(!stale.exists() && foreign.exists());
     shards.nodes[2].kill();
     let refused = spawn_backup(&shards.nodes[0], &whole).wait_with_output().unwrap();
     assert!(!refused.status.success());
     assert_has(&String::from_utf8_lossy(&refused.stderr), "name another directory");
     assert_has(&std::fs::read_to_string(whole.join("manifest.json")).unwrap(), "consistent");
     shards.nodes[..2].iter().for_each(|it| it.run_all(&["CONFIG SET repl-diskless-sync-delay 0"]));
-    let (report, text) = finish(spawn_backup(&shards.nodes[0], &other));
-    assert_eq!(report["cut"], "partial");
-    assert_has(&text, "PARTIAL");
+    let partial = spawn_backup(&shards.nodes[0], &other).wait_with_output().unwrap();
+    let report: Value = serde_json::from_slice(&partial.stdout).unwrap();
+    assert!(!partial.status.success() && report["ok"] == false, "{report}");
+    assert_eq!(report["backup"]["cut"], "partial");
+    assert_has(&String::from_utf8_lossy(&partial.stderr), "PARTIAL");
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::time::UNIX_EPOCH;
 
 use tessera_admin::view::show_slots;
 use tessera_client::reason;
+use tessera_slot::NodeId;
 
 use super::cut::Taken;
 use super::fetch::{Fetched, Part};
@@ -66,7 +67,23 @@ fn replace(directory: &Path, parts: &[Part], manifest: &Manifest) -> io::Result<
     parts.iter().try_for_each(|part| fs::rename(&part.path, directory.join(&part.name)))?;
     sync()?;
     manifest.write(directory)?;
-    fs::remove_file(mark).and_then(|()| sync())
+    fs::remove_file(mark).and_then(|()| sync())?;
+    for entry in fs::read_dir(directory)? {
+        let Ok(name) = entry?.file_name().into_string() else { continue };
+        if is_snapshot(&name) && parts.iter().all(|part| part.name != name) {
+            fs::remove_file(directory.join(name))?;
+        }
+    }
+    sync()
+}
+
+/// Whether a backup has given a file its name: `PRODUCT-node-HOST-PORT-ID.rdb`, or its `.part`.
+fn is_snapshot(name: &str) -> bool {
+    let stem = name.strip_suffix(".rdb").or(name.strip_suffix(".rdb.part")).unwrap_or_default();
+    match stem.split('-').collect::<Vec<_>>()[..] {
+        ["tessera" | "redis" | "valkey", "node", _, .., _, id] => id.parse::<NodeId>().is_ok(),
+        _ => false,
+    }
 }
 
 /// A node as a JSON object; nothing in it needs escapes.

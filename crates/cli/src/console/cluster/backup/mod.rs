@@ -94,7 +94,10 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
         kind: Cut::Consistent,
         is_separate: false,
     };
-    backup.persist(manager, cluster)?;
+    if backup.persist(manager, cluster)? == Cut::Partial {
+        let shown = directory.display();
+        return manager.fail(&format!("[ERR] The backup in {shown} is partial: it lacks a shard."));
+    }
     if backup.verdict.is_some_and(|verdict| !verdict.is_well) {
         manager.warn(
             "Cluster seems to have some problems, please be aware of it if you're going to restore \
@@ -106,8 +109,8 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
 }
 
 impl Backup<'_> {
-    /// Makes attempts until one succeeds.
-    fn persist(&mut self, manager: &mut Manager, cluster: Cluster) -> Result<(), Failure> {
+    /// Makes attempts until one succeeds. Gives the kind of its cut.
+    fn persist(&mut self, manager: &mut Manager, cluster: Cluster) -> Result<Cut, Failure> {
         let (mut loaded, mut since) = (Ok(cluster), None);
         let (mut transfers, mut said) = (0, String::new());
         loop {
@@ -115,7 +118,7 @@ impl Backup<'_> {
             let mut rest = Duration::from_millis(100);
             self.attempts += 1;
             let why = match outcome {
-                Ok(()) => return Ok(()),
+                Ok(kind) => return Ok(kind),
                 Err(Setback::Fatal(failure)) => return Err(failure),
                 Err(Setback::Changed(why)) => why,
                 Err(Setback::Late(why)) => {
@@ -164,33 +167,40 @@ impl Backup<'_> {
         self.verdict.is_some_and(|verdict| !verdict.is_well)
     }
 
-    /// Whether slots have a primary that does not reply. Such a backup replaces no whole one.
+    /// Whether slots have a primary that does not reply. A backup never replaces one that has slots
+    /// which it lacks.
     fn is_partial(&self, cluster: &Cluster) -> Result<bool, Setback> {
         let is_lacking = |slot| !cluster.nodes.iter().any(|node| node.slots.contains(slot));
-        let Some(gone) = cluster.missing.iter().find(|node| node.slots.iter().any(is_lacking))
-        else {
-            return Ok(false);
+        let gone = cluster.missing.iter().find(|node| node.slots.iter().any(is_lacking));
+        let replaces_more = match Manifest::read(self.directory) {
+            Ok(Some(earlier)) => {
+                let mut shards = earlier.files.iter().filter_map(|file| file.shard.as_ref());
+                shards.any(|shard| shard.slots.iter().any(is_lacking))
+            }
+            _ => gone.is_some() && self.directory.join("nodes.json").exists(),
         };
-        let why = format!("primary {} does not reply", gone.place);
+        let why = match gone {
+            Some(gone) => format!("primary {} does not reply", gone.place),
+            None if replaces_more => "some slots have no primary".to_owned(),
+            None => return Ok(false),
+        };
         if self.attempts < LEAST_ATTEMPTS || self.slots.iter().any(is_lacking) {
             return Err(Setback::Changed(why));
         }
-        match Manifest::read(self.directory) {
-            _ if !cluster.nodes.iter().any(|node| !node.slots.is_empty()) => {
-                Err(Setback::Fatal(Failure::Said(format!("[ERR] There is no data: {why}."))))
-            }
-            Ok(Some(earlier)) if earlier.cut != Cut::Partial => {
-                Err(Setback::Fatal(Failure::Said(format!(
-                    "[ERR] The backup would lack a shard, since {why}. It does not replace the \
-                     whole one in {}: name another directory.",
-                    self.directory.display()
-                ))))
-            }
-            _ => Ok(true),
+        if cluster.nodes.iter().all(|node| node.slots.is_empty()) {
+            return Err(Setback::Fatal(Failure::Said(format!("[ERR] There is no data: {why}."))));
         }
+        if replaces_more {
+            return Err(Setback::Fatal(Failure::Said(format!(
+                "[ERR] The backup would lack a shard, since {why}. It does not replace the one \
+                 in {}: name another directory.",
+                self.directory.display()
+            ))));
+        }
+        Ok(true)
     }
 
-    fn attempt(&mut self, manager: &mut Manager, mut cluster: Cluster) -> Result<(), Setback> {
+    fn attempt(&mut self, manager: &mut Manager, mut cluster: Cluster) -> Result<Cut, Setback> {
         let verdict = match self.verdict {
             Some(verdict) => verdict,
             None => *self.verdict.insert(check(manager, &mut cluster, false, false)?),
@@ -211,7 +221,7 @@ impl Backup<'_> {
         json["writes_held_ms"] = json!(taken.held.as_secs_f64() * 1000.0);
         manager.report.borrow_mut().note("backup", json);
         say_kind(manager, &taken);
-        Ok(())
+        Ok(taken.kind)
     }
 }
 
