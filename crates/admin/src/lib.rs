@@ -8,11 +8,13 @@
 //! Deliberately not here: terminals, colours, argument parsing and printing. The caller also opens
 //! the connections and logs in ([`Query`]).
 
+pub mod checkup;
 pub mod create;
 pub mod doctor;
 pub mod durability;
 pub mod migration;
 pub mod plan;
+pub mod protection;
 pub mod size;
 pub mod survey;
 pub mod verify;

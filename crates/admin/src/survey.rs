@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use tessera_client::{Reply, info_field};
-use tessera_slot::SlotSet;
+use tessera_slot::{Slot, SlotSet};
 
+use crate::checkup::Checkup;
 use crate::durability::{Durability, SyncSettings};
 use crate::view::{SeenNode, parse_nodes};
 use crate::{Query, Refusal};
@@ -55,6 +56,10 @@ pub struct NodeStatus {
     pub durability: Option<Durability>,
     /// Its directives for them; `None`: it does not say. Only `status` and `doctor` ask.
     pub sync_settings: Option<SyncSettings>,
+    /// Its certificates and undecided transactions. Only `status` and `doctor` ask.
+    pub checkup: Checkup,
+    /// The numbers of its keys that no client can reach, by slot. Only `status` and `doctor` ask.
+    pub unreachable_keys: BTreeMap<Slot, u64>,
 }
 
 impl NodeStatus {
@@ -85,6 +90,8 @@ pub struct Missing {
     pub primary: Option<String>,
     /// The slots that others hold to be its own.
     pub slots: SlotSet,
+    /// The error with which it refuses to be asked, although it runs.
+    pub refusal: Option<String>,
 }
 
 /// The status of all nodes of a cluster.
@@ -171,7 +178,7 @@ pub fn ask<Q: Query>(
     let now = sent + sent.elapsed().unwrap_or_default() / 2;
     let now = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
     let seen = parse_nodes(&ask(&["CLUSTER", "NODES"])?).unwrap_or_default();
-    let unreached = seen.iter().filter(|other| !other.linked && other.port != 0);
+    let unreached = seen.iter().filter(|other| (!other.linked || other.failing) && other.port != 0);
     let unreached = unreached.map(|other| format!("{}:{}", other.host, other.port)).collect();
     let mut status = read(&info, now);
     if let Some(own) = seen.iter().find(|node| node.myself) {
@@ -187,7 +194,7 @@ pub fn ask<Q: Query>(
 }
 
 /// A directive's value; `None`: the node does not report it.
-fn setting<Q: Query>(session: &mut Q, name: &str) -> Result<Option<String>, Q::Error> {
+pub(crate) fn setting<Q: Query>(session: &mut Q, name: &str) -> Result<Option<String>, Q::Error> {
     Ok(session.ask(&["CONFIG", "GET", name])?.field(name).and_then(Reply::text))
 }
 

@@ -23,6 +23,8 @@ pub struct SeenNode {
     pub failing: bool,
     /// Whether it has not yet introduced itself.
     pub handshake: bool,
+    /// When its last pong came, in Unix milliseconds of the node that was asked.
+    pub pong_received: u64,
     /// Its configuration epoch.
     pub epoch: u64,
     /// Whether the node that was asked is connected to it.
@@ -59,7 +61,8 @@ fn parse_node(line: &str) -> Option<SeenNode> {
     let (host, port) = address.rsplit_once(':')?;
     let flags: Vec<&str> = fields.next()?.split(',').collect();
     let primary = Some(fields.next()?).filter(|id| *id != "-").map(str::to_owned);
-    let epoch = fields.nth(2)?.parse().ok()?;
+    let pong_received = fields.nth(1)?.parse().unwrap_or(0);
+    let epoch = fields.next()?.parse().ok()?;
     let linked = fields.next()? == "connected";
     let has = |flag: &str| flags.contains(&flag);
     let (open, ranges): (Vec<&str>, Vec<&str>) = fields.partition(|field| field.starts_with('['));
@@ -74,6 +77,7 @@ fn parse_node(line: &str) -> Option<SeenNode> {
         primary,
         failing: has("fail") || has("fail?"),
         handshake: has("handshake"),
+        pong_received,
         epoch,
         linked: linked || has("myself"),
         ranges: ranges.into_iter().map(parse_range).collect::<Option<_>>()?,

@@ -133,6 +133,14 @@ pub(crate) struct Link {
     pub(crate) place: Place,
 }
 
+impl tessera_admin::Query for Link {
+    type Error = Failure;
+
+    fn ask(&mut self, words: &[&str]) -> Result<Reply, Failure> {
+        Link::ask(self, words)
+    }
+}
+
 impl Link {
     /// Logs in. Even the anonymous user does, since a client certificate may stand for another.
     pub(crate) fn log_in(&mut self, credentials: &Credentials) -> Result<(), Failure> {

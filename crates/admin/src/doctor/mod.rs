@@ -1,6 +1,9 @@
 //! Finds the problems of a cluster in its survey, each with advice.
 
+mod checkup;
 mod durable;
+mod outage;
+mod placement;
 
 use std::collections::BTreeSet;
 
@@ -44,43 +47,22 @@ pub fn examine(survey: &Survey) -> Vec<Finding> {
     let mut find = |is_urgent, what: String, advice| {
         findings.push(Finding { is_urgent, what, advice });
     };
-    missing(survey, &mut find);
+    outage::examine(survey, &mut find);
     slots(survey, &mut find);
+    unreachable_keys(survey, &mut find);
     writes(survey, &mut find);
     links(survey, &mut find);
     voters(survey, &mut find);
     replicas(survey, &mut find);
+    placement::examine(survey, &mut find);
     durable::examine(survey, &mut find);
+    checkup::examine(survey, &mut find);
     settings(survey, &mut find);
     findings.sort_by_key(|finding| !finding.is_urgent);
     findings
 }
 
 type Find<'a> = dyn FnMut(bool, String, &'static str) + 'a;
-
-/// The nodes that do not reply, in one finding with all that follows from it.
-fn missing(survey: &Survey, find: &mut Find<'_>) {
-    if survey.missing.is_empty() {
-        return;
-    }
-    let names: Vec<&str> = survey.missing.iter().map(|node| node.place.as_str()).collect();
-    let mut what = format!("No answer from {}", names.join(", "));
-    let served: SlotSet = survey.nodes.iter().flat_map(|node| node.slots.iter()).collect();
-    let down = survey.missing.iter().flat_map(|node| node.slots.iter());
-    let down: SlotSet = down.filter(|slot| !served.contains(*slot)).collect();
-    if !down.is_empty() {
-        what.push_str(&format!(". Meanwhile nobody serves the slots {}", show_slots(&down)));
-    }
-    if let (alone, true) = without_replica(survey) {
-        what.push_str(&format!(". Meanwhile no replica follows {alone}"));
-    }
-    find(
-        true,
-        what,
-        "Start it again. If it runs, open its bus port. If it is gone for good: `tessera cluster \
-         del-node`.",
-    );
-}
 
 /// The primaries that no replica follows, and whether the missing nodes account for that.
 fn without_replica(survey: &Survey) -> (String, bool) {
@@ -117,6 +99,22 @@ fn slots(survey: &Survey, find: &mut Find<'_>) {
             false,
             format!("Slots are on their way on {open}"),
             "If nobody moves them now, `tessera cluster fix` ends what was interrupted.",
+        );
+    }
+}
+
+fn unreachable_keys(survey: &Survey, find: &mut Find<'_>) {
+    for node in survey.nodes.iter().filter(|node| !node.unreachable_keys.is_empty()) {
+        let count: u64 = node.unreachable_keys.values().sum();
+        let slots = show_slots(&node.unreachable_keys.keys().copied().collect());
+        find(
+            true,
+            format!(
+                "{} has {count} key(s) that no client can reach, in slots that it does not serve: \
+                 {slots}",
+                node.place
+            ),
+            "`tessera cluster fix` moves unreachable keys to the owners of their slots.",
         );
     }
 }
@@ -185,25 +183,7 @@ fn replicas(survey: &Survey, find: &mut Find<'_>) {
             "If it fails, its slots are not served. `tessera cluster add-node … --cluster-slave`.",
         );
     }
-    let hosts: BTreeSet<&String> = survey.nodes.iter().map(|node| &node.host).collect();
-    if hosts.len() == 1 && survey.nodes.len() > 1 {
-        find(
-            false,
-            "All nodes are on one host".to_owned(),
-            "That is fine for trying things out. If the host fails, everything does.",
-        );
-    }
     for (primary, replicas) in survey.shards() {
-        let mut own: Vec<&String> = replicas.iter().map(|node| &node.host).collect();
-        own.push(&primary.host);
-        let different: BTreeSet<&String> = own.iter().copied().collect();
-        if hosts.len() > 1 && different.len() < own.len() {
-            find(
-                false,
-                format!("Two nodes of the shard of {} are on one host", primary.place),
-                "Exchange replicas between shards by CLUSTER REPLICATE.",
-            );
-        }
         for replica in replicas {
             if !replica.is_linked {
                 find(
@@ -264,6 +244,7 @@ fn places<'a>(nodes: impl Iterator<Item = &'a NodeStatus>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::survey::Missing;
 
     fn node(number: u16, replica_of: Option<u16>, slots: SlotSet) -> NodeStatus {
         NodeStatus {
@@ -300,7 +281,8 @@ mod tests {
             node.unreached.push(place.clone());
             node.is_linked = node.replica_of.as_ref() != Some(&id);
         }
-        survey.missing.push(crate::survey::Missing { place, host, id, primary: replica_of, slots });
+        let missing = Missing { place, host, id, primary: replica_of, slots, refusal: None };
+        survey.missing.push(missing);
     }
 
     #[test]

@@ -286,6 +286,7 @@ mod tests {
             primary: node.replica_of.clone(),
             failing: false,
             handshake: false,
+            pong_received: 0,
             epoch: 0,
             linked: true,
             ranges: node.slots.ranges().map(|one| (one.start.number(), one.end.number())).collect(),

@@ -125,6 +125,8 @@ pub(crate) struct Options {
     /// The operation on a whole cluster, if any.
     pub(crate) cluster: Option<Call>,
     pub(crate) cluster_options: ClusterOptions,
+    /// The options that were given, each by its first name.
+    pub(crate) given: Vec<&'static str>,
     /// The command with its arguments.
     pub(crate) words: Vec<Vec<u8>>,
 }
@@ -159,6 +161,8 @@ pub(crate) enum UsageError {
     OutOfRange { option: &'static str, range: RangeInclusive<usize> },
     #[error("--cluster-by takes slots, keys, bytes or load.")]
     UnknownShare,
+    #[error("--cluster-simulate needs --cluster.")]
+    NothingToSimulate,
     #[error("--open-loop needs a rate: --rps <requests>.")]
     NoRate,
     #[error("--compare needs host:port")]
@@ -228,6 +232,7 @@ impl Options {
             monochrome: false,
             cluster: None,
             cluster_options: ClusterOptions::default(),
+            given: Vec::new(),
             words: Vec::new(),
         }
     }
@@ -249,6 +254,17 @@ impl Options {
             }
             let mut choices = GROUPS.iter().flat_map(|(_, choices)| *choices);
             let choice = choices.find(|one| one.names.iter().any(|name| name.as_bytes() == word));
+            if let Some(call) = &mut self.cluster {
+                if word == b"--" {
+                    call.words.extend_from_slice(&args[at..]);
+                    break;
+                }
+                if call.takes_as_argument(word, choice.is_some()) {
+                    call.words.push(word.clone());
+                    continue;
+                }
+            }
+            self.given.extend(choice.map(|choice| choice.names[0]));
             match (choice, next) {
                 (Some(choice), _) if choice.value.is_empty() => {
                     self.cluster_options.lists_weights = false;
@@ -285,7 +301,12 @@ impl Options {
 
     /// Options that exclude each other.
     fn check(&self) -> Result<(), UsageError> {
+        if self.cluster_options.simulates && self.cluster.is_none() {
+            return Err(UsageError::NothingToSimulate);
+        }
+        let ClusterOptions { only_primaries, only_replicas, .. } = self.cluster_options;
         let excluded = [
+            (only_primaries && only_replicas, "--cluster-only-masters and --cluster-only-replicas"),
             (self.socket.is_some() && self.follows, "-c and -s"),
             (self.appends_input && self.input_tag.is_some(), "-x and -X"),
         ];
@@ -485,6 +506,19 @@ mod tests {
         }
         assert_eq!(parse("-h").expect_err("help"), "Help");
         assert_eq!(parse("-p 1 --version").expect_err("version"), "Version");
+    }
+
+    #[test]
+    fn the_command_of_call_keeps_its_dashes() {
+        for (line, expected) in [
+            ("lrange k -2 -1 --json", "lrange k -2 -1"),
+            ("acl setuser u -@dangerous -keys -a pw", "acl setuser u -@dangerous -keys"),
+            ("-3 -- set -a --help", "set -a --help"),
+        ] {
+            let call = parse(&format!("--cluster call a:1 {line}")).expect(line).cluster;
+            assert_eq!(text(&call.expect(line).words[1..].join(&b' ')), expected);
+        }
+        assert!(parse("--cluster call a:1 del k --cluster-only-master").is_err());
     }
 
     #[test]

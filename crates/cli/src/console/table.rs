@@ -272,12 +272,12 @@ static OUTPUT: &[Choice] = &[
     flag(&["--verbose"], "Say more", set!(options => options.verbose = true)),
 ];
 
-static MODES: &[Choice] = &[
+pub(crate) static MODES: &[Choice] = &[
     flag(&["--scan"], "List the keys", set!(options => options.choose(Mode::Scan))),
     value(
         &["--pattern"],
         "pattern",
-        "Only keys like this, for --scan and the next three",
+        "Only keys like this, for --scan, the searches for keys, and --cluster import",
         set!(options, value =>
         options.pattern = Some(value.to_vec())),
     ),

@@ -7,6 +7,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use serde_json::Value;
+use tessera_admin::protection::Protection;
 use tessera_admin::view::{SeenNode, parse_nodes, show_ranges};
 
 use super::child;
@@ -115,7 +116,20 @@ impl<'a> Planner<'a> {
             format!("{name} takes over the slots {}", show_ranges(&primary.ranges)),
             format!("{old} becomes a replica of {name}"),
         ];
-        Ok(Plan::new(format!("Fail over to {name}"), steps, Work::Failover(address(&name)?)))
+        let mut plan =
+            Plan::new(format!("Fail over to {name}"), steps, Work::Failover(address(&name)?));
+        if let (Some(source), Some(target)) = (self.protection(&old), self.protection(&name))
+            && let Some(downgrade) = source.downgrade_to(target)
+        {
+            plan.warnings.push(format!("Unlike {old}, {name} lacks {}.", downgrade.lacking));
+        }
+        Ok(plan)
+    }
+
+    /// How a member protects its keys; `None` if it cannot be asked.
+    fn protection(&self, member: &str) -> Option<Protection> {
+        let mut link = self.monitor.open(&Place::parse(member)?).ok()?;
+        Protection::ask(&mut link).ok()
     }
 
     fn rebalance(&self, action: &Value) -> Result<Plan, Failure> {
@@ -187,7 +201,15 @@ impl<'a> Planner<'a> {
             vec![format!("{new} joins the cluster"), format!("{new} becomes a replica of {name}")];
         let command =
             ["add-node", new, &self.entry, "--cluster-slave", "--cluster-master-id", &primary.id];
-        Ok(Plan::new(format!("Add {new} as a replica"), steps, Work::Command(words(&command))))
+        let mut plan =
+            Plan::new(format!("Add {new} as a replica"), steps, Work::Command(words(&command)));
+        if self.protection(&name).is_some_and(|protection| protection.is_durable) {
+            plan.warnings.push(format!(
+                "{name} has durable writes. They survive a failover to {new} only if it has the \
+                 same target-sync-replicas and appendonly."
+            ));
+        }
+        Ok(plan)
     }
 
     fn backup(&self) -> Result<Plan, Failure> {

@@ -66,14 +66,11 @@ impl Picture<'_> {
         }
         let (up, down): (Vec<_>, Vec<_>) =
             self.scene.survey.nodes.iter().cloned().partition(|node| self.is_up(node));
-        let missing =
-            down.into_iter().map(|NodeStatus { place, host, id, replica_of, slots, .. }| Missing {
-                place,
-                host,
-                id,
-                primary: replica_of,
-                slots,
-            });
+        let missing = down.into_iter().map(|node| {
+            let refusal = self.refuses(&node).then(|| "it does not accept this login".to_owned());
+            let NodeStatus { place, host, id, replica_of, slots, .. } = node;
+            Missing { place, host, id, primary: replica_of, slots, refusal }
+        });
         let mut findings = doctor::examine(&Survey::of(up, missing.collect(), self.agrees));
         // Without INFO every replica seems to be cut off, and nothing seems to be saved.
         if self.readings.values().flatten().any(|one| !one.figures.are_known) {

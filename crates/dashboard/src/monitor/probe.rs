@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use tessera_admin::checkup::Checkup;
 use tessera_admin::view::SeenNode;
 use tessera_admin::watch::Report;
 use tessera_admin::{Query, survey};
@@ -188,6 +189,11 @@ impl Visit {
             let refusal = if is_primary { survey::write_refusal(self)? } else { None };
             self.reading.report.status.refusal = refusal;
             self.reading.report.status.sync_settings = survey::sync_settings(self)?;
+            // The page is complete without the right to list transactions.
+            let denied = self.reading.denied.take();
+            let status = self.reading.report.status.clone();
+            self.reading.report.status.checkup = Checkup::ask(self, &status)?;
+            self.reading.denied = denied;
         }
         Ok(())
     }
@@ -209,6 +215,7 @@ impl Visit {
         let old = &mut self.reading.report.status;
         report.status.refusal = old.refusal.take().filter(|_| report.status.replica_of.is_none());
         report.status.sync_settings = old.sync_settings;
+        report.status.checkup = std::mem::take(&mut old.checkup);
         self.reading.layout = layout_of(&report.seen);
         self.reading.seen = Arc::new(std::mem::take(&mut report.seen));
         (self.reading.report, self.reading.seen_at) = (report, tick);

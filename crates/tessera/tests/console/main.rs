@@ -14,6 +14,7 @@ mod json;
 mod modes;
 mod operations;
 mod plan;
+mod repairs;
 mod restore;
 mod running;
 mod table;

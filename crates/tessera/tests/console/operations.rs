@@ -8,16 +8,16 @@ use crate::common::primaries::{await_well, id, join, slots_of};
 use crate::common::server::Server;
 use crate::common::{TESSERA, eventually};
 
-fn nodes<const N: usize>(root: &Path) -> [Server; N] {
+pub(crate) fn nodes<const N: usize>(root: &Path) -> [Server; N] {
     [(); N].map(|()| Server::tessera(root, &["--cluster-enabled", "yes"]))
 }
 
-fn place(server: &Server) -> String {
+pub(crate) fn place(server: &Server) -> String {
     format!("127.0.0.1:{}", server.port)
 }
 
 /// Runs `tessera cluster` with the words of a line. Gives whether it has ended well, and its text.
-fn run(line: &str) -> (bool, String) {
+pub(crate) fn run(line: &str) -> (bool, String) {
     let mut command = Command::new(TESSERA);
     let output = command.arg("cluster").args(line.split(' ')).stdin(Stdio::null()).output();
     let output = output.expect("it runs");
@@ -26,7 +26,7 @@ fn run(line: &str) -> (bool, String) {
 }
 
 #[track_caller]
-fn run_well(line: &str) -> String {
+pub(crate) fn run_well(line: &str) -> String {
     let (is_well, text) = run(line);
     assert!(is_well, "{line}: {text}");
     text

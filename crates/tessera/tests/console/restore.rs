@@ -135,6 +135,9 @@ fn three_shards_go_into_two_with_all_that_they_hold() {
 
     new[0].run_all(&["SET c changed", "SET b mine"]);
     assert_fails(&new[0], &backup, "is not empty");
+    restore(&new[0], &backup, &["--cluster-replace", "--cluster-simulate"]);
+    let limited = run("restore", &new[0], &backup, &["--cluster-replace", "--pattern", "a"]);
+    assert_eq!(limited["ok"], false);
     assert_eq!(new[0].say("GET c").text(), "changed");
     restore(&new[0], &backup, &["--cluster-replace"]);
     assert_eq!(new[0].say("GETDEL b").text(), "mine");
@@ -293,4 +296,25 @@ fn files_of_peers_go_into_clusters_of_other_peers() {
         assert_same(target, source);
         assert_fields_expire(&target[0]);
     }
+}
+
+#[test]
+fn an_append_only_file_is_not_restored_without_its_commands() {
+    let (temp, single) = start(&[]);
+    let [node] = &cluster(&temp);
+    single.run_all(&["SET k old"]);
+    let snapshot = std::fs::read(dump(&single)).expect("readable");
+    let commands = b"#TS:1\r\n*2\r\n$3\r\nDEL\r\n$1\r\nk\r\n";
+    let write = |name: &str, bytes: &[u8]| {
+        std::fs::write(temp.path().join(name), bytes).expect("writable");
+        temp.path().join(name)
+    };
+    let base = write("a.1.base.rdb", &snapshot);
+    write("a.manifest", b"file a.1.base.rdb seq 1 type b\nfile a.1.incr.aof seq 1 type i\n");
+    let whole = write("whole.aof", &[&snapshot[..], commands].concat());
+    for path in [&whole, &write("a.1.incr.aof", commands), &base] {
+        assert_fails(node, path, "does not replay");
+    }
+    write("a.1.incr.aof", b"#TS:1\r\n");
+    assert_eq!(restore(node, &base, &[])["counts"]["in_cluster"], 1);
 }

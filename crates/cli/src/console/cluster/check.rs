@@ -6,7 +6,7 @@ use tessera_admin::view::parse_nodes;
 use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
 use super::nodes::{Cluster, Node};
-use super::{Manager, Tone};
+use super::{Manager, Tone, owners, unreachable};
 use crate::console::session::Failure;
 
 /// The result of a check.
@@ -23,7 +23,37 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>], fixes: bool) -> Resu
     let mut cluster = manager.load(words)?;
     manager.show_summary(&mut cluster)?;
     let verdict = check(manager, &mut cluster, false, fixes)?;
-    if verdict.is_well { Ok(()) } else { Err(Failure::Silent) }
+    let are_reachable = check_keys(manager, &mut cluster, fixes)?;
+    if verdict.is_well && are_reachable { Ok(()) } else { Err(Failure::Silent) }
+}
+
+/// Gives whether clients can reach all keys. It prints nothing then, as redis-cli has no such step.
+fn check_keys(manager: &Manager, cluster: &mut Cluster, fixes: bool) -> Result<bool, Failure> {
+    let found = match unreachable::find(cluster) {
+        // The user may lack the right to count keys.
+        Err(failure @ Failure::Said(_)) if !fixes => {
+            unreachable::warn_of_failure(&failure);
+            return Ok(true);
+        }
+        found => found?,
+    };
+    let mut are_reachable = true;
+    for (at, counts) in found {
+        let text = format!(
+            "[WARNING] Node {} has {} key(s) that no client can reach, in the slots {}.",
+            cluster.nodes[at].place(),
+            counts.values().sum::<u64>(),
+            list(counts.keys().copied())
+        );
+        manager.say(Tone::Bad, &text);
+        for slot in counts.into_keys() {
+            match owners::sole(cluster, slot) {
+                Some(owner) if fixes => super::fix::reunite(manager, cluster, slot, at, owner)?,
+                _ => are_reachable = false,
+            }
+        }
+    }
+    Ok(are_reachable)
 }
 
 /// Looks at a cluster. `is_quiet`: without a list of its nodes. `fixes`: repairs it.
@@ -131,7 +161,8 @@ fn check_coverage(
     let text = format!("[ERR] Not all {SLOT_COUNT} slots are covered by nodes.\n");
     manager.say(Tone::Bad, &text);
     verdict.problems += 1;
-    verdict.is_well = fixes && super::fix::cover(manager, cluster, &covered)? > 0;
+    verdict.is_well =
+        fixes && super::fix::cover(manager, cluster, &covered)? == SLOT_COUNT - covered.len();
     Ok(())
 }
 
@@ -144,8 +175,7 @@ fn check_owners(
 ) -> Result<(), Failure> {
     manager.step("Check for multiple slot owners...");
     let mut is_well = true;
-    for slot in Slot::all() {
-        let owners = super::owners::of(cluster, slot)?;
+    for (slot, owners) in owners::of_each(cluster, &SlotSet::FULL)? {
         if owners.len() < 2 {
             continue;
         }
@@ -153,10 +183,11 @@ fn check_owners(
             owners.iter().map(|&at| format!("\n    {}", cluster.nodes[at].place())).collect();
         let (count, places) = (owners.len(), places.concat());
         manager.say(Tone::Bad, &format!("[WARNING] Slot {slot} has {count} owners:{places}"));
-        if fixes {
-            super::fix::choose_owner(manager, cluster, slot, &owners)?;
-        } else {
+        if !fixes {
             is_well = false;
+        } else if owners::sole(cluster, slot).is_none() {
+            // `check_keys` repairs a slot with a sole owner, once stale keys are ruled out.
+            super::fix::choose_owner(manager, cluster, slot, &owners)?;
         }
     }
     verdict.is_well &= is_well;

@@ -11,6 +11,7 @@ use tessera_client::{info_field, without_login};
 use super::check::check;
 use super::nodes::{Cluster, Node};
 use super::plan::ended_by;
+use super::replicas::warn_of_unlinked;
 use super::{Manager, Tone, read_place};
 use crate::console::options::text;
 use crate::console::session::Failure;
@@ -63,6 +64,7 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
         return Ok(());
     }
     form(manager, &mut cluster, &plan.steps(), None)?;
+    warn_of_unlinked(manager, &mut cluster, plan.replicas.iter().map(|&(at, _)| at).collect());
     let first = &cluster.nodes[0];
     let mut cluster = Cluster::load(manager, &first.host, first.port)?;
     check(manager, &mut cluster, false, false)?;

@@ -1,7 +1,11 @@
 //! `call` and `set-timeout`: the same command on every node.
 
+use std::time::Duration;
+
+use tessera_admin::survey::Missing;
 use tessera_client::Reply;
 
+use super::nodes::{Cluster, Node};
 use super::{Manager, Tone, place};
 use crate::console::format::{Format, Output};
 use crate::console::options::{number, text};
@@ -11,9 +15,49 @@ use crate::console::session::Failure;
 /// The shortest node timeout that makes sense, in milliseconds.
 const TIMEOUT_MIN: i64 = 100;
 
-/// Runs a command on the nodes, and shows their replies.
+/// How long a node may take to say who it is.
+const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The command itself may be slow, or may block.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(365 * 86_400);
+
+/// The nodes that the options choose, whether they reply or not.
+fn load_chosen(manager: &mut Manager, words: &[Vec<u8>]) -> Result<Cluster, Failure> {
+    manager.expects_faults = true;
+    manager.asks_failed_nodes = true;
+    manager.connecting.reply_timeout = Some(GREETING_TIMEOUT);
+    manager.connecting.connect_timeout.get_or_insert(GREETING_TIMEOUT);
+    let mut cluster = manager.load(words)?;
+    let is_chosen = |is_primary: bool| match is_primary {
+        true => !manager.options.only_replicas,
+        false => !manager.options.only_primaries,
+    };
+    cluster.nodes.retain(|node| is_chosen(node.is_primary()));
+    cluster.missing.retain(|node| is_chosen(node.primary.is_none()));
+    for node in &mut cluster.nodes {
+        node.session().connection()?.set_timeout(COMMAND_TIMEOUT)?;
+    }
+    Ok(cluster)
+}
+
+fn report_missing(manager: &mut Manager, missing: &[Missing]) {
+    for Missing { place, refusal, .. } in missing {
+        let why = refusal.as_deref().unwrap_or("the node does not reply");
+        manager.say(Tone::Bad, &format!("[ERR] The command was not sent to {place}: {why}"));
+        manager.report.get_mut().note_reply(place.clone(), &Err(Failure::Said(why.to_owned())));
+    }
+}
+
+fn run_in(node: &mut Node, database: i64, command: &[Vec<u8>]) -> Result<Reply, Failure> {
+    if database != 0 {
+        node.ask(&["SELECT", &database.to_string()])?;
+    }
+    node.try_ask(command)
+}
+
+/// Runs a command on the nodes, and shows their replies. Fails unless all of them reply.
 pub(super) fn call(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failure> {
-    let mut cluster = manager.load(&words[..1])?;
+    let mut cluster = load_chosen(manager, &words[..1])?;
     let command = &words[1..];
     let mut shown: Vec<String> = command.iter().map(|word| text(word)).collect();
     if secrets::is_in(command) {
@@ -22,15 +66,21 @@ pub(super) fn call(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failu
     manager.step(&format!("Calling {}", shown.join(" ")));
     let mut output = Output::new(Format::Raw);
     output.after_reply = Vec::new();
+    let is_shutdown = command[0].eq_ignore_ascii_case(b"shutdown");
+    let database = manager.connecting.database;
+    let mut failures = 0;
     for node in &mut cluster.nodes {
-        let is_left_out = match node.is_primary() {
-            true => manager.options.only_replicas,
-            false => manager.options.only_primaries,
+        let outcome = run_in(node, database, command);
+        let problem = match &outcome {
+            Err(Failure::Broken(_)) if is_shutdown => None,
+            Err(failure) => Some(failure.to_string()),
+            Ok(Reply::Error(why)) if manager.connecting.fails => Some(text(why)),
+            Ok(_) => None,
         };
-        if is_left_out {
-            continue;
+        if let Some(why) = problem {
+            manager.say(Tone::Bad, &format!("[ERR] The command failed on {}: {why}", node.place()));
+            failures += 1;
         }
-        let outcome = node.try_ask(command);
         if manager.wants_json() {
             manager.report.get_mut().note_reply(node.place(), &outcome);
             continue;
@@ -44,7 +94,8 @@ pub(super) fn call(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failu
         line.push(b'\n');
         manager.print(line);
     }
-    Ok(())
+    report_missing(manager, &cluster.missing);
+    if failures == 0 && cluster.missing.is_empty() { Ok(()) } else { Err(Failure::Silent) }
 }
 
 /// Sets the node timeout, now and in the configuration files.
@@ -56,12 +107,17 @@ pub(super) fn set_timeout(manager: &mut Manager, words: &[Vec<u8>]) -> Result<()
             "Setting a node timeout of less than {TIMEOUT_MIN} milliseconds is a bad idea."
         )));
     }
-    let mut cluster = manager.load(&words[..1])?;
+    let mut cluster = load_chosen(manager, &words[..1])?;
     manager.step("Reconfiguring node timeout in every cluster node...");
-    let (mut good, mut bad) = (0, 0);
+    report_missing(manager, &cluster.missing);
+    let mut good = 0;
+    let mut bad = cluster.missing.len();
+    let mut is_set_everywhere = cluster.missing.is_empty();
     for node in &mut cluster.nodes {
         let timeout = timeout.to_string();
         let set = node.try_ask(&["CONFIG", "SET", "cluster-node-timeout", &timeout])?;
+        // A node without a configuration file cannot rewrite it, but has the new timeout.
+        is_set_everywhere &= !matches!(set, Reply::Error(_));
         let outcome = match set {
             Reply::Error(why) => Reply::Error(why),
             _ => node.try_ask(&["CONFIG", "REWRITE"])?,
@@ -77,5 +133,5 @@ pub(super) fn set_timeout(manager: &mut Manager, words: &[Vec<u8>]) -> Result<()
         }
     }
     manager.step(&format!("New node timeout set. {good} OK, {bad} ERR."));
-    Ok(())
+    if is_set_everywhere { Ok(()) } else { Err(Failure::Silent) }
 }

@@ -1,6 +1,7 @@
 //! Repairs: slots whose move was interrupted, slots without owner, and slots with several.
 //!
 //! No key is lost by it: whoever has keys of a slot keeps or gives them, and nobody forgets them.
+//! A slot that one node serves changes its owner only by an ordinary move, so clients can go on.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use tessera_slot::{Slot, SlotSet};
 
 use super::moving::{MoveMode, move_slot};
 use super::nodes::Cluster;
-use super::{Manager, Tone, owners};
+use super::{Manager, Tone, downgrade, owners};
 use crate::console::session::Failure;
 
 /// Refuses to repair a cluster without some of its primaries: what they have would be taken for
@@ -28,182 +29,161 @@ fn guard(manager: &Manager, cluster: &Cluster) -> Result<(), Failure> {
     Err(Failure::Silent)
 }
 
-/// The state of a slot that is being migrated.
+/// The primaries that have to do with an open slot, by their places.
 struct OpenSlot {
     slot: Slot,
-    owner: Option<usize>,
-    /// Nodes that give it away.
     migrating: Vec<usize>,
-    /// Nodes that get it, or have keys of it without any state.
     importing: Vec<usize>,
+    /// The nodes that serve it or have keys of it.
+    holders: Vec<usize>,
 }
 
-/// Ends the move of a slot: forwards if it is clear whereto, else back.
+/// Ends the move of a slot: forwards if its owner still sends clients to a target, else back.
 pub(super) fn close(manager: &Manager, cluster: &mut Cluster, slot: Slot) -> Result<(), Failure> {
     guard(manager, cluster)?;
     manager.step(&format!("Fixing open slot {slot}"));
     owners::await_same_epoch(cluster)?;
-    let mut open = look_at(manager, cluster, slot)?;
-    let owner = settle_owner(manager, cluster, &mut open)?;
-    match (open.migrating.as_slice(), open.importing.as_slice()) {
-        (&[from], &[to]) => {
-            let [source, target] = [from, to].map(|at| cluster.nodes[at].place());
-            manager.step(&format!("Case 1: Moving slot {slot} from {source} to {target}"));
-            move_slot(manager, cluster, (from, to), slot, MoveMode::Shown)
-        }
-        ([], [_, ..]) => bring_home(manager, cluster, &open, owner),
-        (&[from], [_, _, ..]) => choose_target(manager, cluster, &open, from),
-        (&[from], []) if from == owner || cluster.nodes[from].count_keys(slot)? == 0 => {
-            let place = cluster.nodes[from].place();
-            manager.step(&format!("Case 4: Closing slot {slot} on {place}"));
-            cluster.nodes[from].close_slot(slot)
-        }
-        // Only its states on the owner are left over: the owner was taken off the lists.
-        ([], []) => cluster.nodes[owner].close_slot(slot),
-        _ => unclear(manager, cluster, &open),
+    cluster.look_again()?;
+    let open = look_at(manager, cluster, slot)?;
+    let Some(owner) = owners::sole(cluster, slot) else {
+        return close_without_owner(manager, cluster, &open);
+    };
+    let target = target_of(manager, cluster, &open, owner)?;
+    // Keys on other nodes may be stale. They are left to the search for unreachable keys.
+    let mut others = [&open.importing[..], &open.migrating[..]].concat();
+    others.retain(|&at| at != owner && Some(at) != target);
+    let source = cluster.nodes[owner].place();
+    let Some(target) = target else {
+        manager.step(&match open.importing.is_empty() {
+            true => format!("Case 4: Closing slot {slot} on {source}"),
+            false => format!("Case 2: Moving all the {slot} slot keys to its owner {source}"),
+        });
+        cluster.nodes[owner].close_slot(slot)?;
+        gather(manager, cluster, slot, &others, owner)?;
+        return close_on_replicas(cluster, slot);
+    };
+    downgrade::check(manager, cluster, [(owner, target)])?;
+    let place = cluster.nodes[target].place();
+    manager.step(&format!("Case 1: Moving slot {slot} from {source} to {place}"));
+    // Another importer would claim the slot as soon as the source does not.
+    for &at in &others {
+        cluster.nodes[at].close_slot(slot)?;
     }
-}
-
-fn places(cluster: &Cluster, nodes: &[usize]) -> String {
-    nodes.iter().map(|&at| cluster.nodes[at].place()).collect::<Vec<_>>().join(",")
-}
-
-fn unclear(manager: &Manager, cluster: &Cluster, open: &OpenSlot) -> Result<(), Failure> {
-    let [migrating, importing] =
-        [&open.migrating, &open.importing].map(|nodes| places(cluster, nodes));
-    manager.fail(&format!(
-        "[ERR] Slot {} cannot be fixed by itself: it is set as migrating in {migrating}, as \
-         importing in {importing}. Move its keys by MIGRATE, then close it by CLUSTER SETSLOT.",
-        open.slot
-    ))
+    move_slot(manager, cluster, (owner, target), slot, MoveMode::Shown)?;
+    gather(manager, cluster, slot, &others, target)
 }
 
 /// Finds out who has something to do with a slot.
 fn look_at(manager: &Manager, cluster: &mut Cluster, slot: Slot) -> Result<OpenSlot, Failure> {
-    let claims = owners::of(cluster, slot)?;
-    let owner = if let [only] = claims.as_slice() { Some(*only) } else { None };
-    let mut open = OpenSlot { slot, owner, migrating: Vec::new(), importing: Vec::new() };
+    let holders = owners::of(cluster, slot)?;
+    let mut open = OpenSlot { slot, migrating: Vec::new(), importing: Vec::new(), holders };
     for at in cluster.primaries() {
         let node = &cluster.nodes[at];
         if node.migrating.contains_key(&slot) {
             open.migrating.push(at);
         } else if node.importing.contains_key(&slot) {
             open.importing.push(at);
-        } else if claims.contains(&at) && !node.slots.contains(slot) && owner != Some(at) {
-            let place = node.place();
-            manager.warn(&format!("Found keys about slot {slot} in node {place}!"));
-            open.importing.push(at);
         }
     }
     for (nodes, state) in [(&open.migrating, "migrating"), (&open.importing, "importing")] {
         if !nodes.is_empty() {
-            manager.print(format!("Set as {state} in: {}\n", places(cluster, nodes)));
-        }
-    }
-    // If several claim it, the one with most keys keeps it. The others get ready to give theirs.
-    if owner.is_none() && !claims.is_empty() {
-        manager.step("No single clear owner for the slot, selecting an owner by # of keys...");
-        let chosen = owners::with_most_keys(cluster, &claims, slot)?.unwrap_or(claims[0]);
-        let others: Vec<usize> = claims.into_iter().filter(|&at| at != chosen).collect();
-        owners::give_up(cluster, slot, &others, chosen)?;
-        make_owner(manager, cluster, &mut open, chosen)?;
-        let id = cluster.nodes[chosen].id.clone();
-        for other in others {
-            cluster.nodes[other].set_slot(slot, "IMPORTING", &id)?;
-            open.migrating.retain(|&at| at != other);
-            open.importing.retain(|&at| at != other);
-            open.importing.push(other);
+            let places: Vec<String> = nodes.iter().map(|&at| cluster.nodes[at].place()).collect();
+            manager.print(format!("Set as {state} in: {}\n", places.join(",")));
         }
     }
     Ok(open)
 }
 
-/// The slot's owner; somebody becomes it if there is none.
-fn settle_owner(
+/// The node that the owner is moving the slot to; `None` if the move has not begun on both sides.
+fn target_of(
     manager: &Manager,
-    cluster: &mut Cluster,
-    open: &mut OpenSlot,
-) -> Result<usize, Failure> {
-    if let Some(owner) = open.owner {
-        return Ok(owner);
-    }
-    let Some(&first) = open.importing.first().or(cluster.primaries().first()) else {
-        return manager.fail("[ERR] Can't select a slot owner. Impossible to fix.");
-    };
-    make_owner(manager, cluster, open, first)?;
-    Ok(first)
-}
-
-fn make_owner(
-    manager: &Manager,
-    cluster: &mut Cluster,
-    open: &mut OpenSlot,
-    at: usize,
-) -> Result<(), Failure> {
-    let node = &mut cluster.nodes[at];
-    manager.warn(&format!("Configuring {} as the slot owner", node.place()));
-    node.close_slot(open.slot)?;
-    owners::assign(node, open.slot)?;
-    open.owner = Some(at);
-    open.migrating.retain(|&other| other != at);
-    open.importing.retain(|&other| other != at);
-    Ok(())
-}
-
-/// Nobody gives the slot away, but others have keys of it: these go to the owner.
-fn bring_home(
-    manager: &Manager,
-    cluster: &mut Cluster,
+    cluster: &Cluster,
     open: &OpenSlot,
     owner: usize,
-) -> Result<(), Failure> {
-    let (slot, place) = (open.slot, cluster.nodes[owner].place());
-    manager.step(&format!("Case 2: Moving all the {slot} slot keys to its owner {place}"));
-    for &at in open.importing.iter().filter(|&&at| at != owner) {
-        move_slot(manager, cluster, (at, owner), slot, MoveMode::KeysOnly)?;
-        let node = &mut cluster.nodes[at];
-        manager.step(&format!("Setting {slot} as STABLE in {}", node.place()));
-        node.close_slot(slot)?;
+) -> Result<Option<usize>, Failure> {
+    let Some(id) = cluster.nodes[owner].migrating.get(&open.slot) else { return Ok(None) };
+    let has_begun = |at: usize| open.importing.contains(&at) || open.holders.contains(&at);
+    match (cluster.find(id), &open.importing[..]) {
+        (Some(named), _) if named != owner && has_begun(named) => Ok(Some(named)),
+        // A replica may have replaced the target.
+        (_, &[only]) => Ok(Some(only)),
+        (None, _) if !manager.options.ignores_unreachable => manager.fail(&format!(
+            "[ERR] Slot {} is moving to node {id}, which does not reply and may have some of its \
+             keys. Start it again, or give them up with `fix \
+             --cluster-fix-with-unreachable-masters`.",
+            open.slot
+        )),
+        _ => Ok(None),
     }
-    // The owner itself may have been getting it.
-    cluster.nodes[owner].close_slot(slot)?;
-    let id = cluster.nodes[owner].id.clone();
-    for at in cluster.primaries().into_iter().filter(|&at| at != owner) {
-        cluster.nodes[at].set_slot(slot, "NODE", &id)?;
+}
+
+/// No node serves the open slot, or several do.
+fn close_without_owner(
+    manager: &Manager,
+    cluster: &mut Cluster,
+    open: &OpenSlot,
+) -> Result<(), Failure> {
+    manager.step("No single clear owner for the slot, selecting an owner by # of keys...");
+    let candidates = [&open.holders[..], &open.importing[..], &cluster.primaries()[..]].concat();
+    if candidates.is_empty() {
+        return manager.fail("[ERR] Can't select a slot owner. Impossible to fix.");
+    }
+    choose_owner(manager, cluster, open.slot, &candidates)
+}
+
+/// A slot can be open on a replica alone. Only a SETSLOT from its primary closes it there.
+fn close_on_replicas(cluster: &mut Cluster, slot: Slot) -> Result<(), Failure> {
+    for at in 0..cluster.nodes.len() {
+        let node = &cluster.nodes[at];
+        let is_open = node.migrating.contains_key(&slot) || node.importing.contains_key(&slot);
+        if is_open && let Some(primary) = node.primary.as_ref().and_then(|id| cluster.find(id)) {
+            cluster.nodes[primary].close_slot(slot)?;
+        }
     }
     Ok(())
 }
 
-/// One gives the slot away, and several get it: the one that it was meant for has it, if the others
-/// have no keys of it.
-fn choose_target(
+/// Makes the keys reachable that `holder` has in a slot of `owner`. The search for multiple owners
+/// gives the slot to the node with more keys, as redis-cli does.
+pub(super) fn reunite(
     manager: &Manager,
     cluster: &mut Cluster,
-    open: &OpenSlot,
-    from: usize,
+    slot: Slot,
+    holder: usize,
+    owner: usize,
 ) -> Result<(), Failure> {
-    let slot = open.slot;
-    for &at in &open.importing {
-        if cluster.nodes[at].count_keys(slot)? > 0 {
-            return unclear(manager, cluster, open);
+    if manager.options.searches_owners
+        && owners::with_most_keys(cluster, &[owner, holder], slot)? == Some(holder)
+    {
+        guard(manager, cluster)?;
+        downgrade::check(manager, cluster, [(owner, holder)])?;
+        owners::await_same_epoch(cluster)?;
+        return move_slot(manager, cluster, (owner, holder), slot, MoveMode::Shown);
+    }
+    gather(manager, cluster, slot, &[holder], owner)
+}
+
+/// Moves the keys that other primaries have of a slot to its owner, and closes the slot on them.
+fn gather(
+    manager: &Manager,
+    cluster: &mut Cluster,
+    slot: Slot,
+    others: &[usize],
+    owner: usize,
+) -> Result<(), Failure> {
+    let id = cluster.nodes[owner].id.clone();
+    for &at in others {
+        let node = &mut cluster.nodes[at];
+        // A node that has lost its last slot is a replica by now.
+        node.look_again()?;
+        if !node.is_primary() {
+            continue;
         }
-    }
-    let wanted = cluster.nodes[from].migrating.get(&slot).cloned();
-    let target =
-        open.importing.iter().copied().find(|&at| Some(&cluster.nodes[at].id) == wanted.as_ref());
-    if let Some(to) = target {
-        let [source, place] = [from, to].map(|at| cluster.nodes[at].place());
-        manager.step(&format!(
-            "Case 3: Moving slot {slot} from {source} to {place} and closing it on all the other \
-             importing nodes."
-        ));
-        move_slot(manager, cluster, (from, to), slot, MoveMode::Shown)?;
-    } else {
-        manager
-            .step(&format!("Case 3: Closing slot {slot} on both migrating and importing nodes."));
-        cluster.nodes[from].close_slot(slot)?;
-    }
-    for &at in open.importing.iter().filter(|&&at| Some(at) != target) {
+        if node.count_keys(slot)? > 0 {
+            // In this state it may still send keys of a slot that is not its own.
+            node.set_slot(slot, "IMPORTING", &id)?;
+            move_slot(manager, cluster, (at, owner), slot, MoveMode::KeysOnly)?;
+        }
         cluster.nodes[at].close_slot(slot)?;
     }
     Ok(())
@@ -219,8 +199,9 @@ pub(super) fn cover(
     manager.step("Fixing slots coverage...");
     // For each slot the nodes that have keys of it.
     let (mut none, mut one, mut several) = (SlotSet::EMPTY, BTreeMap::new(), BTreeMap::new());
-    for slot in Slot::all().filter(|slot| !covered.contains(*slot)) {
-        match owners::of(cluster, slot)?.as_slice() {
+    let uncovered = Slot::all().filter(|slot| !covered.contains(*slot)).collect();
+    for (slot, holders) in owners::of_each(cluster, &uncovered)? {
+        match holders.as_slice() {
             [] => drop(none.insert(slot)),
             &[only] => drop(one.insert(slot, only)),
             more => drop(several.insert(slot, more.to_vec())),
@@ -290,15 +271,5 @@ pub(super) fn choose_owner(
     // SETSLOT stays outside of the transaction. Within one it can crash a Valkey that has replicas.
     cluster.nodes[owner].close_slot(slot)?;
     owners::assign(&mut cluster.nodes[owner], slot)?;
-    let id = cluster.nodes[owner].id.clone();
-    for at in others {
-        let node = &mut cluster.nodes[at];
-        if node.count_keys(slot)? > 0 {
-            // In this state it may still send keys of a slot that is not its own.
-            node.set_slot(slot, "IMPORTING", &id)?;
-            move_slot(manager, cluster, (at, owner), slot, MoveMode::KeysOnly)?;
-            cluster.nodes[at].close_slot(slot)?;
-        }
-    }
-    Ok(())
+    gather(manager, cluster, slot, &others, owner)
 }

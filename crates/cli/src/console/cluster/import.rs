@@ -12,7 +12,7 @@ use crate::console::session::{Failure, Session};
 /// How many keys are looked at in each step.
 const STEP: i64 = 1000;
 
-/// Moves all keys of database 0, or copies them.
+/// Moves the keys of database 0 that match the pattern, or copies them.
 pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failure> {
     let (host, port) = place(words)?;
     let Some(from) = manager.options.from.clone() else {
@@ -31,7 +31,10 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
     }
     let mut source = connect_to_source(manager, &from_host, from_port)?;
     let count = source.ask(&["DBSIZE"])?.integer().unwrap_or(0);
-    manager.warn(&format!("Importing {count} keys from DB 0"));
+    manager.warn(&match &manager.connecting.pattern {
+        Some(pattern) => format!("Importing the keys that match {} from DB 0", text(pattern)),
+        None => format!("Importing {count} keys from DB 0"),
+    });
     let refused =
         |why: &[u8]| manager.fail(&format!("Source {from} replied with error:\n{}", text(why)));
     let mut cursor = 0;
@@ -68,7 +71,7 @@ fn connect_to_source(manager: &Manager, host: &str, port: u16) -> Result<Session
     options.user = manager.options.from_user.clone();
     options.password = manager.options.from_password.clone();
     (options.socket, options.database, options.protocol) = (None, 0, Some(2));
-    (options.pattern, options.count) = (None, STEP);
+    options.count = STEP;
     let mut source = Session::new(options)?;
     source.move_to(host.to_owned(), port);
     source.connect()?;

@@ -6,7 +6,9 @@ use tessera_client::{Reply, restore_functions};
 
 use super::check::check;
 use super::create::{await_join, expect_empty, meet};
+use super::downgrade::Downgrades;
 use super::nodes::{Cluster, Node};
+use super::replicas::warn_of_unlinked;
 use super::{Manager, place};
 use crate::console::options::text;
 use crate::console::session::Failure;
@@ -43,9 +45,10 @@ pub(super) fn add(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
         await_join(manager, &mut cluster)?;
         let (id, place) = (cluster.nodes[primary].id.clone(), cluster.nodes[primary].place());
         manager.step(&format!("Configure node as replica of {place}."));
-        if let Some(node) = cluster.nodes.last_mut() {
-            node.replicate(&id)?;
-        }
+        let new = cluster.nodes.len() - 1;
+        Downgrades::find(&mut cluster, [(primary, new)])?.warn(manager);
+        cluster.nodes[new].replicate(&id)?;
+        warn_of_unlinked(manager, &mut cluster, vec![new]);
     }
     manager.ok("New node added correctly.");
     Ok(())
@@ -112,7 +115,16 @@ pub(super) fn remove(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Fai
     let id = text(&words[1]);
     manager.step(&format!("Removing node {id} from cluster {host}:{port}"));
     let mut cluster = manager.load(&words[..1])?;
-    let reached = cluster.find(&id).map(|at| cluster.nodes.remove(at));
+    let mut reached = cluster.find(&id).map(|at| cluster.nodes.remove(at));
+    if let Some(node) = reached.as_mut().filter(|node| node.is_primary()) {
+        let imported = node.importing.keys().copied().collect();
+        if !node.key_counts(&imported)?.is_empty() {
+            let place = node.place();
+            return manager.fail(&format!(
+                "[ERR] Node {place} is not empty! It has keys of an unfinished move: run fix first."
+            ));
+        }
+    }
     let (place, has_slots) = match (&reached, cluster.find_missing(&id)) {
         (Some(node), _) => (node.place(), !node.slots.is_empty()),
         (None, Some(node)) => (node.place.clone(), !node.slots.is_empty()),

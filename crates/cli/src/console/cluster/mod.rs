@@ -10,10 +10,12 @@ mod backup;
 mod check;
 mod create;
 mod doctor;
+mod downgrade;
 mod every;
 mod evictions;
 mod fix;
 mod import;
+mod limits;
 mod manifest;
 mod members;
 mod meter;
@@ -23,10 +25,13 @@ pub(crate) mod options;
 mod owners;
 mod plan;
 mod rebalance;
+mod replicas;
 mod report;
 mod reshard;
 mod restore;
 mod status;
+mod unreachable;
+mod values;
 mod verify;
 pub(crate) mod watch;
 mod whole;
@@ -107,7 +112,8 @@ static SUBCOMMANDS: &[Subcommand] = &[
         arity: 0,
         words: "action ...",
         help: "Do what plan shows, after a question. The same command goes on after Ctrl-C or a \
-               failure. --cluster-yes, and all options of plan",
+               failure. --cluster-yes, --cluster-simulate, --cluster-allow-durability-loss, \
+               and all options of plan",
         run: |manager, words| plan::run(manager, words, true),
     },
     Subcommand {
@@ -140,7 +146,8 @@ static SUBCOMMANDS: &[Subcommand] = &[
         arity: -1,
         words: NODE,
         help: "Repair what check finds. --cluster-search-multiple-owners, \
-               --cluster-fix-with-unreachable-masters",
+               --cluster-fix-with-unreachable-masters, --cluster-replace, \
+               --cluster-allow-durability-loss",
         run: |manager, words| check::run(manager, words, true),
     },
     Subcommand {
@@ -149,7 +156,7 @@ static SUBCOMMANDS: &[Subcommand] = &[
         words: NODE,
         help: "Move slots to a node. --cluster-from, --cluster-to, --cluster-slots, --cluster-yes, \
                --cluster-timeout, --cluster-pipeline, --cluster-replace, \
-               --cluster-use-atomic-slot-migration",
+               --cluster-use-atomic-slot-migration, --cluster-allow-durability-loss",
         run: reshard::run,
     },
     Subcommand {
@@ -159,7 +166,7 @@ static SUBCOMMANDS: &[Subcommand] = &[
         help: "Give all nodes their shares of the slots. --cluster-weight, \
                --cluster-use-empty-masters, --cluster-threshold, --cluster-simulate, \
                --cluster-timeout, --cluster-pipeline, --cluster-replace, \
-               --cluster-use-atomic-slot-migration",
+               --cluster-use-atomic-slot-migration, --cluster-allow-durability-loss",
         run: rebalance::run,
     },
     Subcommand {
@@ -187,7 +194,8 @@ static SUBCOMMANDS: &[Subcommand] = &[
         name: "set-timeout",
         arity: 2,
         words: "host:port ms",
-        help: "Set cluster-node-timeout on all nodes",
+        help: "Set cluster-node-timeout on all nodes. --cluster-only-masters, \
+               --cluster-only-replicas",
         run: every::set_timeout,
     },
     Subcommand {
@@ -196,7 +204,7 @@ static SUBCOMMANDS: &[Subcommand] = &[
         words: NODE,
         help: "Take the keys over from a server outside of the cluster. --cluster-from, \
                --cluster-from-user, --cluster-from-pass, --cluster-from-askpass, --cluster-copy, \
-               --cluster-replace",
+               --cluster-replace, --pattern",
         run: import::run,
     },
     Subcommand {
@@ -211,7 +219,8 @@ static SUBCOMMANDS: &[Subcommand] = &[
         arity: 2,
         words: "host:port directory|file",
         help: "Load a backup or an RDB file into a cluster of any number of shards. The same \
-               command finishes an interrupted restore. --cluster-replace, --cluster-timeout",
+               command finishes an interrupted restore. --cluster-replace, --cluster-timeout, \
+               --cluster-simulate",
         run: restore::run,
     },
     Subcommand {
@@ -248,6 +257,12 @@ pub(crate) fn run(mut options: Options, call: Call) -> Result<(), Failure> {
         let why = "[ERR] Wrong number of arguments for specified --cluster sub command";
         return Err(Failure::Said(why.to_owned()));
     }
+    if let Some(why) = limits::refusal(&options, subcommand.name, &words) {
+        if options.output.format.is_json() {
+            screen::print(format!("{:#}\n", serde_json::json!({ "ok": false, "problems": [why] })));
+        }
+        return Err(Failure::Said(why));
+    }
     let names = options.names;
     if options.cluster_options.asks_from_password {
         let password = password::ask("Please input import source node password: ")?;
@@ -261,6 +276,7 @@ pub(crate) fn run(mut options: Options, call: Call) -> Result<(), Failure> {
         has_colours: std::io::stdout().is_terminal() && !is_plain,
         is_verbose: options.verbose,
         expects_faults: false,
+        asks_failed_nodes: false,
         report: RefCell::default(),
         connecting: options,
     };
@@ -300,7 +316,10 @@ pub(crate) fn help_on(names: Names, name: &str) -> String {
     text.push_str("\nOptions:\n");
     let inherited = if name == "apply" { plan::HELP } else { "" };
     let named = || help.split([' ', ',']).chain(inherited.split([' ', ',']));
-    let own = options::CLUSTER.iter().filter(|one| named().any(|word| word == one.names[0]));
+    let own = options::CLUSTER
+        .iter()
+        .chain(super::table::MODES)
+        .filter(|one| named().any(|word| word == one.names[0]));
     own.for_each(|choice| help::explain_choice(&mut text, choice));
     help::explain(&mut text, "--json", "Print JSON, and all other text to standard error");
     let common = ["-a", "--user", "--askpass", "--tls", "--cacert", "--cert", "--key"];
@@ -327,6 +346,8 @@ struct Manager {
     is_verbose: bool,
     /// The subcommand reports nodes that do not reply itself.
     expects_faults: bool,
+    /// It also asks the nodes that the first one does not reach, since they may run.
+    asks_failed_nodes: bool,
     report: RefCell<Report>,
     /// How to connect to a node.
     connecting: Options,
@@ -435,11 +456,17 @@ impl Manager {
 
 /// A session with a node, in RESP2 and database 0.
 fn connect(connecting: &Options, host: &str, port: u16) -> Result<Session, Failure> {
+    let mut session = session(connecting, host, port)?;
+    session.connect()?;
+    Ok(session)
+}
+
+/// The same, not connected yet.
+fn session(connecting: &Options, host: &str, port: u16) -> Result<Session, Failure> {
     let mut options = connecting.clone();
     (options.socket, options.database, options.protocol) = (None, 0, Some(2));
     let mut session = Session::new(options)?;
     session.move_to(host.to_owned(), port);
-    session.connect()?;
     Ok(session)
 }
 

@@ -4,11 +4,14 @@
 //! in small groups (MIGRATE), while clients are sent from one node to the other. The owner is
 //! changed on the target first: if it dies before others know, the slot has the owner that it had.
 
+use std::collections::BTreeSet;
+
+use tessera_admin::durability::Durability;
 use tessera_client::Reply;
 use tessera_slot::Slot;
 
 use super::nodes::{Cluster, Node};
-use super::{Manager, Tone};
+use super::{Manager, values};
 use crate::console::options::text;
 use crate::console::session::Failure;
 
@@ -21,8 +24,8 @@ const ACCEPTABLE: [&str; 4] = [
     "NOREPLICAS",
 ];
 
-/// The reply of DEBUG DIGEST-VALUE for a missing key.
-const NO_VALUE: &str = "0000000000000000000000000000000000000000";
+/// How many keys an error names.
+const KEYS_SHOWN: usize = 100;
 
 /// How a slot moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +57,7 @@ pub(super) fn move_slot(
         cluster.nodes[target].set_slot(slot, "IMPORTING", &source_id)?;
         cluster.nodes[source].set_slot(slot, "MIGRATING", &target_id)?;
     }
-    let moved = move_keys(manager, cluster, (source, target), slot, !is_quiet);
+    let moved = move_keys(manager, cluster.pair((source, target)), slot, mode);
     if !is_quiet {
         manager.print("\n");
     }
@@ -86,106 +89,155 @@ pub(super) fn notify_former_owner(node: &mut Node, slot: Slot, owner: &str) -> R
     }
 }
 
-/// Moves all keys of a slot.
+/// Moves all keys of a slot. Fails at the end if some have another value on the target.
 fn move_keys(
     manager: &Manager,
-    cluster: &mut Cluster,
-    (source, target): (usize, usize),
+    [source, target]: [&mut Node; 2],
     slot: Slot,
-    shows: bool,
+    mode: MoveMode,
 ) -> Result<(), Failure> {
-    let databases = databases(&mut cluster.nodes[source])?;
-    for database in 0..databases {
-        if databases > 1 {
-            cluster.nodes[source].ask(&["SELECT", &database.to_string()])?;
-        }
-        loop {
-            let pipeline = manager.options.pipeline.to_string();
-            let words = ["CLUSTER", "GETKEYSINSLOT", &slot.to_string(), &pipeline];
-            let keys = cluster.nodes[source].ask(&words)?;
-            let keys = keys.array().unwrap_or_default().iter().filter_map(Reply::bytes);
-            let keys: Vec<Vec<u8>> = keys.map(<[u8]>::to_vec).collect();
-            if keys.is_empty() {
-                break;
-            }
-            let group = Group { database, keys: &keys, replaces: false, is_retried: false };
-            migrate(manager, cluster, (source, target), slot, group)?;
-            if shows {
-                manager.print(".".repeat(keys.len()));
-            }
-        }
+    let mut names = Vec::new();
+    for database in databases(source)? {
+        let conflicts = source.in_database(database, |source| {
+            Transfer { manager, source, target, slot, database, mode }.run()
+        })?;
+        let name = |key: &Vec<u8>| format!("    - {} (database {database})\n", text(key));
+        names.extend(conflicts.iter().map(name));
     }
-    Ok(())
+    if names.is_empty() {
+        return Ok(());
+    }
+    let (visible, hidden) = match mode {
+        MoveMode::KeysOnly => ("target", "source"),
+        MoveMode::Shown | MoveMode::Quiet => ("source", "target"),
+    };
+    manager.fail(&format!(
+        "*** Found {} key(s) in both source node and target node having different values.\n    \
+         Source node: {}\n    Target node: {}\n    Keys(s):\n{}\
+         Clients see the values of the {visible}. To keep those, send ASKING and DEL for each key \
+         to the {hidden}, and try again. --cluster-replace replaces the values of the target.",
+        names.len(),
+        source.place(),
+        target.place(),
+        names[..names.len().min(KEYS_SHOWN)].concat()
+    ))
 }
 
-/// How many databases a node of a cluster has: one, but for Valkey 9, which may have more.
-fn databases(node: &mut Node) -> Result<u64, Failure> {
+/// The databases in which a node may have keys. Redis has only one in a cluster.
+fn databases(node: &mut Node) -> Result<BTreeSet<u64>, Failure> {
     let reply = node.try_ask(&["CONFIG", "GET", "cluster-databases"])?;
+    if let Reply::Error(_) = reply {
+        return node.used_databases();
+    }
     let count = reply.field("cluster-databases").and_then(Reply::text);
-    Ok(count.and_then(|count| count.parse().ok()).unwrap_or(1))
+    Ok((0..count.and_then(|count| count.parse().ok()).unwrap_or(1)).collect())
 }
 
-/// Keys that move at once.
-#[derive(Clone, Copy)]
-struct Group<'a> {
-    database: u64,
-    keys: &'a [Vec<u8>],
-    /// Whether keys of the same names on the target are replaced.
-    replaces: bool,
-    /// Whether this is a retry, after the cause of a failure was dealt with.
-    is_retried: bool,
-}
-
-/// Moves keys. What stands in the way is dealt with as far as nothing can be lost.
-fn migrate(
-    manager: &Manager,
-    cluster: &mut Cluster,
-    (source, target): (usize, usize),
+/// The move of a slot's keys in one database, which the source has selected.
+struct Transfer<'a> {
+    manager: &'a Manager,
+    source: &'a mut Node,
+    target: &'a mut Node,
     slot: Slot,
-    group: Group<'_>,
-) -> Result<(), Failure> {
-    let words = request(manager, &cluster.nodes[target], group);
-    let Reply::Error(why) = cluster.nodes[source].try_ask(&words)? else { return Ok(()) };
-    let is_there = text(&why).contains("BUSYKEY");
-    if group.is_retried {
-        return Err(cluster.nodes[source].refusal(&why));
-    }
-    if is_there {
-        manager.print("\n");
-        manager.warn("Target key exists");
-        if !manager.options.replaces {
-            manager.warn("Checking key values on both nodes...");
-            compare(manager, cluster, (source, target), group.keys)?;
-        }
-        manager.warn("Replacing target keys...");
-        let group = Group { replaces: true, is_retried: true, ..group };
-        return migrate(manager, cluster, (source, target), slot, group);
-    }
-    // A source that does not know the owner of its keys' slot cannot send them. It learns it here.
-    if !has_owner(&mut cluster.nodes[source], slot)? {
-        let (id, place) = (cluster.nodes[target].id.clone(), cluster.nodes[target].place());
-        manager.warn(&format!("Slot was not served, setting owner to node {place}."));
-        cluster.nodes[source].set_slot(slot, "NODE", &id)?;
-        let group = Group { is_retried: true, ..group };
-        return migrate(manager, cluster, (source, target), slot, group);
-    }
-    Err(cluster.nodes[source].refusal(&why))
+    database: u64,
+    mode: MoveMode,
 }
 
-/// The command that moves keys to a node.
-fn request(manager: &Manager, target: &Node, group: Group<'_>) -> Vec<Vec<u8>> {
-    let word = |word: &str| word.as_bytes().to_vec();
-    let (port, database) = (target.port.to_string(), group.database.to_string());
-    let timeout = manager.options.timeout.to_string();
-    let mut words: Vec<Vec<u8>> =
-        ["MIGRATE", &target.host, &port, "", &database, &timeout].map(word).into();
-    if group.replaces {
-        words.push(word("REPLACE"));
+impl Transfer<'_> {
+    /// Moves the keys. Gives those that stay, since they have another value on the target.
+    fn run(&mut self) -> Result<BTreeSet<Vec<u8>>, Failure> {
+        let mut conflicts = BTreeSet::new();
+        loop {
+            let count = self.manager.options.pipeline.saturating_add(conflicts.len() as i64);
+            let words = ["CLUSTER", "GETKEYSINSLOT", &self.slot.to_string(), &count.to_string()];
+            let reply = self.source.ask(&words)?;
+            let keys = reply.array().unwrap_or_default().iter().filter_map(Reply::bytes);
+            let keys: Vec<&[u8]> = keys.filter(|key| !conflicts.contains(*key)).collect();
+            if keys.is_empty() {
+                return Ok(conflicts);
+            }
+            conflicts.extend(self.migrate(&keys)?);
+            if self.mode != MoveMode::Quiet {
+                self.manager.print(".".repeat(keys.len()));
+            }
+        }
     }
-    words.extend(manager.credentials());
-    words.push(word("KEYS"));
-    words.extend(group.keys.iter().cloned());
-    words
+
+    /// The same for a group of keys.
+    fn migrate(&mut self, keys: &[&[u8]]) -> Result<Vec<Vec<u8>>, Failure> {
+        let words = self.request(keys, false);
+        let Reply::Error(why) = self.source.try_ask(&words)? else { return Ok(Vec::new()) };
+        if text(&why).contains("BUSYKEY") {
+            return self.resolve_duplicates(keys);
+        }
+        if has_owner(self.source, self.slot)? {
+            return Err(self.source.refusal(&why));
+        }
+        // A source that does not know the owner of its keys' slot cannot send them.
+        let place = self.target.place();
+        self.manager.warn(&format!("Slot was not served, setting owner to node {place}."));
+        self.source.set_slot(self.slot, "NODE", &self.target.id)?;
+        self.source.ask(&words)?;
+        Ok(Vec::new())
+    }
+
+    /// The target has some of these keys too. Gives those for which the user must choose a value.
+    fn resolve_duplicates(&mut self, keys: &[&[u8]]) -> Result<Vec<Vec<u8>>, Failure> {
+        self.manager.print("\n");
+        self.manager.warn("Target key exists");
+        if self.manager.options.replaces || self.has_durable_source()? {
+            self.replace(keys)?;
+            return Ok(Vec::new());
+        }
+        self.manager.warn("Checking key values on both nodes...");
+        let mut conflicts = Vec::new();
+        for &key in keys {
+            let Some(ours) = values::digest(self.source, key)? else { continue };
+            match self.target.in_database(self.database, |node| values::digest(node, key))? {
+                None => {
+                    self.source.ask(&self.request(&[key], false))?;
+                }
+                Some(theirs) if theirs != ours => conflicts.push(key.to_vec()),
+                // Clients use the target's copy, so REPLACE could undo a write.
+                Some(_) if self.mode == MoveMode::KeysOnly => {
+                    self.source.ask(&["ASKING"])?;
+                    self.source.ask(&[b"DEL", key])?;
+                }
+                Some(_) => self.replace(&[key])?,
+            }
+        }
+        Ok(conflicts)
+    }
+
+    /// A durable owner sends clients to the target only after the key's deletion is committed. So
+    /// its own copy, while it has one, has every acknowledged write.
+    fn has_durable_source(&mut self) -> Result<bool, Failure> {
+        let info = self.source.ask(&["INFO", "replication"])?.text().unwrap_or_default();
+        let is_durable = Durability::read(&info).is_some_and(|report| report.holds);
+        Ok(is_durable && self.mode != MoveMode::KeysOnly)
+    }
+
+    fn replace(&mut self, keys: &[&[u8]]) -> Result<(), Failure> {
+        self.manager.warn("Replacing target keys...");
+        self.source.ask(&self.request(keys, true)).map(drop)
+    }
+
+    /// The command that moves keys to the target.
+    fn request(&self, keys: &[&[u8]], replaces: bool) -> Vec<Vec<u8>> {
+        let word = |word: &str| word.as_bytes().to_vec();
+        let port = self.target.port.to_string();
+        let database = self.database.to_string();
+        let timeout = self.manager.options.timeout.to_string();
+        let mut words: Vec<Vec<u8>> =
+            ["MIGRATE", &self.target.host, &port, "", &database, &timeout].map(word).into();
+        if replaces {
+            words.push(word("REPLACE"));
+        }
+        words.extend(self.manager.credentials());
+        words.push(word("KEYS"));
+        words.extend(keys.iter().map(|key| key.to_vec()));
+        words
+    }
 }
 
 impl Manager {
@@ -210,48 +262,4 @@ fn has_owner(node: &mut Node, slot: Slot) -> Result<bool, Failure> {
         let edge = |at: usize| range.get(at).and_then(Reply::integer);
         edge(0).is_some_and(|first| first <= number) && edge(1).is_some_and(|last| number <= last)
     }))
-}
-
-/// Fails if a key has different values on both nodes.
-fn compare(
-    manager: &Manager,
-    cluster: &mut Cluster,
-    (source, target): (usize, usize),
-    keys: &[Vec<u8>],
-) -> Result<(), Failure> {
-    let mut words = vec![b"DEBUG".to_vec(), b"DIGEST-VALUE".to_vec()];
-    words.extend(keys.iter().cloned());
-    let mut digests = Vec::new();
-    for at in [source, target] {
-        let node = &mut cluster.nodes[at];
-        let reply = node.try_ask(&words)?;
-        if let Reply::Error(why) = reply {
-            manager.say(Tone::Bad, &node.refusal(&why).to_string());
-            return manager.fail(
-                "*** Value check failed!\n\
-                 The values cannot be compared. --cluster-replace replaces those of the target.",
-            );
-        }
-        let reply = reply.array().unwrap_or_default().iter();
-        digests.push(reply.map(|digest| digest.text().unwrap_or_default()).collect::<Vec<_>>());
-    }
-    let differ = |at: &usize| {
-        let [first, second] = [0, 1].map(|node: usize| digests[node].get(*at));
-        first != second && ![first, second].contains(&Some(&NO_VALUE.to_owned()))
-    };
-    let different: Vec<usize> = (0..keys.len()).filter(differ).collect();
-    if different.is_empty() {
-        return Ok(());
-    }
-    let [from, to] = [source, target].map(|at| cluster.nodes[at].place());
-    let names: Vec<String> =
-        different.iter().map(|&at| format!("    - {}\n", text(&keys[at]))).collect();
-    manager.fail(&format!(
-        "*** Found {} key(s) in both source node and target node having different values.\n    \
-         Source node: {from}\n    Target node: {to}\n    Keys(s):\n{}\
-         Delete those that are wrong and try again, or replace those of the target by \
-         --cluster-replace.",
-        different.len(),
-        names.concat()
-    ))
 }

@@ -1,11 +1,12 @@
 //! The nodes of a cluster, as each describes itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use tessera_admin::Refusal;
 use tessera_admin::survey::{self, Missing, Survey};
 use tessera_admin::view::{SeenNode, parse_nodes, show_slots};
-use tessera_client::{Reply, info_field};
+use tessera_client::{Reply, encode, info_field};
 use tessera_slot::{Slot, SlotSet};
 
 use super::{Manager, Tone};
@@ -14,6 +15,42 @@ use crate::console::session::{Failure, Session};
 
 /// Flags of nodes that take no part.
 const ABSENT: [&str; 3] = ["noaddr", "disconnected", "fail"];
+
+/// How many requests are on their way at once.
+const AT_ONCE: usize = 1000;
+
+/// A durable node refuses an import with this error until the source's next ping.
+const UNHEARD_CLAIM: &[u8] = b"ERR This node has not heard the source claim";
+
+/// How long that ping is awaited.
+const PING_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Why a node cannot be asked.
+enum Absence {
+    /// It does not reply.
+    Silence(Failure),
+    /// It refuses the login with this error.
+    Login(String),
+    /// It refuses to describe itself with this error.
+    Refusal(String),
+}
+
+impl From<Failure> for Absence {
+    fn from(failure: Failure) -> Absence {
+        Absence::Silence(failure)
+    }
+}
+
+impl Absence {
+    /// Fails with redis-cli's text.
+    fn fail<T>(self, manager: &Manager, host: &str, port: u16) -> Result<T, Failure> {
+        match self {
+            Absence::Silence(failure) => Err(failure),
+            Absence::Login(why) => Err(Failure::Said(why)),
+            Absence::Refusal(why) => manager.fail(&format!("[ERR] Node {host}:{port} {why}")),
+        }
+    }
+}
 
 /// A node, with a connection to it.
 pub(super) struct Node {
@@ -40,8 +77,18 @@ impl Node {
         host: &str,
         port: u16,
     ) -> Result<(Node, Vec<SeenNode>), Failure> {
-        let mut session = manager.connect(host, port)?;
-        let refused = |why: &[u8]| manager.fail(&format!("[ERR] Node {host}:{port} {}", text(why)));
+        Node::open(manager, host, port).or_else(|absence| absence.fail(manager, host, port))
+    }
+
+    fn open(manager: &Manager, host: &str, port: u16) -> Result<(Node, Vec<SeenNode>), Absence> {
+        let mut session = super::session(&manager.connecting, host, port)?;
+        match session.connect() {
+            Err(Failure::Said(why)) if session.connection().is_ok() => {
+                return Err(Absence::Login(why));
+            }
+            outcome => outcome?,
+        }
+        let refused = |why: &[u8]| Err(Absence::Refusal(text(why)));
         let info = match session.ask(&["INFO", "cluster"])? {
             Reply::Error(why) => return refused(&why),
             reply => reply.text().unwrap_or_default(),
@@ -136,10 +183,73 @@ impl Node {
         Ok(info_field(&info, field).and_then(|value| value.parse().ok()).unwrap_or(0))
     }
 
-    /// How many keys of a slot it has.
-    pub(super) fn count_keys(&mut self, slot: Slot) -> Result<i64, Failure> {
-        let reply = self.ask(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()])?;
-        Ok(reply.integer().unwrap_or(0))
+    /// Sends many commands; gives their replies in this order. An error as the reply is a failure.
+    pub(super) fn ask_all<A: AsRef<[u8]>>(
+        &mut self,
+        requests: &[Vec<A>],
+    ) -> Result<Vec<Reply>, Failure> {
+        let mut replies = Vec::with_capacity(requests.len());
+        for requests in requests.chunks(AT_ONCE) {
+            let mut bytes = Vec::new();
+            requests.iter().for_each(|words| encode(&mut bytes, words));
+            let connection = self.session.connection()?;
+            connection.send_raw(&bytes)?;
+            let received: Result<Vec<Reply>, _> =
+                requests.iter().map(|_| connection.receive()).collect();
+            for reply in received? {
+                if let Reply::Error(why) = reply {
+                    return Err(self.refusal(&why));
+                }
+                replies.push(reply);
+            }
+        }
+        Ok(replies)
+    }
+
+    /// Database 0, and the others in which it has keys.
+    pub(super) fn used_databases(&mut self) -> Result<BTreeSet<u64>, Failure> {
+        let info = self.ask(&["INFO", "keyspace"])?.text().unwrap_or_default();
+        let number = |line: &str| line.strip_prefix("db")?.split_once(':')?.0.parse().ok();
+        Ok(info.lines().filter_map(number).chain([0]).collect())
+    }
+
+    /// Does some work in a database. The session is in database 0 before and after.
+    pub(super) fn in_database<T>(
+        &mut self,
+        database: u64,
+        work: impl FnOnce(&mut Node) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        if database == 0 {
+            return work(self);
+        }
+        self.ask(&["SELECT", &database.to_string()])?;
+        let outcome = work(self);
+        if !matches!(outcome, Err(Failure::Broken(_))) {
+            self.ask(&["SELECT", "0"])?;
+        }
+        outcome
+    }
+
+    /// How many keys it has in each of these slots, in all databases. Empty slots are left out.
+    pub(super) fn key_counts(&mut self, slots: &SlotSet) -> Result<BTreeMap<Slot, u64>, Failure> {
+        let request =
+            |slot: Slot| vec!["CLUSTER".into(), "COUNTKEYSINSLOT".into(), slot.to_string()];
+        let requests: Vec<Vec<String>> = slots.iter().map(request).collect();
+        let mut counts = BTreeMap::new();
+        for database in self.used_databases()? {
+            let replies = self.in_database(database, |node| node.ask_all(&requests))?;
+            for (slot, reply) in slots.iter().zip(replies) {
+                if let Some(count @ 1..) = reply.integer() {
+                    *counts.entry(slot).or_default() += count.unsigned_abs();
+                }
+            }
+        }
+        Ok(counts)
+    }
+
+    /// How many keys of a slot it has, in all databases.
+    pub(super) fn count_keys(&mut self, slot: Slot) -> Result<u64, Failure> {
+        Ok(self.key_counts(&SlotSet::from_iter([slot]))?.values().sum())
     }
 
     /// Makes it a replica of the node with this id.
@@ -151,7 +261,18 @@ impl Node {
 
     /// Sets the state of a slot: `NODE`, `MIGRATING` or `IMPORTING` with a node's id.
     pub(super) fn set_slot(&mut self, slot: Slot, state: &str, id: &str) -> Result<(), Failure> {
-        self.ask(&["CLUSTER", "SETSLOT", &slot.to_string(), state, id]).map(|_| ())
+        let deadline = Instant::now() + PING_TIMEOUT;
+        loop {
+            match self.try_ask(&["CLUSTER", "SETSLOT", &slot.to_string(), state, id])? {
+                Reply::Error(why)
+                    if why.starts_with(UNHEARD_CLAIM) && Instant::now() < deadline =>
+                {
+                    std::thread::sleep(Duration::from_millis(50));
+                }
+                Reply::Error(why) => return Err(self.refusal(&why)),
+                _ => return Ok(()),
+            }
+        }
     }
 
     /// Ends the move of a slot where it stands.
@@ -196,28 +317,7 @@ impl Cluster {
         let (first, others) = Node::connect(manager, host, port)?;
         let mut cluster = Cluster { nodes: vec![first], missing: Vec::new() };
         for other in others {
-            let is_absent = other.flags.iter().any(|flag| ABSENT.contains(&flag.as_str()));
-            let other_host = if other.host.is_empty() { host } else { &other.host };
-            let place = format!("{other_host}:{}", other.port);
-            let reached = match is_absent || other.port == 0 {
-                true => None,
-                false => Node::connect(manager, other_host, other.port)
-                    .map_err(|failure| match failure {
-                        Failure::Broken(_) => eprintln!("{place}: {failure}"),
-                        _ => eprintln!("{failure}"),
-                    })
-                    .ok(),
-            };
-            match reached {
-                Some((node, _)) => cluster.nodes.push(node),
-                None => cluster.missing.push(Missing {
-                    place,
-                    host: other_host.to_owned(),
-                    slots: other.slots(),
-                    id: other.id,
-                    primary: other.primary,
-                }),
-            }
+            cluster.add(manager, other, host);
         }
         for node in &cluster.nodes {
             if let Some(primary) = &node.primary
@@ -233,6 +333,52 @@ impl Cluster {
         Ok(cluster)
     }
 
+    /// Connects to a node that the first one knows, or notes it as missing.
+    fn add(&mut self, manager: &Manager, other: SeenNode, first_host: &str) {
+        let is_absent = other.flags.iter().any(|flag| ABSENT.contains(&flag.as_str()));
+        if manager.asks_failed_nodes && other.handshake && is_absent {
+            // It is only an address that was given to CLUSTER MEET.
+            return;
+        }
+        let host = if other.host.is_empty() { first_host } else { &other.host };
+        let place = format!("{host}:{}", other.port);
+        let mut refusal = None;
+        if other.port != 0 && (!is_absent || manager.asks_failed_nodes) {
+            match Node::open(manager, host, other.port) {
+                // A node in a handshake has a provisional id, and may be a known one.
+                Ok((node, _)) if node.id == other.id || other.handshake => {
+                    if self.find(&node.id).is_none() {
+                        self.nodes.push(node);
+                    }
+                    return;
+                }
+                Ok((node, _)) => eprintln!("{place} is node {} now, not {}", node.id, other.id),
+                Err(Absence::Silence(_)) if is_absent => {}
+                Err(Absence::Silence(Failure::Said(why))) => eprintln!("{why}"),
+                Err(Absence::Silence(failure)) => eprintln!("{place}: {failure}"),
+                Err(Absence::Login(why) | Absence::Refusal(why)) => {
+                    if !manager.asks_failed_nodes {
+                        manager.say(Tone::Bad, &format!("[ERR] Node {place} {why}"));
+                    }
+                    refusal = Some(why);
+                }
+            }
+        }
+        self.missing.push(Missing {
+            place,
+            host: host.to_owned(),
+            slots: other.slots(),
+            id: other.id,
+            primary: other.primary,
+            refusal,
+        });
+    }
+
+    /// The nodes at two different places.
+    pub(super) fn pair(&mut self, (source, target): (usize, usize)) -> [&mut Node; 2] {
+        self.nodes.get_disjoint_mut([source, target]).expect("two different nodes")
+    }
+
     /// Asks all nodes about themselves again.
     pub(super) fn look_again(&mut self) -> Result<(), Failure> {
         self.nodes.iter_mut().try_for_each(Node::look_again)
@@ -243,7 +389,11 @@ impl Cluster {
         let agrees = super::check::agree(self)?;
         let mut nodes = Vec::new();
         for Node { session, host, port, .. } in &mut self.nodes {
-            let mut status = survey::ask(session, host, *port)?.0;
+            let (mut status, seen) = survey::ask(session, host, *port)?;
+            // The user may know the first node's host by another name than the cluster does.
+            if let Some(own) = seen.into_iter().find(|node| node.myself && !node.host.is_empty()) {
+                status.host = own.host;
+            }
             if !status.slots.is_empty() {
                 status.refusal = survey::write_refusal(session)?;
             }

@@ -16,6 +16,19 @@ pub(crate) struct Call {
     pub(crate) words: Vec<Vec<u8>>,
 }
 
+impl Call {
+    /// Whether a word with a dash is an argument of the command that `call` runs, such as `-1` or
+    /// `-@dangerous`. A word with two dashes is not, since it may be a mistyped option.
+    pub(crate) fn takes_as_argument(&self, word: &[u8], is_option: bool) -> bool {
+        let has_command = self.name == "call" && self.words.len() >= 2;
+        match word {
+            [b'-', b'-', ..] => false,
+            [b'-', b'0'..=b'9', ..] => has_command,
+            _ => has_command && !is_option,
+        }
+    }
+}
+
 /// The quantity that is balanced across the nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Share {
@@ -74,6 +87,8 @@ pub(crate) struct ClusterOptions {
     pub(crate) keys: usize,
     /// They use keys of several shards together.
     pub(crate) verifies_transactions: bool,
+    /// Durable keys may move to a node that is not durable or not persistent.
+    pub(crate) allows_durability_loss: bool,
     /// Ask nothing.
     pub(crate) yes: bool,
 }
@@ -109,6 +124,7 @@ impl Default for ClusterOptions {
             clients: None,
             keys: 64,
             verifies_transactions: false,
+            allows_durability_loss: false,
             yes: false,
         }
     }
@@ -208,7 +224,7 @@ pub(crate) static CLUSTER: &[Choice] = &[
     ),
     flag(
         &["--cluster-simulate"],
-        "rebalance: only say what would move",
+        "rebalance, apply, restore: only say what would be done",
         set!(options =>
         options.cluster_options.simulates = true),
     ),
@@ -222,6 +238,11 @@ pub(crate) static CLUSTER: &[Choice] = &[
         &["--cluster-use-atomic-slot-migration"],
         "reshard, rebalance: move slots as a whole, as Tessera and Valkey 9 can",
         set!(options => options.cluster_options.moves_whole = true),
+    ),
+    flag(
+        &["--cluster-allow-durability-loss"],
+        "Move durable keys even to a node that is not durable or not persistent",
+        set!(options => options.cluster_options.allows_durability_loss = true),
     ),
     flag(
         &["--cluster-copy"],
@@ -264,13 +285,13 @@ pub(crate) static CLUSTER: &[Choice] = &[
     ),
     flag(
         &["--cluster-only-masters", "--cluster-only-primaries"],
-        "call: primaries only",
+        "call, set-timeout: primaries only",
         set!(options =>
         options.cluster_options.only_primaries = true),
     ),
     flag(
         &["--cluster-only-replicas"],
-        "call: replicas only",
+        "call, set-timeout: replicas only",
         set!(options =>
         options.cluster_options.only_replicas = true),
     ),

@@ -1,10 +1,10 @@
 //! Finds the owner of a slot, and assigns a slot to a node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use tessera_client::{Reply, info_field};
-use tessera_slot::Slot;
+use tessera_slot::{Slot, SlotSet};
 
 use super::moving::notify_former_owner;
 use super::nodes::{Cluster, Node};
@@ -37,14 +37,33 @@ pub(super) fn await_same_epoch(cluster: &mut Cluster) -> Result<(), Failure> {
 
 /// The primaries that serve a slot or have keys of it, by their places.
 pub(super) fn of(cluster: &mut Cluster, slot: Slot) -> Result<Vec<usize>, Failure> {
-    let mut owners = Vec::new();
+    Ok(of_each(cluster, &SlotSet::from_iter([slot]))?.remove(&slot).unwrap_or_default())
+}
+
+/// The same for each of many slots.
+pub(super) fn of_each(
+    cluster: &mut Cluster,
+    slots: &SlotSet,
+) -> Result<BTreeMap<Slot, Vec<usize>>, Failure> {
+    let mut all: BTreeMap<_, _> = slots.iter().map(|slot| (slot, Vec::new())).collect();
     for at in cluster.primaries() {
         let node = &mut cluster.nodes[at];
-        if node.slots.contains(slot) || node.count_keys(slot)? > 0 {
-            owners.push(at);
+        let foreign = slots.iter().filter(|slot| !node.slots.contains(*slot)).collect();
+        let counts = node.key_counts(&foreign)?;
+        for (slot, owners) in &mut all {
+            if node.slots.contains(*slot) || counts.contains_key(slot) {
+                owners.push(at);
+            }
         }
     }
-    Ok(owners)
+    Ok(all)
+}
+
+/// The place of the primary that serves a slot, if exactly one does.
+pub(super) fn sole(cluster: &Cluster, slot: Slot) -> Option<usize> {
+    let mut serving = cluster.primaries();
+    serving.retain(|&at| cluster.nodes[at].slots.contains(slot));
+    if let [only] = serving[..] { Some(only) } else { None }
 }
 
 /// The one among these nodes with most keys of a slot.

@@ -2,14 +2,13 @@
 
 use tessera_slot::SLOT_COUNT;
 
-use super::Manager;
 use super::check::check;
 use super::evictions::Evictions;
 use super::moving::{MoveMode, move_slot};
 use super::nodes::Cluster;
 use super::reshard::choose;
 use super::whole::move_slots;
-use crate::console::options::decimal;
+use super::{Manager, downgrade};
 use crate::console::session::Failure;
 
 /// A primary, and how many slots it has too many.
@@ -52,6 +51,9 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
     let evictions = Evictions::of(&mut cluster)?;
     let targets = balances.iter().filter(|one| one.surplus < 0).map(|one| one.node);
     let targets: Vec<usize> = targets.collect();
+    let sources = balances.iter().filter(|one| one.surplus > 0);
+    let pairs = sources.flat_map(|source| targets.iter().map(|&target| (source.node, target)));
+    downgrade::check(manager, &mut cluster, pairs)?;
     even_out(manager, &mut cluster, balances)?;
     evictions.warn(manager, &mut cluster, &targets)
 }
@@ -63,7 +65,11 @@ pub(super) fn weights(manager: &Manager, cluster: &Cluster) -> Result<Vec<(usize
         |at: &usize| manager.options.uses_empty_primaries || !cluster.nodes[*at].slots.is_empty();
     let mut weights: Vec<(usize, f64)> = primaries.filter(takes_part).map(|at| (at, 1.0)).collect();
     for word in &manager.options.weights {
-        let Some((id, weight)) = word.split_once('=') else {
+        // A weight that is no number must not count as 0, which would empty the node.
+        let parsed =
+            word.split_once('=').and_then(|(id, weight)| Some((id, weight.parse::<f64>().ok()?)));
+        let Some((id, weight)) = parsed.filter(|(id, weight)| !id.is_empty() && weight.is_finite())
+        else {
             return manager.fail(&format!("*** invalid input {word}"));
         };
         let id = id.to_ascii_lowercase();
@@ -71,7 +77,7 @@ pub(super) fn weights(manager: &Manager, cluster: &Cluster) -> Result<Vec<(usize
             let word = manager.names.primary();
             return manager.fail(&format!("*** No such {word} node {id}"));
         };
-        let weight = decimal(weight.as_bytes()).max(0.0);
+        let weight = weight.max(0.0);
         weights.iter_mut().filter(|(node, _)| *node == at).for_each(|one| one.1 = weight);
     }
     if weights.iter().all(|(_, weight)| *weight == 0.0) {

@@ -33,7 +33,8 @@ impl Report {
             Ok(reply) => json_of(reply),
             Err(failure) => json!({ "error": failure.to_string() }),
         };
-        self.replies.insert(place, outcome);
+        // A dead node comes last, and another member may have its address by now.
+        self.replies.entry(place).or_insert(outcome);
     }
 }
 

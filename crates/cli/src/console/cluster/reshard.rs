@@ -10,7 +10,7 @@ use super::nodes::Cluster;
 use super::plan::measure;
 use super::plan::progress::Progress;
 use super::whole::move_slots;
-use super::{Manager, Tone};
+use super::{Manager, Tone, downgrade};
 use crate::console::options::number;
 use crate::console::session::Failure;
 
@@ -41,6 +41,7 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
         text.push_str(&format!("    Moving slot {slot} from {}\n", cluster.nodes[*source].id));
     }
     manager.print(text);
+    downgrade::check(manager, &mut cluster, moves.iter().map(|&(_, source)| (source, target)))?;
     if !manager.options.yes {
         let question = "Do you want to proceed with the proposed reshard plan (yes/no)? ";
         if !manager.ask(question)?.is_some_and(|answer| answer.starts_with("yes")) {

@@ -5,7 +5,7 @@ use tessera_admin::survey::{NodeStatus, Survey, lag, nodes_json};
 use tessera_slot::{SLOT_COUNT, Slot};
 
 use super::Manager;
-use super::doctor::show_findings;
+use super::doctor::{full_survey, show_findings};
 use crate::console::screen;
 use crate::console::session::Failure;
 use crate::table::{columns, human};
@@ -18,8 +18,7 @@ const MARKS: &[u8] = b"123456789abcdefghijklmnopqrstuvwxyz";
 
 /// Shows the slots, the nodes and the findings of `doctor`.
 pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failure> {
-    let mut cluster = manager.load_or_default(words)?;
-    let survey = cluster.survey()?;
+    let survey = full_survey(manager, words)?;
     let findings = examine(&survey);
     if manager.wants_json() {
         let nodes = nodes_json(&survey);

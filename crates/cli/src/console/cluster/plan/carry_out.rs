@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use tessera_admin::plan::Step;
 use tessera_admin::size::{Size, sum};
 use tessera_admin::{migration, survey};
-use tessera_client::{Reply, info_field};
+use tessera_client::Reply;
 use tessera_slot::{Slot, SlotSet};
 
 use super::progress::Progress;
@@ -17,7 +17,7 @@ use super::{Moving, total};
 use crate::console::cluster::evictions::Evictions;
 use crate::console::cluster::moving::{MoveMode, move_slot};
 use crate::console::cluster::nodes::{Cluster, Node};
-use crate::console::cluster::{Manager, create, fix, members, whole};
+use crate::console::cluster::{Manager, create, fix, members, replicas, whole};
 use crate::console::session::Failure;
 use crate::console::stop::Stop;
 
@@ -50,7 +50,7 @@ pub(super) struct Work<'a> {
     /// Nodes have joined, and not all know them yet.
     has_joined: bool,
     /// Replicas that do not have all data yet, maybe.
-    syncing: Vec<String>,
+    pub(super) syncing: Vec<String>,
 }
 
 impl<'a> Work<'a> {
@@ -110,7 +110,13 @@ impl<'a> Work<'a> {
 
     fn take_all(&mut self, steps: &[Step]) -> Result<(), Failure> {
         if matches!(steps.first(), Some(Step::Serve { .. })) {
-            return create::form(self.manager, &mut self.cluster, steps, Some(self.stop));
+            create::form(self.manager, &mut self.cluster, steps, Some(self.stop))?;
+            for step in steps {
+                if let Step::Replicate { node, .. } = step {
+                    self.note_new_replica(*node)?;
+                }
+            }
+            return self.await_data();
         }
         for step in steps {
             ended_by(self.stop)?;
@@ -122,7 +128,8 @@ impl<'a> Work<'a> {
             }
             self.take(step)?;
         }
-        self.settle()
+        self.settle()?;
+        self.await_data()
     }
 
     fn take(&mut self, step: &Step) -> Result<(), Failure> {
@@ -131,7 +138,7 @@ impl<'a> Work<'a> {
             Step::Join { node, learns } => self.join(*node, *learns),
             Step::Replicate { node, primary } => {
                 let (at, id) = (self.find(*node)?, self.ids[*primary].clone());
-                self.syncing.push(self.ids[*node].clone());
+                self.note_new_replica(*node)?;
                 self.cluster.nodes[at].replicate(&id)
             }
             Step::Move { from, to, slots } => self.move_slots(*from, *to, slots),
@@ -177,9 +184,9 @@ impl<'a> Work<'a> {
 
     fn move_slots(&mut self, from: usize, to: usize, slots: &SlotSet) -> Result<(), Failure> {
         let ends = (self.find(from)?, self.find(to)?);
+        self.await_data()?;
         if survey::lacks_replicas(self.cluster.nodes[ends.1].session())?.is_some() {
             // The target would refuse the keys, or the clients that come after them.
-            self.await_data()?;
             self.await_good_replicas(ends.1)?;
         }
         self.progress.begin();
@@ -250,23 +257,16 @@ impl<'a> Work<'a> {
     }
 
     /// Waits until new replicas have the data of their primaries.
-    fn await_data(&mut self) -> Result<(), Failure> {
-        for id in std::mem::take(&mut self.syncing) {
-            let Some(at) = self.cluster.find(&id) else { continue };
-            let place = self.cluster.nodes[at].place();
-            self.manager.step(&format!("{place} copies the data of its primary"));
-            let is_linked = |cluster: &mut Cluster| {
-                let info = cluster.nodes[at].ask(&["INFO", "replication"])?;
-                let info = info.text().unwrap_or_default();
-                Ok(info_field(&info, "master_link_status") == Some("up"))
-            };
-            if !self.wait(Some(USUAL_SYNC), is_linked)? {
-                self.manager.warn(&format!(
-                    "{place} has no data yet. If its log shows that it cannot log in, set masterauth."
-                ));
-                self.wait(None, is_linked)?;
-            }
-        }
+    pub(super) fn await_data(&mut self) -> Result<(), Failure> {
+        let syncing = std::mem::take(&mut self.syncing);
+        let replicas = syncing.iter().filter_map(|id| self.cluster.find(id)).collect();
+        replicas::await_data(self.manager, &mut self.cluster, replicas, self.stop)
+    }
+
+    fn note_new_replica(&mut self, member: usize) -> Result<(), Failure> {
+        let place = self.cluster.nodes[self.find(member)?].place();
+        self.manager.step(&format!("{place} copies the data of its primary"));
+        self.syncing.push(self.ids[member].clone());
         Ok(())
     }
 

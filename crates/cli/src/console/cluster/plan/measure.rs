@@ -4,39 +4,17 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use tessera_admin::size::{Size, slot_times};
-use tessera_client::{Reply, encode};
+use tessera_client::Reply;
 use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
 use super::super::nodes::{Cluster, Node};
 use crate::console::session::Failure;
-
-/// How many requests are on their way at once.
-const AT_ONCE: usize = 1000;
 
 /// How many keys of a slot are asked for their size. The others are taken for as large.
 const SAMPLE: usize = 4;
 
 /// How long the load is measured.
 const MEASURED: Duration = Duration::from_secs(3);
-
-/// Sends many commands; gives their replies in this order. An error as the reply is a failure.
-fn ask_all(node: &mut Node, requests: &[Vec<Vec<u8>>]) -> Result<Vec<Reply>, Failure> {
-    let mut replies = Vec::with_capacity(requests.len());
-    for requests in requests.chunks(AT_ONCE) {
-        let mut bytes = Vec::new();
-        requests.iter().for_each(|words| encode(&mut bytes, words));
-        let connection = node.session().connection()?;
-        connection.send_raw(&bytes)?;
-        for _ in requests {
-            replies.push(connection.receive()?);
-        }
-    }
-    let error = replies.iter().find_map(|reply| match reply {
-        Reply::Error(why) => Some(why.clone()),
-        _ => None,
-    });
-    error.map_or(Ok(replies), |why| Err(node.refusal(&why)))
-}
 
 fn request(words: &[&str]) -> Vec<Vec<u8>> {
     words.iter().map(|word| word.as_bytes().to_vec()).collect()
@@ -52,7 +30,7 @@ pub(in super::super) fn sizes(
         let node = &mut cluster.nodes[at];
         let slots: Vec<Slot> = node.slots.iter().filter(|slot| wanted.contains(*slot)).collect();
         let count = |slot: &Slot| request(&["CLUSTER", "COUNTKEYSINSLOT", &slot.to_string()]);
-        let counts = ask_all(node, &slots.iter().map(count).collect::<Vec<_>>())?;
+        let counts = node.ask_all(&slots.iter().map(count).collect::<Vec<_>>())?;
         let counts = counts.iter().map(|count| count.integer().unwrap_or(0).max(0) as u64);
         let filled: Vec<(Slot, u64)> =
             slots.into_iter().zip(counts).filter(|(_, keys)| *keys > 0).collect();
@@ -69,13 +47,13 @@ fn key_sizes(node: &mut Node, slots: &[(Slot, u64)]) -> Result<Vec<f64>, Failure
     let some = SAMPLE.to_string();
     let list =
         |(slot, _): &(Slot, u64)| request(&["CLUSTER", "GETKEYSINSLOT", &slot.to_string(), &some]);
-    let lists = ask_all(node, &slots.iter().map(list).collect::<Vec<_>>())?;
+    let lists = node.ask_all(&slots.iter().map(list).collect::<Vec<_>>())?;
     let keys: Vec<&[Reply]> = lists.iter().map(|list| list.array().unwrap_or_default()).collect();
     let ask = |key: &Reply| {
         vec![b"MEMORY".to_vec(), b"USAGE".to_vec(), key.bytes().unwrap_or_default().to_vec()]
     };
     let asked: Vec<Vec<Vec<u8>>> = keys.iter().copied().flatten().map(ask).collect();
-    let mut sizes = ask_all(node, &asked)?.into_iter();
+    let mut sizes = node.ask_all(&asked)?.into_iter();
     let mean = |keys: &[Reply]| {
         // A key may have gone meanwhile.
         let own: Vec<i64> =

@@ -18,6 +18,7 @@ use tessera_admin::plan::{self, Goal, Member, Step};
 use tessera_admin::size::{Size, sum};
 use tessera_slot::SlotSet;
 
+use super::downgrade::Downgrades;
 use super::nodes::Cluster;
 use super::options::Share;
 use super::{Manager, Tone, rebalance};
@@ -61,12 +62,20 @@ struct Plan {
     steps: Vec<Step>,
     /// The harm that the steps may do, in sentences.
     warnings: Vec<String>,
+    /// The protection that keys lose on their new primaries.
+    downgrades: Downgrades,
+    /// The ids of the new nodes that an earlier call has made replicas. They may lack the data.
+    syncing: Vec<String>,
 }
 
 /// Makes the plan and shows it. `does`: carries it out, too.
 pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>], does: bool) -> Result<(), Failure> {
     manager.limit_waits();
+    let does = does && !manager.options.simulates;
     let mut plan = Plan::make(manager, words)?;
+    if does && plan.is_empty() {
+        plan.work(manager, &Stop::at_interrupt()?)?.await_data()?;
+    }
     if !manager.wants_json() {
         plan.show(manager);
     } else if !does {
@@ -81,6 +90,7 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>], does: bool) -> Resul
         }
         return Ok(());
     }
+    plan.downgrades.enforce(manager)?;
     if !manager.confirm("Shall this be done?", false)? {
         return Err(Failure::Silent);
     }
@@ -89,7 +99,9 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>], does: bool) -> Resul
         let unfinished = std::mem::take(&mut plan.unfinished);
         plan.work(manager, &stop)?.finish(&unfinished)?;
         plan = Plan::make(manager, words)?;
+        plan.downgrades.enforce(manager)?;
     }
+    plan.protect_unreachable_keys(manager)?;
     let mut report = plan.json(true);
     let steps = std::mem::take(&mut plan.steps);
     let losses = plan.work(manager, &stop)?.run(&steps)?;
@@ -185,6 +197,18 @@ impl Action {
     }
 }
 
+/// The ids of the nodes that a goal adds, and that are replicas already.
+fn new_replicas(members: &[Member], goal: &Goal) -> Vec<String> {
+    let added: Vec<usize> = match goal {
+        Goal::Create(_) => (0..members.len()).collect(),
+        Goal::Grow(new, _) => new.clone(),
+        Goal::Replace(_, new) => vec![*new],
+        Goal::Shrink(_) | Goal::Rebalance(_) => Vec::new(),
+    };
+    let replicas = added.into_iter().filter(|&at| members[at].replica_of.is_some());
+    replicas.map(|at| members[at].id.clone()).collect()
+}
+
 /// The total size of the slots that a plan moves.
 fn total(steps: &[Step], sizes: &[Size]) -> Size {
     let moved = |step: &Step| match step {
@@ -217,11 +241,22 @@ impl Plan {
             Share::Load if action != Action::Create => Some(measure::load(&mut cluster)?),
             _ => None,
         };
-        let (steps, warnings) = (Vec::new(), Vec::new());
-        let mut plan = Plan { cluster, members, sizes, load, unfinished, steps, warnings };
+        let syncing = goal.as_ref().map_or(Vec::new(), |goal| new_replicas(&members, goal));
+        let mut plan = Plan {
+            cluster,
+            members,
+            sizes,
+            load,
+            unfinished,
+            steps: Vec::new(),
+            warnings: Vec::new(),
+            downgrades: Downgrades::default(),
+            syncing,
+        };
         if let Some(goal) = goal {
             plan.steps = plan.choose(manager, &goal)?;
             plan.warnings = plan.risks()?;
+            plan.compare_protection()?;
         }
         Ok(plan)
     }
@@ -253,6 +288,7 @@ impl Plan {
         let cluster =
             Cluster { nodes: std::mem::take(&mut self.cluster.nodes), missing: Vec::new() };
         let mut work = Work::new(manager, (cluster, self.ids()), &self.sizes, stop);
+        work.syncing.clone_from(&self.syncing);
         for node in &mut work.cluster.nodes {
             node.session().connection()?.set_timeout(limit)?;
         }

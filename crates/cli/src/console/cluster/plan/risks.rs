@@ -1,11 +1,14 @@
 //! Looks for the harm that a plan may do to the nodes that get slots.
 
-use tessera_admin::plan::after;
+use tessera_admin::plan::{Step, after};
+use tessera_admin::protection::Protection;
 use tessera_admin::size::sum;
 use tessera_admin::survey;
 use tessera_slot::SlotSet;
 
 use super::Plan;
+use crate::console::cluster::downgrade::Downgrades;
+use crate::console::cluster::{Manager, unreachable};
 use crate::console::session::Failure;
 use crate::table::human;
 
@@ -14,6 +17,53 @@ use crate::table::human;
 const SAFE_PART: f64 = 0.85;
 
 impl Plan {
+    /// Compares each node that gets keys with the node that has them now.
+    pub(super) fn compare_protection(&mut self) -> Result<(), Failure> {
+        let find = |member: usize| self.cluster.find(&self.members[member].id);
+        let pair = |from: usize, to: usize| find(from).zip(find(to));
+        let mut moves: Vec<_> =
+            self.unfinished.iter().filter_map(|one| pair(one.from, one.to)).collect();
+        let mut copies = Vec::new();
+        for step in &self.steps {
+            match *step {
+                Step::Move { from, to, .. } | Step::TakeOver { from, node: to } => {
+                    moves.extend(pair(from, to))
+                }
+                Step::Replicate { node, primary } => copies.extend(pair(primary, node)),
+                Step::Serve { .. } | Step::Join { .. } | Step::Leave { .. } => {}
+            }
+        }
+        self.downgrades = Downgrades::find(&mut self.cluster, moves)?;
+        // A weaker replica is only a warning, since the keys stay on their primary.
+        let of_replicas = Downgrades::find(&mut self.cluster, copies)?;
+        self.warnings.extend(self.downgrades.warnings.union(&of_replicas.warnings).cloned());
+        Ok(())
+    }
+
+    /// Fails if a primary that gives all its slots away has unreachable keys. It would drop them
+    /// when it becomes a replica.
+    pub(super) fn protect_unreachable_keys(&mut self, manager: &Manager) -> Result<(), Failure> {
+        let after = after(&self.members, &self.steps);
+        let emptied = self.steps.iter().filter_map(|step| match *step {
+            Step::Move { from, .. } if after[from].slots.is_empty() => {
+                self.cluster.find(&self.members[from].id)
+            }
+            _ => None,
+        });
+        let emptied: Vec<usize> = emptied.collect();
+        if emptied.is_empty() {
+            return Ok(());
+        }
+        match unreachable::find(&mut self.cluster)?.into_keys().find(|at| emptied.contains(at)) {
+            None => Ok(()),
+            Some(at) => manager.fail(&format!(
+                "[ERR] {} has keys that no client can reach, and they would be lost. Run `tessera \
+                 cluster fix` first.",
+                self.cluster.nodes[at].place()
+            )),
+        }
+    }
+
     /// A sentence for each risk.
     pub(super) fn risks(&mut self) -> Result<Vec<String>, Failure> {
         let after = after(&self.members, &self.steps);
@@ -42,6 +92,13 @@ impl Plan {
                 risks.push(format!(
                     "{place} will refuse writes to its slots: min-replicas-to-write is {wanted}, \
                      and it will have {replicas} replicas. Add replicas (--cluster-replicas)."
+                ));
+            }
+            let has_replicas = after.iter().any(|other| other.replica_of.is_some());
+            if replicas == 0 && has_replicas && Protection::ask(node.session())?.is_durable {
+                risks.push(format!(
+                    "{place} will have no replica, so it will hold the only copy of its keys. Add \
+                     replicas (--cluster-replicas)."
                 ));
             }
         }

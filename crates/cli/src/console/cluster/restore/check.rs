@@ -16,7 +16,7 @@ use super::super::manifest::{Hasher, Sum};
 use super::super::meter::Meter;
 use super::counts::Tally;
 use super::source::{Backup, OpenFile, Snapshot, unreadable};
-use super::{Error, shown};
+use super::{Error, append_only, shown};
 
 /// The expiry of what never expires.
 pub(super) const NEVER: Millis = Millis(u64::MAX);
@@ -226,6 +226,8 @@ impl Contents {
                 false => self.count(&copy),
             }
         }
+        let (source, buffered) = reader.into_parts();
+        append_only::check_rest(&file.path, Read::chain(&buffered[..], source))?;
         self.left_out += left_out;
         self.warnings.extend(example.map(|key| {
             let path = file.path.display();

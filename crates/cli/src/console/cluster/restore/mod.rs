@@ -7,6 +7,7 @@
 //! the recovery there is: the slots of a primary that fails are written again in another round, and
 //! an interrupted restore starts over. A marker key tells the next run whose keys it finds.
 
+mod append_only;
 mod check;
 mod commands;
 mod counts;
@@ -79,6 +80,7 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
             "problems": problem.iter().map(Error::to_string).collect::<Vec<_>>(),
             "warnings": summary.warnings,
             "resumed": summary.is_resumed,
+            "simulated": manager.options.simulates,
             "counts": summary.counts,
         });
         screen::print(format!("{all:#}\n"));
@@ -113,6 +115,11 @@ fn restore(manager: &Manager, words: &[Vec<u8>], summary: &mut Summary) -> Resul
         manager.step("The cluster holds an unfinished restore of this backup: starting over");
     }
     let (keys, shards) = (contents.tally.keys(), links.shards());
+    if manager.options.simulates {
+        manager
+            .ok(&format!("Would restore {keys} keys into {shards} shard(s). Nothing was written."));
+        return Ok(());
+    }
     manager.step(&format!("Restoring {keys} keys into {shards} shard(s)"));
     summary.has_written = true;
     let plan = Plan { contents: &contents, formats, now, first_start: start.first };

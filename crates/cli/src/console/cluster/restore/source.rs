@@ -12,7 +12,7 @@ use tessera_rdb::{Limits, Reader, Unwrapped};
 use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
 use super::super::manifest::{self, Cut, Manifest, Sum};
-use super::{Error, shown};
+use super::{Error, append_only, shown};
 
 const NODES: &str = "nodes.json";
 
@@ -72,7 +72,11 @@ impl Backup {
     pub(super) fn find(path: &Path) -> Result<Backup, Error> {
         let is_directory = fs::metadata(path).map_err(|error| unreadable(path, &error))?.is_dir();
         if !is_directory {
-            return Ok(Backup::of(vec![Snapshot::whole(path.to_owned())?]));
+            let snapshot = Snapshot::whole(path.to_owned())?;
+            // An append-only file may have no snapshot at all.
+            append_only::check_rest(path, snapshot.file.at(0))?;
+            append_only::check_increments(path)?;
+            return Ok(Backup::of(vec![snapshot]));
         }
         let place = path.display();
         if path.join(manifest::INCOMPLETE).exists() {
@@ -90,7 +94,17 @@ impl Backup {
             return Backup::without_manifest(path, primaries);
         }
         match &snapshot_names(path)?[..] {
-            [name] if name == "dump.rdb" => Ok(Backup::of(vec![Snapshot::whole(path.join(name))?])),
+            [name] if name == "dump.rdb" => {
+                let mut backup = Backup::of(vec![Snapshot::whole(path.join(name))?]);
+                if ["appendonlydir", "appendonly.aof"].iter().any(|name| path.join(name).exists()) {
+                    backup.warnings.push(format!(
+                        "Only dump.rdb is restored. The append-only file in {place} may have newer \
+                         writes. {}",
+                        append_only::REMEDY
+                    ));
+                }
+                Ok(backup)
+            }
             _ => Err(Error::Said(format!(
                 "{place} is no backup: it has neither {} nor {NODES}, nor dump.rdb as its only RDB \
                  file. To restore one RDB file, name it.",

@@ -1,0 +1,77 @@
+//! A node's certificates and undecided transactions, which only the doctor asks for.
+
+use std::time::Duration;
+
+use tessera_client::{Reply, info_field};
+use tessera_slot::{Slot, SlotSet};
+
+use crate::Query;
+use crate::survey::NodeStatus;
+
+/// The results of one node. A list is empty if the node does not report it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Checkup {
+    pub(crate) certificates: Vec<Certificate>,
+    pub(crate) transactions: Vec<Undecided>,
+}
+
+/// A TLS certificate that a node has loaded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Certificate {
+    /// `server`, `client` or `CA`.
+    pub(crate) kind: &'static str,
+    pub(crate) seconds_left: i64,
+}
+
+/// A transaction across shards that is prepared on a primary, and not decided.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Undecided {
+    pub(crate) id: String,
+    pub(crate) age: Duration,
+    /// The owner of this slot has the decision.
+    pub(crate) decider: Slot,
+    /// The slots in which it blocks keys.
+    pub(crate) slots: SlotSet,
+}
+
+impl Checkup {
+    /// Asks the node that has reported this status.
+    pub fn ask<Q: Query>(session: &mut Q, status: &NodeStatus) -> Result<Checkup, Q::Error> {
+        let info = session.ask(&["INFO", "tls"])?.text().unwrap_or_default();
+        // Redis and Valkey would count an error.
+        let transactions = match status.replica_of.is_none() && status.durability.is_some() {
+            true => session.ask(&["CLUSTER", "TRANSACTIONS"])?,
+            false => Reply::Null,
+        };
+        Ok(Checkup::read(&info, &transactions))
+    }
+
+    /// Reads the replies to INFO tls and CLUSTER TRANSACTIONS.
+    pub(crate) fn read(info: &str, transactions: &Reply) -> Checkup {
+        let kinds = ["server", "client", "CA"].into_iter();
+        let transactions = transactions.array().unwrap_or_default().iter();
+        Checkup {
+            certificates: kinds.filter_map(|kind| read_certificate(info, kind)).collect(),
+            transactions: transactions.filter_map(read_transaction).collect(),
+        }
+    }
+}
+
+fn read_certificate(info: &str, kind: &'static str) -> Option<Certificate> {
+    let prefix = format!("tls_{}_cert", kind.to_ascii_lowercase());
+    if info_field(info, &format!("{prefix}_serial"))? == "none" {
+        return None;
+    }
+    let seconds_left = info_field(info, &format!("{prefix}_expires_in_seconds"))?.parse().ok()?;
+    Some(Certificate { kind, seconds_left })
+}
+
+fn read_transaction(entry: &Reply) -> Option<Undecided> {
+    let slot = |number: &Reply| Slot::new(u16::try_from(number.integer()?).ok()?);
+    Some(Undecided {
+        id: entry.field("id")?.text()?,
+        age: Duration::from_millis(u64::try_from(entry.field("age-ms")?.integer()?).ok()?),
+        decider: slot(entry.field("decider-slot")?)?,
+        slots: entry.field("slots")?.array()?.iter().filter_map(slot).collect(),
+    })
+}

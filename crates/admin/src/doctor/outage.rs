@@ -1,0 +1,119 @@
+//! The findings about nodes that cannot be asked, and about a lost majority.
+
+use tessera_slot::SlotSet;
+
+use super::{Find, places, without_replica};
+use crate::survey::{Missing, NodeStatus, Survey};
+use crate::view::show_slots;
+
+pub(super) fn examine(survey: &Survey, find: &mut Find<'_>) {
+    silent_nodes(survey, find);
+    for node in &survey.missing {
+        if let Some(why) = &node.refusal {
+            find(
+                true,
+                format!("{} runs, but refuses to be examined: {why}", node.place),
+                "Remove the cause of that error. All nodes need the same users and passwords.",
+            );
+        }
+    }
+    majority(survey, find);
+}
+
+/// Whether a node that replies has lost its link to this one too.
+fn is_down(survey: &Survey, node: &Missing) -> bool {
+    let has_no_address = node.place.ends_with(":0");
+    has_no_address || survey.nodes.iter().any(|other| other.unreached.contains(&node.place))
+}
+
+/// The nodes that do not reply, in one finding with all that follows from it.
+fn silent_nodes(survey: &Survey, find: &mut Find<'_>) {
+    let silent = || survey.missing.iter().filter(|node| node.refusal.is_none());
+    let names: Vec<&str> = silent().map(|node| node.place.as_str()).collect();
+    if names.is_empty() {
+        return;
+    }
+    let mut what = format!("No answer from {}", names.join(", "));
+    let served: SlotSet = survey.nodes.iter().flat_map(|node| node.slots.iter()).collect();
+    let down = silent().filter(|node| is_down(survey, node)).flat_map(|node| node.slots.iter());
+    let down: SlotSet = down.filter(|slot| !served.contains(*slot)).collect();
+    if !down.is_empty() {
+        what.push_str(&format!(". Meanwhile nobody serves the slots {}", show_slots(&down)));
+    }
+    if let (alone, true) = without_replica(survey)
+        && silent().any(|node| is_down(survey, node))
+    {
+        what.push_str(&format!(". Meanwhile no replica follows {alone}"));
+    }
+    let advice = if !down.is_empty() {
+        "Start it again, or let a replica take over. If it runs, open its ports."
+    } else if silent().all(|node| is_down(survey, node)) {
+        "Start it again. If it runs, open its ports. If it is gone for good: `tessera cluster \
+         del-node`."
+    } else {
+        "The other nodes still have links to it. It may have stalled just now. Otherwise check its \
+         client port and its certificate from this machine."
+    };
+    find(true, what, advice);
+}
+
+/// No primary reaches a majority of the voters, so no election can succeed.
+fn majority(survey: &Survey, find: &mut Find<'_>) {
+    let replying = || survey.nodes.iter().filter(|node| !node.slots.is_empty());
+    let missing = || survey.missing.iter().filter(|node| !node.slots.is_empty());
+    let voters = replying().count() + missing().count();
+    let linked = missing().filter(|node| !is_down(survey, node)).count();
+    let reached_by = |node: &NodeStatus| {
+        replying().filter(|other| !node.unreached.contains(&other.place)).count()
+    };
+    let reached = linked + replying().map(reached_by).max().unwrap_or(0);
+    if voters == 0 || 2 * reached > voters {
+        return;
+    }
+    let best_replica = |primary: &Missing| {
+        let replicas = survey.nodes.iter().filter(|node| node.primary_id() == primary.id);
+        replicas.max_by_key(|node| node.offset)
+    };
+    let best = places(missing().filter(|node| is_down(survey, node)).filter_map(best_replica));
+    let mut what = format!(
+        "There is no majority for a failover: {reached} of {voters} primaries are connected"
+    );
+    if !best.is_empty() {
+        what.push_str(&format!(". The replicas with the most data of the others are {best}"));
+    }
+    find(
+        true,
+        what,
+        "Start or reconnect the other primaries. If they are gone for good, run CLUSTER FAILOVER \
+         TAKEOVER on one replica of each. Writes that it lacks are lost.",
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::examine;
+    use super::super::tests::{healthy, kill};
+
+    #[test]
+    fn without_a_majority_the_advice_is_takeover() {
+        let mut survey = healthy();
+        kill(&mut survey, 0);
+        kill(&mut survey, 0);
+        let findings = examine(&survey);
+        assert!(findings[1].what.ends_with("are 10.0.0.3:7000, 10.0.0.4:7000"), "{findings:?}");
+        assert!(findings[1].advice.contains("CLUSTER FAILOVER TAKEOVER"));
+        assert!(!format!("{findings:?}").contains("del-node"));
+    }
+
+    #[test]
+    fn a_node_that_runs_is_not_to_be_removed() {
+        let mut survey = healthy();
+        kill(&mut survey, 4);
+        assert!(examine(&survey)[0].advice.contains("del-node"));
+        survey.nodes.iter_mut().for_each(|node| node.unreached.clear());
+        assert!(!examine(&survey)[0].advice.contains("del-node"));
+        survey.missing[0].refusal = Some("NOAUTH".to_owned());
+        let findings: Vec<String> = examine(&survey).into_iter().map(|one| one.what).collect();
+        assert_eq!(findings, ["10.0.0.4:7000 runs, but refuses to be examined: NOAUTH"]);
+    }
+}
