@@ -82,10 +82,13 @@ pub(crate) fn announce(config: &LinkConfig) -> Vec<u8> {
     if let Some(ip) = &config.announce_ip {
         encode_command(&mut out, &[b"REPLCONF", &b"ip-address"[..], ip.as_bytes()]);
     }
-    let capabilities = ["eof", "psync2", "prompt-ack"].iter().chain(&config.types);
-    let pairs = capabilities.flat_map(|&capability| ["capa", capability]);
-    encode_command(&mut out, &["REPLCONF"].into_iter().chain(pairs).collect::<Vec<_>>());
-    encode_command(&mut out, &["REPLCONF", "version", &config.version]);
+    encode_command(&mut out, &["REPLCONF", "capa", "eof", "capa", "psync2", "capa", "prompt-ack"]);
+    // A primary hangs up on more than ten words from a client that is not logged in, and the
+    // replica would not learn why. So the types go with the version.
+    let mut words = vec!["REPLCONF", "version", &config.version];
+    words.extend(config.types.iter().flat_map(|&name| ["capa", name]));
+    debug_assert!(words.len() <= 10, "further types need another command");
+    encode_command(&mut out, &words);
     if let Some(id) = config.node_id {
         encode_command(&mut out, &["REPLCONF", "set-cluster-node-id", &id.to_string()]);
     }
@@ -147,6 +150,10 @@ pub(crate) fn parse_psync_reply(line: &[u8]) -> Result<PsyncReply, LinkFault> {
             },
         },
         b"-NOMASTERLINK" | b"-LOADING" => Err(LinkFault::NotNow(text(line))),
+        b"-NOAUTH" => Err(LinkFault::Psync(format!(
+            "{} Set primaryauth (masterauth) on this replica",
+            text(line)
+        ))),
         _ if line.starts_with(b"-") => Err(LinkFault::Psync(text(line))),
         _ => Err(LinkFault::Protocol(text(line))),
     }

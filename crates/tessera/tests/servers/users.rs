@@ -171,3 +171,14 @@ fn a_replica_logs_in_as_a_user() {
         reply => Err(format!("{reply:?}")),
     });
 }
+
+#[test]
+fn a_replica_that_cannot_log_in_says_why() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let primary = Server::tessera(temp.path(), &["--requirepass", "right"]);
+    let port = primary.port.to_string();
+    let replica = Server::tessera(temp.path(), &["--replicaof", "127.0.0.1", &port]);
+    replica.await_log("NOAUTH Authentication required. Set primaryauth");
+    replica.run_all(&["CONFIG SET primaryauth wrong"]);
+    replica.await_log("Unable to AUTH to PRIMARY: WRONGPASS");
+}
