@@ -124,7 +124,7 @@ family! {
         /// This replica may be in the in-sync set of its shard.
         sync_eligible: bool = true, "sync-eligible", FLAG.takes(Effect::DurableWrites);
         /// Milliseconds after which a silent replica leaves the in-sync set.
-        sync_replica_timeout: u32 = 2000,
+        sync_replica_timeout: u32 = 1000,
             "sync-replica-timeout", integer(300, INT_MAX).takes(Effect::DurableWrites);
     }
 }

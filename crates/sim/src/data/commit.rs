@@ -14,7 +14,7 @@ use tessera_replication::{Commit, CommitConfig, Gate, Local, Obstacle};
 use tessera_slot::{SyncDuty, SyncRole};
 
 /// `sync-replica-timeout`, in milliseconds.
-const REPLICA_TIMEOUT: u64 = 2000;
+const REPLICA_TIMEOUT: u64 = 1000;
 /// How long a manual failover waits for the commit of the last writes, in milliseconds.
 pub(super) const LAST_COMMIT: u64 = 2500;
 

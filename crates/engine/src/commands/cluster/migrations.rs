@@ -291,6 +291,9 @@ pub(super) fn syncslots(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> 
     Ok(())
 }
 
+/// Replicas get at least this long to store the last keys of an import, in milliseconds.
+const SHORTEST_COMMIT_WAIT: u64 = 4000;
+
 /// Asks for the slots when all their keys are committed here.
 fn request_once_committed(cx: &mut Cx<'_>, job: &Arc<SlotMigration>) {
     match cx.session.replicas_confirmed.take() {
@@ -298,7 +301,7 @@ fn request_once_committed(cx: &mut Cx<'_>, job: &Arc<SlotMigration>) {
             let offset = cx.engine.log.offset();
             let promise = Promise { level: Level::Committed, replicas: 1, offset };
             let timeout = u64::from(cx.config.replication.sync_replica_timeout);
-            let deadline = Some(cx.now.plus(2 * timeout));
+            let deadline = Some(cx.now.plus(SHORTEST_COMMIT_WAIT.max(2 * timeout)));
             cx.outcome = Outcome::Wait(Park::Acknowledged { promise, deadline, runs_again: true });
         }
         Some(true) => {
