@@ -92,7 +92,7 @@ fn a_slot_that_moves_key_by_key_is_told_of_and_so_is_one_that_stays() {
     let (from, to) = (id(&source), id(&target));
     open_and_close(&source, &to, 7);
     here.expect("SMIGRATING 7");
-    here.expect("SMIGRATED");
+    here.expect(&moved(&source, &source, "7"));
 
     target.run_all(&[&format!("CLUSTER SETSLOT 7 IMPORTING {from}")]);
     source.run_all(&[&format!("CLUSTER SETSLOT 7 MIGRATING {to}")]);
@@ -116,7 +116,7 @@ fn a_migration_that_is_cancelled_or_fails_gets_its_end() {
             true => source.run_all(&["CLUSTER CANCELSLOTMIGRATIONS"]),
             false => target.kill(),
         }
-        listener.expect("SMIGRATED");
+        listener.expect(&moved(&source, &source, "3"));
         listener.expect_nothing();
     }
 }
@@ -160,14 +160,14 @@ fn outside_a_cluster_a_failover_is_told_of_whether_it_succeeds_or_not() {
     replica.signal(Signal::STOP);
     await_halted(replica.pid());
     primary.run_all(&["SET key other", "FAILOVER TIMEOUT 50"]);
-    assert_ne!(listener.expect("FAILING_OVER 1"), listener.expect("FAILED_OVER"));
+    assert_ne!(listener.expect(r#"FAILING_OVER 1 ["1"]"#), listener.expect(r#"FAILED_OVER ["1"]"#));
     replica.signal(Signal::CONT);
     primary.await_info("master_failover_state", "no-failover");
 
     let mut operator = primary.wire();
     operator.send(&command(&["SHUTDOWN", "NOSAVE", "FAILOVER"])).expect("it is connected");
-    listener.expect("FAILING_OVER 1");
-    listener.expect("FAILED_OVER");
+    listener.expect(r#"FAILING_OVER 1 ["1"]"#);
+    listener.expect(r#"FAILED_OVER ["1"]"#);
     assert!(primary.await_end().success());
     replica.await_info("role", "master");
 }
@@ -191,7 +191,7 @@ fn only_clients_that_have_asked_are_told_and_none_of_the_proxy_port() {
     open_and_close(&source, &id(&target), 7);
 
     twice.expect("SMIGRATING 7");
-    twice.expect("SMIGRATED");
+    twice.expect(&moved(&source, &source, "7"));
     silent.iter_mut().chain([&mut twice]).for_each(Listener::expect_nothing);
 }
 
@@ -219,6 +219,19 @@ fn the_command_checks_its_arguments_the_protocol_and_the_rights() {
 }
 
 #[test]
+fn the_handshake_of_a_library_leaves_no_denial_in_the_acl_log() {
+    let (_temp, server) = start(&[]);
+    server.run_all(&["ACL SETUSER u on nopass ~* +get"]);
+    let mut wire = server.wire();
+    wire.say("HELLO 3 AUTH u any");
+    for line in [ASK, "CLIENT SETINFO LIB-NAME redis-py", "CLIENT LIST"] {
+        assert!(wire.say(line).is_error("NOPERM"), "{line}");
+    }
+    assert_eq!(server.say("ACL LOG").array().len(), 1);
+    server.await_info("acl_access_denied_cmd", "1");
+}
+
+#[test]
 fn a_listener_that_does_not_read_is_closed_for_its_pushes_and_not_for_its_replies() {
     let (_temp, [source, target]) = primaries(&[]);
     let limit = ["CONFIG", "SET", "client-output-buffer-limit", "pubsub 2kb 0 0"];
@@ -237,7 +250,7 @@ fn a_listener_that_does_not_read_is_closed_for_its_pushes_and_not_for_its_replie
     for round in 0..30 {
         open_and_close(&source, &to, 7);
         reading.expect("SMIGRATING 7");
-        reading.expect("SMIGRATED");
+        reading.expect(&moved(&source, &source, "7"));
         assert!(round > 5 || closed() == "0");
     }
 

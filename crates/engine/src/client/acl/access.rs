@@ -164,7 +164,11 @@ pub(crate) fn deny(
         Some(_) => Context::Multi,
         None => Context::Toplevel,
     };
-    note_denied(engine, session, stats, denied, DeniedCall { command, args, context, now });
+    // Libraries send these on each new connection, and ignore the error.
+    let is_handshake = matches!(command.name, "setinfo" | "maint_notifications");
+    if !is_handshake || session.transaction.is_some() {
+        note_denied(engine, session, stats, denied, DeniedCall { command, args, context, now });
+    }
     let user = &engine.acl.of(session).name;
     Fail::text(format!("NOPERM {}", denied.in_words(user, command)))
 }

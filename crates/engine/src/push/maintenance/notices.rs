@@ -20,6 +20,8 @@ use xxhash_rust::xxh3::xxh3_64;
 const HIGHEST_NUMBER: u64 = (1 << 53) - 1;
 /// The seconds within which FAILING_OVER says that the failover begins. It begins at once.
 const BEGINS_WITHIN: i64 = 1;
+/// The shards that fail over, as a JSON list. Lettuce needs it. Outside a cluster there is one.
+const SHARDS: &[u8] = br#"["1"]"#;
 
 /// A reason why slots, or the role of the primary, are about to leave this node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -77,8 +79,9 @@ impl Move {
 pub(super) enum Notice {
     /// SMIGRATING: these slots are about to leave this node.
     Migrating(u64, Vec<SlotRange>),
-    /// SMIGRATED. Without a move it ends a start whose slots have stayed.
-    Migrated(u64, Option<Box<Move>>),
+    /// SMIGRATED. Slots that have stayed move from their node to itself, since go-redis rejects
+    /// an empty list.
+    Migrated(u64, Box<Move>),
     /// FAILING_OVER, outside a cluster.
     FailingOver(u64),
     /// FAILED_OVER, whether the failover has succeeded or not.
@@ -91,8 +94,8 @@ impl Notice {
         let (name, number, parts) = match *self {
             Notice::Migrating(number, _) => ("SMIGRATING", number, 3),
             Notice::Migrated(number, _) => ("SMIGRATED", number, 3),
-            Notice::FailingOver(number) => ("FAILING_OVER", number, 3),
-            Notice::FailedOver(number) => ("FAILED_OVER", number, 2),
+            Notice::FailingOver(number) => ("FAILING_OVER", number, 4),
+            Notice::FailedOver(number) => ("FAILED_OVER", number, 3),
         };
         let mut push = Reply::new(Protocol::Resp3);
         push.push(parts);
@@ -100,16 +103,18 @@ impl Notice {
         push.integer(number as i64);
         match self {
             Notice::Migrating(_, slots) => push.bulk(listed(slots).as_bytes()),
-            Notice::Migrated(_, None) => push.array(0),
-            Notice::Migrated(_, Some(moved)) => {
+            Notice::Migrated(_, moved) => {
                 push.array(1);
                 push.array(3);
                 push.bulk(moved.from.endpoint_for(way).as_bytes());
                 push.bulk(moved.to.endpoint_for(way).as_bytes());
                 push.bulk(listed(&moved.slots).as_bytes());
             }
-            Notice::FailingOver(_) => push.integer(BEGINS_WITHIN),
-            Notice::FailedOver(_) => {}
+            Notice::FailingOver(_) => {
+                push.integer(BEGINS_WITHIN);
+                push.bulk(SHARDS);
+            }
+            Notice::FailedOver(_) => push.bulk(SHARDS),
         }
         push.buf
     }
@@ -124,6 +129,8 @@ pub(super) struct Notices {
     count: u64,
     /// The last owner of each slot. A slot that has none now stays with the one before.
     owners: Owners,
+    /// This node, in a cluster.
+    me: NodeId,
     /// This node's slots; `None` outside a cluster.
     mine: Option<SlotSet>,
     departures: BTreeMap<Departure, Vec<SlotRange>>,
@@ -176,12 +183,13 @@ impl Notices {
     pub(super) fn note_owners(&mut self, me: NodeId, owners: Owners) -> Vec<Notice> {
         let mine: SlotSet = owners.get(&me).iter().flat_map(|me| &me.ranges).copied().collect();
         self.migrating = self.migrating.iter().filter(|&slot| mine.contains(slot)).collect();
+        self.me = me;
         self.mine = Some(mine);
         let moves = self.replace_owners(owners);
         if !moves.is_empty() {
             self.open = None;
         }
-        let ends = moves.into_iter().map(|it| Notice::Migrated(it.number(), Some(Box::new(it))));
+        let ends = moves.into_iter().map(|it| Notice::Migrated(it.number(), Box::new(it)));
         ends.chain(self.settle()).collect()
     }
 
@@ -219,7 +227,8 @@ impl Notices {
         let leaving = self.leaving();
         let end = match &self.open {
             Some(Notice::Migrating(_, told)) if slots_of(told).any(|it| !leaving.contains(it)) => {
-                Some(Notice::Migrated(self.next_number(), None))
+                let stayed = slots_of(told).filter(|&it| !leaving.contains(it)).collect();
+                self.end_without_move(&stayed)
             }
             Some(Notice::FailingOver(_)) if self.departures.is_empty() => {
                 Some(Notice::FailedOver(self.next_number()))
@@ -235,6 +244,13 @@ impl Notices {
             None
         };
         end.into_iter().chain(self.open.clone()).collect()
+    }
+
+    /// The end for slots that have stayed with this node.
+    fn end_without_move(&mut self, slots: &SlotSet) -> Option<Notice> {
+        let me = &self.owners.get(&self.me)?.node;
+        let stay = Move { from: me.clone(), to: me.clone(), slots: slots.ranges().collect() };
+        Some(Notice::Migrated(self.next_number(), Box::new(stay)))
     }
 
     /// This node's slots that are about to leave.

@@ -118,9 +118,12 @@ fn a_move_that_is_given_up_gets_its_end() {
     let mut source = node(1);
     let migrating = [(range(3, 3), SlotState::Migrating { to: id(2) })];
     assert_eq!(words(&source.note_states(&migrating)), "SMIGRATING 3");
-    assert_eq!(words(&source.note_states(&[(range(3, 3), SlotState::Served)])), "SMIGRATED");
+    assert_eq!(
+        words(&source.note_states(&[(range(3, 3), SlotState::Served)])),
+        "SMIGRATED h:1 h:1 3"
+    );
     assert_eq!(words(&source.begin(Departure::Failover, &SlotSet::FULL)), "SMIGRATING 0-9");
-    assert_eq!(words(&source.end(Departure::Failover)), "SMIGRATED");
+    assert_eq!(words(&source.end(Departure::Failover)), "SMIGRATED h:1 h:1 0-9");
     assert_eq!(source.end(Departure::Failover), []);
 }
 
@@ -140,8 +143,8 @@ fn the_start_is_repeated_after_the_end_of_another_move() {
     assert_eq!(source.begin(second, &slots(3, 3)), []);
     let moved = source.note_owners(id(1), owners(AFTER));
     assert_eq!(words(&moved), "SMIGRATED h:1 h:2 8-9 SMIGRATING 0-1,3");
-    assert_eq!(words(&source.end(first)), "SMIGRATED SMIGRATING 3");
-    assert_eq!(words(&source.end(second)), "SMIGRATED");
+    assert_eq!(words(&source.end(first)), "SMIGRATED h:1 h:1 0-1 SMIGRATING 3");
+    assert_eq!(words(&source.end(second)), "SMIGRATED h:1 h:1 3");
 }
 
 #[test]
@@ -154,6 +157,6 @@ fn slots_of_one_node_that_go_to_two_are_two_moves() {
 #[test]
 fn outside_a_cluster_a_failover_has_its_own_words() {
     let mut server = Notices::new(1);
-    assert_eq!(words(&server.begin(Departure::Failover, &SlotSet::FULL)), "FAILING_OVER");
-    assert_eq!(words(&server.end(Departure::Failover)), "FAILED_OVER");
+    assert_eq!(words(&server.begin(Departure::Failover, &SlotSet::FULL)), r#"FAILING_OVER ["1"]"#);
+    assert_eq!(words(&server.end(Departure::Failover)), r#"FAILED_OVER ["1"]"#);
 }
