@@ -374,3 +374,21 @@ fn bytes_are_those_that_were_sent() {
         if rates.iter().all(|rate| *rate > 1.0) { Ok(()) } else { Err(format!("{rates:?}")) }
     });
 }
+
+#[test]
+fn the_commands_of_scripts_and_of_a_primary_count_as_processed() {
+    let total = |server: &Server| -> u64 {
+        server.wire().info("stats", "total_commands_processed").parse().expect("a number")
+    };
+    let (_first, primary) = start(&[]);
+    let (_second, replica) = start(&[]);
+    replica.follow(&primary);
+    let before = [&primary, &replica].map(total);
+    let mut wire = primary.wire();
+    wire.ask(&["EVAL", "for i = 1, 1000 do redis.call('INCR', 'k' .. i) end", "0"]);
+    assert_eq!(wire.say("WAIT 1 0").integer(), 1);
+    for (server, before) in [&primary, &replica].into_iter().zip(before) {
+        let counted = total(server) - before;
+        assert!((1000..1100).contains(&counted), "{counted}");
+    }
+}

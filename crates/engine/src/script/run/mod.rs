@@ -96,6 +96,8 @@ struct Run<'r, 'w, 'k, 'c> {
     ended: Option<Fail>,
     /// When others ran last, by the monotonic clock, microseconds; 0: not yet.
     others_ran: u64,
+    /// How many commands the script has run.
+    commands: u64,
     /// The state that other threads see if the script runs for long.
     slow: Option<Arc<Slow>>,
     args: Args<'r>,
@@ -289,6 +291,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
             own_name,
             reaching,
             ended: None,
+            commands: 0,
             others_ran: 0,
             slow: None,
             args,
@@ -305,6 +308,10 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
         }
         if self.ended.is_none() {
             self.cx.session.undo_needs = 0;
+        }
+        // A run that gives way is repeated, and counts then. A slow one may have been killed.
+        if self.ended.is_none() || self.slow.is_some() {
+            self.cx.stats.bump(|stats| &stats.commands, self.commands);
         }
         let Run { db, cx, .. } = self;
         if let Some(slow) = &self.slow
@@ -380,6 +387,7 @@ impl<'r, 'w, 'k, 'c> Run<'r, 'w, 'k, 'c> {
                 engine.keys.replica.note_write(self.db, command, args);
             }
         }
+        self.commands += 1;
         self.settle(called);
         Ok(())
     }

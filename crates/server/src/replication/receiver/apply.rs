@@ -53,6 +53,7 @@ impl ApplyHooks for Timing<'_> {
 
     #[inline]
     fn after(&mut self, session: &mut Session, command: &StreamCommand<'_>) {
+        self.stats.bump(|stats| &stats.commands, 1);
         let request = command.raw.len();
         if let Some(began) = self.began {
             charge(session, self.stats, request, self.stopwatch.nanos(began, ticks::now()));
