@@ -4,7 +4,9 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
+use signal_hook::consts::{SIGINT, SIGTERM};
 use tessera_client::{reason, without_login};
 use tessera_config::table::tls::{Tls, TlsAuthClients};
 use tessera_dashboard::{ActionSettings, Credentials, Dashboard, Place, Settings};
@@ -113,6 +115,11 @@ fn start(args: DashboardArgs) -> Result<Dashboard, Failure> {
     options.tls_files.cert_file = cert.unwrap_or_default();
     options.tls_files.key_file = key.unwrap_or_default();
     find_password(&mut options)?;
+    // The first process of a container gets only the signals that it has a handler for.
+    for signal in [SIGTERM, SIGINT] {
+        let always = Arc::new(AtomicBool::new(true));
+        signal_hook::flag::register_conditional_shutdown(signal, 0, always)?;
+    }
 
     let mut settings = settings(&options)?;
     settings.allowed_hosts = args.allow_host;

@@ -31,7 +31,10 @@ export interface Gap {
   error: string;
 }
 
-/** Binary data. `text` has `\xNN` for what is not printable UTF-8, and `\\` for a backslash. */
+/**
+ * Binary data. `text` has `\xNN` for what is not printable UTF-8, and `\\` for a backslash.
+ * A JSON document has only the escapes of JSON.
+ */
 export interface Bytes {
   text: string;
   /** The full length. */

@@ -211,7 +211,11 @@ impl Access {
 
     /// Asks the cluster whether the credentials are right, and gives their monitor.
     fn verify(&self, credentials: Credentials) -> Result<Arc<Monitor>, Failure> {
-        let log_in = |mut link: Link| link.log_in(&credentials).map(|()| link.place);
+        let log_in = |mut link: Link| {
+            link.log_in(&credentials)?;
+            link.refuse_sentinel()?;
+            Ok(link.place)
+        };
         let first = self.cluster.try_members(log_in)?;
         self.monitor_for(credentials, first)
     }

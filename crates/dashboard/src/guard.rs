@@ -60,7 +60,14 @@ impl Guard {
                 .is_some_and(|rest| rest.eq_ignore_ascii_case(host))
         });
         let is_foreign = matches!(header(head, "sec-fetch-site"), Some("cross-site" | "same-site"));
-        if !is_same_origin || (is_foreign && head.uri.path().starts_with("/api/")) {
+        if !is_same_origin {
+            return Err(Code::Forbidden.because(
+                "The request does not come from the dashboard's page: its Origin does not match \
+                 its Host. A reverse proxy must pass the Host header on with its port. In nginx, \
+                 use `proxy_set_header Host $http_host;`.",
+            ));
+        }
+        if is_foreign && head.uri.path().starts_with("/api/") {
             return Err(
                 Code::Forbidden.because("The request does not come from the dashboard's page.")
             );
@@ -85,8 +92,10 @@ impl Guard {
 
     /// The session token of a request.
     pub(crate) fn token<'a>(&self, head: &'a Parts) -> Option<&'a str> {
-        let lines = head.headers.get_all("cookie").iter().filter_map(|line| line.to_str().ok());
-        let mut cookies = lines.flat_map(|line| line.split(';'));
+        // The cookies of other programs on this host may have any bytes.
+        let lines = head.headers.get_all("cookie").iter();
+        let cookies = lines.flat_map(|line| line.as_bytes().split(|&byte| byte == b';'));
+        let mut cookies = cookies.filter_map(|one| str::from_utf8(one).ok());
         cookies.find_map(|one| one.trim().strip_prefix(&self.cookie_name)?.strip_prefix('='))
     }
 
@@ -102,6 +111,22 @@ impl Guard {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_token_is_found_next_to_any_other_cookie() {
+        let cookies = b"a=Zo\xc3\xab; tessera-80=abc; b=\xff";
+        let token = crate::parsers::admitted_token(b"localhost", b"http://localhost", cookies);
+        assert_eq!(token.as_deref(), Some("abc"));
+    }
+
+    #[test]
+    fn the_error_for_a_proxy_that_drops_the_port_names_the_cure() {
+        let request = hyper::Request::post("/api/login").header("host", "localhost");
+        let request = request.header("origin", "http://localhost:8080").body(()).unwrap();
+        let guard = Guard::new(Vec::new(), 80, false);
+        let checked = guard.check(&request.into_parts().0, IpAddr::from([127, 0, 0, 1]));
+        assert!(checked.is_err_and(|why| why.text.contains("Host $http_host")));
+    }
 
     #[test]
     fn only_its_own_names_are_served() {

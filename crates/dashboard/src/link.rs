@@ -1,6 +1,8 @@
 //! Connections to nodes, each logged in as one user.
 
+use std::collections::BTreeSet;
 use std::fmt;
+use std::net::ToSocketAddrs as _;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -79,12 +81,33 @@ pub(crate) struct Cluster {
     options: ConnectOptions,
     /// Logins go to these: the seed until the members are known. Those that reply come first.
     pub(crate) members: Mutex<Vec<Place>>,
+    /// The addresses of nodes that have left the cluster. They get no more passwords.
+    pub(crate) departed: Mutex<BTreeSet<Place>>,
 }
 
 impl Cluster {
     pub(crate) fn new(seed: Place, options: ConnectOptions) -> Cluster {
         let options = ConnectOptions { timeout: Some(SILENCE_TIMEOUT), ..options };
-        Cluster { members: Mutex::new(vec![seed.clone()]), seed, options }
+        Cluster {
+            members: Mutex::new(vec![seed.clone()]),
+            departed: Mutex::default(),
+            seed,
+            options,
+        }
+    }
+
+    /// The address to try when no member replies: the seed, unless it leads to a node that has
+    /// left. All members may have moved, as after a restart in Kubernetes.
+    pub(crate) fn fallback(&self) -> Option<&Place> {
+        let departed = self.departed.lock().clone();
+        if departed.is_empty() {
+            return Some(&self.seed);
+        }
+        let mut addresses = (self.seed.host.as_str(), self.seed.port).to_socket_addrs().ok()?;
+        let has_left = addresses.any(|address| {
+            departed.contains(&Place { host: address.ip().to_string(), port: address.port() })
+        });
+        (!has_left).then_some(&self.seed)
     }
 
     /// Connects to an address, and does not log in.
@@ -122,6 +145,12 @@ impl Cluster {
                 break;
             }
         }
+        if refusals.is_empty()
+            && !places.contains(&self.seed)
+            && let Some(seed) = self.fallback()
+        {
+            return self.connect(seed).and_then(&attempt);
+        }
         let refusal = refusals.into_iter().min_by_key(|failure| failure.code != Code::Login);
         Err(refusal.or(silence).expect("there is always a member"))
     }
@@ -152,6 +181,20 @@ impl Link {
             Reply::Error(why) => Err(Failure::of_reply(&why)),
             _ => Ok(()),
         }
+    }
+
+    /// Fails if the server is a Sentinel. HELLO says so, and needs no permission.
+    pub(crate) fn refuse_sentinel(&mut self) -> Result<(), Failure> {
+        let hello = self.ask(&["HELLO", "2"])?;
+        let mut fields = hello.array().unwrap_or_default().chunks_exact(2);
+        if fields.any(|it| it[0].bytes() == Some(b"mode") && it[1].bytes() == Some(b"sentinel")) {
+            return Err(Code::Refused.because(format!(
+                "{} is a Sentinel, which has no data. Point the dashboard at a node of a cluster, \
+                 or at a primary that SENTINEL MASTERS lists.",
+                self.place
+            )));
+        }
+        Ok(())
     }
 
     /// Sends a command. An error reply is `Ok`.

@@ -50,6 +50,19 @@ pub(crate) fn shown(bytes: &[u8], limit: usize) -> Value {
     json!({ "text": text, "length": bytes.len(), "cut": bytes.len() > limit })
 }
 
+/// As [`shown`], for a JSON document. It keeps its own escapes, so the text is still that JSON.
+pub(crate) fn shown_json(bytes: &[u8], limit: usize) -> Value {
+    let mut text = String::new();
+    for one in String::from_utf8_lossy(&bytes[..bytes.len().min(limit)]).chars() {
+        if is_hidden(one) {
+            let _ = write!(text, "\\u{:04x}", u32::from(one));
+        } else {
+            text.push(one);
+        }
+    }
+    json!({ "text": text, "length": bytes.len(), "cut": bytes.len() > limit })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -10,7 +10,7 @@ use crate::failure::{Code, Failure};
 use crate::link::Link;
 use crate::monitor::Monitor;
 use crate::routes::Request;
-use crate::text::{from_hex, shown};
+use crate::text::{from_hex, shown, shown_json};
 
 /// The elements of a page.
 const PAGE: u64 = 100;
@@ -55,7 +55,7 @@ pub(crate) fn page(monitor: &Monitor, request: &Request) -> Result<Value, Failur
         "stream" => reader.stream(request.text("cursor").unwrap_or("-"))?,
         "ReJSON-RL" => {
             let document = reader.call(&["JSON.GET"], &[])?;
-            let rows = vec![vec![shown(document.bytes().unwrap_or_default(), DOCUMENT_MAX)]];
+            let rows = vec![vec![shown_json(document.bytes().unwrap_or_default(), DOCUMENT_MAX)]];
             Table { columns: &["json"], rows, ..Table::default() }
         }
         "MBbloom--" => {

@@ -13,7 +13,7 @@ use super::overview::Picture;
 use super::probe::{Probe, Reading, Topology};
 use super::{Member, SAMPLE_EVERY, SECOND, Shared, Snapshot};
 use crate::failure::{Code, Failure};
-use crate::link::Place;
+use crate::link::{Credentials, Place};
 
 /// How long after the probes the observer wakes.
 const DELAY: Duration = Duration::from_millis(60);
@@ -34,6 +34,10 @@ pub(super) struct Observer {
     shared: Arc<Shared>,
     /// By node id. The first has an empty id until it has replied.
     probes: BTreeMap<String, Probe>,
+    /// The probe of the seed, while no member replies.
+    fallback: Option<Probe>,
+    /// The addresses that the members announce.
+    announced: BTreeMap<String, Place>,
     past: Past,
     /// The nodes as they were when the last one replied.
     last_survey: Survey,
@@ -51,6 +55,8 @@ impl Observer {
         Ok(Observer {
             shared,
             probes,
+            fallback: None,
+            announced: BTreeMap::new(),
             past: Past::default(),
             last_survey: Survey::default(),
             layouts: (Vec::new(), 0),
@@ -80,6 +86,7 @@ impl Observer {
             }
             if let Some(reference) = &reference {
                 self.learn(reference, &readings);
+                self.note_departures(reference);
                 self.ask_again(reference, &readings, tick);
                 self.add_overdue(&mut readings, tick);
             } else if matches!(readings.get(""), Some(Err(why)) if why.code == Code::Unreachable) {
@@ -111,7 +118,7 @@ impl Observer {
         }
     }
 
-    fn readings(&self) -> Readings {
+    fn readings(&mut self) -> Readings {
         let read = |(id, probe): (&String, &Probe)| {
             let reading = probe.latest()?.and_then(|reading| {
                 let is_itself = id.is_empty() || reading.report.status.id == *id;
@@ -121,12 +128,50 @@ impl Observer {
             Some((id.clone(), reading))
         };
         let mut readings: Readings = self.probes.iter().filter_map(read).collect();
-        // The cluster may have been made anew at the same addresses, with new ids.
-        if readings.values().all(Result::is_err) {
-            let stranger = self.probes.values().find_map(|probe| probe.latest()?.ok());
-            readings.extend(stranger.map(|reading| (String::new(), Ok(reading))));
+        if readings.values().any(Result::is_ok) {
+            self.fallback = None;
+        } else if !readings.is_empty() {
+            readings.extend(self.find_cluster().map(|reading| (String::new(), Ok(reading))));
         }
         readings
+    }
+
+    /// Looks for the cluster when no member replies: at the seed, and then at the old addresses,
+    /// where it may have been created again with new ids.
+    fn find_cluster(&mut self) -> Option<Reading> {
+        match self.shared.cluster.fallback() {
+            None => self.fallback = None,
+            Some(seed) if self.fallback.is_none() => {
+                self.fallback = Probe::start(Arc::clone(&self.shared), seed.clone()).ok();
+            }
+            Some(_) => {}
+        }
+        if let Some(probe) = &self.fallback
+            && let Ok(reading) = probe.latest()?
+        {
+            return Some(reading);
+        }
+        self.probes.values().find_map(|probe| probe.latest()?.ok())
+    }
+
+    /// Records the addresses of nodes that have left, if there is a password to keep from them.
+    fn note_departures(&mut self, reference: &Reading) {
+        if self.shared.credentials == Credentials::anonymous() {
+            return;
+        }
+        let mut before = std::mem::take(&mut self.announced);
+        for node in reference.seen.iter().filter(|node| !node.handshake).take(NODES_MAX) {
+            let place = match before.remove(&node.id) {
+                Some(last_known) if node.port == 0 => last_known,
+                _ => Place { host: node.host.clone(), port: node.port },
+            };
+            self.announced.insert(node.id.clone(), place);
+        }
+        let mut departed = self.shared.cluster.departed.lock();
+        departed.extend(before.into_values());
+        for place in self.announced.values() {
+            departed.remove(place);
+        }
     }
 
     /// Counts the nodes whose first reply is late as not answering, so they delay no snapshot.

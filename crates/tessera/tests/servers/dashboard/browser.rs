@@ -4,6 +4,7 @@ use std::io::{BufRead as _, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use crate::common::{TESSERA, TEST_TIMEOUT, eventually};
@@ -21,6 +22,12 @@ impl Dashboard {
         let (mut line, output) = (String::new(), dashboard.0.stdout.take().expect("a pipe"));
         BufReader::new(output).read_line(&mut line).expect("readable");
         (dashboard, Browser::at(&line))
+    }
+
+    /// Sends SIGTERM, and waits for the end.
+    pub(super) fn terminate(&mut self) -> std::process::ExitStatus {
+        kill_process(Pid::from_child(&self.0), Signal::TERM).expect("it runs");
+        self.0.wait().expect("it ends")
     }
 }
 

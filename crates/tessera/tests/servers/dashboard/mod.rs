@@ -110,6 +110,9 @@ fn every_type_is_shown_in_pages() {
     assert!(browser.get(&route("string"))["ttl"].is_u64());
     server.run_all(&["JSON.SET json $ [1,true]", "BF.ADD bloom a"]);
     assert_eq!(browser.get(&route("json"))["rows"][0][0]["text"], "[1,true]");
+    let escaped = r#"["a\\b\n\"\u202e"]"#;
+    server.wire().ask(&["JSON.SET", "json", "$", escaped]);
+    assert_eq!(browser.get(&route("json"))["rows"][0][0]["text"], escaped);
     assert_eq!(browser.get(&route("bloom"))["rows"][0][1]["text"], "100");
     assert_eq!(all_pages(&browser, "keys?type=ReJSON-RL", "keys").len(), 1);
     assert_eq!(all_pages(&browser, "keys?type=zset", "keys").len(), 1);
@@ -190,4 +193,39 @@ fn nodes_are_added_and_removed() {
     // This is the node that the dashboard was started with.
     browser.act(&json!({ "kind": "remove", "node": first }));
     await_size("3 shards, 4 nodes");
+}
+
+#[test]
+fn it_returns_to_its_seed_when_no_member_replies() {
+    let temp = tempfile::tempdir().expect("a directory");
+    // The node announces another address than the seed, as a pod behind a service does.
+    let flags = ["--cluster-enabled", "yes", "--bind", "127.0.0.1 127.0.0.2"];
+    let mut seed = Server::tessera(temp.path(), &flags);
+    let mut other = Server::tessera(temp.path(), &flags);
+    seed.run_all(&["CONFIG SET cluster-announce-ip 127.0.0.2"]);
+    crate::common::primaries::join(&[&seed, &other]);
+    let (mut dashboard, mut browser) = Dashboard::start(seed.port, &[]);
+    browser.await_reply("overview", |now| list(&now["shards"]).len() == 2);
+    seed.kill();
+    let announced = format!("127.0.0.2:{}", seed.port);
+    browser.await_reply("slowlog", |reply| reply["gaps"].to_string().contains(&announced));
+    other.kill();
+    browser.await_health("lost");
+
+    seed.restart_with(&["--bind", "127.0.0.1"]);
+
+    assert_eq!(browser.log_in("default", "").status, 200);
+    browser.await_reply("overview", |now| now["health"]["state"] != "lost");
+    assert!(dashboard.terminate().success(), "PID 1 gets SIGTERM only if it has a handler");
+}
+
+#[test]
+fn a_sentinel_is_refused_by_name() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let program = temp.path().join("redis-server");
+    std::os::unix::fs::symlink(TESSERA, &program).expect("a link");
+    let sentinel = Server::sentinel(&program, temp.path(), "");
+    let args = ["dashboard", &format!("127.0.0.1:{}", sentinel.port), "--listen", "0"];
+    let output = std::process::Command::new(TESSERA).args(args).output().expect("it starts");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("is a Sentinel"), "{output:?}");
 }
