@@ -8,6 +8,10 @@
 //!
 //! Deliberately not here: the server itself.
 
+// It comes first, so that its macros replace the standard ones in all other modules.
+#[macro_use]
+mod output;
+
 pub mod bench;
 pub mod check;
 pub mod console;
@@ -16,3 +20,5 @@ pub mod health;
 pub mod load;
 mod table;
 pub mod up;
+
+pub use console::screen::print;

@@ -6,6 +6,7 @@
 
 use clap::{Parser, Subcommand};
 use std::ffi::OsString;
+use std::io::{self, Write as _};
 use std::os::unix::ffi::OsStringExt;
 use std::process::ExitCode;
 use tessera_server::{CalledAs, CommandTrial};
@@ -115,7 +116,7 @@ fn main() -> ExitCode {
         Command::CheckRdb { file } => tessera_cli::check::rdb::main(&file),
         Command::Health(args) => tessera_cli::health::main(&args),
         Command::Version => {
-            println!("{}", tessera_server::VERSION);
+            tessera_cli::print(format!("{}\n", tessera_server::VERSION));
             ExitCode::SUCCESS
         }
     }
@@ -126,7 +127,7 @@ fn server(name: CalledAs, args: Vec<OsString>) -> ExitCode {
     match tessera_server::run(name, &args) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("{error}");
+            let _ = writeln!(io::stderr(), "{error}");
             ExitCode::FAILURE
         }
     }
@@ -153,7 +154,7 @@ fn up(args: tessera_cli::up::command::UpArgs) -> ExitCode {
     match std::env::current_exe() {
         Ok(program) => tessera_cli::up::command::main(args, program, vec!["server".to_owned()]),
         Err(error) => {
-            eprintln!("tessera up: can't find the program to start: {error}");
+            let _ = writeln!(io::stderr(), "tessera up: can't find the program to start: {error}");
             ExitCode::FAILURE
         }
     }

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Write as _};
 use signal_hook::consts::SIGPIPE;
 
 /// Writes and shows it at once.
-pub(crate) fn print(text: impl AsRef<[u8]>) {
+pub fn print(text: impl AsRef<[u8]>) {
     let mut out = io::stdout().lock();
     let written = out.write_all(text.as_ref()).and_then(|()| out.flush());
     if let Err(error) = written {

@@ -19,6 +19,7 @@ use crate::system::sources::{read_include, read_text};
 use crate::system::supervisor::Supervisor;
 use crate::system::{logging, time};
 use anyhow::{Context, Result, bail};
+use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -55,11 +56,19 @@ pub fn run(name: CalledAs, args: &[Vec<u8>]) -> Result<(), StartError> {
         (0..args.len()).filter(|at| !is_flag(at)).map(|at| args[at].clone()).collect();
     let defaults = if is_sentinel { Config::for_sentinel() } else { default_config() };
     match information(name, &args, &defaults) {
-        Some(Information::Good(text)) => println!("{text}"),
+        Some(Information::Good(text)) => print(&text)?,
         Some(Information::Bad(text)) => return Err(anyhow::Error::msg(text).into()),
         None => start(name, &args, defaults)?,
     }
     Ok(())
+}
+
+/// Prints a text. Its reader may leave before the end, as `head` does.
+fn print(text: &str) -> Result<()> {
+    match writeln!(std::io::stdout(), "{text}") {
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
+        written => written.context("Can't write to standard output"),
+    }
 }
 
 /// A configuration with where it came from.

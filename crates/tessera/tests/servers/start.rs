@@ -223,3 +223,16 @@ fn the_reference_of_all_directives_is_a_good_file() {
     let (status, text) = run_to_end(&["--check-config", "tessera.conf"], temp.path());
     assert_eq!((status.code(), text.as_str()), (Some(0), "tessera.conf: 0 errors, 0 warnings\n"));
 }
+
+#[test]
+fn output_to_a_closed_pipe_is_no_crash() {
+    use std::os::unix::process::ExitStatusExt as _;
+    for line in ["server --default-config", "server --no such", "version", "cli --no", "--help"] {
+        let (_, pipe) = std::io::pipe().expect("a pipe");
+        let mut command = Command::new(TESSERA);
+        command.args(line.split(' ')).stdout(pipe.try_clone().expect("a descriptor")).stderr(pipe);
+        let status = command.status().expect("it starts");
+        let is_by_pipe = status.signal() == Some(rustix::process::Signal::PIPE.as_raw());
+        assert!(is_by_pipe || matches!(status.code(), Some(0..=2)), "{line}: {status}");
+    }
+}
