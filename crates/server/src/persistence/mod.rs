@@ -15,6 +15,7 @@ mod load;
 mod loading;
 mod replay;
 mod saves;
+mod sharing;
 pub(crate) mod snapshots;
 mod temporary;
 
@@ -38,6 +39,7 @@ pub(crate) struct Persistence {
     pub(crate) loading: Loading,
     /// Held while the disk's state is read and published, so that no old state is published last.
     judging_disk: Mutex<()>,
+    claims: Mutex<sharing::Claims>,
 }
 
 impl Persistence {
@@ -48,6 +50,7 @@ impl Persistence {
             aof: Aof::new(),
             loading: Loading::default(),
             judging_disk: Mutex::new(()),
+            claims: Mutex::default(),
         }
     }
 
@@ -62,6 +65,8 @@ impl Persistence {
 
     /// Once a second or so: begins what is due.
     pub(crate) fn tick(&self, server: &Arc<Server>) {
+        let has_saved = self.saves.status(server).count > 0;
+        self.claims.lock().check(&server.engine.config(), has_saved);
         self.saves.tick(server);
         self.aof.tick(server);
     }
