@@ -121,7 +121,7 @@ pub fn translate(
             }
             Item::End => break,
             Item::SlotImport { slots, .. } => observer.notice(Notice::SlotImport(&slots)),
-            Item::ModuleAux => observer.notice(Notice::ModuleAux),
+            Item::ModuleAux(id) => observer.notice(Notice::ModuleAux(id)),
             Item::Aux { .. } | Item::ResizeDb { .. } | Item::SlotInfo { .. } => {}
         }
         let bytes = reader.offset();

@@ -8,12 +8,14 @@ mod origin;
 
 pub(crate) use batch::LONGEST_STRING;
 pub use batch::{Batch, BatchReader};
-pub use origin::{OF_REDIS, OWN_CHANGES, Origin, TRANSACTIONS, WRITER};
+pub use origin::{
+    MODULE_DIALECT, ModuleDialect, OF_REDIS, OWN_CHANGES, Origin, TRANSACTIONS, WRITER,
+};
 
 use crate::{Refused, Thresholds};
 use std::io::Read;
 use std::ops::ControlFlow;
-use tessera_collections::module::Loader;
+use tessera_collections::module::{Loader, ModuleId};
 use tessera_config::Config;
 use tessera_rdb::{Eviction, VersionCheck};
 use tessera_slot::{Millis, Slot};
@@ -91,8 +93,8 @@ pub enum Notice<'a> {
     /// Slots that were being imported when a Valkey 9 server wrote the file, as first and last of
     /// each range: some of their keys may be loaded.
     SlotImport(&'a [(Slot, Slot)]),
-    /// A module's auxiliary data.
-    ModuleAux,
+    /// A module's auxiliary data, such as its search indexes, with the type that has written it.
+    ModuleAux(ModuleId),
 }
 
 /// How far loading has come.

@@ -9,11 +9,12 @@ use crate::script::Scripting;
 use crate::wait::Waits;
 use crate::{Clients, Host, Mode, Stats};
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use tessera_config::Config;
-use tessera_dataset::Versions;
+use tessera_dataset::{ModuleDialect, Versions};
 use tessera_log::{Log, ReplId};
 use tessera_slot::Millis;
 use tessera_store::{Keyspace, KeyspaceOptions, Placement};
@@ -49,6 +50,8 @@ pub struct Engine {
     pub(crate) debug: DebugSwitches,
     /// The last snapshot that was loaded has come from Redis. So the data may go back there.
     pub is_of_redis: AtomicBool,
+    /// How the commands of the primary, or of the append-only file, are meant. A leaf.
+    pub module_dialect: Mutex<ModuleDialect>,
     /// The most bytes that the snapshot needs for the large value that it is writing.
     pub snapshot_buffers: AtomicU64,
     /// The replicas that are connected, and may lack the types of modules.
@@ -139,6 +142,7 @@ impl Engine {
                 skip_checksums: AtomicBool::new(false),
             },
             is_of_redis: AtomicBool::new(false),
+            module_dialect: Mutex::default(),
             snapshot_buffers: AtomicU64::new(0),
             replicas_without_modules: AtomicUsize::new(0),
             waits: Waits::new(),

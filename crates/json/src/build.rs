@@ -7,7 +7,7 @@ use crate::document::Owned;
 use crate::large::{Large, SeenNames};
 use crate::node::Run;
 use crate::packed::{self, HEADER, LINK, PACKED_MAX};
-use crate::{Document, Error, Number, Precision, Shape};
+use crate::{Digits, Document, Error, Number, Precision, Shape};
 use triomphe::Arc;
 
 pub(crate) struct Builder {
@@ -71,7 +71,12 @@ impl Builder {
     }
 
     /// Rounds the values of an open array, if all are numbers. Returns `None` if one is too large.
-    pub(crate) fn narrow(&mut self, open: &Open, precision: Precision) -> Option<()> {
+    pub(crate) fn narrow(
+        &mut self,
+        open: &Open,
+        precision: Precision,
+        digits: Digits,
+    ) -> Option<()> {
         let floats = self.run(open).map(|(_, value)| match value.shape() {
             Shape::Number(number) => Some(number.float()),
             _ => None,
@@ -79,7 +84,7 @@ impl Builder {
         if let Some(floats) = floats.collect::<Option<Vec<f64>>>() {
             self.bytes.truncate(open.start + HEADER);
             for float in floats {
-                self.number(Number::Float(precision.narrow(float)?));
+                self.number(Number::Float(precision.narrow(float, digits)?));
             }
         }
         Some(())

@@ -5,7 +5,7 @@
 
 use crate::build::Builder;
 use crate::number::power_of_two;
-use crate::{Document, Limits, Number, Precision};
+use crate::{Digits, Document, Limits, Number, Precision};
 
 /// Redis' own tag for an array of bfloat16.
 const BF16_ARRAY: u64 = 0x10000;
@@ -88,7 +88,7 @@ impl<'a> Reader<'a> {
             Precision::F32 => f32::from_bits(bits as u32).into(),
             Precision::F64 => f64::from_bits(bits),
         };
-        match shown.narrow(float) {
+        match shown.narrow(float, Digits::AsRedis) {
             Some(float) => self.builder.number(Number::Float(float)),
             // JSON has no infinity and no NaN.
             None => self.builder.null(),

@@ -24,6 +24,6 @@ pub use change::{Change, Pending, prepare};
 pub use document::Document;
 pub use limits::{Error, Limits, REPLY_BYTES_MAX, Work};
 pub use node::{Entries, Node, Shape};
-pub use number::{Number, Operation, Precision};
+pub use number::{Digits, Number, Operation, Precision};
 pub use path::{Last, Match, Matches, Path, Place, keep_outermost};
 pub use write::{Style, Writer};

@@ -111,6 +111,16 @@ pub enum Precision {
     F64,
 }
 
+/// Which decimal stands for a 16-bit float.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Digits {
+    /// A whole number stays exact. Any other gets the fewest digits that identify it.
+    AsRedis,
+    /// Whole numbers get the fewest digits too, so 8192 becomes 8190. The commands in the
+    /// replication log of Tessera 0.2.0 have this meaning.
+    Fewest,
+}
+
 impl Precision {
     /// The nearest value of the type, or an infinity.
     fn round(self, float: f64) -> f64 {
@@ -126,16 +136,26 @@ impl Precision {
         if rounded.abs() < power_of_two(exponent_max + 1) { rounded } else { f64::INFINITY }
     }
 
-    /// The shortest decimal that has the same value in this type. Redis shows that one.
-    pub(crate) fn narrow(self, float: f64) -> Option<f64> {
+    /// The decimal that stands for the nearest value of this type.
+    pub(crate) fn narrow(self, float: f64, digits: Digits) -> Option<f64> {
         let rounded = Some(self.round(float)).filter(|it| it.is_finite())?;
         match self {
             Precision::F64 => Some(rounded),
             Precision::F32 => zmij::Buffer::new().format_finite(rounded as f32).parse().ok(),
-            Precision::F16 | Precision::BF16 => (0..5)
-                .filter_map(|digits| format!("{rounded:.digits$e}").parse().ok())
-                .find(|&decimal| self.round(decimal) == rounded),
+            Precision::F16 | Precision::BF16 => match digits {
+                Digits::Fewest => self.shortest(rounded),
+                Digits::AsRedis if rounded.fract() == 0.0 => Some(rounded),
+                // Redis rounds a tie between two decimals away from zero.
+                Digits::AsRedis => self.shortest(rounded.abs().next_up().copysign(rounded)),
+            },
         }
+    }
+
+    /// The shortest decimal that has the same value in a 16-bit type.
+    fn shortest(self, float: f64) -> Option<f64> {
+        (0..5)
+            .filter_map(|digits| format!("{float:.digits$e}").parse().ok())
+            .find(|&decimal| self.round(decimal) == self.round(float))
     }
 }
 

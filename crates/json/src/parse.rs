@@ -1,9 +1,12 @@
 //! From text to a document. serde_json reads the text, so errors have the words that Redis shows.
 
 use crate::build::Builder;
-use crate::{Document, Error, Limits, Number, Precision};
+use crate::{Digits, Document, Error, Limits, Number, Precision};
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use std::fmt;
+
+/// The marks of UTF-8, UTF-16 and UTF-32. RFC 8259 forbids them, and Redis refuses them.
+const BYTE_ORDER_MARKS: [&[u8]; 4] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff", b"\0\0\xfe\xff"];
 
 impl Document {
     /// Reads JSON text. A precision rounds each array that has only numbers.
@@ -13,8 +16,13 @@ impl Document {
     pub fn parse(
         text: &[u8],
         limits: &Limits,
-        precision: Option<Precision>,
+        precision: Option<(Precision, Digits)>,
     ) -> Result<Document, Error> {
+        if BYTE_ORDER_MARKS.iter().any(|mark| text.starts_with(mark)) {
+            let why = "expected value at line 1 column 1: the text begins with a byte order mark \
+                       (BOM). Send it as UTF-8 without one";
+            return Err(Error::Text(why.into()));
+        }
         let text = str::from_utf8(text)
             .map_err(|_| Error::Text("Couldn't parse as UTF-8 string".into()))?;
         let mut builder = Builder::new(text.len(), limits.depth);
@@ -34,7 +42,7 @@ impl Document {
 
 struct Value<'b> {
     builder: &'b mut Builder,
-    precision: Option<Precision>,
+    precision: Option<(Precision, Digits)>,
 }
 
 impl Value<'_> {
@@ -91,8 +99,8 @@ impl<'de> Visitor<'de> for Value<'_> {
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut values: A) -> Result<(), A::Error> {
         let open = self.builder.open(false).map_err(de::Error::custom)?;
         while values.next_element_seed(self.inner())?.is_some() {}
-        if let Some(precision) = self.precision
-            && self.builder.narrow(&open, precision).is_none()
+        if let Some((precision, digits)) = self.precision
+            && self.builder.narrow(&open, precision, digits).is_none()
         {
             return Err(de::Error::custom(format_args!("value out of range for {precision:?}")));
         }

@@ -45,6 +45,7 @@ fn read(bytes: &[u8], piece: usize, most: usize) -> (Vec<String>, Result<(), Rea
         match reader.next(most) {
             Ok(None) => break Ok(()),
             Ok(Some(Event::Time(seconds))) => seen.push(format!("time {seconds}")),
+            Ok(Some(Event::ModuleDialect(number))) => seen.push(format!("dialect {number}")),
             Ok(Some(Event::OwnChanges)) => seen.push("own changes".to_owned()),
             Ok(Some(Event::Mark(mark))) => seen.push(format!("mark {} {}", mark.offset.0, mark.db)),
             Ok(Some(Event::Commands(batch))) => {

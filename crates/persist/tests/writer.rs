@@ -378,6 +378,7 @@ fn times_stand_between_commands() {
             Event::Commands(batch) => format!("{} commands", batch.commands().len()),
             Event::Time(seconds) => format!("time {seconds}"),
             Event::Mark(mark) => format!("mark {}", mark.offset.0),
+            Event::ModuleDialect(number) => format!("dialect {number}"),
             Event::OwnChanges => "own changes".to_owned(),
         });
     }

@@ -18,14 +18,15 @@ const CLASSES_MAX: u64 = 7;
 const CLASS_SPEC_LEN: usize = 4;
 
 /// Reads past what a module has written beside the keys: the module's id; as a number with its
-/// opcode, when it is to be loaded; the data.
-pub(crate) fn skip_aux<R: Read>(input: &mut Input<R>) -> Result<(), Error> {
-    input.plain_length()?;
+/// opcode, when it is to be loaded; the data. Returns the id.
+pub(crate) fn skip_aux<R: Read>(input: &mut Input<R>) -> Result<ModuleId, Error> {
+    let id = ModuleId(input.plain_length()?);
     if input.plain_length()? != module::UINT {
         return Err(input.corrupt("data of a module that does not say when it is to be loaded"));
     }
     input.plain_length()?;
-    skip_parts(input)
+    skip_parts(input)?;
+    Ok(id)
 }
 
 /// Reads past what modules know about the key that follows: a count, then for each class of

@@ -18,7 +18,7 @@ static FILES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
     let select = "*2\r\n$6\r\nSELECT\r\n$1\r\n3\r\n";
     let (multi, exec) = ("*1\r\n$5\r\nMULTI\r\n", "*1\r\n$4\r\nexec\r\n");
     [
-        format!("#HISTORY:{id}:77:3\r\n{select}{set}#TS:1700000000\r\n{set}{multi}{set}{set}{exec}"),
+        format!("#MODULE-DIALECT:3\r\n#HISTORY:{id}:77:3\r\n{select}{set}#TS:1700000000\r\n{set}{multi}{set}{set}{exec}"),
         format!("#HISTORY:{id}:1:0:{other}:1\r\n*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n{set}#HISTORY:{other}:34:-\r\n{set}"),
         format!("{select}{set}#TS:1\r\n#other\r\n{multi}{select}{exec}*1\r\n$0\r\n\r\n"),
         format!("{set}\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0"),

@@ -3,7 +3,7 @@
 use crate::Vary;
 use std::borrow::Cow;
 use std::sync::LazyLock;
-use tessera_json::{Change, Document, Error, Limits, Node, Path, Precision, Work};
+use tessera_json::{Change, Digits, Document, Error, Limits, Node, Path, Precision, Work};
 use tessera_json::{keep_outermost, prepare};
 
 const SMALL: &str = r#"{"a":[1,-2.5e3,"x\n\u00e9",[],{"a":null}],"b":{"a":true,"c":"abc"},"a1":0}"#;
@@ -52,7 +52,7 @@ fn check(document: &Document) {
 pub fn json_texts(bytes: &[u8]) {
     let mut vary = Vary::new(bytes);
     let precisions = [None, Some(Precision::F16), Some(Precision::BF16), Some(Precision::F32)];
-    let precision = precisions[vary.below(precisions.len())];
+    let precision = precisions[vary.below(precisions.len())].map(|it| (it, Digits::AsRedis));
     if let Ok(document) = Document::parse(&vary.input(&TEXTS), &Limits::CLIENT, precision) {
         check(&document);
     }

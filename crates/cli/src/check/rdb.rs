@@ -115,7 +115,7 @@ fn say_item(out: &mut dyn Write, offset: u64, item: &Item) {
             say(out, offset, format_args!("AUX FIELD {} = '{}'", shown(name), shown(value)));
         }
         Item::SelectDb(db) => say(out, offset, format_args!("Selecting DB ID {db}")),
-        Item::ModuleAux => say(out, offset, format_args!("MODULE AUX data, passed over")),
+        Item::ModuleAux(id) => say(out, offset, format_args!("MODULE AUX data, passed over: {id}")),
         Item::SlotImport { slots, .. } => {
             say(out, offset, format_args!("An import of {} slot ranges goes on", slots.len()));
         }

@@ -144,7 +144,7 @@ impl<R: Read> BatchReader<R> {
                 self.origin.note_import(&job, &slots);
                 observer.notice(Notice::SlotImport(&slots));
             }
-            Item::ModuleAux => observer.notice(Notice::ModuleAux),
+            Item::ModuleAux(id) => observer.notice(Notice::ModuleAux(id)),
             Item::ResizeDb { .. } | Item::SlotInfo { .. } => {}
         }
         Ok(())

@@ -20,6 +20,32 @@ pub const WRITER: &str = "tessera-ver";
 /// The auxiliary field of Tessera's files that says whether the data has come from Redis.
 pub const OF_REDIS: &str = "tessera-of-redis";
 
+/// The auxiliary field with the number of a [`ModuleDialect`].
+pub const MODULE_DIALECT: &str = "tessera-module-dialect";
+
+/// The kind of server whose JSON and Bloom commands a replication log has. Servers replicate these
+/// commands verbatim, and a few differ in their effect. Files hold the numbers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum ModuleDialect {
+    /// Tessera. Only 0.2.0 logs commands whose effect depends on the dialect.
+    #[default]
+    Tessera = 0,
+    /// Redis 8 or later.
+    Redis = 1,
+    /// An older Redis with modules, or a server that does not name itself.
+    RedisStack = 2,
+    /// Valkey with valkey-json and valkey-bloom.
+    Valkey = 3,
+}
+
+impl ModuleDialect {
+    /// The dialect with this number, if it is known.
+    pub fn of_number(number: u64) -> Option<ModuleDialect> {
+        let all = [Self::Tessera, Self::Redis, Self::RedisStack, Self::Valkey];
+        all.into_iter().find(|&dialect| dialect as u64 == number)
+    }
+}
+
 /// The auxiliary fields of a file. A field that is missing, or is not what it should be, is `None`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Origin {
@@ -54,14 +80,29 @@ pub struct Origin {
     pub own_changes: bool,
     /// [`OF_REDIS`].
     pub of_redis: Option<bool>,
+    /// [`MODULE_DIALECT`]. It is Tessera's own in a file that has only [`WRITER`].
+    pub recorded_dialect: Option<ModuleDialect>,
 }
 
 impl Origin {
     /// Whether the data has come from a Redis that knows fields which expire: 7.4 or later.
     pub fn is_of_redis(&self) -> bool {
+        self.of_redis.unwrap_or(self.is_at_least([7, 4]) && self.valkey_version.is_none())
+    }
+
+    /// The dialect of the commands that follow the snapshot.
+    pub fn module_dialect(&self) -> ModuleDialect {
+        match self.recorded_dialect {
+            Some(dialect) => dialect,
+            None if self.valkey_version.is_some() => ModuleDialect::Valkey,
+            None if self.is_at_least([8, 0]) => ModuleDialect::Redis,
+            None => ModuleDialect::RedisStack,
+        }
+    }
+
+    fn is_at_least(&self, redis_version: [u32; 2]) -> bool {
         let numbers = self.redis_version.iter().flat_map(|version| version.split('.'));
-        let is_new = numbers.map_while(|number| number.parse::<u32>().ok()).ge([7, 4]);
-        self.of_redis.unwrap_or(is_new && self.valkey_version.is_none())
+        numbers.map_while(|number| number.parse::<u32>().ok()).ge(redis_version)
     }
 
     /// Notes an import of Valkey 9 as `cluster-slot-imports` would. Valkey names neither node.
@@ -92,6 +133,12 @@ impl Origin {
             name if name == TRANSACTIONS.as_bytes() => self.transactions = Some(value.to_vec()),
             name if name == OF_REDIS.as_bytes() => self.of_redis = Some(number(value) == Some(1)),
             name if name == OWN_CHANGES.as_bytes() => self.own_changes = number(value) == Some(1),
+            name if name == WRITER.as_bytes() => {
+                self.recorded_dialect.get_or_insert(ModuleDialect::Tessera);
+            }
+            name if name == MODULE_DIALECT.as_bytes() => {
+                self.recorded_dialect = number(value).and_then(ModuleDialect::of_number);
+            }
             _ => {}
         }
     }
@@ -139,6 +186,7 @@ mod tests {
             origin.note(name, value);
         }
         let expected = Origin {
+            recorded_dialect: None,
             repl_id: Some(*b"0123456789abcdef0123456789abcdef01234567"),
             repl_offset: Some(Offset(42)),
             stream_db: Some(3),

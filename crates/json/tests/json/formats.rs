@@ -1,7 +1,7 @@
 //! Text and CBOR.
 
 use crate::{parse, text};
-use tessera_json::{Document, Limits, Precision};
+use tessera_json::{Digits, Document, Limits, Precision};
 
 #[test]
 fn text_comes_back_compact_and_exact() {
@@ -38,10 +38,13 @@ fn a_precision_rounds_arrays_of_numbers() {
         (Precision::F32, "3.1415927"),
         (Precision::F64, "3.14159265358979"),
     ] {
-        let document = Document::parse(given, &Limits::CLIENT, Some(precision)).unwrap();
+        let document =
+            Document::parse(given, &Limits::CLIENT, Some((precision, Digits::AsRedis))).unwrap();
         assert_eq!(text(document.node()), format!(r#"[[0.3,{pi},7.0],[0.123456789,"x"]]"#));
     }
-    let half = |text: &[u8]| Document::parse(text, &Limits::CLIENT, Some(Precision::F16));
+    let half = |text: &[u8]| {
+        Document::parse(text, &Limits::CLIENT, Some((Precision::F16, Digits::AsRedis)))
+    };
     assert!(half(b"[65519]").is_ok() && half(b"[65520]").is_err());
 }
 
@@ -61,6 +64,8 @@ fn cbor_is_read_with_its_typed_arrays() {
         (b"\xd8\x48\x42\x01\xff", Some("[1,-1]")),
         (b"\xd8\x4d\x44\x00\x80\x02\x01", Some("[-32768,258]")),
         (b"\xd8\x54\x42\xcd\x34", Some("[0.3]")),
+        (b"\xd8\x54\x44\x00\x70\xff\xfb", Some("[8192.0,-65504.0]")),
+        (b"\xda\x00\x01\x00\x00\x44\x80\x47\x82\x41", Some("[65536.0,16.3]")),
         (b"\xd8\x55\x44\x9a\x99\x99\x3e", Some("[0.3]")),
         (b"\xda\x00\x01\x00\x00\x42\x9a\xbe", Some("[-0.3]")),
         (b"\xd8\x55\x43\0\0\0", None),
@@ -73,5 +78,23 @@ fn cbor_is_read_with_its_typed_arrays() {
     ] {
         let read = Document::from_cbor(bytes).map(|document| text(document.node()));
         assert_eq!(read.as_deref(), expected);
+    }
+}
+
+#[test]
+fn every_finite_16_bit_float_is_read_as_a_number() {
+    for (tag, infinity) in [(&b"\xd8\x54"[..], 0x7c00_u16), (b"\xda\x00\x01\x00\x00", 0x7f80)] {
+        for bits in 0..infinity {
+            let array = Document::from_cbor(&[tag, b"\x42", &bits.to_le_bytes()].concat());
+            assert_ne!(text(array.unwrap().node()), "[null]", "{bits:x}");
+        }
+    }
+}
+
+#[test]
+fn a_byte_order_mark_is_named() {
+    for given in [&b"\xef\xbb\xbf{}"[..], b"\xff\xfe1\0", b"\xfe\xff\x001"] {
+        let error = Document::parse(given, &Limits::CLIENT, None).unwrap_err();
+        assert!(error.to_string().contains("byte order mark"), "{error}");
     }
 }

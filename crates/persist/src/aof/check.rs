@@ -50,7 +50,9 @@ pub fn check_commands(
                 cut = Some(valid_up_to);
                 break;
             }
-            Ok(Some(Event::Time(_) | Event::Mark(_) | Event::OwnChanges)) => {}
+            Ok(Some(
+                Event::Time(_) | Event::Mark(_) | Event::OwnChanges | Event::ModuleDialect(_),
+            )) => {}
             Err(ReadError::Io(error)) => return Err(error),
             Err(ReadError::Corrupt { at, what, .. }) => {
                 fault = Some((at, what));

@@ -22,6 +22,8 @@ pub(super) struct Increment<F> {
     start: LogMark,
     /// The mark with SELECT that stands there is not on disk for certain.
     is_start_due: bool,
+    /// The dialect that is named before that mark, unless it is 0.
+    module_dialect: u64,
     /// Bytes that it has.
     len: u64,
     /// The number of bytes that are known to be on disk.
@@ -60,12 +62,14 @@ impl<F: DiskFile> Increment<F> {
         name: String,
         start: LogMark,
         time: Option<u64>,
+        module_dialect: u64,
     ) -> Result<Self, Fault>
     where
         D: Disk<File = F>,
     {
         let file = disk.create(&name).map_err(fault(Action::Create, &name))?;
         let mut increment = Increment::at_end(name, file, 0, start);
+        increment.module_dialect = module_dialect;
         increment.is_start_due = true;
         increment.queue_start();
         if let Some(seconds) = time {
@@ -114,6 +118,7 @@ impl<F: DiskFile> Increment<F> {
             file,
             start,
             is_start_due: false,
+            module_dialect: 0,
             len,
             synced_len: len,
             written: start.offset,
@@ -265,6 +270,9 @@ impl<F: DiskFile> Increment<F> {
 
     /// Queues what stands at the beginning of a file, or where the database changes.
     fn queue_start(&mut self) {
+        if self.module_dialect != 0 {
+            Annotation::ModuleDialect(self.module_dialect).write(&mut self.pending);
+        }
         let LogMark { identity, offset, db } = self.start;
         let mark = Annotation::Position { identity, offset, select: Some(db) };
         mark.write(&mut self.pending);

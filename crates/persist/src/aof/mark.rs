@@ -1,13 +1,15 @@
 //! Annotations: lines of the append-only file that are no commands.
 //!
 //! A line that begins with `#` is passed over by the loaders of Redis and Valkey; it has at most
-//! 1,024 bytes. Three kinds are known here:
+//! 1,024 bytes. Four kinds are known here:
 //!
 //! ```text
 //! #TS:<seconds>                                                    a time, Unix
 //! #HISTORY:<id>:<offset>:<db or ->[:<second id>:<until>]           a history mark
 //! #OWN-CHANGES                                                     the base holds changes that the
 //!                                                                  history does not tell
+//! #MODULE-DIALECT:<number>                                         whose JSON and Bloom commands
+//!                                                                  follow
 //! ```
 //!
 //! A log mark says that the next byte of the replication log has this offset. With a number of a
@@ -25,6 +27,7 @@ pub(crate) const ANNOTATION_MAX: usize = 1023;
 /// The annotation of a base that holds changes which a replica has made by itself.
 pub const OWN_CHANGES: &[u8] = b"#OWN-CHANGES\r\n";
 
+const MODULE_DIALECT: &str = "#MODULE-DIALECT:";
 const HISTORY: &[u8] = b"#HISTORY:";
 const TIME: &[u8] = b"#TS:";
 
@@ -55,6 +58,8 @@ pub(crate) enum Annotation {
     Time(u64),
     /// The file holds changes that the replication log does not tell.
     OwnChanges,
+    /// The number of the dialect of JSON and Bloom commands.
+    ModuleDialect(u64),
     /// An annotation of an unknown kind.
     Unknown,
 }
@@ -69,6 +74,9 @@ impl Annotation {
         let text = text.strip_suffix(b"\r").unwrap_or(text);
         if let Some(fields) = text.strip_prefix(HISTORY) {
             return parse_position(fields);
+        }
+        if let Some(dialect) = text.strip_prefix(MODULE_DIALECT.as_bytes()).and_then(number) {
+            return Some(Annotation::ModuleDialect(dialect));
         }
         let seconds = text.strip_prefix(TIME).and_then(number);
         Some(seconds.map_or(Annotation::Unknown, Annotation::Time))
@@ -92,6 +100,9 @@ impl Annotation {
                 to.extend_from_slice(format!("#TS:{seconds}\r\n").as_bytes());
             }
             Annotation::OwnChanges => to.extend_from_slice(OWN_CHANGES),
+            Annotation::ModuleDialect(dialect) => {
+                to.extend_from_slice(format!("{MODULE_DIALECT}{dialect}\r\n").as_bytes());
+            }
             Annotation::Unknown => {}
         }
     }
@@ -144,6 +155,7 @@ mod tests {
             },
             Annotation::Time(1_700_000_000),
             Annotation::OwnChanges,
+            Annotation::ModuleDialect(3),
         ] {
             let mut line = Vec::new();
             annotation.write(&mut line);

@@ -56,6 +56,7 @@ pub struct AofWriter<D: Disk> {
     removed: usize,
     /// The time with which new increments begin, Unix seconds.
     time: Option<u64>,
+    module_dialect: u64,
 }
 
 impl<D: Disk> AofWriter<D> {
@@ -135,6 +136,7 @@ impl<D: Disk> AofWriter<D> {
             closed_len: all - base_len - last,
             removed: 0,
             time: None,
+            module_dialect: 0,
         }
     }
 
@@ -239,6 +241,12 @@ impl<D: Disk> AofWriter<D> {
     /// look for it. `None`: with none.
     pub fn set_time(&mut self, seconds: Option<u64>) {
         self.time = seconds;
+    }
+
+    /// Sets the number of the dialect of JSON and Bloom commands that new increments name.
+    /// Tessera's own is 0, and is not named.
+    pub fn set_module_dialect(&mut self, number: u64) {
+        self.module_dialect = number;
     }
 
     /// As [`AofDir::with_offsets`], from the next manifest on.
@@ -451,7 +459,13 @@ impl<D: Disk> AofWriter<D> {
         if self.increment.is_none() {
             self.dir.make_dir()?;
             let name = self.dir.names.temporary_increment();
-            let mut increment = Increment::create(&self.dir.disk, name, self.start, self.time)?;
+            let mut increment = Increment::create(
+                &self.dir.disk,
+                name,
+                self.start,
+                self.time,
+                self.module_dialect,
+            )?;
             for (at, identity) in self.renames.drain(..) {
                 increment.rename_log(identity, at);
             }
@@ -463,7 +477,8 @@ impl<D: Disk> AofWriter<D> {
     /// A new increment that is on disk with what it begins with.
     fn start_increment(&self, path: &str, start: LogMark) -> Result<Increment<D::File>, Fault> {
         let name = path.to_owned();
-        let mut increment = Increment::create(&self.dir.disk, name, start, self.time)?;
+        let mut increment =
+            Increment::create(&self.dir.disk, name, start, self.time, self.module_dialect)?;
         increment.sync()?;
         self.dir.sync_dir()?;
         Ok(increment)

@@ -90,7 +90,9 @@ fn read_increment(file: &AofFile, disk: &SimulatedDisk, found: &mut Found) {
                     assert_eq!(select, [b"SELECT", db.as_bytes()]);
                 }
             }
-            Ok(Some(Event::Time(_) | Event::OwnChanges)) => assert!(is_after_mark),
+            Ok(Some(Event::Time(_) | Event::OwnChanges | Event::ModuleDialect(_))) => {
+                assert!(is_after_mark)
+            }
             Ok(Some(Event::Commands(batch))) => {
                 assert!(is_after_mark, "{} begins without a mark", file.name);
                 batch.commands().for_each(|command| atomic.extend_from_slice(command.bytes));

@@ -31,8 +31,16 @@ pub(crate) fn note(notice: Notice<'_>) {
                 "The data was saved during an import of slots. Some keys may be missing"
             );
         }
-        Notice::ModuleAux => {
-            tracing::warn!("The data has notes of a module, which are passed over");
+        Notice::ModuleAux(id) => {
+            let module = match id.name().as_str() {
+                "ft_index0" | "scdtype00" => "the module RediSearch",
+                "Vk-Search" => "the module valkey-search",
+                _ => "a module",
+            };
+            tracing::warn!(
+                "Dropping the auxiliary data of {module}, of the type {id}. Any indexes or \
+                 settings that it holds are not loaded. The keys are not affected"
+            );
         }
     }
 }

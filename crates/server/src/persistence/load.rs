@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use tessera_cluster::Event;
-use tessera_dataset::{Existing, Expired, LoadOptions, Loaded, Progress};
+use tessera_dataset::{Existing, Expired, LoadOptions, Loaded, ModuleDialect, Progress};
 use tessera_engine::{ExpireCursor, Fail, Mode, StagedLibraries};
 use tessera_log::{Identity, ReplId};
 use tessera_persist::{AofWriter, Disk, LogMark};
@@ -54,6 +54,9 @@ pub(crate) fn load(server: &Arc<Server>, thread: usize) -> Result<()> {
             None
         }
     };
+    if !is_replica(server) {
+        *engine.module_dialect.lock() = ModuleDialect::Tessera;
+    }
     let aof = &server.persistence.aof;
     if wants_aof {
         let is_new = writer.is_none();
@@ -69,16 +72,7 @@ pub(crate) fn load(server: &Arc<Server>, thread: usize) -> Result<()> {
         drop(global);
         if is_new {
             aof.rewrites.ask(server);
-            // Where there is no data that takes no time, and then all is as it will be.
-            let (deadline, is_empty) =
-                (Instant::now() + FIRST_BASE, count_keys(server, thread) == 0);
-            while aof.is_without_base()
-                && engine.stats.sum(|thread| &thread.dirty) == 0
-                && is_empty
-                && Instant::now() < deadline
-            {
-                std::thread::sleep(Duration::from_millis(1));
-            }
+            await_empty_base(server, thread);
         }
     }
     if let Some(cluster) = &server.cluster {
@@ -98,6 +92,18 @@ pub(crate) fn load(server: &Arc<Server>, thread: usize) -> Result<()> {
     }
     end_loading(server);
     Ok(())
+}
+
+/// Waits for the first base of the append-only file if there is no data, since that takes no time.
+fn await_empty_base(server: &Arc<Server>, thread: usize) {
+    let (deadline, is_empty) = (Instant::now() + FIRST_BASE, count_keys(server, thread) == 0);
+    while server.persistence.aof.is_without_base()
+        && server.engine.stats.sum(|thread| &thread.dirty) == 0
+        && is_empty
+        && Instant::now() < deadline
+    {
+        std::thread::sleep(Duration::from_millis(1));
+    }
 }
 
 /// Commands are served from now on.
@@ -349,6 +355,7 @@ fn note_loaded(server: &Server, loaded: &Loaded) {
     }
     server.engine.replace_transactions(origin.transactions.as_deref());
     server.engine.is_of_redis.store(origin.is_of_redis(), Relaxed);
+    *server.engine.module_dialect.lock() = origin.module_dialect();
     if origin.own_changes {
         server.engine.keys.replica.note_change();
     }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Instant;
 use tessera_config::Config;
 use tessera_config::table::general::PropagationErrorBehavior;
-use tessera_dataset::{Expired, LoadOptions};
+use tessera_dataset::{Expired, LoadOptions, ModuleDialect};
 use tessera_engine::{Args, Cause, NotApplied, Prepared};
 use tessera_log::{Identity, ReplId};
 use tessera_persist::{
@@ -63,6 +63,8 @@ pub(super) fn replay(server: &Arc<Server>, thread: usize) -> Result<Option<Repla
     let loading = &server.persistence.loading;
     loading.set_total(files.iter().map(|file| file.len).sum());
     let mut replay = Replay::new(server, thread, config);
+    // Commands before the first log mark are another server's. A snapshot may say whose.
+    *server.engine.module_dialect.lock() = ModuleDialect::RedisStack;
     let (mut tail, mut is_behind_base) = (Tail::of_rdb(0), false);
     for file in &files {
         let began = Instant::now();
@@ -78,6 +80,7 @@ pub(super) fn replay(server: &Arc<Server>, thread: usize) -> Result<Option<Repla
         );
         loading.next_file();
     }
+    *server.engine.module_dialect.lock() = replay.own_dialect;
     tracing::info!(
         "DB loaded from append only file: {:.3} seconds, {} commands",
         started.elapsed().as_secs_f64(),
@@ -96,6 +99,8 @@ struct Replay<'a> {
     prepared: Vec<Prepared>,
     commands: u64,
     complaints: u64,
+    /// The dialect of the commands that Tessera has appended, which follow a log mark.
+    own_dialect: ModuleDialect,
 }
 
 impl<'a> Replay<'a> {
@@ -109,6 +114,7 @@ impl<'a> Replay<'a> {
             prepared: Vec::new(),
             commands: 0,
             complaints: 0,
+            own_dialect: ModuleDialect::Tessera,
         }
     }
 
@@ -176,6 +182,7 @@ impl<'a> Replay<'a> {
         // A command behind the base may have given the key more time.
         let options = LoadOptions { expired: Expired::Keep, ..options(self.server) };
         let loaded = AtStart::of(self.server).load(source, self.into, &options)?;
+        self.own_dialect = loaded.origin.recorded_dialect.unwrap_or_default();
         let id = loaded.origin.repl_id.and_then(|id| ReplId::parse(&id).ok());
         let position = id.map(Identity::new).zip(loaded.origin.repl_offset);
         Ok((loaded.bytes, position))
@@ -184,16 +191,22 @@ impl<'a> Replay<'a> {
     fn commands(&mut self, reader: &mut CommandReader<File>) -> Result<(), Fault> {
         let mut looked = self.commands;
         while let Some(event) = reader.next(BATCH).map_err(Fault::Read)? {
-            if let Event::OwnChanges = event {
-                self.server.engine.keys.replica.note_change();
-            } else if let Event::Commands(batch) = event {
-                let before = self.commands;
-                self.batch(batch)?;
-                let watch = AtStart::of(self.server);
-                if self.config.persistence.key_load_delay != 0
-                    && watch.wait_for(self.commands - before).is_break()
-                {
-                    return Err(Fault::Stopped);
+            match event {
+                Event::Time(_) => {}
+                Event::OwnChanges => self.server.engine.keys.replica.note_change(),
+                Event::ModuleDialect(number) => {
+                    self.own_dialect = ModuleDialect::of_number(number).unwrap_or_default();
+                }
+                Event::Mark(_) => *self.server.engine.module_dialect.lock() = self.own_dialect,
+                Event::Commands(batch) => {
+                    let before = self.commands;
+                    self.batch(batch)?;
+                    let watch = AtStart::of(self.server);
+                    if self.config.persistence.key_load_delay != 0
+                        && watch.wait_for(self.commands - before).is_break()
+                    {
+                        return Err(Fault::Stopped);
+                    }
                 }
             }
             if self.commands - looked >= LOOK_EVERY {

@@ -24,6 +24,7 @@ mod gauges;
 mod hostile;
 mod lost_data;
 mod maintenance;
+mod module_dialects;
 mod modules;
 mod monitoring;
 mod network;

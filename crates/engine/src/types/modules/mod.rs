@@ -11,7 +11,9 @@ mod keys;
 pub(crate) use data_type::{DataType, Items, Registered};
 pub(crate) use keys::check_replicas;
 pub use tessera_collections::module::{Module, ModuleId};
+pub use tessera_dataset::ModuleDialect;
 
+use crate::Cx;
 use std::sync::LazyLock;
 use tessera_collections::module::Loader;
 use tessera_config::{ModuleLine, ParseError};
@@ -29,6 +31,11 @@ pub fn loaders() -> &'static [Loader] {
 /// Their names. A replica announces them as capabilities.
 pub fn type_names() -> impl Iterator<Item = &'static str> {
     TYPES.iter().map(|registered| registered.name)
+}
+
+/// The dialect of a command from the primary or the append-only file; `None` for a client's.
+fn dialect(cx: &Cx<'_>) -> Option<ModuleDialect> {
+    cx.session.is_primary.then(|| *cx.engine.module_dialect.lock())
 }
 
 /// The warning for a `loadmodule` line of a module that is built in.

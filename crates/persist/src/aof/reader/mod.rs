@@ -104,6 +104,8 @@ pub enum Event<'a> {
     Time(u64),
     /// The file holds changes that the replication log does not tell.
     OwnChanges,
+    /// The number of the dialect of JSON and Bloom commands.
+    ModuleDialect(u64),
 }
 
 /// Where the reader stands within an atomic batch.
@@ -387,6 +389,11 @@ impl<R: Read> CommandReader<R> {
                 self.leave_out(len);
                 self.advance(len);
                 Ok(Found::Event(Event::OwnChanges))
+            }
+            Annotation::ModuleDialect(dialect) => {
+                self.leave_out(len);
+                self.advance(len);
+                Ok(Found::Event(Event::ModuleDialect(dialect)))
             }
             Annotation::Position { identity, offset, select } => {
                 self.take_mark(identity, offset, select, len)

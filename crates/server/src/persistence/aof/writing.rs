@@ -294,6 +294,7 @@ impl Writing {
             },
         };
         writer.set_time(present_time(&config));
+        writer.set_module_dialect(*self.server.engine.module_dialect.lock() as u64);
         // A writer that has begun elsewhere stands at the same offset.
         debug_assert_eq!(writer.written(), reader.offset());
         let Ok(kept) = reader.duplicate() else {

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tessera_dataset::{
-    EncodedBatch, EntryFormat, OF_REDIS, OWN_CHANGES, PreservedEntries, SnapshotEncoder, Versions,
-    WRITER,
+    EncodedBatch, EntryFormat, MODULE_DIALECT, ModuleDialect, OF_REDIS, OWN_CHANGES,
+    PreservedEntries, SnapshotEncoder, Versions, WRITER,
 };
 use tessera_engine::{Engine, Mode};
 use tessera_rdb::{Checksum, Compression, Version, Writer};
@@ -100,6 +100,10 @@ pub(super) fn begin_payload(
         let claimants = engine.host().stale_claimants();
         fields.extend((!claimants.is_empty()).then_some(("cluster-slot-rivals", claimants)));
         fields.extend(engine.host().retained_field().map(|slots| ("cluster-slots-spared", slots)));
+    }
+    let dialect = *engine.module_dialect.lock();
+    if dialect != ModuleDialect::Tessera {
+        fields.push((MODULE_DIALECT, (dialect as u64).to_string()));
     }
     if moment.has_own_changes {
         fields.push((OWN_CHANGES, "1".to_owned()));

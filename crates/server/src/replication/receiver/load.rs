@@ -258,7 +258,7 @@ impl Receiver {
         let event = match self.while_wanted(loaded) {
             Ok(loaded) => {
                 engine.scripting.functions.replace_libraries(taking.libraries);
-                let ((), needs_base) = adopt(&server, grant, loaded.stream_db, base, |_| ());
+                let ((), needs_base) = adopt(&server, grant, &loaded, base, |_| ());
                 self.end_well(&loaded, started, needs_base);
                 LinkEvent::Loaded
             }
@@ -305,7 +305,7 @@ impl Receiver {
                     engine.scripting.functions.replace_libraries(taking.libraries);
                     global.replace_by(&mut staging)
                 };
-                let (old, needs_base) = adopt(&server, grant, loaded.stream_db, base, replace);
+                let (old, needs_base) = adopt(&server, grant, &loaded, base, replace);
                 engine.keyspace.discards().flushed(old);
                 server.disconnect_replicas();
                 self.end_well(&loaded, started, needs_base);
@@ -447,7 +447,7 @@ fn drop_data(server: &Server) {
 fn adopt<T>(
     server: &Arc<Server>,
     grant: Position,
-    stream_db: usize,
+    loaded: &Loaded,
     base: Option<KeptFile>,
     replace: impl FnOnce(&mut ExclusiveGuard<'_>) -> T,
 ) -> (T, bool) {
@@ -456,7 +456,8 @@ fn adopt<T>(
     let replaced = replace(&mut global);
     // They were changes of the old data.
     engine.keys.replica.take_own_changes();
-    engine.log.adopt(grant.id, grant.offset, stream_db as u32);
+    *engine.module_dialect.lock() = loaded.origin.module_dialect();
+    engine.log.adopt(grant.id, grant.offset, loaded.stream_db as u32);
     (replaced, server.persistence.aof.note_replaced(server, &mut global, base))
 }
 

@@ -7,6 +7,7 @@ use super::{BLOOM, NOT_FOUND, WRITE};
 use crate::table::command::{Command, Flags, KeyUse};
 use crate::table::values::integer;
 use crate::types::modules::keys::{self, Held};
+use crate::types::modules::{ModuleDialect, dialect};
 use crate::{Args, Cx, Db, Done, EventClass, Fail};
 use std::ops::RangeInclusive;
 use tessera_collections::parse_double;
@@ -15,6 +16,9 @@ const CAPACITIES: RangeInclusive<i64> = 1..=1 << 30;
 const EXPANSIONS: RangeInclusive<i64> = 0..=1 << 15;
 /// A higher error counts as this one.
 const HIGHEST_ERROR: f64 = 0.25;
+
+/// The options of valkey-bloom, each with a value. They tune a layout that is not used here.
+const VALKEY_OPTIONS: [&str; 3] = ["tightening", "seed", "validatescaleto"];
 
 const EACH_ITEM: &str = "O(K*N) where K is the number of hashes, and N that of the items";
 const INSERTS: &[KeyUse] = &[KeyUse::RW_INSERT];
@@ -113,6 +117,13 @@ fn scaling(plan: Plan) -> String {
     }
 }
 
+fn propagate_reserve(cx: &mut Cx<'_>, key: &[u8], plan: Plan) {
+    let Plan { error, capacity, .. } = plan;
+    cx.propagate_instead(|| {
+        words("BF.RESERVE", key, &format!("{error:e} {capacity} {}", scaling(plan)))
+    });
+}
+
 fn reserve(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     if args.len() > 7 {
         return Err(Fail::Arity("bf.reserve".into()));
@@ -149,22 +160,25 @@ fn reserve(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         return Err(Fail::text("ERR item exists"));
     }
     create(db, cx, key, plan)?;
-    cx.propagate_instead(|| {
-        words("BF.RESERVE", key, &format!("{error:e} {capacity} {}", scaling(plan)))
-    });
+    propagate_reserve(cx, key, plan);
     cx.reply.ok();
     Ok(())
 }
 
 /// Adds an item; whether it was new.
 #[inline]
-fn add_item(filter: &mut Held<'_, '_, Filter>, item: &[u8]) -> Result<bool, NoRoom> {
+fn add_item(cx: &Cx<'_>, filter: &mut Held<'_, '_, Filter>, item: &[u8]) -> Result<bool, NoRoom> {
     let new = filter.with(|filter| {
         let probe = filter.probe(item);
         filter.prefetch_bits(probe);
         (!filter.contains(probe)).then(|| Ok((probe, filter.next_layer()?))).transpose()
-    })?;
-    Ok(new.map(|(probe, next)| filter.edit(|filter| filter.insert(probe, next))).is_some())
+    });
+    // Valkey's hash gives other false positives, so its filter may still have had room.
+    if new.is_err() && dialect(cx) == Some(ModuleDialect::Valkey) {
+        filter.edit(|filter| filter.overfill(item));
+        return Ok(true);
+    }
+    Ok(new?.map(|(probe, next)| filter.edit(|filter| filter.insert(probe, next))).is_some())
 }
 
 /// Makes the filter for a command whose items begin at `first`.
@@ -177,6 +191,10 @@ fn create_for(
     plan: Plan,
 ) -> Done {
     create(db, cx, args.at(1), plan)?;
+    if first == args.len() {
+        propagate_reserve(cx, args.at(1), plan);
+        return Ok(());
+    }
     cx.propagate_instead(|| {
         let Plan { error, capacity, .. } = plan;
         let options = format!("CAPACITY {capacity} ERROR {error:e} {} ITEMS", scaling(plan));
@@ -199,7 +217,7 @@ fn add(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         create_for(db, cx, args, 2, default_plan(cx))?;
         return add(db, cx, args);
     };
-    let is_new = match add_item(&mut filter, args.at(2)) {
+    let is_new = match add_item(cx, &mut filter, args.at(2)) {
         // Redis replicates the command although it has failed.
         Err(NoRoom::Full) if cx.session.is_primary => false,
         added => added?,
@@ -228,7 +246,7 @@ fn add_many(
     let (start, mut replies, mut added) = (cx.reply.buf.len(), 0, 0);
     for item in args.from(first) {
         replies += 1;
-        match add_item(&mut filter, item) {
+        match add_item(cx, &mut filter, item) {
             Ok(is_new) => {
                 added += u64::from(is_new);
                 cx.reply.boolean(is_new);
@@ -253,35 +271,38 @@ fn insert(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         args.is(at, word)
             || start.is_some_and(|it| it.eq_ignore_ascii_case(&word.as_bytes()[..letters]))
     };
+    let is_replicated = cx.session.follows();
     let mut at = 2;
-    while !is(at, "items", 1) {
-        let value = args.from(at + 1).next().ok_or_else(arity)?;
-        let number = |range, why| {
-            integer(value).ok().and_then(|it| within(it, range)).ok_or(Fail::text(why))
-        };
+    while at < args.len() && !is(at, "items", 1) {
         if is(at, "nocreate", 3) || is(at, "nonscaling", 3) {
             may_create &= !is(at, "nocreate", 3);
             is_fixed |= is(at, "nonscaling", 3);
             at += 1;
             continue;
-        } else if is(at, "capacity", 1) {
+        }
+        let value = args.from(at + 1).next().ok_or_else(arity)?;
+        let number = |range: RangeInclusive<i64>, why| {
+            // Valkey's limits are higher.
+            let most = if is_replicated { *range.end() } else { i64::MAX };
+            integer(value).ok().and_then(|it| within(it.min(most), range)).ok_or(Fail::text(why))
+        };
+        if is(at, "capacity", 1) {
             plan.capacity = number(CAPACITIES, "Bad capacity")?.into();
         } else if is(at, "expansion", 2) {
             plan.expansion = number(EXPANSIONS, "Bad expansion")?;
         } else if is(at, "error", 2) {
             plan.error =
                 parse_double(value).and_then(error_rate).ok_or(Fail::text("Bad error rate"))?;
-        } else {
+        } else if !(is_replicated && VALKEY_OPTIONS.iter().any(|name| args.is(at, name))) {
             return Err(Fail::text("Unknown argument received"));
         }
         at += 2;
-        if at == args.len() {
-            return Err(arity());
-        }
     }
-    if at + 1 == args.len() {
+    // Valkey replicates BF.RESERVE as a BF.INSERT without items.
+    let first = args.len().min(at + 1);
+    if first == args.len() && !is_replicated {
         return Err(arity());
     }
     plan.expansion *= u32::from(!is_fixed);
-    add_many(db, cx, args, at + 1, may_create.then_some(plan))
+    add_many(db, cx, args, first, may_create.then_some(plan))
 }

@@ -175,6 +175,13 @@ impl Filter {
         last.items += 1;
     }
 
+    /// Adds an item to a full filter, and does not count it.
+    pub(super) fn overfill(&mut self, item: &[u8]) {
+        let probe = self.probe(item);
+        let last = self.layers.last_mut().expect("there is a layer");
+        last.places(probe).for_each(|bit| last.bitmap.set(bit));
+    }
+
     pub(super) fn items(&self) -> u64 {
         self.layers.iter().fold(0, |sum, layer| sum.saturating_add(layer.items))
     }

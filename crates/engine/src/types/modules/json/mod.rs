@@ -12,7 +12,7 @@ mod scalars;
 mod set;
 
 use super::keys::{self, Held};
-use super::{DataType, Items, Registered};
+use super::{DataType, Items, ModuleDialect, Registered, dialect};
 use crate::keys::db::Key;
 use crate::table::command::{Command, Family, Flags, Group};
 use crate::{Args, Cx, Db, EventClass, Fail};
@@ -20,7 +20,7 @@ use smallvec::SmallVec;
 use std::borrow::Cow;
 use tessera_collections::module::Item;
 use tessera_collections::table::prefetch_start;
-use tessera_json::{Change, Document, Error, Limits, Matches, Node, Path, Pending, prepare};
+use tessera_json::{Change, Document, Error, Limits, Matches, Node, Path, Pending, Shape, prepare};
 
 pub(super) const TYPE: Registered = Registered::of::<Document>();
 
@@ -181,6 +181,14 @@ fn commit(held: &mut Held<'_, '_, Document>, pending: Option<Pending<'_>>) -> bo
     pending.map(|pending| held.edit(|document| pending.apply(document))).is_some()
 }
 
+/// Whether the primary may have an empty document under a key that is missing here.
+///
+/// A partial resync does not name the dialect. So a replica may take Redis Stack or Valkey for
+/// Tessera, and delete a key that JSON.DEL has only emptied there.
+fn may_be_empty_at_primary(cx: &Cx<'_>) -> bool {
+    dialect(cx) == Some(ModuleDialect::Tessera) && !cx.engine.keys.replica.has_own_changes()
+}
+
 /// The change of one match, if any, and its result. A match of the wrong type has no result.
 type Planned<'c, R> = Result<(Option<Change<'c>>, Option<R>), Fail>;
 
@@ -193,7 +201,17 @@ fn update<'c, R>(
     plan: impl FnMut(Node<'_>) -> Planned<'c, R>,
 ) -> Result<SmallVec<[Option<R>; 1]>, Fail> {
     let limits = limits(cx);
-    let mut held = find(db, db.key(key, 0))?.ok_or(NO_KEY)?;
+    let Some(mut held) = find(db, db.key(key, 0))? else {
+        if !may_be_empty_at_primary(cx) {
+            return Err(NO_KEY);
+        }
+        let mut array = Document::of(Shape::Array);
+        let (pending, results) = prepare(&array, &select(path, &array, limits)?, limits, plan)?;
+        pending.ok_or(NO_KEY)?.apply(&mut array);
+        keys::create(db, cx, db.key(key, 0), array)?;
+        note_change(cx, event, key);
+        return Ok(results);
+    };
     let (pending, results) =
         held.with(|document| prepare(document, &select(path, document, limits)?, limits, plan))?;
     if commit(&mut held, pending) {

@@ -2,15 +2,15 @@
 
 use super::reply::count;
 use super::{BY_SIZE, GROW, JSON, NO_KEY, commit, error, find, limits, note_change, path_at};
-use super::{select, wrong_arity};
+use super::{may_be_empty_at_primary, select, wrong_arity};
 use crate::table::command::{Command, Flags, KeyUse};
-use crate::types::modules::{check_replicas, keys};
+use crate::types::modules::{ModuleDialect, check_replicas, dialect, keys};
 use crate::{Args, Cx, Db, Done, Fail};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use tessera_json::{Change, Document, Last, Limits, Node, Number, Path, Pending, Precision, Shape};
-use tessera_json::{keep_outermost, prepare};
+use tessera_json::{Digits, keep_outermost, prepare};
 
 const UPDATE: &[KeyUse] = &[KeyUse::RW_UPDATE];
 
@@ -104,6 +104,18 @@ fn plan<'c>(
     }
 }
 
+/// The document after a write below the root of a missing key. Only a primary's write can succeed.
+#[cold]
+fn refilled(cx: &Cx<'_>, path: &Path<'_>, value: &Document) -> Result<Document, Fail> {
+    if !may_be_empty_at_primary(cx) {
+        return Err(NOT_AT_ROOT);
+    }
+    let mut object = Document::of(Shape::Object);
+    let pending = plan(&object, path, value, Mode::Always, limits(cx))?;
+    pending.ok_or(NOT_AT_ROOT)?.apply(&mut object);
+    Ok(object)
+}
+
 /// Puts a value at the path of the first key, and replies.
 #[inline]
 fn put(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, value: Document, mode: Mode) -> Done {
@@ -124,7 +136,10 @@ fn put(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>, value: Document, mo
             new = Some(value);
             true
         }
-        None => return Err(NOT_AT_ROOT),
+        None => {
+            new = Some(refilled(cx, &path, &value)?);
+            true
+        }
     };
     if let Some(document) = new {
         keys::create(db, cx, key, document)?;
@@ -169,7 +184,17 @@ fn set(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
             return Err(Fail::Syntax);
         }
     }
+    let precision = precision.map(|precision| match dialect(cx) {
+        Some(ModuleDialect::Tessera) => (precision, Digits::Fewest),
+        _ => (precision, Digits::AsRedis),
+    });
     let value = Document::parse(args.at(3), limits(cx), precision)?;
+    if precision.is_some() {
+        // Replicas get the rounded numbers, since they may round differently.
+        cx.propagate_instead(|| {
+            vec![b"JSON.SET".into(), args.at(1).into(), args.at(2).into(), value.node().to_text()]
+        });
+    }
     put(db, cx, args, value, mode)
 }
 
@@ -224,7 +249,7 @@ fn mset(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
                 check_replicas(cx)?;
                 *copy = Some(value);
             }
-            None => return Err(NOT_AT_ROOT),
+            None => *copy = Some(refilled(cx, &path, &value)?),
         }
         changed.push(key);
     }
@@ -259,8 +284,14 @@ fn del(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         }
         deleted = results.len();
     }
-    if path.is_root() || held.with(|document| document.node().is_empty()) {
+    if path.is_root() {
         held.delete();
+    } else if held.with(|document| document.node().is_empty())
+        && !matches!(dialect(cx), Some(ModuleDialect::RedisStack | ModuleDialect::Valkey))
+    {
+        held.delete();
+        // This form deletes the key in every dialect.
+        cx.propagate_instead(|| vec![b"JSON.DEL".into(), args.at(1).into(), b"$".into()]);
     }
     note_change(cx, "json.del", args.at(1));
     count(cx.reply, deleted)

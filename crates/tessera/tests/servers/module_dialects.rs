@@ -1,0 +1,163 @@
+//! The JSON and Bloom commands of other servers mean here what they meant there.
+
+use crate::common::eventually;
+use crate::common::server::{Server, start};
+use crate::common::wire::command;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::{TcpListener, TcpStream};
+use tessera_engine::modules::ModuleId;
+use tessera_rdb::{Checksum, Version, Writer};
+
+type Fields = &'static [(&'static str, &'static str)];
+
+const STACK: Fields = &[("redis-ver", "7.4.2")];
+const VALKEY: Fields = &[("valkey-ver", "9.1.0")];
+const REDIS_8: Fields = &[("redis-ver", "8.8.0")];
+/// Tessera 0.2.0 names itself so.
+const RELEASED: Fields = &[("redis-ver", "7.2.4"), ("tessera-ver", "0.1.0")];
+
+const WRITES: &[&str] =
+    &[r#"JSON.SET k $ {"last":1}"#, "JSON.DEL k $.last", "JSON.SET f $ [8192.0] FPHA FP16"];
+
+fn snapshot(fields: Fields) -> Vec<u8> {
+    let mut writer = Writer::new(Vec::new(), Version::V10, Checksum::On).unwrap();
+    for (name, value) in fields {
+        writer.aux(name.as_bytes(), value.as_bytes()).unwrap();
+    }
+    writer.finish().unwrap()
+}
+
+fn stream(lines: &[&str]) -> Vec<u8> {
+    lines.iter().flat_map(|line| command(&line.split(' ').collect::<Vec<_>>())).collect()
+}
+
+/// Plays a primary up to the end of a full resync.
+fn lead(replica: &Server, snapshot: &[u8]) -> TcpStream {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    replica.run_all(&[&format!("REPLICAOF 127.0.0.1 {}", listener.local_addr().unwrap().port())]);
+    let mut socket = listener.accept().unwrap().0;
+    for line in BufReader::new(socket.try_clone().unwrap()).lines() {
+        match line.unwrap().as_str() {
+            "PING" | "REPLCONF" => socket.write_all(b"+OK\r\n").unwrap(),
+            "PSYNC" => break,
+            _ => {}
+        }
+    }
+    write!(socket, "+FULLRESYNC {} 0\r\n${}\r\n", "a".repeat(40), snapshot.len()).unwrap();
+    socket.write_all(snapshot).unwrap();
+    replica.await_info("master_link_status", "up");
+    socket
+}
+
+#[track_caller]
+fn await_reply(server: &Server, line: &str, wanted: &str) {
+    eventually(line, || {
+        let reply = server.say(line).text();
+        if reply == wanted { Ok(()) } else { Err(reply) }
+    });
+}
+
+/// Checks the result of [`WRITES`].
+#[track_caller]
+fn expect_writes(server: &Server, (is_kept, floats): (bool, &str)) {
+    await_reply(server, "EXISTS f", "1");
+    assert_eq!(server.say("JSON.GET f").text(), floats);
+    assert_eq!(server.say("EXISTS k").integer(), i64::from(is_kept));
+}
+
+#[test]
+fn a_replica_its_own_replica_and_its_file_agree_with_the_primary() {
+    for (fields, preamble, expected) in [
+        (STACK, "yes", (true, "[8192.0]")),
+        (VALKEY, "no", (true, "[8192.0]")),
+        (REDIS_8, "no", (false, "[8192.0]")),
+        (RELEASED, "yes", (false, "[8190.0]")),
+    ] {
+        let (_first, mut replica) =
+            start(&["--appendonly", "yes", "--aof-use-rdb-preamble", preamble]);
+        let (_second, chained) = start(&[]);
+        let mut primary = lead(&replica, &snapshot(fields));
+        chained.follow(&replica);
+        // Without a rewrite, the primary's snapshot is the base.
+        if preamble == "no" {
+            replica.run_all(&["BGREWRITEAOF"]);
+        }
+        replica.await_info("aof_rewrite_scheduled", "0");
+        replica.await_info("aof_rewrite_in_progress", "0");
+        primary.write_all(&stream(WRITES)).unwrap();
+        expect_writes(&replica, expected);
+        expect_writes(&chained, expected);
+
+        // A client's commands have one meaning, whatever the dialect of the log.
+        replica.run_all(&["REPLICAOF NO ONE", "JSON.SET own $ [1]", "JSON.DEL own $[0]"]);
+        replica.run_all(&["JSON.SET g $ [8192.0] NX FPHA FP16"]);
+        await_reply(&chained, "EXISTS g", "1");
+        replica.wire().try_ask(&["SHUTDOWN", "NOW"]).expect_err("it ends");
+        replica.await_end();
+        replica.restart();
+        for server in [&replica, &chained] {
+            expect_writes(server, expected);
+            assert_eq!(server.say("EXISTS own").integer(), 0);
+            assert_eq!(server.say("JSON.GET g").text(), "[8192.0]");
+        }
+    }
+}
+
+#[test]
+fn an_append_only_file_is_read_in_the_dialect_of_its_writer() {
+    let mark = format!("#HISTORY:{}:0:-\r\n", "a".repeat(40)).into_bytes();
+    for (head, expected) in [
+        (Vec::new(), (true, "[8192.0]")),
+        (snapshot(VALKEY), (true, "[8192.0]")),
+        (snapshot(REDIS_8), (false, "[8192.0]")),
+        // Tessera 0.2.0 has continued another server's file.
+        ([snapshot(STACK), mark].concat(), (false, "[8190.0]")),
+    ] {
+        let temp = tempfile::tempdir().unwrap();
+        let file = [head, stream(WRITES)].concat();
+        std::fs::write(temp.path().join("appendonly.aof"), file).unwrap();
+        let flags = ["--appendonly", "yes", "--dir", temp.path().to_str().unwrap()];
+        expect_writes(&Server::tessera(temp.path(), &flags), expected);
+    }
+}
+
+#[test]
+fn a_replica_that_has_mistaken_the_dialect_refills_an_emptied_document() {
+    let (_temp, replica) = start(&[]);
+    let mut primary = lead(&replica, &snapshot(RELEASED));
+    let more =
+        ["JSON.SET k $.a 1", "JSON.DEL f $[0]", "JSON.ARRAPPEND f $ 2", "JSON.SET x $.a.b 1"];
+    primary.write_all(&stream(&[WRITES, &more].concat())).unwrap();
+    // No empty document explains the last command.
+    replica.await_log("new objects must be created at the root");
+    replica.run_all(&["REPLICAOF NO ONE"]);
+    assert_eq!(replica.say("JSON.GET k").text(), r#"{"a":1}"#);
+    assert_eq!(replica.say("JSON.GET f").text(), "[2]");
+    assert_eq!(replica.say("EXISTS x").integer(), 0);
+}
+
+#[test]
+fn a_replica_takes_the_filters_of_valkey_bloom() {
+    let (_temp, replica) = start(&[]);
+    let mut primary = lead(&replica, &snapshot(VALKEY));
+    let options = format!("CAPACITY 2 ERROR 0.001 TIGHTENING 0.5 SEED {}", "i".repeat(32));
+    let lines = [
+        &format!("BF.INSERT reserved {options} EXPANSION 100000"),
+        &format!("BF.INSERT fixed {options} NONSCALING"),
+        &format!("BF.INSERT added {options} EXPANSION 2 ITEMS a"),
+        "BF.INSERT added VALIDATESCALETO 9 ITEMS b",
+        "BF.MADD fixed a b c",
+    ];
+    primary.write_all(&stream(&lines)).unwrap();
+    await_reply(&replica, "BF.EXISTS fixed c", "1");
+    assert_eq!(replica.say("BF.CARD added").integer(), 2);
+    assert_eq!(replica.say("BF.INFO reserved CAPACITY").array()[0].integer(), 2);
+}
+
+#[test]
+fn the_log_names_a_module_whose_indexes_are_dropped() {
+    let (_temp, replica) = start(&[]);
+    let id = ModuleId::new("ft_index0", 24).0.to_be_bytes();
+    lead(&replica, &[&b"REDIS0010\xf7\x81"[..], &id, b"\x02\x01\x00\xff", &[0; 8]].concat());
+    replica.await_log("RediSearch, of the type 'ft_index0'");
+}
