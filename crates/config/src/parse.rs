@@ -1,7 +1,9 @@
 //! Configuration files: from text to [`Config`].
 
+mod module;
 mod sentinel;
 
+pub use module::ModuleLine;
 pub use sentinel::SentinelLine;
 
 use std::collections::HashMap;
@@ -9,7 +11,7 @@ use std::collections::HashMap;
 use crate::args::split_args;
 use crate::redact::{printable, secret_start};
 use crate::rewrite::SIGNATURE;
-use crate::special::SavePoints;
+use crate::special::{SavePoints, usable_seeds, without_comment};
 use crate::table::network::IO_THREADS_MAX;
 use crate::table::{directives, find};
 use crate::text::{LINE_BYTES_MAX, TextError, hidden_cause, shown};
@@ -110,30 +112,6 @@ impl PartialEq for RenamedCommand {
 }
 
 impl RenamedCommand {
-    /// The error for this line.
-    pub fn refused(&self, reason: impl Into<String>) -> ParseError {
-        self.place.refused(reason.into())
-    }
-}
-
-/// A `loadmodule` line. Only who knows the modules that are built in can tell whether it is good.
-#[derive(Clone, Debug)]
-pub struct ModuleLine {
-    /// The module's file.
-    pub path: Vec<u8>,
-    /// Arguments follow the file.
-    pub has_arguments: bool,
-    place: Place,
-}
-
-impl PartialEq for ModuleLine {
-    /// Equality ignores where a directive stands.
-    fn eq(&self, other: &Self) -> bool {
-        (&self.path, self.has_arguments) == (&other.path, other.has_arguments)
-    }
-}
-
-impl ModuleLine {
     /// The error for this line.
     pub fn refused(&self, reason: impl Into<String>) -> ParseError {
         self.place.refused(reason.into())
@@ -448,7 +426,8 @@ impl Loader {
         if place.line.len() > LINE_BYTES_MAX {
             return Err(TextError::LineTooLong.into());
         }
-        let mut args = split_args(&place.line).map_err(Refused::Quotes)?;
+        let line = without_comment(&place.line);
+        let mut args = split_args(line).map_err(Refused::Quotes)?;
         if args.is_empty() {
             return Ok(None);
         }
@@ -456,9 +435,12 @@ impl Loader {
         let Some(directive) = find(&name) else { return self.other(&name, args, place) };
         self.is_within_secret = false;
         let is_first = self.places.insert(directive.name, place.clone()).is_none();
+        if directive.name == "cluster-seeds" && (!args.is_empty() || line != place.line) {
+            args = vec![usable_seeds(&args, &mut self.warnings)];
+        }
         directive.read_line(&mut self.config, args, is_first)?;
-        if place.line.windows(2).any(|pair| pair[0].is_ascii_whitespace() && pair[1] == b'#')
-            && !place.line.ends_with(b"\"")
+        if line.windows(2).any(|pair| pair[0].is_ascii_whitespace() && pair[1] == b'#')
+            && !line.ends_with(b"\"")
         {
             let name = directive.name;
             self.warnings.push(format!("The # behind '{name}' is part of its value, no comment"));
@@ -483,10 +465,7 @@ impl Loader {
                 self.config.renamed_commands.push(RenamedCommand { from, to, place });
             }
             (b"user", [_, ..]) => self.user(args, place)?,
-            (b"loadmodule", [path, rest @ ..]) => {
-                let (path, has_arguments, place) = (path.clone(), !rest.is_empty(), place.clone());
-                self.config.modules.push(ModuleLine { path, has_arguments, place });
-            }
+            (b"loadmodule", [path, rest @ ..]) => self.module(path, rest, place),
             (b"sentinel", [_, ..]) => self.sentinel(args, place)?,
             (_, [_]) if IGNORED.iter().any(|ignored| ignored.as_bytes() == name) => {}
             _ => return Err(LineError::UnknownDirective),

@@ -11,6 +11,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use crate::args::{quote, split_args};
+use crate::special::without_comment;
 use crate::table::{Directive, directives, find};
 use crate::{Config, SentinelLine};
 
@@ -134,8 +135,8 @@ impl File {
             self.is_signed |= trimmed == SIGNATURE.as_bytes();
             return;
         }
-        let name = split_args(trimmed).ok().and_then(|args| args.into_iter().next());
-        let name = name.unwrap_or_default().to_ascii_lowercase();
+        let args = split_args(without_comment(trimmed)).unwrap_or_default();
+        let name = args.first().map(|name| name.to_ascii_lowercase()).unwrap_or_default();
         if let Some(directive) = find(&name) {
             self.mentions.entry(directive.name).or_default().push(at);
         } else if name == b"user" {
@@ -143,7 +144,10 @@ impl File {
         } else if name == b"sentinel" {
             self.mentions.entry("sentinel").or_default().push(at);
         } else if KEPT.contains(&name.as_slice()) {
-            self.last_include = (name == b"include").then_some(at).or(self.last_include);
+            // A module's arguments can set directives, as an included file can.
+            if name == b"include" || (name == b"loadmodule" && args.len() > 2) {
+                self.last_include = Some(at);
+            }
         } else {
             self.lines[at] = Some([b"# ??? ", trimmed].concat());
         }
@@ -182,7 +186,7 @@ impl File {
         let mut read = config.defaults();
         for &at in mentions {
             let line = self.lines[at].as_deref().unwrap_or_default();
-            let Ok(mut args) = split_args(line) else { return false };
+            let Ok(mut args) = split_args(without_comment(line)) else { return false };
             args.remove(0);
             if directive.read_line(&mut read, args, at == mentions[0]).is_err() {
                 return false;

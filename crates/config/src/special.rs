@@ -262,8 +262,40 @@ fn place(seed: &str) -> Option<(String, u16)> {
     let port = if port.is_empty() { SEED_PORT } else { port.parse().ok()? };
     let bus = if bus.is_empty() { port.checked_add(BUS_OFFSET)? } else { bus.parse().ok()? };
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-    let is_in_host = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:%".contains(&byte);
-    (!host.is_empty() && host.bytes().all(is_in_host)).then(|| (host.to_owned(), bus))
+    (!host.is_empty()).then(|| (host.to_owned(), bus))
+}
+
+fn is_host(host: &str) -> bool {
+    host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._:%".contains(&byte))
+}
+
+/// A line without its trailing comment. Only `cluster-seeds` may have one: 0.1.0 starts with it.
+pub(crate) fn without_comment(line: &[u8]) -> &[u8] {
+    let name = line.trim_ascii_start().split(u8::is_ascii_whitespace).next().unwrap_or_default();
+    if !name.eq_ignore_ascii_case(b"cluster-seeds") {
+        return line;
+    }
+    match line.windows(2).position(|pair| pair[0].is_ascii_whitespace() && pair[1] == b'#') {
+        // Within quotes the line does not end.
+        Some(end) if crate::args::split_args(&line[..end]).is_ok() => &line[..end],
+        _ => line,
+    }
+}
+
+/// The seeds of a line, as one argument. A seed with an impossible host is left out with a warning,
+/// since 0.1.0 starts with it.
+pub(crate) fn usable_seeds(args: &[Vec<u8>], warnings: &mut Vec<String>) -> Vec<u8> {
+    let words = args.iter().flat_map(|arg| arg.split(u8::is_ascii_whitespace));
+    let mut seeds = Vec::new();
+    for seed in words.take_while(|word| !word.starts_with(b"#")) {
+        if str::from_utf8(seed).ok().and_then(place).is_some_and(|(host, _)| !is_host(&host)) {
+            let seed = crate::text::shown(seed);
+            warnings.push(format!("'{seed}' in 'cluster-seeds' is ignored: {}", Refused::NotSeed));
+        } else {
+            seeds.push(seed);
+        }
+    }
+    seeds.join(&b' ')
 }
 
 impl Setting for ClusterSeeds {
@@ -272,8 +304,8 @@ impl Setting for ClusterSeeds {
             return Ok(ClusterSeeds::default());
         }
         let seed = |text: &Vec<u8>| {
-            let seed = String::from_utf8(text.clone()).ok().filter(|seed| place(seed).is_some());
-            seed.ok_or(Refused::NotSeed)
+            let is_seed = |seed: &String| place(seed).is_some_and(|(host, _)| is_host(&host));
+            String::from_utf8(text.clone()).ok().filter(is_seed).ok_or(Refused::NotSeed)
         };
         args.iter().map(seed).collect::<Result<_, _>>().map(ClusterSeeds)
     }

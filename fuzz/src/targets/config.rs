@@ -11,6 +11,7 @@ static VALID: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
         "# comment\n\nmaxmemory 10mb\nmaxmemory-policy allkeys-lru\nbind 127.0.0.1 -::1\n\
          client-output-buffer-limit replica 256mb 64mb 60\nsave 3600 1 300 100\nsave 60 10000\n",
         "user default on nopass ~* +@all\nuser eve off\nrename-command CONFIG \"\"\n\
+         loadmodule redisbloom.so ERROR_RATE 0.1\ncluster-seeds a:1 b,c # it's\n\
          loadmodule /x.so a b\nreplicaof 10.0.0.1 6379\nnotify-keyspace-events Kg$\n\
          oom-score-adj-values 0 200 800\nlatency-tracking-info-percentiles 50 99.9\n",
         "\u{feff}port 1\rtimeout 2\r",

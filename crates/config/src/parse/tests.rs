@@ -86,7 +86,7 @@ fn a_check_does_not_show_a_secret_that_goes_on_in_the_next_line() {
 
 #[test]
 fn a_comment_behind_a_value_is_named_for_every_directive() {
-    for directive in directives() {
+    for directive in directives().filter(|directive| directive.name != "cluster-seeds") {
         let value = crate::reference::line(directive, &Config::default());
         for comment in ["# note", "#note", "# don't change"] {
             let error = read(&format!("{value} {comment}")).expect_err(&value);
@@ -218,5 +218,45 @@ proptest! {
         if directive.parse(&mut config, std::slice::from_ref(&value)).is_ok() {
             directive.show(&config);
         }
+    }
+}
+
+#[test]
+fn the_seed_lines_that_the_first_release_accepted_are_read() {
+    for (rest, seeds, warnings) in [
+        ("a:1 b:2 # note: it's \"new", "a:1 b:2", 0),
+        ("a:1\t#b:2", "a:1", 0),
+        ("\"a:1 # b:2\"", "a:1", 0),
+        ("# none yet", "", 0),
+        ("a:1 ${MORE}", "a:1", 1),
+    ] {
+        let loaded = read(&format!("cluster-seeds {rest}")).expect(rest);
+        assert_eq!(loaded.config.cluster.seeds.show(), seeds.as_bytes(), "{rest}");
+        assert_eq!(loaded.warnings.len(), warnings, "{rest}");
+    }
+    assert!(read("cluster-seeds a:port # note").is_err());
+    let text = "cluster-seeds a:1 # it's kept\n";
+    assert_eq!(read(text).unwrap().config.rewrite(text.as_bytes()), text.as_bytes());
+}
+
+#[test]
+fn the_arguments_of_redisbloom_set_directives() {
+    for (text, rate, size, warnings) in [
+        ("loadmodule /m/redisbloom.so ERROR_RATE 0.004 initial_size 400", "0.004", 400, 0),
+        ("loadmodule redisbloom.so CF_MAX_EXPANSIONS 9 INITIAL_SIZE 400", "0.01", 400, 1),
+        ("loadmodule redisbloom.so ERROR_RATE 7 INITIAL_SIZE", "0.01", 100, 2),
+        ("bf-initial-size 5\nloadmodule redisbloom.so INITIAL_SIZE 400", "0.01", 5, 1),
+        ("loadmodule rejson.so INITIAL_SIZE 400", "0.01", 100, 1),
+    ] {
+        let loaded = read(text).expect(text);
+        let data = &loaded.config.data;
+        assert_eq!((data.bf_error_rate.as_str(), data.bf_initial_size), (rate, size), "{text}");
+        assert_eq!(loaded.warnings.len(), warnings, "{text}");
+
+        // A change back to the default survives CONFIG REWRITE.
+        let mut changed = loaded.config.clone();
+        changed.data.bf_initial_size = 100;
+        let rewritten = changed.rewrite_over(text.as_bytes(), &loaded.config);
+        assert_eq!(read(str::from_utf8(&rewritten).unwrap()).unwrap().config.data, changed.data);
     }
 }

@@ -43,15 +43,12 @@ fn dialect(cx: &Cx<'_>) -> Option<ModuleDialect> {
 /// # Errors
 /// If the line names another module. Its users may rely on it, so the server does not start.
 pub fn check_line(line: &ModuleLine) -> Result<String, ParseError> {
-    let file = line.path.rsplit(|&byte| byte == b'/').next().unwrap_or_default();
-    let file = String::from_utf8_lossy(file).to_ascii_lowercase();
-    let stem = file.trim_start_matches("lib").split('.').next().unwrap_or_default();
+    let stem = line.stem();
     let families = || TYPES.iter().map(|registered| registered.family);
-    let Some(family) = families().find(|family| family.files.contains(&stem)) else {
+    let Some(family) = families().find(|family| family.files.contains(&stem.as_str())) else {
         let names = families().map(|family| family.name).collect::<Vec<_>>().join(" and ");
         let why = format!("modules are not available in this version. Only {names} are built in");
         return Err(line.refused(why));
     };
-    let arguments = if line.has_arguments { ", and its arguments have no effect" } else { "" };
-    Ok(format!("The module {} is built in. {file} is not loaded{arguments}", family.name))
+    Ok(format!("The module {} is built in. {} is not loaded", family.name, line.file()))
 }

@@ -1,0 +1,72 @@
+//! `loadmodule` lines. Nothing is loaded, but RedisBloom's arguments set directives.
+
+use super::{Loader, ParseError, Place};
+use crate::table::find;
+use crate::text::shown;
+
+/// RedisBloom's arguments, and the directives that have replaced them in Redis 8.
+const BLOOM_ARGUMENTS: [(&str, &str); 2] =
+    [("ERROR_RATE", "bf-error-rate"), ("INITIAL_SIZE", "bf-initial-size")];
+
+/// A `loadmodule` line. The engine checks whether the module is built in.
+#[derive(Clone, Debug)]
+pub struct ModuleLine {
+    path: Vec<u8>,
+    place: Place,
+}
+
+impl PartialEq for ModuleLine {
+    /// Equality ignores where a directive stands.
+    fn eq(&self, other: &Self) -> bool {
+        self.path == other.path
+    }
+}
+
+impl ModuleLine {
+    /// The name of the module's file, in lower case.
+    pub fn file(&self) -> String {
+        let file = self.path.rsplit(|&byte| byte == b'/').next().unwrap_or_default();
+        String::from_utf8_lossy(file).to_ascii_lowercase()
+    }
+
+    /// The file's name without `lib` and the extension.
+    pub fn stem(&self) -> String {
+        self.file().trim_start_matches("lib").split('.').next().unwrap_or_default().to_owned()
+    }
+
+    /// The error for this line.
+    pub fn refused(&self, reason: impl Into<String>) -> ParseError {
+        self.place.refused(reason.into())
+    }
+}
+
+impl Loader {
+    /// Takes a `loadmodule` line. A bad argument is only a warning, since 0.2.0 starts with it.
+    pub(super) fn module(&mut self, path: &[u8], args: &[Vec<u8>], place: &Place) {
+        let line = ModuleLine { path: path.to_vec(), place: place.clone() };
+        let file = shown(line.file().as_bytes());
+        if matches!(line.stem().as_str(), "redisbloom" | "rebloom") {
+            let end = args.iter().position(|arg| arg.starts_with(b"#")).unwrap_or(args.len());
+            for pair in args[..end].chunks(2) {
+                if let Err(why) = self.bloom_argument(&pair[0], &pair[1..]) {
+                    let name = shown(&pair[0]);
+                    self.warnings.push(format!("The argument {name} of {file} is ignored: {why}"));
+                }
+            }
+        } else if !args.is_empty() {
+            self.warnings.push(format!("The arguments of {file} have no effect"));
+        }
+        self.config.modules.push(line);
+    }
+
+    /// As in Redis, the directive wins over the argument, wherever its line is.
+    fn bloom_argument(&mut self, name: &[u8], value: &[Vec<u8>]) -> Result<(), String> {
+        let known = BLOOM_ARGUMENTS.iter().find(|it| name.eq_ignore_ascii_case(it.0.as_bytes()));
+        let (_, directive) = known.ok_or("it is not a setting of Bloom filters")?;
+        if self.places.contains_key(directive) {
+            return Err(format!("'{directive}' is set"));
+        }
+        let directive = find(directive.as_bytes()).expect("it is in the table");
+        directive.read_line(&mut self.config, value.to_vec(), true).map_err(|why| why.to_string())
+    }
+}
