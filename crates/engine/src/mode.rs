@@ -57,6 +57,9 @@ bitflags::bitflags! {
         const NO_WITNESSES = 1 << 22;
         /// Transactions that span shards hold keys here, or have held some.
         const INTENTS = 1 << 23;
+        /// The node's role is changing, and with it its slots and its routing. Commands that use
+        /// data wait, so that none sees a part of the change.
+        const CHANGING_ROLE = 1 << 24;
     }
 }
 

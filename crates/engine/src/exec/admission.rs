@@ -102,6 +102,12 @@ pub(crate) fn check_mode(
     {
         return Err(fail.into());
     }
+    if mode.intersects(Mode::CHANGING_ROLE)
+        && (is_exec || !flags.intersects(Flags::LOADING | Flags::ALLOW_BUSY | Flags::SAYS_HEALTH))
+        && !session.info.socket.admin
+    {
+        return Err(Refusal::Wait(Park::Locked(Busy::GLOBAL)));
+    }
     if session.takes_redirects
         && mode.intersects(Mode::REPLICA)
         && let Some(refusal) = to_primary::redirect_to_primary(engine, flags, mode, session)
@@ -158,7 +164,8 @@ pub(crate) fn check_mode(
 /// admitted before, and other shards may have run theirs. So it only needs a primary that may add
 /// to its log.
 pub(super) fn check_part(mode: Mode) -> Result<(), Refusal> {
-    match mode.intersects(Mode::REPLICA | Mode::LOADING | Mode::WRITES_PAUSED) {
+    match mode.intersects(Mode::REPLICA | Mode::LOADING | Mode::WRITES_PAUSED | Mode::CHANGING_ROLE)
+    {
         true => Err(Refusal::Wait(Park::WritesPaused)),
         false => Ok(()),
     }

@@ -1,14 +1,14 @@
 //! A participant's parts of transactions across shards, as a coordinator's link drives them.
 
 use crate::harness::Client;
-use crate::routing::{SETTLED, client_of, id};
+use crate::routing::{SETTLED, client_of, id, set_state, view};
 use std::borrow::Cow;
 use tessera_engine::Mode;
 use tessera_engine::wire::{
     self, Anchor, Call, Detour, Ended, Frame, Lock, Name, Origin, Part, Request, Response,
     TransactionId, Verb,
 };
-use tessera_slot::Slot;
+use tessera_slot::{Slot, SlotState};
 
 const ID: TransactionId = TransactionId { coordinator: 7, number: 9 };
 const OWN: Anchor = Anchor { slot: Slot::MIN, part: 0 };
@@ -80,4 +80,24 @@ fn a_prepared_part_waits_for_the_end_of_a_failover() {
     assert!(matches!(ask(&mut link, COMMIT), Response::Detour(Detour::Down(_))));
     link.engine.set_mode(Mode::WRITES_PAUSED, false);
     assert!(matches!(ask(&mut link, COMMIT), Response::Ended(Ended::Committed(_))));
+}
+
+#[test]
+fn a_prepared_part_is_not_dropped_in_the_middle_of_a_change_of_role() {
+    let slot = Slot::of_key(b"b");
+    let mut link = prepared(&["INCR b"]);
+    link.engine.set_mode(Mode::CHANGING_ROLE, true);
+    assert!(matches!(ask(&mut link, COMMIT), Response::Detour(Detour::Down(_))));
+    link.engine.set_mode(Mode::CHANGING_ROLE, false);
+
+    // A request that was admitted before the change sees the view of a replica, or of a primary.
+    set_state(&link, slot, SlotState::Remote { owner: Some(id(3)) });
+    for node in [3, 1] {
+        *link.host.routing.lock().unwrap() = Some(view(node, SETTLED));
+        assert_eq!(ask(&mut link, COMMIT), Response::Detour(Detour::Moving));
+    }
+
+    set_state(&link, slot, SlotState::Served);
+    assert!(matches!(ask(&mut link, COMMIT), Response::Ended(Ended::Committed(Some(_)))));
+    assert_eq!(link.another().run("GET b"), "$1|1");
 }

@@ -17,7 +17,7 @@ pub(crate) fn id(byte: u8) -> NodeId {
 
 /// The routing of node `me` so long after its start: primaries 1 and 2 with half the slots each but
 /// for the last slot, which has no owner, and node 3, a replica of 1. Node n has port 7000 + n.
-fn view(me: u8, after: u64) -> Arc<RoutingView> {
+pub(crate) fn view(me: u8, after: u64) -> Arc<RoutingView> {
     let mut text = String::new();
     for (byte, slots) in [(1, " 0-8191"), (2, " 8192-16382"), (3, "")] {
         let myself = if byte == me { "myself," } else { "" };
@@ -91,7 +91,7 @@ pub(crate) fn client_of(me: u8, after: u64) -> Client {
     client
 }
 
-fn set_state(client: &Client, slot: Slot, state: SlotState) {
+pub(crate) fn set_state(client: &Client, slot: Slot, state: SlotState) {
     client.engine.keyspace.enter(1).lock(slot).set_state(state);
 }
 

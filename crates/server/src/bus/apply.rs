@@ -40,6 +40,10 @@ const PROMPT_COMMIT: u64 = 20;
 pub(super) enum Task {
     /// An effect for which [`is_for_applier`] holds.
     Effect(Effect),
+    /// Commands wait from here on, for a batch of effects that changes the role.
+    BeginRoleChange,
+    /// That batch is applied.
+    EndRoleChange,
     /// The reply to a command.
     Reply(Arc<ClientInfo>, Value),
     /// The reply to a transaction.
@@ -130,7 +134,11 @@ impl Applier {
             }
             Task::Effect(effect) => needs_exclusive(effect),
             Task::CleanUp(_) => true,
-            Task::Reply(..) | Task::DelayedReply(..) | Task::Beat(_) => false,
+            Task::BeginRoleChange
+            | Task::EndRoleChange
+            | Task::Reply(..)
+            | Task::DelayedReply(..)
+            | Task::Beat(_) => false,
         }
     }
 
@@ -236,6 +244,11 @@ impl Applier {
     pub(super) fn carry_out(&self, thread: usize, task: Task) {
         match task {
             Task::Effect(effect) => self.apply(thread, effect),
+            Task::BeginRoleChange => self.server.engine.set_mode(Mode::CHANGING_ROLE, true),
+            Task::EndRoleChange => {
+                self.server.engine.set_mode(Mode::CHANGING_ROLE, false);
+                self.server.wake_waiting();
+            }
             Task::Reply(client, value) => self.server.complete(&client, value),
             Task::DelayedReply(client, reply) => self.server.send_reply(&client, reply),
             Task::CleanUp(_) => unreachable!("it is done in steps"),

@@ -11,10 +11,12 @@ use crate::peer::transactions::{Decision, KEPT_REPLIES, Overdue, Prepared, Recor
 use crate::peer::wire::{Anchor, ByteBuf, Call, Detour, Ended, Part, Response, TransactionId};
 use crate::push::events::{EventClass, Notifier};
 use crate::{Engine, Mode, Session};
+use std::borrow::Cow;
 use std::sync::Arc;
+use tessera_cluster::ViewRole;
 use tessera_config::Config;
 use tessera_resp::Protocol;
-use tessera_slot::{Millis, SlotState};
+use tessera_slot::{Millis, Slot, SlotState};
 
 impl Serving<'_, '_, '_> {
     /// Logs a part. From then on its calls cannot be refused.
@@ -60,14 +62,20 @@ impl Serving<'_, '_, '_> {
 
     /// Runs a part that has begun.
     fn run_part(&mut self, calls: &[Call], now: Millis, ending: Ending) -> Result<ByteBuf, Detour> {
-        let (id, lasts) = (ending.id, self.iteration.config.proxy.max_hold_time.into());
+        let id = ending.id;
         self.remote().ending = Some(ending);
         let replies = self.run_held(calls, now);
         if self.remote().ending.take().is_some() {
-            self.engine.transactions.lock().postpone(id, lasts);
+            self.postpone(id);
         }
         self.depend_on_all();
         replies
+    }
+
+    /// A part that has begun cannot run now.
+    fn postpone(&self, id: TransactionId) {
+        let lasts = self.iteration.config.proxy.max_hold_time.into();
+        self.engine.transactions.lock().postpone(id, lasts);
     }
 
     /// Commits or aborts a prepared part. An abort also ends an intent that is not prepared.
@@ -89,6 +97,7 @@ impl Serving<'_, '_, '_> {
         }
         self.protocol = if prepared.is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 };
         let calls = self.without_departed(&prepared.part.calls);
+        let calls = calls.inspect_err(|_| self.postpone(id))?;
         let ending = Ending { id, anchor, decision: None, events: prepared.part.events.clone() };
         let replies = self.run_part(&calls, Millis(prepared.now), ending)?;
         let are_whole = calls.len() == prepared.part.calls.len();
@@ -97,17 +106,34 @@ impl Serving<'_, '_, '_> {
 
     /// The calls whose slots are still here. A slot has left only after a former primary has run
     /// them, and has taken their writes along.
-    fn without_departed<'c>(&mut self, calls: &'c [Call]) -> std::borrow::Cow<'c, [Call]> {
-        let global = self.global();
-        let mut has_left = |call: &Call| {
-            let state =
-                call.keys().first().and_then(|it| Some(global.try_lock(it.slot())?.state()));
-            matches!(state, Some(SlotState::Remote { owner: Some(_) }))
-        };
-        match calls.iter().any(&mut has_left) {
-            true => calls.iter().filter(|call| !has_left(call)).cloned().collect(),
-            false => calls.into(),
+    fn without_departed<'c>(&mut self, calls: &'c [Call]) -> Result<Cow<'c, [Call]>, Detour> {
+        let mut staying = Vec::with_capacity(calls.len());
+        for call in calls {
+            match call.keys().first() {
+                Some(key) if self.has_departed(key.slot())? => {}
+                _ => staying.push(call),
+            }
         }
+        if staying.len() == calls.len() {
+            return Ok(calls.into());
+        }
+        Ok(staying.into_iter().cloned().collect())
+    }
+
+    /// Whether a slot belongs to another shard. Its state alone does not show that: all slots of a
+    /// replica are remote. The routing view has the role and the owners of one moment.
+    fn has_departed(&mut self, slot: Slot) -> Result<bool, Detour> {
+        let SlotState::Remote { owner } = self.state_of(slot)? else { return Ok(false) };
+        let view = self.engine.host().routing().ok_or(Detour::Moving)?;
+        if view.myself().role != ViewRole::Primary || view.is_mine(slot) {
+            return Err(Detour::Moving);
+        }
+        Ok(owner.is_some())
+    }
+
+    fn state_of(&mut self, slot: Slot) -> Result<SlotState, Detour> {
+        let wait_budget = self.iteration.wait_budget;
+        Ok(self.global().lock_within(slot, wait_budget).map_err(|_| Detour::Busy)?.state())
     }
 
     /// Says what was decided. Without a decision there will be none.
@@ -137,9 +163,7 @@ impl Serving<'_, '_, '_> {
         if self.engine.migration.slots.held.has(anchor.slot) {
             return Err(Detour::Moving);
         }
-        let wait_budget = self.iteration.wait_budget;
-        let state =
-            self.global().lock_within(anchor.slot, wait_budget).map_err(|_| Detour::Busy)?.state();
+        let state = self.state_of(anchor.slot)?;
         check_slot(self.engine, (anchor.slot, state), &self.remote().asking, true)?;
         match state {
             SlotState::Migrating { to } => Err(Detour::Ask { keys: Vec::new(), to }),

@@ -201,7 +201,9 @@ impl<'k> Serving<'_, '_, 'k> {
             () if mode.intersects(Mode::LOADING) => {
                 "LOADING Redis is loading the dataset in memory"
             }
-            () if mode.intersects(Mode::REPLICA) => "CLUSTERDOWN The shard has no primary",
+            () if mode.intersects(Mode::REPLICA | Mode::CHANGING_ROLE) => {
+                "CLUSTERDOWN The shard has no primary"
+            }
             () if writes && mode.intersects(Mode::WRITES_PAUSED) => {
                 "CLUSTERDOWN The shard's failover has not ended"
             }

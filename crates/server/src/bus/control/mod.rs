@@ -408,9 +408,7 @@ impl Control {
             }
             for work in all {
                 match work {
-                    Work::Batch(batch) => {
-                        batch.then.into_iter().for_each(|effect| self.carry_out(&cluster, effect));
-                    }
+                    Work::Batch(batch) => self.carry_out_batch(&cluster, batch.then),
                     Work::Reply(client, value) => self.apply(Task::Reply(client, value)),
                     Work::DelayedReply(client, reply) => {
                         self.apply(Task::DelayedReply(client, reply))
@@ -493,6 +491,21 @@ impl Control {
     fn apply(&self, task: Task) {
         if let Some(applier) = &self.applier {
             applier.take(self.thread, task);
+        }
+    }
+
+    /// Carries out the effects of one step of the core. Commands see a change of the role as one.
+    fn carry_out_batch(&mut self, cluster: &ClusterHandle, effects: Vec<Effect>) {
+        let changes_role =
+            effects.iter().any(|effect| matches!(effect, Effect::Promote | Effect::Follow { .. }));
+        if changes_role {
+            self.apply(Task::BeginRoleChange);
+        }
+        for effect in effects {
+            self.carry_out(cluster, effect);
+        }
+        if changes_role {
+            self.apply(Task::EndRoleChange);
         }
     }
 

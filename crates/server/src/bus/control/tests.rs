@@ -325,3 +325,21 @@ async fn strangers_do_not_take_all_descriptors() {
     assert!(control.links.contains_key(&LinkId::Accepted(200)));
     drop(peer);
 }
+
+#[test]
+fn commands_wait_from_a_promotion_until_its_slots_are_set() {
+    let mut control = control();
+    let server = Arc::clone(&control.server);
+    let cluster = server.cluster.as_ref().expect("it is a cluster's");
+    let range = SlotRange { start: Slot::MIN, end: Slot::MAX };
+    let effects = vec![Effect::Promote, Effect::SetSlots(vec![(range, SlotState::Served)])];
+    control.carry_out_batch(cluster, effects);
+
+    let applier = control.applier.as_ref().expect("of a cluster");
+    for _ in 0..3 {
+        assert!(server.engine.mode().intersects(Mode::CHANGING_ROLE));
+        applier.step(0, &mut None);
+    }
+    assert!(!server.engine.mode().intersects(Mode::CHANGING_ROLE));
+    assert_eq!(server.engine.keyspace.enter(0).lock(Slot::MAX).state(), SlotState::Served);
+}
