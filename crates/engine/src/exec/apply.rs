@@ -420,11 +420,9 @@ impl<'a, H: ApplyHooks> Run<'a, H> {
             return None;
         }
         if args.is(0, "ping") {
-            if let Some(note) = args.get(1) {
-                self.engine.migration.doubts.take_note(note);
-                self.engine.take_transaction_note(note);
-            }
-            return None;
+            let note = args.get(1)?;
+            self.engine.migration.doubts.take_note(note);
+            return self.engine.take_transaction_note(note).err().map(NotApplied::from);
         }
         let (wait_budget, hashes, slots) =
             (WaitBudget::unlimited(), &mut self.hashes, &mut self.slots);
@@ -462,28 +460,49 @@ mod tests {
     use tessera_log::ReplId;
     use tessera_slot::Offset;
 
-    struct Untimed;
+    #[derive(Default)]
+    struct Untimed {
+        complaints: usize,
+    }
 
     impl ApplyHooks for Untimed {
         fn before(&mut self, _: &Session, _: &StreamCommand<'_>) {}
         fn after(&mut self, _: &mut Session, _: &StreamCommand<'_>) {}
         fn pause(&mut self) {}
-        fn complain(&mut self, complaint: &str) {
-            panic!("{complaint}");
+        fn complain(&mut self, _: &str) {
+            self.complaints += 1;
         }
     }
 
-    #[test]
-    fn an_empty_line_of_the_stream_counts_for_the_offset_and_does_nothing() {
+    /// Applies a stream to an empty replica. Returns the findings, and the end of its log.
+    fn apply(stream: &[u8], hooks: &mut Untimed) -> (Applied, Offset) {
         let (config, replication_id) = (Config::default(), ReplId::from_random([1; 20]));
         let options = EngineOptions { config, threads: 1, seed: 0, replication_id, now: Millis(0) };
         let engine = Engine::new(options);
         engine.log.activate(replication_id);
         let info = ClientInfo::new(1, String::new(), String::new(), -1, 0, 0);
         let (mut applier, mut session) = (Applier::default(), Session::new(Arc::new(info), true));
-        applier.receive(b"\r\n*1\r\n$4\r\nPING\r\n");
-        let applied = applier.apply(&engine, &mut session, (0, Millis(0)), &mut Untimed);
+        applier.receive(stream);
+        let applied = applier.apply(&engine, &mut session, (0, Millis(0)), hooks);
+        (applied, engine.log.offset())
+    }
+
+    #[test]
+    fn an_empty_line_of_the_stream_counts_for_the_offset_and_does_nothing() {
+        let mut hooks = Untimed::default();
+        let (applied, end) = apply(b"\r\n*1\r\n$4\r\nPING\r\n", &mut hooks);
         assert!(applied.halt.is_none() && !applied.is_broken);
-        assert_eq!(engine.log.offset(), Offset(16));
+        assert_eq!((end, hooks.complaints), (Offset(16), 0));
+    }
+
+    #[test]
+    fn a_replica_halts_before_a_transaction_record_that_it_cannot_read() {
+        let record = "*2\r\n$4\r\nPING\r\n$16\r\ntransactions-1 x\r\n";
+        let in_multi = format!("*1\r\n$5\r\nMULTI\r\n{record}*1\r\n$4\r\nEXEC\r\n");
+        for stream in [record, &in_multi] {
+            let (applied, end) = apply(stream.as_bytes(), &mut Untimed::default());
+            assert!(applied.halt.is_some_and(|halt| !halt.is_partial), "{stream}");
+            assert_eq!(end, Offset(0));
+        }
     }
 }

@@ -4,7 +4,7 @@
 //! Not here: what happens then. That is for whoever has sent the command to the engine.
 
 use crate::commands::index;
-use crate::{Args, Session};
+use crate::{Args, Session, UnreadableRecord};
 
 /// The longest command name, and the longest error, that is shown, in bytes.
 const NAME_MAX: usize = 64;
@@ -82,6 +82,13 @@ impl NotApplied {
         let name = args.at(0);
         let command = name[..name.len().min(NAME_MAX)].escape_ascii().to_string();
         NotApplied { command, error, cause }
+    }
+}
+
+impl From<UnreadableRecord> for NotApplied {
+    fn from(error: UnreadableRecord) -> NotApplied {
+        let error = format!("ERR {error}");
+        NotApplied { command: "PING".to_owned(), error, cause: Cause::Unknown }
     }
 }
 

@@ -18,6 +18,8 @@ use tessera_slot::{Millis, Slot};
 
 /// The beginning of a PING's argument that has records.
 const NOTE: &[u8] = b"transactions-1 ";
+/// The same for records of any version.
+const ANY_NOTE: &[u8] = b"transactions-";
 /// The longest replies of a part that are kept for a coordinator that has missed them, in bytes.
 pub(crate) const KEPT_REPLIES: usize = 16 << 10;
 /// How many ends are remembered, and how many bytes of their replies.
@@ -63,11 +65,21 @@ impl Record {
         note
     }
 
-    /// The records in the argument of a PING; `None`: it has none.
-    pub(crate) fn of_note(note: &[u8]) -> Option<Vec<Record>> {
-        wire::decode(note.strip_prefix(NOTE)?)
+    /// Whether the argument of a PING is meant to have records.
+    pub(crate) fn is_note(argument: &[u8]) -> bool {
+        argument.starts_with(ANY_NOTE)
+    }
+
+    /// The records of a note.
+    pub(crate) fn of_note(note: &[u8]) -> Result<Vec<Record>, UnreadableRecord> {
+        note.strip_prefix(NOTE).and_then(wire::decode).ok_or(UnreadableRecord)
     }
 }
+
+/// A record does not decode. Skipping it could lose one shard's part of a committed transaction.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("a transaction record cannot be decoded: it is damaged, or from a newer release")]
+pub struct UnreadableRecord;
 
 /// The result of asking for an intent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -470,7 +482,7 @@ mod tests {
             Record::note(&records).escape_ascii().to_string(),
             note.escape_ascii().to_string()
         );
-        assert_eq!(Record::of_note(note), Some(records));
+        assert_eq!(Record::of_note(note), Ok(records));
     }
 
     #[test]

@@ -30,8 +30,8 @@ pub(super) struct FileClient {
     slots: Vec<Slot>,
     /// Where the commands that wait for EXEC begin in the file.
     queued: Vec<u64>,
-    /// The arguments of the PINGs among them.
-    notes: Vec<Vec<u8>>,
+    /// The arguments of the PINGs among them, with their positions.
+    notes: Vec<(u64, Vec<u8>)>,
 }
 
 impl FileClient {
@@ -61,11 +61,8 @@ impl FileClient {
             if args.is(0, "ping")
                 && let [_, note] = words[..]
             {
-                // In a transaction it counts only with the writes before it, at EXEC.
-                match self.session.is_in_transaction() {
-                    true => self.notes.push(note.to_vec()),
-                    false => engine.take_transaction_note(note),
-                }
+                self.notes.push((command.at, note.to_vec()));
+                self.take_notes(engine, failures);
             }
             if let Some(words) = import_end_in(&words) {
                 let (mut bytes, mut spans) = (Vec::new(), Vec::new());
@@ -98,8 +95,18 @@ impl FileClient {
             failures.extend(session.take_failed_in_exec().into_iter().map(placed));
             self.queued.clear();
         }
-        if !session.is_in_transaction() {
-            self.notes.drain(..).for_each(|note| engine.take_transaction_note(&note));
+        self.take_notes(engine, failures);
+    }
+
+    /// Gives the engine the notes so far. In a transaction they count only with its writes, at EXEC.
+    fn take_notes(&mut self, engine: &Engine, failures: &mut Vec<(u64, NotApplied)>) {
+        if self.session.is_in_transaction() {
+            return;
+        }
+        for (at, note) in self.notes.drain(..) {
+            if let Err(error) = engine.take_transaction_note(&note) {
+                failures.push((at, error.into()));
+            }
         }
     }
 }
@@ -128,7 +135,9 @@ impl CommandTrial {
         if prepared.command.is_some_and(|known| {
             let writes_keys =
                 known.flags.contains(Flags::WRITE) && !matches!(known.keys, Keys::None);
-            known.takes(command.spans.len()) && (!writes_keys || known.name == "migrate")
+            // A PING may have transaction records.
+            let is_tried = writes_keys && known.name != "migrate" || known.name == "ping";
+            known.takes(command.spans.len()) && !is_tried
         }) {
             return None;
         }

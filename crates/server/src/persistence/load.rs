@@ -271,6 +271,15 @@ impl<'a> AtStart<'a> {
         options: &LoadOptions,
     ) -> Result<Loaded> {
         let loaded = fill(file, into, options, &mut self)?;
+        if let Err(error) =
+            self.server.engine.check_transactions(loaded.origin.transactions.as_deref())
+        {
+            anyhow::bail!(
+                "{error}. Start the release that has written the file. Or start with \
+                 'propagation-error-behavior ignore', which loses this shard's parts of the \
+                 transactions that were open"
+            );
+        }
         self.server.engine.scripting.functions.replace_libraries(self.libraries);
         note_loaded(self.server, &loaded);
         Ok(loaded)

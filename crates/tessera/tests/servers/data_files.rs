@@ -20,6 +20,8 @@ fn a_file_that_cannot_be_applied_stops_the_start_unless_errors_are_ignored() {
         (&["SET a new NOSUCH x"], 0, "'SET' fails here: ERR syntax error", true),
         (&["MULTI", "SET a new NOSUCH x", "EXEC"], 15, "'SET' fails here", true),
         (&["MULTI", "SET a", "EXEC"], 15, "wrong number of arguments", true),
+        (&["PING transactions-1"], 0, "a transaction record cannot be decoded", true),
+        (&["MULTI", "PING transactions-2", "EXEC"], 15, "a transaction record", true),
         (&["LPUSH a x"], 0, "WRONGTYPE", false),
         (&["SELECT 99"], 0, "DB index is out of range", false),
     ] {
@@ -203,4 +205,14 @@ fn a_replica_refuses_stale_reads_exactly_while_info_says_so() {
         primary.await_end();
         primary.restart();
     }
+}
+
+#[test]
+fn a_snapshot_with_an_unreadable_transaction_record_stops_the_start() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let bytes = b"REDIS0011\xfa\x14tessera-transactions\x10transactions-1 \x09\xff\0\0\0\0\0\0\0\0";
+    std::fs::write(dir.path().join("dump.rdb"), bytes).expect("there is room");
+    let port = crate::common::free_ports(1).to_string();
+    let (status, said) = run_to_end(&["--port", &port, "--cluster-enabled", "yes"], dir.path());
+    assert!(!status.success() && said.contains("a transaction record cannot be"), "{said}");
 }

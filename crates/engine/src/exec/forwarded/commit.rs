@@ -10,11 +10,12 @@ use crate::keys::db::Db;
 use crate::peer::transactions::{Decision, KEPT_REPLIES, Overdue, Prepared, Record};
 use crate::peer::wire::{Anchor, ByteBuf, Call, Detour, Ended, Part, Response, TransactionId};
 use crate::push::events::{EventClass, Notifier};
-use crate::{Engine, Mode, Session};
+use crate::{Engine, Mode, Session, UnreadableRecord};
 use std::borrow::Cow;
 use std::sync::Arc;
 use tessera_cluster::ViewRole;
 use tessera_config::Config;
+use tessera_config::table::general::PropagationErrorBehavior;
 use tessera_resp::Protocol;
 use tessera_slot::{Millis, Slot, SlotState};
 
@@ -247,10 +248,18 @@ impl Engine {
     }
 
     /// Takes the argument of a PING from a primary or a file, which may have records.
-    pub fn take_transaction_note(&self, note: &[u8]) {
-        if let Some(records) =
-            Record::of_note(note).filter(|_| self.mode().intersects(Mode::CLUSTER))
-        {
+    ///
+    /// # Errors
+    /// If its records cannot be read. None of them has taken effect then.
+    pub fn take_transaction_note(&self, note: &[u8]) -> Result<(), UnreadableRecord> {
+        if Record::is_note(note) {
+            self.take_records(Record::of_note(note)?);
+        }
+        Ok(())
+    }
+
+    fn take_records(&self, records: Vec<Record>) {
+        if self.mode().intersects(Mode::CLUSTER) {
             self.begin_intents();
             self.with_transactions(|table| {
                 records.into_iter().for_each(|it| table.apply(it, None))
@@ -258,10 +267,23 @@ impl Engine {
         }
     }
 
-    /// The data was replaced. `note` is what its snapshot says of transactions.
+    /// Checks what a snapshot says of transactions, before its data is accepted.
+    ///
+    /// # Errors
+    /// If the records cannot be read, unless `propagation-error-behavior` is `ignore`.
+    pub fn check_transactions(&self, note: Option<&[u8]>) -> Result<(), UnreadableRecord> {
+        if self.config().general.propagation_error_behavior != PropagationErrorBehavior::Ignore {
+            note.map(Record::of_note).transpose()?;
+        }
+        Ok(())
+    }
+
+    /// The data was replaced. `note` has passed [`Engine::check_transactions`].
     pub fn replace_transactions(&self, note: Option<&[u8]>) {
         self.with_transactions(|table| table.clear());
-        note.into_iter().for_each(|note| self.take_transaction_note(note));
+        if let Some(Ok(records)) = note.map(Record::of_note) {
+            self.take_records(records);
+        }
     }
 
     /// Ends the intents that have run out. Gives what this node has to settle by itself.

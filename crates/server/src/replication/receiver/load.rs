@@ -471,6 +471,8 @@ fn take_in(payload: &mut impl Read, into: Into<'_>, taking: &mut Taking) -> Resu
     );
     let loaded = fill(&mut *payload, into, &options, taking);
     let loaded = loaded.map_err(|error| format!("Internal error in RDB: {error}"))?;
+    let transactions = loaded.origin.transactions.as_deref();
+    taking.server.engine.check_transactions(transactions).map_err(|error| error.to_string())?;
     // The payload's end mark may come after the data's own end: only then is the link ready to go
     // on.
     match payload.read(&mut [0]) {
