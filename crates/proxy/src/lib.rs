@@ -10,6 +10,7 @@
 //! | file | what |
 //! | --- | --- |
 //! | `hub.rs`, `link.rs`, `task.rs` | the state of a thread, its links, and how a job uses them |
+//! | `handshake.rs` | the first commands of a link |
 //! | `search.rs` | finding the owners of keys, and waiting for them |
 //! | `forward.rs` | commands of one shard |
 //! | `transaction/` | commands of several shards |
@@ -27,6 +28,7 @@ mod everywhere;
 mod exec;
 mod foreign;
 mod forward;
+mod handshake;
 mod hub;
 mod info;
 mod link;

@@ -1,9 +1,10 @@
 //! Links: connections to the client ports of nodes.
 //!
-//! A link takes requests only after its greeting, so a request that is lost was really sent. Its
+//! A link takes requests only after its handshake, so a request that is lost was really sent. Its
 //! replies come in order. A link that owes a reply and stays silent is *stalled*. It gets no new
 //! commands, which then have no unknown outcome if its node is replaced.
 
+use crate::handshake::Handshake;
 use crate::hub::{Hub, TaskId};
 use crate::reply::{self, Scanner};
 use crate::{Effect, LinkId};
@@ -20,8 +21,8 @@ use tessera_slot::{Millis, NodeId, Slot};
 const STALLED: u64 = 250;
 /// A script waits behind another one for so long, before it takes a further link.
 const SLOW_SCRIPT: u64 = 20;
-/// The longest greeting. Keys in doubt may wait so long for a link that a partition has swallowed.
-const GREETING: u64 = 1500;
+/// The longest handshake. Keys in doubt may wait so long for a link that a partition has swallowed.
+const HANDSHAKE: u64 = 1500;
 /// A node that could not be reached is not tried again for so long.
 const REST: u64 = 50;
 /// A node without links is asked again after so long, and an unused link is closed.
@@ -61,6 +62,8 @@ pub(crate) enum Unreachable {
     Foreign,
     /// It may answer later.
     Down(String),
+    /// The server at its address is another one, or speaks no common version. It counts as down.
+    Unusable(String),
     /// It does not let this node in.
     Refused(String),
 }
@@ -81,9 +84,7 @@ pub(crate) enum Arrived {
 struct Link {
     node: NodeId,
     lane: Lane,
-    /// The replies of the greeting that are still to come, and the error of its AUTH.
-    greeting: usize,
-    login: Option<Result<(), String>>,
+    handshake: Handshake,
     /// The node's epoch, as it was last heard.
     epoch: u64,
     input: Vec<u8>,
@@ -101,7 +102,7 @@ struct Link {
 
 impl Link {
     fn is_silent_for(&self, time: u64, now: Millis) -> bool {
-        (self.greeting > 0 || !self.pending.is_empty()) && now.since(self.heard) > time
+        (!self.handshake.is_done() || !self.pending.is_empty()) && now.since(self.heard) > time
     }
 }
 
@@ -149,7 +150,9 @@ impl Hub {
     pub(crate) fn script_lane(&self, node: NodeId) -> Lane {
         let is_free = |lane: &Lane| {
             let link = self.links.by_lane.get(&(node, *lane)).map(|id| &self.links.by_id[id]);
-            link.is_none_or(|link| link.greeting > 0 || !link.is_silent_for(SLOW_SCRIPT, self.now))
+            link.is_none_or(|link| {
+                !link.handshake.is_done() || !link.is_silent_for(SLOW_SCRIPT, self.now)
+            })
         };
         (0..SCRIPT_LANES).map(Lane::Scripts).find(is_free).unwrap_or(Lane::Scripts(0))
     }
@@ -159,12 +162,18 @@ impl Hub {
         let id = match self.links.by_lane.get(&(node, lane)) {
             Some(&id) => id,
             None => match self.links.failures.get(&(node, lane.is_plain())) {
+                // The node may have been upgraded since, and recovery would abort its transactions.
+                Some((Unreachable::Foreign, until))
+                    if lane == Lane::Recovery && until.since(self.now) < IDLE - REST =>
+                {
+                    self.open(node, lane)
+                }
                 Some((why, until)) if self.now < *until => return Some(Err(why.clone())),
                 _ => self.open(node, lane),
             },
         };
         let link = self.links.by_id.get_mut(&id).expect("each lane has its link");
-        if link.greeting == 0 && !link.is_silent_for(STALLED, self.now) {
+        if link.handshake.is_done() && !link.is_silent_for(STALLED, self.now) {
             return Some(Ok(id));
         }
         if link.waiting.last() != Some(&self.current) {
@@ -175,33 +184,10 @@ impl Hub {
 
     fn open(&mut self, node: NodeId, lane: Lane) -> LinkId {
         let me = self.view.as_ref().map_or_else(NodeId::default, |view| view.myself().id);
-        let (user, password) =
-            (&self.config.replication.masteruser, self.config.replication.masterauth.reveal());
-        let password = password.filter(|_| node != me);
-        let mut commands: Vec<Vec<Vec<u8>>> = Vec::new();
-        let mut say = |words: &[&[u8]]| commands.push(words.iter().map(|it| it.to_vec()).collect());
-        match (user.as_bytes(), password) {
-            (_, None) => {}
-            (b"", Some(password)) => say(&[b"AUTH", password]),
-            (user, Some(password)) => say(&[b"AUTH", user, password]),
-        }
-        match lane {
-            Lane::Plain { db, is_resp3 } | Lane::Own { db, is_resp3, .. } => {
-                say(&[b"HELLO", if is_resp3 { b"3" } else { b"2" }]);
-                say(&[b"SELECT", db.to_string().as_bytes()]);
-            }
-            Lane::Commands | Lane::Scripts(_) | Lane::Recovery => {
-                let (version, me) = (wire::VERSION.to_string(), me.to_string());
-                let proof = wire::proof_of_names(&self.config);
-                let words = ["PEER", "HELLO", &version, &me].into_iter().chain(proof.as_deref());
-                say(&words.map(str::as_bytes).collect::<Vec<_>>());
-            }
-        }
         let mut link = Link {
             node,
             lane,
-            greeting: commands.len(),
-            login: password.is_none().then_some(Ok(())),
+            handshake: Handshake::new(me, node, wire::VERSIONS),
             epoch: 0,
             input: Vec::new(),
             scanner: Scanner::default(),
@@ -211,10 +197,7 @@ impl Hub {
             waiting: Vec::new(),
             sessions: BTreeMap::new(),
         };
-        for words in &commands {
-            let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-            encode_renamed(&self.config, &mut link.output, &words);
-        }
+        link.handshake.begin(lane, &self.config, &mut link.output);
         self.links.last += 1;
         let id = LinkId(self.links.last);
         self.links.by_id.insert(id, link);
@@ -332,8 +315,14 @@ impl Hub {
 
     fn take_reply(&mut self, engine: &Engine, id: LinkId, bytes: &[u8]) -> Result<(), Unreachable> {
         let link = self.links.by_id.get_mut(&id).expect("its bytes are being read");
-        if link.greeting > 0 {
-            return link.take_greeting(bytes);
+        if !link.handshake.is_done() {
+            link.handshake.take_reply(bytes, &self.config, &mut link.output)?;
+            if link.handshake.is_done() {
+                link.epoch = reply::number(bytes).unwrap_or(0).cast_unsigned();
+            } else if !link.output.is_empty() {
+                self.links.dirty.push(id);
+            }
+            return Ok(());
         }
         let nonsense = || Unreachable::Down("it has sent a reply that was not due".to_owned());
         let arrived = match reply::error_text(bytes) {
@@ -371,17 +360,23 @@ impl Hub {
     }
 
     fn end_link(&mut self, engine: &Engine, id: LinkId, why: Unreachable) {
-        let Some(Link { node, lane, greeting, sessions, .. }) = self.remove_link(id) else {
+        let Some(Link { node, lane, handshake, sessions, .. }) = self.remove_link(id) else {
             return;
         };
         if lane.is_plain() {
             // It may come back as another release.
             self.links.failures.remove(&(node, false));
         }
-        if greeting > 0 {
-            if let Unreachable::Refused(why) = &why {
-                self.effects.push(Effect::Warn(format!("Node {node} refuses a link: {why}")));
-            }
+        if !handshake.is_done() {
+            self.effects.extend(match &why {
+                Unreachable::Refused(why) => {
+                    Some(Effect::Warn(format!("Node {node} refuses a link: {why}")))
+                }
+                Unreachable::Unusable(why) => {
+                    Some(Effect::Warn(format!("Node {node} cannot be reached: {why}")))
+                }
+                Unreachable::Foreign | Unreachable::Down(_) => None,
+            });
             let until = self.now.plus(if why == Unreachable::Foreign { IDLE } else { REST });
             self.links.failures.insert((node, lane.is_plain()), (why, until));
         }
@@ -435,7 +430,7 @@ impl Hub {
             let serves = node.is_some_and(|node| node.role == ViewRole::Primary);
             link.is_silent_for(
                 match link.lane {
-                    _ if link.greeting > 0 => GREETING,
+                    _ if !link.handshake.is_done() => HANDSHAKE,
                     Lane::Own { .. } if serves => u64::MAX,
                     _ if serves || link.node == view.myself().id => timeout,
                     _ => 4 * STALLED,
@@ -468,37 +463,12 @@ impl Hub {
 }
 
 /// Appends a command under the name that `rename-command` has given it.
-fn encode_renamed(config: &Config, out: &mut Vec<u8>, words: &[&[u8]]) {
+pub(crate) fn encode_renamed(config: &Config, out: &mut Vec<u8>, words: &[&[u8]]) {
     let name = config.renamed_commands.iter().fold(words[0], |name, line| {
         if line.from.eq_ignore_ascii_case(name) && !line.to.is_empty() { &line.to } else { name }
     });
     match name == words[0] {
         true => encode_command(out, words),
         false => encode_command(out, &[&[name], &words[1..]].concat()),
-    }
-}
-
-impl Link {
-    fn take_greeting(&mut self, bytes: &[u8]) -> Result<(), Unreachable> {
-        let error = reply::error_text(bytes);
-        let Some(login) = &self.login else {
-            // A node without a password refuses AUTH, and lets the link in all the same.
-            (self.login, self.greeting) = (Some(error.map_or(Ok(()), Err)), self.greeting - 1);
-            return Ok(());
-        };
-        let Some(error) = error else {
-            self.epoch = reply::number(bytes).unwrap_or(0).cast_unsigned();
-            self.greeting -= 1;
-            return Ok(());
-        };
-        Err(match error.split(' ').next() {
-            Some("NOAUTH") => Unreachable::Refused(login.clone().err().unwrap_or(error)),
-            Some("NOPERM" | "DENIED") => Unreachable::Refused(error),
-            _ if error.starts_with("ERR unknown") && !self.lane.is_plain() => Unreachable::Foreign,
-            _ if error.contains("DB index") || error.contains("SELECT") => {
-                Unreachable::Refused(error)
-            }
-            _ => Unreachable::Down(error),
-        })
     }
 }

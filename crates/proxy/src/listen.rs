@@ -125,7 +125,9 @@ impl Hub {
 async fn links_to_primaries(task: &Task) -> Vec<LinkId> {
     let nodes: Vec<NodeId> = task.view().map(|view| primaries(&view).collect()).unwrap_or_default();
     let links = links_to(task, &nodes, Lane::Commands, task.now().plus(WITHIN)).await;
-    let is_missing = |(_, link): &(_, Result<_, _>)| matches!(link, Err(Unreachable::Down(_)));
+    let is_missing = |(_, link): &(_, Result<_, _>)| {
+        matches!(link, Err(Unreachable::Down(_) | Unreachable::Unusable(_)))
+    };
     task.hub().must_listen_anew |= links.iter().any(is_missing);
     links.into_iter().filter_map(|(_, link)| link.ok()).collect()
 }

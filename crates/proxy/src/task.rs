@@ -299,7 +299,7 @@ impl Unreachable {
                 "ERR These keys are in several slots, and node {node} has some of them. It is \
                  Redis, Valkey or an older Tessera, which take no part in such commands"
             )),
-            Unreachable::Down(why) => {
+            Unreachable::Down(why) | Unreachable::Unusable(why) => {
                 Detour::Down(format!("CLUSTERDOWN Node {node} cannot be reached: {why}"))
             }
             Unreachable::Refused(why) => Detour::Refused(format!(

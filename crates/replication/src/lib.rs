@@ -40,4 +40,4 @@ pub use session::{
 pub use stream::{LogStream, Progress, SendError, Sent};
 
 /// The refusal of `REPLCONF primary-node-id` by a server that has another name.
-const WRONG_NODE: &str = "This server is not the node that you follow";
+pub const WRONG_NODE: &str = "This server is not the node that you follow";

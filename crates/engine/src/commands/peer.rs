@@ -2,7 +2,7 @@
 //! link do not come here (see `exec/forwarded`).
 
 use crate::client::remote::{Link, Side};
-use crate::peer::wire::{VERSION, proof_of_names};
+use crate::peer::wire::{VERSIONS, proof_of_names};
 use crate::table::command::{Command, Flags, Group, Role};
 use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, Fail};
@@ -37,8 +37,12 @@ fn hello(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         let text = "NOPERM The user of a link (primaryuser) needs all commands, keys and channels";
         return Err(Fail::text(text));
     }
-    if integer(args.at(2))? != i64::from(VERSION) {
-        return Err(Fail::text("ERR unknown version of PEER"));
+    if !u32::try_from(integer(args.at(2))?).is_ok_and(|version| VERSIONS.contains(&version)) {
+        // Release 0.2.0 takes a node that says "ERR unknown" for Redis or Valkey.
+        let (oldest, newest) = VERSIONS.into_inner();
+        return Err(Fail::text(format!(
+            "NOPROTO This node speaks PEER versions {oldest} to {newest}"
+        )));
     }
     if args.get(4) != proof_of_names(cx.config).as_deref().map(str::as_bytes) {
         return Err(Fail::text("NOPERM The nodes of a link need the same rename-command lines"));

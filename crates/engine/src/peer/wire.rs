@@ -18,6 +18,8 @@ use tessera_slot::{NodeId, Slot};
 
 /// The version of these messages.
 pub const VERSION: u32 = 1;
+/// The versions that this release speaks. A link uses the highest that both nodes do.
+pub const VERSIONS: std::ops::RangeInclusive<u32> = 1..=VERSION;
 
 /// Appends the bytes of a message.
 pub fn encode(message: &impl Serialize, out: &mut Vec<u8>) {

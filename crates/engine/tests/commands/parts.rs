@@ -101,3 +101,11 @@ fn a_prepared_part_is_not_dropped_in_the_middle_of_a_change_of_role() {
     assert!(matches!(ask(&mut link, COMMIT), Response::Ended(Ended::Committed(Some(_)))));
     assert_eq!(link.another().run("GET b"), "$1|1");
 }
+
+#[test]
+fn a_link_may_offer_another_version_after_a_refusal() {
+    let mut link = client_of(1, SETTLED);
+    let hello = |version| format!("PEER HELLO {version} {}", id(2));
+    assert!(link.run(&hello(wire::VERSION + 1)).starts_with("-NOPROTO"));
+    assert!(link.run(&hello(1)).starts_with(':'));
+}

@@ -14,11 +14,11 @@
 //! Not here: what the target does (`tessera_engine`), who owns a slot (`tessera_cluster`).
 
 mod brake;
+mod handshake;
 mod uncounted;
 mod wire;
 
 use crate::io::Mailbox;
-use crate::net::outgoing::Route;
 use crate::net::output_limit::Excess;
 use crate::persistence::snapshots::Pipe;
 use crate::server::Server;
@@ -36,7 +36,7 @@ use std::time::Duration;
 use tessera_dataset::{LoadOptions, Observer, Progress, Purpose, translate};
 use tessera_engine::{
     Departure, Holder, Operation, Phase, SILENT, SlotFilter, SlotHold, SlotMigration, SlotSource,
-    SourceEnd, SourceEvent, SourceOrder, SourceView, TargetWord, may_lack,
+    SourceEnd, SourceEvent, SourceOrder, SourceView, may_lack,
 };
 use tessera_log::Reader;
 use tessera_replication::{Payload as _, PayloadPiece};
@@ -76,7 +76,7 @@ fn run(server: &Arc<Server>, job: &Arc<SlotMigration>) {
     tracing::info!("Slot migration {} begins: {} to node {target}", job.name, job.ranges());
     let began = time::monotonic();
     server.engine.announce_departure(Departure::Export(job.name), &job.slots);
-    let end = match agree(server, job) {
+    let end = match handshake::agree(server, job) {
         Ok((wire, news)) => Export::new(server, job, wire, news).run(),
         Err(end) => end,
     };
@@ -89,64 +89,6 @@ fn run(server: &Arc<Server>, job: &Arc<SlotMigration>) {
         _ => tracing::warn!("Slot migration {} has ended after {took} ms: {why}", job.name),
     }
     job.enter_with(phase, why, time::unix());
-}
-
-/// Connects to the target, and has it agree.
-fn agree(
-    server: &Arc<Server>,
-    job: &Arc<SlotMigration>,
-) -> Result<(Wire, Arc<Mailbox>), SourceEnd> {
-    let config = server.engine.config();
-    let timeout = Duration::from_secs(config.replication.repl_timeout.into());
-    // As replicas do: what comes over is their stream, too.
-    let is_encrypted = config.tls.replication;
-    let address = address_of(server, job.target, is_encrypted)
-        .ok_or_else(|| failed("Unable to connect to target node: its address is unknown"))?;
-    let tls = is_encrypted.then_some(&server.tls);
-    let route = Route::to(address, &config);
-    let mut wire = Wire::open(route, timeout, tls).map_err(|error| match error.kind() {
-        io::ErrorKind::TimedOut => failed(SILENT),
-        _ => failed(format!("Unable to connect to target node: {}", plain(&error))),
-    })?;
-    let news = Arc::new(Mailbox::new().map_err(|error| lost(&error))?);
-    let replication = &config.replication;
-    if let Some(password) = replication.masterauth.reveal() {
-        let user = Some(replication.masteruser.as_bytes()).filter(|user| !user.is_empty());
-        let words: Vec<&[u8]> = [&b"AUTH"[..]].into_iter().chain(user).chain([password]).collect();
-        wire.say(&words);
-        await_consent(&mut wire, &news, job, "Failed to AUTH to target node: ")?;
-    }
-    job.establish(wire.out());
-    await_consent(&mut wire, &news, job, "")?;
-    Ok((wire, news))
-}
-
-/// Waits for the reply to what was said.
-fn await_consent(
-    wire: &mut Wire,
-    news: &Mailbox,
-    job: &SlotMigration,
-    context: &str,
-) -> Result<(), SourceEnd> {
-    let asked = time::monotonic();
-    loop {
-        if job.is_cancelled() {
-            return Err(SourceEnd::Cancelled);
-        }
-        if time::monotonic().since(asked) > wire.timeout {
-            return Err(failed(SILENT));
-        }
-        wire.iterate(news, Duration::from_millis(100)).map_err(|error| lost(&error))?;
-        match wire.next().map_err(|error| lost(&error))? {
-            None => {}
-            Some(TargetWord::Ok) => return Ok(()),
-            Some(TargetWord::Refused(error)) => {
-                let error = tessera_resp::without_arguments(&error);
-                return Err(failed(format!("{context}{error}")));
-            }
-            Some(_) => return Err(lost(&io::ErrorKind::InvalidData.into())),
-        }
-    }
 }
 
 fn failed(why: impl Into<String>) -> SourceEnd {

@@ -56,3 +56,26 @@ fn valkey_follows_transactions_as_a_replica_and_from_the_files() {
         assert_eq!(node.say("DEBUG DIGEST").text(), digest);
     }
 }
+
+#[test]
+fn a_stranger_at_the_address_of_a_dead_primary_gets_no_commands_and_no_slots() {
+    let Some(valkey) = valkey_server() else { return };
+    let mut shards = Shards::start(
+        "--proxy-timeout 200 --cluster-fast-failover no --cluster-node-timeout 600000",
+    );
+    let dead = crate::common::primaries::id(&shards.nodes[2]);
+    shards.nodes[2].kill();
+    let stranger = Server::peer(&valkey, shards.temp.path(), &[]);
+    let mut owner = stranger.wire();
+    let port = shards.nodes[2].port;
+    assert_eq!(run(&mut owner, &format!("SET a mine; CONFIG SET port {port}")), "OK");
+
+    let mut client = shards.client(0);
+    for line in ["GET a", "SET a x", "FLUSHALL", "BLPOP a 0", "CONFIG SET maxmemory 1gb"] {
+        super::await_reply(&mut client, line, "another server has its address");
+    }
+    assert_eq!(run(&mut owner, "GET a"), "mine");
+
+    shards.nodes[0].run_all(&[&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 0 NODE {dead}")]);
+    shards.nodes[0].await_log("target node: another server has its address");
+}

@@ -62,6 +62,8 @@ pub enum TargetWord {
     Ok,
     /// The same, with the error's text. Later: why it has given up.
     Refused(String),
+    /// The reply to CLUSTER MYID.
+    Id(tessera_slot::NodeId),
     /// It is alive, and has run what was sent before it was asked.
     Ack,
     /// It wants the slots as soon as it has nearly everything.
@@ -69,6 +71,9 @@ pub enum TargetWord {
     /// It has everything, and wants to claim the slots.
     RequestFailover,
 }
+
+/// The bytes of a node's id as a bulk string.
+const ID_REPLY: usize = "$40\r\n".len() + 40 + "\r\n".len();
 
 /// The target has said something that makes no sense.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -94,6 +99,12 @@ impl TargetWord {
                     Ok(Step::Incomplete { .. }) => return Ok(None),
                     Err(_) => return Err(Nonsense),
                 }
+            }
+            Some(b'$') => {
+                let Some(reply) = input.get(..ID_REPLY) else { return Ok(None) };
+                let hex = reply.strip_prefix(b"$40\r\n").and_then(|it| it.strip_suffix(b"\r\n"));
+                let id = hex.and_then(|hex| tessera_slot::NodeId::from_hex(hex).ok());
+                (id.map(TargetWord::Id), ID_REPLY)
             }
             Some(kind) => {
                 let Some(end) = input.windows(2).position(|end| end == b"\r\n") else {
@@ -406,7 +417,7 @@ impl SlotSource {
 
     fn hear(&mut self, word: TargetWord, now: Millis) -> Result<(), SourceEnd> {
         match word {
-            TargetWord::Ok => {}
+            TargetWord::Ok | TargetWord::Id(_) => {}
             TargetWord::Refused(why) => return Err(SourceEnd::Failed(why)),
             TargetWord::Ack => {
                 self.replied += 1;

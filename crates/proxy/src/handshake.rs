@@ -1,0 +1,171 @@
+//! The first commands of a link: the login, the check of the node's id, and the choice of a version.
+//!
+//! Another server may have taken a node's address. So nothing counts that a server says, not even
+//! that it lacks PEER, before it has shown the right id.
+
+use crate::link::{Lane, Unreachable, encode_renamed};
+use crate::reply;
+use std::collections::VecDeque;
+use std::ops::RangeInclusive;
+use tessera_config::Config;
+use tessera_engine::wire;
+use tessera_slot::NodeId;
+
+/// A command whose reply is still to come.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Step {
+    Login,
+    Identity,
+    /// HELLO or SELECT, on a plain lane.
+    Setting,
+    PeerHello,
+}
+
+#[derive(Debug)]
+pub(crate) struct Handshake {
+    me: NodeId,
+    node: NodeId,
+    awaited: VecDeque<Step>,
+    /// A node without a password refuses AUTH, and lets the link in all the same.
+    login_error: Option<String>,
+    /// The versions that have not been offered yet.
+    versions: RangeInclusive<u32>,
+}
+
+impl Handshake {
+    /// The handshake of this node with `node`, for one of these versions.
+    pub(crate) fn new(me: NodeId, node: NodeId, versions: RangeInclusive<u32>) -> Handshake {
+        Handshake { me, node, awaited: VecDeque::new(), login_error: None, versions }
+    }
+
+    pub(crate) fn is_done(&self) -> bool {
+        self.awaited.is_empty()
+    }
+
+    /// Appends the first commands to `out`.
+    pub(crate) fn begin(&mut self, lane: Lane, config: &Config, out: &mut Vec<u8>) {
+        let mut send = |step, words: &[&[u8]]| {
+            self.awaited.push_back(step);
+            encode_renamed(config, out, words);
+        };
+        if self.node != self.me {
+            let login = &config.replication;
+            match (login.masteruser.as_bytes(), login.masterauth.reveal()) {
+                (_, None) => {}
+                (b"", Some(password)) => send(Step::Login, &[b"AUTH", password]),
+                (user, Some(password)) => send(Step::Login, &[b"AUTH", user, password]),
+            }
+            send(Step::Identity, &[b"CLUSTER", b"MYID"]);
+        }
+        match lane {
+            Lane::Plain { db, is_resp3 } | Lane::Own { db, is_resp3, .. } => {
+                send(Step::Setting, &[b"HELLO", if is_resp3 { b"3" } else { b"2" }]);
+                send(Step::Setting, &[b"SELECT", db.to_string().as_bytes()]);
+            }
+            Lane::Commands | Lane::Scripts(_) | Lane::Recovery => self.offer_version(config, out),
+        }
+    }
+
+    /// Offers the highest version that the node has not refused.
+    fn offer_version(&mut self, config: &Config, out: &mut Vec<u8>) {
+        let version = self.versions.next_back().expect("a version is left").to_string();
+        let me = self.me.to_string();
+        let proof = wire::proof_of_names(config);
+        let words = ["PEER", "HELLO", &version, &me].into_iter().chain(proof.as_deref());
+        encode_renamed(config, out, &words.map(str::as_bytes).collect::<Vec<_>>());
+        self.awaited.push_back(Step::PeerHello);
+    }
+
+    /// Takes the next reply, and appends any further command to `out`.
+    pub(crate) fn take_reply(
+        &mut self,
+        bytes: &[u8],
+        config: &Config,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Unreachable> {
+        let step = *self.awaited.front().expect("the handshake is not done");
+        match (step, reply::error_text(bytes)) {
+            (Step::Login, error) => self.login_error = error,
+            (Step::Identity, None) => {
+                if reply::string(bytes) != Some(&self.node.to_hex()[..]) {
+                    return Err(stranger());
+                }
+            }
+            (Step::Setting | Step::PeerHello, None) => {}
+            (Step::PeerHello, Some(error)) if refuses_version(&error) => {
+                if self.versions.is_empty() {
+                    let why =
+                        format!("it has no version of PEER in common with this node: {error}");
+                    return Err(Unreachable::Unusable(why));
+                }
+                self.offer_version(config, out);
+            }
+            (_, Some(error)) => return Err(self.failure(step, error)),
+        }
+        self.awaited.pop_front();
+        Ok(())
+    }
+
+    fn failure(&mut self, step: Step, error: String) -> Unreachable {
+        match (step, error.split(' ').next()) {
+            (_, Some("NOAUTH")) => Unreachable::Refused(self.login_error.take().unwrap_or(error)),
+            (_, Some("NOPERM" | "DENIED")) => Unreachable::Refused(error),
+            (Step::Identity, _) if error.ends_with("cluster support disabled") => stranger(),
+            (Step::PeerHello, _) if error.starts_with("ERR unknown command") => {
+                Unreachable::Foreign
+            }
+            (Step::Setting, _) if error.contains("DB index") || error.contains("SELECT") => {
+                Unreachable::Refused(error)
+            }
+            _ => Unreachable::Down(error),
+        }
+    }
+}
+
+/// Whether PEER HELLO has failed for its version. The second text is that of release 0.2.0.
+fn refuses_version(error: &str) -> bool {
+    error.starts_with("NOPROTO") || error.starts_with("ERR unknown version")
+}
+
+fn stranger() -> Unreachable {
+    Unreachable::Unusable("another server has its address".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NODE: NodeId = NodeId([2; 20]);
+
+    /// Runs a handshake that knows three versions. Returns what it has sent.
+    fn run(replies: &[&str]) -> Result<String, Unreachable> {
+        let config = Config::default();
+        let mut handshake = Handshake::new(NodeId([1; 20]), NODE, 1..=3);
+        let mut out = Vec::new();
+        handshake.begin(Lane::Recovery, &config, &mut out);
+        for reply in replies {
+            handshake.take_reply(format!("{reply}\r\n").as_bytes(), &config, &mut out)?;
+        }
+        assert!(handshake.is_done());
+        Ok(String::from_utf8(out).unwrap())
+    }
+
+    #[test]
+    fn lower_versions_are_offered_and_a_mismatch_is_no_stock_server() {
+        let id = &format!("$40\r\n{NODE}");
+        for refusal in ["-ERR unknown version of PEER", "-NOPROTO no"] {
+            let sent = run(&[id, refusal, refusal, ":7"]).unwrap();
+            let offers: String = sent.split("HELLO\r\n$1\r\n").skip(1).map(|it| &it[..1]).collect();
+            assert_eq!(offers, "321");
+            assert!(matches!(run(&[id, refusal, refusal, refusal]), Err(Unreachable::Unusable(_))));
+        }
+        assert_eq!(run(&[id, "-ERR unknown command 'PEER'"]), Err(Unreachable::Foreign));
+    }
+
+    #[test]
+    fn a_server_without_the_id_is_not_the_node() {
+        assert_eq!(run(&[&format!("$40\r\n{}", NodeId([3; 20]))]), Err(stranger()));
+        assert_eq!(run(&["-ERR This instance has cluster support disabled"]), Err(stranger()));
+        assert!(matches!(run(&["-ERR unknown command 'CLUSTER'"]), Err(Unreachable::Down(_))));
+    }
+}

@@ -1,0 +1,111 @@
+//! The start of a migration's connection: the login, the check of the target's id, and its consent.
+
+use super::wire::Wire;
+use super::{DISCONNECTED, address_of, failed, lost, plain};
+use crate::io::Mailbox;
+use crate::net::outgoing::Route;
+use crate::server::Server;
+use crate::system::logging::limited;
+use crate::system::time;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tessera_engine::{SILENT, SlotMigration, SourceEnd, TargetWord};
+
+/// Connects to the target, and has it agree.
+pub(super) fn agree(
+    server: &Arc<Server>,
+    job: &Arc<SlotMigration>,
+) -> Result<(Wire, Arc<Mailbox>), SourceEnd> {
+    let config = server.engine.config();
+    let timeout = Duration::from_secs(config.replication.repl_timeout.into());
+    // As replicas do: what comes over is their stream, too.
+    let is_encrypted = config.tls.replication;
+    let address = address_of(server, job.target, is_encrypted)
+        .ok_or_else(|| failed("Unable to connect to target node: its address is unknown"))?;
+    let tls = is_encrypted.then_some(&server.tls);
+    let route = Route::to(address, &config);
+    let mut wire = Wire::open(route, timeout, tls).map_err(|error| match error.kind() {
+        io::ErrorKind::TimedOut => failed(SILENT),
+        _ => failed(format!("Unable to connect to target node: {}", plain(&error))),
+    })?;
+    let news = Arc::new(Mailbox::new().map_err(|error| lost(&error))?);
+    let replication = &config.replication;
+    if let Some(password) = replication.masterauth.reveal() {
+        let user = Some(replication.masteruser.as_bytes()).filter(|user| !user.is_empty());
+        let words: Vec<&[u8]> = [&b"AUTH"[..]].into_iter().chain(user).chain([password]).collect();
+        wire.say(&words);
+        await_consent(&mut wire, &news, job, "Failed to AUTH to target node: ")?;
+    }
+    check_identity(&mut wire, &news, job)?;
+    job.establish(wire.out());
+    await_consent(&mut wire, &news, job, "")?;
+    Ok((wire, news))
+}
+
+/// Fails unless the server at the target's address is the target.
+fn check_identity(wire: &mut Wire, news: &Mailbox, job: &SlotMigration) -> Result<(), SourceEnd> {
+    let stranger = || failed("Unable to connect to target node: another server has its address");
+    wire.say(&[b"CLUSTER", b"MYID"]);
+    match await_reply(wire, news, job)? {
+        TargetWord::Id(id) if id == job.target => return Ok(()),
+        TargetWord::Refused(error) if error.starts_with("NOPERM") => {}
+        TargetWord::Refused(error) if !error.ends_with("cluster support disabled") => {
+            return Err(failed(tessera_resp::without_arguments(&error)));
+        }
+        _ => return Err(stranger()),
+    }
+    // A user that may replicate can ask Tessera in this way.
+    wire.say(&[b"REPLCONF", b"primary-node-id", &job.target.to_hex()]);
+    match await_reply(wire, news, job)? {
+        TargetWord::Ok => {}
+        TargetWord::Refused(error) if !error.ends_with(tessera_replication::WRONG_NODE) => {
+            limited!(
+                warn,
+                "The id of node {} cannot be checked before slots move to it. Give primaryuser \
+             +cluster|myid there.",
+                job.target
+            )
+        }
+        _ => return Err(stranger()),
+    }
+    Ok(())
+}
+
+/// Waits for an OK. `context` precedes the text of an error.
+fn await_consent(
+    wire: &mut Wire,
+    news: &Mailbox,
+    job: &SlotMigration,
+    context: &str,
+) -> Result<(), SourceEnd> {
+    match await_reply(wire, news, job)? {
+        TargetWord::Ok => Ok(()),
+        TargetWord::Refused(error) => {
+            let error = tessera_resp::without_arguments(&error);
+            Err(failed(format!("{context}{error}")))
+        }
+        _ => Err(failed(DISCONNECTED)),
+    }
+}
+
+/// Waits for the reply to what was said.
+fn await_reply(
+    wire: &mut Wire,
+    news: &Mailbox,
+    job: &SlotMigration,
+) -> Result<TargetWord, SourceEnd> {
+    let asked = time::monotonic();
+    loop {
+        if job.is_cancelled() {
+            return Err(SourceEnd::Cancelled);
+        }
+        if time::monotonic().since(asked) > wire.timeout {
+            return Err(failed(SILENT));
+        }
+        wire.iterate(news, Duration::from_millis(100)).map_err(|error| lost(&error))?;
+        if let Some(word) = wire.next().map_err(|error| lost(&error))? {
+            return Ok(word);
+        }
+    }
+}
