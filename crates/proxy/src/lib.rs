@@ -94,6 +94,8 @@ pub enum Effect {
     },
     /// Log a warning.
     Warn(String),
+    /// Log a step in the recovery of a transaction.
+    Recovery(String),
 }
 
 /// The result of a job.

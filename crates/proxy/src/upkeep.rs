@@ -5,9 +5,9 @@
 //! the proxy port have set on the others.
 
 use crate::link::Lane;
-use crate::reply;
 use crate::task::{Task, owners, primaries};
 use crate::transaction::seek;
+use crate::{Effect, reply};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tessera_cluster::RoutingView;
@@ -73,9 +73,20 @@ async fn ask_myself(task: &Task, verb: Verb<'_>) -> Option<Response> {
 
 /// Ends a prepared part of this node as its decider says.
 async fn ask_decider(task: Task, id: TransactionId, anchor: Anchor, decider: Anchor) -> Option<()> {
+    let log = |text| task.hub().effects.push(Effect::Recovery(text));
+    log(format!(
+        "Transaction {id} is in doubt. Its keys are blocked until the owner of slot {} tells the \
+         decision. CLUSTER TRANSACTIONS lists all such transactions.",
+        decider.slot
+    ));
     let status = seek(&task, decider, Verb::Status { id, anchor: decider }).await?;
     let commits = matches!(status, Response::Ended(Ended::Committed(_)));
-    ask_myself(&task, Verb::Settle { id, anchor, commits }).await.map(drop)
+    match ask_myself(&task, Verb::Settle { id, anchor, commits }).await? {
+        Response::Ended(Ended::Committed(_)) => log(format!("Transaction {id} is committed.")),
+        Response::Ended(Ended::Aborted) => log(format!("Transaction {id} is aborted.")),
+        _ => return None,
+    }
+    Some(())
 }
 
 /// Tells the prepared parts of this node's decision, and forgets that.

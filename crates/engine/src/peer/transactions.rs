@@ -319,6 +319,11 @@ impl Table {
         self.prepared.len()
     }
 
+    /// The prepared parts.
+    pub(crate) fn prepared(&self) -> Vec<Arc<Prepared>> {
+        self.prepared.values().map(|(prepared, _)| Arc::clone(prepared)).collect()
+    }
+
     /// Whether no part is prepared or running.
     pub(crate) fn is_settled(&self) -> bool {
         self.prepared.is_empty() && self.running.is_empty()

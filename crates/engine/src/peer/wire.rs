@@ -49,6 +49,12 @@ pub struct TransactionId {
     pub number: u64,
 }
 
+impl std::fmt::Display for TransactionId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:016x}-{}", self.coordinator, self.number)
+    }
+}
+
 /// The name of a transaction's part, by which it is found after a failover.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Anchor {

@@ -109,3 +109,13 @@ fn a_link_may_offer_another_version_after_a_refusal() {
     assert!(link.run(&hello(wire::VERSION + 1)).starts_with("-NOPROTO"));
     assert!(link.run(&hello(1)).starts_with(':'));
 }
+
+#[test]
+fn a_part_is_listed_while_it_is_in_doubt() {
+    let mut link = prepared(&["INCR b"]);
+    let listed = "*1|*8|$2|id|$18|0000000000000007-9|$6|age-ms|:0|$12|decider-slot|:16383|\
+        $5|slots|*1|:3300";
+    assert_eq!(link.another().run("CLUSTER TRANSACTIONS"), listed);
+    ask(&mut link, COMMIT);
+    assert_eq!(link.another().run("CLUSTER TRANSACTIONS"), "*0");
+}

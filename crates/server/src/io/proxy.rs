@@ -176,6 +176,7 @@ impl IoThread {
                 });
                 self.write_kept(index);
             }
+            Effect::Recovery(text) => limited!(info, "{text}"),
             Effect::Warn(text) => limited!(warn, "{text}"),
         }
     }

@@ -54,6 +54,7 @@ static TEXT: &[(&str, &str)] = &[
         "Keys, processor time and bytes of slots of this node's shard.",
     ),
     ("SLOTS", "The slot ranges with the nodes that serve them."),
+    ("TRANSACTIONS", "The transactions across shards that are in doubt on this node."),
     ("HELP", "This text."),
 ];
 

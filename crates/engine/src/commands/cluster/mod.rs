@@ -7,6 +7,7 @@ mod cut;
 mod migrations;
 mod slots;
 mod tasks;
+mod transactions;
 
 use crate::table::command::{Categories, Command, Flags, Group, Role};
 use crate::table::container::container;
@@ -291,6 +292,17 @@ const SUBCOMMANDS: &[Command] = &[
     sub("slots", 2, SHOW, "3.0.0", "Describes which node serves which slots.", "")
         .costs(N_NODES)
         .tips(CHANGING),
+    here(
+        "transactions",
+        2,
+        ADMIN,
+        transactions::transactions,
+        "7.2.0",
+        "Lists the transactions across shards that are in doubt on this node.",
+        "",
+    )
+    .costs("O(N) where N is the number of their keys")
+    .tips(CHANGING),
 ];
 
 pub(crate) use slots::slot;

@@ -93,6 +93,30 @@ fn a_transaction_whose_coordinator_dies_is_all_or_nothing() {
 }
 
 #[test]
+fn the_log_and_doctor_name_a_transaction_in_doubt() {
+    let shards = Shards::start("--cluster-node-timeout 600000");
+    let decider = (0..3).max_by_key(|&at| id(&shards.nodes[at])).unwrap();
+    let prepared = &shards.nodes[(decider + 1) % 3];
+    let mut client = shards.client((decider + 1) % 3);
+    run(&mut client, INCREMENT);
+    shards.nodes[decider].signal(rustix::process::Signal::STOP);
+    crate::common::await_halted(shards.nodes[decider].pid());
+    super::send(&mut client, INCREMENT);
+
+    prepared.await_log("is in doubt");
+    let transaction = prepared.say("CLUSTER TRANSACTIONS").array()[0].array()[1].text();
+    eventually("doctor names it", || {
+        let mut doctor = std::process::Command::new(crate::common::TESSERA);
+        doctor.args(["cluster", "doctor", &format!("127.0.0.1:{}", prepared.port)]);
+        let said = String::from_utf8(doctor.output().unwrap().stdout).unwrap();
+        if said.contains(&transaction) { Ok(()) } else { Err(said) }
+    });
+
+    shards.nodes[decider].signal(rustix::process::Signal::CONT);
+    await_reply(&mut prepared.wire(), "CLUSTER TRANSACTIONS", "[]");
+}
+
+#[test]
 fn a_script_at_the_target_of_a_move_does_not_miss_an_undeclared_key_of_the_source() {
     let shards = Shards::start("--target-sync-replicas -1");
     let (source, target, mut client) = (&shards.nodes[1], &shards.nodes[2], shards.client(0));

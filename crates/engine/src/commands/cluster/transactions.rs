@@ -1,0 +1,31 @@
+//! CLUSTER TRANSACTIONS: the transactions across shards that are in doubt on this node.
+
+use super::check_enabled;
+use crate::{Args, Cx, Db, Done};
+use std::collections::BTreeSet;
+use tessera_slot::{Millis, Slot};
+
+/// Lists the prepared parts, the oldest first. A part that holds all keys has no slots.
+pub(super) fn transactions(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
+    check_enabled(cx)?;
+    let mut parts = cx.engine.transactions.lock().prepared();
+    parts.sort_by_key(|prepared| prepared.now);
+    cx.reply.array(parts.len());
+    for prepared in parts {
+        cx.reply.map(4);
+        cx.reply.bulk(b"id");
+        cx.reply.bulk(prepared.part.id.to_string().as_bytes());
+        cx.reply.bulk(b"age-ms");
+        cx.reply.integer(cx.now.since(Millis(prepared.now)).cast_signed());
+        cx.reply.bulk(b"decider-slot");
+        cx.reply.integer(prepared.decider.slot.number().into());
+        let slots: BTreeSet<Slot> =
+            prepared.scope.keys.iter().map(|key| Slot::of_key(key)).collect();
+        cx.reply.bulk(b"slots");
+        cx.reply.array(slots.len());
+        for slot in slots {
+            cx.reply.integer(slot.number().into());
+        }
+    }
+    Ok(())
+}
