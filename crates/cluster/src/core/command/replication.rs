@@ -90,10 +90,10 @@ pub(super) fn failover(
         Some(b"takeover") => FailoverMode::Takeover,
         Some(_) => return Err(CommandError::Syntax),
     };
-    // A primary that is about to end sends this to all of its replicas.
+    // A primary that is about to end, or whose disk fails, sends this to all of its replicas.
     let by = match argv.get(1..).unwrap_or_default() {
         [] => "user",
-        [word, id] if word.eq_ignore_ascii_case(b"replicaid") => {
+        [word, id] if word.eq_ignore_ascii_case(b"replicaid") || *word == b"IFWRITABLE" => {
             if NodeId::from_hex(id) != Ok(cluster.id()) {
                 return ok();
             }

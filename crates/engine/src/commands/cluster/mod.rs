@@ -157,7 +157,15 @@ const SUBCOMMANDS: &[Command] = &[
         "<start-slot end-slot>...",
     )
     .costs(N_SLOTS),
-    sub("failover", -2, CHANGE, "3.0.0", "Makes this replica the primary.", "[FORCE|TAKEOVER]"),
+    here(
+        "failover",
+        -2,
+        CHANGE,
+        failover,
+        "3.0.0",
+        "Makes this replica the primary.",
+        "[FORCE|TAKEOVER]",
+    ),
     sub("flushslots", 2, CHANGE, "3.0.0", "Leaves all of this node's slots without an owner.", "")
         .costs(N_SLOTS),
     here(
@@ -342,6 +350,19 @@ fn to_the_core(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     check_enabled(cx)?;
     cx.outcome = cx.engine.host().cluster(&cx.session.info, args, cx.may_block, cx.reply);
     Ok(())
+}
+
+/// A primary whose disk fails says IFWRITABLE in place of REPLICAID. A replica with the same fault
+/// would only hand the shard back.
+fn failover(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
+    if cx.session.is_primary
+        && args.is(3, "ifwritable")
+        && cx.engine.mode().intersects(crate::Mode::DISK_ERROR)
+    {
+        cx.reply.ok();
+        return Ok(());
+    }
+    to_the_core(db, cx, args)
 }
 
 /// Replicas get the order before it is carried out here: if this primary fails then, whoever

@@ -1,5 +1,7 @@
 //! The control thread: a small async runtime with the bus' sockets and the timers of replication.
 
+mod disk_failover;
+
 use super::apply::{Applier, Task, is_for_applier};
 use super::filter::Verdict;
 use super::link::{self, Arrived, EVENTS, Inbox, Link};
@@ -11,6 +13,7 @@ use crate::net::outgoing::Route;
 use crate::server::Server;
 use crate::system::logging::{Limit, limited};
 use crate::system::time;
+use disk_failover::DiskFailover;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Acquire;
@@ -73,6 +76,7 @@ pub(crate) struct Control {
     /// Applies changes to this node's data and role; `None` outside cluster mode.
     applier: Option<Arc<Applier>>,
     ping: PingSchedule,
+    disk_failover: DiskFailover,
     second_at: Millis,
     /// When certificates are to be read again, if `tls-auto-reload-interval` is set.
     certificates_at: Millis,
@@ -128,6 +132,7 @@ impl Control {
             reported: (None, None),
             applier: applier.clone(),
             ping: PingSchedule::new(now, period),
+            disk_failover: DiskFailover::default(),
             second_at: now,
             certificates_at: now,
             tick_at: None,
@@ -356,6 +361,7 @@ impl Control {
         if self.server.engine.mode().intersects(Mode::IN_SYNC) {
             self.server.look_at_commit();
         }
+        self.disk_failover.tick(&self.server, cluster, self.thread, now);
         self.save_unsaved(false);
     }
 
@@ -438,13 +444,20 @@ impl Control {
             SaveWay::Either | SaveWay::File => None,
         };
         if let Some(delay) = delay
-            && self.file.as_mut().is_some_and(|file| file.save_in_journal(&conf.text).is_ok())
+            && self.save_in_journal(&conf, delay)
         {
-            (self.unsaved, self.save_at) = (Some(conf), time::monotonic().plus(delay));
             return true;
         }
         self.unsaved = None;
         while !self.write(&conf.text, true) {
+            // The journal needs no new blocks. So a primary with a full disk can still hand its
+            // shard over, and redirect its clients.
+            if self.server.engine.mode().contains(Mode::IN_SYNC | Mode::DISK_ERROR)
+                && conf.way != SaveWay::File
+                && self.save_in_journal(&conf, LEISURE)
+            {
+                return true;
+            }
             if self.quit.is_set() {
                 return false;
             }
@@ -456,6 +469,16 @@ impl Control {
             std::thread::sleep(SAVE_RETRY);
         }
         true
+    }
+
+    /// Writes the journal, which nodes.conf follows after `delay` milliseconds. False: it has failed.
+    fn save_in_journal(&mut self, conf: &NodesConf, delay: u64) -> bool {
+        let is_saved = self.file.as_mut().is_some_and(|it| it.save_in_journal(&conf.text).is_ok());
+        if is_saved {
+            self.unsaved = Some(conf.clone());
+            self.save_at = time::monotonic().plus(delay);
+        }
+        is_saved
     }
 
     /// Writes the nodes.conf that may be written at leisure, if it is time or `now`. A failed write

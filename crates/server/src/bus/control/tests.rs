@@ -37,6 +37,7 @@ fn control_with(mut config: Config) -> Control {
         applier: Some(Arc::new(applier)),
         ping: PingSchedule::new(Millis(0), 1000),
         second_at: Millis(0),
+        disk_failover: Default::default(),
         certificates_at: Millis(0),
         tick_at: None,
         seen: None,

@@ -159,3 +159,27 @@ fn transactions_go_on_through_both_kinds_of_move() {
     });
     assert_eq!(unknown, 0);
 }
+
+#[test]
+fn a_durable_primary_with_a_full_disk_hands_its_shard_over() {
+    let mut shards =
+        Shards::none("--target-sync-replicas -1 --appendonly yes --cluster-node-timeout 600000");
+    let dir = shards.temp.path().join("small");
+    let Some(_disk) = crate::faults::SmallDisk::mount(&dir, "2m") else { return };
+    (0..3).for_each(|_| shards.spawn());
+    shards.nodes[0].kill();
+    shards.nodes[0].restart_with(&["--dir", dir.to_str().unwrap()]);
+    crate::common::primaries::join(&shards.all());
+    shards.add();
+    shards.replicate(0);
+    shards.nodes[0].await_info("sync_replicas", "1");
+
+    let mut client = shards.client(1);
+    let value = "v".repeat(100_000);
+    for number in 0..40 {
+        await_reply(&mut client, &format!("SET {{b}}{number} {value}"), "OK");
+    }
+    shards.nodes[3].await_info("role", "master");
+    assert_eq!(run(&mut client, "DBSIZE"), "40");
+    await_reply(&mut shards.nodes[0].wire(), "GET b", "MOVED");
+}
