@@ -5,10 +5,10 @@
 //! another shard has served, and a client that only waits loses nothing with a node.
 
 use crate::link::{Lane, Unreachable};
-use crate::search::Search;
+use crate::search::{Place, Search};
 use crate::task::{Failure, Task, lost_link, name};
 use crate::transaction::guide::{Guide, StreamArgs, ends, pop_of, stream_id};
-use crate::{LinkId, foreign, forward, reply};
+use crate::{LinkId, foreign, forward, pop_queue, reply};
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_engine::wire::{Call, Detour, Name, Response, Verb, Want};
 use tessera_engine::{deadline_in_ms, deadline_in_seconds};
@@ -19,6 +19,10 @@ use tessera_slot::{Millis, NodeId};
 const RENEW: u64 = 2000;
 /// XREADGROUP with CLAIM, which waits for the time too, tries so often.
 const CLAIM_EVERY: u64 = 50;
+/// A command waits behind other clients for at least so many milliseconds, whatever its timeout.
+const LEAST_CONTENTION: u64 = 1000;
+/// A try that has begun in time may wait for its keys so many milliseconds longer.
+const LAST_TRY: u64 = 500;
 
 /// A client in a blocking command.
 struct Blocked<'t> {
@@ -31,9 +35,13 @@ struct Blocked<'t> {
     links: BTreeSet<LinkId>,
     /// When its time is up. That counts only once all its keys have been seen.
     deadline: Option<Millis>,
+    /// When a pop of several keys times out behind other clients, whatever its keys have. Its client
+    /// would soon hang up otherwise, and an element that is on its way at that moment is lost.
+    contention_deadline: Option<Millis>,
 }
 
 pub(crate) async fn run(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
+    task.with_client(|client| client.cancellation.require_reader());
     let (now, unix) = (task.now(), task.hub().unix);
     let (args, streams) = (call.args(), StreamArgs::of(call));
     let deadline = match (streams, name(call)) {
@@ -51,6 +59,12 @@ pub(crate) async fn run(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
         Err(_) => return Ok(forward::one(task, call).await),
     };
     let (wants, links) = (wants_of(call, streams), BTreeSet::new());
+    let contention_deadline = match deadline {
+        Some(at) if streams.is_none() && call.keys().len() > 1 => {
+            Some(at.max(now.plus(LEAST_CONTENTION)))
+        }
+        _ => None,
+    };
     let mut blocked = Blocked {
         task,
         call: call.clone(),
@@ -58,8 +72,10 @@ pub(crate) async fn run(task: &Task, call: &Call) -> Result<Vec<u8>, Failure> {
         search: Search::default(),
         links,
         deadline: None,
+        contention_deadline,
     };
     let result = blocked.run(deadline, streams.is_some_and(|streams| streams.claims)).await;
+    blocked.contend_until(None);
     blocked.links.into_iter().for_each(|link| task.tell(link, Verb::Leave));
     result
 }
@@ -80,17 +96,32 @@ fn wants_of(call: &Call, streams: Option<StreamArgs>) -> Vec<(Name, Want)> {
 impl Blocked<'_> {
     async fn run(&mut self, deadline: Option<Millis>, claims: bool) -> Result<Vec<u8>, Failure> {
         let (task, mut ready, mut tries) = (self.task, None, true);
-        let timed_out = || task.unblocked(task.reply_to(&Failure::Changed));
+        let timed_out = || task.unblocked(task.reply_to(&Failure::TimedOut));
+        let limit = self.contention_deadline.map(|at| at.plus(LAST_TRY));
+        self.contend_until(limit);
+        // Other commands need their first try, which checks their options.
+        if matches!(name(&self.call), "blpop" | "brpop" | "bzpopmin" | "bzpopmax") {
+            // While others take from these keys, a look at them would only get in their way.
+            ready = pop_queue::busy_prefix(task, &self.call);
+            if ready.is_none() {
+                // Clients with a place at the keys go first, so a pop without one could starve.
+                self.contend_until(Some(task.now()));
+            }
+        }
         loop {
-            let was_ready = ready.is_some();
+            // A key counts as ready only if a look has shown that.
+            let was_ready = ready.is_some() && !self.links.is_empty();
             if tries {
                 // Invalidations wait for the reply of this try, as for that of any command.
                 task.with_client(|client| client.is_blocked = false);
-                let reply = forward::one(task, &self.attempt(ready)).await;
+                let Some(reply) = self.try_once(&self.attempt(ready)).await else {
+                    return Ok(timed_out());
+                };
                 if !reply::is_null(&reply) {
                     return Ok(reply);
                 }
             }
+            self.contend_until(limit);
             ready = loop {
                 match self.queue().await {
                     Ok(ready) => break ready,
@@ -118,13 +149,29 @@ impl Blocked<'_> {
             });
             let is_woken = is_woken.await.is_some();
             let has_news = is_woken || ready.is_some() && !was_ready;
-            if self.has_given_up() || !has_news && deadline.is_some_and(|at| task.now() >= at) {
+            let is_overdue = was_ready && limit.is_some_and(|at| task.now() >= at);
+            if self.has_given_up()
+                || is_overdue
+                || !has_news && deadline.is_some_and(|at| task.now() >= at)
+            {
                 return Ok(timed_out());
             }
             // A try whose node is lost has an unknown outcome, so it needs a reason.
             let is_signal = is_woken && self.links.len() == 1 && self.has_all_links();
             tries = ready.is_some() || claims || is_signal;
         }
+    }
+
+    /// Runs a try, and returns its reply. `None`: the client has timed out or given up before it.
+    async fn try_once(&self, call: &Call) -> Option<Vec<u8>> {
+        match self.task.view().and_then(|view| self.search.place(&view, call)) {
+            Ok(Place::Several) => pop_queue::run(self.task, call, self.contention_deadline).await,
+            _ => Some(forward::one(self.task, call).await),
+        }
+    }
+
+    fn contend_until(&self, limit: Option<Millis>) {
+        self.task.with_client(|client| client.contends_until = limit);
     }
 
     fn has_all_links(&self) -> bool {

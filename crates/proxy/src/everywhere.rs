@@ -161,6 +161,7 @@ async fn check_rights(
             _ => {}
         }
     }
+    task.check_wanted()?;
     Ok(allowed)
 }
 

@@ -44,9 +44,15 @@ pub(crate) async fn run(task: &Task, calls: &[Call]) -> Vec<u8> {
     if calls.len() > 1 && task.hub().config.proxy.order == ProxyOrder::Relaxed {
         batch.early.resize(calls.len(), None);
     }
+    let mut begun = 0;
     while batch.next < calls.len() {
         if batch.output.len() >= MUCH_OUTPUT {
+            task.with_client(|client| client.cancellation.end_command());
             task.output(std::mem::take(&mut batch.output)).await;
+        }
+        if batch.next > begun {
+            begun = batch.next;
+            task.begin_command();
         }
         batch.round().await;
     }
@@ -87,6 +93,9 @@ impl<'c> Batch<'c> {
     }
 
     async fn round(&mut self) {
+        if let Err(failure) = self.task.check_wanted() {
+            return self.fail(self.next, &failure);
+        }
         let mut groups = match self.groups() {
             Ok(groups) if groups.is_empty() => return self.span(self.next, false).await,
             Ok(groups) => groups,

@@ -1,7 +1,9 @@
 //! The state that the tasks of a thread share: the time, the clients, and who runs next.
 
+use crate::cancellation::Cancellation;
 use crate::link::{Arrived, Lane, Links};
 use crate::listen::Interests;
+use crate::pop_queue::PopQueue;
 use crate::{Effect, JobResult, LinkId};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -52,6 +54,9 @@ pub(crate) struct Client {
     /// When it was told to forget all keys, if it has had no job since.
     pub(crate) emptied: Option<Millis>,
     pub(crate) is_gone: bool,
+    pub(crate) cancellation: Cancellation,
+    /// When its blocking command stops waiting for keys that others hold, and finds nothing.
+    pub(crate) contends_until: Option<Millis>,
     pub(crate) lacks_room: bool,
     /// Its keys may be ready.
     pub(crate) is_woken: bool,
@@ -90,6 +95,9 @@ pub(crate) struct Hub {
     pub(crate) is_listening_anew: bool,
     /// The parts and decisions that a task is settling.
     pub(crate) settling: BTreeSet<(TransactionId, bool)>,
+    /// The blocked clients that are about to take from these keys, which span shards. Only the
+    /// first of them tries.
+    pub(crate) pop_queues: BTreeMap<BTreeSet<Name>, PopQueue>,
     last_transaction: TransactionId,
     pub(crate) spawned: VecDeque<Future>,
     /// The task that is being polled.
@@ -116,6 +124,7 @@ impl Hub {
             must_listen_anew: false,
             is_listening_anew: false,
             settling: BTreeSet::new(),
+            pop_queues: BTreeMap::new(),
             last_transaction: TransactionId { coordinator: seed, number: 0 },
             spawned: VecDeque::new(),
             current: 0,
@@ -239,6 +248,7 @@ impl Hub {
     pub(crate) fn finish(&mut self, id: u64, result: JobResult) {
         let Some(client) = self.clients.get_mut(&id) else { return };
         (client.is_busy, client.is_blocked, client.task) = (false, false, None);
+        client.cancellation.end_command();
         self.released.extend(client.invalidations.drain(..).map(|note| (id, note)));
         match client.is_gone {
             true => self.disconnect(id),
@@ -248,7 +258,11 @@ impl Hub {
 
     pub(crate) fn disconnect(&mut self, id: u64) {
         if self.clients.get(&id).is_some_and(|client| client.is_busy) {
-            return self.change_client(id, |it| (it.is_gone, it.lacks_room) = (true, false));
+            return self.change_client(id, |client| {
+                client.is_gone = true;
+                client.lacks_room = false;
+                client.cancellation.cancel();
+            });
         }
         for link in self.clients.remove(&id).into_iter().flat_map(|client| client.links) {
             match self.links.lane_of(link) {

@@ -12,9 +12,10 @@
 //! | `hub.rs`, `link.rs`, `task.rs` | the state of a thread, its links, and how a job uses them |
 //! | `handshake.rs` | the first commands of a link |
 //! | `search.rs` | finding the owners of keys, and waiting for them |
+//! | `cancellation.rs` | the commands of clients that have hung up |
 //! | `forward.rs` | commands of one shard |
 //! | `transaction/` | commands of several shards |
-//! | `blocking.rs` | blocking commands |
+//! | `blocking.rs`, `pop_queue.rs` | blocking commands |
 //! | `exec.rs` | WATCH and EXEC |
 //! | `everywhere.rs`, `info.rs`, `scan.rs`, `wait.rs` | commands about everything |
 //! | `listen.rs` | keyspace events, shard channels and invalidations |
@@ -24,6 +25,7 @@
 //! Deliberately not here: sockets and clocks; the participant's side (`tessera-engine`).
 
 mod blocking;
+mod cancellation;
 mod everywhere;
 mod exec;
 mod foreign;
@@ -33,6 +35,7 @@ mod hub;
 mod info;
 mod link;
 mod listen;
+mod pop_queue;
 mod reply;
 mod scan;
 mod search;
@@ -85,6 +88,8 @@ pub enum Effect {
     },
     /// The client with this id waits in a blocking command.
     Blocked(u64),
+    /// The job of the client with this id waits for a shard. The driver must notice a hang-up.
+    Delayed(u64),
     /// A job is done.
     Done {
         /// The client's id.
@@ -145,6 +150,7 @@ impl Proxy {
         let task = Task { shared: Arc::clone(&self.shared), caller, is_restricted };
         hub.spawn(async move {
             task.await_room().await;
+            task.begin_command();
             let result = run(&task, work).await;
             task.hub().finish(task.caller.client, result);
         });
@@ -160,7 +166,19 @@ impl Proxy {
         self.shared.hub().change_client(client, |client| client.is_unblocked = Some(is_error));
     }
 
-    /// A client is gone. What it has sent still runs, unless it blocks.
+    /// A client has closed its side. Its commands still run, unless they have to wait.
+    /// `has_waited`: they stood in its input during an [`Effect::Delayed`].
+    pub fn hang_up(&mut self, client: u64, has_waited: bool) {
+        let mut hub = self.shared.hub();
+        let now = hub.now;
+        hub.clients.entry(client).or_default();
+        hub.change_client(client, |client| match has_waited {
+            true => client.cancellation.cancel(),
+            false => client.cancellation.hang_up(now),
+        });
+    }
+
+    /// A client is gone. Its commands that have not started are cancelled.
     pub fn disconnect(&mut self, client: u64) {
         self.shared.hub().disconnect(client);
     }

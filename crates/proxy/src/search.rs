@@ -1,6 +1,7 @@
 //! The search for the owners of a command's keys: redirections are followed, and other detours are
 //! waited out for a bounded time.
 
+use crate::cancellation::Wait;
 use crate::task::{Failure, Task, home};
 use std::collections::BTreeMap;
 use tessera_cluster::RoutingView;
@@ -91,7 +92,9 @@ impl Search {
     /// # Errors
     /// If there is no point in another try.
     pub(crate) async fn follow(&mut self, task: &Task, detour: Detour) -> Result<(), Failure> {
+        task.check_wanted()?;
         self.hops += 1;
+        let wait = if matches!(detour, Detour::Down(_)) { Wait::Shard } else { Wait::Keys };
         let why = match detour {
             Detour::Refused(text) => return Err(Failure::Refused(text)),
             Detour::Changed => return Err(Failure::Changed),
@@ -117,22 +120,32 @@ impl Search {
         self.moved.clear();
         self.asked.clear();
         self.hops = 0;
-        self.pause(task, why).await
+        self.pause(task, wait, why).await
     }
 
     /// Waits a little, or fails with `why` if the command's time is up.
-    pub(crate) async fn pause(&mut self, task: &Task, why: String) -> Result<(), Failure> {
+    pub(crate) async fn pause(
+        &mut self,
+        task: &Task,
+        wait: Wait,
+        why: String,
+    ) -> Result<(), Failure> {
+        task.note_wait(wait);
         let (now, timeout) = (task.now(), task.hub().timeout());
         if now >= *self.deadline.get_or_insert(now.plus(timeout)) {
             return Err(Failure::Refused(why));
         }
+        let limit = task.with_client(|client| client.contends_until).flatten();
+        if wait == Wait::Keys && limit.is_some_and(|at| now >= at) {
+            return Err(Failure::TimedOut);
+        }
         self.pause = (self.pause * 2).clamp(1, LONGEST_PAUSE);
         task.nap(self.pause).await;
-        Ok(())
+        task.check_wanted()
     }
 }
 
 /// The error of a command whose keys were not free in time.
 pub(crate) fn busy() -> String {
-    "BUSY The keys were not free within proxy-timeout. Nothing was changed".to_owned()
+    tessera_engine::wire::NOT_FREE.to_owned()
 }

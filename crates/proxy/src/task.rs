@@ -1,5 +1,6 @@
 //! The means of a job: it sends requests, and waits for replies, for its client or for the time.
 
+use crate::cancellation::{GRACE, Wait};
 use crate::hub::{Client, Hub, Shared};
 use crate::link::{Arrived, Lane, Unreachable};
 use crate::{Effect, LinkId, reply};
@@ -22,6 +23,8 @@ pub(crate) enum Failure {
     Refused(String),
     /// A watched key has changed.
     Changed,
+    /// A blocking command has not got to its keys in time.
+    TimedOut,
     /// It may have had an effect.
     Unknown,
     /// It has had its effect, and its replies are lost.
@@ -80,6 +83,33 @@ impl Task {
         self.shared.engine.stats.thread(self.shared.thread).bump(counter, more);
     }
 
+    /// The client's next command begins.
+    pub(crate) fn begin_command(&self) {
+        let now = self.now();
+        self.with_client(|client| client.cancellation.begin_command(now));
+    }
+
+    /// Notes that the client's command has to wait.
+    pub(crate) fn note_wait(&self, wait: Wait) {
+        let now = self.now();
+        let has_client = self.with_client(|client| client.cancellation.wait(wait, now)).is_some();
+        if has_client && wait == Wait::Shard {
+            self.hub().effects.push(Effect::Delayed(self.caller.client));
+        }
+    }
+
+    /// Fails if the client's commands are cancelled. No wait may come between this check and a
+    /// request that makes a command take effect.
+    pub(crate) fn check_wanted(&self) -> Result<(), Failure> {
+        match self.with_client(|client| client.cancellation.is_cancelled()) {
+            Some(true) => Err(Failure::refused(
+                "ERR The client closed its connection while a command had to wait. This command \
+                 was cancelled",
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// Notes a write, for WAIT.
     pub(crate) fn note_write(&self, node: NodeId, slot: Slot) {
         self.with_client(|client| client.written.insert(node, slot));
@@ -89,7 +119,7 @@ impl Task {
     pub(crate) fn reply_to(&self, failure: &Failure) -> Vec<u8> {
         let text = match failure {
             Failure::Refused(text) => return reply::error(text),
-            Failure::Changed => {
+            Failure::Changed | Failure::TimedOut => {
                 return reply::make(self.caller.is_resp3, |reply| reply.null_array());
             }
             Failure::Unknown => {
@@ -155,10 +185,17 @@ impl Task {
         }
     }
 
-    /// The link of a lane, if it takes requests soon.
+    /// The link of a lane, if it takes requests soon. A cancelled command gets none.
     pub(crate) async fn link(&self, node: NodeId, lane: Lane) -> Result<LinkId, Unreachable> {
         let deadline = self.now().plus(LINK_WAIT);
-        self.link_until(node, lane, deadline).await
+        let cancelled = |_| Unreachable::Down("the client has hung up".to_owned());
+        let mut link = self.link_until(node, lane, deadline).await;
+        // A busy node may be slow to accept a link, and this command would get no second try.
+        if link.is_err() && self.with_client(|it| it.cancellation.has_grace()) == Some(true) {
+            link = self.link_until(node, lane, deadline.plus(GRACE)).await;
+        }
+        self.check_wanted().map_err(cancelled)?;
+        link
     }
 
     pub(crate) async fn link_until(
@@ -279,7 +316,7 @@ impl Arrived {
 
 impl Hub {
     /// A client, whose changes wake the current task from now on.
-    fn waiting_client(&mut self, id: u64) -> Option<&mut Client> {
+    pub(crate) fn waiting_client(&mut self, id: u64) -> Option<&mut Client> {
         let client = self.clients.get_mut(&id)?;
         client.task = Some(self.current);
         Some(client)

@@ -3,6 +3,7 @@
 use super::guide::Guide;
 use super::plan::Plan;
 use super::{Setback, Transaction};
+use crate::cancellation::Wait;
 use crate::link::Lane;
 use crate::search::busy;
 use crate::task::{Failure, Lost, Task, Ticket, lost_link, owners, primaries, writes};
@@ -280,17 +281,17 @@ impl<'a, 't> Attempt<'a, 't> {
             if let Some(granted) = self.granted(node, response)? {
                 return Ok(granted);
             }
-            self.await_turn().await?;
+            self.await_turn(Wait::Keys).await?;
         }
     }
 
     /// Waits a little. The attempt ends if it has held other keys for too long meanwhile.
-    pub(super) async fn await_turn(&mut self) -> Result<(), Setback> {
+    pub(super) async fn await_turn(&mut self, wait: Wait) -> Result<(), Setback> {
         (self.transaction.has_conflict, self.has_waited) = (true, true);
         if self.has_held_too_long() {
             return Err(Detour::Busy.into());
         }
-        Ok(self.transaction.search.pause(self.task, busy()).await?)
+        Ok(self.transaction.search.pause(self.task, wait, busy()).await?)
     }
 
     fn has_held_too_long(&self) -> bool {

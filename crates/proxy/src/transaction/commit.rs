@@ -6,6 +6,7 @@
 
 use super::Setback;
 use super::attempt::Attempt;
+use crate::cancellation::Wait;
 use crate::link::{Lane, Unreachable};
 use crate::search::Search;
 use crate::task::{Failure, Lost, Task, Ticket, lost_link};
@@ -24,21 +25,20 @@ impl Attempt<'_, '_> {
     }
 
     /// Sends a participant its part: to be prepared, or to be decided if it is the last of `nodes`.
-    fn ask_part(&self, node: NodeId, nodes: &[NodeId]) -> Ticket {
+    fn ask_part(&self, node: NodeId, nodes: &[NodeId]) -> Result<Ticket, Failure> {
+        self.task.check_wanted()?;
         let (participant, (&decider, others)) =
             (&self.participants[&node], nodes.split_last().expect("this one is among them"));
         let (calls, events) = (participant.calls.clone(), participant.events.clone());
         let part = Cow::Owned(Part { id: self.id, anchor: self.anchor_of(node), calls, events });
-        self.ask(
-            node,
-            match node == decider {
-                true => Verb::Decide {
-                    part,
-                    prepared: others.iter().map(|&it| self.anchor_of(it)).collect(),
-                },
-                false => Verb::Prepare { part, decider: self.anchor_of(decider) },
+        let verb = match node == decider {
+            true => Verb::Decide {
+                part,
+                prepared: others.iter().map(|&it| self.anchor_of(it)).collect(),
             },
-        )
+            false => Verb::Prepare { part, decider: self.anchor_of(decider) },
+        };
+        Ok(self.ask(node, verb))
     }
 
     /// Commits the calls of participants that hold their intents.
@@ -46,13 +46,13 @@ impl Attempt<'_, '_> {
         let (writers, readers): (Vec<NodeId>, Vec<NodeId>) =
             self.nodes().into_iter().partition(|node| !self.participants[node].calls.is_empty());
         let prepared = writers.split_last().map_or(&[][..], |(_, others)| others);
-        let releases = readers.iter().map(|&node| self.ask(node, Verb::Release(self.id)));
+        let releases = readers.iter().map(|&node| Ok(self.ask(node, Verb::Release(self.id))));
         let prepares = prepared.iter().map(|&node| self.ask_part(node, &writers));
-        for ticket in releases.chain(prepares).collect::<Vec<_>>() {
+        for ticket in releases.chain(prepares).collect::<Result<Vec<_>, _>>()? {
             confirmed(self.task.response(ticket).await)?;
         }
         let Some(&decider) = writers.last() else { return Ok(()) };
-        let response = self.task.response(self.ask_part(decider, &writers)).await;
+        let response = self.task.response(self.ask_part(decider, &writers)?).await;
         self.finish(&writers, response).await
     }
 
@@ -73,16 +73,16 @@ impl Attempt<'_, '_> {
             let epoch = epoch.filter(|_| node == decider);
             let lock = Lock { epoch, ..self.lock_for(node, self.writes_at(node)) };
             let asked = self.ask_lock(node, &lock).await?;
-            let part = self.ask_part(node, &nodes);
+            let part = self.ask_part(node, &nodes)?;
             let (granted, mut response) =
                 (self.task.response(asked).await, self.task.response(part).await);
             let granted = self.granted(node, granted);
             if let Ok(Response::Detour(_)) = response
                 && granted?.is_none()
             {
-                self.await_turn().await?;
+                self.await_turn(Wait::Keys).await?;
                 self.lock(node, &lock).await?;
-                response = self.task.response(self.ask_part(node, &nodes)).await;
+                response = self.task.response(self.ask_part(node, &nodes)?).await;
             }
             if node == decider {
                 return self.finish(&nodes, response).await;
@@ -100,8 +100,8 @@ impl Attempt<'_, '_> {
     ) -> Result<(), Setback> {
         let (&decider, prepared) = nodes.split_last().expect("there is a decider");
         while let Ok(Response::Detour(Detour::Busy)) = response {
-            self.await_turn().await?;
-            response = self.task.response(self.ask_part(decider, nodes)).await;
+            self.await_turn(Wait::Shard).await?;
+            response = self.task.response(self.ask_part(decider, nodes)?).await;
         }
         let replies = match response {
             Ok(Response::Replies(replies)) => Some(replies),

@@ -13,6 +13,7 @@ use crate::net::socket::{ClientSocket, Received};
 use crate::replication::sender::ReplicaSender;
 use crate::server::Server;
 use crate::system::logging::limited;
+use rustix::event::epoll::EventFlags;
 use rustix::fd::{AsFd, BorrowedFd};
 use rustix::io::Errno;
 use std::sync::Arc;
@@ -87,6 +88,10 @@ pub(crate) struct Conn {
     pub(super) kept: Vec<Kept>,
     /// The state of its job at the coordinator.
     pub(super) job: JobState,
+    /// A client of the proxy port has closed its side. Input may still be unread.
+    pub(super) has_hung_up: bool,
+    /// Much of its input has piled up while a job waited for a shard.
+    pub(super) has_delayed_input: bool,
     /// The bytes of a link's notes, or of maintenance notifications, since the output was last
     /// empty.
     pub(super) note_bytes: usize,
@@ -121,6 +126,8 @@ impl Conn {
             pending_call: None,
             kept: Vec::new(),
             job: JobState::default(),
+            has_hung_up: false,
+            has_delayed_input: false,
             note_bytes: 0,
             sender: None,
         }
@@ -129,6 +136,17 @@ impl Conn {
     /// The descriptor, for epoll.
     pub(crate) fn fd(&self) -> BorrowedFd<'_> {
         self.socket.as_fd()
+    }
+
+    /// The events that epoll is to report.
+    pub(super) fn wanted_events(&self) -> EventFlags {
+        let mut flags = EventFlags::empty();
+        flags.set(EventFlags::IN, !self.ignores_input && self.state != State::Throttled);
+        flags.set(EventFlags::OUT, self.wants_write);
+        flags.set(EventFlags::RDHUP, self.session.is_proxied() && !self.has_hung_up);
+        // A broken connection would be reported again and again while its last commands run.
+        flags.set(EventFlags::ET, self.has_hung_up && self.ignores_input);
+        flags
     }
 
     pub(super) fn into_socket(self) -> ClientSocket {

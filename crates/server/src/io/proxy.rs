@@ -23,6 +23,8 @@ const JOINED: usize = 127;
 const JOINED_BYTES: usize = 256 << 10;
 /// A client with a job is not read from while so many bytes of its commands wait.
 const MUCH_INPUT: usize = 128 << 10;
+/// The same while the job waits for a shard. A hang-up shows only after the bytes before it.
+const MUCH_DELAYED_INPUT: usize = 16 << 20;
 /// Its job pauses while so many bytes of its replies wait.
 const MUCH_OUTPUT: usize = 1 << 20;
 
@@ -48,10 +50,11 @@ pub(super) struct JobState {
 impl Conn {
     /// Whether the client's further commands can stay in the socket for now.
     pub(super) fn has_enough_for_job(&self) -> bool {
+        let limit = if self.has_delayed_input { MUCH_DELAYED_INPUT } else { MUCH_INPUT };
         // A client may send all its commands before it reads, and a blocked one may leave.
         matches!(self.state, State::Waiting(Park::Proxy { .. }))
             && !(self.job.is_blocked || self.job.lacks_room || self.ignores_input)
-            && self.input_bytes() > MUCH_INPUT
+            && self.input_bytes() > limit
     }
 }
 
@@ -168,6 +171,11 @@ impl IoThread {
                     }
                 });
             }
+            Effect::Delayed(client) => {
+                self.change_job(client, |_, conn| {
+                    conn.has_delayed_input = conn.input_bytes() > MUCH_INPUT
+                });
+            }
             Effect::Done { client, result } => {
                 let Some(index) = self.conns.of_client(client) else { return };
                 self.complete(index, |conn| match result {
@@ -181,7 +189,7 @@ impl IoThread {
         }
     }
 
-    /// A job waits for something else than the shards. Its client is read from meanwhile.
+    /// A job waits, perhaps for long. Its client is read from meanwhile.
     fn change_job(
         &mut self,
         client: u64,
@@ -196,8 +204,23 @@ impl IoThread {
         self.mark_dirty(index);
     }
 
+    /// A client has closed its side, or its connection is broken.
+    #[cold]
+    pub(super) fn note_hang_up(&mut self, index: ConnId) {
+        let Some(conn) = self.conns.get_mut(index) else { return };
+        if !conn.session.is_proxied() || conn.has_hung_up {
+            return;
+        }
+        conn.has_hung_up = true;
+        let client = conn.info().id;
+        let has_waited = conn.has_delayed_input;
+        self.coordinator().proxy.hang_up(client, has_waited);
+        self.watch(index);
+    }
+
     /// A client's job is done, or the client is gone.
     pub(super) fn end_job(server: &crate::server::Server, conn: &mut Conn) {
+        conn.has_delayed_input &= conn.input_bytes() > MUCH_INPUT;
         if std::mem::take(&mut conn.job).is_blocked {
             server.blocked_at_proxy.fetch_sub(1, Relaxed);
         }

@@ -399,6 +399,9 @@ impl IoThread {
         if flags.contains(EventFlags::OUT) {
             self.mark_dirty(index);
         }
+        if flags.intersects(EventFlags::RDHUP | EventFlags::HUP | EventFlags::ERR) {
+            self.note_hang_up(index);
+        }
         let is_import = self.conns.get_mut(index).is_some_and(|conn| conn.session.brings_slots());
         if is_import && self.detach_import(index) {
             return;
@@ -418,6 +421,9 @@ impl IoThread {
         if matches!(conn.state, State::Resting | State::Throttled)
             || is_large && self.budget.read == 0
         {
+            return;
+        }
+        if conn.has_hung_up && conn.ignores_input && matches!(conn.state, State::Waiting(_)) {
             return;
         }
         if conn.has_enough_for_job() {
@@ -475,6 +481,7 @@ impl IoThread {
     /// answered if a command waits for another thread or a lock, and its later commands still run.
     #[cold]
     fn on_end_of_input(&mut self, index: ConnId) {
+        self.note_hang_up(index);
         let Some(conn) = self.conns.get_mut(index) else { return };
         match conn.state {
             // Only a broken connection is reported while its input is ignored.
@@ -497,11 +504,8 @@ impl IoThread {
     /// Tells epoll what a connection waits for.
     pub(super) fn watch(&mut self, index: ConnId) {
         let Some(conn) = self.conns.get_mut(index) else { return };
-        let mut flags = EventFlags::empty();
-        flags.set(EventFlags::IN, !conn.ignores_input && conn.state != State::Throttled);
-        flags.set(EventFlags::OUT, conn.wants_write);
         let token = EventData::new_u64(index.token());
-        if let Err(error) = epoll::modify(&self.epoll, conn.fd(), token, flags) {
+        if let Err(error) = epoll::modify(&self.epoll, conn.fd(), token, conn.wanted_events()) {
             tracing::warn!("epoll_ctl: {error}");
             self.close(index);
         }
@@ -552,7 +556,7 @@ impl IoThread {
     }
 
     /// Takes a new connection in.
-    pub(super) fn serve(&mut self, accepted: Accepted) -> Option<ConnId> {
+    pub(super) fn serve(&mut self, mut accepted: Accepted) -> Option<ConnId> {
         let clients = &self.server.engine.clients;
         let id = clients.next_id();
         let (fd, thread) = (accepted.socket.number(), self.index);
@@ -569,13 +573,15 @@ impl IoThread {
         // Outside a cluster the proxy port is one more port.
         if accepted.transport.is_proxy() && self.server.cluster.is_some() {
             session.be_proxied();
+            // The first reply to a client that has closed must not stop the rest of its pipeline.
+            accepted.socket.discard_when_broken();
         }
         let conn = Conn::new(accepted.socket, accepted.place, session, self.clock.steady);
         let index = self.conns.add(conn);
         info.place.store(index.place(), Relaxed);
         let conn = self.conns.get_mut(index).expect("just added");
         let token = EventData::new_u64(index.token());
-        if let Err(error) = epoll::add(&self.epoll, conn.fd(), token, EventFlags::IN) {
+        if let Err(error) = epoll::add(&self.epoll, conn.fd(), token, conn.wanted_events()) {
             limited!(warn, "Error registering fd event for the new client: {error}");
             self.conns.remove(index);
             return None;

@@ -35,7 +35,11 @@ pub(crate) struct ClientSocket {
 
 /// A socket whose bytes are sent as they are, by any thread.
 #[derive(Debug)]
-pub(crate) struct PlainSocket(OwnedFd);
+pub(crate) struct PlainSocket {
+    fd: OwnedFd,
+    /// Bytes for a peer that is gone count as sent.
+    discards_when_broken: bool,
+}
 
 /// The outcome of [`ClientSocket::receive`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -54,7 +58,7 @@ pub(crate) enum Received {
 impl From<OwnedFd> for ClientSocket {
     /// The descriptor does not block.
     fn from(fd: OwnedFd) -> ClientSocket {
-        ClientSocket { socket: PlainSocket(fd), tls: None }
+        ClientSocket { socket: PlainSocket::new(fd), tls: None }
     }
 }
 
@@ -68,7 +72,7 @@ impl From<Socket> for ClientSocket {
 impl ClientSocket {
     /// A socket that does not block, and whose peer is to begin with a handshake.
     pub(crate) fn encrypted(socket: Socket, session: Session) -> ClientSocket {
-        ClientSocket { socket: PlainSocket(socket.into()), tls: Some(Box::new(session)) }
+        ClientSocket { socket: PlainSocket::new(socket.into()), tls: Some(Box::new(session)) }
     }
 
     /// Reads what is there into the spare room of `buffer`, of which there must be some.
@@ -108,6 +112,12 @@ impl ClientSocket {
         }
         let control = &mut SendAncillaryBuffer::default();
         taken(|| rustix::net::sendmsg(&self.socket, parts, control, SEND))
+    }
+
+    /// From now on [`ClientSocket::send`] does not fail when the peer is gone. Only the end of the
+    /// input shows that.
+    pub(crate) fn discard_when_broken(&mut self) {
+        self.socket.discards_when_broken = true;
     }
 
     /// Whether it speaks TLS.
@@ -156,7 +166,7 @@ impl ClientSocket {
     /// If the process has no descriptor for it.
     pub(crate) fn share(&self) -> Result<Option<PlainSocket>, Errno> {
         match self.tls {
-            None => Ok(Some(PlainSocket(rustix::io::fcntl_dupfd_cloexec(&self.socket, 0)?))),
+            None => Ok(Some(PlainSocket::new(rustix::io::fcntl_dupfd_cloexec(&self.socket, 0)?))),
             Some(_) => Ok(None),
         }
     }
@@ -182,7 +192,7 @@ impl ClientSocket {
 
     /// The descriptor's number, as CLIENT LIST shows it.
     pub(crate) fn number(&self) -> i32 {
-        self.socket.0.as_raw_fd()
+        self.socket.fd.as_raw_fd()
     }
 }
 
@@ -200,11 +210,15 @@ impl AsFd for ClientSocket {
 }
 
 impl PlainSocket {
+    fn new(fd: OwnedFd) -> PlainSocket {
+        PlainSocket { fd, discards_when_broken: false }
+    }
+
     /// Reads what is there; gives how many bytes. `recv` skips the checks of the file layer, which
     /// `read` goes through.
     #[inline]
     fn receive(&self, room: impl Buffer<u8>) -> Result<usize, Errno> {
-        rustix::net::recv(&self.0, room, RecvFlags::empty()).map(|(_, count)| count)
+        rustix::net::recv(&self.fd, room, RecvFlags::empty()).map(|(_, count)| count)
     }
 
     /// As [`ClientSocket::send`].
@@ -213,7 +227,12 @@ impl PlainSocket {
     /// If the connection is broken.
     #[inline]
     pub(crate) fn send(&self, bytes: &[u8]) -> Result<Option<usize>, Errno> {
-        taken(|| rustix::net::send(&self.0, bytes, SEND))
+        match taken(|| rustix::net::send(&self.fd, bytes, SEND)) {
+            Err(Errno::PIPE | Errno::CONNRESET) if self.discards_when_broken => {
+                Ok(Some(bytes.len()))
+            }
+            sent => sent,
+        }
     }
 }
 
@@ -232,7 +251,7 @@ fn taken(mut send: impl FnMut() -> Result<usize, Errno>) -> Result<Option<usize>
 
 impl AsFd for PlainSocket {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.0.as_fd()
+        self.fd.as_fd()
     }
 }
 

@@ -8,7 +8,9 @@ use super::{Served, Serving};
 use crate::client::remote::Ending;
 use crate::keys::db::Db;
 use crate::peer::transactions::{Decision, KEPT_REPLIES, Overdue, Prepared, Record};
-use crate::peer::wire::{Anchor, ByteBuf, Call, Detour, Ended, Part, Response, TransactionId};
+use crate::peer::wire::{
+    Anchor, ByteBuf, Call, Detour, Ended, NOT_FREE, Part, Response, TransactionId,
+};
 use crate::push::events::{EventClass, Notifier};
 use crate::{Engine, Mode, Session, UnreadableRecord};
 use std::borrow::Cow;
@@ -38,7 +40,11 @@ impl Serving<'_, '_, '_> {
 
     /// Runs the decider's part. Its writes and the decision are one atomic batch.
     pub(super) fn decide(&mut self, part: Part, prepared: Vec<Anchor>) -> Served {
-        self.check_part(&part)?;
+        // The other parts stay prepared during a pause, and are not logged again at each try.
+        self.check_part(&part).map_err(|detour| match detour {
+            Detour::Down(why) if why == NOT_FREE => Detour::Busy,
+            other => other,
+        })?;
         let Part { id, anchor, calls, events } = part;
         let now = self.engine.transactions.lock().begin(id).map(|(_, granted)| granted);
         let decision = Some(Decision { id, anchor, prepared });

@@ -6,10 +6,10 @@ use crate::exec::execute::{PROPAGATED, Refusal};
 use crate::exec::route::Route;
 use crate::exec::transaction::{Transaction, exec};
 use crate::keys::evict;
-use crate::peer::wire::{ByteBuf, Call, Caller, Detour, Origin, Response};
+use crate::peer::wire::{ByteBuf, Call, Caller, Detour, NOT_FREE, Origin, Response};
 use crate::script::{Reach, digest_of, reach};
 use crate::table::command::{Command, Flags, Group, Role, ScriptBy};
-use crate::{FinishedCall, Iteration, Mode, Outcome};
+use crate::{FinishedCall, Iteration, Mode, Outcome, Park};
 use tessera_resp::Reply;
 use tessera_slot::Millis;
 
@@ -66,6 +66,9 @@ impl Serving<'_, '_, '_> {
         let outcome =
             engine.execute(self.global, self.iteration, self.session, prepared, args, reply);
         self.depends = self.depends.max(self.session.depends.take());
+        if outcome == Outcome::Wait(Park::WritesPaused) && self.remote().detour.is_none() {
+            return Err(self.paused());
+        }
         if outcome != Outcome::Next {
             return Err(self.remote().detour.take().unwrap_or(Detour::Busy));
         }
@@ -79,6 +82,14 @@ impl Serving<'_, '_, '_> {
             engine.note_call(&self.session.info, context, &call);
         }
         Ok(())
+    }
+
+    /// The detour of a call that a pause holds back. The brief hold of a backup is no outage.
+    fn paused(&self) -> Detour {
+        match self.engine.holds_for_cut(self.iteration.now) {
+            true => Detour::Busy,
+            false => Detour::Down(NOT_FREE.to_owned()),
+        }
     }
 
     /// Runs calls as one.
@@ -195,6 +206,7 @@ impl Serving<'_, '_, '_> {
             };
             checked.map_err(|refusal| match refusal {
                 Refusal::Fail(fail) => Detour::Refused(fail.to_string()),
+                Refusal::Wait(Park::WritesPaused) => self.paused(),
                 Refusal::Wait(_) => Detour::Busy,
             })?;
             if iteration.config.memory.maxmemory.0 != 0

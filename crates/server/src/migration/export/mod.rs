@@ -35,7 +35,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tessera_dataset::{LoadOptions, Observer, Progress, Purpose, translate};
 use tessera_engine::{
-    Departure, Holder, Operation, Phase, SILENT, SlotFilter, SlotHold, SlotMigration, SlotSource,
+    Departure, Holder, Operation, Phase, SlotFilter, SlotHold, SlotMigration, SlotSource,
     SourceEnd, SourceEvent, SourceOrder, SourceView, may_lack,
 };
 use tessera_log::Reader;

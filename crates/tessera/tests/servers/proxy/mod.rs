@@ -4,6 +4,7 @@ mod backup;
 mod commands;
 mod everything;
 mod faults;
+mod hang_ups;
 mod limits;
 mod modules;
 mod others;
