@@ -123,6 +123,7 @@ impl Membership<'_> {
             }
             let is_unverified = node.handshake.source.is_some();
             node.role = Role::from_flags(header.flags);
+            node.note_header(header);
             self.forgotten.lift(header.sender);
             self.rename(id, header.sender);
             self.nodes.prove(header.sender);

@@ -1,6 +1,6 @@
 //! A member of the cluster, this node included, as this node knows it.
 
-use crate::bus::NodeFlags;
+use crate::bus::{Header, MessageFlags, NodeFlags};
 use crate::slot_sets::OwnedSlots;
 use crate::{ClientAddress, ClientWay, ClusterConfig, LinkId};
 use std::collections::BTreeMap;
@@ -199,17 +199,33 @@ pub(crate) struct Reported {
     pub(crate) offset: Offset,
 }
 
+/// Whether a member has a feature.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Support {
+    /// No header of the member has arrived since this process started.
+    #[default]
+    Unknown,
+    Yes,
+    No,
+}
+
+impl From<bool> for Support {
+    fn from(is_announced: bool) -> Support {
+        if is_announced { Support::Yes } else { Support::No }
+    }
+}
+
 /// The parts of the bus protocol that the member speaks.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Dialect {
     pub(crate) extensions: bool,
     /// Whether the node understands light headers.
-    pub(crate) light_headers: bool,
+    pub(crate) light_headers: Support,
     /// The node's pings name no shard, as those of Redis 7.0. Every node then makes up an id of its
     /// own for that shard.
     pub(crate) names_no_shard: bool,
     /// Whether the node knows durable writes.
-    pub(crate) durable_writes: bool,
+    pub(crate) durable_writes: Support,
 }
 
 /// The member's part in failovers and in replica migration.
@@ -306,6 +322,16 @@ impl Node {
         self.heartbeat.data_received = self.heartbeat.data_received.max(Some(at));
     }
 
+    /// Takes what a header says about the member's features and data.
+    pub(crate) fn note_header(&mut self, header: &Header) {
+        let flags = header.message_flags;
+        self.dialect.extensions |= flags.contains(MessageFlags::EXT_DATA);
+        self.dialect.light_headers = header.flags.contains(NodeFlags::LIGHT_HEADERS).into();
+        self.dialect.durable_writes = flags.contains(MessageFlags::DURABLE_WRITES).into();
+        self.reported.is_out_of_sync = flags.contains(MessageFlags::OUT_OF_SYNC);
+        self.reported.offset = header.offset;
+    }
+
     pub(crate) fn is_primary(&self) -> bool {
         self.role == Role::Primary
     }
@@ -325,15 +351,25 @@ impl Node {
         }
     }
 
-    /// Whether the node is known to tell its replicas of CLUSTER SETSLOT. Valkey began to do so in
+    /// Whether the node tells its replicas of CLUSTER SETSLOT. Valkey began to do so in
     /// version 8, together with light headers. Redis has neither.
-    pub(crate) fn replicates_open_slots(&self) -> bool {
+    pub(crate) fn replicates_open_slots(&self) -> Support {
         self.dialect.light_headers
+    }
+
+    /// Whether the node has shown that it understands light headers.
+    pub(crate) fn has_light_headers(&self) -> bool {
+        self.dialect.light_headers == Support::Yes
+    }
+
+    /// Whether the node has shown that it knows durable writes.
+    pub(crate) fn has_durable_writes(&self) -> bool {
+        self.dialect.durable_writes == Support::Yes
     }
 
     /// Whether the node has shown that it does not know durable writes.
     pub(crate) fn lacks_durable_writes(&self) -> bool {
-        self.heartbeat.data_received.is_some() && !self.dialect.durable_writes
+        self.dialect.durable_writes == Support::No
     }
 
     /// Whether the node stands for election when its primary fails.
@@ -403,7 +439,7 @@ impl Node {
             (self.is_primary() && self.failover.had_replicas, NodeFlags::MIGRATE_TO),
             (self.failover.no_failover, NodeFlags::NOFAILOVER),
             (self.dialect.extensions || myself, NodeFlags::EXTENSIONS),
-            (self.dialect.light_headers || myself, NodeFlags::LIGHT_HEADERS),
+            (self.has_light_headers() || myself, NodeFlags::LIGHT_HEADERS),
         ];
         for (set, flag) in table {
             if set {

@@ -12,6 +12,7 @@
 //! empty or belong to this shard. nodes.conf keeps these slots in a variable, which Redis and
 //! Valkey pass over. A full synchronisation brings them in a field of the payload.
 
+use crate::node::Support;
 use crate::nodes::Nodes;
 use crate::open_slots::OpenSlots;
 use crate::slot_sets::{common, minus, parse_range, union};
@@ -120,11 +121,7 @@ impl OrphanedKeys {
 /// The slots in which MIGRATE may bring keys to this shard.
 fn may_get_keys(nodes: &Nodes, open: &OpenSlots) -> SlotSet {
     match nodes.me().primary().and_then(|id| nodes.get(id)) {
-        Some(primary)
-            if primary.heartbeat.data_received.is_some() && !primary.replicates_open_slots() =>
-        {
-            SlotSet::FULL
-        }
+        Some(primary) if primary.replicates_open_slots() == Support::No => SlotSet::FULL,
         _ => open.imported(),
     }
 }
@@ -167,7 +164,7 @@ mod tests {
             let (mut nodes, mut orphans) = (three_shards(4), OrphanedKeys::default());
             let primary = nodes.get_mut(id(1)).expect("it is there");
             primary.heard(Millis(1));
-            primary.dialect.light_headers = !is_redis;
+            primary.dialect.light_headers = Support::from(!is_redis);
             orphans.note_imports(&nodes, &OpenSlots::default());
             let others = minus(&SlotSet::FULL, &slots(SLOTS[0].clone()));
             assert_eq!(orphans.retained, if is_redis { others } else { SlotSet::EMPTY });

@@ -8,7 +8,7 @@ use crate::failure::Finding;
 use crate::links::End;
 use crate::lost_data::OwnFailure;
 use crate::manual_failover::{ManualFailover, Next};
-use crate::node::{Node, Source};
+use crate::node::{Node, Source, Support};
 use crate::ownership::Outcome;
 use crate::unverified::{handshake_timeout, place_for};
 use crate::vote::{Deferred, Verdict};
@@ -182,8 +182,7 @@ impl Cluster {
         self.open.resume_unclaimed(&self.nodes);
         // A primary that was never heard may be a Redis, whose imported keys would pass for
         // orphaned keys.
-        let is_known =
-            |node: &Node| node.replicates_open_slots() || node.heartbeat.data_received.is_some();
+        let is_known = |node: &Node| node.replicates_open_slots() != Support::Unknown;
         if self.nodes.get(former).is_some_and(is_known) {
             self.orphans.look(self.context.now());
         }
@@ -204,7 +203,7 @@ impl Cluster {
             Move::Stand => {
                 self.lead().stand();
                 // The voters that are no witnesses must know the record that admits this node.
-                self.broadcast_pong(|node| node.is_voter() && node.dialect.durable_writes);
+                self.broadcast_pong(|node| node.is_voter() && node.has_durable_writes());
             }
             Move::AskForVotes => {
                 let mut flags = MessageFlags::default();

@@ -101,7 +101,7 @@ impl Cluster {
         }
         let Some(node) = self.nodes.get_mut(sender) else { return };
         // Nodes with light headers leave the shard out of their first pings only.
-        node.dialect.names_no_shard = shard.is_none() && !node.dialect.light_headers;
+        node.dialect.names_no_shard = shard.is_none() && !node.has_light_headers();
         if has_extensions {
             node.announced.zone = zone;
         }

@@ -89,7 +89,7 @@ impl Cluster {
         if next.announces {
             let shard = self.nodes.me().shard;
             self.broadcast_pong(|node| {
-                node.dialect.durable_writes && (node.is_voter() || node.shard == shard)
+                node.has_durable_writes() && (node.is_voter() || node.shard == shard)
             });
         }
         self.note_awaited_copies();

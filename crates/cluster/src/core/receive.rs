@@ -234,14 +234,10 @@ impl Cluster {
         let heard = self.attention.hearing_time(self.context.now());
         let Some(node) = self.nodes.get_mut(sender) else { return };
         node.heard(heard);
-        node.dialect.extensions |= header.message_flags.contains(MessageFlags::EXT_DATA);
-        node.dialect.light_headers = header.flags.contains(NodeFlags::LIGHT_HEADERS);
-        node.dialect.durable_writes = header.message_flags.contains(MessageFlags::DURABLE_WRITES);
+        node.note_header(header);
         if node.in_handshake() {
             return;
         }
-        node.reported.is_out_of_sync = header.message_flags.contains(MessageFlags::OUT_OF_SYNC);
-        node.reported.offset = header.offset;
         self.ownership().take_epochs(sender, header);
         if header.message_flags.contains(MessageFlags::PAUSED) {
             self.primary_has_paused(sender, header.offset);

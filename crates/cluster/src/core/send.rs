@@ -25,9 +25,9 @@ impl Cluster {
         let extensions = match node.and_then(|id| self.nodes.get(id)) {
             Some(node) if node.dialect.extensions => {
                 // A node that supports light headers speaks Valkey's dialect.
-                let (me, knows_clients) = (self.nodes.me(), node.dialect.light_headers);
+                let (me, knows_clients) = (self.nodes.me(), node.has_light_headers());
                 let mut extensions = gossip::extensions(me, &self.forgotten, now, knows_clients);
-                if node.dialect.durable_writes {
+                if node.has_durable_writes() {
                     extensions.extend(self.in_sync.texts_for(node.shard).map(Extension::InSync));
                 }
                 extensions
@@ -160,8 +160,8 @@ impl Cluster {
     pub(super) fn publish(&mut self, channel: Vec<u8>, message: Vec<u8>, sharded: bool) {
         let shard = self.nodes.me().shard;
         let is_wanted = |node: &Node| !sharded || node.shard == shard;
-        let light = self.targets(|node| is_wanted(node) && node.dialect.light_headers);
-        let full = self.targets(|node| is_wanted(node) && !node.dialect.light_headers);
+        let light = self.targets(|node| is_wanted(node) && node.has_light_headers());
+        let full = self.targets(|node| is_wanted(node) && !node.has_light_headers());
         let publish = Publish { sharded, channel, message };
         if !full.is_empty() {
             let packet = self.packet(Body::Publish(publish.clone()), MessageFlags::default());

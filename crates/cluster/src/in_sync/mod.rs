@@ -235,7 +235,7 @@ impl InSync {
     /// which does not check it itself.
     pub(crate) fn bars(&self, candidate: &Node) -> bool {
         let record = self.registers.get(&candidate.shard).and_then(Register::active);
-        record.is_some_and(|it| !it.has_node(candidate.id) || !candidate.dialect.durable_writes)
+        record.is_some_and(|it| !it.has_node(candidate.id) || candidate.lacks_durable_writes())
     }
 
     /// Whether this node has written the newest record, and has not lost its data since.

@@ -12,7 +12,7 @@ pub(super) fn wanted(nodes: &Nodes, present: &[NodeId]) -> Vec<NodeId> {
     let me = nodes.me();
     let is_fit = |node: &&Node| match present.contains(&node.id) {
         true => !node.lacks_durable_writes(),
-        false => node.dialect.durable_writes && node.is_healthy(),
+        false => node.has_durable_writes() && node.is_healthy(),
     };
     let mut chosen = first(nodes, MOST_WITNESSES - 1, is_fit);
     if me.is_voter() || chosen.is_empty() {

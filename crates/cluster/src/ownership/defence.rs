@@ -102,10 +102,11 @@ impl Ownership<'_> {
 
     /// The slots of this node that a claim would take, but for those that are defended.
     pub(super) fn undefended(&mut self, sender: NodeId, lost: SlotSet) -> SlotSet {
-        let knows_terms = self.nodes.get(sender).is_some_and(|node| node.dialect.durable_writes);
+        let may_know_terms =
+            self.nodes.get(sender).is_some_and(|node| !node.lacks_durable_writes());
         let is_sibling = self.nodes.same_shard(sender, self.nodes.my_id());
         let me = &mut self.nodes.me_mut().failover;
-        if me.is_latest_primary && is_sibling && knows_terms {
+        if me.is_latest_primary && is_sibling && may_know_terms {
             // A claim from an older term loses, whatever its config epoch.
             me.is_challenged = true;
             self.context.want(Step::InSync);

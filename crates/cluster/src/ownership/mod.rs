@@ -9,7 +9,7 @@ mod tests;
 use crate::bus::{Body, Header, MessageFlags};
 use crate::context::Context;
 use crate::epochs::Epochs;
-use crate::node::{Role, ShardId};
+use crate::node::{Node, Role, ShardId, Support};
 use crate::nodes::Nodes;
 use crate::open_slots::{Hearsay, OpenSlots};
 use crate::slot_sets::{common, minus};
@@ -167,7 +167,12 @@ impl Ownership<'_> {
         let is_remote = !self.nodes.same_shard(owner, me.id) && !self.open.must_outdo(owner);
         let is_beaten = me.is_primary() && me.config_epoch < epoch;
         let lost = common(slots, me.slots.set());
-        if !is_remote || !is_beaten || lost.is_empty() {
+        // Whether a claim from this shard beats the latest term depends on the claimant's kind.
+        let is_unknown = |node: &Node| node.dialect.durable_writes == Support::Unknown;
+        let needs_kind = me.failover.is_latest_primary
+            && self.nodes.same_shard(owner, me.id)
+            && self.nodes.get(owner).is_some_and(is_unknown);
+        if !(is_remote || needs_kind) || !is_beaten || lost.is_empty() {
             return self.believe_update(owner, epoch, slots);
         }
         let claim = Hearsay { epoch, slots: slots.clone(), since: self.context.now() };

@@ -133,7 +133,7 @@ impl Ownership<'_> {
     /// The slots that this node leaves to a claim whose epoch does not beat its own.
     fn conceded(&self, sender: NodeId, claim: Claim<'_>) -> SlotSet {
         // A Redis or Valkey node defends nothing. It may be yielding to this node's epoch just now.
-        let defends = self.nodes.get(sender).is_some_and(|node| node.dialect.durable_writes);
+        let defends = self.nodes.get(sender).is_some_and(|node| node.has_durable_writes());
         let granted = match defends && !claim.may_be_provisional {
             true => self.open.grants.to(sender, claim.epoch),
             false => SlotSet::EMPTY,

@@ -3,6 +3,7 @@
 mod common;
 
 mod commands;
+mod dialect;
 mod gone;
 mod grants;
 mod hostile;
