@@ -57,6 +57,8 @@ pub struct ClusterConfig {
     pub replica_validity_factor: u64,
     /// `cluster-replica-no-failover`.
     pub replica_no_failover: bool,
+    /// The value `if-empty` of that directive: a replica at offset 0 does not stand.
+    pub no_failover_if_empty: bool,
     /// `cluster-migration-barrier`: replicas which a primary keeps when one of them migrates.
     pub migration_barrier: u32,
     /// `cluster-allow-replica-migration`.
@@ -102,6 +104,7 @@ impl Default for ClusterConfig {
             allow_reads_when_down: false,
             replica_validity_factor: 10,
             replica_no_failover: false,
+            no_failover_if_empty: false,
             migration_barrier: 1,
             allow_replica_migration: true,
             repl_ping_period: 10_000,

@@ -182,6 +182,12 @@ impl Candidacy<'_> {
         if !node.has_failed() || node.slots.is_empty() || !stands {
             return None;
         }
+        if self.context.config().no_failover_if_empty && self.progress.offset() == Offset(0) {
+            self.complain(
+                "This replica has received no data, and 'cluster-replica-no-failover' is if-empty.",
+            );
+            return None;
+        }
         // Old data is better than what a primary has that asks to be replaced.
         let is_wanted =
             gives_way(node, self.context.now()) && self.progress.offset() > node.reported.offset;

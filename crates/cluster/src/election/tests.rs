@@ -237,3 +237,12 @@ fn an_election_ends_when_the_primary_is_back() {
     replica.borrow().take_vote(id(3), Epoch(6));
     assert_eq!(replica.proceed(), Move::Wait);
 }
+
+#[test]
+fn if_empty_stops_only_a_replica_without_data() {
+    for (offset, expected) in [(0, Move::Wait), (1, Move::NotifyReplicasOf(id(1)))] {
+        let mut replica = Replica::orphaned(offset);
+        replica.context.set_config(ClusterConfig { no_failover_if_empty: true, ..config() });
+        assert_eq!(replica.proceed(), expected);
+    }
+}

@@ -20,6 +20,18 @@ choices! {
 }
 
 choices! {
+    /// When a replica does not take over by itself.
+    NoFailover {
+        /// It takes over.
+        No = "no",
+        /// It never does.
+        Yes = "yes",
+        /// It does not while it has received no data.
+        IfEmpty = "if-empty",
+    }
+}
+
+choices! {
     /// A node's reaction when it cannot save the state of the cluster.
     ClusterConfigSave {
         /// It halts until there is room again.
@@ -103,9 +115,12 @@ family! {
         /// 0: however old.
         replica_validity_factor: u32 = 10, "cluster-replica-validity-factor",
             COUNT.also(&["cluster-slave-validity-factor"]).takes(Effect::Cluster);
-        /// Never take over by itself.
-        replica_no_failover: bool = false, "cluster-replica-no-failover",
-            FLAG.also(&["cluster-slave-no-failover"]).takes(Effect::Cluster);
+        /// Never take over by itself; `if-empty`: not before it has received data.
+        replica_no_failover: NoFailover = NoFailover::No, "cluster-replica-no-failover",
+            choice(NoFailover::WORDS).also(&["cluster-slave-no-failover"]).takes(Effect::Cluster);
+        /// The rank of a replica in the elections of Valkey 9.2; the lowest goes first.
+        replica_priority: u32 = 0, "cluster-replica-priority",
+            integer(0, u32::MAX as i64).ignored("replicas are ranked by offset, then by node id");
         /// Let spare replicas go to primaries that have none.
         allow_replica_migration: bool = true, "cluster-allow-replica-migration",
             FLAG.takes(Effect::Cluster);

@@ -38,6 +38,7 @@ const OURS_ONLY: &[&str] = &[
     "cluster-bus-secret",
     "cluster-bus-trusted",
     "cluster-fast-failover",
+    "cluster-replica-priority",
     "cluster-seeds",
     "metrics-port",
     "tls-groups",

@@ -588,7 +588,7 @@ impl tessera_cluster::Keyspace for KeyspaceView<'_> {
 
 /// The cluster directives as the core wants them.
 pub(crate) fn cluster_config(config: &Config) -> ClusterConfig {
-    use tessera_config::table::cluster::ClusterEndpointType;
+    use tessera_config::table::cluster::{ClusterEndpointType, NoFailover};
     let cluster = &config.cluster;
     ClusterConfig {
         node_timeout: cluster.node_timeout,
@@ -619,7 +619,8 @@ pub(crate) fn cluster_config(config: &Config) -> ClusterConfig {
         require_full_coverage: cluster.require_full_coverage,
         allow_reads_when_down: cluster.allow_reads_when_down,
         replica_validity_factor: u64::from(cluster.replica_validity_factor),
-        replica_no_failover: cluster.replica_no_failover,
+        replica_no_failover: cluster.replica_no_failover == NoFailover::Yes,
+        no_failover_if_empty: cluster.replica_no_failover == NoFailover::IfEmpty,
         migration_barrier: cluster.migration_barrier,
         allow_replica_migration: cluster.allow_replica_migration,
         repl_ping_period: u64::from(config.replication.repl_ping_replica_period) * 1000,
