@@ -74,6 +74,8 @@ pub struct ClusterConfig {
     pub fast_failover: bool,
     /// `target-sync-replicas` is not 0: as a primary, this node makes its shard's writes durable.
     pub is_durable: bool,
+    /// `min-sync-replicas`: in-sync replicas that a shard keeps when a replica migrates.
+    pub min_sync_replicas: u32,
     /// Whether the node offers compact packets. Without them it speaks as Redis does, so that the
     /// simulator can mix both kinds.
     pub compact_bus: bool,
@@ -112,6 +114,7 @@ impl Default for ClusterConfig {
             blacklist_ttl: 60_000,
             fast_failover: true,
             is_durable: false,
+            min_sync_replicas: 0,
             compact_bus: true,
             boot_id: 0,
         }

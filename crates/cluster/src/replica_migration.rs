@@ -1,10 +1,13 @@
 //! `cluster-allow-replica-migration`: a replica that its shard can spare goes to a primary that has
-//! lost all of its own.
+//! lost all of its own. A shard with durable writes keeps `min-sync-replicas` in-sync replicas, and
+//! at least one.
 
-use crate::LogLevel;
 use crate::context::Context;
+use crate::in_sync::InSync;
 use crate::node::Node;
 use crate::nodes::Nodes;
+use crate::{ClusterConfig, LogLevel};
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use tessera_slot::{Millis, NodeId};
 
@@ -15,6 +18,7 @@ const ORPHANED_FOR: u64 = 5000;
 /// without replicas.
 pub(crate) fn orphan_to_join(
     nodes: &mut Nodes,
+    in_sync: &InSync,
     context: &mut Context,
     cluster_is_ok: bool,
 ) -> Option<NodeId> {
@@ -27,21 +31,37 @@ pub(crate) fn orphan_to_join(
     nodes.replicas_of(primary).nth(1)?;
     let replicas = working_replicas(nodes);
     track_orphans(nodes, &replicas, context.now());
-    let mine = replicas.get(&primary).map_or(0, Vec::len);
-    let most = replicas.values().map(Vec::len).max().unwrap_or(0);
-    let barrier = config.migration_barrier as usize;
-    if mine < 2 || mine < most || mine <= barrier {
-        return None;
-    }
-    // The replica with the smallest name goes, of all that could.
-    let chosen = replicas.values().filter(|of| of.len() == most).flatten().min();
-    if chosen != Some(&nodes.my_id()) {
-        return None;
-    }
     let orphan = longest_orphan(nodes, context.now())?;
+    // One replica goes: that of the largest shard, and then the one with the smallest name.
+    let spares = replicas
+        .values()
+        .filter_map(|shard| Some((Reverse(shard.len()), spare_of(shard, nodes, in_sync, config)?)));
+    let (_, chosen) = spares.min()?;
+    if chosen != nodes.my_id() {
+        return None;
+    }
     let name = nodes.name_of(orphan);
     context.log(LogLevel::Notice, format!("Migrating to orphaned primary {name}"));
     Some(orphan)
+}
+
+/// The one of a shard's working replicas that may leave. One outside the in-sync set goes first.
+fn spare_of(
+    replicas: &[NodeId],
+    nodes: &Nodes,
+    in_sync: &InSync,
+    config: &ClusterConfig,
+) -> Option<NodeId> {
+    if replicas.len() <= config.migration_barrier.max(1) as usize {
+        return None;
+    }
+    let membership = |id: NodeId| in_sync.has_member(nodes.get(id)?);
+    let spare = replicas.iter().copied().min_by_key(|id| (membership(*id), *id))?;
+    if membership(spare).is_none() {
+        return Some(spare);
+    }
+    let staying = replicas.iter().filter(|id| **id != spare && membership(**id) == Some(true));
+    (staying.count() >= config.min_sync_replicas.max(1) as usize).then_some(spare)
 }
 
 /// The replicas that work, by their primary.
@@ -76,6 +96,7 @@ fn longest_orphan(nodes: &Nodes, now: Millis) -> Option<NodeId> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::in_sync::Saved;
     use crate::testing::{context, id, node, pass, three_shards};
 
     /// Replica 4 or 5 of primary 1, which has both, beside primary 3, which has lost its own.
@@ -87,9 +108,10 @@ mod tests {
 
     /// Where the node goes after it has seen an orphan for so long.
     fn goes_after(millis: u64, nodes: &mut Nodes, context: &mut Context) -> Option<NodeId> {
-        assert_eq!(orphan_to_join(nodes, context, true), None, "not at first sight");
+        let in_sync = InSync::new(Saved::default(), nodes.me().shard, context.now(), 1);
+        assert_eq!(orphan_to_join(nodes, &in_sync, context, true), None, "not at first sight");
         pass(context, millis);
-        orphan_to_join(nodes, context, true)
+        orphan_to_join(nodes, &in_sync, context, true)
     }
 
     #[test]
@@ -106,6 +128,30 @@ mod tests {
     fn a_primary_that_never_had_replicas_is_no_orphan() {
         let (mut nodes, mut context) = (three_shards(4), context());
         assert_eq!(goes_after(ORPHANED_FOR + 1, &mut nodes, &mut context), None);
+    }
+
+    #[test]
+    fn a_durable_shard_keeps_the_in_sync_replicas_that_it_needs() {
+        // The members, `min-sync-replicas`, and the replica that may leave.
+        let cases: [(&[u8], u32, Option<u8>); 5] = [
+            (&[1, 4, 5], 1, Some(4)),
+            (&[1, 4, 5], 2, None),
+            (&[1, 4], 0, Some(5)),
+            (&[1, 4], 2, None),
+            (&[1], 0, None),
+        ];
+        for (members, min_sync_replicas, expected) in cases {
+            let nodes = three_shards(4);
+            let shard = nodes.me().shard;
+            let copies: Vec<_> = members.iter().map(|byte| format!("{}.7", id(*byte))).collect();
+            let register = format!("{0}/1/{1}/1/{1}/1/{2}/{1}/", shard.0, id(1), copies.join("+"));
+            let mut saved = Saved::default();
+            saved.read_registers(&register).expect("it is well formed");
+            let in_sync = InSync::new(saved, shard, Millis(0), 1);
+            let config = ClusterConfig { min_sync_replicas, ..ClusterConfig::default() };
+            let spare = spare_of(&[id(4), id(5)], &nodes, &in_sync, &config);
+            assert_eq!(spare, expected.map(id), "{members:?}, at least {min_sync_replicas}");
+        }
     }
 
     #[test]

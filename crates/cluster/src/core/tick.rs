@@ -89,7 +89,9 @@ impl Cluster {
         // A shard whose primary is silent may need this node's copy.
         let is_needed = self.in_sync.is_member(self.id()) && self.suspects_primary();
         let is_ok = self.state.is_ok() && !is_needed;
-        if let Some(orphan) = orphan_to_join(&mut self.nodes, &mut self.context, is_ok) {
+        if let Some(orphan) =
+            orphan_to_join(&mut self.nodes, &self.in_sync, &mut self.context, is_ok)
+        {
             self.become_replica_of(orphan);
         }
     }

@@ -231,6 +231,12 @@ impl InSync {
         }
     }
 
+    /// Whether a node is in the in-sync set of its shard; `None`: the shard has no such set.
+    pub(crate) fn has_member(&self, node: &Node) -> Option<bool> {
+        let record = self.registers.get(&node.shard)?.active()?;
+        Some(record.has_node(node.id) && !node.reported.is_out_of_sync)
+    }
+
     /// Whether this voter knows that a candidate may lack committed writes. That stops a candidate
     /// which does not check it itself.
     pub(crate) fn bars(&self, candidate: &Node) -> bool {

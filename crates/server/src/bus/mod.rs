@@ -628,6 +628,7 @@ pub(crate) fn cluster_config(config: &Config) -> ClusterConfig {
         blacklist_ttl: cluster.blacklist_ttl.saturating_mul(1000),
         fast_failover: cluster.fast_failover,
         is_durable: config.replication.target_sync_replicas != 0,
+        min_sync_replicas: config.replication.min_sync_replicas,
         compact_bus: true,
         boot_id: crate::system::time::boot_id(),
     }
