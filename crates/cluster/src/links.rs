@@ -297,7 +297,10 @@ impl Links {
         let now = context.now();
         let fast = context.config().fast_failover;
         let Some(node) = nodes.get_mut(id) else { return End::Plain };
-        node.links.hung_up |= known.up && reason == LinkDownReason::Eof;
+        if known.up && reason == LinkDownReason::Eof {
+            node.links.hung_up = true;
+            node.links.hung_up_at = Some(now);
+        }
         let LinkId::Outgoing(_) = link else {
             note_lost_return(node, now, handshake_timeout(context.config()));
             return End::Plain;

@@ -1,6 +1,7 @@
 //! A member of the cluster, this node included, as this node knows it.
 
 use crate::bus::{Header, MessageFlags, NodeFlags};
+use crate::progress::OffsetSamples;
 use crate::slot_sets::OwnedSlots;
 use crate::{ClientAddress, ClientWay, ClusterConfig, LinkId};
 use std::collections::BTreeMap;
@@ -197,6 +198,8 @@ pub(crate) struct Reported {
     /// The current epoch in its last packet.
     pub(crate) current_epoch: Epoch,
     pub(crate) offset: Offset,
+    /// Earlier offsets, from before its failure.
+    pub(crate) samples: OffsetSamples,
 }
 
 /// Whether a member has a feature.
@@ -244,6 +247,8 @@ pub(crate) struct Failover {
     pub(crate) gave_way_at: Option<Millis>,
     /// When this node has voted about it last, and its config epoch then.
     pub(crate) voted: Option<(Millis, Epoch)>,
+    /// The epoch of its last request for a vote that this node has deferred.
+    pub(crate) deferred_in: Option<Epoch>,
     /// Whether it has, or had, replicas as a primary.
     pub(crate) had_replicas: bool,
     pub(crate) orphaned_since: Option<Millis>,
@@ -261,6 +266,8 @@ pub(crate) struct Links {
     /// host says that, for a firewall that refuses can only reset. (A new link may still come about
     /// while the process is being torn down.)
     pub(crate) hung_up: bool,
+    /// When a link of it last ended by end-of-file. Its return does not clear this.
+    pub(crate) hung_up_at: Option<Millis>,
     /// Whether it has answered a ping since this process began; of this node, whether somebody has
     /// reached it, and so shown its address.
     pub(crate) reached: bool,
@@ -273,6 +280,8 @@ pub(crate) struct Heartbeat {
     pub(crate) ping_sent: Option<Millis>,
     pub(crate) pong_received: Option<Millis>,
     pub(crate) data_received: Option<Millis>,
+    /// The same, but it stands still while the member is failed.
+    pub(crate) heard_before_failure: Option<Millis>,
 }
 
 impl Node {
@@ -302,6 +311,7 @@ impl Node {
                 has_reported_failures: false,
                 current_epoch: Epoch(0),
                 offset: Offset(0),
+                samples: OffsetSamples::default(),
             },
             dialect: Dialect::default(),
             links: Links {
@@ -310,6 +320,7 @@ impl Node {
                 retry_at: now,
                 refusals: None,
                 hung_up: false,
+                hung_up_at: None,
                 reached: false,
             },
             heartbeat: Heartbeat::default(),
@@ -320,6 +331,9 @@ impl Node {
     /// It has spoken, at this time.
     pub(crate) fn heard(&mut self, at: Millis) {
         self.heartbeat.data_received = self.heartbeat.data_received.max(Some(at));
+        if !self.has_failed() {
+            self.heartbeat.heard_before_failure = self.heartbeat.data_received;
+        }
     }
 
     /// Takes what a header says about the member's features and data.

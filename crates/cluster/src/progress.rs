@@ -1,4 +1,4 @@
-//! How far this node's data is, as the driver tells it.
+//! How far this node's data is, as the driver tells it, and how far that of other nodes was.
 
 use crate::PrimaryLink;
 use tessera_slot::{Millis, Offset};
@@ -8,11 +8,13 @@ use tessera_slot::{Millis, Offset};
 pub(crate) struct Progress {
     offset: Offset,
     link: PrimaryLink,
+    /// When the link went down, unless it is up or the data is not that of the primary.
+    lost_at: Option<Millis>,
 }
 
 impl Progress {
     pub(crate) fn none() -> Progress {
-        Progress { offset: Offset(0), link: PrimaryLink::Down { since: None } }
+        Progress { offset: Offset(0), link: PrimaryLink::Down { since: None }, lost_at: None }
     }
 
     pub(crate) fn offset(self) -> Offset {
@@ -23,8 +25,21 @@ impl Progress {
         self.offset = offset;
     }
 
-    pub(crate) fn set_link(&mut self, link: PrimaryLink) {
+    pub(crate) fn set_link(&mut self, link: PrimaryLink, now: Millis) {
+        self.lost_at = match link {
+            PrimaryLink::Down { since: Some(_) } if self.is_up() => Some(now),
+            PrimaryLink::Down { since: Some(heard) } => self.lost_at.max(Some(heard)),
+            _ => None,
+        };
         self.link = link;
+    }
+
+    pub(crate) fn is_up(self) -> bool {
+        matches!(self.link, PrimaryLink::Up { .. })
+    }
+
+    pub(crate) fn lost_at(self) -> Option<Millis> {
+        self.lost_at
     }
 
     /// Whether a full synchronisation has not ended well: the data is a part of the primary's.
@@ -39,5 +54,30 @@ impl Progress {
             PrimaryLink::Incomplete | PrimaryLink::Down { since: None } => u64::MAX,
             PrimaryLink::Down { since: Some(since) } => now.since(since),
         }
+    }
+}
+
+/// A connected replica is expected to have a write after this long, in milliseconds.
+const REPLICATED_WITHIN: u64 = 1500;
+
+/// Two offsets that another node has reported, at least [`REPLICATED_WITHIN`] apart.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct OffsetSamples {
+    older: Offset,
+    newer: Offset,
+    newer_at: Millis,
+}
+
+impl OffsetSamples {
+    pub(crate) fn note(&mut self, offset: Offset, now: Millis) {
+        // An offset goes back when the node has lost data.
+        if offset < self.newer || now.since(self.newer_at) >= REPLICATED_WITHIN {
+            *self = OffsetSamples { older: self.newer.min(offset), newer: offset, newer_at: now };
+        }
+    }
+
+    /// The offset that the node's connected replicas should have had at this moment.
+    pub(crate) fn replicated_by(self, moment: Millis) -> Offset {
+        if moment.since(self.newer_at) >= REPLICATED_WITHIN { self.newer } else { self.older }
     }
 }

@@ -102,6 +102,11 @@ impl Simulation {
         self.hosts[host].save_fault = Some(fault);
     }
 
+    /// A replica catches up only once in about so many ticks.
+    pub fn set_lag(&mut self, host: HostId, ticks: u64) {
+        self.hosts[host].lag = ticks;
+    }
+
     /// A host's disk is slow, and its copy of the data lags, as chance will have it.
     pub fn set_random_disk_and_lag(&mut self, host: HostId) {
         self.slow_disk(host);

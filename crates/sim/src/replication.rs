@@ -105,7 +105,10 @@ impl Simulation {
     }
 
     fn source(&self, host: HostId, primary: HostId) -> Source {
-        let Some(process) = &self.hosts[primary].process else { return Source::Gone };
+        let Some(process) = &self.hosts[primary].process else {
+            // The end of a connection does not cross a cut.
+            return if self.net.is_cut(host, primary) { Source::Silent } else { Source::Gone };
+        };
         if self.net.is_refused(host, primary) || process.cluster.withholds_data() {
             return Source::Gone;
         }

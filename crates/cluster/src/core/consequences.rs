@@ -92,10 +92,10 @@ impl Cluster {
             Finding::Nothing => {}
             Finding::Suspected { shard } => self.suspicions.add(shard),
             Finding::Agreed => {
-                self.ask_replicas_of(id);
+                self.ask_shard_of(id);
                 self.failures.add(id);
             }
-            Finding::Reported => self.ask_replicas_of(id),
+            Finding::Reported => self.ask_shard_of(id),
         }
     }
 
@@ -113,10 +113,13 @@ impl Cluster {
         }
     }
 
-    /// A voter must know which replicas of a failed primary are alive, and how far each is.
-    fn ask_replicas_of(&mut self, primary: NodeId) {
+    /// A voter must know which replicas of a failed primary are alive, and how far each is. A
+    /// replica must know that too, and whether it still reaches that primary.
+    fn ask_shard_of(&mut self, primary: NodeId) {
         if self.nodes.me().is_voter() {
             self.ping_all(|node| node.is_replica_of(primary));
+        } else if self.nodes.me().is_replica_of(primary) {
+            self.ping_all(|node| node.id == primary || node.is_replica_of(primary));
         }
     }
 
@@ -231,6 +234,11 @@ impl Cluster {
         if self.nodes.me().is_voter() && self.is_out_of_sync(candidate) {
             return;
         }
+        // An in-sync replica has every acknowledged write, whatever its offset.
+        let membership = self.nodes.get(candidate).and_then(|node| self.in_sync.has_member(node));
+        if membership.is_none() && self.voter().defer_if_stale(candidate, header) {
+            return;
+        }
         let reply = self.voter().take_request(candidate, header);
         // A refused candidate is corrected too, since the new owner may be unable to tell it.
         if reply != Verdict::Deferred && self.nodes.me().is_voter() {
@@ -316,7 +324,7 @@ impl Cluster {
 
     pub(super) fn loading(&mut self) {
         self.lost_data.loading();
-        self.progress.set_link(PrimaryLink::Incomplete);
+        self.progress.set_link(PrimaryLink::Incomplete, self.context.now());
         self.apply_own_config();
     }
 
@@ -324,7 +332,7 @@ impl Cluster {
         self.lost_data.loaded(offset, &self.nodes, &self.context);
         self.in_sync.copy.loaded(offset, &mut self.context);
         self.context.want(Step::InSync);
-        self.progress.set_link(PrimaryLink::Down { since: None });
+        self.progress.set_link(PrimaryLink::Down { since: None }, self.context.now());
         self.orphans.look(self.context.now());
         self.apply_own_config();
         self.offset_moved(offset);

@@ -165,7 +165,7 @@ impl Cluster {
                 if let PrimaryLink::Up { .. } = state {
                     self.published.note_in_sync(&self.nodes);
                 }
-                self.progress.set_link(state);
+                self.progress.set_link(state, now.mono);
             }
             Event::Loading => self.loading(),
             Event::Replayed => self.in_sync.copy.note_replayed(),

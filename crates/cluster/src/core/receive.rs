@@ -238,6 +238,9 @@ impl Cluster {
         if node.in_handshake() {
             return;
         }
+        if !node.has_failed() {
+            node.reported.samples.note(header.offset, self.context.now());
+        }
         self.ownership().take_epochs(sender, header);
         if header.message_flags.contains(MessageFlags::PAUSED) {
             self.primary_has_paused(sender, header.offset);

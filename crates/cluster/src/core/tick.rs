@@ -3,7 +3,7 @@
 use super::Cluster;
 use crate::bus::PingKind;
 use crate::context::Step;
-use crate::failure::{Silence, silence_of};
+use crate::failure::{Silence, may_be_restarting, silence_of};
 use crate::node::Node;
 use crate::replica_migration::orphan_to_join;
 use crate::unverified::{handshake_timeout, is_due_for_meet};
@@ -13,6 +13,8 @@ use tessera_slot::{Millis, NodeId};
 const RANDOM_PING_EVERY: u64 = 1000;
 /// ...the one heard from longest ago among so many.
 const RANDOM_PING_CHOICE: usize = 5;
+/// A failed node that has restarted is pinged this often, in milliseconds. A pong clears FAIL.
+const RESTARTED_PING_EVERY: u64 = 200;
 
 impl Cluster {
     pub(super) fn tick(&mut self) {
@@ -64,7 +66,10 @@ impl Cluster {
         let shortest = self.context.config().node_timeout / 4;
         let is_due = |node: &&Node| {
             let is_old = node.heartbeat.pong_received.is_none_or(|pong| now.since(pong) > shortest);
-            is_old || node.heartbeat.ping_sent.is_some() || node.handshake.met_at.is_some()
+            is_old
+                || node.has_failed()
+                || node.heartbeat.ping_sent.is_some()
+                || node.handshake.met_at.is_some()
         };
         self.nodes.others().filter(is_due).map(|node| node.id).collect()
     }
@@ -135,6 +140,9 @@ impl Cluster {
     /// own shard, is to be noticed soon after the timeout; with the original's half timeout it
     /// takes one and a half.
     fn ping_interval(&self, node: &Node) -> u64 {
+        if may_be_restarting(node, self.context.now()) {
+            return RESTARTED_PING_EVERY;
+        }
         let near = node.is_voter() || node.shard == self.nodes.me().shard;
         let config = self.context.config();
         let share = if config.fast_failover && near { 4 } else { 2 };

@@ -1,6 +1,7 @@
 //! How a replica replaces its failed primary: when it stands, how it asks, when it has won. Packets
 //! are sent, and the role is taken, by the caller, whom a [`Move`] says what is due.
 
+pub(crate) mod fast_path;
 #[cfg(test)]
 mod tests;
 mod turn;
@@ -199,6 +200,15 @@ impl Candidacy<'_> {
             );
             return None;
         }
+        if self.eligibility == Eligibility::Anyone
+            && fast_path::replica_must_wait(self.nodes, node, *self.progress, self.context)
+        {
+            self.complain(
+                "This replica may have missed writes, so its primary has until \
+                 'cluster-node-timeout' to return.",
+            );
+            return None;
+        }
         Some(primary)
     }
 
@@ -347,7 +357,15 @@ impl Candidacy<'_> {
         if !config.fast_failover {
             return longest;
         }
-        FAST_ATTEMPT.saturating_mul(1 << self.election.attempts.min(20)).min(longest)
+        let length = FAST_ATTEMPT.saturating_mul(1 << self.election.attempts.min(20)).min(longest);
+        // Voters may defer their votes for a node timeout. The replicas then stand again, by rank.
+        let primary = self.nodes.me().primary().and_then(|id| self.nodes.get(id));
+        let deferred_until =
+            primary.and_then(Node::failed_since).map(|since| since.plus(config.node_timeout));
+        match deferred_until.map(|until| until.since(self.context.now())) {
+            Some(left) if left > 0 => length.min(left.max(MIN_ATTEMPT)),
+            _ => length,
+        }
     }
 
     /// A primary has voted for this node.
@@ -368,13 +386,22 @@ impl Candidacy<'_> {
 pub(crate) fn better_replica(
     nodes: &Nodes,
     primary: NodeId,
-    (candidate, offset): (NodeId, Offset),
+    candidate: (NodeId, Offset),
     since: Millis,
     now: Millis,
 ) -> Option<NodeId> {
     if now.since(since) >= BETTER_REPLICA_TIMEOUT {
         return None;
     }
+    live_better_replica(nodes, primary, candidate, since)
+}
+
+fn live_better_replica(
+    nodes: &Nodes,
+    primary: NodeId,
+    (candidate, offset): (NodeId, Offset),
+    since: Millis,
+) -> Option<NodeId> {
     let better = |node: &&Node| {
         node.id != candidate
             && node.id != nodes.my_id()

@@ -23,7 +23,7 @@ impl Replica {
     fn with(config: ClusterConfig, offset: u64) -> Replica {
         let mut progress = Progress::none();
         progress.set_offset(Offset(offset));
-        progress.set_link(PrimaryLink::Up { heard: Millis(START) });
+        progress.set_link(PrimaryLink::Up { heard: Millis(START) }, Millis(START));
         Replica {
             nodes: three_shards(4),
             context: context_with(config),
@@ -133,7 +133,7 @@ fn a_better_replica_that_lives_is_waited_for_but_not_for_ever() {
 #[test]
 fn why_a_replica_does_not_stand_is_said_now_and_then() {
     let mut replica = Replica::orphaned(100);
-    replica.progress.set_link(PrimaryLink::Incomplete);
+    replica.progress.set_link(PrimaryLink::Incomplete, Millis(START));
     let mut said = 0;
     for _ in 0..=300 {
         assert_eq!(replica.proceed(), Move::Wait);
@@ -187,9 +187,11 @@ fn a_replica_stands_only_where_it_should() {
         ("its primary served nothing", |replica| {
             node(&mut replica.nodes, 1).slots.replace(tessera_slot::SlotSet::EMPTY);
         }),
-        ("half its data", |replica| replica.progress.set_link(PrimaryLink::Incomplete)),
+        ("half its data", |replica| {
+            replica.progress.set_link(PrimaryLink::Incomplete, Millis(START))
+        }),
         ("never in sync", |replica| {
-            replica.progress.set_link(PrimaryLink::Down { since: None });
+            replica.progress.set_link(PrimaryLink::Down { since: None }, Millis(START));
         }),
         ("old data", |replica| pass(&mut replica.context, 10_000 + 11 * TIMEOUT + 1)),
         ("it is not to", |replica| {
@@ -221,7 +223,7 @@ fn an_operator_need_not_wait() {
 
     let mut partial = Replica::new(100);
     partial.manual = replica.manual;
-    partial.progress.set_link(PrimaryLink::Incomplete);
+    partial.progress.set_link(PrimaryLink::Incomplete, Millis(START));
     assert_eq!(partial.proceed(), Move::Wait, "but half the data is never enough");
 }
 

@@ -11,6 +11,7 @@ use crate::attention::Attention;
 use crate::context::{Context, Step};
 use crate::digest::BucketSet;
 use crate::links::Link;
+use crate::lost_data::gives_way;
 use crate::node::{Health, Node, ShardId};
 use crate::nodes::Nodes;
 use crate::{LogLevel, LogTopic};
@@ -20,6 +21,9 @@ use tessera_slot::{Millis, NodeId};
 const REPORT_VALIDITY: u64 = 2;
 /// A failed primary that still owns its slots is taken back after this many node timeouts.
 const UNDO_AFTER: u64 = 2;
+/// The same in milliseconds, if it was failed because its process had ended. A replica that may
+/// take the fast path has won by then.
+const UNDO_GONE_AFTER: u64 = 1000;
 
 /// A connection gets at least this long to come about, in milliseconds.
 const MIN_CONNECT: u64 = 1000;
@@ -189,9 +193,12 @@ impl FailureDetection<'_> {
     /// A failed node has replied. A replica or a primary without slots is back at once; a primary
     /// with slots only if no other node has taken them over for a while.
     fn clear_failure_if_due(&mut self, id: NodeId, since: Millis) {
-        let undo_after = self.context.config().node_timeout.saturating_mul(UNDO_AFTER);
-        let waited = self.context.now().since(since) > undo_after;
         let Some(node) = self.nodes.get(id) else { return };
+        let undo_after = match may_be_restarting(node, self.context.now()) {
+            true => UNDO_GONE_AFTER,
+            false => self.context.config().node_timeout.saturating_mul(UNDO_AFTER),
+        };
+        let waited = self.context.now().since(since) > undo_after;
         let reason = match (node.is_voter(), node.is_replica()) {
             (true, _) if !waited => return,
             (true, _) => "is reachable again and nobody is serving its slots after some time.",
@@ -207,6 +214,13 @@ impl FailureDetection<'_> {
         self.nodes.set_health(id, Health::Ok);
         self.context.changed();
     }
+}
+
+/// Whether a node was failed because its process had ended, and does not ask to be replaced.
+pub(crate) fn may_be_restarting(node: &Node, now: Millis) -> bool {
+    matches!(node.health, Health::Failed { gone: true, .. })
+        && !gives_way(node, now)
+        && !node.reported.is_out_of_sync
 }
 
 /// Judges a node by how long it has been silent while a ping was waiting for its reply. `link` is

@@ -6,7 +6,7 @@ mod tests;
 
 use crate::bus::{Header, MessageFlags};
 use crate::context::Context;
-use crate::election::better_replica;
+use crate::election::{better_replica, fast_path};
 use crate::epochs::Epochs;
 use crate::node::Node;
 use crate::nodes::Nodes;
@@ -164,6 +164,21 @@ impl Voter<'_> {
         Verdict::Granted
     }
 
+    /// Defers the request of a replica that may not take the fast path. True if so.
+    pub(crate) fn defer_if_stale(&mut self, candidate: NodeId, header: &Header) -> bool {
+        if !self.nodes.me().is_voter()
+            || self.check_candidate(candidate, header).is_err()
+            || !fast_path::voter_must_wait(self.nodes, header, self.context)
+        {
+            return false;
+        }
+        // The request must lapse if the primary returns.
+        let mut header = header.clone();
+        header.message_flags.set(MessageFlags::FORCE_ACK, false);
+        self.defer(candidate, &header, "it lacks writes of its primary, which may be restarting");
+        true
+    }
+
     /// Begins the pause for the primary's other replicas. A repeated vote does not extend it: two
     /// candidates that go on asking would keep half of the voters each, for ever.
     fn begin_pause(&mut self, primary: NodeId, candidate: NodeId) {
@@ -205,10 +220,10 @@ impl Voter<'_> {
     /// Keeps a request for a while.
     fn defer(&mut self, candidate: NodeId, header: &Header, why: &str) {
         let deferred = &mut self.voting.deferred;
-        let is_new = !deferred.iter().any(|request| request.candidate == candidate);
         deferred.retain(|request| request.candidate != candidate);
         deferred.push(Deferred { candidate, header: header.clone() });
-        if is_new {
+        let Some(node) = self.nodes.get_mut(candidate) else { return };
+        if node.failover.deferred_in.replace(header.current_epoch) != Some(header.current_epoch) {
             let name = self.nodes.name_of(candidate);
             self.context.log(LogLevel::Notice, format!("Failover auth of {name} deferred: {why}"));
         }

@@ -20,6 +20,17 @@ fn with_one_behind(seed: u64) -> Simulation {
     sim
 }
 
+/// The same, but that replica is still connected. One that is cut off waits for the node timeout.
+fn with_one_lagging(seed: u64) -> Simulation {
+    let mut sim = TWO_REPLICAS.resumed(seed, ClusterConfig::default());
+    let extra = sim.rng.below(4000);
+    sim.run_for(6000 + extra);
+    sim.set_lag(BEHIND, u64::MAX);
+    sim.run_for(500);
+    assert!(sim.offset(BEHIND) < sim.offset(AHEAD), "seed {seed}");
+    sim
+}
+
 fn winner(sim: &Simulation) -> Option<usize> {
     [BEHIND, AHEAD]
         .into_iter()
@@ -61,6 +72,10 @@ fn nor_with_any_disks_and_copies() {
         sim.kill(primary);
         // The invariant compares what the replicas have.
         sim.run_for(6000);
+        // A replica that lags by seconds waits for the node timeout.
+        if sim.log.iter().any(|(_, _, text)| text.contains("it lacks writes of its primary")) {
+            sim.run_for(ClusterConfig::default().node_timeout);
+        }
         let replaced = [primary + 3, primary + 6].iter().any(|host| {
             sim.cluster(*host).is_some_and(|cluster| cluster.role() == ViewRole::Primary)
         });
@@ -72,7 +87,7 @@ fn nor_with_any_disks_and_copies() {
 fn a_better_replica_that_is_gone_too_is_not_waited_for() {
     let mut times: Vec<u64> = SEEDS
         .map(|seed| {
-            let mut sim = with_one_behind(seed);
+            let mut sim = with_one_lagging(seed);
             sim.kill(AHEAD);
             sim.kill(0);
             let (winner, time) = takeover(&mut sim, 1200);
@@ -91,10 +106,21 @@ fn a_better_replica_that_is_gone_too_is_not_waited_for() {
 #[test]
 fn a_better_replica_that_hangs_is_waited_for_in_bounds() {
     for seed in SEEDS {
-        let mut sim = with_one_behind(seed);
+        let mut sim = with_one_lagging(seed);
         sim.pause(AHEAD);
         sim.kill(0);
         let (winner, time) = takeover(&mut sim, 4000);
         assert_eq!(winner, BEHIND, "after {time} ms, seed {seed}");
+    }
+}
+
+#[test]
+fn of_two_replicas_that_were_cut_off_the_better_one_takes_over() {
+    for seed in 0..10 {
+        let mut sim = with_one_behind(seed);
+        sim.cut(0, AHEAD);
+        sim.run_for(1000 + seed * 2000);
+        sim.kill(0);
+        assert_eq!(takeover(&mut sim, 19_000).0, AHEAD, "seed {seed}");
     }
 }

@@ -136,3 +136,27 @@ fn a_replica_that_may_not_take_over_keeps_its_data_until_the_operator_decides() 
         assert!(time.is_some(), "seed {seed}: {:?}", sim.log);
     }
 }
+
+/// Kills the first primary after its replica was cut off from it for so long.
+fn kill_after_cut(seed: u64, cut_for: u64) -> Simulation {
+    let mut sim = Setup { shards: 3, replicas: 1 }.resumed(seed, ClusterConfig::default());
+    sim.run_for(6000);
+    sim.cut(0, 3);
+    sim.run_for(cut_for);
+    sim.kill(0);
+    sim
+}
+
+#[test]
+fn a_replica_that_was_cut_off_takes_over_only_after_the_node_timeout() {
+    // After a short cut the replica waits by itself. After a long one only the voters can tell.
+    for (cut_for, earliest) in [(1000, 9000), (6000, 14_000), (20_000, 14_000)] {
+        for seed in 0..10 {
+            let mut sim = kill_after_cut(seed, cut_for);
+            let is_replica =
+                |sim: &Simulation| sim.cluster(3).is_some_and(|it| it.role() != ViewRole::Primary);
+            let took = sim.run_while(17_000, is_replica);
+            assert!(took.is_some_and(|it| it > earliest), "cut {cut_for}, seed {seed}: {took:?}");
+        }
+    }
+}

@@ -234,6 +234,36 @@ fn a_halted_primary_that_nobody_replaces_serves_again() {
 }
 
 #[test]
+fn a_restarted_primary_is_not_replaced_by_a_replica_that_could_not_log_in() {
+    // Given a write that the replica has missed.
+    let mut cluster = Cluster::start(&["appendonly yes", "appendfsync always"]);
+    let shards = cluster.shards();
+    let primary = shards[0].primary;
+    let tag = tag_in(&shards[0].ranges);
+    cluster.await_replica_of(shards[0].replicas[0], primary);
+    let mut replica = Wire::connect(shards[0].replicas[0]).expect("it runs");
+    assert_eq!(replica.say("CONFIG SET primaryuser nobody primaryauth wrong").text(), "OK");
+    let mut wire = Wire::connect(primary).expect("it runs");
+    assert_eq!(wire.say("CLIENT KILL TYPE replica").integer(), 1);
+    assert_eq!(wire.say(&format!("SET {{{tag}}}:missed x")).text(), "OK");
+    assert_eq!(wire.say("WAIT 1 1000").integer(), 0);
+
+    // When the primary is failed, and then returns.
+    cluster.nodes.kill(primary).expect("it runs");
+    eventually("the replica declines", || {
+        let log = std::fs::read_to_string(cluster.log(shards[0].replicas[0])).unwrap_or_default();
+        if log.contains("may have missed writes") { Ok(()) } else { Err(log) }
+    });
+    cluster.nodes.restart(primary).expect("it starts");
+
+    // Then it serves the write, and the others take it back.
+    first_write(primary, &tag);
+    first_write(shards[1].primary, &tag_in(&shards[1].ranges));
+    let mut wire = Wire::connect(primary).expect("it runs");
+    assert_eq!(wire.say(&format!("GET {{{tag}}}:missed")).text(), "x");
+}
+
+#[test]
 fn a_failover_on_command_loses_nothing() {
     // Given: writes under way.
     let mut cluster = Cluster::start(&[]);
