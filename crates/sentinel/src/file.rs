@@ -5,6 +5,8 @@ use crate::Sentinel;
 use crate::address::{Address, is_host, network};
 use crate::context::Context;
 use crate::hello::is_id;
+use crate::info::Role;
+use crate::instance::Instance;
 use crate::settings::{self, BadValue, Globals, Options, Periods, WatchSettings};
 use crate::settings::{lower, number, text};
 use crate::watch::{Watch, Who};
@@ -31,6 +33,10 @@ pub(crate) enum LineError {
     Name,
     #[error("Quorum must be 1 or greater.")]
     Quorum,
+    #[error("The host and the port are separate words: 'sentinel monitor NAME HOST PORT QUORUM'.")]
+    JoinedAddress,
+    #[error("Wrong number of arguments: expected 'sentinel monitor NAME HOST PORT QUORUM'.")]
+    MonitorArity,
     #[error("No such master with specified name.")]
     NoSuchPrimary,
     #[error("Malformed Sentinel id: it has 40 characters.")]
@@ -72,8 +78,13 @@ impl Sentinel {
         match (name, args) {
             ("monitor", [name, host, port, quorum]) => {
                 let address = address(cx, host, port)?;
-                self.monitor(name, address, quorum)?;
+                self.monitor(name, address, whole_part(quorum))?;
             }
+            ("monitor", [_, host, _]) if host.contains(&b':') => {
+                return Err(LineError::JoinedAddress);
+            }
+            ("monitor", _) => return Err(LineError::MonitorArity),
+            ("announce-port", [port]) => cx.globals.set(name, whole_part(port))?,
             ("myid", [id]) => cx.id = Some(text(id)).filter(|id| is_id(id)).ok_or(LineError::Id)?,
             ("current-epoch", [epoch]) => cx.epoch = cx.epoch.max(Epoch(number(epoch, 0)?)),
             ("allow-credentials-to", [_, ..]) => {
@@ -134,9 +145,17 @@ fn line<const N: usize>(words: [&str; N]) -> Vec<Vec<u8>> {
     words.map(Vec::from).into()
 }
 
+/// A number without its fraction. Templates compute `2.0` or `2.5`, and Redis reads both as 2.
+fn whole_part(number: &[u8]) -> &[u8] {
+    match number.iter().position(|byte| *byte == b'.') {
+        Some(dot) if number[dot + 1..].iter().all(u8::is_ascii_digit) => &number[..dot],
+        _ => number,
+    }
+}
+
 /// A host name need not resolve yet: its server may start later.
 fn address(cx: &Context, host: &[u8], port: &[u8]) -> Result<Address, LineError> {
-    let address = Address::new(&text(host), settings::port(port)?);
+    let address = Address::new(&text(host), settings::port(whole_part(port))?);
     if !is_host(&address.host) {
         Err(BadValue::Host.into())
     } else if address.has_name() && !cx.globals.resolves_hostnames {
@@ -156,7 +175,11 @@ fn take_line_of(
         ("config-epoch", [epoch]) => watch.config_epoch = Epoch(number(epoch, 0)?),
         ("leader-epoch", [epoch]) => watch.vote_epoch = Epoch(number(epoch, 0)?),
         ("known-replica" | "known-slave", [host, port]) => {
-            watch.add_replica(cx, address(cx, host, port)?);
+            // The limit does not apply, since any line may be that of the one live replica.
+            let address = address(cx, host, port)?;
+            if !watch.has_server(&address) {
+                watch.replicas.push(Instance::new(address, Role::Replica, cx.now));
+            }
         }
         ("known-sentinel", [host, port, id]) => {
             let id = Some(text(id)).filter(|id| is_id(id)).ok_or(LineError::Id)?;
@@ -165,7 +188,10 @@ fn take_line_of(
         // Old versions wrote no id. The next hello brings it.
         ("known-sentinel", [_, _]) => {}
         ("rename-command", [from, to]) => watch.settings.rename(from, to),
-        (_, [value]) => watch.settings.set(name, value, &cx.options)?,
+        (_, [value]) => match watch.settings.set(name, value, &cx.options) {
+            Err(BadValue::Number(_)) => watch.settings.set(name, whole_part(value), &cx.options)?,
+            result => result?,
+        },
         _ => return Err(BadValue::UnknownName.into()),
     }
     Ok(())

@@ -189,15 +189,43 @@ impl Watch {
         self.replicas.iter().position(|replica| replica.address.is(address))
     }
 
-    /// Watches a further replica; `None`: it is known, or there are too many.
-    pub(crate) fn add_replica(&mut self, cx: &mut Context, address: Address) -> Option<usize> {
-        let is_known = self.primary.address.is(&address) || self.replica_at(&address).is_some();
-        if is_known || self.replicas.len() >= REPLICAS_MAX {
+    pub(crate) fn has_server(&self, address: &Address) -> bool {
+        self.primary.address.is(address) || self.replica_at(address).is_some()
+    }
+
+    /// Watches a further replica; `None`: it is known, or there are too many live ones.
+    fn add_replica(&mut self, cx: &mut Context, address: Address) -> Option<usize> {
+        if self.has_server(&address) {
             return None;
         }
-        self.replicas.push(Instance::new(address, Role::Replica, cx.now));
+        let replica = Instance::new(address, Role::Replica, cx.now);
+        let at = if self.replicas.len() < REPLICAS_MAX {
+            self.replicas.push(replica);
+            self.replicas.len() - 1
+        } else {
+            let at = self.longest_dead_replica()?;
+            let dead = self.describe(cx, Who::Replica(at));
+            cx.log(Level::Notice, format!("Forgetting unreachable {dead} to make room."));
+            std::mem::replace(&mut self.replicas[at], replica).disconnect(cx);
+            at
+        };
         cx.is_unsaved = true;
-        Some(self.replicas.len() - 1)
+        self.event(cx, Level::Notice, "+slave", Who::Replica(at));
+        Some(at)
+    }
+
+    /// The unreachable replica that has been silent longest, of those that nothing refers to.
+    fn longest_dead_replica(&self) -> Option<usize> {
+        let selected = self.failover.and_then(|failover| failover.selected());
+        let is_dead = |at: &usize| {
+            let replica = &self.replicas[*at];
+            let mut listed = self.primary.report.info.replicas.iter();
+            (replica.is_down() || !replica.commands.is_up())
+                && selected != Some(*at)
+                && !listed.any(|(host, port)| replica.address.is(&Address::new(host, *port)))
+        };
+        let dead = (0..self.replicas.len()).filter(is_dead);
+        dead.min_by_key(|at| self.replicas[*at].health.good_reply_at)
     }
 
     /// A replica is the primary from now on, and the primary a replica.

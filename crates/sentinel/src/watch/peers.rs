@@ -151,9 +151,7 @@ impl Watch {
     fn add_followed(&mut self, cx: &mut Context, address: &Address) -> Option<usize> {
         let mut servers = self.all().filter(|who| who.is_server());
         servers.find(|who| self.follows(cx, *who, address) == Some(true))?;
-        let at = self.add_replica(cx, address.clone())?;
-        self.event(cx, Level::Notice, "+slave", Who::Replica(at));
-        Some(at)
+        self.add_replica(cx, address.clone())
     }
 
     /// Whether recent hellos say that this replica is the primary.

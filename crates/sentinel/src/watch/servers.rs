@@ -53,11 +53,6 @@ impl Watch {
                 self.event(cx, Level::Notice, "+reboot", who);
             }
         }
-        for (host, port) in info.replicas.iter().filter(|_| who == Who::Primary) {
-            if let Some(at) = cx.resolve(host, *port).and_then(|it| self.add_replica(cx, it)) {
-                self.event(cx, Level::Notice, "+slave", Who::Replica(at));
-            }
-        }
         let report = &mut self.at_mut(who).report;
         let has_new_role = report.role != role;
         let has_changed = report.info.primary != info.primary
@@ -76,6 +71,13 @@ impl Watch {
             let kind = if is_expected { "+role-change" } else { "-role-change" };
             let more = format!("new reported role is {}", role.name());
             self.event_with(cx, (Level::Verbose, kind), who, &more);
+        }
+        if who == Who::Primary {
+            for (host, port) in self.primary.report.info.replicas.clone() {
+                if let Some(address) = cx.resolve(&host, port) {
+                    self.add_replica(cx, address);
+                }
+            }
         }
         if let Who::Replica(at) = who
             && !self.confirm_claim(cx, at)

@@ -18,6 +18,7 @@ use crate::net::tls::Prepared;
 use crate::server::Server;
 use crate::system::descriptors;
 use crate::system::descriptors::Raised;
+use crate::system::mounted_file;
 use crate::system::oom_score::Before;
 use crate::system::sources::{read_include, read_text};
 use rustix::fd::OwnedFd;
@@ -505,7 +506,13 @@ fn write_back(
         true => config.rewrite_all(&old),
         false => config.rewrite_over(&old, &read.config),
     };
-    replace(path, &text).map_err(failed)
+    let written = match replace(path, &text) {
+        Err(error) if config.sentinel.is_some() && mounted_file::explains(path, &error) => {
+            mounted_file::overwrite(path, &text)
+        }
+        written => written,
+    };
+    written.map_err(failed)
 }
 
 /// Writes a new file and renames it over the old one. Returns when both are on disk. The path is

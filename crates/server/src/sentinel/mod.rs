@@ -10,7 +10,7 @@ use crate::net::outgoing::Route;
 use crate::server::sentinel::{Input, SentinelHandle, resolve};
 use crate::server::{Server, random_bytes, random_id};
 use crate::system::logging::{self, limited};
-use crate::system::time;
+use crate::system::{mounted_file, time};
 use anyhow::{Context, Result};
 use link::Link;
 use parking_lot::Mutex;
@@ -64,7 +64,8 @@ pub(crate) fn core(config: &Config) -> Result<Option<Sentinel>, ParseError> {
 /// Checks what can be known of the file before it is written.
 pub(crate) fn check_file(file: Option<&Path>) -> Result<()> {
     let file = file.context("Sentinel needs config file on disk to save state. Exiting...")?;
-    for path in [Some(file), file.parent()].into_iter().flatten() {
+    let directory = if mounted_file::is_mounted(file) { None } else { file.parent() };
+    for path in [Some(file), directory].into_iter().flatten() {
         rustix::fs::access(path, rustix::fs::Access::WRITE_OK).with_context(|| {
             format!("A Sentinel replaces its config file, and {} is not writable", path.display())
         })?;

@@ -5,6 +5,7 @@
 pub(crate) mod crash;
 pub(crate) mod descriptors;
 pub(crate) mod logging;
+pub(crate) mod mounted_file;
 pub(crate) mod oom_score;
 pub(crate) mod sleep;
 pub(crate) mod sources;

@@ -1,11 +1,12 @@
 //! Tessera as a Sentinel: its file, its scripts, its commands, and a coordinated failover.
 
-use crate::common::server::Server;
+use crate::common::server::{Server, run_to_end};
 use crate::common::wire::Reply;
 use crate::common::{eventually, free_ports, http, installed, redis8_server, valkey_server};
 use crate::sentinel::value;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 const TESSERA: &str = env!("CARGO_BIN_EXE_tessera");
 
@@ -160,4 +161,43 @@ fn a_coordinated_failover_loses_no_write_and_scripts_get_plain_arguments() {
             other => Err(format!("{other:?}")),
         });
     assert_eq!(count, acknowledged as i64);
+}
+
+#[test]
+fn a_file_that_is_a_bind_mount_is_saved_in_place() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let monitor = format!("sentinel monitor shard 127.0.0.1 {} 2", free_ports(1));
+    let mut sentinel = start(temp.path(), &monitor);
+    sentinel.kill();
+    let file = sentinel.dir.join("sentinel.conf");
+    let mounted = Command::new("mount").arg("--bind").args([&file, &file]).output();
+    if !mounted.is_ok_and(|output| output.status.success()) {
+        eprintln!("skipped: a file can be mounted only by root");
+        return;
+    }
+    sentinel.restart();
+    let reply = sentinel.say("SENTINEL REMOVE shard");
+    Command::new("umount").arg("-l").arg(&file).status().expect("it runs");
+    assert_eq!(reply.text(), "OK");
+    let lines = lines_of(&sentinel);
+    assert!(lines.contains("sentinel myid") && !lines.contains("shard"), "{lines}");
+}
+
+#[test]
+fn a_file_may_have_fractions_and_a_bad_monitor_line_is_explained() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let port = free_ports(1);
+    let lines = format!("sentinel monitor m 127.0.0.1 {port} 2.0\nsentinel parallel-syncs m 3.5");
+    let about = start(temp.path(), &lines).say("SENTINEL MASTER m");
+    assert_eq!(["quorum", "parallel-syncs"].map(|name| value(&about, name)), ["2", "3"]);
+    for (rest, error) in [
+        ("127.0.0.1:6379 2", "separate words"),
+        ("127.0.0.1 6379", "Wrong number of arguments"),
+        ("127.0.0.1 6379 0.5", "Quorum must be"),
+    ] {
+        let line = format!("sentinel monitor m {rest}");
+        std::fs::write(temp.path().join("bad.conf"), line).expect("it is ours");
+        let (status, said) = run_to_end(&["bad.conf", "--sentinel"], temp.path());
+        assert!(!status.success() && said.contains(error), "{said}");
+    }
 }

@@ -113,3 +113,11 @@ fn sentinels_that_were_halted_or_cannot_save_begin_no_failover() {
         assert!(world.run_until(15_000, |world| world.agreed_primary().is_some()).is_some());
     }
 }
+
+#[test]
+fn dead_replicas_on_record_make_room_for_live_ones() {
+    let lines: Vec<_> = (1..=256).map(|port| format!("known-replica m 10.0.0.99 {port}")).collect();
+    let mut world = World::new(1, 1, &lines.iter().map(String::as_str).collect::<Vec<_>>());
+    world.kill(0);
+    assert!(world.run_until(3000, |world| world.agreed_primary().is_some()).is_some());
+}
