@@ -27,8 +27,8 @@ pub(crate) struct Health {
     pub(crate) pinged_at: Option<Millis>,
     pub(crate) good_reply_at: Millis,
     pub(crate) any_reply_at: Millis,
-    /// Whether it has closed a link in good order, and has not replied since.
-    pub(crate) has_hung_up: bool,
+    /// When it last closed a link in good order, unless it has replied since.
+    pub(crate) hung_up_at: Option<Millis>,
     pub(crate) refusals: Option<Refusals>,
     /// Since when it is down in this Sentinel's own view (SDOWN).
     pub(crate) down_since: Option<Millis>,
@@ -51,6 +51,27 @@ pub(crate) struct Report {
     pub(crate) role_since: Millis,
     /// Since when neither its configuration has changed, nor the one that it should have.
     pub(crate) settled_since: Millis,
+    /// The latest time at which a replica can have lost its link; `None`: it is up, or never was.
+    pub(crate) link_lost_at: Option<Millis>,
+}
+
+impl Report {
+    /// Updates `link_lost_at` by an INFO that was sent at this time. INFO has whole seconds only.
+    pub(crate) fn note_link(&mut self, info: &Info, asked: Millis) {
+        self.link_lost_at = match u64::try_from(info.link_down_seconds) {
+            Ok(seconds) if info.role == Some(Role::Replica) && !info.is_link_up => {
+                let lost_at = Millis(asked.0.saturating_sub(seconds.saturating_mul(1000)));
+                self.link_lost_at.max(Some(lost_at))
+            }
+            _ => None,
+        };
+    }
+}
+
+/// A primary was replaced, and has not been seen as a replica since.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Demotion {
+    pub(crate) sent_at: Option<Millis>,
 }
 
 /// A Sentinel's vote: for whom, and in which epoch.
@@ -109,6 +130,7 @@ pub(crate) struct Instance {
     pub(crate) opinion: Opinion,
     pub(crate) claim: Option<Claim>,
     pub(crate) reconf: Reconf,
+    pub(crate) demotion: Option<Demotion>,
 }
 
 impl Instance {
@@ -127,7 +149,7 @@ impl Instance {
                 pinged_at: None,
                 good_reply_at: now,
                 any_reply_at: now,
-                has_hung_up: false,
+                hung_up_at: None,
                 refusals: None,
                 down_since: None,
                 rebooted_at: None,
@@ -141,10 +163,12 @@ impl Instance {
                 role,
                 role_since: now,
                 settled_since: now,
+                link_lost_at: None,
             },
             opinion: Opinion::default(),
             claim: None,
             reconf: Reconf::NotSent,
+            demotion: None,
         }
     }
 
@@ -168,7 +192,7 @@ impl Instance {
             self.health.refusals.is_some_and(|Refusals { count, first_at, last_at }| {
                 count >= GONE_REFUSALS && last_at.since(first_at) >= GONE_AFTER
             });
-        is_refused && self.health.has_hung_up && !self.hellos.is_up()
+        is_refused && self.health.hung_up_at.is_some() && !self.hellos.is_up()
     }
 
     /// How long ago its last INFO came, in milliseconds; `None`: none has.

@@ -19,6 +19,8 @@ const TURN: u64 = 250;
 const QUICK_ASK: u64 = 100;
 /// The longest random pause after an election that nobody has won, in milliseconds.
 const RETRY_WITHIN: u64 = 1000;
+/// How long an attempt at a fast failover keeps others from beginning, in milliseconds.
+const FAST_HOLD: u64 = 4000;
 
 /// How an election stands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -39,8 +41,16 @@ impl Watch {
 
     /// No failover begins here for as long as another one may take.
     pub(super) fn hold(&mut self, cx: &mut Context) {
-        let wait = self.settings.failover_timeout.saturating_mul(2);
+        let mut wait = self.settings.failover_timeout.saturating_mul(2);
+        if self.may_be_restarting(cx) {
+            wait = wait.min(FAST_HOLD);
+        }
         self.holds_until = cx.now.plus(wait).plus(cx.random_below(RETRY_WITHIN));
+    }
+
+    /// The primary is well, so the last attempt must not delay the response to its next failure.
+    pub(super) fn shorten_hold(&mut self, cx: &Context) {
+        self.holds_until = self.holds_until.min(cx.now.plus(RETRY_WITHIN));
     }
 
     pub(super) fn retry_soon(&mut self, cx: &mut Context) {
@@ -53,8 +63,9 @@ impl Watch {
         };
         let is_ahead = |peer: &&Instance| peer.id < cx.id && peer.commands.is_up();
         let turn = self.peers.iter().filter(is_ahead).count() as u64 * TURN;
-        if cx.since(since) >= turn && cx.now >= self.holds_until {
-            self.begin_failover(cx, Kind::Automatic);
+        if cx.since(since) >= turn && cx.now >= self.holds_until && !self.awaits_restart(cx) {
+            let kind = if self.may_be_restarting(cx) { Kind::Fast } else { Kind::Automatic };
+            self.begin_failover(cx, kind);
         }
     }
 
@@ -79,7 +90,9 @@ impl Watch {
     /// be too few to replace a primary that has died just after its promotion.
     pub(crate) fn opinion_of(&self, cx: &Context, address: &Address) -> Option<bool> {
         if self.primary.address.is(address) {
-            return Some(self.primary.is_down());
+            // The Sentinel that asks may be of a version that would promote any replica.
+            let is_too_early = !self.replicas.is_empty() && self.awaits_restart(cx);
+            return Some(self.primary.is_down() && !is_too_early);
         }
         let claimed = &self.replicas[self.replica_at(address)?];
         let is_gone = cx.globals.fast_failover && claimed.is_gone();

@@ -5,7 +5,7 @@ use super::servers::AFTER_NEW_ROLE;
 use super::{Watch, Who};
 use crate::context::Context;
 use crate::info::Role;
-use crate::instance::{Instance, Reconf};
+use crate::instance::{Instance, Reconf, Report};
 use crate::link::Awaited;
 use crate::{Effect, Level};
 use std::cmp::Reverse;
@@ -25,6 +25,8 @@ const STALE_FACTOR: u64 = 10;
 pub(crate) enum Kind {
     /// The primary is down.
     Automatic,
+    /// The primary's process has ended, and `down-after-milliseconds` has not passed.
+    Fast,
     /// SENTINEL FAILOVER, without an election.
     Forced,
     /// SENTINEL FAILOVER COORDINATED: the primary hands over, and no write is lost.
@@ -86,6 +88,10 @@ impl Watch {
     /// Takes the steps of a failover that are due.
     pub(super) fn lead(&mut self, cx: &mut Context) {
         while let Some(failover) = self.failover {
+            if let Some(event) = self.reason_to_abort(cx, failover) {
+                self.abort(cx, event);
+                return;
+            }
             let next = match failover.phase {
                 Phase::Electing => self.await_election(cx, failover),
                 Phase::Selecting => self.select(cx, failover),
@@ -96,6 +102,29 @@ impl Watch {
             let Some(phase) = next else { return };
             self.failover = Some(Failover { phase, since: cx.now, ..failover });
         }
+    }
+
+    /// The event that ends a failover early: the primary is back, or a fast promotion has failed.
+    fn reason_to_abort(&self, cx: &Context, failover: Failover) -> Option<&'static str> {
+        let is_committed = match failover.phase {
+            Phase::Electing | Phase::Selecting | Phase::Promoting(_) => false,
+            Phase::AwaitingPromotion(at) => {
+                self.replicas[at].report.role == Role::Primary
+                    || cx.since(failover.since) <= OFFSET_TIMEOUT
+            }
+            Phase::Reconfiguring(_) => true,
+        };
+        if is_committed || matches!(failover.kind, Kind::Forced | Kind::Coordinated) {
+            return None;
+        }
+        if !self.primary.is_down() {
+            return Some("-failover-abort-master-is-back");
+        }
+        let replica = &self.replicas[failover.selected()?];
+        let has_failed = replica.is_gone()
+            || replica.is_down()
+            || replica.has_reported_since(failover.since.plus(OFFSET_TIMEOUT));
+        (failover.kind == Kind::Fast && has_failed).then_some("-failover-abort-slave-timeout")
     }
 
     fn abort(&mut self, cx: &mut Context, event: &'static str) -> Option<Phase> {
@@ -138,10 +167,15 @@ impl Watch {
                 && !replica.is_down()
                 && !(replica.is_connected() && replica.has_reported_since(failover.since))
         };
-        if self.replicas.iter().any(is_awaited) && cx.since(failover.since) < OFFSET_TIMEOUT {
+        let best = self.best_replica(cx, failover.kind);
+        // A better replica may still be reading the rest of its link.
+        let skips_better =
+            failover.kind == Kind::Fast && best != self.best_replica(cx, Kind::Automatic);
+        let is_open = skips_better || self.replicas.iter().any(is_awaited);
+        if is_open && cx.since(failover.since) < OFFSET_TIMEOUT {
             return None;
         }
-        let Some(at) = self.best_replica(cx, failover.kind) else {
+        let Some(at) = best else {
             return self.abort(cx, "-failover-abort-no-good-slave");
         };
         self.event(cx, Level::Warning, "+selected-slave", Who::Replica(at));
@@ -156,6 +190,12 @@ impl Watch {
         let info_limit = down_since.map_or(cx.periods.info.saturating_mul(3), |_| recent);
         let link_limit = (self.settings.down_after.saturating_mul(STALE_FACTOR))
             .saturating_add(down_since.map_or(0, |since| cx.since(since)));
+        // An earlier leader has promoted it, and clients may have written to it.
+        let is_promoted = |report: &Report| {
+            report.role == Role::Primary
+                && report.info.offset > 0
+                && down_since.is_some_and(|since| report.role_since >= since)
+        };
         let is_fit = |replica: &Instance| {
             let info = &replica.report.info;
             !replica.is_down()
@@ -165,13 +205,14 @@ impl Watch {
                 && info.priority != 0
                 && (info.link_down_seconds.max(0) as u64).saturating_mul(1000) <= link_limit
                 && (kind != Kind::Coordinated || info.is_link_up)
+                && (kind != Kind::Fast
+                    || is_promoted(&replica.report)
+                    || self.was_connected_until_end(replica))
         };
         let fit = self.replicas.iter().enumerate().filter(|(_, replica)| is_fit(replica));
         let best = fit.min_by_key(|(_, Instance { report, id, .. })| {
-            let is_promoted = down_since.is_some_and(|since| report.role_since >= since);
             let standing = match report.role {
-                // An earlier leader has promoted it, and clients may have written to it.
-                Role::Primary if is_promoted && report.info.offset > 0 => 0,
+                Role::Primary if is_promoted(report) => 0,
                 Role::Replica if report.info.link_down_seconds >= 0 => 1,
                 // It has restarted, or is a former primary. It may lack anything.
                 _ => 2,
@@ -245,6 +286,7 @@ impl Watch {
             self.transact(cx, Who::Primary, &commands);
             self.transact(cx, Who::Replica(at), &commands);
         }
+        self.depose_primary(at);
         Some(Phase::Reconfiguring(at))
     }
 

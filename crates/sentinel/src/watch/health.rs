@@ -18,9 +18,12 @@ impl Watch {
         health.any_reply_at = cx.now;
         if ["PONG", "LOADING", "MASTERDOWN"].iter().any(|word| text.starts_with(word)) {
             (health.good_reply_at, health.unanswered_since) = (cx.now, None);
-            health.has_hung_up = false;
+            health.hung_up_at = None;
             health.rebooted_at.take_if(|_| text.starts_with("PONG"));
             instance.has_login_warning &= who.is_server() && !instance.is_subscribed;
+            if who == Who::Primary && !self.primary.is_down() {
+                self.shorten_hold(cx);
+            }
         } else if text.starts_with("BUSY")
             && health.down_since.is_some()
             && !std::mem::replace(&mut health.was_told_to_kill_script, true)
@@ -29,7 +32,8 @@ impl Watch {
         }
     }
 
-    fn seems_down(&self, cx: &Context, who: Who) -> bool {
+    /// Whether an instance is down by the timers, as it would be without fast failover.
+    pub(super) fn has_timed_out(&self, cx: &Context, who: Who) -> bool {
         let (instance, settings) = (self.at(who), &self.settings);
         let (health, report) = (&instance.health, &instance.report);
         let lost_at = (!instance.commands.is_up()).then_some(health.good_reply_at);
@@ -43,13 +47,13 @@ impl Watch {
         let as_replica = settings.down_after.saturating_add(cx.periods.info.saturating_mul(2));
         let loads_too_long =
             |since| settings.reboot_down_after != 0 && cx.since(since) > settings.reboot_down_after;
-        cx.globals.fast_failover && instance.is_gone()
-            || report.role == Role::Replica && cx.since(report.role_since) > as_replica
+        report.role == Role::Replica && cx.since(report.role_since) > as_replica
             || health.rebooted_at.is_some_and(loads_too_long)
     }
 
     pub(super) fn judge(&mut self, cx: &mut Context, who: Who) {
-        let is_down = self.seems_down(cx, who);
+        let is_gone = who == Who::Primary && cx.globals.fast_failover && self.primary.is_gone();
+        let is_down = is_gone || self.has_timed_out(cx, who);
         let instance = self.at_mut(who);
         if is_down == instance.is_down() {
             return;
@@ -58,6 +62,14 @@ impl Watch {
         instance.health.was_told_to_kill_script = false;
         instance.report.settled_since = cx.now;
         self.event(cx, Level::Warning, if is_down { "+sdown" } else { "-sdown" }, who);
+        if is_gone && self.awaits_restart(cx) {
+            let text = format!(
+                "No replica of {} is known to have been connected until its primary ended. Without \
+                 one, a failover waits for down-after-milliseconds.",
+                self.name
+            );
+            cx.log(Level::Notice, text);
+        }
         if who == Who::Primary {
             for peer in &mut self.peers {
                 (peer.opinion.asked_at, peer.opinion.down_at) = (None, None);

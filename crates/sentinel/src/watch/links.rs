@@ -12,6 +12,8 @@ use tessera_resp::Value;
 
 /// The pause between the first attempts to connect again, in milliseconds.
 const QUICK_RETRY: u64 = 100;
+/// For how long a primary that refuses connections is tried that often, in milliseconds.
+const RESTART_WITHIN: u64 = 60_000;
 
 /// One of the two links to a server. A Sentinel has only the first.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -113,11 +115,16 @@ impl Watch {
         let number = self.number;
         let instance = self.at_mut(who);
         let Instance { address, health, .. } = &*instance;
-        let is_in_doubt = health.has_hung_up
+        let is_in_doubt = health.hung_up_at.is_some()
             && !instance.is_gone()
             && !instance.has_login_warning
             && cx.since(health.good_reply_at) <= cx.periods.ping.saturating_mul(2);
-        let pause = if is_in_doubt { QUICK_RETRY } else { cx.periods.ping };
+        // A primary that restarts takes writes until it is demoted.
+        let may_restart = (who == Who::Primary || instance.demotion.is_some())
+            && usage == Use::Commands
+            && health.refusals.is_some()
+            && cx.since(health.good_reply_at) <= RESTART_WITHIN;
+        let pause = if is_in_doubt || may_restart { QUICK_RETRY } else { cx.periods.ping };
         let (socket, name) = (address.socket(), address.has_name().then_some(&address.host));
         let link = if usage == Use::Commands { &instance.commands } else { &instance.hellos };
         if link.id().is_some() || !cx.is_due(link.tried_at, pause) {
@@ -230,7 +237,9 @@ impl Watch {
         let instance = self.at_mut(who);
         let was_up = usage.of(instance).is_up();
         usage.of(instance).ended();
-        instance.health.has_hung_up |= was_up && *end == LinkEnd::HungUp;
+        if was_up && *end == LinkEnd::HungUp {
+            instance.health.hung_up_at = Some(cx.now);
+        }
         let (refusals, reason) = match end {
             LinkEnd::Refused => {
                 let before = instance.health.refusals.map(|it| (it.count, it.first_at));

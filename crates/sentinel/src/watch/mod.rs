@@ -2,13 +2,14 @@
 //!
 //! `links.rs` keeps the connections and asks. `health.rs` decides who is down. `servers.rs` reads
 //! INFO and corrects replicas. `peers.rs` takes hello messages. `election.rs` finds the leader of a
-//! failover, and `failover.rs` carries it out.
+//! failover, and `failover.rs` carries it out. `restart.rs` guards against a primary that returns.
 
 mod election;
 mod failover;
 mod health;
 mod links;
 mod peers;
+mod restart;
 mod servers;
 
 pub(crate) use failover::{Failover, Kind, Phase};
@@ -97,6 +98,7 @@ impl Watch {
             self.ask_peers(cx);
         }
         self.all().for_each(|who| self.keep_in_touch(cx, who));
+        self.all().for_each(|who| self.demote_if_deposed(cx, who));
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = Who> + use<> {

@@ -172,6 +172,7 @@ impl Watch {
             self.event(cx, Level::Warning, "+config-update-from", Who::Peer(peer));
         }
         self.call_reconfig_script(cx, "observer", at);
+        self.depose_primary(at);
         self.switch_to(cx, at);
         true
     }

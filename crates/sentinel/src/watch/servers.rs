@@ -32,6 +32,7 @@ impl Watch {
             (Who::Replica(_), Some(Phase::Reconfiguring(_))) if instance.is_being_told() => {
                 INFO_IN_FAILOVER
             }
+            (Who::Replica(_), _) if self.awaits_link_reports(cx) => INFO_IN_FAILOVER,
             (Who::Replica(_), _) if is_amiss => INFO_IN_DOUBT,
             // Replicas that start with their primary are found soon.
             (Who::Primary, _) if cx.since(report.role_since) < cx.periods.info => INFO_IN_DOUBT,
@@ -50,10 +51,15 @@ impl Watch {
             let before = std::mem::replace(&mut instance.id, id);
             if !before.is_empty() && before != instance.id {
                 instance.health.rebooted_at = Some(cx.now);
+                instance.report.info.offset = 0;
                 self.event(cx, Level::Notice, "+reboot", who);
             }
         }
+        if role == Role::Replica {
+            self.at_mut(who).demotion = None;
+        }
         let report = &mut self.at_mut(who).report;
+        report.note_link(&info, asked);
         let has_new_role = report.role != role;
         let has_changed = report.info.primary != info.primary
             || report.info.is_failing_over != info.is_failing_over;
@@ -165,6 +171,9 @@ impl Watch {
         };
         for reply in replies.iter().take(AFTER_NEW_ROLE.len() + 2) {
             if let Value::Error(error) = reply {
+                // A demotion is repeated until the server has loaded its data.
+                let is_expected = error.starts_with("LOADING") || error.starts_with("EXECABORT");
+                let level = if is_expected { Level::Verbose } else { level };
                 cx.log(level, format!("A command to {} failed: {error}", self.describe(cx, who)));
             }
         }

@@ -201,3 +201,35 @@ fn a_file_may_have_fractions_and_a_bad_monitor_line_is_explained() {
         assert!(!status.success() && said.contains(error), "{said}");
     }
 }
+
+#[test]
+fn an_empty_replica_does_not_replace_a_primary_that_restarts() {
+    // Given a primary with an append-only file, and a replica without files.
+    let temp = tempfile::tempdir().expect("a directory");
+    let mut primary =
+        Server::tessera(temp.path(), &["--appendonly", "yes", "--appendfsync", "always"]);
+    let port = primary.port.to_string();
+    let mut replica = Server::tessera(temp.path(), &["--replicaof", "127.0.0.1", &port]);
+    primary.run_all(&["SET key value"]);
+    replica.await_info("master_link_status", "up");
+    let sentinel = start(temp.path(), &format!("sentinel monitor m 127.0.0.1 {port} 1"));
+    sentinel.run_all(&["SENTINEL DEBUG tilt-trigger 60000"]);
+    sentinel.await_log("+slave");
+
+    // When both stop, and the Sentinel sees the replica return first.
+    replica.kill();
+    primary.kill();
+    replica.restart();
+    sentinel.await_log("+odown");
+    eventually("the Sentinel has the replica's INFO", || {
+        let replicas = sentinel.say("SENTINEL REPLICAS m");
+        let time = value(&replicas.array()[0], "master-link-down-time");
+        if time == "-1000" { Ok(()) } else { Err(time) }
+    });
+    primary.restart();
+
+    // Then the data is kept.
+    replica.await_info("master_link_status", "up");
+    assert_eq!(replica.say("GET key").text(), "value");
+    assert!(!sentinel.log_text().contains("+try-failover"));
+}

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
 use tessera_resp::Value;
-use tessera_sentinel::{Effect, Event, LinkEnd, LinkId, Options, Sentinel, TICK};
+use tessera_sentinel::{Effect, Event, Level, LinkEnd, LinkId, Options, Sentinel, TICK};
 use tessera_sim::Rng;
 use tessera_slot::Millis;
 
@@ -28,6 +28,8 @@ pub(super) struct Host {
     pub(super) follows: Option<usize>,
     pub(super) priority: u64,
     pub(super) offset: u64,
+    /// When a replica last had a link to its primary; `None`: not since its start.
+    linked_at: Option<u64>,
     core: Option<Sentinel>,
     disk: Vec<Words>,
     pub(super) is_disk_full: bool,
@@ -54,6 +56,7 @@ pub(super) struct World {
     leaders: BTreeMap<u64, usize>,
     /// The events that Sentinels have published, as `channel message`.
     pub(super) events: Vec<String>,
+    warnings: Vec<String>,
     /// The hosts that were connected to, and those that got a password.
     pub(super) reached: BTreeSet<usize>,
     pub(super) told_password: BTreeSet<usize>,
@@ -79,6 +82,7 @@ impl World {
             connections: BTreeMap::new(),
             leaders: BTreeMap::new(),
             events: Vec::new(),
+            warnings: Vec::new(),
             reached: BTreeSet::new(),
             told_password: BTreeSet::new(),
             seed,
@@ -103,6 +107,7 @@ impl World {
             return;
         }
         host.starts += 1;
+        host.linked_at = None;
         if at >= SERVERS {
             let options = Options {
                 port: 26_379,
@@ -142,6 +147,11 @@ impl World {
         let began = self.now;
         while self.now - began < limit {
             self.now += STEP;
+            for at in 0..SERVERS {
+                if self.hosts[at].follows.is_some_and(|primary| self.is_linked(at, primary)) {
+                    self.hosts[at].linked_at = Some(self.now);
+                }
+            }
             for key in self.connections.keys().copied().collect::<Vec<_>>() {
                 self.carry(key);
             }
@@ -214,26 +224,31 @@ impl World {
         }
     }
 
+    fn is_linked(&self, replica: usize, primary: usize) -> bool {
+        let is_cut = self.cuts.contains(&(replica.min(primary), replica.max(primary)));
+        self.hosts[replica].is_up && self.hosts[primary].is_up && !is_cut
+    }
+
     fn info(&self, at: usize) -> String {
-        let Host { starts, follows, priority, offset, .. } = &self.hosts[at];
-        let is_linked = |replica: usize, primary: usize| {
-            let is_cut = self.cuts.contains(&(replica.min(primary), replica.max(primary)));
-            self.hosts[replica].is_up && self.hosts[primary].is_up && !is_cut
-        };
+        let Host { starts, follows, priority, offset, linked_at, .. } = &self.hosts[at];
         let mut text = format!("run_id:{at:020}{starts:020}\r\n");
         match *follows {
             None => text += "role:master\r\n",
             Some(primary) => {
-                let status = if is_linked(at, primary) { "up" } else { "down" };
+                let status = if self.is_linked(at, primary) { "up" } else { "down" };
                 text += &format!(
                     "role:slave\r\nmaster_host:10.0.0.{primary}\r\nmaster_port:6379\r\n\
                      master_link_status:{status}\r\nslave_priority:{priority}\r\n\
                      slave_repl_offset:{offset}\r\n"
                 );
+                if status == "down" {
+                    let seconds = linked_at.map_or(-1, |at| (self.now - at) as i64 / 1000);
+                    text += &format!("master_link_down_since_seconds:{seconds}\r\n");
+                }
             }
         }
         for replica in (0..SERVERS).filter(|it| self.hosts[*it].follows == Some(at)) {
-            if is_linked(replica, at) {
+            if self.is_linked(replica, at) {
                 text += &format!("slave{replica}:ip=10.0.0.{replica},port=6379,state=online\r\n");
             }
         }
@@ -298,6 +313,7 @@ impl World {
                     connection.requests.push_back(request);
                 }
             }
+            Effect::Log(Level::Warning, text) => self.warnings.push(text),
             Effect::Close(link) => drop(self.connections.remove(&(at, link))),
             Effect::Publish { channel, message } => {
                 if let ("+vote-for-leader", Some(epoch)) =
@@ -312,6 +328,11 @@ impl World {
             }
             _ => {}
         }
+    }
+
+    /// Whether a Sentinel has published or logged this text.
+    pub(super) fn has_said(&self, text: &str) -> bool {
+        self.events.iter().chain(&self.warnings).any(|line| line.contains(text))
     }
 
     /// The server that all Sentinels name, if it is the primary of all other servers that run.
