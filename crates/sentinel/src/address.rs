@@ -87,10 +87,19 @@ impl Names {
         name.ip
     }
 
-    /// Takes the result of a lookup. True if the name has a new address.
-    pub(crate) fn take(&mut self, host: &str, ip: Option<IpAddr>, now: Millis) -> bool {
-        let before = self.0.insert(host.to_owned(), Name { ip, resolved_at: Some(now) });
-        ip.is_some() && before.and_then(|name| name.ip) != ip
+    /// Has the next [`Names::look_up`] of a name ask again.
+    pub(crate) fn expire(&mut self, host: &str) {
+        if let Some(at) = self.0.get_mut(host).and_then(|name| name.resolved_at.as_mut()) {
+            *at = Millis(0);
+        }
+    }
+
+    /// Takes the result of a lookup, and returns the address to use. A valid one is kept.
+    pub(crate) fn take(&mut self, host: &str, ips: &[IpAddr], now: Millis) -> Option<IpAddr> {
+        let kept = self.0.get(host).and_then(|name| name.ip).filter(|ip| ips.contains(ip));
+        let ip = kept.or(ips.first().copied());
+        self.0.insert(host.to_owned(), Name { ip, resolved_at: Some(now) });
+        ip
     }
 
     pub(crate) fn forget_unused(&mut self, now: Millis) {

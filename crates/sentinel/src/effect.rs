@@ -43,8 +43,8 @@ pub enum Event {
     Closed(LinkId, LinkEnd),
     /// A reply, or a published message, in RESP2.
     Reply(LinkId, Value),
-    /// The result of looking a host name up; `None`: it has no address.
-    Resolved(String, Option<IpAddr>),
+    /// All addresses of a host name, the preferred one first. There are none if the lookup failed.
+    Resolved(String, Vec<IpAddr>),
     /// A script runs, with this process id.
     ScriptStarted(JobId, u32),
     /// A script has ended, or could not be started.

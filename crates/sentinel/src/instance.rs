@@ -113,6 +113,8 @@ pub(crate) enum Reconf {
 #[derive(Debug)]
 pub(crate) struct Instance {
     pub(crate) address: Address,
+    /// Its IP address may be another host's by now. It is left alone until its name is looked up.
+    pub(crate) awaits_lookup: bool,
     /// A Sentinel's id, or a server's run id; empty: unknown.
     pub(crate) id: String,
     pub(crate) commands: Link,
@@ -137,6 +139,7 @@ impl Instance {
     pub(crate) fn new(address: Address, role: Role, now: Millis) -> Instance {
         Instance {
             address,
+            awaits_lookup: false,
             id: String::new(),
             commands: Link::default(),
             hellos: Link::default(),

@@ -45,7 +45,7 @@ impl Sentinel {
                 let message = self.at_link(link, |watch, cx| watch.take_reply(cx, link, reply));
                 message.flatten().into_iter().for_each(|message| self.take_hello(&message));
             }
-            Event::Resolved(host, ip) => self.resolved(&host, ip),
+            Event::Resolved(host, ips) => self.resolved(&host, &ips),
             Event::ScriptStarted(job, pid) => scripts::started(&mut self.cx, job, pid),
             Event::ScriptEnded { job, code, signal } => {
                 scripts::ended(&mut self.cx, job, code, signal);
@@ -136,11 +136,8 @@ impl Sentinel {
         }
     }
 
-    fn resolved(&mut self, host: &str, ip: Option<IpAddr>) {
-        if self.cx.names.take(host, ip, self.cx.now)
-            && let Some(ip) = ip
-        {
-            self.watches.values_mut().for_each(|watch| watch.resolved(&mut self.cx, host, ip));
-        }
+    fn resolved(&mut self, host: &str, ips: &[IpAddr]) {
+        let ip = self.cx.names.take(host, ips, self.cx.now);
+        self.watches.values_mut().for_each(|watch| watch.resolved(&mut self.cx, host, ip));
     }
 }

@@ -49,12 +49,13 @@ impl Watch {
     }
 
     pub(super) fn keep_in_touch(&mut self, cx: &mut Context, who: Who) {
+        self.at(who).refresh_name(cx);
         self.close_silent_links(cx, who);
         self.reconnect(cx, who, Use::Commands);
         if who.is_server() {
             self.reconnect(cx, who, Use::Hellos);
         }
-        if !self.at(who).commands.has_room() {
+        if !self.at(who).commands.has_room() || self.at(who).awaits_lookup {
             return;
         }
         let period = cx.periods.ping.min(self.settings.down_after);
@@ -125,46 +126,14 @@ impl Watch {
             && health.refusals.is_some()
             && cx.since(health.good_reply_at) <= RESTART_WITHIN;
         let pause = if is_in_doubt || may_restart { QUICK_RETRY } else { cx.periods.ping };
-        let (socket, name) = (address.socket(), address.has_name().then_some(&address.host));
+        let socket = address.socket();
         let link = if usage == Use::Commands { &instance.commands } else { &instance.hellos };
         if link.id().is_some() || !cx.is_due(link.tried_at, pause) {
             return;
         }
-        // The host may have moved.
-        if let Some(name) = name {
-            cx.names.look_up(name, cx.now, &mut cx.effects);
-        }
         let link = usage.of(instance);
         link.tried_at = Some(cx.now);
         socket.into_iter().for_each(|to| link.connect(cx, number, to));
-    }
-
-    /// A host name has a new address.
-    pub(crate) fn resolved(&mut self, cx: &mut Context, host: &str, ip: IpAddr) {
-        for who in self.all() {
-            let instance = self.at_mut(who);
-            if instance.address.host == host && instance.address.ip != Some(ip) {
-                // A name may have several addresses. One that works is kept.
-                if !instance.commands.is_up() || instance.is_down() {
-                    (instance.address.ip, instance.health.refusals) = (Some(ip), None);
-                    instance.disconnect(cx);
-                }
-            }
-        }
-        // A name from the file may turn out to be a replica that INFO has given by its address.
-        let is_twice = |at: &usize| {
-            let address = &self.replicas[*at].address;
-            self.primary.address.is(address) || self.replica_at(address) != Some(*at)
-        };
-        if let Some(at) = (0..self.replicas.len()).find(is_twice)
-            && self.failover.is_none()
-        {
-            self.replicas.remove(at).disconnect(cx);
-            cx.is_unsaved = true;
-        }
-        if self.primary.report.info.replicas.iter().any(|(listed, _)| listed == host) {
-            self.primary.report.asked_at = None;
-        }
     }
 
     fn find(&self, link: LinkId) -> Option<(Who, Use)> {

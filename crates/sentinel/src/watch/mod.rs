@@ -3,11 +3,13 @@
 //! `links.rs` keeps the connections and asks. `health.rs` decides who is down. `servers.rs` reads
 //! INFO and corrects replicas. `peers.rs` takes hello messages. `election.rs` finds the leader of a
 //! failover, and `failover.rs` carries it out. `restart.rs` guards against a primary that returns.
+//! `names.rs` follows host names to new addresses.
 
 mod election;
 mod failover;
 mod health;
 mod links;
+mod names;
 mod peers;
 mod restart;
 mod servers;

@@ -52,8 +52,12 @@ impl Watch {
             if !before.is_empty() && before != instance.id {
                 instance.health.rebooted_at = Some(cx.now);
                 instance.report.info.offset = 0;
+                instance.doubt_address(cx);
                 self.event(cx, Level::Notice, "+reboot", who);
             }
+        }
+        if self.at(who).awaits_lookup {
+            return;
         }
         if role == Role::Replica {
             self.at_mut(who).demotion = None;
@@ -152,7 +156,7 @@ impl Watch {
 
     /// Sends a transaction, with INFO soon behind it. False if the link takes no commands now.
     pub(super) fn transact(&mut self, cx: &mut Context, who: Who, commands: &[&[&str]]) -> bool {
-        if !self.at(who).commands.has_room() {
+        if !self.at(who).commands.has_room() || self.at(who).awaits_lookup {
             return false;
         }
         for words in [&["MULTI"][..]].iter().chain(commands).chain(&[&["EXEC"][..]]) {

@@ -38,6 +38,7 @@ impl SentinelHandle {
 /// Looks a name up, and blocks meanwhile. IPv4 goes first, since servers more often listen there.
 pub(crate) fn resolve(host: String) -> Event {
     let found = (host.as_str(), 0).to_socket_addrs().into_iter().flatten();
-    let ip = found.map(|address| address.ip()).min_by_key(IpAddr::is_ipv6);
-    Event::Resolved(host, ip)
+    let mut ips: Vec<IpAddr> = found.map(|address| address.ip()).collect();
+    ips.sort_by_key(IpAddr::is_ipv6);
+    Event::Resolved(host, ips)
 }

@@ -1,6 +1,7 @@
 //! The Sentinel role under faults. The world checks in every step that an epoch has one leader, and
 //! that a vote is on disk before it is sent.
 
+mod addresses;
 mod restarts;
 mod world;
 

@@ -57,6 +57,9 @@ pub(super) struct World {
     /// The events that Sentinels have published, as `channel message`.
     pub(super) events: Vec<String>,
     warnings: Vec<String>,
+    /// The hosts that each name resolves to.
+    pub(super) names: BTreeMap<&'static str, Vec<u8>>,
+    lookups: Vec<(usize, String)>,
     /// The hosts that were connected to, and those that got a password.
     pub(super) reached: BTreeSet<usize>,
     pub(super) told_password: BTreeSet<usize>,
@@ -83,6 +86,8 @@ impl World {
             leaders: BTreeMap::new(),
             events: Vec::new(),
             warnings: Vec::new(),
+            names: BTreeMap::new(),
+            lookups: Vec::new(),
             reached: BTreeSet::new(),
             told_password: BTreeSet::new(),
             seed,
@@ -121,6 +126,13 @@ impl World {
         }
     }
 
+    /// Restarts a Sentinel with a new file.
+    pub(super) fn restart_with(&mut self, at: usize, lines: &[&str]) {
+        self.kill(at);
+        self.hosts[at].disk = lines.iter().copied().map(words).collect();
+        self.start(at);
+    }
+
     pub(super) fn kill(&mut self, at: usize) {
         let host = &mut self.hosts[at];
         (host.is_up, host.is_paused, host.core) = (false, false, None);
@@ -154,6 +166,11 @@ impl World {
             }
             for key in self.connections.keys().copied().collect::<Vec<_>>() {
                 self.carry(key);
+            }
+            for (at, name) in std::mem::take(&mut self.lookups) {
+                let hosts = self.names.get(name.as_str()).into_iter().flatten();
+                let ips = hosts.map(|host| IpAddr::from([10, 0, 0, *host])).collect();
+                self.handle(at, Event::Resolved(name, ips));
             }
             if self.now.is_multiple_of(TICK) {
                 self.sentinels().for_each(|host| self.handle(host, Event::Tick));
@@ -314,6 +331,7 @@ impl World {
                 }
             }
             Effect::Log(Level::Warning, text) => self.warnings.push(text),
+            Effect::Resolve(name) => self.lookups.push((at, name)),
             Effect::Close(link) => drop(self.connections.remove(&(at, link))),
             Effect::Publish { channel, message } => {
                 if let ("+vote-for-leader", Some(epoch)) =
