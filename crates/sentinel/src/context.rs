@@ -29,6 +29,8 @@ pub(crate) struct Context {
     pub(crate) tilt_since: Option<Millis>,
     /// Whether the file lacks a change.
     pub(crate) is_unsaved: bool,
+    /// Whether clients need a password or a certificate.
+    pub(crate) requires_login: bool,
     pub(crate) names: Names,
     pub(crate) scripts: Scripts,
     pub(crate) effects: Vec<Effect>,
@@ -49,6 +51,7 @@ impl Context {
             crashes: Crashes::default(),
             tilt_since: None,
             is_unsaved: true,
+            requires_login: false,
             names: Names::default(),
             scripts: Scripts::default(),
             effects: Vec::new(),

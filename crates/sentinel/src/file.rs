@@ -183,10 +183,14 @@ fn take_line_of(
         }
         ("known-sentinel", [host, port, id]) => {
             let id = Some(text(id)).filter(|id| is_id(id)).ok_or(LineError::Id)?;
-            watch.add_peer(cx, &id, address(cx, host, port)?);
+            let address = address(cx, host, port)?;
+            watch.configured_peers.push(address.clone());
+            watch.add_peer(cx, &id, address);
         }
         // Old versions wrote no id. The next hello brings it.
-        ("known-sentinel", [_, _]) => {}
+        ("known-sentinel", [host, port]) => {
+            watch.configured_peers.extend(address(cx, host, port).ok())
+        }
         ("rename-command", [from, to]) => watch.settings.rename(from, to),
         (_, [value]) => match watch.settings.set(name, value, &cx.options) {
             Err(BadValue::Number(_)) => watch.settings.set(name, whole_part(value), &cx.options)?,

@@ -15,6 +15,17 @@ pub(crate) fn is_id(text: &str) -> bool {
     text.len() == ID_LEN && text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b',')
 }
 
+/// How a hello has arrived.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Origin {
+    /// Over the channel of a watched server, where any of its clients may publish.
+    Server,
+    /// On this Sentinel's port, which is open to all.
+    Client,
+    /// On this Sentinel's port, after a login.
+    AuthenticatedClient,
+}
+
 /// `ip,port,id,current-epoch,name,primary-ip,primary-port,config-epoch`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Hello {

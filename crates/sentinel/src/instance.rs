@@ -99,6 +99,15 @@ pub(crate) struct Claim {
     pub(crate) at: Millis,
 }
 
+/// A hello has said that an unknown server is the primary.
+#[derive(Debug)]
+pub(crate) struct Referral {
+    pub(crate) address: Address,
+    pub(crate) claim: Claim,
+    /// Whether its sender is in the file, or has logged in.
+    pub(crate) is_trusted: bool,
+}
+
 /// How far a replica has come in a failover that this Sentinel leads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) enum Reconf {
@@ -131,6 +140,8 @@ pub(crate) struct Instance {
     pub(crate) report: Report,
     pub(crate) opinion: Opinion,
     pub(crate) claim: Option<Claim>,
+    /// The referral that a Sentinel has been asked to confirm.
+    pub(crate) referral: Option<Referral>,
     pub(crate) reconf: Reconf,
     pub(crate) demotion: Option<Demotion>,
 }
@@ -170,6 +181,7 @@ impl Instance {
             },
             opinion: Opinion::default(),
             claim: None,
+            referral: None,
             reconf: Reconf::NotSent,
             demotion: None,
         }

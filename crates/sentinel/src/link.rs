@@ -21,6 +21,8 @@ pub(crate) enum Awaited {
     /// INFO, with the time at which it was sent.
     Info(Millis),
     Subscribe,
+    /// SENTINEL MASTER.
+    Primary,
     /// A command that reconfigures a server.
     Reconfiguration,
     /// IS-MASTER-DOWN-BY-ADDR about the primary of this config epoch, with the epoch of the vote

@@ -1,7 +1,7 @@
 //! The whole Sentinel: it passes each event to the watch that it concerns.
 
 use crate::context::Context;
-use crate::hello::Hello;
+use crate::hello::{Hello, Origin};
 use crate::watch::{PeerChange, Watch};
 use crate::{Effect, Event, Level, LinkId, Status, scripts};
 use std::collections::BTreeMap;
@@ -43,7 +43,9 @@ impl Sentinel {
             }
             Event::Reply(link, reply) => {
                 let message = self.at_link(link, |watch, cx| watch.take_reply(cx, link, reply));
-                message.flatten().into_iter().for_each(|message| self.take_hello(&message));
+                if let Some(message) = message.flatten() {
+                    self.take_hello(&message, Origin::Server);
+                }
             }
             Event::Resolved(host, ips) => self.resolved(&host, &ips),
             Event::ScriptStarted(job, pid) => scripts::started(&mut self.cx, job, pid),
@@ -51,6 +53,12 @@ impl Sentinel {
                 scripts::ended(&mut self.cx, job, code, signal);
             }
         }
+    }
+
+    /// Notes whether clients need a password or a certificate. Their hellos can then vouch for a
+    /// new primary.
+    pub fn set_requires_login(&mut self, requires_login: bool) {
+        self.cx.requires_login = requires_login;
     }
 
     /// The effects since the last call, in order.
@@ -117,10 +125,10 @@ impl Sentinel {
         Some((watch, &mut self.cx))
     }
 
-    pub(crate) fn take_hello(&mut self, message: &[u8]) {
+    pub(crate) fn take_hello(&mut self, message: &[u8], origin: Origin) {
         let Some(hello) = Hello::parse(message).filter(|it| it.id != self.cx.id) else { return };
         let Some((watch, cx)) = self.named(hello.name.as_bytes()) else { return };
-        let change = watch.take_hello(cx, &hello);
+        let change = watch.take_hello(cx, &hello, origin);
         watch.step(cx);
         let (cx, watches) = (&mut self.cx, self.watches.values_mut());
         match change {

@@ -2,6 +2,7 @@
 
 use ipnet::IpNet;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 /// The settings that the core takes from its process.
 #[derive(Clone, Debug)]
@@ -105,6 +106,11 @@ fn yes_or_no(bytes: &[u8]) -> Result<bool, BadValue> {
 }
 
 impl Globals {
+    /// Whether `allow-credentials-to` lists an address.
+    pub(crate) fn lists(&self, ip: IpAddr) -> bool {
+        self.allowed.iter().any(|network| network.contains(&ip.to_canonical()))
+    }
+
     /// Sets a directive of one value.
     pub(crate) fn set(&mut self, name: &str, value: &[u8]) -> Result<(), BadValue> {
         match name {

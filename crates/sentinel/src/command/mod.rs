@@ -5,7 +5,7 @@ mod set;
 
 use crate::address::{Address, is_host};
 use crate::context::{Context, Crashes};
-use crate::hello::{HELLO_CHANNEL, is_id};
+use crate::hello::{HELLO_CHANNEL, Origin, is_id};
 use crate::settings::{self, lower, number, text};
 use crate::watch::{Kind, Watch, Who};
 use crate::{Level, Sentinel};
@@ -69,7 +69,9 @@ impl Sentinel {
         if channel != HELLO_CHANNEL.as_bytes() {
             return Err("ERR Only HELLO messages are accepted by Sentinel instances.".into());
         }
-        self.take_hello(message);
+        let origin =
+            if self.cx.requires_login { Origin::AuthenticatedClient } else { Origin::Client };
+        self.take_hello(message, origin);
         Ok(Value::Integer(1))
     }
 

@@ -21,7 +21,11 @@ impl Fields {
 }
 
 pub(super) fn address((watch, cx): (&mut Watch, &mut Context)) -> Value {
-    let address = &watch.at(watch.serving()).address;
+    let serving = watch.at(watch.serving());
+    let address = match watch.unwatched_primary(cx) {
+        Some(newer) if serving.is_down() || !serving.commands.is_up() => newer,
+        _ => &serving.address,
+    };
     Value::Array([cx.host_of(address), address.port.to_string()].map(Value::bulk).into())
 }
 

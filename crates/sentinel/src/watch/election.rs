@@ -61,6 +61,10 @@ impl Watch {
         let Some(since) = self.agreed_down_since.filter(|_| self.failover.is_none()) else {
             return;
         };
+        if self.unwatched_primary(cx).is_some() {
+            // The primary has been replaced already. A failover would make a second one.
+            return;
+        }
         let is_ahead = |peer: &&Instance| peer.id < cx.id && peer.commands.is_up();
         let turn = self.peers.iter().filter(is_ahead).count() as u64 * TURN;
         if cx.since(since) >= turn && cx.now >= self.holds_until && !self.awaits_restart(cx) {

@@ -181,13 +181,11 @@ impl Watch {
             Who::Peer(_) => cx.globals.login.clone(),
             _ => self.settings.login.clone(),
         };
-        let (ip, allowed) = (self.at(who).address.ip?, &cx.globals.allowed);
+        let ip = self.at(who).address.ip?;
         if login.password.is_empty() {
             return None;
         }
-        if !allowed.is_empty()
-            && !allowed.iter().any(|network| network.contains(&ip.to_canonical()))
-        {
+        if !cx.globals.allowed.is_empty() && !cx.globals.lists(ip) {
             self.warn_of_login(cx, who, "'sentinel allow-credentials-to' does not list it");
             return None;
         }
@@ -257,6 +255,7 @@ impl Watch {
             (Some(Awaited::Subscribe), _) => instance.is_subscribed = true,
             (Some(Awaited::Ping), reply) => self.take_pong(cx, who, &reply),
             (Some(Awaited::Info(asked)), Value::Bulk(text)) => self.take_info(cx, who, asked, text),
+            (Some(Awaited::Primary), reply) => self.take_referral(cx, who, &reply),
             (Some(Awaited::Reconfiguration), reply) => self.log_refusal(cx, who, &reply),
             (Some(Awaited::Opinion(about, epoch)), reply) if about == self.config_epoch => {
                 self.take_opinion(cx, who, epoch, &reply);

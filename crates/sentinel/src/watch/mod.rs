@@ -3,7 +3,7 @@
 //! `links.rs` keeps the connections and asks. `health.rs` decides who is down. `servers.rs` reads
 //! INFO and corrects replicas. `peers.rs` takes hello messages. `election.rs` finds the leader of a
 //! failover, and `failover.rs` carries it out. `restart.rs` guards against a primary that returns.
-//! `names.rs` follows host names to new addresses.
+//! `names.rs` follows host names to new addresses, and `referrals.rs` learns an unknown primary.
 
 mod election;
 mod failover;
@@ -11,6 +11,7 @@ mod health;
 mod links;
 mod names;
 mod peers;
+mod referrals;
 mod restart;
 mod servers;
 
@@ -20,7 +21,7 @@ pub(crate) use peers::PeerChange;
 use crate::address::{Address, joined};
 use crate::context::Context;
 use crate::info::{REPLICAS_MAX, Role};
-use crate::instance::{Instance, Opinion, Reconf};
+use crate::instance::{Instance, Opinion, Reconf, Referral};
 use crate::settings::WatchSettings;
 use crate::{Level, PrimaryStatus, scripts};
 use tessera_slot::{Epoch, Millis};
@@ -56,6 +57,10 @@ pub(crate) struct Watch {
     pub(crate) replicas: Vec<Instance>,
     /// The other Sentinels.
     pub(crate) peers: Vec<Instance>,
+    /// The Sentinels that the file named at the start.
+    pub(crate) configured_peers: Vec<Address>,
+    /// The last confirmed referral to an address that may not get the credentials.
+    unvouched: Option<Referral>,
     /// The epoch of the failover that has made the primary.
     pub(crate) config_epoch: Epoch,
     /// The last epoch in which this Sentinel has voted.
@@ -80,6 +85,8 @@ impl Watch {
             primary: Instance::new(address, Role::Primary, cx.now),
             replicas: Vec::new(),
             peers: Vec::new(),
+            configured_peers: Vec::new(),
+            unvouched: None,
             config_epoch: Epoch(0),
             vote_epoch: Epoch(0),
             voted_for: None,

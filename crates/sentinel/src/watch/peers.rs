@@ -2,12 +2,13 @@
 //!
 //! Whoever may publish on a server can forge a hello. So a hello makes no connection to the primary
 //! that it names. It is a claim, which counts when a known replica says in INFO that it is so.
+//! `referrals.rs` handles a claim for an unknown server.
 
 use super::{Watch, Who};
 use crate::Level;
 use crate::address::Address;
 use crate::context::Context;
-use crate::hello::Hello;
+use crate::hello::{Hello, Origin};
 use crate::info::Role;
 use crate::instance::{Claim, Instance};
 use tessera_slot::Epoch;
@@ -27,14 +28,19 @@ pub(crate) enum PeerChange {
 }
 
 impl Watch {
-    pub(crate) fn take_hello(&mut self, cx: &mut Context, hello: &Hello) -> Option<PeerChange> {
+    pub(crate) fn take_hello(
+        &mut self,
+        cx: &mut Context,
+        hello: &Hello,
+        origin: Origin,
+    ) -> Option<PeerChange> {
         let address = cx.resolve(&hello.sender.0, hello.sender.1)?;
         let change = self.meet(cx, &hello.id, address);
         let at = self.peer_with(&hello.id)?;
         self.peers[at].hello_heard_at = cx.now;
         self.raise_epoch(cx, hello.current_epoch.max(hello.config_epoch));
         if hello.config_epoch > self.config_epoch && hello.config_epoch <= cx.epoch {
-            self.take_claim(cx, hello);
+            self.take_claim(cx, hello, origin);
         }
         change
     }
@@ -45,7 +51,7 @@ impl Watch {
         }
     }
 
-    fn peer_with(&self, id: &str) -> Option<usize> {
+    pub(super) fn peer_with(&self, id: &str) -> Option<usize> {
         self.peers.iter().position(|peer| peer.id == id)
     }
 
@@ -113,7 +119,7 @@ impl Watch {
         }
     }
 
-    fn take_claim(&mut self, cx: &mut Context, hello: &Hello) {
+    fn take_claim(&mut self, cx: &mut Context, hello: &Hello, origin: Origin) {
         let Some(address) = cx.resolve(&hello.primary.0, hello.primary.1) else { return };
         if self.at(self.serving()).address.is(&address) {
             (self.config_epoch, cx.is_unsaved) = (hello.config_epoch, true);
@@ -124,15 +130,7 @@ impl Watch {
             return self.end_failover(cx);
         }
         let Some(at) = self.replica_at(&address).or_else(|| self.add_followed(cx, &address)) else {
-            if !std::mem::replace(&mut self.has_stranger_warning, true) {
-                let (name, shown) = (&self.name, cx.shown(&address));
-                let text = format!(
-                    "Ignored a hello of {} that names {shown} as the primary of {name}: no known \
-                     server has that address, or follows it.",
-                    hello.id
-                );
-                cx.log(Level::Warning, text);
-            }
+            self.check_referral(cx, hello, address, origin);
             return;
         };
         let is_new = !self.has_claim(cx, &self.replicas[at]);
@@ -156,10 +154,12 @@ impl Watch {
 
     /// Whether recent hellos say that this replica is the primary.
     pub(super) fn has_claim(&self, cx: &Context, replica: &Instance) -> bool {
-        replica.claim.as_ref().is_some_and(|claim| {
-            claim.epoch > self.config_epoch
-                && cx.since(claim.at) <= cx.periods.publish.saturating_mul(CLAIM_PERIODS)
-        })
+        replica.claim.as_ref().is_some_and(|claim| self.is_current(cx, claim))
+    }
+
+    pub(super) fn is_current(&self, cx: &Context, claim: &Claim) -> bool {
+        claim.epoch > self.config_epoch
+            && cx.since(claim.at) <= cx.periods.publish.saturating_mul(CLAIM_PERIODS)
     }
 
     /// Switches to a replica whose INFO has just confirmed a claim. True if so.

@@ -115,6 +115,7 @@ impl Watch {
     fn correct(&mut self, cx: &mut Context, at: usize) {
         let (who, primary) = (Who::Replica(at), &self.primary);
         let is_sure = self.failover.is_none()
+            && self.unwatched_primary(cx).is_none()
             && !primary.is_down()
             && primary.commands.is_up()
             && primary.report.role == Role::Primary

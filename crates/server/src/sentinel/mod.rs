@@ -20,6 +20,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use tessera_config::table::tls::TlsAuthClients;
 use tessera_config::{Config, ParseError, SetContext};
 use tessera_engine::SettingsError;
 use tessera_resp::Value;
@@ -137,6 +138,7 @@ impl Driver {
     }
 
     fn command(&mut self, words: &[Vec<u8>]) -> Value {
+        self.core.set_requires_login(self.requires_login());
         let answer = self.core.command(time::boot(), words);
         if !answer.needs_disk {
             self.settle();
@@ -151,6 +153,14 @@ impl Driver {
             Ok(()) => answer.value,
             Err(error) => Value::error(format!("ERR Failed to save config file. {error}")),
         }
+    }
+
+    fn requires_login(&self) -> bool {
+        let config = self.server.engine.config();
+        let needs_certificate = config.network.port == 0
+            && config.tls.port != 0
+            && config.tls.auth_clients == TlsAuthClients::Yes;
+        needs_certificate || !self.server.engine.acl.admits_everybody()
     }
 
     fn publish_status(&self) {

@@ -44,3 +44,41 @@ fn a_stranger_at_the_old_address_of_a_name_is_left_alone() {
         }
     }
 }
+
+#[test]
+fn a_sentinel_with_its_original_file_learns_the_primary_and_guards_the_password() {
+    const PASSWORD: &str = "auth-pass m secret";
+    // Further lines, whether clients log in, and whether the new primary is watched.
+    let cases: [(&[&str], bool, bool); 6] = [
+        (&[], false, true),
+        (&[PASSWORD], false, false),
+        (&[PASSWORD], true, true),
+        (&[PASSWORD, "known-sentinel m 10.0.0.4 26379"], false, true),
+        (&[PASSWORD, "allow-credentials-to 10.0.0.0/24"], false, true),
+        (&[PASSWORD, "allow-credentials-to 10.0.0.0"], true, false),
+    ];
+    for (lines, requires_login, is_watched) in cases {
+        let mut world = World::new(1, 3, &[]);
+        world.kill(0);
+        world.run_for(3000);
+        world.events.clear();
+        world.hosts[SERVERS].requires_login = requires_login;
+        world.restart_with(SERVERS, &[lines, &["monitor m 10.0.0.0 6379 2"]].concat());
+        world.run_for(5000);
+        assert!(names(&mut world, 1), "{lines:?}");
+        let has_switched = world.events.iter().any(|it| it.starts_with("+switch-master"));
+        assert_eq!(has_switched, is_watched, "{lines:?}");
+        assert_eq!(world.told_password.contains(&1), is_watched && !lines.is_empty(), "{lines:?}");
+        assert!(is_watched || world.has_said("nothing vouches"), "{lines:?}");
+    }
+}
+
+#[test]
+fn a_hello_in_the_name_of_a_configured_sentinel_needs_its_confirmation() {
+    let mut world = World::new(1, 3, &["auth-pass m secret", "known-sentinel m 10.0.0.4 26379"]);
+    let hello = format!("10.0.0.4,26379,{:040},5,m,10.0.0.99,6379,5", 4);
+    world.publish(0, &hello);
+    world.command(SERVERS, &format!("PUBLISH __sentinel__:hello {hello}"));
+    world.run_for(3000);
+    assert!(!world.reached.contains(&99));
+}

@@ -33,6 +33,7 @@ pub(super) struct Host {
     core: Option<Sentinel>,
     disk: Vec<Words>,
     pub(super) is_disk_full: bool,
+    pub(super) requires_login: bool,
     pub(super) clock_error: i64,
     /// The epoch of a Sentinel's last vote for itself.
     stands_in: u64,
@@ -122,7 +123,9 @@ impl World {
                 seed,
                 is_executable: |_| true,
             };
-            host.core = Some(Sentinel::new(options, &host.disk, now).expect("its own file loads"));
+            let mut core = Sentinel::new(options, &host.disk, now).expect("its own file loads");
+            core.set_requires_login(host.requires_login);
+            host.core = Some(core);
         }
     }
 
@@ -285,7 +288,13 @@ impl World {
         {
             self.check_vote_is_saved(at, epoch as u64);
         }
-        answer.value
+        match answer.value {
+            // Sentinels speak RESP2.
+            Value::Map(pairs) => {
+                Value::Array(pairs.into_iter().flat_map(<[Value; 2]>::from).collect())
+            }
+            value => value,
+        }
     }
 
     fn check_vote_is_saved(&self, at: usize, epoch: u64) {
@@ -322,7 +331,7 @@ impl World {
                 self.reached.insert(to);
             }
             Effect::Send(link, request) => {
-                if request[0] == b"SENTINEL" && request[5] != b"*" {
+                if request[0] == b"SENTINEL" && request.get(5).is_some_and(|id| id != b"*") {
                     let epoch = String::from_utf8_lossy(&request[4]).parse().expect("an epoch");
                     self.check_vote_is_saved(at, epoch);
                 }
