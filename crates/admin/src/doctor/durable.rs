@@ -22,6 +22,23 @@ pub(super) fn examine(survey: &Survey, find: &mut Find<'_>) {
 
 fn waiting_shards(survey: &Survey, find: &mut Find<'_>) {
     for (primary, awaited) in survey.waiting_shards(|_| true) {
+        let node = survey.nodes.iter().find(|node| node.id == primary);
+        let report = node.and_then(|node| node.durability.as_ref());
+        if report.is_some_and(|report| report.state == "leading") {
+            // It waits for witnesses, not for data. A primary that leads refuses TAKEOVER.
+            let primary = survey.place_of(primary);
+            let awaited = survey.places_of(awaited);
+            find(
+                true,
+                format!(
+                    "The shard of {primary} can neither fail over nor change its in-sync set \
+                     without the votes of {awaited}"
+                ),
+                "Start them. If they are gone for good, let replicas take their slots over, and \
+                 then remove them with `tessera cluster del-node`.",
+            );
+            continue;
+        }
         let shard = survey.nodes.iter().filter(|node| node.primary_id() == primary);
         let most = shard.max_by_key(|node| (node.offset, node.replica_of.is_none()));
         let most = places(most.into_iter());
@@ -240,6 +257,17 @@ mod tests {
         let expected =
             "!The shard of n0 waits for n0. Of its nodes that answer, n3 has the most data";
         assert_eq!(findings[1..], [expected]);
+    }
+
+    #[test]
+    fn a_leading_primary_that_lacks_witnesses_is_not_told_to_take_over() {
+        let mut survey = durable();
+        report(&mut survey, 0).waiting_for = vec!["4".to_owned()];
+        kill(&mut survey, 4);
+        let findings = examine(&survey);
+        let stuck = findings.iter().find(|finding| finding.what.contains("without the votes"));
+        assert!(stuck.is_some_and(|stuck| stuck.advice.contains("del-node")), "{findings:?}");
+        assert!(!findings.iter().any(|finding| finding.advice.contains("TAKEOVER")));
     }
 
     #[test]

@@ -12,7 +12,7 @@ use tessera_slot::Slot;
 use crate::size::slot_times;
 use crate::survey::{self, NodeStatus};
 use crate::view::SeenNode;
-use crate::{Query, migration};
+use crate::{Query, Refusal, migration};
 
 /// The number of slots per node whose load is sampled. The busiest so far are chosen.
 const BUSIEST: usize = 500;
@@ -98,7 +98,7 @@ where
 
     /// Asks all nodes. `connect` opens a connection to a host and port, and must give it a timeout.
     pub fn look(&mut self, connect: &Connect<'_, Q>) -> Look<Q::Error> {
-        let outcomes: Vec<Outcome<Q::Error>> = thread::scope(|scope| {
+        let mut outcomes: Vec<Outcome<Q::Error>> = thread::scope(|scope| {
             let ask = |node| scope.spawn(move || Known::ask(node, connect));
             let asked: Vec<_> = self.known.iter_mut().map(ask).collect();
             let outcome = |thread: thread::ScopedJoinHandle<'_, Outcome<Q::Error>>| {
@@ -106,12 +106,34 @@ where
             };
             asked.into_iter().map(outcome).collect()
         });
+        self.identify(&mut outcomes);
         let replies = outcomes.iter().filter_map(|outcome| outcome.reply.as_ref().ok());
         // A node that was made to leave knows only itself.
         if let Some(widest) = replies.max_by_key(|reply| reply.seen.len()) {
             self.learn(&widest.seen, &widest.status.host);
         }
         Look { at: Instant::now(), outcomes }
+    }
+
+    /// Notes who has replied. Another node at a member's address does not count, unless no member
+    /// replies: then the cluster may have been created again.
+    fn identify(&mut self, outcomes: &mut [Outcome<Q::Error>]) {
+        let is_itself = |outcome: &Outcome<Q::Error>| {
+            outcome.reply.as_ref().is_ok_and(|reply| outcome.id.as_ref() == Some(&reply.status.id))
+        };
+        let has_member = outcomes.iter().any(is_itself);
+        for (known, outcome) in self.known.iter_mut().zip(outcomes) {
+            if has_member && outcome.reply.is_ok() && !is_itself(outcome) {
+                let refusal = Refusal::new(outcome.place.clone(), b"another node has this address");
+                outcome.reply = Err(refusal.into());
+            }
+            known.is_reachable = outcome.reply.is_ok();
+            match &outcome.reply {
+                Ok(reply) => known.id = Some(reply.status.id.clone()),
+                Err(_) => known.session = None,
+            }
+            outcome.id.clone_from(&known.id);
+        }
     }
 
     /// Takes in who the members are. `host`: that of the node which says so.
@@ -141,11 +163,6 @@ impl<Q: Query> Known<Q> {
 
     fn ask(&mut self, connect: &Connect<'_, Q>) -> Outcome<Q::Error> {
         let reply = self.try_ask(connect);
-        self.is_reachable = reply.is_ok();
-        match &reply {
-            Ok(reply) => self.id = Some(reply.status.id.clone()),
-            Err(_) => self.session = None,
-        }
         Outcome { id: self.id.clone(), place: format!("{}:{}", self.host, self.port), reply }
     }
 
@@ -182,4 +199,43 @@ fn moving<Q: Query>(session: &mut Q, seen: &[SeenNode]) -> Result<Vec<Moving>, Q
         all.push(Moving { slots, to: to.clone(), state: format!("{left} keys left") });
     }
     Ok(all)
+}
+
+#[cfg(test)]
+mod tests {
+    use tessera_client::Reply;
+
+    use super::*;
+
+    struct Unasked;
+
+    impl Query for Unasked {
+        type Error = Refusal;
+
+        fn ask(&mut self, _: &[&str]) -> Result<Reply, Refusal> {
+            unreachable!("the test supplies the replies")
+        }
+    }
+
+    /// Which replies count, when these nodes reply at the addresses of `a` and `b`.
+    fn counted(replying: [&str; 2]) -> Vec<bool> {
+        let mut poller = Poller::<Unasked>::new(&[]);
+        let mut outcomes = Vec::new();
+        for (expected, found) in ["a", "b"].into_iter().zip(replying) {
+            let id = Some(expected.to_owned());
+            poller.known.push(Known::at(id.clone(), expected.to_owned(), 7000));
+            let status = NodeStatus { id: found.to_owned(), ..NodeStatus::default() };
+            let reply = Ok(Report { status, ..Report::default() });
+            outcomes.push(Outcome { id, place: String::new(), reply });
+        }
+        poller.identify(&mut outcomes);
+        outcomes.iter().map(|outcome| outcome.reply.is_ok()).collect()
+    }
+
+    #[test]
+    fn a_stranger_counts_only_when_no_member_replies() {
+        assert_eq!(counted(["a", "b"]), [true, true]);
+        assert_eq!(counted(["a", "x"]), [true, false]);
+        assert_eq!(counted(["x", "y"]), [true, true]);
+    }
 }
