@@ -32,7 +32,10 @@ fn every_subcommand_reports_to_programs() {
     single.say("SET b 1");
     let imported = run(&format!("import {a} --cluster-from 127.0.0.1:{}", single.port));
     assert_eq!(imported["nodes"][0]["keys"], 1);
-    let replies = &run(&format!("call {a} mget b {{b}}none"))["answers"];
+    assert_eq!(run(&format!("call {a} ping"))["ok"], true);
+    let called = run(&format!("call {a} mget b {{b}}none"));
+    assert_eq!(called["ok"], false);
+    let replies = &called["answers"];
     assert_eq!(replies[&a], json!(["1", null]));
     assert_eq!(replies[&b], json!({ "error": format!("MOVED 3300 {a}") }));
 

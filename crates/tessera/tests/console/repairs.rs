@@ -62,6 +62,9 @@ fn unreachable_keys_are_reported_and_brought_back_without_undoing_a_write() {
     let at = place(owner);
     assert_fails(&format!("doctor {at}"), "has 3 key(s) that no client can reach");
     assert_fails(&format!("apply shrink {at} {} --cluster-yes", place(other)), "would be lost");
+    assert_fails(&format!("rebalance {at} --cluster-weight {}=0", id(other)), "would be lost");
+    let all = format!("--cluster-from all --cluster-to {} --cluster-slots 8192", id(owner));
+    assert_fails(&format!("reshard {at} {all} --cluster-yes"), "would be lost");
     assert_fails(&format!("fix {at}"), "Found 1 key(s) in both");
     assert_eq!(values(owner), ["old", "new", "old"]);
     other.run_all(&["SELECT 2", "ASKING", "DEL {b}2"]);

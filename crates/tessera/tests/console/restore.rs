@@ -318,3 +318,33 @@ fn an_append_only_file_is_not_restored_without_its_commands() {
     write("a.1.incr.aof", b"#TS:1\r\n");
     assert_eq!(restore(node, &base, &[])["counts"]["in_cluster"], 1);
 }
+
+#[test]
+fn another_cluster_at_the_address_of_a_dead_node_gets_no_keys() {
+    let (temp, single) = start(&[]);
+    single.run_all(&["MSET a 1 b 1"]);
+    let [node, mut stranger] = cluster(&temp);
+    stranger.kill();
+    // Another bus address keeps the survivor from noticing the change.
+    let bus = std::net::TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
+    let bus = bus.expect("a free port").port().to_string();
+    stranger.restart_with(&["--cluster-config-file", "other.conf", "--cluster-port", &bus]);
+    join(&[&stranger]);
+    let all = run("restore", &node, &dump(&single), &["--cluster-timeout", "500"]);
+    assert_eq!(all["ok"], false);
+    assert_eq!(stranger.say("DBSIZE").integer(), 0);
+}
+
+#[test]
+fn a_module_whose_indexes_are_left_out_is_named_once() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let [node] = &cluster(&temp);
+    // Empty auxiliary data of the type `ft_index0`.
+    let aux: &[u8] = b"\xf7\x81\x7e\xdf\xe2\x9d\xd7\xb1\xd0\x00\x02\x02\x00";
+    let path = temp.path().join("search.rdb");
+    let file = [b"REDIS0011", aux, b"\x00\x01k\x01v", aux, b"\xff", &[0; 8]].concat();
+    std::fs::write(&path, file).expect("writable");
+    let all = restore(node, &path, &[]);
+    assert_eq!(all["warnings"].to_string().matches("RediSearch").count(), 1, "{all}");
+    assert_eq!(node.say("GET k").text(), "v");
+}

@@ -68,13 +68,15 @@ pub(super) fn call(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failu
     output.after_reply = Vec::new();
     let is_shutdown = command[0].eq_ignore_ascii_case(b"shutdown");
     let database = manager.connecting.database;
+    // Without `-e`, redis-cli exits with 0 after error replies. It has no JSON report.
+    let counts_errors = manager.connecting.fails || manager.wants_json();
     let mut failures = 0;
     for node in &mut cluster.nodes {
         let outcome = run_in(node, database, command);
         let problem = match &outcome {
             Err(Failure::Broken(_)) if is_shutdown => None,
             Err(failure) => Some(failure.to_string()),
-            Ok(Reply::Error(why)) if manager.connecting.fails => Some(text(why)),
+            Ok(Reply::Error(why)) if counts_errors => Some(text(why)),
             Ok(_) => None,
         };
         if let Some(why) = problem {

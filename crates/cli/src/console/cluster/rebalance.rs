@@ -8,7 +8,7 @@ use super::moving::{MoveMode, move_slot};
 use super::nodes::Cluster;
 use super::reshard::choose;
 use super::whole::move_slots;
-use super::{Manager, downgrade};
+use super::{Manager, downgrade, unreachable};
 use crate::console::session::Failure;
 
 /// A primary, and how many slots it has too many.
@@ -52,8 +52,12 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
     let targets = balances.iter().filter(|one| one.surplus < 0).map(|one| one.node);
     let targets: Vec<usize> = targets.collect();
     let sources = balances.iter().filter(|one| one.surplus > 0);
-    let pairs = sources.flat_map(|source| targets.iter().map(|&target| (source.node, target)));
+    let pairs =
+        sources.clone().flat_map(|source| targets.iter().map(|&target| (source.node, target)));
     downgrade::check(manager, &mut cluster, pairs)?;
+    let emptied = sources.filter(|one| one.surplus == cluster.nodes[one.node].slots.len() as i64);
+    let emptied: Vec<usize> = emptied.map(|one| one.node).collect();
+    unreachable::protect(manager, &mut cluster, &emptied)?;
     even_out(manager, &mut cluster, balances)?;
     evictions.warn(manager, &mut cluster, &targets)
 }

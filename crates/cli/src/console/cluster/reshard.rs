@@ -10,7 +10,7 @@ use super::nodes::Cluster;
 use super::plan::measure;
 use super::plan::progress::Progress;
 use super::whole::move_slots;
-use super::{Manager, Tone, downgrade};
+use super::{Manager, Tone, downgrade, unreachable};
 use crate::console::options::number;
 use crate::console::session::Failure;
 
@@ -42,6 +42,12 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
     }
     manager.print(text);
     downgrade::check(manager, &mut cluster, moves.iter().map(|&(_, source)| (source, target)))?;
+    let mut emptied = sources;
+    emptied.retain(|&at| {
+        let given = moves.iter().filter(|(_, source)| *source == at).count();
+        given > 0 && given >= cluster.nodes[at].slots.len()
+    });
+    unreachable::protect(manager, &mut cluster, &emptied)?;
     if !manager.options.yes {
         let question = "Do you want to proceed with the proposed reshard plan (yes/no)? ";
         if !manager.ask(question)?.is_some_and(|answer| answer.starts_with("yes")) {

@@ -6,8 +6,10 @@ use std::time::{Duration, Instant};
 
 use tessera_admin::migration::{exports, imports};
 use tessera_admin::view::{SeenNode, parse_nodes};
+use tessera_client::Reply;
 use tessera_slot::{Slot, SlotSet};
 
+use super::Manager;
 use super::nodes::{Cluster, Node};
 use crate::console::session::Failure;
 
@@ -40,6 +42,32 @@ pub(super) fn find(cluster: &mut Cluster) -> Result<Counts, Failure> {
     // A node deletes slot by slot, so any change shows that it has not finished.
     found.retain(|at, counts| before.get(at) == Some(counts));
     Ok(found)
+}
+
+/// Fails if one of these primaries, which are about to lose their last slot, has unreachable keys.
+/// It would drop them when it becomes a replica.
+pub(super) fn protect(
+    manager: &Manager,
+    cluster: &mut Cluster,
+    emptied: &[usize],
+) -> Result<(), Failure> {
+    let Some(&first) = emptied.first() else { return Ok(()) };
+    let node = &mut cluster.nodes[first];
+    if let Reply::Error(why) = node.try_ask(&["CLUSTER", "COUNTKEYSINSLOT", "0"])?
+        && why.starts_with(b"NOPERM")
+    {
+        // redis-cli moves slots without this right.
+        warn_of_failure(&node.refusal(&why));
+        return Ok(());
+    }
+    match find(cluster)?.into_keys().find(|at| emptied.contains(at)) {
+        None => Ok(()),
+        Some(at) => manager.fail(&format!(
+            "[ERR] {} has keys that no client can reach, and they would be lost. Run `tessera \
+             cluster fix` first.",
+            cluster.nodes[at].place()
+        )),
+    }
 }
 
 /// Waits until a node has heard the owners of these slots, well after `begun`.

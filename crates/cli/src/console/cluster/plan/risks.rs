@@ -51,17 +51,7 @@ impl Plan {
             _ => None,
         });
         let emptied: Vec<usize> = emptied.collect();
-        if emptied.is_empty() {
-            return Ok(());
-        }
-        match unreachable::find(&mut self.cluster)?.into_keys().find(|at| emptied.contains(at)) {
-            None => Ok(()),
-            Some(at) => manager.fail(&format!(
-                "[ERR] {} has keys that no client can reach, and they would be lost. Run `tessera \
-                 cluster fix` first.",
-                self.cluster.nodes[at].place()
-            )),
-        }
+        unreachable::protect(manager, &mut self.cluster, &emptied)
     }
 
     /// A sentence for each risk.

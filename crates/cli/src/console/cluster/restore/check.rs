@@ -251,6 +251,20 @@ impl Contents {
                     ));
                 }
             }
+            Item::ModuleAux(id) => {
+                let module = match id.name().as_str() {
+                    "ft_index0" | "scdtype00" => "the module RediSearch",
+                    "Vk-Search" => "the module valkey-search",
+                    _ => "a module",
+                };
+                let warning = format!(
+                    "Left out the auxiliary data of {module}, of the type {id}. Any indexes or \
+                     settings that it holds are not restored. The keys are not affected."
+                );
+                if !self.warnings.contains(&warning) {
+                    self.warnings.push(warning);
+                }
+            }
             _ => {}
         }
         Ok(())

@@ -1,7 +1,9 @@
 //! The nodes of the target cluster: who owns which slot, and a connection to each.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use tessera_admin::Refusal;
 use tessera_admin::view::{SeenNode, parse_nodes};
 use tessera_client::{Connection, Reply, info_field};
 use tessera_slot::{SLOT_COUNT, Slot};
@@ -26,6 +28,8 @@ pub(super) struct Links {
     /// How long a reply may take, and how long the cluster may be down.
     pub(super) timeout: Duration,
     nodes: Vec<Link>,
+    /// The ids of the nodes that the cluster has named so far.
+    members: BTreeSet<String>,
     primaries: Vec<usize>,
     owners: Vec<usize>,
 }
@@ -55,7 +59,8 @@ impl Links {
         options.connect_timeout.get_or_insert(CONNECT_TIMEOUT);
         let nodes = vec![Link::new(host, port)];
         let owners = vec![0; SLOT_COUNT];
-        let mut links = Links { options, timeout, nodes, primaries: Vec::new(), owners };
+        let members = BTreeSet::new();
+        let mut links = Links { options, timeout, nodes, members, primaries: Vec::new(), owners };
         let covered: usize = links.view(0)?.iter().map(|node| node.slots().len()).sum();
         if covered < SLOT_COUNT {
             let missing = SLOT_COUNT - covered;
@@ -116,7 +121,10 @@ impl Links {
     fn view(&mut self, node: usize) -> Result<Vec<SeenNode>, Error> {
         let nodes = self.ask(node, &["CLUSTER", "NODES"])?.text().unwrap_or_default();
         let place = self.place(node);
-        parse_nodes(&nodes).ok_or_else(|| Error::Said(format!("{place}: invalid CLUSTER NODES.")))
+        let seen = parse_nodes(&nodes)
+            .ok_or_else(|| Error::Said(format!("{place}: invalid CLUSTER NODES.")))?;
+        self.members.extend(seen.iter().map(|node| node.id.clone()));
+        Ok(seen)
     }
 
     /// A text that changes when a primary restarts, or follows another node; `None` for a replica.
@@ -162,9 +170,23 @@ impl Links {
         format!("{}:{}", self.nodes[node].host, self.nodes[node].port)
     }
 
-    /// A new session with a node.
+    /// A new session with a node. Fails if an unrelated server has taken its address.
     pub(super) fn connect(&self, node: usize) -> Result<Session, Failure> {
-        connect(&self.options, &self.nodes[node].host, self.nodes[node].port)
+        let mut session = connect(&self.options, &self.nodes[node].host, self.nodes[node].port)?;
+        if self.members.is_empty() {
+            // This is the node that the user has named.
+            return Ok(session);
+        }
+        let place = self.place(node);
+        let seen = match session.ask(&["CLUSTER", "NODES"])? {
+            Reply::Error(why) => return Err(Refusal::new(place, &why).into()),
+            reply => parse_nodes(&reply.text().unwrap_or_default()).unwrap_or_default(),
+        };
+        // A node that has just joined is not known yet, but it knows the others.
+        if !seen.iter().any(|node| self.members.contains(&node.id)) {
+            return Err(Failure::Said(format!("{place} belongs to another cluster.")));
+        }
+        Ok(session)
     }
 
     /// The node's connection, with this database selected.
