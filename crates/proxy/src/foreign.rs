@@ -4,7 +4,7 @@
 //! rights of `primaryuser`, after this node has checked the client's.
 
 use crate::hub::Watch;
-use crate::link::Unreachable;
+use crate::link::{Arrived, Unreachable};
 use crate::search::{Place, Search};
 use crate::task::{Failure, Lost, Task, Ticket, is_script, lost_link, writes};
 use crate::transaction::Setback;
@@ -115,8 +115,10 @@ pub(crate) async fn run(
         return Ok(reply::elements(&array).next().unwrap_or(&array).to_vec());
     }
     check(task, node, calls, &keys)?;
-    let ticket = send(task, link(task, node, call.db, false).await?, &call.args().to_vec(), asks);
-    let reply = judge(task, node, calls, &keys, task.reply(ticket).await)?;
+    let link = link(task, node, call.db, false).await?;
+    let ticket = send(task, link, &call.args().to_vec(), asks);
+    let reply = task.reply_while_wanted(link, ticket, writes(call)).await;
+    let reply = judge(task, node, calls, &keys, reply)?;
     task.count(|stats| &stats.forwarded, 1);
     Ok(reply)
 }
@@ -150,10 +152,11 @@ pub(crate) async fn multi(
     }
     let mut queued = vec![send(task, link, &[b"MULTI"], asks)];
     queued.extend(calls.iter().map(|call| task.command(link, &call.args().to_vec())));
-    let mut reply = task.reply(task.command(link, &[b"EXEC"])).await;
+    let exec = task.command(link, &[b"EXEC"]);
+    let mut reply = task.reply_while_wanted(link, exec, calls.iter().any(writes)).await;
     for ticket in queued {
         // EXEC does not say why a command was not queued.
-        if let Ok(refusal) = task.reply(ticket).await
+        if let Some(Arrived::Reply(refusal)) = task.arrival(ticket, Some(task.now())).await
             && reply::is_error(&refusal)
         {
             reply = Ok(refusal);

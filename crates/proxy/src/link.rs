@@ -350,6 +350,18 @@ impl Hub {
         }
     }
 
+    /// The current task waits for no reply of a plain link any more. The link is closed unless
+    /// another task does, so that its node drops the commands that it has held back.
+    pub(crate) fn abandon(&mut self, id: LinkId) {
+        let Some(link) = self.links.by_id.get_mut(&id) else { return };
+        for ticket in &mut link.pending {
+            ticket.take_if(|(task, _)| *task == self.current);
+        }
+        if link.pending.iter().all(Option::is_none) {
+            self.close_own(id);
+        }
+    }
+
     fn close(&mut self, engine: &Engine, id: LinkId, why: Unreachable) {
         self.effects.push(Effect::Close(id));
         self.end_link(engine, id, why);

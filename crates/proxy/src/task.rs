@@ -15,6 +15,8 @@ use tessera_slot::{Millis, NodeId, Slot};
 
 /// A task that waits for a link looks at the cluster again after so many milliseconds.
 const LINK_WAIT: u64 = 100;
+/// A plain command counts as waiting after so many milliseconds without a reply.
+const HELD_BACK: u64 = 100;
 
 /// Why a command has no reply of its own.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -282,6 +284,36 @@ impl Task {
     /// The reply to a plain command.
     pub(crate) async fn reply(&self, ticket: Ticket) -> Result<Vec<u8>, Lost> {
         self.arrival(ticket, None).await.map_or(Err(Lost), Arrived::into_reply)
+    }
+
+    /// The same for a client's command, which is abandoned if the client is cancelled. Only its
+    /// silence shows that a node of another make is paused.
+    pub(crate) async fn reply_while_wanted(
+        &self,
+        link: LinkId,
+        ticket: Ticket,
+        may_write: bool,
+    ) -> Result<Vec<u8>, Lost> {
+        let next_look = || Some(self.now().plus(HELD_BACK));
+        let mut arrived = self.until(next_look(), |hub| hub.take_arrived(ticket.0)).await;
+        while arrived.is_none() {
+            if self.with_client(|client| client.cancellation.has_grace()) != Some(true) {
+                self.note_wait(Wait::Shard);
+            } else if may_write {
+                self.note_wait(Wait::Keys);
+            }
+            let end = self.until(next_look(), |hub| {
+                hub.take_arrived(ticket.0).or_else(|| {
+                    let client = hub.waiting_client(self.caller.client)?;
+                    client.cancellation.is_cancelled().then(|| {
+                        hub.abandon(link);
+                        Arrived::Lost
+                    })
+                })
+            });
+            arrived = end.await;
+        }
+        arrived.map_or(Err(Lost), Arrived::into_reply)
     }
 
     /// The same for a command that blocks. `None`: the client has given up, or was unblocked.

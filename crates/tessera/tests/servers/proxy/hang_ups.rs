@@ -1,8 +1,10 @@
 //! Clients that close their connections before they have their replies.
 
 use super::{Shards, await_reply, read, run, send};
+use crate::common::primaries::join;
+use crate::common::server::Server;
 use crate::common::wire::Wire;
-use crate::common::{await_halted, eventually};
+use crate::common::{await_halted, eventually, valkey_server};
 use rustix::process::Signal;
 
 /// Sends commands to the first node, hangs up, and waits until the node is done with that client.
@@ -38,6 +40,26 @@ fn commands_that_wait_for_a_paused_shard_end_with_their_client() {
     }
     shards.nodes[2].run_all(&["CLIENT UNPAUSE"]);
     assert_eq!(run(&mut witness, "MULTI; MGET a b c; LLEN {a}q; EXEC"), "[[new new new] 1]");
+}
+
+#[test]
+fn commands_that_a_paused_valkey_holds_back_end_with_their_client() {
+    let Some(valkey) = valkey_server() else { return };
+    let mut shards = Shards::none("--proxy-timeout 600000");
+    (0..2).for_each(|_| shards.spawn());
+    shards.nodes.push(Server::peer(&valkey, shards.temp.path(), &["--cluster-enabled", "yes"]));
+    join(&shards.all());
+    let mut witness = shards.client(1);
+    run(&mut witness, "SET a new; LPUSH {a}q job");
+    shards.nodes[2].run_all(&["CLIENT PAUSE 600000 WRITE"]);
+    send(&mut witness, "INCR {a}n");
+    for lines in ["BRPOP {a}q 0", "SET a old"] {
+        send_and_leave(&shards, lines);
+    }
+    shards.nodes[2].await_info("blocked_clients", "1");
+    shards.nodes[2].run_all(&["CLIENT UNPAUSE"]);
+    assert_eq!(read(&mut witness), "1");
+    assert_eq!(run(&mut witness, "MULTI; GET a; LLEN {a}q; EXEC"), "[new 1]");
 }
 
 #[test]
