@@ -81,13 +81,14 @@ impl Cancellation {
         }
     }
 
-    /// The current command has to wait, or to go on waiting.
-    pub(crate) fn wait(&mut self, wait: Wait, now: Millis) {
+    /// The current command has to wait, or to go on waiting. Its grace counts from `served_at`,
+    /// when a client with grace was last served, since a burst of them waits for itself.
+    pub(crate) fn wait(&mut self, wait: Wait, now: Millis, served_at: Millis) {
         let since = *self.waiting_since.get_or_insert(now);
         let is_usual = wait == Wait::Keys && !self.needs_reader;
         let late_at = if is_usual { since.plus(CONTENTION) } else { now };
         self.late_at = self.late_at.min(Some(late_at));
-        if self.state == State::HungUp && (!is_usual || now.since(since) >= GRACE) {
+        if self.state == State::HungUp && (!is_usual || now.since(since.max(served_at)) >= GRACE) {
             self.cancel();
         }
     }
@@ -99,13 +100,15 @@ mod tests {
 
     #[test]
     fn only_commands_that_have_had_to_wait_are_cancelled() {
-        let cases: [(&[(&str, u64)], bool); 10] = [
+        let cases: [(&[(&str, u64)], bool); 12] = [
             (&[("close", 1)], false),
             (&[("close", SILENCE)], true),
             (&[("shard", 1), ("close", 1)], true),
             (&[("close", 1), ("shard", 1), ("next", 2)], true),
             (&[("keys", 1), ("close", 2), ("keys", GRACE)], false),
             (&[("keys", 1), ("close", 2), ("keys", GRACE + 1)], true),
+            (&[("close", 1), ("keys", 1), ("served", 900), ("keys", GRACE + 899)], false),
+            (&[("close", 1), ("keys", 1), ("served", 900), ("keys", GRACE + 900)], true),
             (&[("keys", 1), ("close", CONTENTION + 1)], true),
             (&[("pop", 0), ("close", 1), ("keys", 1)], true),
             (&[("shard", 1), ("next", 5000), ("close", 5001)], false),
@@ -114,11 +117,13 @@ mod tests {
         for (events, is_cancelled) in cases {
             let mut client = Cancellation::default();
             client.begin_command(Millis(0));
+            let mut served_at = Millis(0);
             for &(event, at) in events {
                 match event {
                     "close" => client.hang_up(Millis(at)),
-                    "keys" => client.wait(Wait::Keys, Millis(at)),
-                    "shard" => client.wait(Wait::Shard, Millis(at)),
+                    "keys" => client.wait(Wait::Keys, Millis(at), served_at),
+                    "shard" => client.wait(Wait::Shard, Millis(at), served_at),
+                    "served" => served_at = Millis(at),
                     "pop" => client.require_reader(),
                     _ => client.begin_command(Millis(at)),
                 }

@@ -98,6 +98,8 @@ pub(crate) struct Hub {
     /// The blocked clients that are about to take from these keys, which span shards. Only the
     /// first of them tries.
     pub(crate) pop_queues: BTreeMap<BTreeSet<Name>, PopQueue>,
+    /// When a job last ran to its end whose client had closed at once.
+    pub(crate) served_with_grace_at: Millis,
     last_transaction: TransactionId,
     pub(crate) spawned: VecDeque<Future>,
     /// The task that is being polled.
@@ -125,6 +127,7 @@ impl Hub {
             is_listening_anew: false,
             settling: BTreeSet::new(),
             pop_queues: BTreeMap::new(),
+            served_with_grace_at: Millis(0),
             last_transaction: TransactionId { coordinator: seed, number: 0 },
             spawned: VecDeque::new(),
             current: 0,
@@ -248,6 +251,9 @@ impl Hub {
     pub(crate) fn finish(&mut self, id: u64, result: JobResult) {
         let Some(client) = self.clients.get_mut(&id) else { return };
         (client.is_busy, client.is_blocked, client.task) = (false, false, None);
+        if client.cancellation.has_grace() {
+            self.served_with_grace_at = self.now;
+        }
         client.cancellation.end_command();
         self.released.extend(client.invalidations.drain(..).map(|note| (id, note)));
         match client.is_gone {

@@ -94,7 +94,9 @@ impl Task {
     /// Notes that the client's command has to wait.
     pub(crate) fn note_wait(&self, wait: Wait) {
         let now = self.now();
-        let has_client = self.with_client(|client| client.cancellation.wait(wait, now)).is_some();
+        let served_at = self.hub().served_with_grace_at;
+        let has_client =
+            self.with_client(|client| client.cancellation.wait(wait, now, served_at)).is_some();
         if has_client && wait == Wait::Shard {
             self.hub().effects.push(Effect::Delayed(self.caller.client));
         }
