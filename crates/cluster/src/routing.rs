@@ -166,6 +166,7 @@ fn build_view(
             Role::Primary | Role::Unknown => ViewRole::Primary,
         },
         failed: node.has_failed(),
+        is_stock: node.dialect.durable_writes == crate::node::Support::No,
         config_epoch: if node.slots.is_empty() { Epoch(0) } else { node.config_epoch },
     });
     let me = known.iter().position(|node| node.id == nodes.my_id());

@@ -56,6 +56,8 @@ pub struct NodeView {
     pub role: ViewRole,
     /// Whether a majority says that it has failed.
     pub failed: bool,
+    /// Whether it is known to be Redis, Valkey or Tessera 0.1.0.
+    pub is_stock: bool,
     /// The config epoch by which it owns its slots; 0 if it has none.
     pub config_epoch: Epoch,
 }
@@ -242,6 +244,7 @@ mod tests {
             for_clients: ClientAddress { tls_port: 7777, ..ClientAddress::default() },
             role,
             failed: false,
+            is_stock: false,
             config_epoch: Epoch(0),
         };
         let replica = ViewRole::Replica(Some(NodeId([1; 20])));

@@ -161,3 +161,24 @@ fn the_log_names_a_module_whose_indexes_are_dropped() {
     lead(&replica, &[&b"REDIS0010\xf7\x81"[..], &id, b"\x02\x01\x00\xff", &[0; 8]].concat());
     replica.await_log("RediSearch, of the type 'ft_index0'");
 }
+
+#[test]
+fn an_import_from_valkey_keeps_a_document_that_is_emptied() {
+    let Some(valkey) = crate::common::valkey_server() else { return };
+    let flags = ["--cluster-enabled", "yes", "--appendonly", "yes"];
+    let (temp, target) = start(&flags);
+    let source = Server::peer(&valkey, temp.path(), &flags);
+    crate::common::primaries::join(&[&source, &target]);
+
+    // This Valkey has no JSON module, so the test sends what it would.
+    let id = crate::common::primaries::id(&source);
+    let mut wire = target.wire();
+    let line = format!("CLUSTER SYNCSLOTS ESTABLISH SOURCE {id} NAME {id} SLOTSRANGE 7629 7629");
+    assert_eq!(wire.say(&line).text(), "OK");
+    wire.send(&stream(&[WRITES[0], WRITES[1], "JSON.SET k $.again 1"])).unwrap();
+    eventually("the target has logged all writes", || {
+        let file = target.dir.join("appendonlydir/appendonly.aof.1.incr.aof");
+        let log = std::fs::read_to_string(file).map_err(|error| error.to_string())?;
+        if log.contains("JSON.CLEAR") && log.contains("$.again") { Ok(()) } else { Err(log) }
+    });
+}

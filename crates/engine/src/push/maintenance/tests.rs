@@ -28,6 +28,7 @@ fn owners(owners: &[(u8, u64, u16, u16)]) -> Owners {
             for_clients: ClientAddress::default(),
             role: ViewRole::Primary,
             failed: false,
+            is_stock: false,
             config_epoch: Epoch(epoch),
         };
         (id(node), Owner { node: view, ranges: vec![range(first, last)] })

@@ -33,8 +33,13 @@ pub fn type_names() -> impl Iterator<Item = &'static str> {
     TYPES.iter().map(|registered| registered.name)
 }
 
-/// The dialect of a command from the primary or the append-only file; `None` for a client's.
+/// The dialect of a command from another server or the append-only file; `None` for a client's.
 fn dialect(cx: &Cx<'_>) -> Option<ModuleDialect> {
+    if let Some(import) = &cx.session.import {
+        // Valkey is the only other server that sends whole slots.
+        let is_valkey = cx.engine.host().routing()?.node(import.source)?.is_stock;
+        return is_valkey.then_some(ModuleDialect::Valkey);
+    }
     cx.session.is_primary.then(|| *cx.engine.module_dialect.lock())
 }
 

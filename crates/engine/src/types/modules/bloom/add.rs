@@ -173,8 +173,9 @@ fn add_item(cx: &Cx<'_>, filter: &mut Held<'_, '_, Filter>, item: &[u8]) -> Resu
         filter.prefetch_bits(probe);
         (!filter.contains(probe)).then(|| Ok((probe, filter.next_layer()?))).transpose()
     });
-    // Valkey's hash gives other false positives, so its filter may still have had room.
-    if new.is_err() && dialect(cx) == Some(ModuleDialect::Valkey) {
+    // Valkey's hash gives other false positives, so its filter may still have had room. An import
+    // fails instead, since this node's replicas would refuse the item.
+    if new.is_err() && cx.session.is_primary && dialect(cx) == Some(ModuleDialect::Valkey) {
         filter.edit(|filter| filter.overfill(item));
         return Ok(true);
     }

@@ -286,12 +286,16 @@ fn del(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     }
     if path.is_root() {
         held.delete();
-    } else if held.with(|document| document.node().is_empty())
-        && !matches!(dialect(cx), Some(ModuleDialect::RedisStack | ModuleDialect::Valkey))
-    {
-        held.delete();
-        // This form deletes the key in every dialect.
-        cx.propagate_instead(|| vec![b"JSON.DEL".into(), args.at(1).into(), b"$".into()]);
+    } else if held.with(|document| document.node().is_empty()) {
+        let name = match dialect(cx) {
+            Some(ModuleDialect::RedisStack | ModuleDialect::Valkey) => "JSON.CLEAR",
+            _ => {
+                held.delete();
+                "JSON.DEL"
+            }
+        };
+        // These forms mean the same in every dialect.
+        cx.propagate_instead(|| vec![name.into(), args.at(1).into(), b"$".into()]);
     }
     note_change(cx, "json.del", args.at(1));
     count(cx.reply, deleted)
