@@ -50,6 +50,8 @@ impl Awaited {
             // AUTH follows, so a primary that asks for it is not wrong yet.
             Awaited::Ping if line.starts_with(b"-NOAUTH") || line.starts_with(b"-NOPERM") => Ok(()),
             Awaited::Ping if line.starts_with(b"-ERR operation not permitted") => Ok(()),
+            // A primary whose disk fails still has its data, and needs a replica to take over.
+            Awaited::Ping if line.starts_with(b"-MISCONF") => Ok(()),
             Awaited::Ping if line.starts_with(b"-LOADING") => Err(LinkFault::NotNow(text(line))),
             Awaited::Ping if !line.starts_with(b"+") => Err(LinkFault::Ping(text(line))),
             Awaited::Auth if line.starts_with(b"-") => Err(LinkFault::Auth(text(line))),

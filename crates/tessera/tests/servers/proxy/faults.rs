@@ -182,4 +182,10 @@ fn a_durable_primary_with_a_full_disk_hands_its_shard_over() {
     shards.nodes[3].await_info("role", "master");
     assert_eq!(run(&mut client, "DBSIZE"), "40");
     await_reply(&mut shards.nodes[0].wire(), "GET b", "MOVED");
+
+    // A replica that connects only after the disk has failed takes over too.
+    shards.nodes[0].await_info("master_link_status", "up");
+    shards.nodes[0].run_all(&["CLUSTER FAILOVER"]);
+    shards.nodes[0].await_info("role", "master");
+    await_reply(&mut client, "SET b again", "OK");
 }
