@@ -4,7 +4,7 @@ use crate::observe::slot_use::encoded_len;
 use crate::push::pubsub::Space;
 use crate::table::command::{ChannelUse, Command, Flags, Group, KeyUse};
 use crate::table::container::{container, help};
-use crate::{Args, Cx, Db, Done, Fail, Handler, Outcome, Park, SlotCall};
+use crate::{Args, Cx, Db, Done, Fail, Handler, Mode, Outcome, Park, SlotCall};
 use tessera_config::Glob;
 use tessera_resp::Reply;
 use tessera_slot::Slot;
@@ -282,7 +282,10 @@ fn publish(cx: &mut Cx<'_>, args: Args<'_>, sharded: bool) -> Done {
         cx.engine.publish_or_hold(channel, message, sharded)
     };
     if !cx.config.cluster.enabled {
-        cx.force_propagation();
+        // During a load, the log must stay at the offset where the loaded files end.
+        if !cx.engine.mode().intersects(Mode::LOADING) {
+            cx.force_propagation();
+        }
     } else if sharded && cx.config.cluster.slot_stats_enabled.is_on() {
         let each = encoded_len([b"smessage", channel, message].into_iter());
         let (slot, reply) = (Slot::of_key(channel), receivers * each);

@@ -2,7 +2,7 @@
 //! vanish, a script that never ends, and other servers in the same directory.
 
 use crate::common::server::{Server, run_to_end, start};
-use crate::common::wire::{Reply, command, field_of};
+use crate::common::wire::{Reply, Wire, command, field_of};
 use crate::common::{TESSERA, eventually};
 use rustix::process::Signal;
 
@@ -215,4 +215,21 @@ fn a_snapshot_with_an_unreadable_transaction_record_stops_the_start() {
     let port = crate::common::free_ports(1).to_string();
     let (status, said) = run_to_end(&["--port", &port, "--cluster-enabled", "yes"], dir.path());
     assert!(!status.success() && said.contains("a transaction record cannot be"), "{said}");
+}
+
+#[test]
+fn messages_during_a_load_do_not_disturb_the_append_only_file() {
+    let (_temp, mut server) = start(&APPEND);
+    server.run_all(&["SET a 1", "WAITAOF 1 0 0"]);
+    server.kill();
+    server.respawn_with(&["--key-load-delay", "200000"]);
+    let mut wire =
+        eventually("it listens", || Wire::connect(server.port).map_err(|error| error.to_string()));
+    let messages = commands(&["PUBLISH hello x"; 100]);
+    while wire.say("GET a").is_error("LOADING") {
+        wire.send(&messages).expect("it runs");
+        (0..100).for_each(|_| assert_eq!(wire.read_reply().expect("it runs").integer(), 0));
+    }
+    server.run_all(&["INCR a", "WAITAOF 1 0 0"]);
+    assert_eq!(wire.say("GET a").text(), "2");
 }
