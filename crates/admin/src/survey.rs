@@ -52,6 +52,8 @@ pub struct NodeStatus {
     pub refusal: Option<String>,
     /// Whether it writes an append-only file.
     pub has_append_only_file: bool,
+    /// Whether its last write to that file, or its last snapshot, has failed.
+    pub has_disk_error: bool,
     /// The state of durable writes; `None`: it does not know them.
     pub durability: Option<Durability>,
     /// Its directives for them; `None`: it does not say. Only `status` and `doctor` ask.
@@ -306,6 +308,8 @@ fn read(info: &str, now: i64) -> NodeStatus {
         clock: if clock == 0 { 0 } else { clock - now },
         zone: text("availability_zone"),
         has_append_only_file: number("aof_enabled") == 1,
+        has_disk_error: text("aof_last_write_status") == "err"
+            || text("rdb_last_bgsave_status") == "err",
         durability: Durability::read(info),
         ..NodeStatus::default()
     }

@@ -121,6 +121,13 @@ fn unreachable_keys(survey: &Survey, find: &mut Find<'_>) {
 
 fn writes(survey: &Survey, find: &mut Find<'_>) {
     for node in &survey.nodes {
+        if node.has_disk_error && node.replica_of.is_some() {
+            find(
+                false,
+                format!("Replica {} cannot write its data files", node.place),
+                "Free or repair its disk; its log has the error. As a primary it may refuse writes.",
+            );
+        }
         if let Some(why) = &node.refusal {
             find(
                 true,
@@ -303,7 +310,8 @@ mod tests {
     #[test]
     fn each_problem_is_found() {
         type Change = fn(&mut Survey);
-        let cases: [(Change, bool, &str); 15] = [
+        let cases: [(Change, bool, &str); 16] = [
+            (|survey| survey.nodes[4].has_disk_error = true, false, "cannot write its data files"),
             (|survey| kill(survey, 4), true, "No answer from 10.0.0.4:7000"),
             (|survey| survey.nodes[1].refusal = Some("x".into()), true, ":7000 refuses writes: x"),
             (
