@@ -42,6 +42,15 @@ impl ModuleId {
         (self.0 % (1 << VERSION_BITS)) as u16
     }
 
+    /// Describes the module that writes auxiliary data of this type, for messages.
+    pub fn describe_module(self) -> &'static str {
+        match self.name().as_str() {
+            "ft_index0" | "scdtype00" => "the module RediSearch",
+            "Vk-Search" => "the module valkey-search",
+            _ => "a module",
+        }
+    }
+
     /// The name of the type.
     pub fn name(self) -> String {
         let code = |at| (self.0 >> (VERSION_BITS as usize + 6 * at)) as usize % ALPHABET.len();

@@ -32,11 +32,7 @@ pub(crate) fn note(notice: Notice<'_>) {
             );
         }
         Notice::ModuleAux(id) => {
-            let module = match id.name().as_str() {
-                "ft_index0" | "scdtype00" => "the module RediSearch",
-                "Vk-Search" => "the module valkey-search",
-                _ => "a module",
-            };
+            let module = id.describe_module();
             tracing::warn!(
                 "Dropping the auxiliary data of {module}, of the type {id}. Any indexes or \
                  settings that it holds are not loaded. The keys are not affected"

@@ -252,11 +252,7 @@ impl Contents {
                 }
             }
             Item::ModuleAux(id) => {
-                let module = match id.name().as_str() {
-                    "ft_index0" | "scdtype00" => "the module RediSearch",
-                    "Vk-Search" => "the module valkey-search",
-                    _ => "a module",
-                };
+                let module = id.describe_module();
                 let warning = format!(
                     "Left out the auxiliary data of {module}, of the type {id}. Any indexes or \
                      settings that it holds are not restored. The keys are not affected."
