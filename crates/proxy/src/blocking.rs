@@ -35,8 +35,8 @@ struct Blocked<'t> {
     links: BTreeSet<LinkId>,
     /// When its time is up. That counts only once all its keys have been seen.
     deadline: Option<Millis>,
-    /// When a pop of several keys times out behind other clients, whatever its keys have. Its client
-    /// would soon hang up otherwise, and an element that is on its way at that moment is lost.
+    /// When a pop of several keys times out behind other clients, whatever its keys have. Its
+    /// client would soon hang up otherwise, and lose an element that is on its way.
     contention_deadline: Option<Millis>,
 }
 

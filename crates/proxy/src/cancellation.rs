@@ -15,7 +15,7 @@ const CONTENTION: u64 = 20;
 /// milliseconds.
 pub(crate) const GRACE: u64 = 1000;
 
-/// What a command waits for.
+/// The reason why a command waits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Wait {
     /// Keys that are held or are moving, as is usual in a healthy cluster.

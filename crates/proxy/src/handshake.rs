@@ -1,4 +1,4 @@
-//! The first commands of a link: the login, the check of the node's id, and the choice of a version.
+//! The first commands of a link: the login, the check of the node's id, and the version.
 //!
 //! Another server may have taken a node's address. So nothing counts that a server says, not even
 //! that it lacks PEER, before it has shown the right id.

@@ -119,7 +119,7 @@ family! {
         replica_no_failover: NoFailover = NoFailover::No, "cluster-replica-no-failover",
             choice(NoFailover::WORDS).also(&["cluster-slave-no-failover"]).takes(Effect::Cluster);
         /// The rank of a replica in the elections of Valkey 9.2; the lowest goes first.
-        replica_priority: u32 = 0, "cluster-replica-priority",
+        election_priority: u32 = 0, "cluster-replica-priority",
             integer(0, u32::MAX as i64).ignored("replicas are ranked by offset, then by node id");
         /// Let spare replicas go to primaries that have none.
         allow_replica_migration: bool = true, "cluster-allow-replica-migration",

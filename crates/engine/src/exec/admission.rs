@@ -102,10 +102,7 @@ pub(crate) fn check_mode(
     {
         return Err(fail.into());
     }
-    if mode.intersects(Mode::CHANGING_ROLE)
-        && (is_exec || !flags.intersects(Flags::LOADING | Flags::ALLOW_BUSY | Flags::SAYS_HEALTH))
-        && !session.info.socket.admin
-    {
+    if mode.intersects(Mode::CHANGING_ROLE) && (is_exec || waits_for_role(flags, session)) {
         return Err(Refusal::Wait(Park::Locked(Busy::GLOBAL)));
     }
     if session.takes_redirects
@@ -158,6 +155,12 @@ pub(crate) fn check_mode(
         return Ok(());
     };
     Err(Fail::text(text).into())
+}
+
+/// Whether a command waits during a change of the role. Those that use no data do not.
+fn waits_for_role(flags: Flags, session: &Session) -> bool {
+    !flags.intersects(Flags::LOADING | Flags::ALLOW_BUSY | Flags::SAYS_HEALTH)
+        && !session.info.socket.admin
 }
 
 /// The check of a part of a transaction across shards, in the place of [`check_mode`]. The part was

@@ -42,7 +42,7 @@ pub(super) enum Task {
     Effect(Effect),
     /// Commands wait from here on, for a batch of effects that changes the role.
     BeginRoleChange,
-    /// That batch is applied.
+    /// The batch is applied, and commands run again.
     EndRoleChange,
     /// The reply to a command.
     Reply(Arc<ClientInfo>, Value),

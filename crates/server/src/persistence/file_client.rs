@@ -98,7 +98,7 @@ impl FileClient {
         self.take_notes(engine, failures);
     }
 
-    /// Gives the engine the notes so far. In a transaction they count only with its writes, at EXEC.
+    /// Gives the engine the notes so far. In a transaction they count only at EXEC.
     fn take_notes(&mut self, engine: &Engine, failures: &mut Vec<(u64, NotApplied)>) {
         if self.session.is_in_transaction() {
             return;

@@ -471,7 +471,7 @@ impl Control {
         true
     }
 
-    /// Writes the journal, which nodes.conf follows after `delay` milliseconds. False: it has failed.
+    /// Writes the journal, which nodes.conf follows after `delay` milliseconds. True on success.
     fn save_in_journal(&mut self, conf: &NodesConf, delay: u64) -> bool {
         let is_saved = self.file.as_mut().is_some_and(|it| it.save_in_journal(&conf.text).is_ok());
         if is_saved {
