@@ -70,11 +70,12 @@ pub(crate) fn free_ports(count: u16) -> u16 {
     let start = (nanos ^ std::process::id().wrapping_mul(7919)) % u32::from(SPAN);
     let _ = NEXT.compare_exchange(0, start as u16 + 1, Ordering::Relaxed, Ordering::Relaxed);
     for _ in 0..SPAN {
-        let first = FIRST + NEXT.fetch_add(count, Ordering::Relaxed) % (SPAN - count);
+        // All callers wrap around at the same place, or their ranges would overlap afterwards.
+        let first = FIRST + NEXT.fetch_add(count, Ordering::Relaxed) % SPAN;
         // Nodes of `up` also have a metrics port and a proxy port.
         let is_free =
             |port| [0, 10_000, 11_000, 12_650].into_iter().all(|above| is_free(port + above));
-        if (first..first + count).all(is_free) {
+        if first + count <= FIRST + SPAN && (first..first + count).all(is_free) {
             return first;
         }
     }
