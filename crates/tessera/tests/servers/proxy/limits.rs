@@ -36,6 +36,8 @@ fn a_halted_shard_holds_up_only_its_own_clients() {
     assert_has(&run(&mut writer, "MSET a 9 b 9"), "CLUSTERDOWN");
     assert_eq!(counter(&mut other, "proxy_unknown_outcomes"), 1);
     shards.nodes[2].signal(Signal::CONT);
+    // MGET takes an intent, which could turn the INCR away. Nobody would send that again.
+    await_reply(&mut shards.nodes[2].wire(), "GET a", "1");
     await_reply(&mut late, "MGET a b c", "[1 1 1]");
 }
 
