@@ -2,7 +2,7 @@
 
 use super::Cluster;
 use crate::ClientAddress;
-use crate::bus::{Extension, Gossip, NodeFlags};
+use crate::bus::{Extension, Gossip, Header, NodeFlags};
 use crate::context::Step;
 use crate::gossip::address_in;
 use crate::node::{Health, Node, Role, ShardId, Source};
@@ -117,6 +117,23 @@ impl Cluster {
             self.context.learned();
         }
         self.take_shard(sender, shard);
+    }
+
+    /// Notes that a primary names this node's shard, before its claim is judged. This node may have
+    /// missed that it joined, and would mistake its failover for a move of slots.
+    pub(super) fn recognize_own_shard(
+        &mut self,
+        sender: NodeId,
+        header: &Header,
+        extensions: &[Extension],
+    ) {
+        let shard = self.nodes.me().shard;
+        if header.primary.is_none()
+            && extensions.contains(&Extension::ShardId(shard.0))
+            && self.nodes.set_shard(sender, shard)
+        {
+            self.context.changed();
+        }
     }
 
     /// Takes the shard that a node has named. A replica that names none is in its primary's.

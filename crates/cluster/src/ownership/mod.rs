@@ -294,7 +294,11 @@ impl Ownership<'_> {
         }
         let own_shard = self.nodes.me().shard;
         if let Some(shard) = self.nodes.get(primary).map(|node| node.shard) {
-            self.nodes.set_shard(replica, shard);
+            let has_moved = self.nodes.set_shard(replica, shard);
+            if has_moved && shard == own_shard {
+                // After a restart, this node must know which nodes may have taken over.
+                self.context.save_durably();
+            }
         }
         self.leave_replica_chain(own_shard)
     }

@@ -7,6 +7,7 @@ mod dialect;
 mod gone;
 mod grants;
 mod hostile;
+mod new_replica;
 mod nodes_conf;
 mod provisional;
 mod stale_claimants;
