@@ -49,5 +49,6 @@ fuzz!(
     tls_records,
     http_requests,
     dashboard_inputs,
+    doctor_replies,
     sentinel_messages,
 );

@@ -47,7 +47,7 @@ impl Checkup {
     }
 
     /// Reads the replies to INFO tls and CLUSTER TRANSACTIONS.
-    pub(crate) fn read(info: &str, transactions: &Reply) -> Checkup {
+    pub fn read(info: &str, transactions: &Reply) -> Checkup {
         let kinds = ["server", "client", "CA"].into_iter();
         let transactions = transactions.array().unwrap_or_default().iter();
         Checkup {

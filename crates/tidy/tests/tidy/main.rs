@@ -155,6 +155,8 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "script",
             "tls",
             "http",
+            "client",
+            "admin",
             "dashboard",
         ],
     ),
