@@ -191,6 +191,8 @@ pub(crate) struct Reported {
     pub(crate) is_loading: bool,
     /// Whether its claim was provisional when it sent its last ping or pong.
     pub(crate) is_provisional: bool,
+    /// Whether its last ping or pong named no shard. The first one after a restart names none.
+    pub(crate) omits_shard: bool,
     /// Whether the node may lack durable writes of its shard, by its own word.
     pub(crate) is_out_of_sync: bool,
     /// Whether some node may have a failure report from it.
@@ -307,6 +309,7 @@ impl Node {
             reported: Reported {
                 is_loading: false,
                 is_provisional: false,
+                omits_shard: false,
                 is_out_of_sync: false,
                 has_reported_failures: false,
                 current_epoch: Epoch(0),

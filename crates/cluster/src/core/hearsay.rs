@@ -119,19 +119,23 @@ impl Cluster {
         self.take_shard(sender, shard);
     }
 
-    /// Notes that a primary names this node's shard, before its claim is judged. This node may have
-    /// missed that it joined, and would mistake its failover for a move of slots.
-    pub(super) fn recognize_own_shard(
+    /// Notes what a ping says of its sender's shard, before its claim is judged. This node may have
+    /// missed that the sender joined its shard, and would mistake a failover for a move of slots.
+    pub(super) fn note_claimant_shard(
         &mut self,
         sender: NodeId,
         header: &Header,
         extensions: &[Extension],
     ) {
-        let shard = self.nodes.me().shard;
-        if header.primary.is_none()
-            && extensions.contains(&Extension::ShardId(shard.0))
-            && self.nodes.set_shard(sender, shard)
-        {
+        let named = extensions.iter().find_map(|extension| match extension {
+            Extension::ShardId(id) => Some(ShardId(*id)),
+            _ => None,
+        });
+        if let Some(node) = self.nodes.get_mut(sender) {
+            node.reported.omits_shard = named.is_none();
+        }
+        let own = self.nodes.me().shard;
+        if header.primary.is_none() && named == Some(own) && self.nodes.set_shard(sender, own) {
             self.context.changed();
         }
     }

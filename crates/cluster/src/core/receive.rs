@@ -162,7 +162,7 @@ impl Cluster {
                 }
                 if let (Go::On, Some(sender)) = (self.take_ping(link, sender, header, kind), sender)
                 {
-                    self.recognize_own_shard(sender, header, &extensions);
+                    self.note_claimant_shard(sender, header, &extensions);
                     self.take_claims(sender, header);
                     self.take_gossip(sender, &gossip);
                     // Gossip cannot have removed a node, but extensions can.

@@ -160,7 +160,7 @@ impl Ownership<'_> {
             && self.nodes.epoch_of(me.id) < epoch
             && same_shard;
         if (takes_empty_shard || !taken.of_my_shard.is_empty())
-            && let Some(outcomes) = self.follow_if_empty(sender)
+            && let Some(outcomes) = self.follow_if_empty(sender, &taken.of_my_shard)
         {
             return outcomes;
         }
@@ -190,13 +190,17 @@ impl Ownership<'_> {
 
     /// Follows another primary if this node's own has lost its last slots to `winner`. This node
     /// stays in its shard while that may get slots back. `None`: nothing changes.
-    fn follow_if_empty(&mut self, winner: NodeId) -> Option<Vec<Outcome>> {
+    fn follow_if_empty(&mut self, winner: NodeId, lost: &SlotSet) -> Option<Vec<Outcome>> {
         let me = self.nodes.me();
         let my_primary = me.primary().unwrap_or(me.id);
         if self.nodes.get(my_primary).is_some_and(|node| !node.slots.is_empty()) {
             return None;
         }
-        let may_leave = self.context.config().allow_replica_migration && self.open.kept.is_empty();
+        // Without a shard id, a failover shows only in that the winner has exactly the lost slots.
+        let is_failover = |node: &Node| node.reported.omits_shard && node.slots.set() == lost;
+        let may_follow = self.context.config().allow_replica_migration
+            || self.nodes.get(winner).is_some_and(is_failover);
+        let may_leave = may_follow && self.open.kept.is_empty();
         let next = match self.nodes.same_shard(winner, me.id) {
             true => winner,
             false => self.successor_of(my_primary).or(may_leave.then_some(winner))?,
@@ -224,7 +228,7 @@ impl Ownership<'_> {
         }
         self.open.kept = minus(&self.open.kept, &moved);
         self.context.want(Step::View);
-        if let Some(outcomes) = self.follow_if_empty(owner) {
+        if let Some(outcomes) = self.follow_if_empty(owner, &moved) {
             return outcomes;
         }
         if self.is_contested {

@@ -3,7 +3,7 @@
 use crate::common::{Node, at, config, header, id, three_shards};
 use tessera_cluster::bus::{Body, Extension, Header, MessageFlags, NodeFlags, PingKind};
 use tessera_cluster::{Cluster, ClusterConfig, Effect, ViewRole};
-use tessera_slot::Epoch;
+use tessera_slot::{Epoch, SlotSet};
 
 /// The line of node 5 while it is an empty primary in a shard of its own.
 fn empty_primary() -> String {
@@ -35,6 +35,11 @@ fn as_winner() -> Header {
     }
 }
 
+/// A winner names its shard, unless it is Redis 7.0 or has just restarted.
+fn winner_extensions() -> [Vec<Extension>; 2] {
+    [vec![Extension::ShardId(id(0xA1))], vec![]]
+}
+
 fn ping(node: &mut Node, mut header: Header, extensions: Vec<Extension>) {
     header.message_flags = MessageFlags::EXT_DATA;
     let link = node.accept();
@@ -55,11 +60,8 @@ fn a_new_replica_of_the_shard_is_saved_at_once() {
         ping(&mut node, as_replica(), vec![]);
         let saved = node.batches().into_iter().find_map(|batch| batch.save).expect("a save");
         assert!(saved.durable);
-
-        // A winner that names no shard, such as Redis 7.0, is known only by the file.
-        let mut node = start(&saved.text);
-        ping(&mut node, as_winner(), vec![]);
-        assert_follows_with_its_keys(&mut node);
+        let restarted = start(&saved.text).cluster.snapshot();
+        assert_eq!(restarted.member(id(5)).expect("known").role, ViewRole::Replica(Some(id(1))));
     }
 }
 
@@ -68,9 +70,11 @@ fn a_winner_that_the_file_places_in_another_shard_is_followed() {
     let foreign_replica = empty_primary().replace("master -", &format!("slave {}", id(2)));
     for line in [empty_primary(), foreign_replica] {
         for me in [1, 4] {
-            let mut node = start(&(line.clone() + &three_shards(me)));
-            ping(&mut node, as_winner(), vec![Extension::ShardId(id(0xA1))]);
-            assert_follows_with_its_keys(&mut node);
+            for extensions in winner_extensions() {
+                let mut node = start(&(line.clone() + &three_shards(me)));
+                ping(&mut node, as_winner(), extensions);
+                assert_follows_with_its_keys(&mut node);
+            }
         }
     }
 }
@@ -78,20 +82,30 @@ fn a_winner_that_the_file_places_in_another_shard_is_followed() {
 #[test]
 fn a_winner_that_a_third_node_reports_first_is_followed() {
     for silence in [0, 1500] {
-        let mut node = start(&(empty_primary() + &three_shards(1)));
-        let link = node.accept();
-        let slots = Box::new(as_winner().slots);
-        node.receive(link, header(2), Body::Update { node: id(5), config_epoch: Epoch(5), slots });
-        node.pass(silence);
-        ping(&mut node, as_winner(), vec![Extension::ShardId(id(0xA1))]);
-        assert_follows_with_its_keys(&mut node);
+        for extensions in winner_extensions() {
+            let mut node = start(&(empty_primary() + &three_shards(1)));
+            let link = node.accept();
+            let slots = Box::new(as_winner().slots);
+            node.receive(
+                link,
+                header(2),
+                Body::Update { node: id(5), config_epoch: Epoch(5), slots },
+            );
+            node.pass(silence);
+            ping(&mut node, as_winner(), extensions);
+            assert_follows_with_its_keys(&mut node);
+        }
     }
 }
 
 #[test]
 fn a_new_owner_in_another_shard_is_not_followed() {
-    let mut node = start(&(empty_primary() + &three_shards(1)));
-    ping(&mut node, as_winner(), vec![Extension::ShardId(id(0xA5))]);
-    assert!(node.effects().iter().any(|effect| matches!(effect, Effect::DropKeys(_))));
-    assert_eq!(node.cluster.role(), ViewRole::Primary);
+    let names_another_shard = (as_winner(), vec![Extension::ShardId(id(0xA5))]);
+    let has_other_slots_too = (Header { slots: SlotSet::FULL, ..as_winner() }, vec![]);
+    for (header, extensions) in [names_another_shard, has_other_slots_too] {
+        let mut node = start(&(empty_primary() + &three_shards(1)));
+        ping(&mut node, header, extensions);
+        assert!(node.effects().iter().any(|effect| matches!(effect, Effect::DropKeys(_))));
+        assert_eq!(node.cluster.role(), ViewRole::Primary);
+    }
 }
