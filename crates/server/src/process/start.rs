@@ -11,7 +11,8 @@ use crate::net::accept::{Listener, bind_at_start, listen, listen_for_administrat
 use crate::net::listeners::ListenerKind;
 use crate::net::tls::Prepared;
 use crate::process::usage::{CalledAs, Information, information};
-use crate::replication::receiver::{Primary, Receiver, ReceiverHandle};
+use crate::replication::receiver::{Receiver, ReceiverHandle};
+use crate::replication::role::{initial_primary, set_primary};
 use crate::server::{Flag, Paths, Server, random_bytes, random_id};
 use crate::system::descriptors;
 use crate::system::descriptors::TooFew;
@@ -245,6 +246,7 @@ fn make_server(config: &Config, core: Option<Cluster>, paths: Paths) -> Result<A
     for _ in 0..=io_threads + usize::from(core.is_some()) {
         mailboxes.push(Arc::new(Mailbox::new().context("Could not create an event descriptor")?));
     }
+    let receiver = Arc::new(ReceiverHandle::new(initial_primary(config, core.as_ref())));
     let cluster = core.map(|core| Arc::new(ClusterHandle::new(core)));
     if cluster.is_some() {
         let mut global = engine.keyspace.enter_exclusive();
@@ -253,7 +255,6 @@ fn make_server(config: &Config, core: Option<Cluster>, paths: Paths) -> Result<A
         engine.set_mode(Mode::CLUSTER_DOWN, true);
         engine.set_mode(Mode::SETTLING, true);
     }
-    let receiver = Arc::new(ReceiverHandle::default());
     let server = Arc::new(Server::new(engine, mailboxes, receiver, cluster, paths));
     server.persistence.loading.begin();
     server.persistence.loading.hold_commands();
@@ -276,9 +277,9 @@ fn load_data(server: &Arc<Server>, config: &Config) -> Result<bool> {
         tracing::error!("{error:#}. Exiting.");
         return Err(error);
     }
-    if let (Some(primary), None) = (&config.replication.replicaof.0, &config.sentinel) {
-        let primary = Primary { host: primary.host.clone(), port: primary.port, id: None };
-        crate::replication::role::set_primary(server, Some(primary));
+    // In a cluster, the core gives the order to follow.
+    if server.cluster.is_none() {
+        server.receiver.follow_initial(|primary| set_primary(server, Some(primary)));
     }
     if config.network.port != 0 {
         tracing::info!("Ready to accept connections tcp");

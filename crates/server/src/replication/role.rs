@@ -2,7 +2,25 @@
 
 use crate::replication::receiver::Primary;
 use crate::server::{Server, random_id};
+use tessera_cluster::{Cluster, ViewRole};
+use tessera_config::Config;
 use tessera_engine::Mode;
+
+/// The primary that `replicaof` or nodes.conf names at the start.
+pub(crate) fn initial_primary(config: &Config, core: Option<&Cluster>) -> Option<Primary> {
+    if config.sentinel.is_some() {
+        return None;
+    }
+    let Some(core) = core else {
+        let address = config.replication.replicaof.0.as_ref()?;
+        return Some(Primary { host: address.host.clone(), port: address.port, id: None });
+    };
+    let ViewRole::Replica(Some(id)) = core.role() else { return None };
+    let view = core.routing_view()?;
+    let node = view.nodes.iter().find(|node| node.id == id)?;
+    let host = node.ip.map_or_else(String::new, |ip| ip.to_string());
+    Some(Primary { host, port: node.client_port(config.tls.replication), id: Some(id) })
+}
 
 /// Follows a primary from now on, or becomes one (`None`). Returns when the old primary's stream is
 /// no longer applied.

@@ -28,6 +28,7 @@ fn a_replica_that_is_still_loading_its_files_takes_over_afterwards() {
     primary.kill();
     replica.respawn_with(&["--key-load-delay", "50000"]);
     replica.await_info("loading", "1");
+    assert_eq!(replica.wire().info("replication", "master_port"), primary.port.to_string());
     primary.restart();
 
     // Then the roles are exchanged, and both have the data.

@@ -444,3 +444,19 @@ fn clients_of_a_replica_wait_for_a_brief_load() {
         if has_arrived { Ok(()) } else { Err("not yet".to_owned()) }
     });
 }
+
+#[test]
+fn a_replica_reports_its_primary_while_it_loads_its_files() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let mut server = Server::tessera(temp.path(), &["--enable-debug-command", "yes"]);
+    server.run_all(&["DEBUG POPULATE 1000", "SAVE"]);
+    server.kill();
+    server.respawn_with(&["--key-load-delay", "100000", "--replicaof", "127.0.0.1", "1"]);
+    server.await_info("loading", "1");
+
+    let mut wire = server.wire();
+    assert_eq!(wire.say("ROLE").array()[0].text(), "slave");
+    assert_eq!(wire.info("replication", "master_link_status"), "down");
+    assert_eq!(wire.say("CONFIG GET replicaof").array()[1].text(), "127.0.0.1 1");
+    assert_eq!(wire.info("persistence", "loading"), "1");
+}

@@ -65,6 +65,9 @@ impl ReceiverStatus {
 #[derive(Default)]
 struct State {
     wanted: Option<Primary>,
+    /// The primary that the files name, until `wanted` is first set. A replica connects only after
+    /// it has loaded its data, but must not report itself as a primary meanwhile.
+    initial: Option<Primary>,
     /// Orders of clients that wait for them, oldest first, with the one that is being carried out:
     /// [`ReceiverHandle::order`].
     orders: VecDeque<Order>,
@@ -100,7 +103,7 @@ impl State {
     fn shown(&self) -> Option<(&Primary, Option<&ReceiverStatus>)> {
         match self.orders.back() {
             Some(order) if order.primary != self.wanted => Some((order.primary.as_ref()?, None)),
-            _ => Some((self.wanted.as_ref()?, self.status.as_ref())),
+            _ => Some((self.wanted.as_ref().or(self.initial.as_ref())?, self.status.as_ref())),
         }
     }
 
@@ -140,6 +143,21 @@ impl State {
 }
 
 impl ReceiverHandle {
+    /// A handle for a server that starts as a replica of `initial`, or as a primary.
+    pub(crate) fn new(initial: Option<Primary>) -> ReceiverHandle {
+        let state = Mutex::new(State { initial, ..State::default() });
+        ReceiverHandle { state, ..ReceiverHandle::default() }
+    }
+
+    /// Calls `follow` with the initial primary, unless a client's REPLICAOF has come first.
+    pub(crate) fn follow_initial(&self, follow: impl FnOnce(Primary)) {
+        let _iteration = self.carrying_out.lock();
+        let initial = self.state.lock().initial.clone();
+        if let Some(primary) = initial {
+            follow(primary);
+        }
+    }
+
     /// Keeps [`Mode::STALE`] of this engine in step with the link from now on.
     pub(crate) fn report_to(&self, engine: &Arc<Engine>) {
         self.engine.get_or_init(|| Arc::clone(engine));
@@ -166,6 +184,7 @@ impl ReceiverHandle {
             state.has_other_data = false;
         }
         state.wanted = primary;
+        state.initial = None;
         state.version += 1;
         let version = state.version;
         state.status = None;
