@@ -408,15 +408,18 @@ impl ClusterHandle {
         self.core.lock().retained_slots().clone()
     }
 
-    /// Stops sparing the slots that have no keys left from a move key by key.
-    fn forget_empty_slots(&self, engine: &Engine) {
+    /// Stops sparing the slots that have no keys left from a move key by key. False if that has
+    /// to wait for pending effects.
+    fn forget_empty_slots(&self, engine: &Engine) -> bool {
         // The mutex of the migrations must not be locked under the core's.
         let is_empty = engine.lacks_older_keys();
         let mut core = self.core.lock();
         // An import that was just closed takes keys until its effects are carried out.
-        if !self.is_busy() {
-            core.forget_empty_slots(is_empty);
+        if self.is_busy() {
+            return false;
         }
+        core.forget_empty_slots(is_empty);
+        true
     }
 
     /// Runs a CLUSTER subcommand; `argv` begins with its name.

@@ -78,6 +78,8 @@ pub(crate) struct Control {
     ping: PingSchedule,
     disk_failover: DiskFailover,
     second_at: Millis,
+    /// When to check next which retained slots are empty.
+    empty_slots_at: Millis,
     /// When certificates are to be read again, if `tls-auto-reload-interval` is set.
     certificates_at: Millis,
     /// When the core wants to see the clock: the earliest that it has named since it last did.
@@ -134,6 +136,7 @@ impl Control {
             ping: PingSchedule::new(now, period),
             disk_failover: DiskFailover::default(),
             second_at: now,
+            empty_slots_at: now,
             certificates_at: now,
             tick_at: None,
             seen: None,
@@ -167,6 +170,7 @@ impl Control {
                 requests.into_iter().for_each(|request| cluster.event(Event::InSync(request)));
             }
             self.work();
+            self.forget_empty_slots(time::monotonic());
             if let Some(seen) = self.seen.take() {
                 self.apply(Task::Beat(seen));
             }
@@ -303,7 +307,6 @@ impl Control {
         if now >= self.second_at {
             self.second_at = now.plus(1000);
             self.server.replication_tick();
-            self.forget_empty_slots();
             self.server.purge.note(tessera_store::used_memory());
             // This thread's own heap is small; with it goes what no thread owns.
             tessera_store::give_back_freed();
@@ -367,12 +370,17 @@ impl Control {
 
     /// Lets the core stop sparing empty slots, unless their keys are being loaded. DEBUG RELOAD
     /// does that with the exclusive global lock.
-    fn forget_empty_slots(&self) {
-        if let Some(cluster) = &self.server.cluster
+    ///
+    /// The check runs once a second, and stays due until it has run. Otherwise an event that also
+    /// comes once a second could have effects pending at every attempt.
+    fn forget_empty_slots(&mut self, now: Millis) {
+        if now >= self.empty_slots_at
+            && let Some(cluster) = &self.server.cluster
             && !self.server.persistence.loading.is_under_way()
             && let Some(_global) = self.server.engine.keyspace.try_enter(self.thread)
+            && cluster.forget_empty_slots(&self.server.engine)
         {
-            cluster.forget_empty_slots(&self.server.engine);
+            self.empty_slots_at = now.plus(1000);
         }
     }
 

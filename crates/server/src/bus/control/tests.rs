@@ -12,10 +12,14 @@ fn control() -> Control {
     control_with(Config::default())
 }
 
-fn control_with(mut config: Config) -> Control {
+fn control_with(config: Config) -> Control {
+    control_from(config, None)
+}
+
+fn control_from(mut config: Config, nodes_conf: Option<&str>) -> Control {
     config.cluster.enabled = true;
     let cluster_config = crate::bus::cluster_config(&config);
-    let core = Cluster::new(cluster_config, None, time::now(), 1).expect("no file, no error");
+    let core = Cluster::new(cluster_config, nodes_conf, time::now(), 1).expect("it is valid");
     let cluster = Arc::new(ClusterHandle::new(core));
     let server = Server::without_threads(config, Some(Arc::clone(&cluster)));
     let applier = Applier::new(Arc::clone(&server), cluster);
@@ -37,6 +41,7 @@ fn control_with(mut config: Config) -> Control {
         applier: Some(Arc::new(applier)),
         ping: PingSchedule::new(Millis(0), 1000),
         second_at: Millis(0),
+        empty_slots_at: Millis(0),
         disk_failover: Default::default(),
         certificates_at: Millis(0),
         tick_at: None,
@@ -343,4 +348,26 @@ fn commands_wait_from_a_promotion_until_its_slots_are_set() {
     }
     assert!(!server.engine.mode().intersects(Mode::CHANGING_ROLE));
     assert_eq!(server.engine.keyspace.enter(0).lock(Slot::MAX).state(), SlotState::Served);
+}
+
+#[test]
+fn an_empty_slot_is_released_as_soon_as_no_effect_is_pending() {
+    let nodes_conf = format!(
+        "{} :0@0 myself,master - 0 0 0 connected\n\
+         vars currentEpoch 0 lastVoteEpoch 0 sparedSlots 7\n",
+        "a".repeat(40)
+    );
+    let mut control = control_from(Config::default(), Some(&nodes_conf));
+    let cluster = control.server.cluster.clone().expect("it is a cluster's");
+    cluster.event(Event::Tick);
+    assert!(cluster.is_busy());
+    control.forget_empty_slots(Millis(0));
+    assert!(cluster.retained_slots().contains(Slot::from_low_bits(7)));
+
+    control.work();
+    while cluster.applying.load(Acquire) > 0 {
+        control.applier.as_ref().expect("of a cluster").step(0, &mut None);
+    }
+    control.forget_empty_slots(Millis(1));
+    assert!(cluster.retained_slots().is_empty());
 }
