@@ -13,8 +13,8 @@ const COLUMNS: usize = 100;
 
 const HEAD: &str = "\
 The configuration of Tessera: every directive with its purpose and its default. \
-To change one, take away the # before it. Lines have the syntax of redis.conf, whose files work as \
-they are. Sizes may have a unit: 1kb is 1024 bytes, 1k is 1000, and so on for m and g.
+To change one, remove the leading #. The syntax is the same as in redis.conf, and existing files \
+work as they are. Sizes may have a unit: 1kb is 1024 bytes, 1k is 1000, and so on for m and g.
 
 Start with: tessera server tessera.conf
 Check it with: tessera server --check-config tessera.conf
@@ -101,7 +101,7 @@ mod tests {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tessera.conf");
         let file = std::fs::read_to_string(path).unwrap_or_default();
         let how = "cargo run -- server --default-config > tessera.conf";
-        assert!(file == reference(), "tessera.conf is not up to date; write it anew: {how}");
+        assert!(file == reference(), "tessera.conf is not up to date; regenerate it: {how}");
     }
 
     #[test]

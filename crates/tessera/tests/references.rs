@@ -1,6 +1,6 @@
 //! docs/commands.md and docs/metrics.md are generated from the tables of commands and metrics.
 //!
-//! `UPDATE_DOCS=1 cargo test --workspace --test references` writes them anew.
+//! `UPDATE_DOCS=1 cargo test --workspace --test references` regenerates them.
 
 mod common;
 
@@ -98,8 +98,9 @@ fn the_page_of_metrics_is_up_to_date() {
         }
     }
     body += "\n## Further metrics for Prometheus\n\
-             Many have labels, such as the command, the database or the replica. Those of a cluster or \
-             of a\nreplica appear only on such a node.\n\n| name | type | meaning |\n";
+             Many have labels, such as the command, the database or the replica. Cluster and \
+             replica metrics\nappear only on cluster nodes and replicas.\n\n\
+             | name | type | meaning |\n";
     body += &row(&["---"; 3]);
     for (name, (kind, doc)) in others {
         body += &row(&[&format!("`{name}`"), &kind, &doc]);

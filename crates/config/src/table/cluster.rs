@@ -8,7 +8,7 @@ use crate::special::{ClusterSeeds, Networks, SlotStats};
 use crate::value::{Bytes, Kind, Secret, choices};
 
 choices! {
-    /// The address of a node that clients are told.
+    /// The kind of node address announced to clients.
     ClusterEndpointType {
         /// Its address.
         Ip = "ip",
@@ -55,67 +55,68 @@ family! {
         /// Reaction of the node when it cannot write that file.
         config_save_behavior: ClusterConfigSave = ClusterConfigSave::Sync,
             "cluster-config-save-behavior", choice(ClusterConfigSave::WORDS).effective();
-        /// Milliseconds of silence after which a node is taken for failed.
+        /// Milliseconds of silence after which a node is considered failed.
         node_timeout: u64 = 15_000, "cluster-node-timeout", LONG_COUNT.takes(Effect::Cluster);
-        /// Take over at once when a primary's host says that its process is gone, whatever
-        /// `cluster-node-timeout` says.
+        /// Fail over without waiting for `cluster-node-timeout` when a primary's host reports that
+        /// the process is gone.
         fast_failover: bool = true, "cluster-fast-failover", FLAG.takes(Effect::Cluster);
         /// Port of the cluster bus; 0: the port plus 10,000.
         port: u16 = 0, "cluster-port", PORT.immutable().effective();
-        /// Secret that the nodes of the cluster prove to each other. Empty: whoever reaches the bus
-        /// is believed, as in Redis.
+        /// Shared secret that authenticates cluster nodes. Empty: anyone who can reach the bus is
+        /// trusted, as in Redis.
         bus_secret: Secret = Secret::default(), "cluster-bus-secret", SECRET.effective();
-        /// Addresses and networks of nodes that need not prove it: those of other makes.
+        /// Addresses and networks of Redis or Valkey nodes that are trusted without the secret.
         bus_trusted: Networks = Networks::default(), "cluster-bus-trusted", LIST.effective();
         /// Address that the node gives as its own; empty: the one others see. A host name here is
         /// the default of `cluster-announce-hostname`.
         announce_ip: String = String::new(),
             "cluster-announce-ip", super::TEXT.takes(Effect::Cluster);
-        /// IPv4 address that clients are told; empty: the node's.
+        /// IPv4 address announced to clients; empty: the node's.
         announce_client_ipv4: String = String::new(),
             "cluster-announce-client-ipv4", checked(checks::ipv4).takes(Effect::Cluster);
-        /// IPv6 address that clients are told; empty: the node's.
+        /// IPv6 address announced to clients; empty: the node's.
         announce_client_ipv6: String = String::new(),
             "cluster-announce-client-ipv6", checked(checks::ipv6).takes(Effect::Cluster);
-        /// Port that clients are told, and other nodes are not; 0: that of the node.
+        /// Port announced to clients but not to other nodes; 0: the node's own.
         announce_client_port: u16 = 0,
             "cluster-announce-client-port", PORT.takes(Effect::Cluster);
-        /// TLS port that clients are told, and other nodes are not; 0: that of the node.
+        /// TLS port announced to clients but not to other nodes; 0: the node's own.
         announce_client_tls_port: u16 = 0,
             "cluster-announce-client-tls-port", PORT.takes(Effect::Cluster);
-        /// Port that clients are told; 0: `port`.
+        /// Port announced to clients; 0: `port`.
         announce_port: u16 = 0, "cluster-announce-port", PORT.takes(Effect::Cluster);
-        /// TLS port that clients are told; 0: `tls-port`.
+        /// TLS port announced to clients; 0: `tls-port`.
         announce_tls_port: u16 = 0,
             "cluster-announce-tls-port", PORT.takes(Effect::Cluster);
-        /// Bus port that nodes are told; 0: the one it listens on.
+        /// Bus port announced to nodes; 0: the one it listens on.
         announce_bus_port: u16 = 0, "cluster-announce-bus-port", PORT.takes(Effect::Cluster);
-        /// Host name that clients are told; empty: none.
+        /// Host name announced to clients; empty: none.
         announce_hostname: String = String::new(),
             "cluster-announce-hostname", checked(checks::host_name).takes(Effect::Cluster);
-        /// Name for people, shown in logs; empty: none.
+        /// Human-readable name, shown in logs; empty: none.
         announce_human_nodename: String = String::new(),
             "cluster-announce-human-nodename", checked(checks::node_name).takes(Effect::Cluster);
-        /// Where nodes that have moved are looked for, each as host:port or host:port@bus-port. A
-        /// host's name may stand for many nodes. Nodes that are not known do not join by it.
+        /// Where to look for nodes whose address has changed, each as host:port or
+        /// host:port@bus-port. A host name may resolve to many nodes. Unknown nodes are not added
+        /// to the cluster.
         seeds: ClusterSeeds = ClusterSeeds::default(), "cluster-seeds", LIST.takes(Effect::Cluster);
-        /// The address of a node that clients are told.
+        /// The kind of node address announced to clients.
         preferred_endpoint_type: ClusterEndpointType = ClusterEndpointType::Ip,
             "cluster-preferred-endpoint-type",
             choice(ClusterEndpointType::WORDS).takes(Effect::Cluster);
         /// Refuse everything while a slot is without an owner.
         require_full_coverage: bool = true,
             "cluster-require-full-coverage", FLAG.takes(Effect::Cluster);
-        /// Serve reads also while the cluster is down.
+        /// Serve reads even while the cluster is down.
         allow_reads_when_down: bool = false,
             "cluster-allow-reads-when-down", FLAG.takes(Effect::Cluster);
-        /// Serve sharded pub/sub also while the cluster is down.
+        /// Serve sharded pub/sub even while the cluster is down.
         allow_pubsubshard_when_down: bool = true, "cluster-allow-pubsubshard-when-down", FLAG.effective();
-        /// How many times `cluster-node-timeout` a replica's data may be old for it to take over;
-        /// 0: however old.
+        /// Maximum age of a replica's data for a failover, in multiples of `cluster-node-timeout`;
+        /// 0: no limit.
         replica_validity_factor: u32 = 10, "cluster-replica-validity-factor",
             COUNT.also(&["cluster-slave-validity-factor"]).takes(Effect::Cluster);
-        /// Never take over by itself; `if-empty`: not before it has received data.
+        /// Never fail over automatically; `if-empty`: not before it has received data.
         replica_no_failover: NoFailover = NoFailover::No, "cluster-replica-no-failover",
             choice(NoFailover::WORDS).also(&["cluster-slave-no-failover"]).takes(Effect::Cluster);
         /// The rank of a replica in the elections of Valkey 9.2; the lowest goes first.
@@ -130,12 +131,12 @@ family! {
         /// Milliseconds that a manual failover may take.
         manual_failover_timeout: u32 = 5000,
             "cluster-manual-failover-timeout", integer(1, INT_MAX).takes(Effect::Cluster);
-        /// Most bytes waiting on a bus link before it is closed; 0: without limit.
+        /// Maximum bytes waiting on a bus link before it is closed; 0: without limit.
         link_sendbuf_limit: Bytes = Bytes(0),
             "cluster-link-sendbuf-limit", bytes(0, u64::MAX).effective();
         /// Seconds for which a forgotten node may not come back by gossip.
         blacklist_ttl: u64 = 60, "cluster-blacklist-ttl", LONG_COUNT.takes(Effect::Cluster);
-        /// Ended migrations of slots that CLUSTER GETSLOTMIGRATIONS still shows.
+        /// Finished slot migrations that CLUSTER GETSLOTMIGRATIONS still shows.
         slot_migration_log_max_len: u64 = 1000,
             "cluster-slot-migration-log-max-len", LONG_COUNT.effective();
         /// Bytes of writes that the target of a migration may still lack when writes to its slots
@@ -149,7 +150,7 @@ family! {
         /// Milliseconds for which Redis 8.4 holds writes back at a hand-over of slots.
         write_pause_timeout: u64 = 10_000, "cluster-slot-migration-write-pause-timeout",
             LONG_COUNT.ignored("set cluster-manual-failover-timeout");
-        /// Ended migrations of slots that Redis 8 still shows.
+        /// Finished slot migrations that Redis 8 still shows.
         max_archived_tasks: u32 = 32, "cluster-slot-migration-max-archived-tasks",
             integer(1, INT_MAX).hidden().ignored("set cluster-slot-migration-log-max-len");
         /// Milliseconds for which Redis 8 waits until the target of a migration has caught up.
@@ -159,7 +160,7 @@ family! {
         /// Percentage of commands that Redis 8 checks for whether they would work in a cluster.
         compatibility_sample_ratio: u32 = 0, "cluster-compatibility-sample-ratio",
             integer(0, 100).ignored("commands are not sampled");
-        /// Count use of CPU and network for each slot. Every word but `no` turns both on.
+        /// Count use of CPU and network for each slot. Any value except `no` turns both on.
         slot_stats_enabled: SlotStats = SlotStats::default(), "cluster-slot-stats-enabled",
             Spec::new(Kind::Choices(SlotStats::WORDS)).effective();
         /// Percentage of the nodes that a packet gossips about.

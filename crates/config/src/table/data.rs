@@ -6,8 +6,8 @@ use crate::value::Bytes;
 family! {
     /// How data is kept.
     Data in data {
-        /// A secret by which keys and members have their places in tables; empty: one by chance.
-        /// Nodes with the same one understand each other's cursors of SCAN.
+        /// Secret seed for hashing keys and members; empty: random. Nodes with the same seed accept
+        /// each other's SCAN cursors.
         hash_seed: String = String::new(),
             "hash-seed", TEXT.recently_immutable().sensitive().effective();
         /// Fields up to which a hash is a listpack.
@@ -33,23 +33,23 @@ family! {
         /// Bytes of a member up to which a sorted set is a listpack.
         zset_max_listpack_value: Bytes = Bytes(64), "zset-max-listpack-value",
             bytes(0, SIZE_MAX).also(&["zset-max-ziplist-value"]).effective();
-        /// Most bytes of a stream's node; 0: without limit.
+        /// Maximum bytes of a stream's node; 0: without limit.
         stream_node_max_bytes: Bytes = Bytes(4096),
             "stream-node-max-bytes", bytes(0, SIZE_MAX).effective();
-        /// Most entries of a stream's node; 0: without limit.
+        /// Maximum entries in a stream node; 0: without limit.
         stream_node_max_entries: u64 = 100, "stream-node-max-entries", LONG_COUNT.effective();
         /// Seconds for which a stream remembers a message of XADD IDMP; XCFGSET overrides it.
         stream_idmp_duration: u64 = 100, "stream-idmp-duration", integer(1, 86_400).effective();
-        /// Most messages that a stream remembers of one producer; XCFGSET overrides it.
+        /// Maximum messages that a stream remembers per producer; XCFGSET overrides it.
         stream_idmp_maxsize: u64 = 100, "stream-idmp-maxsize", integer(1, 10_000).effective();
         /// Bytes up to which a HyperLogLog is sparse.
         hll_sparse_max_bytes: Bytes = Bytes(3000),
             "hll-sparse-max-bytes", bytes(0, SIZE_MAX).effective();
-        /// The rate of false positives of a Bloom filter that is made without one.
+        /// Default false positive rate of a Bloom filter.
         bf_error_rate: String = "0.01".to_owned(), "bf-error-rate", RATE.effective();
-        /// The items that the first layer of such a filter holds.
+        /// Default capacity of a Bloom filter's first layer.
         bf_initial_size: u64 = 100, "bf-initial-size", integer(1, 1 << 30).effective();
-        /// The factor by which each further layer of such a filter is larger; 0: it gets none.
+        /// Default growth factor for each new layer of a Bloom filter; 0: no scaling.
         bf_expansion_factor: u32 = 2, "bf-expansion-factor", integer(0, 32_768).effective();
         /// Elements of a slice of an array.
         array_slice_size: u32 = 4096,

@@ -121,7 +121,7 @@ choices! {
 choices! {
     /// The reaction when a replicated command fails.
     PropagationErrorBehavior {
-        /// A replica stops following, and a start ends.
+        /// A replica stops replicating, and a start ends.
         Halt = "halt",
         /// The command is logged, counted and skipped.
         Ignore = "ignore",
@@ -139,16 +139,16 @@ family! {
         daemonize: bool = false, "daemonize", FLAG.immutable().effective();
         /// File that holds the process id while the server runs; empty: none, unless daemonized.
         pidfile: String = String::new(), "pidfile", TEXT.immutable().effective();
-        /// The supervisor of the process, which is told when it is ready.
+        /// The supervisor to notify when the server is ready.
         supervised: Supervised = Supervised::No,
             "supervised", choice(Supervised::WORDS).immutable().effective();
-        /// Number of databases, chosen by SELECT; in cluster mode `cluster-databases` counts.
+        /// Number of databases, chosen by SELECT; cluster mode uses `cluster-databases` instead.
         databases: u32 = 16, "databases", integer(1, INT_MAX).immutable().effective();
         /// Working directory, from which all relative paths of data files start. CONFIG GET and
         /// REWRITE show it as an absolute path.
         dir: String = ".".to_owned(),
             "dir", TEXT.protected().deny_loading().takes(Effect::Directory);
-        /// How often per second expired keys and values at rest are looked for, 1 to 500.
+        /// Background scans per second for expired keys and idle values, 1 to 500.
         hz: u32 = 10, "hz", COUNT.effective();
         /// Raise `hz` with the number of clients.
         dynamic_hz: bool = true,
@@ -174,7 +174,7 @@ family! {
         /// The facility of syslog.
         syslog_facility: SyslogFacility = SyslogFacility::Local0,
             "syslog-facility", choice(SyslogFacility::WORDS).immutable().effective();
-        /// Log a report when the server meets a mistake of its own, which ends it.
+        /// Log a report when an internal error crashes the server.
         crash_log_enabled: bool = true, "crash-log-enabled", FLAG.takes(Effect::Log);
         /// Test the memory when the server crashes.
         crash_memcheck_enabled: bool = true,
@@ -184,9 +184,9 @@ family! {
             "always-show-logo", FLAG.immutable().ignored("there is no logo");
         /// Change the title of the process.
         set_proc_title: bool = true, "set-proc-title", FLAG.immutable().effective();
-        /// The title of the process, as far as it is not longer than the command line was.
-        /// Variables: {title} (the program), {listen-addr}, {server-mode}, {port}, {tls-port},
-        /// {unixsocket} and {config-file}.
+        /// The process title, truncated to the length of the original command line. Variables:
+        /// {title} (the program), {listen-addr}, {server-mode}, {port}, {tls-port}, {unixsocket}
+        /// and {config-file}.
         proc_title_template: String = "{title} {listen-addr} {server-mode}".to_owned(),
             "proc-title-template", checked(checks::process_title).takes(Effect::Title);
         /// Locale for comparing strings in Lua; empty: from the environment.
@@ -202,8 +202,9 @@ family! {
         /// here.
         oom_score_adj_values: OomScores = OomScores::default(),
             "oom-score-adj-values", super::LIST.takes(Effect::OomScore);
-        /// Turn transparent huge pages off for this process. With them a fifth more commands run at
-        /// depth, but making one at a page fault can take the kernel more than ten milliseconds.
+        /// Turn transparent huge pages off for this process. They raise pipelined throughput by a
+        /// fifth, but allocating one on a page fault can take the kernel more than ten
+        /// milliseconds.
         disable_thp: bool = true, "disable-thp", FLAG.immutable().effective();
         /// CPUs for the threads that serve clients; empty: all.
         server_cpulist: String = String::new(),
@@ -229,17 +230,17 @@ family! {
         /// The actions on SIGTERM.
         shutdown_on_sigterm: ShutdownOptions = ShutdownOptions::default(),
             "shutdown-on-sigterm", Spec::new(Kind::Choices(ShutdownOptions::WORDS)).effective();
-        /// How long a script or command may run before others are answered -BUSY, in
-        /// milliseconds; 0: without limit.
+        /// How long a script or command may run before other clients get -BUSY, in milliseconds; 0:
+        /// without limit.
         busy_reply_threshold: u64 = 5000,
             "busy-reply-threshold", LONG_COUNT.also(&["lua-time-limit"]).effective();
         /// Let scripts call `getfenv`, `setfenv` and `newproxy`.
         lua_enable_insecure_api: bool = false,
             "lua-enable-insecure-api", FLAG.hidden().protected().also(&["lua-enable-deprecated-api"])
                 .ignored("the sandbox of scripts cannot be changed");
-        /// File of ACL users; empty: they stand in the configuration.
+        /// File of ACL users; empty: users are defined in the configuration.
         aclfile: String = String::new(), "aclfile", TEXT.immutable().effective();
-        /// Entries kept of refused commands and logins.
+        /// Maximum number of ACL LOG entries.
         acllog_max_len: u64 = 128, "acllog-max-len", LONG_COUNT.effective();
         /// Channels that a new ACL user may use.
         acl_pubsub_default: AclPubsubDefault = AclPubsubDefault::ResetChannels,
@@ -257,18 +258,18 @@ family! {
         enable_module_command: ProtectedAction = ProtectedAction::No,
             "enable-module-command", choice(ProtectedAction::WORDS).immutable()
                 .ignored("no module can be loaded");
-        /// The reaction when a command of the primary or of the append-only file fails here. With
-        /// halt a replica stops following, and with panic it aborts. With either the start ends.
-        /// With ignore the command is skipped, and the data then differs.
+        /// The action when a command from the primary or the append-only file fails. With halt a
+        /// replica stops replicating, and with panic it aborts. At startup, both make the server
+        /// exit. With ignore the command is skipped, and the data then differs.
         propagation_error_behavior: PropagationErrorBehavior = PropagationErrorBehavior::Halt,
             "propagation-error-behavior", choice(PropagationErrorBehavior::WORDS).effective();
         /// Call itself Redis in replies that name the server.
         extended_redis_compatibility: bool = false,
             "extended-redis-compatibility", FLAG.ignored("replies always use the name Redis");
-        /// Data is being copied from another server, which knows when keys expire: remove none for
-        /// their age or for want of memory. Clients that bring data say CLIENT IMPORT-SOURCE ON.
+        /// Suspend expiry and eviction while data is imported from another server. Importing
+        /// clients send CLIENT IMPORT-SOURCE ON.
         import_mode: bool = false, "import-mode", FLAG.effective();
-        /// Zone of the data centre, told to clients; empty: unknown.
+        /// Availability zone reported to clients; empty: unknown.
         availability_zone: String = String::new(), "availability-zone", TEXT.takes(Effect::Cluster);
         /// For tests: accept DEBUG ASSERT.
         enable_debug_assert: bool = false,

@@ -40,7 +40,7 @@ impl MaxmemoryPolicy {
 family! {
     /// Limits of memory, eviction, freeing, defragmentation.
     Memory in memory {
-        /// Most bytes of data; 0: without limit.
+        /// Maximum bytes of data; 0: without limit.
         maxmemory: Bytes = Bytes(0), "maxmemory", bytes(0, u64::MAX).takes(Effect::MemoryLimit);
         /// The keys that are evicted when `maxmemory` is reached.
         maxmemory_policy: MaxmemoryPolicy = MaxmemoryPolicy::Noeviction,
@@ -50,27 +50,27 @@ family! {
         /// How much time evictions may take, 0 to 100.
         maxmemory_eviction_tenacity: u32 = 10,
             "maxmemory-eviction-tenacity", integer(0, 100).effective();
-        /// Most bytes of all clients' buffers, or a part of `maxmemory`; 0: without limit.
+        /// Maximum bytes of all clients' buffers, or a part of `maxmemory`; 0: without limit.
         maxmemory_clients: BytesOrPercent = BytesOrPercent::Bytes(Bytes(0)),
             "maxmemory-clients", Spec::new(Kind::MemoryOrPercent(100)).effective();
         /// How hard to look for expired keys, 1 to 10.
         active_expire_effort: u32 = 1, "active-expire-effort", integer(1, 10).effective();
-        /// How slowly the counter of uses grows.
+        /// How slowly the LFU counter grows.
         lfu_log_factor: u32 = 10, "lfu-log-factor", COUNT.effective();
-        /// Minutes after which the counter of uses is lowered by one; 0: never.
+        /// Minutes after which the LFU counter is lowered by one; 0: never.
         lfu_decay_time: u32 = 1, "lfu-decay-time", COUNT.effective();
         /// Free evicted values in the background, here and (by UNLINK instead of DEL) on replicas.
         lazyfree_lazy_eviction: bool = true, "lazyfree-lazy-eviction", FLAG.effective();
         /// Free expired values in the background, here and (by UNLINK instead of DEL) on replicas.
         lazyfree_lazy_expire: bool = true, "lazyfree-lazy-expire", FLAG.effective();
-        /// Free values that go as a side effect in the background, here and on replicas.
+        /// Free implicitly deleted values in the background, here and on replicas.
         lazyfree_lazy_server_del: bool = true, "lazyfree-lazy-server-del", FLAG.effective();
         /// Let DEL free in the background, as UNLINK does.
         lazyfree_lazy_user_del: bool = true,
             "lazyfree-lazy-user-del", FLAG
                 .ignored("large values are always freed in the background");
-        /// Tell replicas of CLUSTER FLUSHSLOT by UNLINK instead of DEL. Flushed keys are always
-        /// freed in the background.
+        /// Replicate CLUSTER FLUSHSLOT as UNLINK instead of DEL. Flushed keys are always freed in
+        /// the background.
         lazyfree_lazy_user_flush: bool = true, "lazyfree-lazy-user-flush", FLAG.effective();
         /// Move tables to a larger size while idle, too.
         activerehashing: bool = true,

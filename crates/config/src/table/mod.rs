@@ -276,7 +276,7 @@ pub(crate) static FAMILIES: [(&str, &[Directive]); 10] = [
     ("Cluster", cluster::DIRECTIVES),
     ("The proxy port", proxy::DIRECTIVES),
     ("Data types", data::DIRECTIVES),
-    ("Seeing into the server", observe::DIRECTIVES),
+    ("Monitoring", observe::DIRECTIVES),
 ];
 
 /// Every directive, by family.

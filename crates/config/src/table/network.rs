@@ -18,8 +18,8 @@ family! {
     Network in network {
         /// TCP port to listen on; 0: none.
         port: u16 = 6379, "port", PORT.takes(Effect::Listen);
-        /// Addresses to listen on. `*` is every IPv4 address, `::*` every IPv6 one; with a `-`
-        /// before it an address may be missing. The cluster bus stays on those of the start.
+        /// Addresses to listen on. `*` is every IPv4 address, `::*` every IPv6 one; a leading -
+        /// makes an address optional. The cluster bus keeps the addresses it had at startup.
         bind: BindAddresses = BindAddresses::default(), "bind", LIST.takes(Effect::Addresses);
         /// IP address that outgoing connections start from; empty: the system's choice.
         bind_source_addr: String = String::new(),
@@ -31,8 +31,8 @@ family! {
             "unixsocketperm", Spec::new(Kind::Octal(0, 0o777)).immutable().effective();
         /// Group of the unix socket; empty: unchanged.
         unixsocketgroup: String = String::new(), "unixsocketgroup", TEXT.immutable().effective();
-        /// Port for administrators, on the addresses of `bind`, who are answered there whatever the
-        /// other clients do: at `maxclients`, and while all I/O threads are busy; 0: none.
+        /// Port for administrators, on the `bind` addresses. It stays responsive at `maxclients`
+        /// and while all I/O threads are busy; 0: none.
         admin_port: u16 = 0, "admin-port", PORT.takes(Effect::Administration);
         /// Path of a unix socket for administrators, with the permissions and the group of
         /// `unixsocket`; empty: none.
@@ -49,7 +49,7 @@ family! {
         timeout: u32 = 0, "timeout", COUNT.effective();
         /// Seconds between TCP keep-alive probes; 0: none.
         tcp_keepalive: u32 = 300, "tcp-keepalive", COUNT.effective();
-        /// Most clients at a time.
+        /// Maximum number of clients.
         maxclients: u32 = 10_000, "maxclients", integer(1, UINT_MAX).takes(Effect::Descriptors);
         /// Threads that serve clients. The default is the number of cores; more than 128 count as
         /// 128. A change needs a restart, since each thread has its own share of the locks and
@@ -90,7 +90,7 @@ family! {
         max_new_connections_per_cycle: u32 = 10,
             "max-new-connections-per-cycle", integer(1, 1000)
                 .ignored("the pace of accepting is fixed");
-        /// Steps of TLS handshakes that a thread makes before clients are served again.
+        /// TLS handshake steps that a thread performs before serving clients again.
         max_new_tls_connections_per_cycle: u32 = 1,
             "max-new-tls-connections-per-cycle", integer(1, 1000).effective();
         /// SO_MARK of listening sockets; 0: none.
@@ -99,10 +99,10 @@ family! {
         /// Longest argument of a command, in bytes.
         proto_max_bulk_len: Bytes = Bytes::mib(512),
             "proto-max-bulk-len", bytes(1 << 20, SIZE_MAX).effective();
-        /// Most bytes of commands that a client may have waiting.
+        /// Maximum bytes of commands that a client may have waiting.
         client_query_buffer_limit: Bytes = Bytes::mib(1024),
             "client-query-buffer-limit", bytes(1 << 20, SIZE_MAX).effective();
-        /// When a client that does not read its answers is disconnected, for each class of clients.
+        /// When a client that does not read its replies is disconnected, for each class of clients.
         client_output_buffer_limit: OutputLimits = OutputLimits::default(),
             "client-output-buffer-limit", LIST.effective();
         /// RDMA port; 0: none.

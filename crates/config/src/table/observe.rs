@@ -13,7 +13,7 @@ family! {
         /// Microseconds from which a command is logged as slow; 0: all, -1: none.
         slowlog_log_slower_than: i64 = 10_000, "slowlog-log-slower-than",
             integer(-1, i64::MAX).also(&["commandlog-execution-slower-than"]).effective();
-        /// Entries kept of slow commands.
+        /// Maximum entries in the slow log.
         slowlog_max_len: u64 = 128, "slowlog-max-len",
             LONG_COUNT.also(&["commandlog-slow-execution-max-len"]).effective();
         /// Arguments that an entry of the slow log keeps.
@@ -27,20 +27,20 @@ family! {
         /// Bytes from which a request is logged as large; -1: none.
         commandlog_request_larger_than: i64 = 1 << 20,
             "commandlog-request-larger-than", integer(-1, i64::MAX).effective();
-        /// Entries kept of large requests.
+        /// Maximum entries in the large request log.
         commandlog_large_request_max_len: u64 = 128,
             "commandlog-large-request-max-len", LONG_COUNT.effective();
-        /// Bytes from which an answer is logged as large; -1: none.
+        /// Bytes from which a reply is logged as large; -1: none.
         commandlog_reply_larger_than: i64 = 1 << 20,
             "commandlog-reply-larger-than", integer(-1, i64::MAX).effective();
-        /// Entries kept of large answers.
+        /// Maximum entries in the large reply log.
         commandlog_large_reply_max_len: u64 = 128,
             "commandlog-large-reply-max-len", LONG_COUNT.effective();
         /// Milliseconds from which a delay is recorded for LATENCY; 0: none.
         latency_monitor_threshold: u64 = 0, "latency-monitor-threshold", LONG_COUNT.effective();
         /// Keep a histogram of latencies for each command.
         latency_tracking: bool = true, "latency-tracking", FLAG.effective();
-        /// Percentiles of those that INFO reports.
+        /// Latency percentiles that INFO reports.
         latency_tracking_info_percentiles: Percentiles = Percentiles::default(),
             "latency-tracking-info-percentiles", LIST.effective();
         /// Classes of events that are published; empty: none.

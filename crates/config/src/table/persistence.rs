@@ -69,14 +69,14 @@ family! {
         rdbcompression: bool = true, "rdbcompression", FLAG.effective();
         /// Put a checksum at the end of snapshots.
         rdbchecksum: bool = true, "rdbchecksum", FLAG.immutable().effective();
-        /// Remove snapshot files of a full sync when nothing else needs them. They are, whatever
-        /// this says.
+        /// Snapshot files of a full sync are removed when no longer needed, regardless of this
+        /// setting.
         rdb_del_sync_files: bool = false, "rdb-del-sync-files", FLAG.effective();
         /// Flush a snapshot to disk in portions while it is written.
         rdb_save_incremental_fsync: bool = true, "rdb-save-incremental-fsync", FLAG.effective();
         /// Version of RDB in which snapshots are written: `auto` is 10, which all servers since
         /// Redis 7.0 read. While fields of hashes expire it is 12 (Redis 7.4) if the data has come
-        /// from Redis, else 80 (Valkey 9). 10, 11, 12 and 80 are always that one. With 10 or 11 no
+        /// from Redis, else 80 (Valkey 9). 10, 11, 12 and 80 force that version. With 10 or 11 no
         /// snapshot is written while fields expire. DUMP of such a hash follows this directive.
         rdb_save_version: RdbSaveVersion = RdbSaveVersion::Auto,
             "rdb-save-version", choice(RdbSaveVersion::WORDS).effective();
@@ -115,7 +115,7 @@ family! {
             integer(0, i64::MAX).ignored("damage stops the start; run tessera check-aof --fix");
         /// Begin a rewritten append-only file with a snapshot.
         aof_use_rdb_preamble: bool = true, "aof-use-rdb-preamble", FLAG.effective();
-        /// Put times into the append-only file.
+        /// Write timestamps to the append-only file.
         aof_timestamp_enabled: bool = false, "aof-timestamp-enabled", FLAG.effective();
         /// Name the replication offsets of increments in the manifest, as Redis 8 does.
         aof_manifest_offsets: bool = false, "aof-manifest-offsets", FLAG.effective();

@@ -26,10 +26,10 @@ family! {
         /// Milliseconds for which a command waits for a shard; 0: twice `cluster-node-timeout`, and
         /// at least 10 seconds.
         timeout: u64 = 0, "proxy-timeout", LONG_COUNT.effective();
-        /// Most bytes of values that a command or transaction may copy.
+        /// Maximum bytes of values that a command or transaction may copy.
         max_copy_bytes: Bytes = Bytes(16 << 20),
             "proxy-max-copy-bytes", bytes(1, 1 << 29).effective();
-        /// Most keys of a command or transaction that spans shards.
+        /// Maximum keys in a command or transaction that spans shards.
         max_keys: u32 = 100_000, "proxy-max-keys", integer(1, INT_MAX).effective();
         /// Milliseconds for which a transaction that spans shards may hold its keys.
         max_hold_time: u32 = 1500, "proxy-max-hold-time", integer(10, INT_MAX).effective();

@@ -9,7 +9,7 @@ choices! {
     /// How a replica that has data takes that of a full sync. Without data it always loads it as it
     /// comes.
     ReplDisklessLoad {
-        /// It keeps its data, and serves it, until the new has come whole into a file.
+        /// It keeps its data, and serves it, until the new is complete into a file.
         Disabled = "disabled",
         /// Treated like `disabled`.
         OnEmptyDb = "on-empty-db",
@@ -43,7 +43,7 @@ family! {
         /// A replica refuses writes of clients.
         replica_read_only: bool = true,
             "replica-read-only", FLAG.also(&["slave-read-only"]).takes(Effect::ReadOnly);
-        /// A replica answers also while it has lost its primary.
+        /// A replica keeps serving while disconnected from its primary.
         replica_serve_stale_data: bool = true,
             "replica-serve-stale-data", FLAG.also(&["slave-serve-stale-data"]).effective();
         /// Rank for a promotion, the lowest first; 0: never.
@@ -62,18 +62,18 @@ family! {
         /// Port that a replica gives as its own; 0: the one it listens on.
         replica_announce_port: u16 = 0,
             "replica-announce-port", PORT.also(&["slave-announce-port"]).effective();
-        /// Be shown to Sentinel.
+        /// Announce this replica to Sentinel.
         replica_announced: bool = true, "replica-announced", FLAG.effective();
         /// A replica goes on when it cannot write to its disk.
         replica_ignore_disk_write_errors: bool = false,
             "replica-ignore-disk-write-errors", FLAG
                 .ignored("a replica never ends for an error of its disk");
-        /// Bytes of history kept for partial resyncs.
+        /// Bytes of backlog kept for partial resyncs.
         repl_backlog_size: Bytes = Bytes::mib(10),
             "repl-backlog-size", bytes(1, SIZE_MAX).takes(Effect::Backlog);
-        /// Seconds after which a history without replicas is dropped; 0: never.
+        /// Seconds after which a backlog without replicas is dropped; 0: never.
         repl_backlog_ttl: u64 = 3600, "repl-backlog-ttl", LONG_COUNT.effective();
-        /// Seconds of silence after which the other side is taken for lost.
+        /// Seconds of silence after which the other side is considered lost.
         repl_timeout: u32 = 60, "repl-timeout", integer(1, INT_MAX).effective();
         /// Seconds between pings to replicas.
         repl_ping_replica_period: u32 = 10, "repl-ping-replica-period",
@@ -92,10 +92,10 @@ family! {
         /// Replicas for which that wait ends early; 0: none.
         repl_diskless_sync_max_replicas: u32 = 0,
             "repl-diskless-sync-max-replicas", COUNT.effective();
-        /// Whether replicas that do not say so have JSON and Bloom filters, as Redis 8 with its
-        /// modules. With `no`, such a replica keeps those types from being used.
+        /// Assume that all replicas support JSON and Bloom filters, like Redis 8 with its modules.
+        /// With `no`, a replica that does not announce support prevents their use.
         replicas_have_modules: bool = false, "replicas-have-modules", FLAG.effective();
-        /// Whether a replica keeps its data until a full sync has come whole.
+        /// Whether a replica keeps its data until a full sync is complete.
         repl_diskless_load: ReplDisklessLoad = ReplDisklessLoad::Disabled,
             "repl-diskless-load", choice(ReplDisklessLoad::WORDS).deny_loading().effective();
         /// Send snapshot and stream of a full sync side by side.
@@ -112,14 +112,15 @@ family! {
         min_replicas_to_write: u32 = 0,
             "min-replicas-to-write",
             COUNT.also(&["min-slaves-to-write"]).takes(Effect::GoodReplicas);
-        /// Seconds of silence after which a replica does not count for that.
+        /// Seconds of silence after which a replica does not count toward min-replicas-to-write.
         min_replicas_max_lag: u32 = 10,
             "min-replicas-max-lag", COUNT.also(&["min-slaves-max-lag"]).takes(Effect::GoodReplicas);
         /// Replicas that have a write before it is acknowledged; -1: all eligible ones; 0: writes
         /// are not durable. Only in cluster mode.
         target_sync_replicas: i64 = 0,
             "target-sync-replicas", integer(-1, INT_MAX).takes(Effect::DurableWrites);
-        /// In-sync replicas without which durable writes are refused; 0: the primary goes on alone.
+        /// In-sync replicas without which durable writes are refused; 0: the primary continues
+        /// alone.
         min_sync_replicas: u32 = 0, "min-sync-replicas", COUNT.takes(Effect::DurableWrites);
         /// This replica may be in the in-sync set of its shard.
         sync_eligible: bool = true, "sync-eligible", FLAG.takes(Effect::DurableWrites);

@@ -52,9 +52,9 @@ family! {
         /// File of Diffie-Hellman parameters, for old protocols.
         dh_params_file: String = String::new(),
             "tls-dh-params-file", TEXT.ignored("no cipher here takes such parameters");
-        /// File of trusted authorities.
+        /// File of trusted CA certificates.
         ca_cert_file: String = String::new(), "tls-ca-cert-file", begins(TEXT);
-        /// Directory of trusted authorities.
+        /// Directory of trusted CA certificates.
         ca_cert_dir: String = String::new(), "tls-ca-cert-dir", begins(TEXT);
         /// Whether clients must show a certificate.
         auth_clients: TlsAuthClients = TlsAuthClients::Yes,

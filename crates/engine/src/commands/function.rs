@@ -16,27 +16,27 @@ const LOAD: Flags = CHANGE.union(Flags::DENYOOM);
 const SUCCEEDED: &[&str] = &["request_policy:all_shards", "response_policy:all_succeeded"];
 
 pub(super) const FUNCTION: Command = Command::new("function", -2, container)
-    .doc(SCRIPTING, "7.0.0", "Depends on subcommand.", "Keeps libraries of functions.", "")
+    .doc(SCRIPTING, "7.0.0", "Depends on subcommand.", "Manages function libraries.", "")
     .subcommands(&[
         Command::new("delete", 3, delete).flags(CHANGE).tips(SUCCEEDED).doc(
             SCRIPTING,
             "7.0.0",
             "O(1)",
-            "Forgets a library.",
+            "Deletes a library.",
             "library-name",
         ),
         Command::new("dump", 2, dump).flags(Flags::NOSCRIPT).doc(
             SCRIPTING,
             "7.0.0",
-            "O(N) where N is the number of functions",
-            "Answers all libraries in a form that RESTORE takes.",
+            "O(N) for N functions",
+            "Serializes all libraries for FUNCTION RESTORE.",
             "",
         ),
         Command::new("flush", -2, flush).flags(CHANGE).tips(SUCCEEDED).doc(
             SCRIPTING,
             "7.0.0",
-            "O(N) where N is the number of functions deleted",
-            "Forgets all libraries.",
+            "O(N) for N functions deleted",
+            "Deletes all libraries.",
             "[ASYNC|SYNC]",
         ),
         Command::new("help", 2, show_help).flags(Flags::LOADING.union(Flags::STALE)).doc(
@@ -49,29 +49,29 @@ pub(super) const FUNCTION: Command = Command::new("function", -2, container)
         Command::new("kill", 2, kill)
             .flags(Flags::NOSCRIPT.union(Flags::ALLOW_BUSY))
             .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
-            .doc(SCRIPTING, "7.0.0", "O(1)", "Ends a function that runs for long.", ""),
+            .doc(SCRIPTING, "7.0.0", "O(1)", "Stops a long-running function.", ""),
         Command::new("list", -2, list)
             .flags(Flags::NOSCRIPT)
             .tips(&["nondeterministic_output_order"])
             .doc(
                 SCRIPTING,
                 "7.0.0",
-                "O(N) where N is the number of functions",
+                "O(N) for N functions",
                 "Describes the libraries.",
                 "[LIBRARYNAME library-name-pattern] [WITHCODE]",
             ),
         Command::new("load", -3, load).flags(LOAD).tips(SUCCEEDED).doc(
             SCRIPTING,
             "7.0.0",
-            "O(1) (considering compilation time is redundant)",
-            "Keeps a library, and answers its name.",
+            "O(1), excluding compilation",
+            "Loads a library and returns its name.",
             "[REPLACE] function-code",
         ),
         Command::new("restore", -3, restore).flags(LOAD).tips(SUCCEEDED).doc(
             SCRIPTING,
             "7.0.0",
-            "O(N) where N is the number of functions on the payload",
-            "Keeps the libraries that DUMP has answered.",
+            "O(N) for N functions",
+            "Loads libraries from a FUNCTION DUMP payload.",
             "serialized-value [FLUSH|APPEND|REPLACE]",
         ),
         Command::new("stats", 2, stats)
@@ -81,7 +81,7 @@ pub(super) const FUNCTION: Command = Command::new("function", -2, container)
                 "request_policy:all_shards",
                 "response_policy:special",
             ])
-            .doc(SCRIPTING, "7.0.0", "O(1)", "Says which function runs, and counts libraries.", ""),
+            .doc(SCRIPTING, "7.0.0", "O(1)", "Shows the running function and library counts.", ""),
     ]);
 
 fn load(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {

@@ -20,7 +20,7 @@ pub(super) const COMMANDS: &[Command] = &[Command::new("peer", -2, hello)
         Group::Cluster,
         "9.1.0",
         "Depends on the request",
-        "An internal command by which nodes serve the clients of their proxy ports.",
+        "Used internally between nodes to serve the proxy port.",
         "HELLO version node-id [proof]",
     )];
 

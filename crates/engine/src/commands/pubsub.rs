@@ -29,15 +29,16 @@ pub(super) const COMMANDS: &[Command] = &[
         -2,
         |_, cx, args| subscribe(cx, args, Space::Channels),
         "2.0.0",
-        ("O(N) for N channels", "Listens to channels.", "channel [channel ...]"),
+        ("O(N) for N channels", "Subscribes to channels.", "channel [channel ...]"),
     )
-    .flags(SUBSCRIBING).channels(ChannelUse::Subscribe),
+    .flags(SUBSCRIBING)
+    .channels(ChannelUse::Subscribe),
     command(
         "unsubscribe",
         -1,
         |_, cx, args| unsubscribe(cx, args, Space::Channels),
         "2.0.0",
-        ("O(N) for N channels", "Stops listening to channels.", "[channel [channel ...]]"),
+        ("O(N) for N channels", "Unsubscribes from channels.", "[channel [channel ...]]"),
     )
     .flags(SUBSCRIBING),
     command(
@@ -45,19 +46,16 @@ pub(super) const COMMANDS: &[Command] = &[
         -2,
         |_, cx, args| subscribe(cx, args, Space::Patterns),
         "2.0.0",
-        (
-            "O(N) for N patterns",
-            "Listens to all channels that fit patterns.",
-            "pattern [pattern ...]",
-        ),
+        ("O(N) for N patterns", "Subscribes to channel patterns.", "pattern [pattern ...]"),
     )
-    .flags(SUBSCRIBING).channels(ChannelUse::SubscribePatterns),
+    .flags(SUBSCRIBING)
+    .channels(ChannelUse::SubscribePatterns),
     command(
         "punsubscribe",
         -1,
         |_, cx, args| unsubscribe(cx, args, Space::Patterns),
         "2.0.0",
-        ("O(N) for N patterns", "Stops listening to patterns.", "[pattern [pattern ...]]"),
+        ("O(N) for N patterns", "Unsubscribes from patterns.", "[pattern [pattern ...]]"),
     )
     .flags(SUBSCRIBING),
     command(
@@ -66,12 +64,13 @@ pub(super) const COMMANDS: &[Command] = &[
         |_, cx, args| publish(cx, args, false),
         "2.0.0",
         (
-            "O(N+M) for N subscribers of the channel and M patterns",
-            "Sends a message to whoever listens to a channel, and answers how many do on this node.",
+            "O(N+M) for N subscribers and M patterns",
+            "Publishes a message and returns the number of recipients on this node.",
             "channel message",
         ),
     )
-    .flags(PUBLISHING).channels(ChannelUse::Publish),
+    .flags(PUBLISHING)
+    .channels(ChannelUse::Publish),
     command(
         "ssubscribe",
         -2,
@@ -79,11 +78,12 @@ pub(super) const COMMANDS: &[Command] = &[
         "7.0.0",
         (
             "O(N) for N shard channels",
-            "Listens to shard channels.",
+            "Subscribes to shard channels.",
             "shardchannel [shardchannel ...]",
         ),
     )
-    .flags(SUBSCRIBING).channels(ChannelUse::Subscribe)
+    .flags(SUBSCRIBING)
+    .channels(ChannelUse::Subscribe)
     .keys(1, -1, 1)
     .uses(&[KeyUse::NOT_KEY]),
     command(
@@ -93,7 +93,7 @@ pub(super) const COMMANDS: &[Command] = &[
         "7.0.0",
         (
             "O(N) for N shard channels",
-            "Stops listening to shard channels.",
+            "Unsubscribes from shard channels.",
             "[shardchannel [shardchannel ...]]",
         ),
     )
@@ -106,12 +106,13 @@ pub(super) const COMMANDS: &[Command] = &[
         |_, cx, args| publish(cx, args, true),
         "7.0.0",
         (
-            "O(N) for N subscribers of the shard channel",
-            "Sends a message to whoever listens to a shard channel.",
+            "O(N) for N subscribers",
+            "Publishes a message to a shard channel.",
             "shardchannel message",
         ),
     )
-    .flags(PUBLISHING).channels(ChannelUse::Publish)
+    .flags(PUBLISHING)
+    .channels(ChannelUse::Publish)
     .keys(1, 1, 1)
     .uses(&[KeyUse::NOT_KEY]),
     PUBSUB,
@@ -122,7 +123,7 @@ const PUBSUB: Command = command(
     -2,
     container,
     "2.8.0",
-    ("Depends on subcommand.", "Tells who listens to what.", ""),
+    ("Depends on subcommand.", "Inspects subscriptions.", ""),
 )
 .subcommands(&[
     command(
@@ -130,29 +131,19 @@ const PUBSUB: Command = command(
         -2,
         |_, cx, args| channels(cx, args, Space::Channels),
         "2.8.0",
-        ("O(N) for N channels", "Lists the channels that somebody listens to.", "[pattern]"),
+        ("O(N) for N channels", "Lists channels that have subscribers.", "[pattern]"),
     )
     .flags(ALWAYS),
     command("help", 2, show_help, "6.2.0", ("O(1)", "Shows the subcommands.", ""))
         .flags(Flags::LOADING.union(Flags::STALE)),
-    command(
-        "numpat",
-        2,
-        numpat,
-        "2.8.0",
-        ("O(1)", "Answers how many patterns somebody listens to.", ""),
-    )
-    .flags(ALWAYS),
+    command("numpat", 2, numpat, "2.8.0", ("O(1)", "Counts patterns that have subscribers.", ""))
+        .flags(ALWAYS),
     command(
         "numsub",
         -2,
         |_, cx, args| numsub(cx, args, Space::Channels),
         "2.8.0",
-        (
-            "O(N) for N channels",
-            "Answers how many listen to each of these channels.",
-            "[channel [channel ...]]",
-        ),
+        ("O(N) for N channels", "Counts each channel's subscribers.", "[channel [channel ...]]"),
     )
     .flags(ALWAYS),
     command(
@@ -160,11 +151,7 @@ const PUBSUB: Command = command(
         -2,
         |_, cx, args| channels(cx, args, Space::ShardChannels),
         "7.0.0",
-        (
-            "O(N) for N shard channels",
-            "Lists the shard channels that somebody listens to.",
-            "[pattern]",
-        ),
+        ("O(N) for N shard channels", "Lists shard channels that have subscribers.", "[pattern]"),
     )
     .flags(ALWAYS),
     command(
@@ -174,7 +161,7 @@ const PUBSUB: Command = command(
         "7.0.0",
         (
             "O(N) for N shard channels",
-            "Answers how many listen to each of these shard channels.",
+            "Counts each shard channel's subscribers.",
             "[shardchannel [shardchannel ...]]",
         ),
     )

@@ -6,7 +6,7 @@ use crate::table::container::{container, help};
 use crate::{Args, Cx, Db, Done, Fail};
 
 const SCRIPTING: Group = Group::Scripting;
-const COST: &str = "Depends on the script that is executed.";
+const COST: &str = "Depends on the script";
 const WRITER: Flags = Flags::NOSCRIPT
     .union(Flags::SKIP_MONITOR)
     .union(Flags::MAY_REPLICATE)
@@ -67,7 +67,7 @@ pub(super) const COMMANDS: &[Command] = &[
         SCRIPTING,
         "2.6.0",
         COST,
-        "Runs a script that is known, by its digest.",
+        "Runs a cached script by its digest.",
         "sha1 numkeys [key [key ...]] [arg [arg ...]]",
     ),
     runner(
@@ -81,7 +81,7 @@ pub(super) const COMMANDS: &[Command] = &[
         SCRIPTING,
         "7.0.0",
         COST,
-        "Runs a script that writes nothing.",
+        "Runs a read-only script.",
         "script numkeys [key [key ...]] [arg [arg ...]]",
     ),
     runner(
@@ -95,7 +95,7 @@ pub(super) const COMMANDS: &[Command] = &[
         SCRIPTING,
         "7.0.0",
         COST,
-        "Runs a script that is known and writes nothing, by its digest.",
+        "Runs a cached read-only script by its digest.",
         "sha1 numkeys [key [key ...]] [arg [arg ...]]",
     ),
     runner("fcall", ScriptBy::Function, |db, cx, args| call(db, cx, args, false), WRITER, WRITES)
@@ -103,7 +103,7 @@ pub(super) const COMMANDS: &[Command] = &[
         .doc(
             SCRIPTING,
             "7.0.0",
-            "Depends on the function that is executed.",
+            "Depends on the function",
             "Calls a function.",
             "function numkeys [key [key ...]] [arg [arg ...]]",
         ),
@@ -111,33 +111,33 @@ pub(super) const COMMANDS: &[Command] = &[
         .doc(
             SCRIPTING,
             "7.0.0",
-            "Depends on the function that is executed.",
-            "Calls a function that writes nothing.",
+            "Depends on the function",
+            "Calls a read-only function.",
             "function numkeys [key [key ...]] [arg [arg ...]]",
         ),
     super::function::FUNCTION,
     Command::new("script", -2, container)
-        .doc(SCRIPTING, "2.6.0", "Depends on subcommand.", "Keeps scripts.", "")
+        .doc(SCRIPTING, "2.6.0", "Depends on subcommand.", "Manages the script cache.", "")
         .subcommands(&[
             Command::new("debug", 3, debug).flags(Flags::NOSCRIPT).doc(
                 SCRIPTING,
                 "3.2.0",
                 "O(1)",
-                "Has scripts run as usual: there is no debugger.",
+                "Accepted for compatibility; there is no debugger.",
                 "<YES|SYNC|NO>",
             ),
             Command::new("exists", -3, exists).flags(SCRIPT).tips(ALL_SHARDS_AND).doc(
                 SCRIPTING,
                 "2.6.0",
-                "O(N) with N being the number of scripts to check",
-                "Says which scripts are known.",
+                "O(N) for N scripts",
+                "Checks which scripts are cached.",
                 "sha1 [sha1 ...]",
             ),
             Command::new("flush", -2, flush).flags(SCRIPT).tips(ALL_NODES).doc(
                 SCRIPTING,
                 "2.6.0",
-                "O(N) with N being the number of scripts in cache",
-                "Forgets all scripts.",
+                "O(N) for N cached scripts",
+                "Empties the script cache.",
                 "[ASYNC|SYNC]",
             ),
             Command::new("help", 2, show_help).flags(Flags::LOADING.union(Flags::STALE)).doc(
@@ -150,19 +150,19 @@ pub(super) const COMMANDS: &[Command] = &[
             Command::new("kill", 2, kill)
                 .flags(Flags::NOSCRIPT.union(Flags::ALLOW_BUSY))
                 .tips(&["request_policy:all_shards", "response_policy:one_succeeded"])
-                .doc(SCRIPTING, "2.6.0", "O(1)", "Ends a script that runs for long.", ""),
+                .doc(SCRIPTING, "2.6.0", "O(1)", "Stops a long-running script.", ""),
             Command::new("load", 3, load_script).flags(SCRIPT).tips(ALL_NODES).doc(
                 SCRIPTING,
                 "2.6.0",
-                "O(N) with N being the length in bytes of the script body",
-                "Keeps a script, and answers its digest.",
+                "O(N) for N bytes",
+                "Caches a script and returns its digest.",
                 "script",
             ),
             Command::new("show", 3, show).flags(SCRIPT).doc(
                 SCRIPTING,
                 "8.0.0",
                 "O(1)",
-                "Shows the text of a script.",
+                "Returns a script's source.",
                 "sha1",
             ),
         ]),

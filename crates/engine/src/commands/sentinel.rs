@@ -54,14 +54,14 @@ const fn sub(
     Command::new(name, arity, to_the_core).flags(Flags::ADMIN).doc(
         Group::Sentinel,
         "2.8.4",
-        "O(N) where N is the number of instances",
+        "O(N) for N instances",
         summary,
         syntax,
     )
 }
 
-const ADDRESS: &str = "Answers the address of a primary.";
-const OPINION: &str = "Asks whether a primary is down, and for a vote.";
+const ADDRESS: &str = "Returns the address of a primary.";
+const OPINION: &str = "Asks whether a primary is down and requests a vote.";
 const OPINION_SYNTAX: &str = "ip port current-epoch runid";
 
 const SUBCOMMANDS: &[Command] = &[
@@ -79,17 +79,17 @@ const SUBCOMMANDS: &[Command] = &[
         "Shows the subcommands.",
         "",
     ),
-    sub("info-cache", -3, "Answers the last INFO of a primary and its replicas.", "name..."),
+    sub("info-cache", -3, "Returns the last INFO of a primary and its replicas.", "name..."),
     sub("is-master-down-by-addr", 6, OPINION, OPINION_SYNTAX),
     sub("is-primary-down-by-addr", 6, OPINION, OPINION_SYNTAX),
     sub("master", 3, "Describes a primary.", "name"),
     sub("masters", 2, "Describes all primaries.", ""),
-    sub("monitor", 6, "Begins to watch a primary.", "name ip port quorum"),
-    sub("myid", 2, "Answers this Sentinel's id.", ""),
-    sub("pending-scripts", 2, "Describes the scripts that run or wait.", ""),
+    sub("monitor", 6, "Starts monitoring a primary.", "name ip port quorum"),
+    sub("myid", 2, "Returns this Sentinel's ID.", ""),
+    sub("pending-scripts", 2, "Lists running and queued scripts.", ""),
     sub("primaries", 2, "Describes all primaries.", ""),
     sub("primary", 3, "Describes a primary.", "name"),
-    sub("remove", 3, "Stops watching a primary.", "name"),
+    sub("remove", 3, "Stops monitoring a primary.", "name"),
     sub("replicas", 3, "Describes the replicas of a primary.", "name"),
     sub("reset", 3, "Forgets the replicas and Sentinels of primaries.", "pattern"),
     sub("sentinels", 3, "Describes the other Sentinels of a primary.", "name"),
@@ -97,7 +97,7 @@ const SUBCOMMANDS: &[Command] = &[
     sub(
         "simulate-failure",
         -3,
-        "Has this Sentinel crash in its next failover.",
+        "Crashes this Sentinel during its next failover.",
         "<CRASH-AFTER-ELECTION|CRASH-AFTER-PROMOTION|HELP>...",
     ),
     sub("slaves", 3, "Describes the replicas of a primary.", "name"),

@@ -510,7 +510,7 @@ impl Command {
     /// Sets the cost, in words; and, by these and the flags, whether it is brief.
     pub(crate) const fn costs(mut self, complexity: &'static str) -> Command {
         const NOT_BRIEF: Flags = Flags::ADMIN.union(Flags::BLOCKING).union(Flags::YIELDS);
-        const EACH_KEY: &str = "O(N) where N is the number of keys";
+        const EACH_KEY: &str = "O(N) for N keys";
         let is_constant = is_same(complexity, "O(1)") || is_same(complexity, EACH_KEY);
         let is_brief =
             (is_constant || self.flags.contains(Flags::FAST)) && !self.flags.intersects(NOT_BRIEF);

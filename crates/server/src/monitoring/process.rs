@@ -8,9 +8,9 @@ use tessera_engine::{Exposition, MetricKind::*};
 pub(super) fn expose(server: &Server, out: &mut Exposition) {
     let host_status = crate::monitoring::status::status(server);
     let cpu = (host_status.cpu.user + host_status.cpu.system).as_secs_f64();
-    out.single("process_cpu_seconds_total", Counter, "Processor time, seconds.", cpu);
+    out.single("process_cpu_seconds_total", Counter, "CPU time in seconds.", cpu);
     let started = server.engine.started.0 as f64 / 1000.0;
-    out.single("process_start_time_seconds", Gauge, "When it started, Unix time.", started);
+    out.single("process_start_time_seconds", Gauge, "Unix time at startup.", started);
     if let Some(resident) = host_status.resident {
         out.single("process_resident_memory_bytes", Gauge, "Resident memory.", resident);
     }
@@ -28,7 +28,7 @@ pub(super) fn expose(server: &Server, out: &mut Exposition) {
         out.single("process_open_fds", Gauge, "Open descriptors.", open);
     }
     if let Ok((soft, _)) = getrlimit(Resource::RLIMIT_NOFILE) {
-        out.single("process_max_fds", Gauge, "The most descriptors that it may open.", soft);
+        out.single("process_max_fds", Gauge, "File descriptor limit.", soft);
     }
 }
 

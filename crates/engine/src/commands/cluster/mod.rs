@@ -27,10 +27,10 @@ const ADMIN: Flags = Flags::ADMIN.union(Flags::STALE);
 /// Describes the cluster.
 const SHOW: Flags = Flags::LOADING.union(Flags::STALE);
 
-const N_SLOTS: &str = "O(N) where N is the number of slots";
-const N_NODES: &str = "O(N) where N is the number of nodes";
-const N_KEYS: &str = "O(N) where N is the number of keys asked for";
-const N_BYTES: &str = "O(N) where N is the length of the key";
+const N_SLOTS: &str = "O(N) for N slots";
+const N_NODES: &str = "O(N) for N nodes";
+const N_KEYS: &str = "O(N) for N keys requested";
+const N_BYTES: &str = "O(N) for N bytes";
 
 pub(super) const COMMANDS: &[Command] = &[
     Command::new("asking", 1, asking)
@@ -48,14 +48,14 @@ pub(super) const COMMANDS: &[Command] = &[
         CLUSTER,
         "3.0.0",
         "O(1)",
-        "Lets a replica answer this connection's reads.",
+        "Lets a replica serve this connection's reads.",
         "",
     ),
     Command::new("readwrite", 1, readwrite).flags(FAST).categories(CONNECTION).doc(
         CLUSTER,
         "3.0.0",
         "O(1)",
-        "Has a replica redirect this connection's reads.",
+        "Cancels READONLY.",
         "",
     ),
     Command::new("trimslots", -5, slots::trimslots)
@@ -64,12 +64,12 @@ pub(super) const COMMANDS: &[Command] = &[
         .doc(
             Group::Server,
             "8.4.0",
-            "O(N) where N is the number of keys in the slots",
+            "O(N) for N keys in the slots",
             "Deletes the keys of slots that this node does not serve.",
             "RANGES numranges <startslot endslot>...",
         ),
     Command::new("cluster", -2, container)
-        .doc(CLUSTER, "3.0.0", "Depends on subcommand.", "The cluster.", "")
+        .doc(CLUSTER, "3.0.0", "Depends on subcommand.", "Manages the cluster.", "")
         .subcommands(SUBCOMMANDS),
 ];
 
@@ -115,7 +115,7 @@ const SUBCOMMANDS: &[Command] = &[
         CHANGE,
         migrations::cancelslotmigrations,
         "9.0.0",
-        "Ends the migrations of slots from this node.",
+        "Cancels this node's outgoing slot migrations.",
         "",
     ),
     sub(
@@ -123,7 +123,7 @@ const SUBCOMMANDS: &[Command] = &[
         3,
         ADMIN,
         "3.0.0",
-        "Answers how many nodes report a node as failing.",
+        "Counts the nodes that report a node as failing.",
         "node-id",
     )
     .costs(N_NODES)
@@ -134,7 +134,7 @@ const SUBCOMMANDS: &[Command] = &[
         Flags::STALE.union(Flags::WALKS),
         countkeysinslot,
         "3.0.0",
-        "Answers the number of keys in a slot.",
+        "Returns the number of keys in a slot.",
         "slot",
     ),
     here(
@@ -143,17 +143,16 @@ const SUBCOMMANDS: &[Command] = &[
         Flags::ADMIN.union(Flags::EXCLUSIVE).union(Flags::NOSCRIPT).union(Flags::NO_MULTI),
         cut::cut,
         "7.2.0",
-        "Holds writes back while a backup takes its cut of the cluster.",
+        "Pauses writes while a backup takes a consistent cut.",
         "<ANNOUNCE|<HOLD milliseconds>|RELEASE>",
     ),
-    sub("delslots", -3, CHANGE, "3.0.0", "Leaves slots without an owner.", "slot [slot ...]")
-        .costs(N_SLOTS),
+    sub("delslots", -3, CHANGE, "3.0.0", "Unassigns slots.", "slot [slot ...]").costs(N_SLOTS),
     sub(
         "delslotsrange",
         -4,
         CHANGE,
         "7.0.0",
-        "Leaves ranges of slots without an owner.",
+        "Unassigns ranges of slots.",
         "<start-slot end-slot>...",
     )
     .costs(N_SLOTS),
@@ -166,18 +165,17 @@ const SUBCOMMANDS: &[Command] = &[
         "Makes this replica the primary.",
         "[FORCE|TAKEOVER]",
     ),
-    sub("flushslots", 2, CHANGE, "3.0.0", "Leaves all of this node's slots without an owner.", "")
-        .costs(N_SLOTS),
+    sub("flushslots", 2, CHANGE, "3.0.0", "Unassigns all of this node's slots.", "").costs(N_SLOTS),
     here(
         "flushslot",
         -3,
         Flags::WRITE.union(Flags::NO_ASYNC_LOADING).union(Flags::ADMIN).union(Flags::EXCLUSIVE),
         slots::flushslot,
         "9.0.0",
-        "Deletes all keys of a slot.",
+        "Deletes all keys in a slot.",
         "slot [ASYNC|SYNC]",
     )
-    .costs("O(N) where N is the number of keys in the slot")
+    .costs("O(N) for N keys in the slot")
     .categories(Categories::KEYSPACE),
     sub("forget", 3, CHANGE, "3.0.0", "Removes a node from this node's table.", "node-id"),
     here(
@@ -186,7 +184,7 @@ const SUBCOMMANDS: &[Command] = &[
         Flags::STALE.union(Flags::WALKS),
         getkeysinslot,
         "3.0.0",
-        "Answers keys of a slot.",
+        "Lists keys in a slot.",
         "slot count",
     )
     .costs(N_KEYS)
@@ -197,18 +195,18 @@ const SUBCOMMANDS: &[Command] = &[
         SHOW.union(Flags::ADMIN),
         migrations::getslotmigrations,
         "9.0.0",
-        "Describes the migrations of slots from and to this node.",
+        "Describes incoming and outgoing slot migrations.",
         "",
     )
     .tips(CHANGING),
     sub("help", 2, SHOW, "5.0.0", "Shows the subcommands.", ""),
     sub("info", 2, SHOW, "3.0.0", "Describes the state of the cluster.", "").tips(CHANGING),
-    here("keyslot", 3, Flags::STALE, keyslot, "3.0.0", "Answers the slot of a key.", "key-name")
+    here("keyslot", 3, Flags::STALE, keyslot, "3.0.0", "Returns the slot of a key.", "key-name")
         .costs(N_BYTES),
-    sub("links", 2, Flags::STALE, "7.0.0", "Describes the links of the cluster bus.", "")
+    sub("links", 2, Flags::STALE, "7.0.0", "Describes the cluster bus links.", "")
         .costs(N_NODES)
         .tips(CHANGING),
-    sub("meet", -4, CHANGE, "3.0.0", "Joins this node with another.", "ip port [bus-port]"),
+    sub("meet", -4, CHANGE, "3.0.0", "Introduces this node to another.", "ip port [bus-port]"),
     here(
         "migrateslots",
         -4,
@@ -225,14 +223,14 @@ const SUBCOMMANDS: &[Command] = &[
         CHANGE,
         tasks::migration,
         "8.4.0",
-        "Has this node get slots with all their keys, and shows how far that is.",
+        "Starts, inspects or cancels a slot import.",
         "<IMPORT <start-slot end-slot>...|STATUS <ID task-id|ALL>|CANCEL <ID task-id|ALL>>",
     )
     .costs(N_SLOTS)
     .tips(CHANGING),
-    sub("myid", 2, SHOW, "3.0.0", "Answers this node's name.", ""),
-    sub("myshardid", 2, SHOW, "7.2.0", "Answers the name of this node's shard.", "").tips(CHANGING),
-    sub("nodes", 2, SHOW, "3.0.0", "Describes the nodes, as they stand in nodes.conf.", "")
+    sub("myid", 2, SHOW, "3.0.0", "Returns this node's ID.", ""),
+    sub("myshardid", 2, SHOW, "7.2.0", "Returns this node's shard ID.", "").tips(CHANGING),
+    sub("nodes", 2, SHOW, "3.0.0", "Lists the nodes in nodes.conf format.", "")
         .costs(N_NODES)
         .tips(CHANGING),
     sub("replicas", 3, ADMIN, "5.0.0", "Describes the replicas of a primary.", "node-id")
@@ -243,7 +241,7 @@ const SUBCOMMANDS: &[Command] = &[
         -3,
         CHANGE,
         "3.0.0",
-        "Makes this node a replica of another, or of none.",
+        "Sets or clears this node's primary.",
         "<node-id|NO ONE>",
     ),
     sub(
@@ -270,7 +268,7 @@ const SUBCOMMANDS: &[Command] = &[
         CHANGE.union(Flags::MAY_REPLICATE),
         setslot,
         "3.0.0",
-        "Says where a slot is, or goes.",
+        "Sets a slot's owner or migration state.",
         "slot <IMPORTING node-id|MIGRATING node-id|NODE node-id|STABLE> [TIMEOUT timeout]",
     ),
     sub("shards", 2, SHOW, "7.0.0", "Describes the shards.", "").costs(N_NODES).tips(CHANGING),
@@ -283,10 +281,10 @@ const SUBCOMMANDS: &[Command] = &[
         SHOW,
         slots::slot_stats,
         "8.0.0",
-        "Answers what is known of this shard's slots.",
+        "Returns statistics for this shard's slots.",
         "<<SLOTSRANGE start-slot end-slot>|<ORDERBY metric [LIMIT limit] [ASC|DESC]>>",
     )
-    .costs("O(N) where N is the number of slots; O(N*log(N)) with ORDERBY")
+    .costs("O(N) for N slots; O(N*log(N)) with ORDERBY")
     .tips(&["nondeterministic_output", "request_policy:all_shards"]),
     here(
         "syncslots",
@@ -294,7 +292,7 @@ const SUBCOMMANDS: &[Command] = &[
         CHANGE.union(Flags::NOSCRIPT).union(Flags::MAY_REPLICATE),
         migrations::syncslots,
         "9.0.0",
-        "Nodes send this to each other while slots move.",
+        "Used internally for slot migration.",
         "arg [arg ...]",
     ),
     sub("slots", 2, SHOW, "3.0.0", "Describes which node serves which slots.", "")
@@ -306,10 +304,10 @@ const SUBCOMMANDS: &[Command] = &[
         ADMIN,
         transactions::transactions,
         "7.2.0",
-        "Lists the transactions across shards that are in doubt on this node.",
+        "Lists this node's in-doubt cross-shard transactions.",
         "",
     )
-    .costs("O(N) where N is the number of their keys")
+    .costs("O(N) for N keys involved")
     .tips(CHANGING),
 ];
 

@@ -17,7 +17,7 @@ pub(super) const AUTH: Command =
     Command::new("auth", -2, auth).flags(BEFORE_AUTH).hides_if(|_, at| at > 0).doc(
         Group::Connection,
         "1.0.0",
-        "O(N) where N is the number of passwords of the user",
+        "O(N) for N passwords",
         "Authenticates the connection.",
         "[username] password",
     );
@@ -26,19 +26,13 @@ pub(super) const HELLO: Command =
         Group::Connection,
         "6.0.0",
         "O(1)",
-        "Chooses the protocol version, and may authenticate and name the connection.",
+        "Selects the protocol version, optionally authenticating and naming the client.",
         "[protover] [AUTH <username password>] [SETNAME clientname]",
     );
 pub(super) const RESET: Command = Command::new("reset", 1, reset)
     .role(Role::AtOnce)
     .flags(BEFORE_AUTH.union(Flags::IN_PUBSUB))
-    .doc(
-        Group::Connection,
-        "6.2.0",
-        "O(1)",
-        "Gives the connection the state that it began with.",
-        "",
-    );
+    .doc(Group::Connection, "6.2.0", "O(1)", "Restores the connection's initial state.", "");
 
 /// Whether an argument of HELLO is a name or password.
 fn is_login(args: Args<'_>, at: usize) -> bool {

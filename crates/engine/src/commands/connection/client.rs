@@ -30,28 +30,28 @@ const fn sub(
 }
 
 pub(super) const CLIENT: Command = Command::new("client", -2, container)
-    .doc(Group::Connection, "2.4.0", "Depends on subcommand.", "Connections of clients.", "")
+    .doc(Group::Connection, "2.4.0", "Depends on subcommand.", "Manages client connections.", "")
     .subcommands(&[
         sub(
             "caching",
             3,
             tracking::caching,
             "6.0.0",
-            "Says whether the keys of the next command are tracked.",
+            "Turns key tracking on or off for the next command.",
             "<YES|NO>",
         ),
-        sub("capa", -3, tracking::capa, "8.0.0", "Says what the client can do.", "capability [capability ...]"),
-        sub("getname", 2, getname, "2.6.9", "Answers the connection's name.", ""),
-        sub("getredir", 2, tracking::getredir, "6.0.0", "Answers where invalidation messages go.", ""),
+        sub("capa", -3, tracking::capa, "8.0.0", "Declares the client's capabilities.", "capability [capability ...]"),
+        sub("getname", 2, getname, "2.6.9", "Returns the connection's name.", ""),
+        sub("getredir", 2, tracking::getredir, "6.0.0", "Returns the ID of the client that receives invalidations.", ""),
         sub("help", 2, show_help, "5.0.0", "Shows the subcommands.", "")
             .flags(Flags::LOADING.union(Flags::STALE)),
-        sub("id", 2, id, "5.0.0", "Answers the connection's id.", ""),
+        sub("id", 2, id, "5.0.0", "Returns the connection's ID.", ""),
         sub(
             "import-source",
             3,
             import_source,
             "8.1.0",
-            "Says that the connection brings data from another server, under import-mode.",
+            "Marks the connection as a data source for import-mode.",
             "<ON|OFF>",
         ),
         sub("info", 2, info, "6.2.0", "Describes the connection.", "")
@@ -70,7 +70,7 @@ pub(super) const CLIENT: Command = Command::new("client", -2, container)
             -2,
             list,
             "2.4.0",
-            "Describes clients, one a line.",
+            "Describes clients, one per line.",
             filter::LIST_SYNTAX,
         )
         .flags(ADMIN)
@@ -80,28 +80,28 @@ pub(super) const CLIENT: Command = Command::new("client", -2, container)
             -3,
             maint_notifications,
             "8.8.0",
-            "Says whether the client is told of moves of slots and of planned failovers.",
+            "Controls notifications of slot moves and planned failovers.",
             "<ON|OFF> [MOVING-ENDPOINT-TYPE type]",
         ),
-        sub("no-evict", 3, no_evict, "7.0.0", "Spares the connection when clients are evicted.", "<ON|OFF>")
+        sub("no-evict", 3, no_evict, "7.0.0", "Exempts the connection from client eviction.", "<ON|OFF>")
             .flags(ADMIN),
-        sub("no-touch", 3, no_touch, "7.2.0", "Lets reads leave the access clock alone.", "<ON|OFF>"),
+        sub("no-touch", 3, no_touch, "7.2.0", "Stops reads from updating key access times.", "<ON|OFF>"),
         sub(
             "pause",
             -3,
             pause::pause,
             "3.0.0",
-            "Holds clients' commands back for a while.",
+            "Pauses client commands temporarily.",
             "timeout [WRITE|ALL]",
         )
         .flags(ADMIN),
-        sub("reply", 3, reply, "3.2.0", "Says whether commands are answered.", "<ON|OFF|SKIP>"),
+        sub("reply", 3, reply, "3.2.0", "Turns replies on or off.", "<ON|OFF|SKIP>"),
         sub(
             "setinfo",
             4,
             setinfo,
             "7.2.0",
-            "Says what the client library is.",
+            "Sets the client library's name or version.",
             "<LIB-NAME libname|LIB-VER libver>",
         )
         .tips(ALL_NODES),
@@ -111,16 +111,16 @@ pub(super) const CLIENT: Command = Command::new("client", -2, container)
             -3,
             tracking::tracking,
             "6.0.0",
-            "Says whether the client is to hear of changes of the keys that it reads.",
+            "Controls invalidation messages for client-side caching.",
             "<ON|OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]",
         ),
-        sub("trackinginfo", 2, tracking::trackinginfo, "6.2.0", "Answers whether keys are tracked.", ""),
+        sub("trackinginfo", 2, tracking::trackinginfo, "6.2.0", "Returns the connection's tracking settings.", ""),
         sub(
             "unblock",
             -3,
             unblock::unblock,
             "5.0.0",
-            "Ends the waiting of a client in a blocking command.",
+            "Wakes a blocked client.",
             "client-id [TIMEOUT|ERROR]",
         )
         .flags(ADMIN),

@@ -16,43 +16,28 @@ use tessera_resp::Protocol;
 
 const ALWAYS: Flags = Flags::NOSCRIPT.union(Flags::LOADING).union(Flags::STALE).union(Flags::FAST);
 
-pub(super) const COMMANDS: &[Command] = &[
-    Command::new("ping", -1, ping)
-        .flags(Flags::FAST.union(Flags::SAYS_HEALTH).union(Flags::IN_PUBSUB))
-        .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
-        .doc(
-            Group::Connection,
-            "1.0.0",
-            "O(1)",
-            "Answers PONG, or the message it was given.",
-            "[message]",
-        ),
-    Command::new("echo", 2, echo).flags(Flags::LOADING.union(Flags::STALE).union(Flags::FAST)).doc(
-        Group::Connection,
-        "1.0.0",
-        "O(1)",
-        "Answers the message it was given.",
-        "message",
-    ),
-    Command::new("select", 2, select)
-        .flags(Flags::LOADING.union(Flags::STALE).union(Flags::FAST))
-        .role(Role::Select)
-        .doc(
-            Group::Connection,
-            "1.0.0",
-            "O(1)",
-            "Chooses the database of the connection.",
-            "index",
-        ),
-    Command::new("quit", -1, quit)
-        .role(Role::AtOnce)
-        .flags(ALWAYS.union(Flags::ALLOW_BUSY).union(Flags::NO_AUTH).union(Flags::IN_PUBSUB))
-        .doc(Group::Connection, "1.0.0", "O(1)", "Closes the connection.", ""),
-    auth::AUTH,
-    auth::HELLO,
-    auth::RESET,
-    client::CLIENT,
-];
+pub(super) const COMMANDS: &[Command] =
+    &[
+        Command::new("ping", -1, ping)
+            .flags(Flags::FAST.union(Flags::SAYS_HEALTH).union(Flags::IN_PUBSUB))
+            .tips(&["request_policy:all_shards", "response_policy:all_succeeded"])
+            .doc(Group::Connection, "1.0.0", "O(1)", "Returns PONG or the message.", "[message]"),
+        Command::new("echo", 2, echo)
+            .flags(Flags::LOADING.union(Flags::STALE).union(Flags::FAST))
+            .doc(Group::Connection, "1.0.0", "O(1)", "Returns the message.", "message"),
+        Command::new("select", 2, select)
+            .flags(Flags::LOADING.union(Flags::STALE).union(Flags::FAST))
+            .role(Role::Select)
+            .doc(Group::Connection, "1.0.0", "O(1)", "Switches to another database.", "index"),
+        Command::new("quit", -1, quit)
+            .role(Role::AtOnce)
+            .flags(ALWAYS.union(Flags::ALLOW_BUSY).union(Flags::NO_AUTH).union(Flags::IN_PUBSUB))
+            .doc(Group::Connection, "1.0.0", "O(1)", "Closes the connection.", ""),
+        auth::AUTH,
+        auth::HELLO,
+        auth::RESET,
+        client::CLIENT,
+    ];
 
 fn ping(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let is_resp2 = cx.reply.protocol == Protocol::Resp2;

@@ -30,8 +30,8 @@ pub(super) const CLUSTERSCAN: Command = Command {
 .doc(
     Group::Cluster,
     "9.1.0",
-    "O(1) for a step, O(N) for all of them, where N is the number of keys in the cluster",
-    "Answers some keys of the cluster, and a cursor to go on with.",
+    "O(1) per call, O(N) to scan N keys",
+    "Scans the cluster's keys with a cursor.",
     "cursor [MATCH pattern] [COUNT count] [TYPE type] [SLOT slot]",
 );
 

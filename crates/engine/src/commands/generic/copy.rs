@@ -13,7 +13,7 @@ pub(super) const COPY: Command = Command::new("copy", -3, copy)
     .doc(
         GENERIC,
         "6.2.0",
-        "O(N) where N is the size of the value",
+        "O(N) in the value's size",
         "Copies a key's value and expiry to another key.",
         "source destination [DB destination-db] [REPLACE]",
     );

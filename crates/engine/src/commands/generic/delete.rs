@@ -14,8 +14,8 @@ pub(super) const DEL: Command = Command::new("del", -2, delete)
     .doc(
         GENERIC,
         "1.0.0",
-        "O(N) where N is the number of keys",
-        "Deletes keys, and answers how many there were.",
+        "O(N) for N keys",
+        "Deletes keys and returns how many existed.",
         "key [key ...]",
     );
 pub(super) const UNLINK: Command = Command::new("unlink", -2, delete)
@@ -26,8 +26,8 @@ pub(super) const UNLINK: Command = Command::new("unlink", -2, delete)
     .doc(
         GENERIC,
         "4.0.0",
-        "O(1) for each key",
-        "Deletes keys; what takes long to free is freed later.",
+        "O(1) per key",
+        "Deletes keys, freeing large values in the background.",
         "key [key ...]",
     );
 pub(super) const EXISTS: Command = Command::new("exists", -2, exists)
@@ -38,8 +38,8 @@ pub(super) const EXISTS: Command = Command::new("exists", -2, exists)
     .doc(
         GENERIC,
         "1.0.0",
-        "O(N) where N is the number of keys",
-        "Answers how many of the keys exist; a key that is named twice counts twice.",
+        "O(N) for N keys",
+        "Counts how many of the keys exist, including duplicates.",
         "key [key ...]",
     );
 pub(super) const TOUCH: Command = Command::new("touch", -2, touch)
@@ -50,15 +50,15 @@ pub(super) const TOUCH: Command = Command::new("touch", -2, touch)
     .doc(
         GENERIC,
         "3.2.1",
-        "O(N) where N is the number of keys",
-        "Marks keys as just used, and answers how many there are.",
+        "O(N) for N keys",
+        "Marks keys as recently used and returns how many exist.",
         "key [key ...]",
     );
 pub(super) const TYPE: Command = Command::new("type", 2, type_of)
     .flags(READ_FAST)
     .keys(1, 1, 1)
     .uses(&[KeyUse::RO])
-    .doc(GENERIC, "1.0.0", "O(1)", "Answers the type of a key's value.", "key");
+    .doc(GENERIC, "1.0.0", "O(1)", "Returns a value's type.", "key");
 
 fn delete(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let mut deleted = 0;

@@ -22,13 +22,7 @@ pub(super) const DUMP: Command = Command::new("dump", 2, dump)
     .keys(1, 1, 1)
     .uses(&[KeyUse::RO_ACCESS])
     .tips(&["nondeterministic_output"])
-    .doc(
-        GENERIC,
-        "2.6.0",
-        "O(N) where N is the size of the value",
-        "Answers a key's value as bytes, which RESTORE takes.",
-        "key",
-    );
+    .doc(GENERIC, "2.6.0", "O(N) in the value's size", "Serializes a value for RESTORE.", "key");
 pub(super) const RESTORE: Command =
     restore_command("restore", "2.6.0").flags(WRITE.union(Flags::DENYOOM));
 /// The command that MIGRATE of Redis sends to a node that is importing the slot.
@@ -43,8 +37,8 @@ const fn restore_command(name: &'static str, since: &'static str) -> Command {
         .doc(
             GENERIC,
             since,
-            "O(N) where N is the size of the value; O(N*log(N)) for sorted sets",
-            "Makes a key of what DUMP has answered.",
+            "O(N) in the value's size; O(N*log(N)) for sorted sets",
+            "Creates a key from a DUMP payload.",
             "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]",
         )
 }

@@ -38,7 +38,7 @@ pub(super) const EXPIREAT: Command = Command::new("expireat", -3, expireat)
         GENERIC,
         "1.2.0",
         "O(1)",
-        "Sets the moment at which a key expires, in seconds since 1970.",
+        "Sets a key's expiry in Unix seconds.",
         "key unix-time-seconds [NX|XX|GT|LT]",
     );
 pub(super) const PEXPIREAT: Command = Command::new("pexpireat", -3, pexpireat)
@@ -49,7 +49,7 @@ pub(super) const PEXPIREAT: Command = Command::new("pexpireat", -3, pexpireat)
         GENERIC,
         "2.6.0",
         "O(1)",
-        "Sets the moment at which a key expires, in milliseconds since 1970.",
+        "Sets a key's expiry in Unix milliseconds.",
         "key unix-time-milliseconds [NX|XX|GT|LT]",
     );
 

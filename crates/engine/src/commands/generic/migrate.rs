@@ -36,7 +36,7 @@ pub(super) const MIGRATE: Command = Command {
         .doc(
             GENERIC,
             "2.6.0",
-            "O(N) where N is the size of the values",
+            "O(N) in the values' size",
             "Moves keys to another server.",
             "host port <key|\"\"> destination-db timeout [COPY] [REPLACE] \
              [AUTH password|<AUTH2 username password>] [KEYS key...]",

@@ -23,12 +23,12 @@ const fn question(
 }
 
 pub(super) const OBJECT: Command = Command::new("object", -2, container)
-    .doc(GENERIC, "2.2.3", "Depends on subcommand.", "How values are kept.", "")
+    .doc(GENERIC, "2.2.3", "Depends on subcommand.", "Inspects stored values.", "")
     .subcommands(&[
-        question("encoding", encoding, "2.2.3", "Answers the encoding of a key's value."),
-        question("freq", freq, "4.0.0", "Answers how often a key is used, under an LFU policy."),
-        question("idletime", idletime, "2.2.3", "Answers for how many seconds a key was not used."),
-        question("refcount", refcount, "2.2.3", "Answers how many references a value has."),
+        question("encoding", encoding, "2.2.3", "Returns a value's encoding."),
+        question("freq", freq, "4.0.0", "Returns a key's LFU counter."),
+        question("idletime", idletime, "2.2.3", "Returns the seconds since a key was last used."),
+        question("refcount", refcount, "2.2.3", "Returns a value's reference count."),
         Command::new("help", 2, show_help).flags(Flags::LOADING.union(Flags::STALE)).doc(
             GENERIC,
             "6.2.0",

@@ -13,7 +13,7 @@ pub(super) const RENAME: Command = Command::new("rename", 3, rename)
         GENERIC,
         "1.0.0",
         "O(1)",
-        "Renames a key; what the new name held is deleted.",
+        "Renames a key, replacing any key with the new name.",
         "key newkey",
     );
 pub(super) const RENAMENX: Command = Command::new("renamenx", 3, renamenx)

@@ -13,7 +13,7 @@ use tessera_store::{Busy, Entry, ScanCursor};
 pub(super) const RANDOMKEY: Command = Command::new("randomkey", 1, random_key)
     .flags(READ.union(Flags::WALKS))
     .tips(&["request_policy:all_shards", "response_policy:special", "nondeterministic_output"])
-    .doc(GENERIC, "1.0.0", "O(1)", "Answers some key of the database.", "");
+    .doc(GENERIC, "1.0.0", "O(1)", "Returns a random key.", "");
 pub(super) const KEYS: Command = Command::new("keys", 2, keys)
     .flags(READ.union(Flags::WALKS))
     .categories(Categories::KEYSPACE.union(Categories::DANGEROUS))
@@ -21,8 +21,8 @@ pub(super) const KEYS: Command = Command::new("keys", 2, keys)
     .doc(
         GENERIC,
         "1.0.0",
-        "O(N) where N is the number of keys in the database",
-        "Answers all keys that match a pattern.",
+        "O(N) for N keys in the database",
+        "Returns all keys that match a pattern.",
         "pattern",
     );
 pub(super) const SCAN: Command = Command::new("scan", -2, scan)
@@ -31,8 +31,8 @@ pub(super) const SCAN: Command = Command::new("scan", -2, scan)
     .doc(
         GENERIC,
         "2.8.0",
-        "O(1) for a step, O(N) for all of them, where N is the number of keys in the database",
-        "Answers some keys, and a cursor to go on with.",
+        "O(1) per call, O(N) to scan N keys",
+        "Scans keys with a cursor.",
         "cursor [MATCH pattern] [COUNT count] [TYPE type]",
     );
 

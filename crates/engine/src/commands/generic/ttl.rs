@@ -8,28 +8,20 @@ pub(super) const TTL: Command = Command::new("ttl", 2, ttl)
     .flags(READ_FAST)
     .keys(1, 1, 1)
     .tips(&["nondeterministic_output"])
-    .doc(GENERIC, "1.0.0", "O(1)", "Answers a key's time to live in seconds.", "key");
+    .doc(GENERIC, "1.0.0", "O(1)", "Returns a key's time to live in seconds.", "key");
 pub(super) const PTTL: Command = Command::new("pttl", 2, pttl)
     .flags(READ_FAST)
     .keys(1, 1, 1)
     .tips(&["nondeterministic_output"])
-    .doc(GENERIC, "2.6.0", "O(1)", "Answers a key's time to live in milliseconds.", "key");
-pub(super) const EXPIRETIME: Command =
-    Command::new("expiretime", 2, expiretime).flags(READ_FAST).keys(1, 1, 1).doc(
-        GENERIC,
-        "7.0.0",
-        "O(1)",
-        "Answers the moment at which a key expires, in seconds since 1970.",
-        "key",
-    );
-pub(super) const PEXPIRETIME: Command =
-    Command::new("pexpiretime", 2, pexpiretime).flags(READ_FAST).keys(1, 1, 1).doc(
-        GENERIC,
-        "7.0.0",
-        "O(1)",
-        "Answers the moment at which a key expires, in milliseconds since 1970.",
-        "key",
-    );
+    .doc(GENERIC, "2.6.0", "O(1)", "Returns a key's time to live in milliseconds.", "key");
+pub(super) const EXPIRETIME: Command = Command::new("expiretime", 2, expiretime)
+    .flags(READ_FAST)
+    .keys(1, 1, 1)
+    .doc(GENERIC, "7.0.0", "O(1)", "Returns a key's expiry in Unix seconds.", "key");
+pub(super) const PEXPIRETIME: Command = Command::new("pexpiretime", 2, pexpiretime)
+    .flags(READ_FAST)
+    .keys(1, 1, 1)
+    .doc(GENERIC, "7.0.0", "O(1)", "Returns a key's expiry in Unix milliseconds.", "key");
 pub(super) const PERSIST: Command = Command::new("persist", 2, persist)
     .flags(WRITE_FAST)
     .keys(1, 1, 1)

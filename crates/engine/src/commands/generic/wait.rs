@@ -15,7 +15,7 @@ pub(super) const WAIT: Command = Command::new("wait", 3, wait)
         GENERIC,
         "3.0.0",
         "O(1)",
-        "Waits until so many replicas have acknowledged this connection's writes.",
+        "Waits for replicas to acknowledge this connection's writes.",
         "numreplicas timeout",
     );
 pub(super) const WAITAOF: Command = Command::new("waitaof", 4, wait_aof)
@@ -26,7 +26,7 @@ pub(super) const WAITAOF: Command = Command::new("waitaof", 4, wait_aof)
         GENERIC,
         "7.2.0",
         "O(1)",
-        "Waits until this connection's writes are on the disks of this node and of replicas.",
+        "Waits for this connection's writes to reach local and replica disks.",
         "numlocal numreplicas timeout",
     );
 

@@ -12,7 +12,7 @@ use crate::wait::deferred::Task;
 use crate::{Args, Cx, Db, Done, Engine, Fail, Handler};
 use tessera_resp::Reply;
 
-const USERS: &str = "O(N). Where N is the number of configured users.";
+const USERS: &str = "O(N) for N users";
 const ALL_NODES: &[&str] = &["request_policy:all_nodes", "response_policy:all_succeeded"];
 const OPEN: Flags = ALWAYS.union(Flags::NOSCRIPT);
 const ADMIN: Flags = OPEN.union(Flags::ADMIN);
@@ -34,22 +34,22 @@ const fn sub(
 }
 
 pub(super) const ACL: Command = Command::new("acl", -2, container)
-    .doc(SERVER, "6.0.0", "Depends on subcommand.", "Users and what they may do.", "")
+    .doc(SERVER, "6.0.0", "Depends on subcommand.", "Manages users and permissions.", "")
     .subcommands(&[
         sub(
             "cat",
             -2,
             (cat, OPEN),
-            "O(1) since the categories and commands are a fixed set.",
-            "Lists the categories of commands, or the commands of one.",
+            "O(1)",
+            "Lists the command categories, or the commands in one.",
             "[category]",
         ),
         sub(
             "deluser",
             -3,
             (deluser, ADMIN),
-            "O(1) amortized time considering the typical user.",
-            "Deletes users, and disconnects their clients.",
+            "O(1), amortized",
+            "Deletes users and disconnects their clients.",
             "<username>...",
         )
         .hides_if(NAMES_AND_RULES)
@@ -60,17 +60,17 @@ pub(super) const ACL: Command = Command::new("acl", -2, container)
                 "dryrun",
                 -4,
                 (|_, cx, args| UserQuery::DryRun.ask(cx, args), ADMIN),
-                "O(1).",
-                "Tells whether a user may run a command, without running it.",
+                "O(1)",
+                "Checks whether a user may run a command.",
                 "username command [<arg>...]",
             )
         },
-        sub("genpass", -2, (genpass, OPEN), "O(1)", "Answers a random password.", "[bits]"),
+        sub("genpass", -2, (genpass, OPEN), "O(1)", "Returns a random password.", "[bits]"),
         sub(
             "getuser",
             3,
             (|_, cx, args| UserQuery::GetUser.ask(cx, args), ADMIN),
-            "O(N). Where N is the number of password, command and pattern rules that the user has.",
+            "O(N) for N rules",
             "Describes a user.",
             "username",
         )
@@ -89,8 +89,8 @@ pub(super) const ACL: Command = Command::new("acl", -2, container)
             "log",
             -2,
             (log, ADMIN),
-            "O(N) with N being the number of entries shown.",
-            "Lists what was denied lately.",
+            "O(N) for N entries shown",
+            "Lists recent denials.",
             "[count|RESET]",
         ),
         sub("save", 2, (save, ADMIN), USERS, "Writes the users to the ACL file.", "")
@@ -99,7 +99,7 @@ pub(super) const ACL: Command = Command::new("acl", -2, container)
             "setuser",
             -3,
             (setuser, ADMIN),
-            "O(N). Where N is the number of rules provided.",
+            "O(N) for N rules",
             "Creates or changes a user.",
             "username [<rule>...]",
         )
@@ -110,10 +110,10 @@ pub(super) const ACL: Command = Command::new("acl", -2, container)
             2,
             (|_, cx, args| UserQuery::Users.ask(cx, args), ADMIN),
             USERS,
-            "Lists the names of the users.",
+            "Lists the user names.",
             "",
         ),
-        sub("whoami", 2, (whoami, OPEN), "O(1)", "Answers the name of this client's user.", ""),
+        sub("whoami", 2, (whoami, OPEN), "O(1)", "Returns the connection's user name.", ""),
     ]);
 
 fn show_help(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {

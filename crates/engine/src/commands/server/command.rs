@@ -23,7 +23,7 @@ const fn sub(
     Command::new(name, arity, handler).flags(ALWAYS).categories(CONNECTION).doc(
         SERVER,
         since,
-        "O(N) where N is the number of commands",
+        "O(N) for N commands",
         summary,
         syntax,
     )
@@ -33,15 +33,15 @@ pub(super) const COMMAND: Command = Command::new("command", -1, all)
     .flags(ALWAYS)
     .categories(CONNECTION)
     .tips(ANY_ORDER)
-    .doc(SERVER, "2.8.13", "O(N) where N is the number of commands", "Describes all commands.", "")
+    .doc(SERVER, "2.8.13", "O(N) for N commands", "Describes all commands.", "")
     .subcommands(&[
-        sub("count", 2, count, "2.8.13", "Answers the number of commands.", ""),
+        sub("count", 2, count, "2.8.13", "Returns the number of commands.", ""),
         sub(
             "docs",
             -2,
             docs::docs,
             "7.0.0",
-            "Documents commands.",
+            "Returns command documentation.",
             "[command-name [command-name ...]]",
         )
         .tips(ANY_ORDER),
@@ -50,7 +50,7 @@ pub(super) const COMMAND: Command = Command::new("command", -1, all)
             -3,
             getkeys,
             "2.8.13",
-            "Answers the keys of a command.",
+            "Returns the keys of a command.",
             "command [arg [arg ...]]",
         ),
         sub(
@@ -58,7 +58,7 @@ pub(super) const COMMAND: Command = Command::new("command", -1, all)
             -3,
             getkeysandflags,
             "7.0.0",
-            "Answers the keys of a command, and how it uses them.",
+            "Returns the keys of a command and how it uses them.",
             "command [arg [arg ...]]",
         ),
         sub("help", 2, show_help, "5.0.0", "Shows the subcommands.", ""),
@@ -69,7 +69,7 @@ pub(super) const COMMAND: Command = Command::new("command", -1, all)
             -2,
             list,
             "7.0.0",
-            "Answers the names of commands.",
+            "Lists command names.",
             "[FILTERBY <MODULE module-name|ACLCAT category|PATTERN pattern>]",
         )
         .tips(ANY_ORDER),

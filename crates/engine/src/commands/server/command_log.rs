@@ -29,13 +29,13 @@ const fn sub(
 }
 
 pub(super) const SLOWLOG: Command = Command::new("slowlog", -2, container)
-    .doc(SERVER, "2.2.12", "Depends on subcommand.", "Commands that took long.", "")
+    .doc(SERVER, "2.2.12", "Depends on subcommand.", "Inspects the slow log.", "")
     .subcommands(&[
         sub(
             ("get", "2.2.12"),
             -2,
             slowlog_get,
-            "O(N) where N is the number of entries returned",
+            "O(N) for N entries returned",
             "Lists the newest entries.",
             "[count]",
         )
@@ -52,7 +52,7 @@ pub(super) const SLOWLOG: Command = Command::new("slowlog", -2, container)
             2,
             |_, cx, _| count(cx, About::Slow),
             "O(1)",
-            "Answers how many entries there are.",
+            "Counts the entries.",
             "",
         )
         .tips(SUM),
@@ -60,8 +60,8 @@ pub(super) const SLOWLOG: Command = Command::new("slowlog", -2, container)
             ("reset", "2.2.12"),
             2,
             |_, cx, _| reset(cx, About::Slow),
-            "O(N) where N is the number of entries in the slowlog",
-            "Forgets all entries.",
+            "O(N) for N entries",
+            "Clears the slow log.",
             "",
         )
         .tips(ALL_SUCCEED),
@@ -72,7 +72,7 @@ pub(super) const COMMANDLOG: Command = Command::new("commandlog", -2, container)
         SERVER,
         "8.1.0",
         "Depends on subcommand.",
-        "Commands that took long, or had much to ask or to answer.",
+        "Inspects the logs of slow and large commands.",
         "",
     )
     .subcommands(&[
@@ -84,7 +84,7 @@ pub(super) const COMMANDLOG: Command = Command::new("commandlog", -2, container)
                 let count = count_of(args.at(2))?;
                 entries(cx, about(args.at(3))?, count)
             },
-            "O(N) where N is the number of entries returned",
+            "O(N) for N entries returned",
             "Lists the newest entries of a log.",
             "count <SLOW|LARGE-REQUEST|LARGE-REPLY>",
         )
@@ -101,7 +101,7 @@ pub(super) const COMMANDLOG: Command = Command::new("commandlog", -2, container)
             3,
             |_, cx, args| count(cx, about(args.at(2))?),
             "O(1)",
-            "Answers how many entries a log has.",
+            "Counts a log's entries.",
             "<SLOW|LARGE-REQUEST|LARGE-REPLY>",
         )
         .tips(SUM),
@@ -109,8 +109,8 @@ pub(super) const COMMANDLOG: Command = Command::new("commandlog", -2, container)
             ("reset", "8.1.0"),
             3,
             |_, cx, args| reset(cx, about(args.at(2))?),
-            "O(N) where N is the number of entries in the commandlog",
-            "Forgets all entries of a log.",
+            "O(N) for N entries",
+            "Clears a log.",
             "<SLOW|LARGE-REQUEST|LARGE-REPLY>",
         )
         .tips(ALL_SUCCEED),

@@ -13,13 +13,13 @@ const ADMIN: Flags = ALWAYS.union(Flags::ADMIN).union(Flags::NOSCRIPT);
 const ALL_NODES: &[&str] = &["request_policy:all_nodes", "response_policy:all_succeeded"];
 
 pub(super) const CONFIG: Command = Command::new("config", -2, container)
-    .doc(SERVER, "2.0.0", "Depends on subcommand.", "The configuration.", "")
+    .doc(SERVER, "2.0.0", "Depends on subcommand.", "Manages the configuration.", "")
     .subcommands(&[
         Command::new("get", -3, get).flags(ADMIN).doc(
             SERVER,
             "2.0.0",
-            "O(N) where N is the number of directives",
-            "Answers directives whose names match patterns.",
+            "O(N) for N directives",
+            "Returns directives whose names match patterns.",
             "<parameter>...",
         ),
         Command::new("help", 2, show_help).flags(ALWAYS).doc(
@@ -33,7 +33,7 @@ pub(super) const CONFIG: Command = Command::new("config", -2, container)
             SERVER,
             "2.0.0",
             "O(1)",
-            "Sets the counters that INFO shows to zero.",
+            "Resets the INFO counters.",
             "",
         ),
         Command::new("rewrite", 2, rewrite).flags(ADMIN).tips(ALL_NODES).doc(
@@ -46,8 +46,8 @@ pub(super) const CONFIG: Command = Command::new("config", -2, container)
         Command::new("set", -4, set).flags(ADMIN).tips(ALL_NODES).hides_if(is_secret).doc(
             SERVER,
             "2.0.0",
-            "O(N) where N is the number of directives",
-            "Sets directives, all or none.",
+            "O(N) for N directives",
+            "Sets directives atomically.",
             "<parameter value>...",
         ),
     ]);

@@ -13,7 +13,7 @@ pub(super) const DBSIZE: Command = Command::new("dbsize", 1, dbsize)
     .flags(Flags::READONLY.union(Flags::FAST).union(Flags::WALKS))
     .categories(Categories::KEYSPACE)
     .tips(&["request_policy:all_shards", "response_policy:agg_sum"])
-    .doc(SERVER, "1.0.0", "O(1)", "Answers the number of keys in the database.", "");
+    .doc(SERVER, "1.0.0", "O(1)", "Returns the number of keys in the database.", "");
 pub(super) const FLUSHDB: Command = Command::new("flushdb", -1, flushdb)
     .flags(Flags::WRITE.union(Flags::EXCLUSIVE))
     .categories(DANGEROUS)
@@ -21,8 +21,8 @@ pub(super) const FLUSHDB: Command = Command::new("flushdb", -1, flushdb)
     .doc(
         SERVER,
         "1.0.0",
-        "O(1); freeing goes on in the background",
-        "Deletes all keys of the database.",
+        "O(1); memory is freed in the background",
+        "Empties the current database.",
         "[ASYNC|SYNC]",
     );
 pub(super) const FLUSHALL: Command = Command::new("flushall", -1, flushall)
@@ -32,8 +32,8 @@ pub(super) const FLUSHALL: Command = Command::new("flushall", -1, flushall)
     .doc(
         SERVER,
         "1.0.0",
-        "O(1); freeing goes on in the background",
-        "Deletes all keys of all databases.",
+        "O(1); memory is freed in the background",
+        "Empties all databases.",
         "[ASYNC|SYNC]",
     );
 pub(super) const SWAPDB: Command = Command::new("swapdb", 3, swapdb)

@@ -30,14 +30,14 @@ const fn sub(
 }
 
 pub(super) const HOTKEYS: Command = Command::new("hotkeys", -2, container)
-    .doc(SERVER, "8.6.0", "Depends on subcommand.", "Looks for the keys that take most.", "")
+    .doc(SERVER, "8.6.0", "Depends on subcommand.", "Finds the busiest keys.", "")
     .subcommands(&[
         sub(
             "get",
             2,
             get,
-            "O(K) where K is the number of hotkeys returned.",
-            "Answers the keys that were found, and what all calls took.",
+            "O(K) for K keys returned",
+            "Returns the hot keys and totals for all calls.",
             "",
         ),
         Command::new("help", 2, show_help).flags(ALWAYS).doc(
@@ -47,17 +47,17 @@ pub(super) const HOTKEYS: Command = Command::new("hotkeys", -2, container)
             "Shows the subcommands.",
             "",
         ),
-        sub("reset", 2, reset, "O(1)", "Forgets what was found.", ""),
+        sub("reset", 2, reset, "O(1)", "Clears the hot key results.", ""),
         sub(
             "start",
             -2,
             start,
             "O(1)",
-            "Begins to look for them.",
+            "Starts tracking hot keys.",
             "<METRICS count [CPU] [NET]> [COUNT k] [DURATION seconds] [SAMPLE ratio] \
              [SLOTS count slot [slot ...]]",
         ),
-        sub("stop", 2, stop, "O(1)", "Ends the search.", ""),
+        sub("stop", 2, stop, "O(1)", "Stops tracking hot keys.", ""),
     ]);
 
 fn show_help(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {

@@ -10,7 +10,7 @@ pub(super) const LOLWUT: Command =
         SERVER,
         "5.0.0",
         "O(1)",
-        "Lays a small mosaic, and answers the version.",
+        "Draws a small mosaic and shows the version.",
         "[VERSION version] [columns] [rows]",
     );
 

@@ -35,7 +35,7 @@ pub(super) const COMMANDS: &[Command] = &[
         SERVER,
         "2.6.0",
         "O(1)",
-        "Answers the server's time.",
+        "Returns the server's time.",
         "",
     ),
     database::DBSIZE,

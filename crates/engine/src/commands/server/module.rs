@@ -9,7 +9,7 @@ use crate::{Args, Cx, Db, Done, Fail};
 const FLAGS: Flags = ALWAYS.union(Flags::ADMIN).union(Flags::NOSCRIPT);
 
 pub(super) const MODULE: Command = Command::new("module", -2, container)
-    .doc(SERVER, "4.0.0", "Depends on subcommand.", "The modules that are built in.", "")
+    .doc(SERVER, "4.0.0", "Depends on subcommand.", "Inspects the built-in modules.", "")
     .subcommands(&[
         Command::new("help", 2, show_help).flags(ALWAYS).doc(
             SERVER,
@@ -21,26 +21,26 @@ pub(super) const MODULE: Command = Command::new("module", -2, container)
         Command::new("list", 2, list)
             .flags(Flags::ADMIN.union(Flags::NOSCRIPT))
             .tips(&["nondeterministic_output_order"])
-            .doc(SERVER, "4.0.0", "O(1)", "Answers the modules that are built in.", ""),
+            .doc(SERVER, "4.0.0", "O(1)", "Lists the built-in modules.", ""),
         Command::new("load", -3, refuse).flags(FLAGS).doc(
             SERVER,
             "4.0.0",
             "O(1)",
-            "Is refused.",
+            "Not supported.",
             "path [arg ...]",
         ),
         Command::new("loadex", -3, refuse).flags(FLAGS).doc(
             SERVER,
             "7.0.0",
             "O(1)",
-            "Is refused.",
+            "Not supported.",
             "path [CONFIG name value ...] [ARGS arg ...]",
         ),
         Command::new("unload", 3, unload).flags(FLAGS).doc(
             SERVER,
             "4.0.0",
             "O(1)",
-            "Is refused.",
+            "Not supported.",
             "name",
         ),
     ]);

@@ -6,13 +6,7 @@ use crate::{Args, Cx, Db, Done, Fail};
 
 pub(super) const MONITOR: Command = Command::new("monitor", 1, monitor)
     .flags(ALWAYS.union(Flags::ADMIN).union(Flags::NOSCRIPT))
-    .doc(
-        SERVER,
-        "1.0.0",
-        "",
-        "Sends the client each command that the server runs, until RESET.",
-        "",
-    );
+    .doc(SERVER, "1.0.0", "", "Streams every executed command to the client until RESET.", "");
 
 fn monitor(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
     if !cx.may_block {

@@ -16,13 +16,13 @@ const STREAM: Flags =
 pub(super) const ROLE: Command = Command::new("role", 1, role)
     .flags(ALWAYS_FAST.union(Flags::NOSCRIPT))
     .categories(Categories::ADMIN.union(Categories::DANGEROUS))
-    .doc(SERVER, "2.8.12", "O(1)", "Answers whether this is a primary or a replica.", "");
+    .doc(SERVER, "2.8.12", "O(1)", "Reports whether this server is a primary or a replica.", "");
 pub(super) const REPLICAOF: Command =
     Command::new("replicaof", 3, replicaof).flags(REPLICAOF_FLAGS).doc(
         SERVER,
         "5.0.0",
         "O(1)",
-        "Makes this a replica of another server, or a primary.",
+        "Makes this server a replica or a primary.",
         "<<host port>|<NO ONE>>",
     );
 pub(super) const SLAVEOF: Command = Command::new("slaveof", 3, replicaof)
@@ -34,13 +34,13 @@ pub(super) const FAILOVER: Command = Command::new("failover", -1, failover)
         SERVER,
         "6.2.0",
         "O(1)",
-        "Hands this primary's role over to one of its replicas, without losing a write.",
+        "Swaps roles with a replica without losing writes.",
         "[TO <host port [FORCE]>] [ABORT] [TIMEOUT milliseconds]",
     );
 pub(super) const REPLCONF: Command = Command::new("replconf", -1, to_replication)
     .role(Role::Replconf)
     .flags(ALWAYS.union(Flags::ADMIN).union(Flags::NOSCRIPT).union(Flags::ALLOW_BUSY))
-    .doc(SERVER, "3.0.0", "O(1)", "What replicas and primaries tell each other.", "");
+    .doc(SERVER, "3.0.0", "O(1)", "Used internally to configure replication.", "");
 pub(super) const PSYNC: Command = Command::new("psync", -3, to_replication).flags(STREAM).doc(
     SERVER,
     "2.8.0",
@@ -52,7 +52,7 @@ pub(super) const SYNC: Command = Command::new("sync", 1, to_replication).flags(S
     SERVER,
     "1.0.0",
     "O(1)",
-    "Starts replication as old replicas do.",
+    "Starts replication with the legacy protocol.",
     "",
 );
 

@@ -10,37 +10,26 @@ pub(super) const SAVE: Command =
     Command::new("save", 1, save).flags(FLAGS.union(Flags::NO_MULTI)).doc(
         SERVER,
         "1.0.0",
-        "O(N), where N is the number of keys",
-        "Writes a snapshot, and answers when it is on disk. Other clients are served meanwhile.",
+        "O(N) for N keys",
+        "Writes a snapshot to disk, blocking only the caller.",
         "",
     );
 pub(super) const BGSAVE: Command = Command::new("bgsave", -1, bgsave).flags(FLAGS).doc(
     SERVER,
     "1.0.0",
     "O(1)",
-    "Begins to write a snapshot, or gives up the one that is being written.",
+    "Starts or cancels a background snapshot.",
     "[SCHEDULE|CANCEL]",
 );
 pub(super) const LASTSAVE: Command = Command::new("lastsave", 1, lastsave)
     .flags(ALWAYS_FAST)
     .categories(Categories::ADMIN.union(Categories::DANGEROUS))
     .tips(&["nondeterministic_output"])
-    .doc(
-        SERVER,
-        "1.0.0",
-        "O(1)",
-        "Answers when the data was last saved, in seconds since 1970; 0: never.",
-        "",
-    );
+    .doc(SERVER, "1.0.0", "O(1)", "Returns the Unix time of the last save, or 0 if none.", "");
 
-pub(super) const BGREWRITEAOF: Command =
-    Command::new("bgrewriteaof", 1, bgrewriteaof).flags(FLAGS).doc(
-        SERVER,
-        "1.0.0",
-        "O(1)",
-        "Begins to write the append-only file anew, so that it is as short as it can be.",
-        "",
-    );
+pub(super) const BGREWRITEAOF: Command = Command::new("bgrewriteaof", 1, bgrewriteaof)
+    .flags(FLAGS)
+    .doc(SERVER, "1.0.0", "O(1)", "Starts rewriting the append-only file to compact it.", "");
 
 fn save(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {
     cx.engine.host().save(&cx.session.info)?;

@@ -16,7 +16,7 @@ pub(super) const SHUTDOWN: Command = Command::new("shutdown", -1, shutdown)
     .doc(
         SERVER,
         "1.0.0",
-        "O(N) when saving, where N is the number of keys; else O(1)",
+        "O(N) when saving N keys, otherwise O(1)",
         "Stops the server.",
         "[NOSAVE|SAVE] [NOW] [FORCE] [SAFE] [FAILOVER] [ABORT]",
     );

@@ -10,27 +10,25 @@ fn of(source: &Source<'_>, number: impl Fn(&DurableStatus) -> u64) -> MetricValu
 
 /// The in-sync set, and the replies that wait for it.
 pub(crate) const DURABLE: Metrics = &[
-    Metric::flag("sync_durable", "Whether no failover can lose an acknowledged write.", |source| {
+    Metric::flag("sync_durable", "Whether acknowledged writes survive any failover.", |source| {
         of(source, |it| it.sync.flaw.is_none().into())
     }),
-    Metric::gauge("sync_term", "The term of the shard's in-sync set.", |source| {
-        of(source, |it| it.sync.term)
-    }),
-    Metric::gauge("sync_replicas", "Replicas in the shard's in-sync set.", |source| {
+    Metric::gauge("sync_term", "The in-sync set's term.", |source| of(source, |it| it.sync.term)),
+    Metric::gauge("sync_replicas", "In-sync replicas.", |source| {
         of(source, |it| it.sync.set.len().saturating_sub(1) as u64)
     }),
-    Metric::gauge("sync_commit_offset", "How far the history is committed.", |source| {
+    Metric::gauge("sync_commit_offset", "Committed replication offset.", |source| {
         of(source, |it| it.commit_offset)
     }),
-    Metric::gauge("sync_held_replies", "Replies and messages that wait for a commit.", |source| {
+    Metric::gauge("sync_held_replies", "Replies and messages awaiting a commit.", |source| {
         of(source, |it| it.held)
     }),
-    Metric::counter("sync_uncommitted_replies", "Replies with the error UNCOMMITTED.", |source| {
+    Metric::counter("sync_uncommitted_replies", "UNCOMMITTED replies.", |source| {
         of(source, |it| it.uncommitted)
     })
     .kept()
     .exported("sync_uncommitted_replies_total"),
-    Metric::gauge("sync_commit_latency_usec", "The recent mean wait for a commit.", |source| {
+    Metric::gauge("sync_commit_latency_usec", "Recent mean commit latency.", |source| {
         of(source, |it| it.latency)
     })
     .unit(Unit::Microseconds),

@@ -27,7 +27,7 @@ pub fn expose(engine: &Engine, thread: usize, now: Millis, out: &mut Exposition)
         now,
     );
     let source = Source::new(engine, &status, &config, now);
-    out.single("redis_up", Gauge, "The server answers.", 1);
+    out.single("redis_up", Gauge, "The server is up.", 1);
     instance(&source, out);
     table(&source, out);
     let called = called(engine);
@@ -69,9 +69,9 @@ fn instance(source: &Source<'_>, out: &mut Exposition) {
         ("process_id", &source.status.process_id.to_string()),
         ("master_replid", repl_id.as_str()),
     ];
-    out.family("redis_instance_info", GAUGES, "What this node is.").value(&labels, 1);
+    out.family("redis_instance_info", GAUGES, "Node information.").value(&labels, 1);
     let started = source.engine.started.0 as f64 / 1000.0;
-    out.single("redis_start_time_seconds", Gauge, "When it started, Unix time.", started);
+    out.single("redis_start_time_seconds", Gauge, "Unix time at startup.", started);
 }
 
 /// The metrics that INFO shows one by one.
@@ -115,12 +115,12 @@ fn commands(called: &[Called], out: &mut Exposition) {
             family.value(&[("cmd", &command.name)], value(&command.sums));
         }
     };
-    add("redis_commands_total", "Calls of the command.", |sums| sums.calls as f64);
-    add("redis_commands_duration_seconds_total", "How long they took.", |sums| sums.micros / 1e6);
+    add("redis_commands_total", "Calls per command.", |sums| sums.calls as f64);
+    add("redis_commands_duration_seconds_total", "Time per command.", |sums| sums.micros / 1e6);
     add("redis_commands_rejected_calls_total", "Calls refused before they ran.", |sums| {
         sums.rejected as f64
     });
-    add("redis_commands_failed_calls_total", "Calls that answered an error.", |sums| {
+    add("redis_commands_failed_calls_total", "Calls that returned an error.", |sums| {
         sums.failed as f64
     });
 }
@@ -130,7 +130,7 @@ fn commands(called: &[Called], out: &mut Exposition) {
 fn times(called: &[Called], percentiles: &[f64], out: &mut Exposition) {
     let timed = || called.iter().filter_map(|command| Some((command, command.times.as_ref()?)));
     let name = "redis_latency_percentiles_usec";
-    let mut family = out.family(name, Shape::Summary, "Microseconds of calls, by percentile.");
+    let mut family = out.family(name, Shape::Summary, "Latency percentiles in microseconds.");
     for (Called { name, sums, .. }, times) in timed() {
         for percent in percentiles {
             let micros = times.percentile(*percent) as f64 / 1000.0;
@@ -140,7 +140,7 @@ fn times(called: &[Called], percentiles: &[f64], out: &mut Exposition) {
         family.part("_count", &[("cmd", name)], times.calls());
     }
     let name = "redis_commands_latencies_usec";
-    let mut family = out.family(name, Shape::Histogram, "Microseconds of calls.");
+    let mut family = out.family(name, Shape::Histogram, "Latency, microseconds.");
     for (Called { name, sums, .. }, times) in timed() {
         for (micros, calls) in times.bounds() {
             family.part("_bucket", &[("cmd", name), ("le", &micros.to_string())], calls);
@@ -152,7 +152,7 @@ fn times(called: &[Called], percentiles: &[f64], out: &mut Exposition) {
 }
 
 fn errors(engine: &Engine, out: &mut Exposition) {
-    let mut family = out.family("redis_errors_total", COUNTERS, "Error replies by their code.");
+    let mut family = out.family("redis_errors_total", COUNTERS, "Error replies by code.");
     for (code, count) in engine.stats.error_codes() {
         family.value(&[("err", &code)], count);
     }
@@ -171,11 +171,9 @@ fn databases(engine: &Engine, thread: usize, out: &mut Exposition) {
             family.value(&[("db", &format!("db{index}"))], value(counted));
         }
     };
-    add("redis_db_keys", "Keys of the database.", |counted| counted.keys);
-    add("redis_db_keys_expiring", "Those that expire.", |counted| counted.expiring);
-    add("redis_db_keys_with_expiring_items", "Those with fields that expire.", |counted| {
-        counted.aging
-    });
+    add("redis_db_keys", "Keys per database.", |counted| counted.keys);
+    add("redis_db_keys_expiring", "Keys with a TTL.", |counted| counted.expiring);
+    add("redis_db_keys_with_expiring_items", "Keys with expiring fields.", |counted| counted.aging);
 }
 
 fn replicas(source: &Source<'_>, out: &mut Exposition) {
@@ -189,15 +187,15 @@ fn replicas(source: &Source<'_>, out: &mut Exposition) {
             family.value(&labels, value(replica));
         }
     };
-    add("redis_connected_slave_offset_bytes", "What the replica has acknowledged.", |replica| {
+    add("redis_connected_slave_offset_bytes", "The replica's acknowledged offset.", |replica| {
         replica.offset.0
     });
-    add("redis_connected_slave_lag_seconds", "Seconds since it has acknowledged.", |replica| {
+    add("redis_connected_slave_lag_seconds", "Seconds since the replica's last ACK.", |replica| {
         replica.lag
     });
     let phase = source.replication().failover;
     let mut family =
-        out.family("redis_failover_state", GAUGES, "How far a FAILOVER is: 1 at its state.");
+        out.family("redis_failover_state", GAUGES, "1 for the current FAILOVER state.");
     for state in FailoverPhase::ALL {
         family.value(&[("state", state.word())], u8::from(state == phase));
     }
@@ -212,15 +210,15 @@ fn primary(source: &Source<'_>, out: &mut Exposition) {
         out.family(name, GAUGES, doc).value(&labels, value);
     };
     let last_io = primary.link.and_then(|link| link.last_io_seconds).map_or(-1, |ago| ago as i64);
-    add("redis_master_link_up", "The link is up, and the data whole.", i64::from(primary.is_up));
-    add("redis_master_last_io_seconds_ago", "Seconds since it was heard.", last_io);
+    add("redis_master_link_up", "Whether the link is up and synced.", i64::from(primary.is_up));
+    add("redis_master_last_io_seconds_ago", "Seconds since the primary sent data.", last_io);
     let is_syncing = i64::from(primary.is_synchronising());
-    add("redis_master_sync_in_progress", "A full synchronisation is under way.", is_syncing);
+    add("redis_master_sync_in_progress", "Whether a full sync is running.", is_syncing);
     let offset = source.engine.log.offset().0 as i64;
-    add("redis_slave_repl_offset", "Where this replica's history ends.", offset);
+    add("redis_slave_repl_offset", "This replica's replication offset.", offset);
     let read_only = u8::from(source.config.replication.replica_read_only).to_string();
     let labels = [labels[0], labels[1], ("read_only", &*read_only)];
-    out.family("redis_slave_info", GAUGES, "What this replica is.").value(&labels, 1);
+    out.family("redis_slave_info", GAUGES, "Replica information.").value(&labels, 1);
 }
 
 /// The cluster as CLUSTER INFO shows it.
@@ -228,7 +226,7 @@ fn cluster(engine: &Engine, out: &mut Exposition) {
     out.single(
         "redis_cluster_enabled",
         Gauge,
-        "Whether this is a node of a cluster.",
+        "Whether cluster mode is enabled.",
         u8::from(engine.config().cluster.enabled),
     );
     let Some(figures) = engine.host().cluster_figures() else { return };
@@ -237,17 +235,17 @@ fn cluster(engine: &Engine, out: &mut Exposition) {
     for (name, doc, value) in [
         ("state", "Whether the cluster serves commands.", u64::from(is_ok)),
         ("slots_assigned", "Slots with an owner.", assigned as u64),
-        ("slots_ok", "Slots whose owner is well.", figures.slots_ok as u64),
+        ("slots_ok", "Slots with a healthy owner.", figures.slots_ok as u64),
         ("slots_pfail", "Slots whose owner may have failed.", figures.slots_suspected as u64),
         ("slots_fail", "Slots whose owner has failed.", figures.slots_failed as u64),
-        ("known_nodes", "Nodes of the cluster.", figures.known_nodes as u64),
+        ("known_nodes", "Known nodes.", figures.known_nodes as u64),
         ("size", "Primaries with slots.", figures.size as u64),
         ("current_epoch", "The current epoch.", figures.current_epoch.0),
-        ("my_epoch", "The config epoch of this shard.", figures.my_epoch.0),
-        ("election", "This replica stands for an election.", u64::from(figures.is_electing)),
+        ("my_epoch", "This shard's config epoch.", figures.my_epoch.0),
+        ("election", "Whether this replica seeks election.", u64::from(figures.is_electing)),
         (
             "manual_failover",
-            "CLUSTER FAILOVER is under way here.",
+            "Whether CLUSTER FAILOVER is running.",
             u64::from(figures.is_handing_over),
         ),
     ] {
@@ -256,7 +254,7 @@ fn cluster(engine: &Engine, out: &mut Exposition) {
     let messages = [("sent", figures.sent), ("received", figures.received)];
     for (way, count) in messages {
         let name = format!("redis_cluster_messages_{way}_total");
-        out.single(&name, Counter, "Packets of the cluster bus.", count);
+        out.single(&name, Counter, "Cluster bus packets.", count);
     }
 }
 
@@ -277,10 +275,10 @@ fn slots(engine: &Engine, out: &mut Exposition) {
     let own = Slot::all().filter(|&slot| routing.is_of_my_shard(slot)).map(figures);
     let used: Vec<_> = own.filter(|(_, figures)| *figures != [0.0; 4]).collect();
     for (at, name, shape, doc) in [
-        (0, "keys", GAUGES, "Keys of the slot."),
-        (1, "cpu_seconds_total", COUNTERS, "Time of the commands on them."),
-        (2, "receive_bytes_total", COUNTERS, "Bytes of these commands."),
-        (3, "transmit_bytes_total", COUNTERS, "Bytes that were sent for them."),
+        (0, "keys", GAUGES, "Keys per slot."),
+        (1, "cpu_seconds_total", COUNTERS, "Command time per slot."),
+        (2, "receive_bytes_total", COUNTERS, "Request bytes per slot."),
+        (3, "transmit_bytes_total", COUNTERS, "Bytes sent per slot."),
     ] {
         let mut family = out.family(&format!("redis_cluster_slot_{name}"), shape, doc);
         for (slot, figures) in &used {
@@ -295,7 +293,7 @@ fn migrations(engine: &Engine, out: &mut Exposition) {
         return;
     }
     let name = "redis_slot_migration_remaining_bytes";
-    let mut family = out.family(name, GAUGES, "Bytes of writes that the target still lacks.");
+    let mut family = out.family(name, GAUGES, "Bytes of writes not yet at the target.");
     for operation in [Operation::Export, Operation::Import] {
         for job in engine.migration.slots.active(operation) {
             let status = job.status();
@@ -313,21 +311,21 @@ fn migrations(engine: &Engine, out: &mut Exposition) {
 /// SLOWLOG and LATENCY.
 fn delays(engine: &Engine, out: &mut Exposition) {
     let log = engine.observed.log(About::Slow);
-    out.single("redis_slowlog_length", Gauge, "Entries of SLOWLOG.", log.len());
+    out.single("redis_slowlog_length", Gauge, "SLOWLOG entries.", log.len());
     if let Some(last) = log.newest(1).first() {
-        out.single("redis_slowlog_last_id", Gauge, "The id of its last entry.", last.id);
+        out.single("redis_slowlog_last_id", Gauge, "The last SLOWLOG entry's ID.", last.id);
         let seconds = last.value as f64 / 1e6;
         let name = "redis_last_slow_execution_duration_seconds";
-        out.single(name, Gauge, "How long that command took.", seconds);
+        out.single(name, Gauge, "The last slow command's duration.", seconds);
     }
     let all = engine.observed.latency.all();
     let mut family =
-        out.family("redis_latency_spike_last", GAUGES, "When something was last slow, Unix time.");
+        out.family("redis_latency_spike_last", GAUGES, "Unix time of the last latency spike.");
     for (event, series) in &all {
         family.value(&[("event_name", event)], series.latest().time);
     }
     let name = "redis_latency_spike_duration_seconds";
-    let mut family = out.family(name, GAUGES, "How long that took.");
+    let mut family = out.family(name, GAUGES, "The last spike's duration.");
     for (event, series) in &all {
         family.value(&[("event_name", event)], series.latest().took as f64 / 1000.0);
     }

@@ -11,31 +11,31 @@ fn sum(source: &Source<'_>, counter: impl Fn(&ThreadStats) -> &AtomicU64) -> Met
 
 /// The work of this node as a coordinator, and its open parts as a participant.
 pub(crate) const PROXY: Metrics = &[
-    Metric::counter("proxy_forwarded_commands", "Commands that went to a key's owner.", |source| {
+    Metric::counter("proxy_forwarded_commands", "Commands sent to a key's owner.", |source| {
         sum(source, |stats| &stats.forwarded)
     })
     .exported("proxy_forwarded_commands_total"),
-    Metric::counter("proxy_transactions", "Transactions that spanned shards.", |source| {
+    Metric::counter("proxy_transactions", "Cross-shard transactions.", |source| {
         sum(source, |stats| &stats.transactions)
     })
     .exported("proxy_transactions_total"),
     Metric::counter(
         "proxy_conflicts",
-        "Transactions that waited for keys or began anew.",
+        "Transactions that waited for keys or restarted.",
         |source| sum(source, |stats| &stats.conflicts),
     )
     .exported("proxy_conflicts_total"),
-    Metric::counter("proxy_copied_bytes", "Bytes of values that transactions copied.", |source| {
+    Metric::counter("proxy_copied_bytes", "Value bytes copied by transactions.", |source| {
         sum(source, |stats| &stats.copied_bytes)
     })
     .exported("proxy_copied_bytes_total"),
-    Metric::counter("proxy_unknown_outcomes", "Commands with the error UNCOMMITTED.", |source| {
+    Metric::counter("proxy_unknown_outcomes", "Commands that returned UNCOMMITTED.", |source| {
         sum(source, |stats| &stats.unknown_outcomes)
     })
     .exported("proxy_unknown_outcomes_total"),
     Metric::gauge(
         "proxy_transactions_in_doubt",
-        "Transactions that are prepared here, and wait for their decision.",
+        "Prepared transactions awaiting a decision.",
         |source| match source.config.cluster.enabled {
             true => Whole(source.engine.transactions.lock().in_doubt() as u64),
             false => Nothing,

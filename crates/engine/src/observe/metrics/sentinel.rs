@@ -10,7 +10,7 @@ fn of(source: &Source<'_>, number: impl Fn(&Status) -> usize) -> MetricValue {
 
 /// The watched primaries, TILT mode, and scripts.
 pub(crate) const SENTINEL: Metrics = &[
-    Metric::gauge("sentinel_masters", "Primaries that are watched.", |source| {
+    Metric::gauge("sentinel_masters", "Monitored primaries.", |source| {
         of(source, |it| it.primaries.len())
     })
     .exported("sentinel_masters"),
@@ -23,22 +23,22 @@ pub(crate) const SENTINEL: Metrics = &[
         status.map_or(Nothing, |it| MetricValue::seconds(it.tilt_seconds))
     })
     .unit(Unit::Seconds),
-    Metric::counter("sentinel_total_tilt", "How often TILT mode has begun.", |source| {
+    Metric::counter("sentinel_total_tilt", "Times TILT mode was entered.", |source| {
         of(source, |it| it.tilts as usize)
     }),
-    Metric::gauge("sentinel_running_scripts", "Scripts that run.", |source| {
+    Metric::gauge("sentinel_running_scripts", "Running scripts.", |source| {
         of(source, |it| it.running_scripts)
     })
     .exported("sentinel_running_scripts"),
-    Metric::gauge("sentinel_scripts_queue_length", "Scripts that run or wait.", |source| {
+    Metric::gauge("sentinel_scripts_queue_length", "Running and queued scripts.", |source| {
         of(source, |it| it.queued_scripts)
     })
     .exported("sentinel_scripts_queue_length"),
-    Metric::gauge("sentinel_simulate_failure_flags", "The crashes that are simulated.", |source| {
+    Metric::gauge("sentinel_simulate_failure_flags", "Enabled crash simulations.", |source| {
         of(source, |it| it.simulated_failures.into())
     })
     .exported("sentinel_simulate_failure_flags"),
-    Metric::gauge("sentinel_masters_down", "Watched primaries that seem down.", |source| {
+    Metric::gauge("sentinel_masters_down", "Primaries that appear down.", |source| {
         of(source, |it| it.primaries.iter().filter(|primary| primary.state != "ok").count())
     }),
 ];

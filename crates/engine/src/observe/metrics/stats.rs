@@ -28,7 +28,7 @@ pub(crate) const STATS: Metrics = &[
         Whole(source.sum(|thread| &thread.commands))
     })
     .exported("commands_processed_total"),
-    Metric::gauge("instantaneous_ops_per_sec", "Commands run in a second.", |source| {
+    Metric::gauge("instantaneous_ops_per_sec", "Commands per second.", |source| {
         Whole(source.status.rates.commands.round() as u64)
     })
     .unit(PerSecond),
@@ -54,23 +54,23 @@ pub(crate) const STATS: Metrics = &[
     })
     .unit(Bytes)
     .exported("net_repl_output_bytes_total"),
-    Metric::gauge("instantaneous_input_kbps", "Kilobytes received in a second.", |source| {
+    Metric::gauge("instantaneous_input_kbps", "Kilobytes received per second.", |source| {
         kilobytes(source.status.rates.bytes_in)
     })
     .unit(KilobytesPerSecond),
-    Metric::gauge("instantaneous_output_kbps", "Kilobytes sent in a second.", |source| {
+    Metric::gauge("instantaneous_output_kbps", "Kilobytes sent per second.", |source| {
         kilobytes(source.status.rates.bytes_out)
     })
     .unit(KilobytesPerSecond),
     Metric::gauge(
         "instantaneous_input_repl_kbps",
-        "Kilobytes received from the primary in a second.",
+        "Replication kilobytes received per second.",
         |source| kilobytes(source.status.rates.repl_in),
     )
     .unit(KilobytesPerSecond),
     Metric::gauge(
         "instantaneous_output_repl_kbps",
-        "Kilobytes sent to replicas in a second.",
+        "Replication kilobytes sent per second.",
         |source| kilobytes(source.status.rates.repl_out),
     )
     .unit(KilobytesPerSecond),
@@ -78,27 +78,25 @@ pub(crate) const STATS: Metrics = &[
         Whole(source.sum(|thread| &thread.rejected_connections))
     })
     .exported("rejected_connections_total"),
-    Metric::counter("sync_full", "Full synchronisations of replicas.", |source| {
+    Metric::counter("sync_full", "Full resyncs served.", |source| {
         Whole(source.sum(|thread| &thread.full_syncs))
     })
     .exported("replica_resyncs_full"),
-    Metric::counter("sync_partial_ok", "Partial synchronisations granted.", |source| {
+    Metric::counter("sync_partial_ok", "Partial resyncs accepted.", |source| {
         Whole(source.sum(|thread| &thread.partial_syncs))
     })
     .exported("replica_partial_resync_accepted"),
-    Metric::counter("sync_partial_err", "Partial synchronisations refused.", |source| {
+    Metric::counter("sync_partial_err", "Partial resyncs refused.", |source| {
         Whole(source.sum(|thread| &thread.refused_partial_syncs))
     })
     .exported("replica_partial_resync_denied"),
-    Metric::counter("expired_keys", "Keys removed because their time had come.", |source| {
+    Metric::counter("expired_keys", "Expired keys.", |source| {
         Whole(source.sum(|thread| &thread.expired))
     })
     .exported("expired_keys_total"),
-    Metric::counter(
-        "expired_fields",
-        "Fields of hashes removed because their time had come.",
-        |source| Whole(source.sum(|thread| &thread.expired_fields)),
-    )
+    Metric::counter("expired_fields", "Expired hash fields.", |source| {
+        Whole(source.sum(|thread| &thread.expired_fields))
+    })
     .exported("expired_subkeys_total"),
     Metric {
         has_subject: false,
@@ -107,16 +105,16 @@ pub(crate) const STATS: Metrics = &[
     },
     Metric::counter(
         "expired_time_cap_reached_count",
-        "Walks in search of expired keys that ended because their time was up.",
+        "Expiry cycles that reached their time limit.",
         |source| Whole(source.sum(|thread| &thread.expiry_cut_short)),
     )
     .exported("expired_time_cap_reached_total"),
-    Metric::counter("expire_cycle_cpu_milliseconds", "Time of all these walks.", |source| {
+    Metric::counter("expire_cycle_cpu_milliseconds", "Time spent in expiry cycles.", |source| {
         Whole(source.sum(|thread| &thread.expiry_micros) / 1000)
     })
     .unit(Milliseconds)
     .exported("expire_cycle_cpu_time_ms_total"),
-    Metric::counter("evicted_keys", "Keys removed for want of memory.", |source| {
+    Metric::counter("evicted_keys", "Evicted keys.", |source| {
         Whole(source.sum(|thread| &thread.evicted))
     })
     .exported("evicted_keys_total"),
@@ -124,29 +122,27 @@ pub(crate) const STATS: Metrics = &[
         Whole(source.sum(|thread| &thread.evicted_clients))
     })
     .exported("evicted_clients_total"),
-    Metric::counter("evicted_scripts", "Scripts of EVAL forgotten for others.", |source| {
+    Metric::counter("evicted_scripts", "Evicted EVAL scripts.", |source| {
         Whole(source.engine.scripting.scripts.evicted.load(Relaxed))
     })
     .exported("evicted_scripts_total"),
-    Metric::counter(
-        "total_eviction_exceeded_time",
-        "Time for which more memory was used than maxmemory.",
-        |source| Whole(source.engine.keys.eviction.exceeded_ms(source.now).0),
-    )
+    Metric::counter("total_eviction_exceeded_time", "Total time above maxmemory.", |source| {
+        Whole(source.engine.keys.eviction.exceeded_ms(source.now).0)
+    })
     .unit(Milliseconds)
     .exported("eviction_exceeded_time_ms_total"),
     Metric::gauge(
         "current_eviction_exceeded_time",
-        "Time since which more memory is used than maxmemory.",
+        "Duration of the current period above maxmemory.",
         |source| Whole(source.engine.keys.eviction.exceeded_ms(source.now).1),
     )
     .unit(Milliseconds)
     .exported("current_eviction_exceeded_time_ms"),
-    Metric::counter("keyspace_hits", "Reads that found their key.", |source| {
+    Metric::counter("keyspace_hits", "Reads of existing keys.", |source| {
         Whole(source.sum(|thread| &thread.hits))
     })
     .exported("keyspace_hits_total"),
-    Metric::counter("keyspace_misses", "Reads that did not find their key.", |source| {
+    Metric::counter("keyspace_misses", "Reads of missing keys.", |source| {
         Whole(source.sum(|thread| &thread.misses))
     })
     .exported("keyspace_misses_total"),
@@ -165,49 +161,45 @@ pub(crate) const STATS: Metrics = &[
         Whole(source.engine.host().migrate_connections() as u64)
     })
     .exported("migrate_cached_sockets_total"),
-    Metric::gauge("slot_migration_imports", "Migrations of slots to this node.", |source| {
+    Metric::gauge("slot_migration_imports", "Incoming slot migrations.", |source| {
         Whole(source.engine.migration.slots.active(Operation::Import).len() as u64)
     }),
-    Metric::gauge("slot_migration_exports", "Migrations of slots from this node.", |source| {
+    Metric::gauge("slot_migration_exports", "Outgoing slot migrations.", |source| {
         of_exports(source, |_| 1)
     }),
-    Metric::gauge("slot_migration_sent_keys", "Keys that running exports have sent.", |source| {
+    Metric::gauge("slot_migration_sent_keys", "Keys sent by running exports.", |source| {
         of_exports(source, |status| status.keys.0)
     }),
-    Metric::gauge(
-        "slot_migration_remaining_keys",
-        "Keys that exports are yet to send.",
-        |source| of_exports(source, |status| status.keys.1.saturating_sub(status.keys.0)),
-    ),
-    Metric::gauge("slot_migration_sent_bytes", "Bytes that running exports have sent.", |source| {
+    Metric::gauge("slot_migration_remaining_keys", "Keys left to export.", |source| {
+        of_exports(source, |status| status.keys.1.saturating_sub(status.keys.0))
+    }),
+    Metric::gauge("slot_migration_sent_bytes", "Bytes sent by running exports.", |source| {
         of_exports(source, |status| status.sent)
     })
     .unit(Bytes),
-    Metric::gauge("slot_migration_pending_bytes", "Bytes that wait for their targets.", |source| {
-        of_exports(source, |status| status.remaining)
-    })
+    Metric::gauge(
+        "slot_migration_pending_bytes",
+        "Bytes queued for migration targets.",
+        |source| of_exports(source, |status| status.remaining),
+    )
     .unit(Bytes),
     Metric::gauge(
         "slave_expires_tracked_keys",
-        "Keys with an expiry that clients have written on this replica.",
+        "Expiring keys written directly to this replica.",
         |source| Whole(source.engine.keys.replica.len() as u64),
     ),
-    Metric::gauge("tracking_total_keys", "Keys that clients may have cached.", |source| {
+    Metric::gauge("tracking_total_keys", "Keys tracked for client caches.", |source| {
         Whole(source.engine.push.tracking.keys() as u64)
     }),
-    Metric::gauge(
-        "tracking_total_items",
-        "Keys that clients may have cached, once for each client.",
-        |source| Whole(source.engine.push.tracking.items() as u64),
-    ),
-    Metric::gauge("tracking_total_prefixes", "Prefixes that clients cache by.", |source| {
+    Metric::gauge("tracking_total_items", "Tracked key-client pairs.", |source| {
+        Whole(source.engine.push.tracking.items() as u64)
+    }),
+    Metric::gauge("tracking_total_prefixes", "Tracked prefixes.", |source| {
         Whole(source.engine.push.tracking.prefixes() as u64)
     }),
-    Metric::counter(
-        "unexpected_error_replies",
-        "Commands of the primary's stream that failed here.",
-        |source| Whole(source.sum(|thread| &thread.unexpected_errors)),
-    ),
+    Metric::counter("unexpected_error_replies", "Replicated commands that failed.", |source| {
+        Whole(source.sum(|thread| &thread.unexpected_errors))
+    }),
     Metric::counter("total_error_replies", "Error replies.", |source| {
         Whole(source.sum(|thread| &thread.errors))
     }),
@@ -222,10 +214,10 @@ pub(crate) const STATS: Metrics = &[
     Metric::absent("reply_buffer_shrinks", "Fixed reply buffers that were made smaller."),
     Metric::absent("reply_buffer_expands", "Fixed reply buffers that were made larger."),
     Metric::absent("dump_payload_sanitizations", "Payloads that were checked in full."),
-    Metric::counter("total_reads_processed", "Reads from clients' sockets.", |source| {
+    Metric::counter("total_reads_processed", "Client socket reads.", |source| {
         Whole(source.sum(|thread| &thread.reads))
     }),
-    Metric::counter("total_writes_processed", "Writes to clients' sockets.", |source| {
+    Metric::counter("total_writes_processed", "Client socket writes.", |source| {
         Whole(source.sum(|thread| &thread.writes))
     }),
     Metric::counter(
@@ -240,40 +232,36 @@ pub(crate) const STATS: Metrics = &[
         |source| Whole(source.sum(|thread| &thread.output_limit_disconnections)),
     )
     .exported("client_output_buffer_limit_disconnections_total"),
-    Metric::counter("eventloop_cycles", "Turns of the threads that serve clients.", |source| {
+    Metric::counter("eventloop_cycles", "Event loop iterations.", |source| {
         Whole(source.sum(|thread| &thread.iterations))
     })
     .exported("eventloop_cycles_total"),
-    Metric::counter(
-        "eventloop_duration_sum",
-        "Time of these turns on all threads, without waiting.",
-        |source| Whole(source.sum(|thread| &thread.iteration_nanos) / 1000),
-    )
+    Metric::counter("eventloop_duration_sum", "Busy time of all event loops.", |source| {
+        Whole(source.sum(|thread| &thread.iteration_nanos) / 1000)
+    })
     .unit(Microseconds)
     .exported("eventloop_duration_sum_usec_total"),
-    Metric::counter(
-        "eventloop_duration_cmd_sum",
-        "The part of this time that clients' commands took.",
-        |source| Whole(source.sum(|thread| &thread.command_nanos) / 1000),
-    )
+    Metric::counter("eventloop_duration_cmd_sum", "Event loop time spent on commands.", |source| {
+        Whole(source.sum(|thread| &thread.command_nanos) / 1000)
+    })
     .unit(Microseconds)
     .exported("eventloop_duration_cmd_sum_usec_total"),
     Metric::gauge(
         "instantaneous_eventloop_cycles_per_sec",
-        "Turns of the threads that serve clients in a second.",
+        "Event loop iterations per second.",
         |source| Whole(source.status.rates.iterations.round() as u64),
     )
     .unit(PerSecond),
     Metric::gauge(
         "instantaneous_eventloop_duration_usec",
-        "Time that one of these turns takes on average.",
+        "Mean duration of an iteration.",
         |source| {
             let Rates { iterations, iteration_nanos, .. } = source.status.rates;
             Whole((iteration_nanos / iterations.max(1.0) / 1000.0).round() as u64)
         },
     )
     .unit(Microseconds),
-    Metric::counter("acl_access_denied_auth", "Names and passwords refused.", |source| {
+    Metric::counter("acl_access_denied_auth", "Failed authentications.", |source| {
         Whole(source.sum(|thread| &thread.denied_logins))
     })
     .exported("acl_access_denied_auth_total"),
@@ -293,7 +281,7 @@ pub(crate) const STATS: Metrics = &[
     .exported("acl_access_denied_channel_total"),
     Metric::counter(
         "acl_access_denied_tls_cert",
-        "Clients whose certificate names no user who may log in.",
+        "Client certificates that name no enabled user.",
         |source| Whole(source.sum(|thread| &thread.denied_certificates)),
     )
     .exported("acl_access_denied_tls_cert_total"),

@@ -12,10 +12,10 @@ pub(crate) const SERVER: Metrics = &[
         Whole(source.now.since(source.engine.started) / 1000)
     })
     .unit(Seconds),
-    Metric::gauge("hz", "How often expired keys are looked for in a second.", |source| {
+    Metric::gauge("hz", "Active expiry cycles per second.", |source| {
         Whole(u64::from(source.config.general.hz))
     }),
-    Metric::gauge("configured_hz", "The directive hz.", |source| {
+    Metric::gauge("configured_hz", "The hz setting.", |source| {
         Whole(u64::from(source.config.general.hz))
     }),
     Metric::gauge("io_threads_active", "Threads that serve clients.", |source| {
@@ -25,29 +25,29 @@ pub(crate) const SERVER: Metrics = &[
 
 /// The metrics of connected clients.
 pub(crate) const CLIENTS: Metrics = &[
-    Metric::gauge("connected_clients", "Clients, without replicas.", |source| {
+    Metric::gauge("connected_clients", "Clients, excluding replicas.", |source| {
         Whole(source.clients().connected)
     }),
-    Metric::gauge("cluster_connections", "Sockets of the cluster bus.", |source| {
+    Metric::gauge("cluster_connections", "Cluster bus sockets.", |source| {
         Whole(source.status.cluster_links.0 as u64)
     }),
-    Metric::gauge("maxclients", "The directive maxclients.", |source| {
+    Metric::gauge("maxclients", "The maxclients setting.", |source| {
         Whole(u64::from(source.config.network.maxclients))
     })
     .exported("max_clients"),
     Metric::bytes(
         "client_recent_max_input_buffer",
-        "Bytes of the largest input buffer of the last seconds.",
+        "Largest recent input buffer, in bytes.",
         |source| Whole(source.clients().most_query_bytes),
     )
     .exported("client_recent_max_input_buffer_bytes"),
     Metric::bytes(
         "client_recent_max_output_buffer",
-        "Bytes of the largest output buffer of the last seconds.",
+        "Largest recent output buffer, in bytes.",
         |source| Whole(source.clients().most_reply_bytes),
     )
     .exported("client_recent_max_output_buffer_bytes"),
-    Metric::gauge("blocked_clients", "Clients that wait for something.", |source| {
+    Metric::gauge("blocked_clients", "Blocked clients.", |source| {
         Whole((source.engine.waits.blocking.clients() + source.status.waiting_clients) as u64)
     }),
     Metric::gauge("tracking_clients", "Clients with client-side caching.", |source| {
@@ -56,19 +56,21 @@ pub(crate) const CLIENTS: Metrics = &[
     Metric::gauge("pubsub_clients", "Clients with subscriptions.", |source| {
         Whole(source.clients().subscribers)
     }),
-    Metric::gauge("watching_clients", "Clients that watch keys.", |source| {
+    Metric::gauge("watching_clients", "Clients watching keys.", |source| {
         Whole(source.clients().watching)
     }),
     Metric::absent("clients_in_timeout_table", "Clients in a table of time-outs."),
-    Metric::gauge("total_watched_keys", "Keys that are watched.", |source| {
+    Metric::gauge("total_watched_keys", "Watched keys.", |source| {
         Whole(source.clients().watched_keys)
     }),
-    Metric::gauge("total_blocking_keys", "Keys that clients wait for.", |source| {
+    Metric::gauge("total_blocking_keys", "Keys with blocked clients.", |source| {
         Whole(source.engine.waits.blocking.keys() as u64)
     }),
-    Metric::gauge("total_blocking_keys_on_nokey", "Keys whose end clients wait for.", |source| {
-        Whole(source.engine.waits.blocking.keys_for_deletion() as u64)
-    }),
+    Metric::gauge(
+        "total_blocking_keys_on_nokey",
+        "Keys whose deletion unblocks clients.",
+        |source| Whole(source.engine.waits.blocking.keys_for_deletion() as u64),
+    ),
 ];
 
 /// Bytes in use.
@@ -91,118 +93,112 @@ pub(crate) const MEMORY: Metrics = &[
     Metric::bytes("used_memory", "Bytes in use.", |source| Whole(used(source)))
         .exported("memory_used_bytes")
         .for_people(),
-    Metric::bytes("used_memory_rss", "Resident bytes of the process.", |source| {
-        Whole(resident(source))
-    })
-    .exported("memory_used_rss_bytes")
-    .for_people(),
-    Metric::bytes("used_memory_peak", "The most bytes that were in use.", |source| {
+    Metric::bytes("used_memory_rss", "Resident bytes.", |source| Whole(resident(source)))
+        .exported("memory_used_rss_bytes")
+        .for_people(),
+    Metric::bytes("used_memory_peak", "Peak bytes in use.", |source| {
         Whole(source.engine.memory().1)
     })
     .exported("memory_used_peak_bytes")
     .for_people(),
-    Metric::bytes("used_memory_overhead", "Bytes that are no data of clients.", |source| {
-        Whole(source.overhead())
-    })
-    .exported("memory_used_overhead_bytes"),
-    Metric::bytes("used_memory_startup", "Bytes that were in use at the start.", |source| {
+    Metric::bytes("used_memory_overhead", "Bytes of overhead.", |source| Whole(source.overhead()))
+        .exported("memory_used_overhead_bytes"),
+    Metric::bytes("used_memory_startup", "Bytes in use at startup.", |source| {
         Whole(source.engine.memory.startup)
     })
     .exported("memory_used_startup_bytes"),
-    Metric::bytes("used_memory_dataset", "Bytes of clients' data.", |source| {
+    Metric::bytes("used_memory_dataset", "Bytes of user data.", |source| {
         Whole(used(source).saturating_sub(source.overhead()))
     })
     .exported("memory_used_dataset_bytes"),
-    Metric::bytes("allocator_allocated", "Bytes that the allocator has given out.", |source| {
-        Whole(used(source))
-    })
-    .exported("allocator_allocated_bytes"),
-    Metric::bytes("total_system_memory", "Bytes of the machine's memory.", |source| {
+    Metric::bytes("allocator_allocated", "Allocated bytes.", |source| Whole(used(source)))
+        .exported("allocator_allocated_bytes"),
+    Metric::bytes("total_system_memory", "Bytes of system memory.", |source| {
         Whole(source.status.total_memory)
     })
     .exported("total_system_memory_bytes")
     .for_people(),
-    Metric::bytes("used_memory_lua", "Bytes of the interpreters for EVAL.", |source| {
+    Metric::bytes("used_memory_lua", "Bytes used by EVAL interpreters.", |source| {
         Whole(source.sum(|stats| &stats.lua_memory))
     })
     .exported("memory_used_lua_bytes")
     .for_people(),
-    Metric::bytes("used_memory_scripts", "Bytes of scripts that are kept.", |source| {
+    Metric::bytes("used_memory_scripts", "Bytes of cached scripts.", |source| {
         Whole(source.engine.scripting.scripts.size().1 as u64)
     })
     .exported("memory_used_scripts_bytes")
     .for_people(),
-    Metric::bytes("used_memory_vm_eval", "Bytes of the interpreters for EVAL.", |source| {
+    Metric::bytes("used_memory_vm_eval", "Bytes used by EVAL interpreters.", |source| {
         Whole(source.sum(|stats| &stats.lua_memory))
     })
     .exported("memory_used_vm_eval_bytes"),
-    Metric::bytes("used_memory_scripts_eval", "Bytes of the scripts of EVAL.", |source| {
+    Metric::bytes("used_memory_scripts_eval", "Bytes of EVAL scripts.", |source| {
         Whole(source.engine.scripting.scripts.size().1 as u64)
     })
     .exported("memory_used_scripts_eval_bytes"),
-    Metric::gauge("number_of_cached_scripts", "Scripts of EVAL that are kept.", |source| {
+    Metric::gauge("number_of_cached_scripts", "Cached EVAL scripts.", |source| {
         Whole(source.engine.scripting.scripts.size().0 as u64)
     }),
-    Metric::gauge("number_of_functions", "Functions of all libraries.", |source| {
+    Metric::gauge("number_of_functions", "Loaded functions.", |source| {
         Whole(source.engine.scripting.functions.libraries().function_count() as u64)
     }),
-    Metric::gauge("number_of_libraries", "Libraries of functions.", |source| {
+    Metric::gauge("number_of_libraries", "Loaded libraries.", |source| {
         Whole(source.engine.scripting.functions.libraries().by_name.len() as u64)
     }),
-    Metric::bytes("used_memory_vm_functions", "Bytes of functions' interpreters.", |source| {
+    Metric::bytes("used_memory_vm_functions", "Bytes in function interpreters.", |source| {
         Whole(source.sum(|stats| &stats.function_memory))
     })
     .exported("memory_used_vm_functions_bytes"),
-    Metric::bytes("used_memory_vm_total", "Bytes of all Lua interpreters.", |source| {
+    Metric::bytes("used_memory_vm_total", "Bytes in all Lua interpreters.", |source| {
         Whole(source.sum(|stats| &stats.lua_memory) + source.sum(|stats| &stats.function_memory))
     })
     .exported("memory_used_vm_total")
     .for_people(),
-    Metric::bytes("used_memory_functions", "Bytes of the code of libraries.", |source| {
+    Metric::bytes("used_memory_functions", "Bytes of library code.", |source| {
         Whole(source.engine.scripting.functions.libraries().bytes())
     })
     .exported("memory_used_functions_bytes"),
-    Metric::bytes("maxmemory", "The directive maxmemory; 0: no limit.", |source| {
+    Metric::bytes("maxmemory", "The maxmemory setting; 0: no limit.", |source| {
         Whole(source.config.memory.maxmemory.0)
     })
     .exported("memory_max_bytes")
     .for_people(),
-    Metric::gauge("mem_fragmentation_ratio", "Resident bytes for each byte in use.", |source| {
+    Metric::gauge("mem_fragmentation_ratio", "Ratio of resident to used bytes.", |source| {
         Part(resident(source) as f64 / used(source).max(1) as f64)
     })
     .unit(Unit::Ratio),
-    Metric::bytes("mem_fragmentation_bytes", "Resident bytes that are not in use.", |source| {
+    Metric::bytes("mem_fragmentation_bytes", "Unused resident bytes.", |source| {
         Signed(resident(source) as i64 - used(source) as i64)
     }),
     Metric::bytes(
         "mem_not_counted_for_evict",
-        "Bytes for replicas, snapshots and slot migrations, for which no keys are evicted.",
+        "Replication, snapshot and migration bytes that eviction ignores.",
         |source| Whole(evict::uncounted_memory(source.engine)),
     )
     .exported("mem_not_counted_for_eviction_bytes"),
-    Metric::bytes("mem_replication_backlog", "Bytes of history kept for replicas.", |source| {
+    Metric::bytes("mem_replication_backlog", "Bytes of replication backlog.", |source| {
         Whole(source.engine.log.bytes())
     })
     .exported("mem_replication_backlog_bytes"),
     Metric::bytes(
         "mem_total_replication_buffers",
-        "Bytes of history, also of that which replicas still have to get.",
+        "Bytes of replication log, including unsent data.",
         |source| Whole(source.engine.log.bytes()),
     )
     .exported("mem_total_replication_buffers_bytes"),
-    Metric::bytes("mem_clients_slaves", "Bytes for replicas that are behind.", |source| {
+    Metric::bytes("mem_clients_slaves", "Bytes kept for lagging replicas.", |source| {
         let has_replicas = source.replication().online() > 0;
         Whole(if has_replicas { extra_log_bytes(source) } else { 0 })
     }),
-    Metric::bytes("mem_clients_normal", "Bytes of clients' buffers.", |source| {
+    Metric::bytes("mem_clients_normal", "Bytes in client buffers.", |source| {
         Whole(source.engine.clients.memory() as u64)
     }),
-    Metric::bytes("mem_cluster_links", "Bytes of the cluster bus' buffers.", |source| {
+    Metric::bytes("mem_cluster_links", "Bytes in cluster bus buffers.", |source| {
         Whole(source.status.cluster_links.1 as u64)
     }),
     Metric::absent("mem_aof_buffer", "Bytes of a buffer of the append-only file.").unit(Bytes),
     Metric::absent("active_defrag_running", "Whether memory is being defragmented."),
-    Metric::gauge("lazyfree_pending_objects", "Values that wait to be freed.", |source| {
+    Metric::gauge("lazyfree_pending_objects", "Values waiting to be freed.", |source| {
         Whole(source.engine.keyspace.discards().pending())
     }),
     Metric::counter("lazyfreed_objects", "Values freed in the background.", |source| {
@@ -224,56 +220,50 @@ fn of_load(source: &Source<'_>, read: fn(&PersistenceStatus) -> MetricValue) -> 
 
 /// The metrics of saving and loading.
 pub(crate) const PERSISTENCE: Metrics = &[
-    Metric::flag("loading", "Whether the data is being loaded.", |source| {
+    Metric::flag("loading", "Whether data is loading.", |source| {
         MetricValue::flag(source.engine.mode().intersects(Mode::LOADING))
     })
     .exported("loading_dump_file"),
-    Metric::flag(
-        "async_loading",
-        "Whether new data is being loaded while the old is served.",
-        |source| MetricValue::flag(source.engine.mode().intersects(Mode::ASYNC_LOADING)),
-    ),
-    Metric::gauge("current_save_keys_processed", "Keys that the snapshot has seen.", |source| {
+    Metric::flag("async_loading", "Whether old data is served during a load.", |source| {
+        MetricValue::flag(source.engine.mode().intersects(Mode::ASYNC_LOADING))
+    }),
+    Metric::gauge("current_save_keys_processed", "Keys processed by the snapshot.", |source| {
         Whole(source.status.persistence.saves.keys.0)
     }),
-    Metric::gauge("current_save_keys_total", "Keys that the snapshot is to see.", |source| {
+    Metric::gauge("current_save_keys_total", "Total keys to snapshot.", |source| {
         Whole(source.status.persistence.saves.keys.1)
     }),
-    Metric::gauge("current_save_bytes", "Bytes that the snapshot has written.", |source| {
+    Metric::gauge("current_save_bytes", "Snapshot bytes written.", |source| {
         Whole(source.status.persistence.saves.bytes)
     })
     .unit(Bytes),
-    Metric::gauge("current_save_eta_seconds", "Time that the snapshot still needs.", |source| {
+    Metric::gauge("current_save_eta_seconds", "Estimated snapshot time left.", |source| {
         Whole(source.status.persistence.saves.seconds_left)
     })
     .unit(Seconds),
-    Metric::counter(
-        "rdb_changes_since_last_save",
-        "Changes of the data since it was last saved.",
-        |source| Whole(source.status.persistence.saves.changes),
-    )
+    Metric::counter("rdb_changes_since_last_save", "Changes since the last save.", |source| {
+        Whole(source.status.persistence.saves.changes)
+    })
     .kept(),
-    Metric::flag("rdb_bgsave_in_progress", "Whether a snapshot is being written.", |source| {
+    Metric::flag("rdb_bgsave_in_progress", "Whether a snapshot is running.", |source| {
         MetricValue::flag(source.status.persistence.saves.running.is_some())
     }),
-    Metric::gauge("rdb_last_save_time", "When the data was last saved, Unix time.", |source| {
+    Metric::gauge("rdb_last_save_time", "Unix time of the last save.", |source| {
         Whole(source.status.persistence.saves.last)
     })
     .unit(Seconds)
     .exported("rdb_last_save_timestamp_seconds"),
-    Metric::flag("rdb_last_bgsave_status", "Whether the last snapshot went well.", |source| {
+    Metric::flag("rdb_last_bgsave_status", "Whether the last snapshot succeeded.", |source| {
         MetricValue::Health(source.status.persistence.saves.health)
     }),
-    Metric::gauge("rdb_last_bgsave_time_sec", "How long the last snapshot took.", |source| {
+    Metric::gauge("rdb_last_bgsave_time_sec", "Duration of the last snapshot.", |source| {
         MetricValue::seconds(source.status.persistence.saves.took)
     })
     .unit(Seconds)
     .exported("rdb_last_bgsave_duration_sec"),
-    Metric::gauge(
-        "rdb_current_bgsave_time_sec",
-        "How long the snapshot under way has taken.",
-        |source| MetricValue::seconds(source.status.persistence.saves.running),
-    )
+    Metric::gauge("rdb_current_bgsave_time_sec", "Duration of the current snapshot.", |source| {
+        MetricValue::seconds(source.status.persistence.saves.running)
+    })
     .unit(Seconds)
     .exported("rdb_current_bgsave_duration_sec"),
     Metric::counter("rdb_saves", "Snapshots written to a file.", |source| {
@@ -281,98 +271,90 @@ pub(crate) const PERSISTENCE: Metrics = &[
     })
     .kept()
     .exported("rdb_saves_total"),
-    Metric::gauge("rdb_last_load_keys_loaded", "Keys that the last snapshot brought.", |source| {
+    Metric::gauge("rdb_last_load_keys_loaded", "Keys loaded from the last snapshot.", |source| {
         Whole(source.status.persistence.load.keys)
     })
     .exported("rdb_last_load_loaded_keys"),
     Metric::gauge(
         "rdb_last_load_keys_expired",
-        "Keys of the last snapshot whose time had come.",
+        "Expired keys in the last snapshot loaded.",
         |source| Whole(source.status.persistence.load.expired),
     )
     .exported("rdb_last_load_expired_keys"),
-    Metric::flag("aof_enabled", "Whether the append-only file is on.", |source| {
+    Metric::flag("aof_enabled", "Whether AOF is enabled.", |source| {
         MetricValue::flag(source.status.persistence.aof.enabled)
     }),
-    Metric::flag(
-        "aof_rewrite_in_progress",
-        "Whether the append-only file is being rewritten.",
-        |source| MetricValue::flag(source.status.persistence.aof.rewriting.is_some()),
-    ),
-    Metric::flag("aof_rewrite_scheduled", "Whether a rewrite waits to begin.", |source| {
+    Metric::flag("aof_rewrite_in_progress", "Whether a rewrite is running.", |source| {
+        MetricValue::flag(source.status.persistence.aof.rewriting.is_some())
+    }),
+    Metric::flag("aof_rewrite_scheduled", "Whether a rewrite is scheduled.", |source| {
         MetricValue::flag(source.status.persistence.aof.scheduled)
     }),
-    Metric::gauge("aof_last_rewrite_time_sec", "How long the last rewrite took.", |source| {
+    Metric::gauge("aof_last_rewrite_time_sec", "Duration of the last rewrite.", |source| {
         MetricValue::seconds(source.status.persistence.aof.rewrite_took)
     })
     .unit(Seconds)
     .exported("aof_last_rewrite_duration_sec"),
-    Metric::gauge(
-        "aof_current_rewrite_time_sec",
-        "How long the rewrite under way has taken.",
-        |source| MetricValue::seconds(source.status.persistence.aof.rewriting),
-    )
+    Metric::gauge("aof_current_rewrite_time_sec", "Duration of the current rewrite.", |source| {
+        MetricValue::seconds(source.status.persistence.aof.rewriting)
+    })
     .unit(Seconds)
     .exported("aof_current_rewrite_duration_sec"),
-    Metric::flag("aof_last_bgrewrite_status", "Whether the last rewrite went well.", |source| {
+    Metric::flag("aof_last_bgrewrite_status", "Whether the last rewrite succeeded.", |source| {
         MetricValue::Health(source.status.persistence.aof.rewrite_health)
     }),
-    Metric::counter("aof_rewrites", "Rewrites of the append-only file.", |source| {
+    Metric::counter("aof_rewrites", "AOF rewrites.", |source| {
         Whole(source.status.persistence.aof.rewrites)
     })
     .kept()
     .exported("aof_rewrites_total"),
-    Metric::gauge(
-        "aof_rewrites_consecutive_failures",
-        "Rewrites that have failed in a row.",
-        |source| Whole(source.status.persistence.aof.failed_rewrites),
-    ),
-    Metric::flag(
-        "aof_last_write_status",
-        "Whether the append-only file could be written.",
-        |source| MetricValue::Health(source.status.persistence.aof.write_health),
-    ),
-    Metric::bytes("aof_current_size", "Bytes of the append-only file.", |source| {
+    Metric::gauge("aof_rewrites_consecutive_failures", "Consecutive failed rewrites.", |source| {
+        Whole(source.status.persistence.aof.failed_rewrites)
+    }),
+    Metric::flag("aof_last_write_status", "Whether the last AOF write succeeded.", |source| {
+        MetricValue::Health(source.status.persistence.aof.write_health)
+    }),
+    Metric::bytes("aof_current_size", "AOF size in bytes.", |source| {
         of_aof(source, |status| status.aof.size)
     })
     .exported("aof_current_size_bytes"),
-    Metric::bytes("aof_base_size", "Bytes of it when it was last rewritten.", |source| {
+    Metric::bytes("aof_base_size", "AOF bytes after the last rewrite.", |source| {
         of_aof(source, |status| status.aof.base_size)
     })
     .exported("aof_base_size_bytes"),
-    Metric::flag("aof_pending_rewrite", "Whether a rewrite waits to begin.", |source| {
+    Metric::flag("aof_pending_rewrite", "Whether a rewrite is scheduled.", |source| {
         of_aof(source, |status| u64::from(status.aof.scheduled))
     }),
-    Metric::bytes("aof_buffer_length", "Bytes that are still to be appended.", |source| {
+    Metric::bytes("aof_buffer_length", "Bytes not yet appended.", |source| {
         of_aof(source, |status| status.aof.behind)
     }),
-    Metric::flag("aof_pending_bio_fsync", "Whether a sync to disk is under way.", |source| {
+    Metric::flag("aof_pending_bio_fsync", "Whether an fsync is running.", |source| {
         of_aof(source, |status| u64::from(status.aof.syncing))
     }),
-    Metric::gauge("aof_delayed_fsync", "Syncs put off since others took long.", |source| {
+    Metric::gauge("aof_delayed_fsync", "Fsyncs delayed by earlier ones.", |source| {
         of_aof(source, |status| status.aof.delayed)
     }),
-    Metric::gauge("loading_start_time", "When the load began, Unix time.", |source| {
+    Metric::gauge("loading_start_time", "Unix time when loading began.", |source| {
         of_load(source, |status| Whole(status.load.started.unwrap_or(0)))
     })
     .unit(Seconds),
     Metric::bytes("loading_total_bytes", "Bytes to be loaded; 0: unknown.", |source| {
         of_load(source, |status| Whole(status.load.total))
     }),
-    Metric::bytes("loading_rdb_used_mem", "Bytes in use when it was saved.", |source| {
+    Metric::bytes("loading_rdb_used_mem", "Bytes in use at save time.", |source| {
         of_load(source, |status| Whole(status.load.memory_when_saved))
     }),
-    Metric::bytes("loading_loaded_bytes", "Bytes that are loaded.", |source| {
+    Metric::bytes("loading_loaded_bytes", "Bytes loaded.", |source| {
         of_load(source, |status| Whole(status.load.done))
     }),
-    Metric::gauge("loading_loaded_keys", "Keys of the snapshot that are loaded.", |source| {
+    Metric::gauge("loading_loaded_keys", "Snapshot keys loaded.", |source| {
         of_load(source, |status| Whole(status.load.keys))
     }),
-    Metric::gauge("loading_loaded_perc", "The part that is loaded.", |source| {
+    Metric::gauge("loading_loaded_perc", "Loading progress.", |source| {
         of_load(source, |status| Part(status.load.percent()))
     })
     .unit(Unit::Percent),
-    Metric::gauge("loading_eta_seconds", "How long it will take; -1: unknown.", |source| {
+    Metric::gauge("loading_eta_seconds", "Estimated time left; -1: unknown.", |source| {
         of_load(source, |status| MetricValue::seconds(status.load.seconds_left()))
     })
     .unit(Seconds),
@@ -380,12 +362,12 @@ pub(crate) const PERSISTENCE: Metrics = &[
 
 /// This node's replicas.
 pub(crate) const REPLICAS: Metrics = &[
-    Metric::gauge("connected_slaves", "Replicas of this node.", |source| {
+    Metric::gauge("connected_slaves", "Connected replicas.", |source| {
         Whole(source.replication().replicas.len() as u64)
     }),
     Metric::gauge(
         "min_slaves_good_slaves",
-        "Replicas that are good enough for min-replicas-to-write, if that is set.",
+        "Replicas that count toward min-replicas-to-write, if set.",
         |source| {
             let wanted = &source.config.replication;
             let lag = u64::from(wanted.min_replicas_max_lag);
@@ -398,26 +380,26 @@ pub(crate) const REPLICAS: Metrics = &[
 
 /// The replication log.
 pub(crate) const REPLICATION: Metrics = &[
-    Metric::gauge("master_repl_offset", "Where the history ends.", |source| {
+    Metric::gauge("master_repl_offset", "Current replication offset.", |source| {
         Whole(source.engine.log.offset().0)
     }),
-    Metric::gauge("second_repl_offset", "Where the history of the former name ends.", |source| {
+    Metric::gauge("second_repl_offset", "End offset of the previous replication ID.", |source| {
         let second = source.engine.log.identity().second;
         Signed(second.map_or(-1, |second| second.until.0 as i64 + 1))
     }),
-    Metric::flag("repl_backlog_active", "Whether history is kept.", |source| {
+    Metric::flag("repl_backlog_active", "Whether a backlog exists.", |source| {
         MetricValue::flag(source.engine.log.is_active())
     })
     .exported("repl_backlog_is_active"),
-    Metric::bytes("repl_backlog_size", "The directive repl-backlog-size.", |source| {
+    Metric::bytes("repl_backlog_size", "The repl-backlog-size setting.", |source| {
         Whole(source.engine.log.backlog_limit())
     })
     .exported("replication_backlog_bytes"),
-    Metric::gauge("repl_backlog_first_byte_offset", "Where the history begins.", |source| {
+    Metric::gauge("repl_backlog_first_byte_offset", "The backlog's first offset.", |source| {
         let log = &source.engine.log;
         Whole(if log.is_active() { log.first_offset().0 + 1 } else { 0 })
     }),
-    Metric::bytes("repl_backlog_histlen", "Bytes of history that are kept.", |source| {
+    Metric::bytes("repl_backlog_histlen", "Bytes in the backlog.", |source| {
         let (end, first) = (source.engine.log.offset().0, source.engine.log.first_offset().0);
         Whole(end - first.min(end))
     })
@@ -426,16 +408,12 @@ pub(crate) const REPLICATION: Metrics = &[
 
 /// Processor time of the process.
 pub(crate) const CPU: Metrics = &[
-    Metric::counter("used_cpu_sys", "Processor time in the kernel.", |source| {
-        Time(source.status.cpu.system)
-    })
-    .unit(Seconds)
-    .kept()
-    .exported("cpu_sys_seconds_total"),
-    Metric::counter("used_cpu_user", "Processor time in the program.", |source| {
-        Time(source.status.cpu.user)
-    })
-    .unit(Seconds)
-    .kept()
-    .exported("cpu_user_seconds_total"),
+    Metric::counter("used_cpu_sys", "System CPU time.", |source| Time(source.status.cpu.system))
+        .unit(Seconds)
+        .kept()
+        .exported("cpu_sys_seconds_total"),
+    Metric::counter("used_cpu_user", "User CPU time.", |source| Time(source.status.cpu.user))
+        .unit(Seconds)
+        .kept()
+        .exported("cpu_user_seconds_total"),
 ];

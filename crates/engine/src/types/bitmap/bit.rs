@@ -16,7 +16,7 @@ pub(super) const SETBIT: Command = Command::new("setbit", 4, setbit)
         BITMAP,
         "2.2.0",
         "O(1)",
-        "Sets or clears one bit of a key's string, which grows to hold it; answers the old bit.",
+        "Sets one bit, growing the string if needed, and returns its old value.",
         "key offset value",
     );
 pub(super) const GETBIT: Command =
@@ -24,7 +24,7 @@ pub(super) const GETBIT: Command =
         BITMAP,
         "2.2.0",
         "O(1)",
-        "Gets one bit of a key's string; beyond its end all bits are clear.",
+        "Returns one bit, or 0 past the end of the string.",
         "key offset",
     );
 

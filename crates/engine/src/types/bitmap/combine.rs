@@ -15,8 +15,8 @@ pub(super) const BITOP: Command = Command::new("bitop", -4, bitop)
     .doc(
         BITMAP,
         "2.6.0",
-        "O(N) where N is the length of all strings together",
-        "Combines the bits of several keys' strings and keeps the result in another key.",
+        "O(N) for N bytes in total",
+        "Combines strings bit by bit and stores the result.",
         "<AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE> destkey key [key ...]",
     );
 

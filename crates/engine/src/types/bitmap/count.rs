@@ -12,16 +12,16 @@ pub(super) const BITCOUNT: Command =
     Command::new("bitcount", -2, bitcount).flags(READ).keys(1, 1, 1).doc(
         BITMAP,
         "2.6.0",
-        "O(N) where N is the length of the range",
-        "Counts the bits that are set in a key's string, or in a part of it.",
+        "O(N) for N bytes in the range",
+        "Counts the set bits in a string or range.",
         "key [start [end [BYTE|BIT]]]",
     );
 pub(super) const BITPOS: Command =
     Command::new("bitpos", -3, bitpos).flags(READ).keys(1, 1, 1).doc(
         BITMAP,
         "2.8.7",
-        "O(N) where N is the length of the range",
-        "Finds the first bit that is set, or clear, in a key's string or in a part of it.",
+        "O(N) for N bytes in the range",
+        "Finds the first 1 or 0 bit in a string or range.",
         "key bit [start [end [BYTE|BIT]]]",
     );
 

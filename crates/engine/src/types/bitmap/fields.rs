@@ -18,8 +18,8 @@ pub(super) const BITFIELD: Command = Command::new("bitfield", -2, bitfield)
     .doc(
         BITMAP,
         "3.2.0",
-        "O(1) for each operation",
-        "Reads, writes and counts up integers of any width at any bit of a key's string.",
+        "O(1) per operation",
+        "Reads, sets or increments integers at bit offsets in a string.",
         "key [GET encoding offset|[OVERFLOW <WRAP|SAT|FAIL>] \
          <SET encoding offset value|INCRBY encoding offset increment>]...",
     );
@@ -27,8 +27,8 @@ pub(super) const BITFIELD_RO: Command =
     Command::new("bitfield_ro", -2, bitfield_ro).flags(READ_FAST).keys(1, 1, 1).doc(
         BITMAP,
         "6.0.0",
-        "O(1) for each operation",
-        "Reads integers of any width at any bit of a key's string.",
+        "O(1) per operation",
+        "Reads integers at bit offsets in a string.",
         "key [GET encoding offset]...",
     );
 

@@ -10,8 +10,8 @@ pub(super) const GEOADD: Command =
     Command::new("geoadd", -5, geoadd).flags(WRITE).keys(1, 1, 1).uses(&[KeyUse::RW_UPDATE]).doc(
         GEO,
         "3.2.0",
-        "O(M log(N)) to add M members, where N is the number of members",
-        "Adds members with their positions, or changes their positions.",
+        "O(M log(N)) to add M members to N",
+        "Adds members or updates their positions.",
         "key [NX|XX] [CH] <longitude latitude member>...",
     );
 

@@ -11,8 +11,8 @@ pub(super) const GEOPOS: Command =
     Command::new("geopos", -2, geopos).flags(READ).keys(1, 1, 1).doc(
         GEO,
         "3.2.0",
-        "O(N) where N is the number of members asked for",
-        "Answers the longitudes and latitudes of members.",
+        "O(N) for N members requested",
+        "Returns the longitudes and latitudes of members.",
         "key [member [member ...]]",
     );
 pub(super) const GEODIST: Command =
@@ -20,15 +20,15 @@ pub(super) const GEODIST: Command =
         GEO,
         "3.2.0",
         "O(1)",
-        "Answers the distance between two members.",
+        "Returns the distance between two members.",
         "key member1 member2 [M|KM|FT|MI]",
     );
 pub(super) const GEOHASH: Command =
     Command::new("geohash", -2, geohash).flags(READ).keys(1, 1, 1).doc(
         GEO,
         "3.2.0",
-        "O(N) where N is the number of members asked for",
-        "Answers the positions of members as geohash texts.",
+        "O(N) for N members requested",
+        "Returns members' positions as geohashes.",
         "key [member [member ...]]",
     );
 

@@ -10,14 +10,14 @@ use tessera_collections::sorted_set::ScoreRange;
 use tessera_collections::{Digits, Element, SortedSet};
 use tessera_resp::Reply;
 
-const COST: &str = "O(N + log(M)) where N is the number of members in the cells around the shape, and M that of all members";
+const COST: &str = "O(N + log(M)) for M members, N of them near the shape";
 
 pub(super) const GEOSEARCH: Command =
     Command::new("geosearch", -7, geosearch).flags(READ).keys(1, 1, 1).doc(
         GEO,
         "6.2.0",
         COST,
-        "Answers the members in a circle, box or polygon.",
+        "Returns the members in a circle, box or polygon.",
         "key [FROMMEMBER member|FROMLONLAT <longitude latitude>] \
          <BYRADIUS <radius <M|KM|FT|MI>>|BYBOX <width height <M|KM|FT|MI>>|\
          BYPOLYGON <num-vertices <longitude latitude> [<longitude latitude> ...]>> \
@@ -53,7 +53,7 @@ pub(super) const GEORADIUS: Command = Command {
             GEO,
             "3.2.0",
             COST,
-            "Answers or stores the members in a circle around a position.",
+            "Returns or stores the members in a circle around a position.",
             "key longitude latitude radius <M|KM|FT|MI> [WITHCOORD] [WITHDIST] [WITHHASH] \
              [COUNT count] [ANY] [ASC|DESC] [STORE key|STOREDIST key]",
         )
@@ -74,7 +74,7 @@ pub(super) const GEORADIUSBYMEMBER: Command = Command {
             GEO,
             "3.2.0",
             COST,
-            "Answers or stores the members in a circle around a member.",
+            "Returns or stores the members in a circle around a member.",
             "key member radius <M|KM|FT|MI> [WITHCOORD] [WITHDIST] [WITHHASH] \
              [COUNT count] [ANY] [ASC|DESC] [STORE key|STOREDIST key]",
         )
@@ -84,7 +84,7 @@ pub(super) const GEORADIUS_RO: Command =
         GEO,
         "3.2.10",
         COST,
-        "Answers the members in a circle around a position.",
+        "Returns the members in a circle around a position.",
         "key longitude latitude radius <M|KM|FT|MI> [WITHCOORD] [WITHDIST] [WITHHASH] \
          [COUNT count] [ANY] [ASC|DESC]",
     );
@@ -93,7 +93,7 @@ pub(super) const GEORADIUSBYMEMBER_RO: Command =
         GEO,
         "3.2.10",
         COST,
-        "Answers the members in a circle around a member.",
+        "Returns the members in a circle around a member.",
         "key member radius <M|KM|FT|MI> [WITHCOORD] [WITHDIST] [WITHHASH] \
          [COUNT count] [ANY] [ASC|DESC]",
     );

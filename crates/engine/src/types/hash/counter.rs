@@ -16,7 +16,7 @@ pub(super) const HINCRBY: Command = Command::new("hincrby", 4, hincrby)
         HASH,
         "2.0.0",
         "O(1)",
-        "Adds to the integer in a field of a hash; a missing field counts as 0.",
+        "Adds an integer to a hash field, starting from 0.",
         "key field increment",
     );
 pub(super) const HINCRBYFLOAT: Command = Command::new("hincrbyfloat", 4, hincrbyfloat)
@@ -27,7 +27,7 @@ pub(super) const HINCRBYFLOAT: Command = Command::new("hincrbyfloat", 4, hincrby
         HASH,
         "2.6.0",
         "O(1)",
-        "Adds to the floating point number in a field of a hash; a missing field counts as 0.",
+        "Adds a floating-point number to a hash field, starting from 0.",
         "key field increment-float",
     );
 

@@ -12,8 +12,8 @@ pub(super) const HDEL: Command =
     Command::new("hdel", -3, hdel).flags(WRITE_FAST).keys(1, 1, 1).uses(&[KeyUse::RW_DELETE]).doc(
         HASH,
         "2.0.0",
-        "O(N) where N is the number of fields to be removed",
-        "Removes fields of a hash, and the hash with the last of them.",
+        "O(N) for N fields removed",
+        "Removes fields, deleting the hash if it becomes empty.",
         "key field [field ...]",
     );
 pub(super) const HGETDEL: Command = Command::new("hgetdel", -5, hgetdel)
@@ -23,8 +23,8 @@ pub(super) const HGETDEL: Command = Command::new("hgetdel", -5, hgetdel)
     .doc(
         HASH,
         "8.0.0",
-        "O(N) where N is the number of fields",
-        "Gets the values of fields of a hash and removes the fields.",
+        "O(N) for N fields",
+        "Removes hash fields and returns their values.",
         "key FIELDS numfields field [field ...]",
     )
     .touches(Touches::Member(4));

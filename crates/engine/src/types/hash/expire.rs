@@ -20,32 +20,32 @@ const fn command(
         .flags(WRITE_FAST)
         .keys(1, 1, 1)
         .uses(&[KeyUse::RW_UPDATE])
-        .doc(HASH, "7.4.0", "O(N) where N is the number of fields", summary, syntax)
+        .doc(HASH, "7.4.0", "O(N) for N fields", summary, syntax)
         .touches(Touches::Value)
 }
 
 pub(super) const HEXPIRE: Command = command(
     "hexpire",
     hexpire,
-    "Sets the time to live of fields of a hash, in seconds.",
+    "Sets the TTL of hash fields in seconds.",
     "key seconds [NX|XX|GT|LT] FIELDS numfields field [field ...]",
 );
 pub(super) const HPEXPIRE: Command = command(
     "hpexpire",
     hpexpire,
-    "Sets the time to live of fields of a hash, in milliseconds.",
+    "Sets the TTL of hash fields in milliseconds.",
     "key milliseconds [NX|XX|GT|LT] FIELDS numfields field [field ...]",
 );
 pub(super) const HEXPIREAT: Command = command(
     "hexpireat",
     hexpireat,
-    "Sets the moment at which fields of a hash expire, in seconds since 1970.",
+    "Sets the expiry of hash fields in Unix seconds.",
     "key unix-time-seconds [NX|XX|GT|LT] FIELDS numfields field [field ...]",
 );
 pub(super) const HPEXPIREAT: Command = command(
     "hpexpireat",
     hpexpireat,
-    "Sets the moment at which fields of a hash expire, in milliseconds since 1970.",
+    "Sets the expiry of hash fields in Unix milliseconds.",
     "key unix-time-milliseconds [NX|XX|GT|LT] FIELDS numfields field [field ...]",
 );
 

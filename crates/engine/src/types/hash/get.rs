@@ -9,15 +9,15 @@ pub(super) const HGET: Command = Command::new("hget", 3, hget).flags(READ_FAST).
     HASH,
     "2.0.0",
     "O(1)",
-    "Gets the value of a hash's field.",
+    "Returns a hash field's value.",
     "key field",
 );
 pub(super) const HMGET: Command =
     Command::new("hmget", -3, hmget).flags(READ_FAST).keys(1, 1, 1).doc(
         HASH,
         "2.0.0",
-        "O(N) where N is the number of fields asked for",
-        "Gets the values of several fields of a hash.",
+        "O(N) for N fields requested",
+        "Returns the values of several hash fields.",
         "key field [field ...]",
     );
 pub(super) const HLEN: Command =
@@ -25,19 +25,19 @@ pub(super) const HLEN: Command =
         HASH,
         "2.0.0",
         "O(1)",
-        "Counts the fields of a hash, those which have expired and are still to be removed among them.",
+        "Counts a hash's fields, including expired ones not yet removed.",
         "key",
     );
 pub(super) const HSTRLEN: Command = Command::new("hstrlen", 3, hstrlen)
     .flags(READ_FAST)
     .keys(1, 1, 1)
     .uses(&[KeyUse::RO])
-    .doc(HASH, "3.2.0", "O(1)", "Answers how long the value of a hash's field is.", "key field");
+    .doc(HASH, "3.2.0", "O(1)", "Returns the length of a hash field's value.", "key field");
 pub(super) const HEXISTS: Command = Command::new("hexists", 3, hexists)
     .flags(READ_FAST)
     .keys(1, 1, 1)
     .uses(&[KeyUse::RO])
-    .doc(HASH, "2.0.0", "O(1)", "Tells whether a hash has a field.", "key field");
+    .doc(HASH, "2.0.0", "O(1)", "Checks whether a hash field exists.", "key field");
 
 fn hget(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let as_of = db.field_time();

@@ -18,8 +18,8 @@ pub(super) const HGETEX: Command = Command::new("hgetex", -5, hgetex)
     .doc(
         HASH,
         "8.0.0",
-        "O(N) where N is the number of fields",
-        "Gets the values of fields of a hash and changes when the fields expire.",
+        "O(N) for N fields",
+        "Reads hash fields and changes their expiry.",
         "key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST] \
          FIELDS numfields field [field ...]",
     ).touches(Touches::Value);

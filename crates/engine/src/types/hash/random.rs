@@ -15,8 +15,8 @@ pub(super) const HRANDFIELD: Command = Command::new("hrandfield", -2, hrandfield
     .doc(
         HASH,
         "6.2.0",
-        "O(N) where N is the number of fields answered",
-        "Answers fields of a hash that chance chooses.",
+        "O(N) for N fields returned",
+        "Returns random hash fields.",
         "key [count [WITHVALUES]]",
     );
 

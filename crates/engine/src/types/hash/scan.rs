@@ -14,8 +14,8 @@ pub(super) const HSCAN: Command = Command::new("hscan", -3, hscan)
     .doc(
         HASH,
         "2.8.0",
-        "O(1) for a step, O(N) for all of them, where N is the number of fields",
-        "Answers some fields of a hash with their values, and a cursor to go on with.",
+        "O(1) per call, O(N) to scan N fields",
+        "Scans a hash with a cursor.",
         "key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
     )
     .touches(Touches::Value);

@@ -9,23 +9,20 @@ pub(super) const HSET: Command =
     Command::new("hset", -4, hset).flags(GROW_FAST).keys(1, 1, 1).uses(&[KeyUse::RW_UPDATE]).doc(
         HASH,
         "2.0.0",
-        "O(N) where N is the number of fields",
-        "Sets fields of a hash; what they held, and when they expired, is forgotten.",
+        "O(N) for N fields",
+        "Sets hash fields, clearing their expiry.",
         "key <field value>...",
     );
 pub(super) const HSETNX: Command = Command::new("hsetnx", 4, hsetnx)
     .flags(GROW_FAST)
     .keys(1, 1, 1)
     .uses(&[KeyUse::RW_INSERT])
-    .doc(HASH, "2.0.0", "O(1)", "Sets a field of a hash unless it is there.", "key field value");
-pub(super) const HMSET: Command =
-    Command::new("hmset", -4, hmset).flags(GROW_FAST).keys(1, 1, 1).uses(&[KeyUse::RW_UPDATE]).doc(
-        HASH,
-        "2.0.0",
-        "O(N) where N is the number of fields",
-        "Sets fields of a hash; HSET does the same and counts the new ones.",
-        "key <field value>...",
-    );
+    .doc(HASH, "2.0.0", "O(1)", "Sets a hash field unless it exists.", "key field value");
+pub(super) const HMSET: Command = Command::new("hmset", -4, hmset)
+    .flags(GROW_FAST)
+    .keys(1, 1, 1)
+    .uses(&[KeyUse::RW_UPDATE])
+    .doc(HASH, "2.0.0", "O(N) for N fields", "Like HSET, but replies OK.", "key <field value>...");
 
 /// Sets the fields; gives how many were not there.
 fn set_all(

@@ -16,8 +16,8 @@ pub(super) const HSETEX: Command = Command::new("hsetex", -6, hsetex)
     .doc(
         HASH,
         "8.0.0",
-        "O(N) where N is the number of fields",
-        "Sets fields of a hash and when they expire.",
+        "O(N) for N fields",
+        "Sets hash fields and their expiry.",
         "key [NX|XX] [FNX|FXX] \
          [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL] \
          FIELDS numfields <field value>...",

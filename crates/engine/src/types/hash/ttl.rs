@@ -7,7 +7,7 @@ use crate::{Args, Cx, Db, Done, Fail, Handler};
 use tessera_collections::{Changed, Hash};
 
 const SYNTAX: &str = "key FIELDS numfields field [field ...]";
-const COST: &str = "O(N) where N is the number of fields";
+const COST: &str = "O(N) for N fields";
 
 const fn question(name: &'static str, handler: Handler, summary: &'static str) -> Command {
     Command::new(name, -5, handler)
@@ -18,26 +18,23 @@ const fn question(name: &'static str, handler: Handler, summary: &'static str) -
 }
 
 pub(super) const HTTL: Command =
-    question("httl", httl, "Answers the time to live of fields of a hash, in seconds.")
+    question("httl", httl, "Returns the TTL of hash fields in seconds.")
         .tips(&["nondeterministic_output"]);
 pub(super) const HPTTL: Command =
-    question("hpttl", hpttl, "Answers the time to live of fields of a hash, in milliseconds.")
+    question("hpttl", hpttl, "Returns the TTL of hash fields in milliseconds.")
         .tips(&["nondeterministic_output"]);
-pub(super) const HEXPIRETIME: Command = question(
-    "hexpiretime",
-    hexpiretime,
-    "Answers the moment at which fields of a hash expire, in seconds since 1970.",
-);
+pub(super) const HEXPIRETIME: Command =
+    question("hexpiretime", hexpiretime, "Returns the expiry of hash fields in Unix seconds.");
 pub(super) const HPEXPIRETIME: Command = question(
     "hpexpiretime",
     hpexpiretime,
-    "Answers the moment at which fields of a hash expire, in milliseconds since 1970.",
+    "Returns the expiry of hash fields in Unix milliseconds.",
 );
 pub(super) const HPERSIST: Command = Command::new("hpersist", -5, hpersist)
     .flags(WRITE_FAST)
     .keys(1, 1, 1)
     .uses(&[KeyUse::RW_UPDATE])
-    .doc(HASH, "7.4.0", COST, "Removes the expiry of fields of a hash.", SYNTAX)
+    .doc(HASH, "7.4.0", COST, "Removes the expiry of hash fields.", SYNTAX)
     .touches(Touches::Member(4));
 
 /// The replies about a field that is not there, and one that does not expire.

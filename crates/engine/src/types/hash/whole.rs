@@ -5,24 +5,24 @@ use crate::table::command::Command;
 use crate::{Args, Cx, Db, Done};
 use tessera_collections::Hash;
 
-const COST: &str = "O(N) where N is the size of the hash";
+const COST: &str = "O(N) for N fields";
 const TIPS: &[&str] = &["nondeterministic_output_order"];
 
 pub(super) const HGETALL: Command = Command::new("hgetall", 2, hgetall)
     .flags(READ)
     .keys(1, 1, 1)
     .tips(TIPS)
-    .doc(HASH, "2.0.0", COST, "Gets all fields of a hash with their values.", "key");
+    .doc(HASH, "2.0.0", COST, "Returns a hash's fields and values.", "key");
 pub(super) const HKEYS: Command = Command::new("hkeys", 2, hkeys)
     .flags(READ)
     .keys(1, 1, 1)
     .tips(TIPS)
-    .doc(HASH, "2.0.0", COST, "Gets the names of all fields of a hash.", "key");
+    .doc(HASH, "2.0.0", COST, "Returns a hash's field names.", "key");
 pub(super) const HVALS: Command = Command::new("hvals", 2, hvals)
     .flags(READ)
     .keys(1, 1, 1)
     .tips(TIPS)
-    .doc(HASH, "2.0.0", COST, "Gets the values of all fields of a hash.", "key");
+    .doc(HASH, "2.0.0", COST, "Returns a hash's values.", "key");
 
 /// The parts of a field that are answered.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -13,8 +13,8 @@ pub(super) const PFADD: Command = Command::new("pfadd", -2, pfadd)
     .doc(
         HYPERLOGLOG,
         "2.8.9",
-        "O(1) for each element",
-        "Adds elements to a key's HyperLogLog; answers whether its estimate may have changed.",
+        "O(1) per element",
+        "Adds to a HyperLogLog and reports whether it changed.",
         "key [element [element ...]]",
     );
 

@@ -14,7 +14,7 @@ pub(super) const PFCOUNT: Command = Command::new("pfcount", -2, pfcount)
         HYPERLOGLOG,
         "2.8.9",
         "O(1) for one key, O(N) for N keys",
-        "Estimates how many different elements were added to a key, or to several keys together.",
+        "Estimates the number of distinct elements across HyperLogLogs.",
         "key [key ...]",
     );
 

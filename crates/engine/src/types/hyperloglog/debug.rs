@@ -14,17 +14,12 @@ pub(super) const PFDEBUG: Command = Command::new("pfdebug", 3, pfdebug)
         HYPERLOGLOG,
         "2.8.9",
         "N/A",
-        "Shows registers, runs or encoding of a HyperLogLog, or makes it dense.",
+        "Inspects a HyperLogLog or makes it dense.",
         "subcommand key",
     );
-pub(super) const PFSELFTEST: Command =
-    Command::new("pfselftest", 1, pfselftest).flags(Flags::ADMIN).doc(
-        HYPERLOGLOG,
-        "2.8.9",
-        "N/A",
-        "Tests estimates and both encodings with elements that have not been seen before.",
-        "",
-    );
+pub(super) const PFSELFTEST: Command = Command::new("pfselftest", 1, pfselftest)
+    .flags(Flags::ADMIN)
+    .doc(HYPERLOGLOG, "2.8.9", "N/A", "Tests the HyperLogLog estimates and encodings.", "");
 
 fn pfdebug(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     let found = db.find(db.key(args.at(2), 0));

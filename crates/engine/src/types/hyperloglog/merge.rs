@@ -14,7 +14,7 @@ pub(super) const PFMERGE: Command = Command::new("pfmerge", -2, pfmerge)
         HYPERLOGLOG,
         "2.8.9",
         "O(N) for N keys",
-        "Merges the HyperLogLogs of several keys into that of the first.",
+        "Merges HyperLogLogs into the first key.",
         "destkey [sourcekey [sourcekey ...]]",
     );
 

@@ -13,19 +13,13 @@ const fn pop_command(name: &'static str, handler: Handler, summary: &'static str
         .flags(TAKE.union(Flags::BLOCKING))
         .keys(1, -2, 1)
         .uses(&[KeyUse::RW_ACCESS_DELETE])
-        .doc(LIST, "2.0.0", "O(N) where N is the number of keys", summary, "key [key ...] timeout")
+        .doc(LIST, "2.0.0", "O(N) for N keys", summary, "key [key ...] timeout")
 }
 
-pub(super) const BLPOP: Command = pop_command(
-    "blpop",
-    blpop,
-    "Takes the first element of the first of several lists that is there; waits for one.",
-);
-pub(super) const BRPOP: Command = pop_command(
-    "brpop",
-    brpop,
-    "Takes the last element of the first of several lists that is there; waits for one.",
-);
+pub(super) const BLPOP: Command =
+    pop_command("blpop", blpop, "Pops the head of the first non-empty list, waiting if needed.");
+pub(super) const BRPOP: Command =
+    pop_command("brpop", brpop, "Pops the tail of the first non-empty list, waiting if needed.");
 pub(super) const BLMPOP: Command = Command {
     keys: Keys::Search {
         find: |args| Ok(counted_keys(args, 2)?.collect()),
@@ -38,8 +32,8 @@ pub(super) const BLMPOP: Command = Command {
 .doc(
     LIST,
     "7.0.0",
-    "O(N+M) where N is the number of keys and M the number of elements taken",
-    "Takes elements from an end of the first of several lists that is there; waits for one.",
+    "O(N+M) for N keys and M elements popped",
+    "Like LMPOP, but waits for an element.",
     "timeout numkeys key [key ...] <LEFT|RIGHT> [COUNT count]",
 );
 pub(super) const BLMOVE: Command = Command::new("blmove", 6, blmove)
@@ -50,7 +44,7 @@ pub(super) const BLMOVE: Command = Command::new("blmove", 6, blmove)
         LIST,
         "6.2.0",
         "O(1)",
-        "As LMOVE; waits for an element if there is none.",
+        "Like LMOVE, but waits for an element.",
         "source destination <LEFT|RIGHT> <LEFT|RIGHT> timeout",
     );
 pub(super) const BRPOPLPUSH: Command = Command::new("brpoplpush", 4, brpoplpush)
@@ -61,7 +55,7 @@ pub(super) const BRPOPLPUSH: Command = Command::new("brpoplpush", 4, brpoplpush)
         LIST,
         "2.2.0",
         "O(1)",
-        "As RPOPLPUSH; waits for an element if there is none.",
+        "Like RPOPLPUSH, but waits for an element.",
         "source destination timeout",
     );
 

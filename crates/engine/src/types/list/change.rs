@@ -10,32 +10,32 @@ pub(super) const LSET: Command =
     Command::new("lset", 4, lset).flags(WRITE).keys(1, 1, 1).uses(&[KeyUse::RW_UPDATE]).doc(
         LIST,
         "1.0.0",
-        "O(N) where N is the number of nodes between the element and the nearer end",
-        "Replaces an element of a list, found by its number.",
+        "O(N) for N nodes from the nearer end",
+        "Replaces the list element at an index.",
         "key index element",
     );
 pub(super) const LINSERT: Command =
     Command::new("linsert", 5, linsert).flags(WRITE).keys(1, 1, 1).uses(&[KeyUse::RW_INSERT]).doc(
         LIST,
         "2.2.0",
-        "O(N) where N is the number of elements before the pivot",
-        "Adds an element before or behind the first one that equals a pivot.",
+        "O(N) for N elements before the pivot",
+        "Inserts an element before or after the first match of a pivot.",
         "key <BEFORE|AFTER> pivot element",
     );
 pub(super) const LREM: Command =
     Command::new("lrem", 4, lrem).flags(TAKE).keys(1, 1, 1).uses(&[KeyUse::RW_DELETE]).doc(
         LIST,
         "1.0.0",
-        "O(N+M) where N is the length of the list and M the number of elements removed",
-        "Removes elements that equal a value: the first, the last (negative count) or all (0).",
+        "O(N+M) to remove M of N elements",
+        "Removes the first, last (negative count) or all (0) matches of a value.",
         "key count element",
     );
 pub(super) const LTRIM: Command =
     Command::new("ltrim", 4, ltrim).flags(TAKE).keys(1, 1, 1).uses(&[KeyUse::RW_DELETE]).doc(
         LIST,
         "1.0.0",
-        "O(N) where N is the number of elements removed",
-        "Keeps only the elements from one number to another.",
+        "O(N) for N elements removed",
+        "Trims a list to an index range.",
         "key start stop",
     );
 

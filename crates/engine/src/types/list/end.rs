@@ -21,7 +21,7 @@ const fn push_command(
     Command::new(name, -3, handler).flags(WRITE_FAST).keys(1, 1, 1).uses(&[KeyUse::RW_INSERT]).doc(
         LIST,
         since,
-        "O(N) where N is the number of elements added",
+        "O(N) for N elements added",
         summary,
         "key element [element ...]",
     )
@@ -32,29 +32,21 @@ const fn pop_command(name: &'static str, handler: Handler, summary: &'static str
         .flags(TAKE.union(Flags::FAST))
         .keys(1, 1, 1)
         .uses(&[KeyUse::RW_ACCESS_DELETE])
-        .doc(LIST, "1.0.0", "O(N) where N is the number of elements taken", summary, "key [count]")
+        .doc(LIST, "1.0.0", "O(N) for N elements popped", summary, "key [count]")
 }
 
-pub(super) const LPUSH: Command = push_command(
-    "lpush",
-    lpush,
-    "1.0.0",
-    "Adds elements before the first; makes the list if there is none.",
-);
-pub(super) const RPUSH: Command = push_command(
-    "rpush",
-    rpush,
-    "1.0.0",
-    "Adds elements behind the last; makes the list if there is none.",
-);
+pub(super) const LPUSH: Command =
+    push_command("lpush", lpush, "1.0.0", "Prepends elements, creating the list if needed.");
+pub(super) const RPUSH: Command =
+    push_command("rpush", rpush, "1.0.0", "Appends elements, creating the list if needed.");
 pub(super) const LPUSHX: Command =
-    push_command("lpushx", lpushx, "2.2.0", "Adds elements before the first, if there is a list.");
+    push_command("lpushx", lpushx, "2.2.0", "Prepends elements to an existing list.");
 pub(super) const RPUSHX: Command =
-    push_command("rpushx", rpushx, "2.2.0", "Adds elements behind the last, if there is a list.");
+    push_command("rpushx", rpushx, "2.2.0", "Appends elements to an existing list.");
 pub(super) const LPOP: Command =
-    pop_command("lpop", lpop, "Takes the first element, or several, from a list.");
+    pop_command("lpop", lpop, "Pops elements from the head of a list.");
 pub(super) const RPOP: Command =
-    pop_command("rpop", rpop, "Takes the last element, or several, from a list.");
+    pop_command("rpop", rpop, "Pops elements from the tail of a list.");
 pub(super) const LMPOP: Command = Command {
     keys: Keys::Search {
         find: |args| Ok(counted_keys(args, 1)?.collect()),
@@ -67,8 +59,8 @@ pub(super) const LMPOP: Command = Command {
 .doc(
     LIST,
     "7.0.0",
-    "O(N+M) where N is the number of keys and M the number of elements taken",
-    "Takes elements from an end of the first of several lists that is there.",
+    "O(N+M) for N keys and M elements popped",
+    "Pops elements from the first non-empty list.",
     "numkeys key [key ...] <LEFT|RIGHT> [COUNT count]",
 );
 

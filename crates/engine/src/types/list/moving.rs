@@ -14,7 +14,7 @@ pub(super) const LMOVE: Command =
         LIST,
         "6.2.0",
         "O(1)",
-        "Takes an element from an end of a list and adds it at an end of another, or of the same.",
+        "Pops an element from one list and pushes it onto another.",
         "source destination <LEFT|RIGHT> <LEFT|RIGHT>",
     );
 pub(super) const RPOPLPUSH: Command =
@@ -22,7 +22,7 @@ pub(super) const RPOPLPUSH: Command =
         LIST,
         "1.2.0",
         "O(1)",
-        "Takes the last element of a list and adds it as the first of another, or of the same.",
+        "Moves a list's last element to the head of another.",
         "source destination",
     );
 

@@ -10,8 +10,8 @@ use tessera_collections::{Collection, Direction, Element, List};
 pub(super) const LPOS: Command = Command::new("lpos", -3, lpos).flags(READ).keys(1, 1, 1).doc(
     LIST,
     "6.0.6",
-    "O(N) where N is the number of elements that are looked at",
-    "Finds the numbers of the elements that equal a value.",
+    "O(N) for N elements examined",
+    "Finds the indexes of a value in a list.",
     "key element [RANK rank] [COUNT num-matches] [MAXLEN len]",
 );
 

@@ -12,19 +12,19 @@ pub(super) const LLEN: Command = Command::new("llen", 2, llen)
     .flags(READ_FAST)
     .keys(1, 1, 1)
     .uses(&[KeyUse::RO])
-    .doc(LIST, "1.0.0", "O(1)", "Answers the number of a list's elements.", "key");
+    .doc(LIST, "1.0.0", "O(1)", "Returns a list's length.", "key");
 pub(super) const LINDEX: Command = Command::new("lindex", 3, lindex).flags(READ).keys(1, 1, 1).doc(
     LIST,
     "1.0.0",
-    "O(N) where N is the number of nodes between the element and the nearer end",
-    "Gets an element of a list by its number; negative numbers count from the end.",
+    "O(N) for N nodes from the nearer end",
+    "Returns the element at an index; -1 is the last.",
     "key index",
 );
 pub(super) const LRANGE: Command = Command::new("lrange", 4, lrange).flags(READ).keys(1, 1, 1).doc(
     LIST,
     "1.0.0",
-    "O(S+N) where S is the distance of the first element from the nearer end, in nodes, and N the number of elements",
-    "Gets the elements of a list from one number to another.",
+    "O(S+N) for N elements, starting S nodes from the nearer end",
+    "Returns the list elements between two indexes.",
     "key start stop",
 );
 

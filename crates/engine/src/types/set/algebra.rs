@@ -11,30 +11,27 @@ use tessera_collections::{Collection, Set};
 use tessera_store::CollectionRef;
 
 const TIPS: &[&str] = &["nondeterministic_output_order"];
-const MEET: &str = "O(N*M) where N is the size of the smallest set and M is the number of sets";
-const ALL: &str = "O(N) where N is the number of members of all sets together";
+const MEET: &str = "O(N*M) for M sets, the smallest of size N";
+const ALL: &str = "O(N) for N members in total";
 const INTO: &[KeyUse] = &[KeyUse::OW_UPDATE, KeyUse::RO_ACCESS];
 
 pub(super) const SINTER: Command = Command::new("sinter", -2, sinter)
     .flags(READ)
     .keys(1, -1, 1)
     .tips(TIPS)
-    .doc(SET, "1.0.0", MEET, "Answers the members that all sets have.", "key [key ...]");
-pub(super) const SINTERSTORE: Command =
-    Command::new("sinterstore", -3, sinterstore).flags(WRITE).keys(1, -1, 1).uses(INTO).doc(
-        SET,
-        "1.0.0",
-        MEET,
-        "Stores the members that all sets have as a set.",
-        "destination key [key ...]",
-    );
+    .doc(SET, "1.0.0", MEET, "Returns the members common to all sets.", "key [key ...]");
+pub(super) const SINTERSTORE: Command = Command::new("sinterstore", -3, sinterstore)
+    .flags(WRITE)
+    .keys(1, -1, 1)
+    .uses(INTO)
+    .doc(SET, "1.0.0", MEET, "Stores the result of SINTER.", "destination key [key ...]");
 pub(super) const SINTERCARD: Command = Command {
     keys: Keys::Search { find: counted_keys, specs: &[(KeyPlace::Counted(1), KeyUse::RO_ACCESS)] },
     ..Command::new("sintercard", -3, sintercard).flags(READ).doc(
         SET,
         "7.0.0",
         MEET,
-        "Answers the number of members that all sets have, or the limit if there are more.",
+        "Counts the members common to all sets, up to a limit.",
         "numkeys key [key ...] [LIMIT limit]",
     )
 };
@@ -42,31 +39,22 @@ pub(super) const SUNION: Command = Command::new("sunion", -2, sunion)
     .flags(READ)
     .keys(1, -1, 1)
     .tips(TIPS)
-    .doc(SET, "1.0.0", ALL, "Answers the members of all sets.", "key [key ...]");
-pub(super) const SUNIONSTORE: Command =
-    Command::new("sunionstore", -3, sunionstore).flags(WRITE).keys(1, -1, 1).uses(INTO).doc(
-        SET,
-        "1.0.0",
-        ALL,
-        "Stores the members of all sets as a set.",
-        "destination key [key ...]",
-    );
-pub(super) const SDIFF: Command =
-    Command::new("sdiff", -2, sdiff).flags(READ).keys(1, -1, 1).tips(TIPS).doc(
-        SET,
-        "1.0.0",
-        ALL,
-        "Answers the members of the first set that no other has.",
-        "key [key ...]",
-    );
-pub(super) const SDIFFSTORE: Command =
-    Command::new("sdiffstore", -3, sdiffstore).flags(WRITE).keys(1, -1, 1).uses(INTO).doc(
-        SET,
-        "1.0.0",
-        ALL,
-        "Stores the members of the first set that no other has as a set.",
-        "destination key [key ...]",
-    );
+    .doc(SET, "1.0.0", ALL, "Returns the members found in any of the sets.", "key [key ...]");
+pub(super) const SUNIONSTORE: Command = Command::new("sunionstore", -3, sunionstore)
+    .flags(WRITE)
+    .keys(1, -1, 1)
+    .uses(INTO)
+    .doc(SET, "1.0.0", ALL, "Stores the result of SUNION.", "destination key [key ...]");
+pub(super) const SDIFF: Command = Command::new("sdiff", -2, sdiff)
+    .flags(READ)
+    .keys(1, -1, 1)
+    .tips(TIPS)
+    .doc(SET, "1.0.0", ALL, "Returns the members found only in the first set.", "key [key ...]");
+pub(super) const SDIFFSTORE: Command = Command::new("sdiffstore", -3, sdiffstore)
+    .flags(WRITE)
+    .keys(1, -1, 1)
+    .uses(INTO)
+    .doc(SET, "1.0.0", ALL, "Stores the result of SDIFF.", "destination key [key ...]");
 
 type Operand<'a> = Option<CollectionRef<'a, Set>>;
 

@@ -10,16 +10,16 @@ pub(super) const SADD: Command =
     Command::new("sadd", -3, sadd).flags(WRITE_FAST).keys(1, 1, 1).uses(&[KeyUse::RW_INSERT]).doc(
         SET,
         "1.0.0",
-        "O(N) where N is the number of members given",
-        "Adds members to a set, which is made if there is none.",
+        "O(N) for N members given",
+        "Adds members, creating the set if needed.",
         "key member [member ...]",
     );
 pub(super) const SREM: Command =
     Command::new("srem", -3, srem).flags(SHRINK_FAST).keys(1, 1, 1).uses(&[KeyUse::RW_DELETE]).doc(
         SET,
         "1.0.0",
-        "O(N) where N is the number of members given",
-        "Removes members from a set; the key goes with the last of them.",
+        "O(N) for N members given",
+        "Removes members, deleting the set if it becomes empty.",
         "key member [member ...]",
     );
 pub(super) const SMOVE: Command = Command::new("smove", 4, smove)

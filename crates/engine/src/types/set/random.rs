@@ -17,16 +17,16 @@ pub(super) const SPOP: Command = Command::new("spop", -2, spop)
     .doc(
         SET,
         "1.0.0",
-        "O(N) where N is the count, 1 without one",
-        "Removes members by chance, and answers them; the key goes with the last of them.",
+        "O(N) for N members requested",
+        "Removes and returns random members.",
         "key [count]",
     );
 pub(super) const SRANDMEMBER: Command =
     Command::new("srandmember", -2, srandmember).flags(READ).keys(1, 1, 1).tips(TIPS).doc(
         SET,
         "1.0.0",
-        "O(N) where N is the count without its sign, 1 without one",
-        "Answers members by chance: different ones, or with a negative count any.",
+        "O(N) for N members requested",
+        "Returns random members; a negative count allows repeats.",
         "key [count]",
     );
 

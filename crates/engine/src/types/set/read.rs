@@ -12,31 +12,25 @@ pub(super) const SISMEMBER: Command = Command::new("sismember", 3, sismember)
     .flags(READ_FAST)
     .keys(1, 1, 1)
     .uses(&[KeyUse::RO])
-    .doc(SET, "1.0.0", "O(1)", "Answers whether a set has a member.", "key member");
+    .doc(SET, "1.0.0", "O(1)", "Checks whether a set contains a member.", "key member");
 pub(super) const SMISMEMBER: Command =
     Command::new("smismember", -3, smismember).flags(READ_FAST).keys(1, 1, 1).doc(
         SET,
         "6.2.0",
-        "O(N) where N is the number of members asked for",
-        "Answers of each of several members whether a set has it.",
+        "O(N) for N members requested",
+        "Checks whether a set contains each member.",
         "key member [member ...]",
     );
 pub(super) const SCARD: Command = Command::new("scard", 2, scard)
     .flags(READ_FAST)
     .keys(1, 1, 1)
     .uses(&[KeyUse::RO])
-    .doc(SET, "1.0.0", "O(1)", "Answers the number of members of a set.", "key");
+    .doc(SET, "1.0.0", "O(1)", "Counts a set's members.", "key");
 pub(super) const SMEMBERS: Command = Command::new("smembers", 2, smembers)
     .flags(READ)
     .keys(1, 1, 1)
     .tips(&["nondeterministic_output_order"])
-    .doc(
-        SET,
-        "1.0.0",
-        "O(N) where N is the number of members",
-        "Answers all members of a set.",
-        "key",
-    );
+    .doc(SET, "1.0.0", "O(N) for N members", "Returns all members of a set.", "key");
 pub(super) const SSCAN: Command = Command::new("sscan", -3, sscan)
     .flags(READ)
     .keys(1, 1, 1)
@@ -44,8 +38,8 @@ pub(super) const SSCAN: Command = Command::new("sscan", -3, sscan)
     .doc(
         SET,
         "2.8.0",
-        "O(1) for a step, O(N) for all of them, where N is the number of members",
-        "Answers some members of a set, and a cursor to go on with.",
+        "O(1) per call, O(N) to scan N members",
+        "Scans a set with a cursor.",
         "key cursor [MATCH pattern] [COUNT count]",
     )
     .touches(Touches::Value);

@@ -14,8 +14,8 @@ pub(super) const ZADD: Command = Command::new("zadd", -4, zadd)
     .doc(
         SORTED_SET,
         "1.2.0",
-        "O(M log(N)) to add M members, where N is the number of members",
-        "Adds members with their scores to a sorted set, or changes their scores.",
+        "O(M log(N)) to add M members to N",
+        "Adds sorted set members or updates their scores.",
         "key [NX|XX] [GT|LT] [CH] [INCR] <score member>...",
     )
     .touches(Touches::Member(3));
@@ -25,8 +25,8 @@ pub(super) const ZINCRBY: Command = Command::new("zincrby", 4, zincrby)
     .doc(
         SORTED_SET,
         "1.2.0",
-        "O(log(N)) where N is the number of members",
-        "Adds to the score of a member; a missing member counts as 0.",
+        "O(log(N)) for N members",
+        "Adds to a member's score, starting from 0.",
         "key increment-float member",
     )
     .touches(Touches::Member(3));

@@ -13,8 +13,8 @@ pub(super) const BZPOPMIN: Command = Command::new("bzpopmin", -3, bzpopmin)
     .doc(
         SORTED_SET,
         "5.0.0",
-        "O(log(N)) where N is the number of members",
-        "Takes the member with the lowest score out, and waits until there is one.",
+        "O(log(N)) for N members",
+        "Pops the lowest-scoring member, waiting if needed.",
         "key [key ...] timeout-float",
     );
 pub(super) const BZPOPMAX: Command = Command::new("bzpopmax", -3, bzpopmax)
@@ -24,8 +24,8 @@ pub(super) const BZPOPMAX: Command = Command::new("bzpopmax", -3, bzpopmax)
     .doc(
         SORTED_SET,
         "5.0.0",
-        "O(log(N)) where N is the number of members",
-        "Takes the member with the highest score out, and waits until there is one.",
+        "O(log(N)) for N members",
+        "Pops the highest-scoring member, waiting if needed.",
         "key [key ...] timeout-float",
     );
 pub(super) const BZMPOP: Command = Command {
@@ -33,16 +33,13 @@ pub(super) const BZMPOP: Command = Command {
         find: |args| Ok(many_keys(args, 2)?.collect()),
         specs: &[(KeyPlace::Counted(2), TAKE[0])],
     },
-    ..Command::new("bzmpop", -5, bzmpop)
-        .flags(WRITE.union(Flags::BLOCKING))
-        .uses(TAKE)
-        .doc(
-            SORTED_SET,
-            "7.0.0",
-            "O(K + M log(N)) for K keys, N members of the set and M members taken",
-            "Takes members from an end of the first of several sorted sets that has some, and waits until one has.",
-            "timeout-float numkeys key [key ...] <MIN|MAX> [COUNT count]",
-        )
+    ..Command::new("bzmpop", -5, bzmpop).flags(WRITE.union(Flags::BLOCKING)).uses(TAKE).doc(
+        SORTED_SET,
+        "7.0.0",
+        "O(K + M log(N)) for K keys, popping M of N members",
+        "Like ZMPOP, but waits for a member.",
+        "timeout-float numkeys key [key ...] <MIN|MAX> [COUNT count]",
+    )
 };
 
 /// Taking from whichever key has members.

@@ -12,12 +12,9 @@ const SOURCES: &[(KeyPlace, KeyUse)] = &[(KeyPlace::Counted(1), KeyUse::RO_ACCES
 const STORED: &[(KeyPlace, KeyUse)] =
     &[(KeyPlace::At(1), KeyUse::OW_UPDATE), (KeyPlace::Counted(2), KeyUse::RO_ACCESS)];
 
-const UNION_COST: &str =
-    "O(N + M log(M)) where N is the size of all sets together and M that of the result";
-const INTER_COST: &str =
-    "O(N*K + M log(M)) where N is the size of the smallest of K sets and M that of the result";
-const DIFF_COST: &str =
-    "O(N*K + M log(M)) where N is the size of the first of K sets and M that of the result";
+const UNION_COST: &str = "O(N + M log(M)) for M results from N members";
+const INTER_COST: &str = "O(N*K + M log(M)) for M results from K sets, the smallest of size N";
+const DIFF_COST: &str = "O(N*K + M log(M)) for M results from K sets, the first of size N";
 
 pub(super) const ZUNION: Command = Command {
     keys: Keys::Search { find: |args| Ok(sources(args, 1, "zunion")?.collect()), specs: SOURCES },
@@ -25,7 +22,7 @@ pub(super) const ZUNION: Command = Command {
         SORTED_SET,
         "6.2.0",
         UNION_COST,
-        "Answers the members of any of several sorted sets.",
+        "Returns the members found in any of the sorted sets.",
         "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX|COUNT>] [WITHSCORES]",
     )
 };
@@ -35,7 +32,7 @@ pub(super) const ZINTER: Command = Command {
         SORTED_SET,
         "6.2.0",
         INTER_COST,
-        "Answers the members that several sorted sets have in common.",
+        "Returns the members common to all sorted sets.",
         "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX|COUNT>] [WITHSCORES]",
     )
 };
@@ -45,7 +42,7 @@ pub(super) const ZDIFF: Command = Command {
         SORTED_SET,
         "6.2.0",
         DIFF_COST,
-        "Answers the members of the first sorted set that are in none of the others.",
+        "Returns the members found only in the first sorted set.",
         "numkeys key [key ...] [WITHSCORES]",
     )
 };
@@ -57,8 +54,8 @@ pub(super) const ZINTERCARD: Command = Command {
     ..Command::new("zintercard", -3, zintercard).flags(READ).doc(
         SORTED_SET,
         "7.0.0",
-        "O(N*K) where N is the size of the smallest of K sets",
-        "Counts the members that several sorted sets have in common.",
+        "O(N*K) for K sets, the smallest of size N",
+        "Counts the members common to all sorted sets.",
         "numkeys key [key ...] [LIMIT limit]",
     )
 };
@@ -68,7 +65,7 @@ pub(super) const ZUNIONSTORE: Command = Command {
         SORTED_SET,
         "2.0.0",
         UNION_COST,
-        "Stores the members of any of several sorted sets under a key.",
+        "Stores the result of ZUNION.",
         "destination-key numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX|COUNT>]",
     )
 };
@@ -78,7 +75,7 @@ pub(super) const ZINTERSTORE: Command = Command {
         SORTED_SET,
         "2.0.0",
         INTER_COST,
-        "Stores the members that several sorted sets have in common under a key.",
+        "Stores the result of ZINTER.",
         "destination-key numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX|COUNT>]",
     )
 };
@@ -88,7 +85,7 @@ pub(super) const ZDIFFSTORE: Command = Command {
         SORTED_SET,
         "6.2.0",
         DIFF_COST,
-        "Stores the members of the first sorted set that are in none of the others under a key.",
+        "Stores the result of ZDIFF.",
         "destination-key numkeys key [key ...]",
     )
 };

@@ -15,16 +15,16 @@ pub(super) const ZPOPMIN: Command =
     Command::new("zpopmin", -2, zpopmin).flags(WRITE_FAST).keys(1, 1, 1).uses(TAKE).doc(
         SORTED_SET,
         "5.0.0",
-        "O(M log(N)) where N is the number of members and M the number of members taken",
-        "Takes the members with the lowest scores out.",
+        "O(M log(N)) to pop M of N members",
+        "Pops the lowest-scoring members.",
         "key [count]",
     );
 pub(super) const ZPOPMAX: Command =
     Command::new("zpopmax", -2, zpopmax).flags(WRITE_FAST).keys(1, 1, 1).uses(TAKE).doc(
         SORTED_SET,
         "5.0.0",
-        "O(M log(N)) where N is the number of members and M the number of members taken",
-        "Takes the members with the highest scores out.",
+        "O(M log(N)) to pop M of N members",
+        "Pops the highest-scoring members.",
         "key [count]",
     );
 pub(super) const ZMPOP: Command = Command {
@@ -35,8 +35,8 @@ pub(super) const ZMPOP: Command = Command {
     ..Command::new("zmpop", -4, zmpop).flags(WRITE).uses(TAKE).doc(
         SORTED_SET,
         "7.0.0",
-        "O(K + M log(N)) for K keys, N members of the set and M members taken",
-        "Takes members from an end of the first of several sorted sets that has some.",
+        "O(K + M log(N)) for K keys, popping M of N members",
+        "Pops members from the first non-empty sorted set.",
         "numkeys key [key ...] <MIN|MAX> [COUNT count]",
     )
 };

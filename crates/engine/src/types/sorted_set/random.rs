@@ -16,8 +16,8 @@ pub(super) const ZRANDMEMBER: Command = Command::new("zrandmember", -2, zrandmem
     .doc(
         SORTED_SET,
         "6.2.0",
-        "O(M log(N)) where N is the number of members and M the number of members answered",
-        "Answers one or several random members.",
+        "O(M log(N)) to return M of N members",
+        "Returns random members.",
         "key [count [WITHSCORES]]",
     );
 

@@ -9,8 +9,7 @@ use std::ops::Range;
 use tessera_collections::sorted_set::{LexRange, ScoreRange};
 use tessera_collections::{Collection, SortedSet};
 
-const COST: &str =
-    "O(log(N)+M) where N is the number of members and M the number of members answered";
+const COST: &str = "O(log(N)+M) to return M of N members";
 
 pub(super) const ZRANGE: Command = Command::new("zrange", -4, zrange)
     .flags(READ)
@@ -19,7 +18,7 @@ pub(super) const ZRANGE: Command = Command::new("zrange", -4, zrange)
         SORTED_SET,
         "1.2.0",
         COST,
-        "Answers a range of members, by rank, score or text.",
+        "Returns members by rank, score or lexicographic range.",
         "key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]",
     )
     .touches(Touches::Value);
@@ -30,7 +29,7 @@ pub(super) const ZREVRANGE: Command = Command::new("zrevrange", -4, zrevrange)
         SORTED_SET,
         "1.2.0",
         COST,
-        "Answers a range of members by rank, the highest scores first.",
+        "Returns members by rank, highest score first.",
         "key start stop [WITHSCORES]",
     )
     .touches(Touches::Value);
@@ -41,7 +40,7 @@ pub(super) const ZRANGEBYSCORE: Command = Command::new("zrangebyscore", -4, zran
         SORTED_SET,
         "1.0.5",
         COST,
-        "Answers the members whose scores are in a range.",
+        "Returns the members in a score range.",
         "key min max [WITHSCORES] [LIMIT offset count]",
     )
     .touches(Touches::Value);
@@ -52,7 +51,7 @@ pub(super) const ZREVRANGEBYSCORE: Command = Command::new("zrevrangebyscore", -4
         SORTED_SET,
         "2.2.0",
         COST,
-        "Answers the members whose scores are in a range, the highest first.",
+        "Like ZRANGEBYSCORE, in reverse order.",
         "key max min [WITHSCORES] [LIMIT offset count]",
     )
     .touches(Touches::Value);
@@ -63,24 +62,27 @@ pub(super) const ZRANGEBYLEX: Command = Command::new("zrangebylex", -4, zrangeby
         SORTED_SET,
         "2.8.9",
         COST,
-        "Answers the members of a range of texts, in a set whose scores are all the same.",
+        "Returns equal-score members in a lexicographic range.",
         "key min max [LIMIT offset count]",
     )
     .touches(Touches::Value);
-pub(super) const ZREVRANGEBYLEX: Command =
-    Command::new("zrevrangebylex", -4, zrevrangebylex).flags(READ).keys(1, 1, 1).doc(
+pub(super) const ZREVRANGEBYLEX: Command = Command::new("zrevrangebylex", -4, zrevrangebylex)
+    .flags(READ)
+    .keys(1, 1, 1)
+    .doc(
         SORTED_SET,
         "2.8.9",
         COST,
-        "Answers the members of a range of texts backwards, in a set whose scores are all the same.",
+        "Like ZRANGEBYLEX, in reverse order.",
         "key max min [LIMIT offset count]",
-    ).touches(Touches::Value);
+    )
+    .touches(Touches::Value);
 pub(super) const ZRANGESTORE: Command =
     Command::new("zrangestore", -5, zrangestore).flags(ADD).keys(1, 2, 1).uses(STORE).doc(
         SORTED_SET,
         "6.2.0",
-        "O(log(N)+M) where N is the number of members and M the number of members stored",
-        "Stores a range of members of a sorted set under another key.",
+        "O(log(N)+M) to store M of N members",
+        "Stores the result of ZRANGE.",
         "dst-key src-key min max [BYSCORE|BYLEX] [REV] [LIMIT offset count]",
     );
 

@@ -10,33 +10,33 @@ pub(super) const ZCARD: Command = Command::new("zcard", 2, zcard)
     .flags(READ_FAST)
     .keys(1, 1, 1)
     .uses(&[KeyUse::RO])
-    .doc(SORTED_SET, "1.2.0", "O(1)", "Answers the number of members of a sorted set.", "key");
+    .doc(SORTED_SET, "1.2.0", "O(1)", "Counts a sorted set's members.", "key");
 pub(super) const ZSCORE: Command = Command::new("zscore", 3, zscore)
     .flags(READ_FAST)
     .keys(1, 1, 1)
-    .doc(SORTED_SET, "1.2.0", "O(1)", "Answers the score of a member.", "key member");
+    .doc(SORTED_SET, "1.2.0", "O(1)", "Returns the score of a member.", "key member");
 pub(super) const ZMSCORE: Command =
     Command::new("zmscore", -3, zmscore).flags(READ_FAST).keys(1, 1, 1).doc(
         SORTED_SET,
         "6.2.0",
-        "O(N) where N is the number of members asked for",
-        "Answers the scores of several members.",
+        "O(N) for N members requested",
+        "Returns the scores of several members.",
         "key member [member ...]",
     );
 pub(super) const ZRANK: Command =
     Command::new("zrank", -3, zrank).flags(READ_FAST).keys(1, 1, 1).doc(
         SORTED_SET,
         "2.0.0",
-        "O(log(N)) where N is the number of members",
-        "Answers how many members stand before one.",
+        "O(log(N)) for N members",
+        "Returns a member's rank, lowest score first.",
         "key member [WITHSCORE]",
     );
 pub(super) const ZREVRANK: Command =
     Command::new("zrevrank", -3, zrevrank).flags(READ_FAST).keys(1, 1, 1).doc(
         SORTED_SET,
         "2.0.0",
-        "O(log(N)) where N is the number of members",
-        "Answers how many members stand behind one.",
+        "O(log(N)) for N members",
+        "Returns a member's rank, highest score first.",
         "key member [WITHSCORE]",
     );
 pub(super) const ZCOUNT: Command = Command::new("zcount", 4, zcount)
@@ -45,8 +45,8 @@ pub(super) const ZCOUNT: Command = Command::new("zcount", 4, zcount)
     .doc(
         SORTED_SET,
         "2.0.0",
-        "O(log(N)) where N is the number of members",
-        "Counts the members whose scores are in a range.",
+        "O(log(N)) for N members",
+        "Counts the members in a score range.",
         "key min max",
     )
     .touches(Touches::Value);
@@ -56,8 +56,8 @@ pub(super) const ZLEXCOUNT: Command = Command::new("zlexcount", 4, zlexcount)
     .doc(
         SORTED_SET,
         "2.8.9",
-        "O(log(N)) where N is the number of members",
-        "Counts the members of a range of texts, in a set whose scores are all the same.",
+        "O(log(N)) for N members",
+        "Counts equal-score members in a lexicographic range.",
         "key min max",
     )
     .touches(Touches::Value);

@@ -8,31 +8,27 @@ use crate::{Args, Cx, Db, Done};
 use std::ops::Range;
 use tessera_collections::{Collection, SortedSet};
 
-const COST: &str =
-    "O(M log(N)) where N is the number of members and M the number of members removed";
+const COST: &str = "O(M log(N)) to remove M of N members";
 
-pub(super) const ZREM: Command = Command::new("zrem", -3, zrem)
-    .flags(WRITE_FAST)
-    .keys(1, 1, 1)
-    .uses(DELETE)
-    .doc(SORTED_SET, "1.2.0", COST, "Removes members of a sorted set.", "key member [member ...]");
+pub(super) const ZREM: Command =
+    Command::new("zrem", -3, zrem).flags(WRITE_FAST).keys(1, 1, 1).uses(DELETE).doc(
+        SORTED_SET,
+        "1.2.0",
+        COST,
+        "Removes members from a sorted set.",
+        "key member [member ...]",
+    );
 pub(super) const ZREMRANGEBYRANK: Command = Command::new("zremrangebyrank", 4, zremrangebyrank)
     .flags(WRITE)
     .keys(1, 1, 1)
     .uses(DELETE)
-    .doc(SORTED_SET, "2.0.0", COST, "Removes the members of a range of ranks.", "key start stop")
+    .doc(SORTED_SET, "2.0.0", COST, "Removes the members in a rank range.", "key start stop")
     .touches(Touches::Value);
 pub(super) const ZREMRANGEBYSCORE: Command = Command::new("zremrangebyscore", 4, zremrangebyscore)
     .flags(WRITE)
     .keys(1, 1, 1)
     .uses(DELETE)
-    .doc(
-        SORTED_SET,
-        "1.2.0",
-        COST,
-        "Removes the members whose scores are in a range.",
-        "key min max",
-    )
+    .doc(SORTED_SET, "1.2.0", COST, "Removes the members in a score range.", "key min max")
     .touches(Touches::Value);
 pub(super) const ZREMRANGEBYLEX: Command = Command::new("zremrangebylex", 4, zremrangebylex)
     .flags(WRITE)
@@ -42,7 +38,7 @@ pub(super) const ZREMRANGEBYLEX: Command = Command::new("zremrangebylex", 4, zre
         SORTED_SET,
         "2.8.9",
         COST,
-        "Removes the members of a range of texts, in a set whose scores are all the same.",
+        "Removes equal-score members in a lexicographic range.",
         "key min max",
     )
     .touches(Touches::Value);

@@ -14,8 +14,8 @@ pub(super) const ZSCAN: Command = Command::new("zscan", -3, zscan)
     .doc(
         SORTED_SET,
         "2.8.0",
-        "O(1) for a step, O(N) for all of them, where N is the number of members",
-        "Answers some members with their scores, and a cursor to go on with.",
+        "O(1) per call, O(N) to scan N members",
+        "Scans a sorted set with a cursor.",
         "key cursor [MATCH pattern] [COUNT count] [NOSCORES]",
     )
     .touches(Touches::Value);

@@ -11,8 +11,8 @@ pub(super) const XACK: Command =
     Command::new("xack", -4, xack).flags(WRITE_FAST).keys(1, 1, 1).uses(&[KeyUse::RW_UPDATE]).doc(
         STREAM,
         "5.0.0",
-        "O(log N) for each id, with N the number of entries that are not acknowledged",
-        "Acknowledges entries that consumers of a group were given; answers how many it were.",
+        "O(log N) per ID, with N pending entries",
+        "Acknowledges pending entries and returns their count.",
         "key group id...",
     );
 

@@ -18,8 +18,8 @@ pub(super) const XADD: Command = Command::new("xadd", -5, xadd)
     .doc(
         STREAM,
         "5.0.0",
-        "O(1) for the entry, O(N) with N the number of entries removed by trimming",
-        "Adds an entry to a stream; makes the stream if there is none.",
+        "O(1), plus O(N) for N entries trimmed",
+        "Appends an entry, creating the stream if needed.",
         "key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [IDMPAUTO producer-id|IDMP <producer-id idempotent-id>] \
          [<MAXLEN|MINID> [=|~] threshold [LIMIT count]] <*|id> <field value>...",
     );

@@ -18,8 +18,8 @@ pub(super) const XCLAIM: Command = Command::new("xclaim", -6, xclaim)
     .doc(
         STREAM,
         "5.0.0",
-        "O(log N) for each id, with N the number of entries that are not acknowledged",
-        "Gives entries that were not acknowledged for some time to another consumer.",
+        "O(log N) per ID, with N pending entries",
+        "Assigns idle pending entries to a consumer.",
         "key group consumer min-idle-time id... [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] \
          [FORCE] [JUSTID] [LASTID lastid]",
     );
@@ -32,7 +32,7 @@ pub(super) const XAUTOCLAIM: Command = Command::new("xautoclaim", -6, xautoclaim
         STREAM,
         "6.2.0",
         "O(1) if COUNT is small",
-        "Gives entries that were not acknowledged for some time, whichever they are, to another consumer.",
+        "Finds idle pending entries and assigns them to a consumer.",
         "key group consumer min-idle-time start [COUNT count] [JUSTID]",
     );
 

@@ -12,8 +12,8 @@ pub(super) const XDEL: Command =
     Command::new("xdel", -3, xdel).flags(WRITE_FAST).keys(1, 1, 1).uses(&[KeyUse::RW_DELETE]).doc(
         STREAM,
         "5.0.0",
-        "O(1) for each entry",
-        "Deletes entries of a stream; answers how many there were.",
+        "O(1) per entry",
+        "Deletes stream entries and returns their count.",
         "key id...",
     );
 pub(super) const XTRIM: Command = Command::new("xtrim", -4, xtrim)
@@ -24,8 +24,8 @@ pub(super) const XTRIM: Command = Command::new("xtrim", -4, xtrim)
     .doc(
         STREAM,
         "5.0.0",
-        "O(N) with N the number of entries removed",
-        "Removes entries from the front of a stream; answers how many there were.",
+        "O(N) for N entries removed",
+        "Removes a stream's oldest entries and returns their count.",
         "key <MAXLEN|MINID> [=|~] threshold [LIMIT count] [KEEPREF|DELREF|ACKED]",
     );
 pub(super) const XSETID: Command = Command::new("xsetid", -3, xsetid)
@@ -36,7 +36,7 @@ pub(super) const XSETID: Command = Command::new("xsetid", -3, xsetid)
         STREAM,
         "5.0.0",
         "O(1)",
-        "Sets the last id of a stream; meant for replication.",
+        "Sets a stream's last ID; used in replication.",
         "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]",
     );
 

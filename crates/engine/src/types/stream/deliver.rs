@@ -24,9 +24,8 @@ pub(super) const XREADGROUP: Command = Command {
 .doc(
     STREAM,
     "5.0.0",
-    "O(N) with N the number of entries answered",
-    "Gives a consumer of a group entries that nobody in the group has had yet, or again those that it has not acknowledged; \
-     waits for an entry if there is none.",
+    "O(N) for N entries returned",
+    "Delivers new or pending entries to a consumer, optionally waiting for them.",
     "GROUP <group consumer> [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key... id...",
 );
 

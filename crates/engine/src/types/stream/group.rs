@@ -10,20 +10,24 @@ use tessera_collections::{Group, Stream, StreamId};
 const MAKE: Flags = WRITE.union(Flags::DENYOOM);
 
 pub(super) const XGROUP: Command = Command::new("xgroup", -2, container)
-    .doc(STREAM, "5.0.0", "Depends on subcommand.", "Consumer groups of a stream.", "")
+    .doc(STREAM, "5.0.0", "Depends on subcommand.", "Manages a stream's consumer groups.", "")
     .subcommands(&[
-        Command::new("create", -5, create).flags(MAKE).keys(2, 2, 1).uses(&[KeyUse::RW_INSERT]).doc(
-            STREAM,
-            "5.0.0",
-            "O(1)",
-            "Makes a consumer group, which goes on behind an id.",
-            "key group <id|$> [MKSTREAM] [ENTRIESREAD entries-read]",
-        ),
+        Command::new("create", -5, create)
+            .flags(MAKE)
+            .keys(2, 2, 1)
+            .uses(&[KeyUse::RW_INSERT])
+            .doc(
+                STREAM,
+                "5.0.0",
+                "O(1)",
+                "Creates a consumer group that starts after an ID.",
+                "key group <id|$> [MKSTREAM] [ENTRIESREAD entries-read]",
+            ),
         Command::new("createconsumer", 5, create_consumer)
             .flags(MAKE)
             .keys(2, 2, 1)
             .uses(&[KeyUse::RW_INSERT])
-            .doc(STREAM, "6.2.0", "O(1)", "Makes a consumer in a group.", "key group consumer"),
+            .doc(STREAM, "6.2.0", "O(1)", "Adds a consumer to a group.", "key group consumer"),
         Command::new("delconsumer", 5, delete_consumer)
             .flags(WRITE)
             .keys(2, 2, 1)
@@ -31,17 +35,21 @@ pub(super) const XGROUP: Command = Command::new("xgroup", -2, container)
             .doc(
                 STREAM,
                 "5.0.0",
-                "O(N) with N the number of entries that it has not acknowledged",
-                "Deletes a consumer with what it has not acknowledged; answers how many entries that were.",
+                "O(N) for N pending entries",
+                "Deletes a consumer and its pending entries, returning their count.",
                 "key group consumer",
             ),
-        Command::new("destroy", 4, destroy).flags(WRITE).keys(2, 2, 1).uses(&[KeyUse::RW_DELETE]).doc(
-            STREAM,
-            "5.0.0",
-            "O(N) with N the number of entries that are not acknowledged",
-            "Deletes a consumer group.",
-            "key group",
-        ),
+        Command::new("destroy", 4, destroy)
+            .flags(WRITE)
+            .keys(2, 2, 1)
+            .uses(&[KeyUse::RW_DELETE])
+            .doc(
+                STREAM,
+                "5.0.0",
+                "O(N) for N pending entries",
+                "Deletes a consumer group.",
+                "key group",
+            ),
         Command::new("help", 2, show_help).flags(Flags::LOADING.union(Flags::STALE)).doc(
             STREAM,
             "5.0.0",
@@ -49,13 +57,17 @@ pub(super) const XGROUP: Command = Command::new("xgroup", -2, container)
             "Shows the subcommands.",
             "",
         ),
-        Command::new("setid", -5, set_id).flags(WRITE).keys(2, 2, 1).uses(&[KeyUse::RW_UPDATE]).doc(
-            STREAM,
-            "5.0.0",
-            "O(1)",
-            "Sets the id behind which a group goes on.",
-            "key group <id|$> [ENTRIESREAD entries-read]",
-        ),
+        Command::new("setid", -5, set_id)
+            .flags(WRITE)
+            .keys(2, 2, 1)
+            .uses(&[KeyUse::RW_UPDATE])
+            .doc(
+                STREAM,
+                "5.0.0",
+                "O(1)",
+                "Sets the ID after which a group resumes reading.",
+                "key group <id|$> [ENTRIESREAD entries-read]",
+            ),
     ]);
 
 fn show_help(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {

@@ -13,20 +13,20 @@ use tessera_resp::Reply;
 use tessera_slot::Millis;
 
 pub(super) const XINFO: Command = Command::new("xinfo", -2, container)
-    .doc(STREAM, "5.0.0", "Depends on subcommand.", "What streams are like.", "")
+    .doc(STREAM, "5.0.0", "Depends on subcommand.", "Inspects streams.", "")
     .subcommands(&[
         Command::new("consumers", 4, consumers).flags(READ).keys(2, 2, 1).tips(VARIES).doc(
             STREAM,
             "5.0.0",
-            "O(N) with N the number of consumers",
-            "Answers the consumers of a group.",
+            "O(N) for N consumers",
+            "Returns the consumers of a group.",
             "key group",
         ),
         Command::new("groups", 3, groups).flags(READ).keys(2, 2, 1).doc(
             STREAM,
             "5.0.0",
-            "O(N) with N the number of groups",
-            "Answers the consumer groups of a stream.",
+            "O(N) for N groups",
+            "Returns the consumer groups of a stream.",
             "key",
         ),
         Command::new("help", 2, show_help).flags(Flags::LOADING.union(Flags::STALE)).doc(
@@ -39,8 +39,8 @@ pub(super) const XINFO: Command = Command::new("xinfo", -2, container)
         Command::new("stream", -3, stream).flags(READ).keys(2, 2, 1).doc(
             STREAM,
             "5.0.0",
-            "O(1), with FULL O(N) with N the number of entries, groups and consumers answered",
-            "Answers what a stream is like; with FULL its entries and groups too.",
+            "O(1); with FULL, O(N) for N items returned",
+            "Describes a stream; FULL includes entries and groups.",
             "key [FULL [COUNT count]]",
         ),
     ]);

@@ -11,9 +11,8 @@ pub(super) const XPENDING: Command =
     Command::new("xpending", -3, xpending).flags(READ).keys(1, 1, 1).tips(VARIES).doc(
         STREAM,
         "5.0.0",
-        "O(N) with N the number of entries answered, or passed over because of IDLE; without a range O(M) with M the \
-         number of consumers",
-        "Answers what the consumers of a group have not acknowledged: how much, or which entries of a range.",
+        "O(N) for N entries examined; without a range, O(M) for M consumers",
+        "Summarizes or lists a group's pending entries.",
         "key group [[IDLE min-idle-time] start end count [consumer]]",
     );
 

@@ -22,8 +22,8 @@ pub(super) const XCFGSET: Command = Command::new("xcfgset", -2, xcfgset)
     .doc(
         STREAM,
         "8.6.0",
-        "O(N) with N the number of messages that are forgotten",
-        "Sets how long a stream remembers the messages of idempotent producers, and how many.",
+        "O(N) for N IDs discarded",
+        "Sets the time and size limits for deduplicating messages.",
         "key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]",
     );
 pub(super) const XIDMPRECORD: Command = Command::new("xidmprecord", 5, xidmprecord)
@@ -34,7 +34,7 @@ pub(super) const XIDMPRECORD: Command = Command::new("xidmprecord", 5, xidmpreco
         STREAM,
         "8.6.2",
         "O(1)",
-        "Records that an entry is a producer's message; meant for append-only files.",
+        "Records an entry's idempotent ID; used in append-only files.",
         "key producer-id idempotent-id id",
     );
 

@@ -10,21 +10,21 @@ pub(super) const XLEN: Command = Command::new("xlen", 2, xlen)
     .flags(READ_FAST)
     .keys(1, 1, 1)
     .uses(&[KeyUse::RO])
-    .doc(STREAM, "5.0.0", "O(1)", "Answers the number of entries of a stream.", "key");
+    .doc(STREAM, "5.0.0", "O(1)", "Counts a stream's entries.", "key");
 pub(super) const XRANGE: Command =
     Command::new("xrange", -4, xrange).flags(READ).keys(1, 1, 1).doc(
         STREAM,
         "5.0.0",
-        "O(N) with N the number of entries answered",
-        "Answers the entries of a range of ids.",
+        "O(N) for N entries returned",
+        "Returns the entries in an ID range.",
         "key start end [COUNT count]",
     );
 pub(super) const XREVRANGE: Command =
     Command::new("xrevrange", -4, xrevrange).flags(READ).keys(1, 1, 1).doc(
         STREAM,
         "5.0.0",
-        "O(N) with N the number of entries answered",
-        "Answers the entries of a range of ids, last to first.",
+        "O(N) for N entries returned",
+        "Like XRANGE, in reverse order.",
         "key end start [COUNT count]",
     );
 

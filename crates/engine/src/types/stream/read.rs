@@ -22,8 +22,8 @@ pub(super) const XREAD: Command = Command {
 .doc(
     STREAM,
     "5.0.0",
-    "O(N) with N the number of entries answered",
-    "Answers the entries of several streams behind given ids; waits for one if there is none.",
+    "O(N) for N entries returned",
+    "Reads entries after the given IDs, optionally waiting for them.",
     "[COUNT count] [BLOCK milliseconds] STREAMS key... id...",
 );
 

@@ -9,7 +9,7 @@ use crate::{Args, Cx, Db, Done, Fail, FoundAs};
 use std::ops::Range;
 use tessera_collections::{Stream, StreamBody, StreamId};
 
-const COST: &str = "O(G log N) for each id, with G groups that have N pending entries";
+const COST: &str = "O(G log N) per ID, with G groups and N pending entries";
 
 pub(super) const XDELEX: Command = Command::new("xdelex", -5, xdelex)
     .flags(WRITE_FAST)
@@ -19,7 +19,7 @@ pub(super) const XDELEX: Command = Command::new("xdelex", -5, xdelex)
         STREAM,
         "8.2.0",
         COST,
-        "Deletes entries of a stream; can spare those that a group needs, or have groups forget them.",
+        "Deletes stream entries, with control over consumer group references.",
         "key [KEEPREF|DELREF|ACKED] IDS <numids id...>",
     );
 pub(super) const XACKDEL: Command = Command::new("xackdel", -6, xackdel)
@@ -30,7 +30,7 @@ pub(super) const XACKDEL: Command = Command::new("xackdel", -6, xackdel)
         STREAM,
         "8.2.0",
         COST,
-        "Acknowledges entries for a group, and deletes them as XDELEX does.",
+        "Acknowledges entries for a group and deletes them as XDELEX does.",
         "key group [KEEPREF|DELREF|ACKED] IDS <numids id...>",
     );
 

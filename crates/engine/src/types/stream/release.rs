@@ -14,8 +14,8 @@ pub(super) const XNACK: Command = Command::new("xnack", -7, xnack)
     .doc(
         STREAM,
         "8.8.0",
-        "O(log N) for each id, with N the number of entries that are not acknowledged",
-        "Takes pending entries from their consumers, so that any other can claim them at once.",
+        "O(log N) per ID, with N pending entries",
+        "Releases pending entries so that any consumer can claim them immediately.",
         "key group <SILENT|FAIL|FATAL> IDS <numids id...> [RETRYCOUNT count] [FORCE]",
     );
 

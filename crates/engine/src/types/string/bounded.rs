@@ -15,7 +15,7 @@ pub(super) const INCREX: Command =
         STRING,
         "8.8.0",
         "O(1)",
-        "Adds to the number of a key within bounds, and changes when the key expires.",
+        "Adds to a number within bounds and changes its expiry.",
         "key [BYFLOAT increment-float|BYINT increment] [SATURATE] [LBOUND lowerbound] \
          [UBOUND upperbound] \
          [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST] [ENX]",

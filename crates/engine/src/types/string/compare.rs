@@ -12,8 +12,8 @@ pub(super) const DIGEST: Command =
     Command::new("digest", 2, digest).flags(READ_FAST).keys(1, 1, 1).doc(
         STRING,
         "8.4.0",
-        "O(N) where N is the length of the string",
-        "Answers the XXH3 hash of a key's string, for IFDEQ and IFDNE.",
+        "O(N) for N bytes",
+        "Returns a string's XXH3 hash, for IFDEQ and IFDNE.",
         "key",
     );
 pub(super) const DELEX: Command = Command::new("delex", -2, delex)
@@ -24,8 +24,8 @@ pub(super) const DELEX: Command = Command::new("delex", -2, delex)
     .doc(
         STRING,
         "8.4.0",
-        "O(N) where N is the length of the string that is compared",
-        "Deletes a key, if its string or the string's digest meets a condition.",
+        "O(N) for N bytes compared",
+        "Deletes a key if its value or digest meets a condition.",
         "key [IFEQ value|IFNE value|IFDEQ digest|IFDNE digest]",
     );
 pub(super) const DELIFEQ: Command = Command::new("delifeq", 3, delifeq)

@@ -11,39 +11,31 @@ pub(super) const INCR: Command = Command::new("incr", 2, incr).flags(WRITE_FAST)
     STRING,
     "1.0.0",
     "O(1)",
-    "Adds one to the integer of a key; a missing key counts as 0.",
+    "Adds one to an integer, starting from 0.",
     "key",
 );
 pub(super) const DECR: Command = Command::new("decr", 2, decr).flags(WRITE_FAST).keys(1, 1, 1).doc(
     STRING,
     "1.0.0",
     "O(1)",
-    "Takes one from the integer of a key; a missing key counts as 0.",
+    "Subtracts one from an integer, starting from 0.",
     "key",
 );
-pub(super) const INCRBY: Command =
-    Command::new("incrby", 3, incrby).flags(WRITE_FAST).keys(1, 1, 1).doc(
-        STRING,
-        "1.0.0",
-        "O(1)",
-        "Adds to the integer of a key; a missing key counts as 0.",
-        "key increment",
-    );
-pub(super) const DECRBY: Command =
-    Command::new("decrby", 3, decrby).flags(WRITE_FAST).keys(1, 1, 1).doc(
-        STRING,
-        "1.0.0",
-        "O(1)",
-        "Subtracts from the integer of a key; a missing key counts as 0.",
-        "key decrement",
-    );
+pub(super) const INCRBY: Command = Command::new("incrby", 3, incrby)
+    .flags(WRITE_FAST)
+    .keys(1, 1, 1)
+    .doc(STRING, "1.0.0", "O(1)", "Adds to an integer, starting from 0.", "key increment");
+pub(super) const DECRBY: Command = Command::new("decrby", 3, decrby)
+    .flags(WRITE_FAST)
+    .keys(1, 1, 1)
+    .doc(STRING, "1.0.0", "O(1)", "Subtracts from an integer, starting from 0.", "key decrement");
 
 pub(super) const INCRBYFLOAT: Command =
     Command::new("incrbyfloat", 3, incrbyfloat).flags(WRITE_FAST).keys(1, 1, 1).doc(
         STRING,
         "2.6.0",
         "O(1)",
-        "Adds to the floating point number of a key; a missing key counts as 0.",
+        "Adds to a floating-point number, starting from 0.",
         "key increment-float",
     );
 

@@ -10,7 +10,7 @@ pub(super) const GET: Command = Command::new("get", 2, get).flags(READ_FAST).key
     STRING,
     "1.0.0",
     "O(1)",
-    "Gets the string of a key.",
+    "Returns a key's string value.",
     "key",
 );
 pub(super) const GETEX: Command =
@@ -18,14 +18,14 @@ pub(super) const GETEX: Command =
         STRING,
         "6.2.0",
         "O(1)",
-        "Gets the string of a key and changes when it expires.",
+        "Returns a string and changes its expiry.",
         "key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST]",
     );
 pub(super) const GETDEL: Command = Command::new("getdel", 2, getdel)
     .flags(Flags::WRITE.union(Flags::FAST))
     .keys(1, 1, 1)
     .uses(&[KeyUse::RW_ACCESS_DELETE])
-    .doc(STRING, "6.2.0", "O(1)", "Gets the string of a key and deletes the key.", "key");
+    .doc(STRING, "6.2.0", "O(1)", "Returns a string and deletes its key.", "key");
 
 fn get(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     match db.read(db.key(args.at(1), 0)) {

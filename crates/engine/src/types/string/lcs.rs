@@ -9,7 +9,7 @@ use tessera_resp::Reply;
 pub(super) const LCS: Command = Command::new("lcs", -3, lcs).flags(READ).keys(1, 2, 1).doc(
     STRING,
     "7.0.0",
-    "O(N*M) where N and M are the lengths of the strings",
+    "O(N*M) for strings of N and M bytes",
     "Finds the longest common subsequence of two strings.",
     "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]",
 );

@@ -13,31 +13,19 @@ pub(super) const MGET: Command = Command::new("mget", -2, mget)
     .flags(READ_FAST)
     .keys(1, -1, 1)
     .tips(&["request_policy:multi_shard"])
-    .doc(
-        STRING,
-        "1.0.0",
-        "O(N) where N is the number of keys",
-        "Gets the strings of several keys.",
-        "key [key ...]",
-    );
+    .doc(STRING, "1.0.0", "O(N) for N keys", "Returns several strings.", "key [key ...]");
 pub(super) const MSET: Command = Command::new("mset", -3, mset)
     .flags(WRITE)
     .keys(1, -1, 2)
     .uses(super::OVERWRITE)
     .tips(&["request_policy:multi_shard", "response_policy:all_succeeded"])
-    .doc(
-        STRING,
-        "1.0.1",
-        "O(N) where N is the number of keys",
-        "Sets the strings of several keys at one moment.",
-        "<key value>...",
-    );
+    .doc(STRING, "1.0.1", "O(N) for N keys", "Sets several strings atomically.", "<key value>...");
 pub(super) const MSETNX: Command =
     Command::new("msetnx", -3, msetnx).flags(WRITE).keys(1, -1, 2).uses(&[KeyUse::OW_INSERT]).doc(
         STRING,
         "1.0.1",
-        "O(N) where N is the number of keys",
-        "Sets the strings of several keys if none of them exists.",
+        "O(N) for N keys",
+        "Sets several strings if none of the keys exist.",
         "<key value>...",
     );
 pub(super) const MSETEX: Command = Command {
@@ -52,8 +40,8 @@ pub(super) const MSETEX: Command = Command {
         .doc(
             STRING,
             "9.1.0",
-            "O(N) where N is the number of keys",
-            "Sets the strings of several keys at one moment, with one expiry for all.",
+            "O(N) for N keys",
+            "Sets several strings atomically with the same expiry.",
             "numkeys <key value>... [NX|XX] \
              [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]",
         )

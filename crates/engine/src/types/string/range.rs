@@ -15,7 +15,7 @@ pub(super) const APPEND: Command = Command::new("append", 3, append)
         STRING,
         "2.0.0",
         "O(1), amortized",
-        "Appends to the string of a key; a missing key counts as empty.",
+        "Appends to a string, creating it if needed.",
         "key value",
     )
     .touches(Touches::Value);
@@ -23,15 +23,15 @@ pub(super) const STRLEN: Command = Command::new("strlen", 2, strlen)
     .flags(READ_FAST)
     .keys(1, 1, 1)
     .uses(&[KeyUse::RO])
-    .doc(STRING, "2.2.0", "O(1)", "Answers the length of a key's string in bytes.", "key");
+    .doc(STRING, "2.2.0", "O(1)", "Returns a string's length in bytes.", "key");
 pub(super) const GETRANGE: Command = Command::new("getrange", 4, getrange)
     .flags(READ)
     .keys(1, 1, 1)
     .doc(
         STRING,
         "2.4.0",
-        "O(N) where N is the length of the answer",
-        "Gets a part of a key's string; negative positions count from its end.",
+        "O(N) for N bytes returned",
+        "Returns a substring; negative offsets count from the end.",
         "key start end",
     )
     .touches(Touches::Value);
@@ -39,7 +39,7 @@ pub(super) const SUBSTR: Command =
     Command::new("substr", 4, getrange).flags(READ).keys(1, 1, 1).doc(
         STRING,
         "1.0.0",
-        "O(N) where N is the length of the answer",
+        "O(N) for N bytes returned",
         "The old name of GETRANGE.",
         "key start end",
     );
@@ -50,8 +50,8 @@ pub(super) const SETRANGE: Command = Command::new("setrange", 4, setrange)
     .doc(
         STRING,
         "2.2.0",
-        "O(N) where N is the length of the value",
-        "Overwrites a part of a key's string from an offset on, filling up with zero bytes.",
+        "O(N) for N bytes written",
+        "Overwrites a string at an offset, padding with zero bytes.",
         "key offset value",
     )
     .touches(Touches::Value);

@@ -18,7 +18,7 @@ pub(super) const SET: Command = Command::new("set", -3, set)
         STRING,
         "1.0.0",
         "O(1)",
-        "Sets the string of a key, whatever the key held before.",
+        "Sets a key to a string, replacing any existing value.",
         "key value [NX|XX|IFEQ comparison-value|IFNE comparison-value|IFDEQ digest|IFDNE digest] [GET] \
      [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]",
     );
@@ -26,31 +26,24 @@ pub(super) const SETNX: Command = Command::new("setnx", 3, setnx)
     .flags(WRITE_FAST)
     .keys(1, 1, 1)
     .uses(&[KeyUse::OW_INSERT])
-    .doc(STRING, "1.0.0", "O(1)", "Sets the string of a key that does not exist.", "key value");
-pub(super) const SETEX: Command =
-    Command::new("setex", 4, setex).flags(WRITE).keys(1, 1, 1).uses(OVERWRITE).doc(
-        STRING,
-        "2.0.0",
-        "O(1)",
-        "Sets the string of a key, and its time to live in seconds.",
-        "key seconds value",
-    );
+    .doc(STRING, "1.0.0", "O(1)", "Sets a string unless the key exists.", "key value");
+pub(super) const SETEX: Command = Command::new("setex", 4, setex)
+    .flags(WRITE)
+    .keys(1, 1, 1)
+    .uses(OVERWRITE)
+    .doc(STRING, "2.0.0", "O(1)", "Sets a string and its TTL in seconds.", "key seconds value");
 pub(super) const PSETEX: Command =
     Command::new("psetex", 4, psetex).flags(WRITE).keys(1, 1, 1).uses(OVERWRITE).doc(
         STRING,
         "2.6.0",
         "O(1)",
-        "Sets the string of a key, and its time to live in milliseconds.",
+        "Sets a string and its TTL in milliseconds.",
         "key milliseconds value",
     );
-pub(super) const GETSET: Command =
-    Command::new("getset", 3, getset).flags(WRITE_FAST).keys(1, 1, 1).doc(
-        STRING,
-        "1.0.0",
-        "O(1)",
-        "Sets the string of a key and answers the one it had.",
-        "key value",
-    );
+pub(super) const GETSET: Command = Command::new("getset", 3, getset)
+    .flags(WRITE_FAST)
+    .keys(1, 1, 1)
+    .doc(STRING, "1.0.0", "O(1)", "Sets a string and returns its old value.", "key value");
 
 /// How SET uses its key: GET makes it read what was there.
 fn set_use(args: Args<'_>) -> KeyUse {

@@ -21,7 +21,7 @@ use pattern::Pattern;
 use std::ops::Range;
 use tessera_collections::{Kind, ListBuilder};
 
-const COST: &str = "O(N+M*log(M)) where N is the number of elements and M the number of those answered; O(N) if nothing is sorted";
+const COST: &str = "O(N+M*log(M)) to return M of N elements; O(N) without sorting";
 const SORTED: (KeyPlace, KeyUse) = (KeyPlace::At(1), KeyUse::RO_ACCESS);
 /// The keys that BY and GET speak of are named by elements.
 const NAMED: (KeyPlace, KeyUse) = (KeyPlace::Unknown, KeyUse::RO_ACCESS);
@@ -43,23 +43,23 @@ pub(super) const SORT: Command = Command {
             GENERIC,
             "1.0.0",
             COST,
-            "Sorts the elements of a list, set or sorted set; answers or stores them, or what keys named after them hold.",
+            "Sorts a list, set or sorted set, and returns or stores the result.",
             "key [BY by-pattern] [LIMIT <offset count>] [<GET get-pattern>...] [ASC|DESC] [ALPHA] [STORE destination]",
         );
 pub(super) const SORT_RO: Command = Command {
     keys: Keys::Search { find: |_| Ok(vec![1]), specs: &[SORTED, NAMED] },
     ..Command::new("sort_ro", -2, sort_ro)
 }
-    .flags(Flags::READONLY)
-    .alone_if(names_other_keys)
-    .categories(CATEGORIES)
-    .doc(
-        GENERIC,
-        "7.0.0",
-        COST,
-        "Sorts the elements of a list, set or sorted set, and answers them or what keys named after them hold.",
-        "key [BY by-pattern] [LIMIT <offset count>] [<GET get-pattern>...] [ASC|DESC] [ALPHA]",
-    );
+.flags(Flags::READONLY)
+.alone_if(names_other_keys)
+.categories(CATEGORIES)
+.doc(
+    GENERIC,
+    "7.0.0",
+    COST,
+    "Like SORT, but read-only.",
+    "key [BY by-pattern] [LIMIT <offset count>] [<GET get-pattern>...] [ASC|DESC] [ALPHA]",
+);
 
 /// How many arguments an option has.
 fn arguments_of(args: Args<'_>, at: usize) -> usize {

@@ -18,276 +18,275 @@ use tessera_slot::NodeId;
 
 const FLAGS: Flags = ALWAYS.union(Flags::ADMIN).union(Flags::NOSCRIPT);
 
-pub(super) const DEBUG: Command = Command::new("debug", -2, container)
-    .flags(FLAGS)
-    .doc(SERVER, "1.0.0", "Depends on subcommand.", "What tests of servers need.", "")
-    .subcommands(&[
-        Command::new("aof-flush-sleep", 3, aof_flush_sleep).flags(FLAGS).doc(
-            SERVER,
-            "7.0.0",
-            "O(1)",
-            "Lets so many microseconds go by before each write to the append-only file.",
-            "microseconds",
-        ),
-        Command::new("change-repl-id", 2, change_repl_id).flags(FLAGS).doc(
-            SERVER,
-            "1.0.0",
-            "O(1)",
-            "Goes on under a new replication id.",
-            "",
-        ),
-        Command::new("close-cluster-link-on-packet-drop", 3, close_on_drop).flags(FLAGS).doc(
-            SERVER,
-            "1.0.0",
-            "O(1)",
-            "Says whether a dropped packet of the cluster bus ends its link.",
-            "<0|1>",
-        ),
-        Command::new("digest", 2, digest::digest).flags(FLAGS.union(Flags::WALKS)).doc(
-            SERVER,
-            "1.0.0",
-            "O(N) where N is the number of keys",
-            "Answers a digest of all data.",
-            "",
-        ),
-        Command::new("dict-resizing", 3, values::dict_resizing).flags(FLAGS).doc(
-            SERVER,
-            "7.0.0",
-            "O(1)",
-            "Does nothing: tables have no other way to grow.",
-            "<0|1>",
-        ),
-        Command::new("config-rewrite-force-all", 2, rewrite_all).flags(FLAGS).doc(
-            SERVER,
-            "7.0.0",
-            "O(1)",
-            "Writes all directives to the configuration file.",
-            "",
-        ),
-        Command::new("digest-value", -2, digest::digest_value)
-            .flags(FLAGS)
-            .keys(2, -1, 1)
-            .uses(&[KeyUse::RO])
-            .role(Role::Inspect)
-            .doc(
-                SERVER,
-                "5.0.0",
-                "O(N) where N is the size of the values",
-                "Answers a digest of each key's value.",
-                "[key ...]",
-            ),
-        Command::new("clusterlink", 5, cluster_link).flags(FLAGS).doc(
-            SERVER,
-            "7.0.0",
-            "O(1)",
-            "Ends links of the cluster bus with a node.",
-            "KILL <TO|FROM|ALL> node-id",
-        ),
-        Command::new("disable-cluster-random-ping", 3, disable_random_ping).flags(FLAGS).doc(
-            SERVER,
-            "8.1.0",
-            "O(1)",
-            "Stops or resumes the ping of a random node each second.",
-            "<0|1>",
-        ),
-        Command::new("drop-cluster-packet-filter", 3, drop_packets).flags(FLAGS).doc(
-            SERVER,
-            "1.0.0",
-            "O(1)",
-            "Drops packets of this type that come over the cluster bus.",
-            "type",
-        ),
-        Command::new("error", 3, error).flags(FLAGS).doc(
-            SERVER,
-            "1.0.0",
-            "O(1)",
-            "Answers with this error.",
-            "message",
-        ),
-        Command::new("help", 2, show_help).flags(FLAGS).doc(
-            SERVER,
-            "1.0.0",
-            "O(1)",
-            "Shows the subcommands.",
-            "",
-        ),
-        Command::new("htstats", -3, values::htstats).flags(FLAGS).doc(
-            SERVER,
-            "3.2.0",
-            "O(1)",
-            "Describes the tables of a database.",
-            "db [FULL]",
-        ),
-        Command::new("htstats-key", -3, values::htstats_key)
-            .flags(FLAGS)
-            .keys(2, 2, 1)
-            .uses(&[KeyUse::RO])
-            .role(Role::Inspect)
-            .doc(
-                SERVER,
-                "5.0.0",
-                "O(N) where N is the size of the value",
-                "Describes the table of a large value.",
-                "key [FULL]",
-            ),
-        Command::new("hold", 4, hold).flags(FLAGS.union(Flags::YIELDS)).keys(2, 2, 1).doc(
-            SERVER,
-            "7.2.4",
-            "O(1)",
-            "Keeps the slot of a key locked for some seconds, as a long script does.",
-            "key seconds",
-        ),
-        Command::new("jmap", 2, jmap).flags(FLAGS).doc(
-            SERVER,
-            "1.0.0",
-            "O(1)",
-            "Does nothing.",
-            "",
-        ),
-        Command::new("listpack", 3, values::listpack)
-            .flags(FLAGS)
-            .keys(2, 2, 1)
-            .uses(&[KeyUse::RO])
-            .role(Role::Inspect)
-            .doc(SERVER, "7.0.0", "O(1)", "Says whether a value is a listpack.", "key"),
-        Command::new("loadaof", 2, load_aof).flags(FLAGS).doc(
-            SERVER,
-            "1.0.0",
-            "O(N) where N is the number of keys",
-            "Drops all data, and loads it from the append-only file.",
-            "",
-        ),
-        Command::new("log", 3, log).flags(FLAGS).doc(
-            SERVER,
-            "1.0.0",
-            "O(1)",
-            "Writes a line to the log.",
-            "message",
-        ),
-        Command::new("object", -3, values::object)
-            .flags(FLAGS)
-            .keys(2, 2, 1)
-            .uses(&[KeyUse::RO])
-            .role(Role::Inspect)
-            .doc(SERVER, "1.0.0", "O(1)", "Describes how a key's value is kept.", "key [FAST]"),
-        Command::new("slotmigration", 4, slot_migration).flags(FLAGS).doc(
-            SERVER,
-            "9.0.0",
-            "O(1)",
-            "Keeps migrations of slots from their last steps.",
-            "<PREVENT-PAUSE|PREVENT-FAILOVER> <0|1>",
-        ),
-        Command::new("pause-cron", 3, pause_cron).flags(FLAGS).doc(
-            SERVER,
-            "7.0.0",
-            "O(1)",
-            "Says whether a shutdown that is asked for waits.",
-            "<0|1>",
-        ),
-        Command::new("populate", -3, digest::populate).flags(FLAGS.union(Flags::WALKS)).doc(
-            SERVER,
-            "1.0.0",
-            "O(N) where N is the number of keys",
-            "Makes so many keys.",
-            "count [prefix [size]]",
-        ),
-        Command::new("protocol", 3, protocol::protocol).flags(FLAGS).doc(
-            SERVER,
-            "1.0.0",
-            "O(1)",
-            "Answers with a value of this type.",
-            "type",
-        ),
-        Command::new("panic", 2, panic).flags(FLAGS).doc(
-            SERVER,
-            "7.0.0",
-            "O(1)",
-            "Ends the server as a mistake of its own does.",
-            "",
-        ),
-        Command::new("segfault", 2, segfault).flags(FLAGS).doc(
-            SERVER,
-            "1.0.0",
-            "O(1)",
-            "Ends the server as a bad memory access does.",
-            "",
-        ),
-        Command::new("set-disable-deny-scripts", 3, allow_all_in_scripts).flags(FLAGS).doc(
-            SERVER,
-            "7.0.0",
-            "O(1)",
-            "Says whether scripts may call any command.",
-            "<0|1>",
-        ),
-        Command::new("quicklist-packed-threshold", 3, lists::packed_threshold).flags(FLAGS).doc(
-            SERVER,
-            "7.0.0",
-            "O(1)",
-            "Sets the length from which an element of a list has a node for itself.",
-            "size",
-        ),
-        Command::new("quicklist", -3, values::quicklist)
-            .flags(FLAGS)
-            .keys(2, 2, 1)
-            .uses(&[KeyUse::RO])
-            .role(Role::Inspect)
-            .doc(
+pub(super) const DEBUG: Command =
+    Command::new("debug", -2, container)
+        .flags(FLAGS)
+        .doc(SERVER, "1.0.0", "Depends on subcommand.", "Provides hooks for testing.", "")
+        .subcommands(&[
+            Command::new("aof-flush-sleep", 3, aof_flush_sleep).flags(FLAGS).doc(
                 SERVER,
                 "7.0.0",
-                "O(N) where N is the number of nodes",
-                "Describes the nodes of a list.",
-                "key [0|1]",
+                "O(1)",
+                "Delays each write to the append-only file.",
+                "microseconds",
             ),
-        Command::new("reload", -2, reload::reload).flags(FLAGS.union(Flags::EXCLUSIVE)).doc(
-            SERVER,
-            "1.0.0",
-            "O(N) where N is the number of keys",
-            "Writes all data as RDB and reads it back.",
-            "[MERGE] [NOFLUSH] [NOSAVE]",
-        ),
-        Command::new("replicate", -3, replicate).flags(FLAGS).doc(
-            SERVER,
-            "7.0.0",
-            "O(1)",
-            "Tells replicas of a command that is not carried out here.",
-            "command [argument ...]",
-        ),
-        Command::new("replybuffer", 4, reply_buffer).flags(FLAGS).doc(
-            SERVER,
-            "7.0.0",
-            "O(1)",
-            "Does nothing: no timer resizes the buffers of replies.",
-            "RESIZING <0|1>",
-        ),
-        Command::new("set-active-expire", 3, set_active_expire).flags(FLAGS).doc(
-            SERVER,
-            "1.0.0",
-            "O(1)",
-            "Says whether expired keys are looked for.",
-            "<0|1>",
-        ),
-        Command::new("set-skip-checksum-validation", 3, values::skip_checksums).flags(FLAGS).doc(
-            SERVER,
-            "6.2.0",
-            "O(1)",
-            "Says whether RESTORE takes payloads with wrong checksums.",
-            "<0|1>",
-        ),
-        Command::new("sleep", 3, sleep).flags(FLAGS).doc(
-            SERVER,
-            "1.0.0",
-            "O(1)",
-            "Stops this thread for some seconds.",
-            "seconds",
-        ),
-        Command::new("stringmatch-len", 4, values::stringmatch_len).flags(FLAGS).doc(
-            SERVER,
-            "6.0.0",
-            "O(N) where N is the length",
-            "Matches a pattern with a string of so many letters.",
-            "length pattern",
-        ),
-    ]);
+            Command::new("change-repl-id", 2, change_repl_id).flags(FLAGS).doc(
+                SERVER,
+                "1.0.0",
+                "O(1)",
+                "Generates a new replication ID.",
+                "",
+            ),
+            Command::new("close-cluster-link-on-packet-drop", 3, close_on_drop).flags(FLAGS).doc(
+                SERVER,
+                "1.0.0",
+                "O(1)",
+                "Sets whether dropping a bus packet closes its link.",
+                "<0|1>",
+            ),
+            Command::new("digest", 2, digest::digest).flags(FLAGS.union(Flags::WALKS)).doc(
+                SERVER,
+                "1.0.0",
+                "O(N) for N keys",
+                "Returns a digest of all data.",
+                "",
+            ),
+            Command::new("dict-resizing", 3, values::dict_resizing).flags(FLAGS).doc(
+                SERVER,
+                "7.0.0",
+                "O(1)",
+                "Does nothing; resizing cannot be disabled.",
+                "<0|1>",
+            ),
+            Command::new("config-rewrite-force-all", 2, rewrite_all).flags(FLAGS).doc(
+                SERVER,
+                "7.0.0",
+                "O(1)",
+                "Writes all directives to the configuration file.",
+                "",
+            ),
+            Command::new("digest-value", -2, digest::digest_value)
+                .flags(FLAGS)
+                .keys(2, -1, 1)
+                .uses(&[KeyUse::RO])
+                .role(Role::Inspect)
+                .doc(
+                    SERVER,
+                    "5.0.0",
+                    "O(N) in the values' size",
+                    "Returns a digest of each key's value.",
+                    "[key ...]",
+                ),
+            Command::new("clusterlink", 5, cluster_link).flags(FLAGS).doc(
+                SERVER,
+                "7.0.0",
+                "O(1)",
+                "Closes the bus links to a node.",
+                "KILL <TO|FROM|ALL> node-id",
+            ),
+            Command::new("disable-cluster-random-ping", 3, disable_random_ping).flags(FLAGS).doc(
+                SERVER,
+                "8.1.0",
+                "O(1)",
+                "Stops or resumes pinging a random node each second.",
+                "<0|1>",
+            ),
+            Command::new("drop-cluster-packet-filter", 3, drop_packets).flags(FLAGS).doc(
+                SERVER,
+                "1.0.0",
+                "O(1)",
+                "Drops incoming bus packets of this type.",
+                "type",
+            ),
+            Command::new("error", 3, error).flags(FLAGS).doc(
+                SERVER,
+                "1.0.0",
+                "O(1)",
+                "Replies with this error.",
+                "message",
+            ),
+            Command::new("help", 2, show_help).flags(FLAGS).doc(
+                SERVER,
+                "1.0.0",
+                "O(1)",
+                "Shows the subcommands.",
+                "",
+            ),
+            Command::new("htstats", -3, values::htstats).flags(FLAGS).doc(
+                SERVER,
+                "3.2.0",
+                "O(1)",
+                "Describes the tables of a database.",
+                "db [FULL]",
+            ),
+            Command::new("htstats-key", -3, values::htstats_key)
+                .flags(FLAGS)
+                .keys(2, 2, 1)
+                .uses(&[KeyUse::RO])
+                .role(Role::Inspect)
+                .doc(
+                    SERVER,
+                    "5.0.0",
+                    "O(N) in the value's size",
+                    "Describes the table of a large value.",
+                    "key [FULL]",
+                ),
+            Command::new("hold", 4, hold).flags(FLAGS.union(Flags::YIELDS)).keys(2, 2, 1).doc(
+                SERVER,
+                "7.2.4",
+                "O(1)",
+                "Locks a key's slot temporarily, like a slow script.",
+                "key seconds",
+            ),
+            Command::new("jmap", 2, jmap).flags(FLAGS).doc(
+                SERVER,
+                "1.0.0",
+                "O(1)",
+                "Does nothing.",
+                "",
+            ),
+            Command::new("listpack", 3, values::listpack)
+                .flags(FLAGS)
+                .keys(2, 2, 1)
+                .uses(&[KeyUse::RO])
+                .role(Role::Inspect)
+                .doc(SERVER, "7.0.0", "O(1)", "Checks whether a value is a listpack.", "key"),
+            Command::new("loadaof", 2, load_aof).flags(FLAGS).doc(
+                SERVER,
+                "1.0.0",
+                "O(N) for N keys",
+                "Reloads all data from the append-only file.",
+                "",
+            ),
+            Command::new("log", 3, log).flags(FLAGS).doc(
+                SERVER,
+                "1.0.0",
+                "O(1)",
+                "Writes a line to the log.",
+                "message",
+            ),
+            Command::new("object", -3, values::object)
+                .flags(FLAGS)
+                .keys(2, 2, 1)
+                .uses(&[KeyUse::RO])
+                .role(Role::Inspect)
+                .doc(SERVER, "1.0.0", "O(1)", "Describes how a value is stored.", "key [FAST]"),
+            Command::new("slotmigration", 4, slot_migration).flags(FLAGS).doc(
+                SERVER,
+                "9.0.0",
+                "O(1)",
+                "Stalls slot migrations before their final steps.",
+                "<PREVENT-PAUSE|PREVENT-FAILOVER> <0|1>",
+            ),
+            Command::new("pause-cron", 3, pause_cron).flags(FLAGS).doc(
+                SERVER,
+                "7.0.0",
+                "O(1)",
+                "Sets whether a requested shutdown is delayed.",
+                "<0|1>",
+            ),
+            Command::new("populate", -3, digest::populate).flags(FLAGS.union(Flags::WALKS)).doc(
+                SERVER,
+                "1.0.0",
+                "O(N) for N keys",
+                "Creates the given number of keys.",
+                "count [prefix [size]]",
+            ),
+            Command::new("protocol", 3, protocol::protocol).flags(FLAGS).doc(
+                SERVER,
+                "1.0.0",
+                "O(1)",
+                "Replies with a value of this type.",
+                "type",
+            ),
+            Command::new("panic", 2, panic).flags(FLAGS).doc(
+                SERVER,
+                "7.0.0",
+                "O(1)",
+                "Crashes the server with a panic.",
+                "",
+            ),
+            Command::new("segfault", 2, segfault).flags(FLAGS).doc(
+                SERVER,
+                "1.0.0",
+                "O(1)",
+                "Crashes the server as an invalid memory access would.",
+                "",
+            ),
+            Command::new("set-disable-deny-scripts", 3, allow_all_in_scripts).flags(FLAGS).doc(
+                SERVER,
+                "7.0.0",
+                "O(1)",
+                "Sets whether scripts may call any command.",
+                "<0|1>",
+            ),
+            Command::new("quicklist-packed-threshold", 3, lists::packed_threshold)
+                .flags(FLAGS)
+                .doc(
+                    SERVER,
+                    "7.0.0",
+                    "O(1)",
+                    "Sets the size at which a list element gets its own node.",
+                    "size",
+                ),
+            Command::new("quicklist", -3, values::quicklist)
+                .flags(FLAGS)
+                .keys(2, 2, 1)
+                .uses(&[KeyUse::RO])
+                .role(Role::Inspect)
+                .doc(
+                    SERVER,
+                    "7.0.0",
+                    "O(N) for N nodes",
+                    "Describes the nodes of a list.",
+                    "key [0|1]",
+                ),
+            Command::new("reload", -2, reload::reload).flags(FLAGS.union(Flags::EXCLUSIVE)).doc(
+                SERVER,
+                "1.0.0",
+                "O(N) for N keys",
+                "Writes all data as RDB and reads it back.",
+                "[MERGE] [NOFLUSH] [NOSAVE]",
+            ),
+            Command::new("replicate", -3, replicate).flags(FLAGS).doc(
+                SERVER,
+                "7.0.0",
+                "O(1)",
+                "Replicates a command without running it locally.",
+                "command [argument ...]",
+            ),
+            Command::new("replybuffer", 4, reply_buffer).flags(FLAGS).doc(
+                SERVER,
+                "7.0.0",
+                "O(1)",
+                "Does nothing; no timer resizes reply buffers.",
+                "RESIZING <0|1>",
+            ),
+            Command::new("set-active-expire", 3, set_active_expire).flags(FLAGS).doc(
+                SERVER,
+                "1.0.0",
+                "O(1)",
+                "Turns active expiry on or off.",
+                "<0|1>",
+            ),
+            Command::new("set-skip-checksum-validation", 3, values::skip_checksums)
+                .flags(FLAGS)
+                .doc(SERVER, "6.2.0", "O(1)", "Sets whether RESTORE ignores checksums.", "<0|1>"),
+            Command::new("sleep", 3, sleep).flags(FLAGS).doc(
+                SERVER,
+                "1.0.0",
+                "O(1)",
+                "Puts this thread to sleep.",
+                "seconds",
+            ),
+            Command::new("stringmatch-len", 4, values::stringmatch_len).flags(FLAGS).doc(
+                SERVER,
+                "6.0.0",
+                "O(N) for N bytes",
+                "Matches a pattern against a string of the given length.",
+                "length pattern",
+            ),
+        ]);
 
 fn check_allowed(cx: &Cx<'_>) -> Done {
     check_debug_allowed(cx.config, cx.session)

@@ -33,12 +33,12 @@ pub(super) const LATENCY: Command = Command::new("latency", -2, container)
         SERVER,
         "2.8.13",
         "Depends on subcommand.",
-        "How long commands take, and when the server was slow.",
+        "Inspects command latency and latency spikes.",
         "",
     )
     .subcommands(&[
-        sub("doctor", 2, doctor::doctor, "O(1)", "Explains what was slow, for people.", ""),
-        sub("graph", 3, graph, "O(1)", "Draws the latest delays of an event.", "event"),
+        sub("doctor", 2, doctor::doctor, "O(1)", "Explains latency spikes in plain text.", ""),
+        sub("graph", 3, graph, "O(1)", "Plots an event's recent latency spikes.", "event"),
         Command::new("help", 2, show_help).flags(ALWAYS).doc(
             SERVER,
             "2.8.13",
@@ -52,15 +52,14 @@ pub(super) const LATENCY: Command = Command::new("latency", -2, container)
                 "histogram",
                 -2,
                 histogram,
-                "O(N) where N is the number of commands with latency information being retrieved.",
-                "Answers how many calls of commands took how long.",
+                "O(N) for N commands",
+                "Returns latency histograms by command.",
                 "[COMMAND...]",
             )
         },
-        sub("history", 3, history, "O(1)", "Lists the latest delays of an event.", "event"),
-        sub("latest", 2, latest, "O(1)", "Lists the latest delay of each event.", ""),
-        sub("reset", -2, reset, "O(1)", "Forgets delays, of all events or of some.", "[event...]")
-            .tips(SUM),
+        sub("history", 3, history, "O(1)", "Lists an event's recent latency spikes.", "event"),
+        sub("latest", 2, latest, "O(1)", "Lists each event's latest latency spike.", ""),
+        sub("reset", -2, reset, "O(1)", "Clears recorded latency spikes.", "[event...]").tips(SUM),
     ]);
 
 fn show_help(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, _: Args<'_>) -> Done {

@@ -9,13 +9,13 @@ use crate::table::values::integer;
 use crate::{Args, Cx, Db, Done, Fail};
 
 pub(super) const MEMORY: Command = Command::new("memory", -2, container)
-    .doc(SERVER, "4.0.0", "Depends on subcommand.", "What keys cost, and where the memory is.", "")
+    .doc(SERVER, "4.0.0", "Depends on subcommand.", "Inspects memory usage.", "")
     .subcommands(&[
         Command::new("doctor", 2, stats::doctor).flags(Flags::WALKS).tips(REPORT).doc(
             SERVER,
             "4.0.0",
             "O(1)",
-            "Says what is wrong with the memory.",
+            "Diagnoses memory problems.",
             "",
         ),
         Command::new("help", 2, show_help).flags(ALWAYS).doc(
@@ -28,22 +28,22 @@ pub(super) const MEMORY: Command = Command::new("memory", -2, container)
         Command::new("malloc-stats", 2, malloc_stats).flags(Flags::LOADING).tips(REPORT).doc(
             SERVER,
             "4.0.0",
-            "Depends on how much memory is allocated, could be slow",
-            "Answers what the allocator tells of itself.",
+            "Can be slow with a large heap",
+            "Returns allocator statistics.",
             "",
         ),
         Command::new("purge", 2, purge).flags(Flags::LOADING).tips(PURGE_TIPS).doc(
             SERVER,
             "4.0.0",
-            "Depends on how much memory is allocated, could be slow",
-            "Gives free memory back to the system.",
+            "Can be slow with a large heap",
+            "Releases free memory to the system.",
             "",
         ),
         Command::new("stats", 2, stats::stats).flags(Flags::WALKS).tips(REPORT).doc(
             SERVER,
             "4.0.0",
             "O(1)",
-            "Answers where the memory is.",
+            "Returns a breakdown of memory usage.",
             "",
         ),
         Command::new("usage", -3, usage)
@@ -53,8 +53,8 @@ pub(super) const MEMORY: Command = Command::new("memory", -2, container)
             .doc(
                 SERVER,
                 "4.0.0",
-                "O(N) where N is the number of samples",
-                "Estimates the bytes of memory that a key and its value take.",
+                "O(N) for N samples",
+                "Estimates the bytes used by a key and its value.",
                 "key [SAMPLES count]",
             ),
     ]);

@@ -20,7 +20,7 @@ const HIGHEST_ERROR: f64 = 0.25;
 /// The options of valkey-bloom, each with a value. They tune a layout that is not used here.
 const VALKEY_OPTIONS: [&str; 3] = ["tightening", "seed", "validatescaleto"];
 
-const EACH_ITEM: &str = "O(K*N) where K is the number of hashes, and N that of the items";
+const EACH_ITEM: &str = "O(K*N) for K hashes and N items";
 const INSERTS: &[KeyUse] = &[KeyUse::RW_INSERT];
 
 pub(super) const RESERVE: Command = Command::new("bf.reserve", -4, reserve)
@@ -31,15 +31,15 @@ pub(super) const RESERVE: Command = Command::new("bf.reserve", -4, reserve)
         BLOOM,
         "8.0.0",
         "O(1)",
-        "Makes an empty Bloom filter.",
+        "Creates an empty Bloom filter.",
         "key error_rate capacity [EXPANSION expansion] [NONSCALING]",
     );
 pub(super) const ADD: Command =
     Command::new("bf.add", 3, add).flags(WRITE.union(Flags::FAST)).keys(1, 1, 1).uses(INSERTS).doc(
         BLOOM,
         "8.0.0",
-        "O(K) where K is the number of hashes",
-        "Adds an item to a Bloom filter, which is made if there is none.",
+        "O(K) for K hashes",
+        "Adds an item, creating the Bloom filter if needed.",
         "key item",
     );
 pub(super) const MADD: Command =
@@ -47,7 +47,7 @@ pub(super) const MADD: Command =
         BLOOM,
         "8.0.0",
         EACH_ITEM,
-        "Adds items to a Bloom filter, which is made if there is none.",
+        "Adds items, creating the Bloom filter if needed.",
         "key item [item ...]",
     );
 pub(super) const INSERT: Command =
@@ -55,7 +55,7 @@ pub(super) const INSERT: Command =
         BLOOM,
         "8.0.0",
         EACH_ITEM,
-        "Adds items to a Bloom filter, and says how it is made if there is none.",
+        "Adds items, creating the Bloom filter with these options if needed.",
         "key [CAPACITY capacity] [ERROR error] [EXPANSION expansion] [NOCREATE] [NONSCALING] \
          ITEMS item [item ...]",
     );

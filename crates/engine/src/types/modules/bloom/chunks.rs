@@ -10,12 +10,12 @@ use crate::{Args, Cx, Db, Done, EventClass, Fail};
 /// The most bytes of a chunk that is read.
 const CHUNK: usize = 1 << 20;
 const BAD_DATA: &str = "ERR received bad data";
-const EACH_BYTE: &str = "O(N) where N is the length of the chunk";
+const EACH_BYTE: &str = "O(N) for N bytes";
 
 pub(super) const SCANDUMP: Command = Command::new("bf.scandump", 3, scandump)
     .flags(Flags::READONLY)
     .keys(1, 1, 1)
-    .doc(BLOOM, "8.0.0", EACH_BYTE, "Answers the next chunk of a Bloom filter.", "key iterator");
+    .doc(BLOOM, "8.0.0", EACH_BYTE, "Returns the next chunk of a Bloom filter.", "key iterator");
 pub(super) const LOADCHUNK: Command = Command::new("bf.loadchunk", 4, loadchunk)
     .flags(WRITE)
     .keys(1, 1, 1)
@@ -24,7 +24,7 @@ pub(super) const LOADCHUNK: Command = Command::new("bf.loadchunk", 4, loadchunk)
         BLOOM,
         "8.0.0",
         EACH_BYTE,
-        "Writes a chunk that BF.SCANDUMP has answered.",
+        "Restores a chunk returned by BF.SCANDUMP.",
         "key iterator data",
     );
 

@@ -12,23 +12,23 @@ pub(super) const EXISTS: Command =
     Command::new("bf.exists", 3, exists).flags(READ).keys(1, 1, 1).doc(
         BLOOM,
         "8.0.0",
-        "O(K) where K is the number of hashes",
-        "Answers whether an item may be in a Bloom filter.",
+        "O(K) for K hashes",
+        "Checks whether an item may be in a Bloom filter.",
         "key item",
     );
 pub(super) const MEXISTS: Command =
     Command::new("bf.mexists", -3, mexists).flags(READ).keys(1, 1, 1).doc(
         BLOOM,
         "8.0.0",
-        "O(K*N) where K is the number of hashes, and N that of the items",
-        "Answers for each item whether it may be in a Bloom filter.",
+        "O(K*N) for K hashes and N items",
+        "Checks whether each item may be in a Bloom filter.",
         "key item [item ...]",
     );
 pub(super) const CARD: Command = Command::new("bf.card", 2, card)
     .flags(READ)
     .keys(1, 1, 1)
     .uses(&[KeyUse::RO])
-    .doc(BLOOM, "8.0.0", "O(1)", "Answers how many items a Bloom filter has taken.", "key");
+    .doc(BLOOM, "8.0.0", "O(1)", "Returns the number of items added to a Bloom filter.", "key");
 pub(super) const INFO: Command =
     Command::new("bf.info", -2, info).flags(READ).keys(1, 1, 1).uses(&[KeyUse::RO]).doc(
         BLOOM,

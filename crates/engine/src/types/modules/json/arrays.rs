@@ -31,14 +31,14 @@ pub(super) const ARRPOP: Command = Command::new("json.arrpop", -2, arrpop)
         JSON,
         "1.0.0",
         BY_SIZE,
-        "Removes a value from JSON arrays, by default the last, and answers it.",
+        "Pops a value from JSON arrays, by default the last.",
         "key [FORMAT format] [path [index]]",
     );
 pub(super) const ARRTRIM: Command = Command::new("json.arrtrim", 5, arrtrim)
     .flags(Flags::WRITE)
     .keys(1, 1, 1)
     .uses(&[KeyUse::RW_DELETE])
-    .doc(JSON, "1.0.0", BY_SIZE, "Keeps only a range of JSON arrays.", "key path start stop");
+    .doc(JSON, "1.0.0", BY_SIZE, "Trims JSON arrays to a range.", "key path start stop");
 
 fn arrappend(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
     insert(db, cx, args, None)

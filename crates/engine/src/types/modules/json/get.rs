@@ -14,7 +14,7 @@ pub(super) const GET: Command = Command::new("json.get", -2, get).flags(READ).ke
     JSON,
     "1.0.0",
     BY_SIZE,
-    "Answers the values at paths of a document, as JSON text.",
+    "Returns the values at the given paths as JSON text.",
     "key [INDENT indent] [NEWLINE newline] [SPACE space] [NOESCAPE] [FORMAT format] [path ...]",
 );
 pub(super) const MGET: Command =
@@ -22,14 +22,14 @@ pub(super) const MGET: Command =
         JSON,
         "1.0.0",
         BY_SIZE,
-        "Answers the values at a path of several documents.",
+        "Returns the values at a path in several documents.",
         "key [key ...] path",
     );
 pub(super) const RESP: Command = Command::new("json.resp", -2, resp).flags(READ).keys(1, 1, 1).doc(
     JSON,
     "1.0.0",
     BY_SIZE,
-    "Answers the values at a path as nested arrays of the protocol.",
+    "Returns JSON values as nested RESP arrays.",
     "key [path]",
 );
 

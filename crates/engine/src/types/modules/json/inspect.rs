@@ -14,32 +14,32 @@ const fn command(name: &'static str, handler: Handler, summary: &'static str) ->
     command.doc(JSON, "1.0.0", BY_PATH, summary, "key [path]")
 }
 
-pub(super) const TYPE: Command = command("json.type", type_, "Answers the types of JSON values.");
+pub(super) const TYPE: Command = command("json.type", type_, "Returns the types of JSON values.");
 pub(super) const STRLEN: Command =
-    command("json.strlen", strlen, "Answers the lengths of JSON strings, in bytes.");
+    command("json.strlen", strlen, "Returns the lengths of JSON strings, in bytes.");
 pub(super) const ARRLEN: Command =
-    command("json.arrlen", arrlen, "Answers the lengths of JSON arrays.");
+    command("json.arrlen", arrlen, "Returns the lengths of JSON arrays.");
 pub(super) const OBJLEN: Command =
-    command("json.objlen", objlen, "Answers the numbers of members of JSON objects.");
+    command("json.objlen", objlen, "Counts the members of JSON objects.");
 pub(super) const OBJKEYS: Command =
-    command("json.objkeys", objkeys, "Answers the names in JSON objects.").costs(BY_SIZE);
+    command("json.objkeys", objkeys, "Returns the member names of JSON objects.").costs(BY_SIZE);
 pub(super) const ARRINDEX: Command =
     Command::new("json.arrindex", -4, arrindex).flags(READ).keys(1, 1, 1).doc(
         JSON,
         "1.0.0",
         BY_SIZE,
-        "Answers the first position of a value in JSON arrays.",
+        "Returns the first position of a value in JSON arrays.",
         "key path value [start [stop]]",
     );
 pub(super) const DEBUG: Command = Command::new("json.debug", -2, container)
-    .doc(JSON, "1.0.0", "Depends on subcommand.", "Looks into JSON documents.", "")
+    .doc(JSON, "1.0.0", "Depends on subcommand.", "Inspects JSON documents.", "")
     .subcommands(&[
         Command::new("help", 2, help).doc(JSON, "1.0.0", "O(1)", "Shows the subcommands.", ""),
         Command::new("memory", -3, memory).flags(READ).keys(2, 2, 1).uses(&[KeyUse::RO]).doc(
             JSON,
             "1.0.0",
             BY_PATH,
-            "Answers the bytes that JSON values take.",
+            "Returns the size of JSON values in bytes.",
             "key [path]",
         ),
     ]);

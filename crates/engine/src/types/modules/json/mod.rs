@@ -35,10 +35,9 @@ const READ: Flags = Flags::READONLY;
 const GROW: Flags = Flags::WRITE.union(Flags::DENYOOM);
 
 /// The cost of a command that does little with each match.
-const BY_PATH: &str = "O(N) where N is the number of values that the path visits";
+const BY_PATH: &str = "O(N) for N values visited";
 /// The cost of a command that reads or writes whole values.
-const BY_SIZE: &str = "O(N+M) where N is the number of values that the path visits, and M is the \
-                       size of those that are read or written";
+const BY_SIZE: &str = "O(N+M) for N values visited and M bytes accessed";
 
 const NO_KEY: Fail = error("ERR could not perform this operation on a key that doesn't exist");
 const NO_PATH: Fail = error("ERR Path does not exist");

@@ -27,7 +27,7 @@ pub(super) const MSET: Command =
         JSON,
         "2.6.0",
         BY_SIZE,
-        "Sets values in several JSON documents at one moment.",
+        "Sets values in several JSON documents atomically.",
         "<key path value>...",
     );
 pub(super) const MERGE: Command =
@@ -42,19 +42,13 @@ pub(super) const DEL: Command = Command::new("json.del", -2, del)
     .flags(Flags::WRITE)
     .keys(1, 1, 1)
     .uses(&[KeyUse::RW_DELETE])
-    .doc(JSON, "1.0.0", BY_SIZE, "Deletes JSON values; the key goes with the last.", "key [path]");
+    .doc(JSON, "1.0.0", BY_SIZE, "Deletes JSON values, and the key if none remain.", "key [path]");
 pub(super) const FORGET: Command = Command { name: "json.forget", ..DEL };
 pub(super) const CLEAR: Command = Command::new("json.clear", -2, clear)
     .flags(Flags::WRITE)
     .keys(1, 1, 1)
     .uses(&[KeyUse::RW_DELETE])
-    .doc(
-        JSON,
-        "2.0.0",
-        BY_SIZE,
-        "Empties arrays and objects, and sets numbers to 0.",
-        "key [path]",
-    );
+    .doc(JSON, "2.0.0", BY_SIZE, "Empties arrays and objects and sets numbers to 0.", "key [path]");
 
 const NOT_AT_ROOT: Fail = error("ERR new objects must be created at the root");
 const NOT_STATIC: Fail = error("ERR wrong static path");
