@@ -40,7 +40,7 @@ pub(super) const ACL: Command = Command::new("acl", -2, container)
             "cat",
             -2,
             (cat, OPEN),
-            "O(1)",
+            "O(N) for N commands",
             "Lists the command categories, or the commands in one.",
             "[category]",
         ),

@@ -13,7 +13,7 @@ pub(super) const PFMERGE: Command = Command::new("pfmerge", -2, pfmerge)
     .doc(
         HYPERLOGLOG,
         "2.8.9",
-        "O(N) for N keys",
+        "O(N) for N HyperLogLogs",
         "Merges HyperLogLogs into the first key.",
         "destkey [sourcekey [sourcekey ...]]",
     );
