@@ -82,8 +82,9 @@ impl Server {
         Server::run(program, args, port, dir)
     }
 
+    /// Starts a program with exactly these arguments, which must make it listen on `port`.
     #[track_caller]
-    fn run(program: &Path, args: Vec<String>, port: u16, dir: PathBuf) -> Server {
+    pub(crate) fn run(program: &Path, args: Vec<String>, port: u16, dir: PathBuf) -> Server {
         let child = spawn(program, &args, &dir);
         let mut server = Server { port, dir, program: program.to_owned(), args, child };
         server.await_reply();

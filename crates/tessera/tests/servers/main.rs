@@ -39,6 +39,7 @@ mod replication;
 mod script_undo;
 mod scripts;
 mod secrets;
+mod sentinel;
 mod server;
 mod slot_clients;
 mod slot_faults;
