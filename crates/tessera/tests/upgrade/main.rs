@@ -1,0 +1,119 @@
+//! A rolling upgrade from the previous release under load, as docs/operating.md describes it.
+//!
+//! `cargo test --workspace --test upgrade` runs it; a plain `cargo test` does not. The first run
+//! builds the previous release from git. `TESSERA_UPGRADE_FROM` names another commit, which must
+//! have durable writes and the proxy port.
+
+#[path = "../common/mod.rs"]
+mod common;
+#[path = "../servers/network.rs"]
+#[allow(dead_code, reason = "the verifier uses only a part")]
+mod network;
+#[path = "../servers/verify/verifier.rs"]
+#[allow(dead_code, reason = "this program uses only a part")]
+mod verifier;
+
+mod moves;
+mod nodes;
+mod release;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use common::eventually;
+use common::primaries::id;
+use nodes::{Mode, Node, Nodes};
+use verifier::Verifier;
+
+/// The number of keys that are written before the upgrade, and not touched during it.
+const OLD_KEYS: usize = 500;
+
+/// Starts `cluster verify`, which checks every reply of its clients against all the others.
+fn start_verifier(dir: &Path, node: &Node, more: &[&str]) -> Verifier {
+    std::fs::create_dir(dir).unwrap();
+    let options = [&["--keys", "32", "--clients", "6"], more].concat();
+    Verifier::start_with(dir, ([127, 0, 0, 1], node.server.port).into(), &options)
+}
+
+/// Waits for more transactions across shards, so that no stage of the upgrade goes without load.
+/// Clients leave a node that restarts, so each node also coordinates a transaction of the test's.
+fn await_load(nodes: &Nodes, count: &mut i64) {
+    let transactions = || nodes.all.iter().map(|it| it.number("proxy_transactions")).sum::<u64>();
+    let wanted = transactions() + 50;
+    eventually("transactions span shards", || {
+        let now = transactions();
+        if now >= wanted { Ok(()) } else { Err(format!("{now} of {wanted}")) }
+    });
+    for node in &nodes.all {
+        let mut client = node.proxy();
+        for line in ["MULTI", "INCR a", "INCR b", "INCR c"] {
+            client.say(line);
+        }
+        *count += 1;
+        let counters: Vec<i64> = client.say("EXEC").array().iter().map(|it| it.integer()).collect();
+        assert_eq!(counters, [*count; 3], "through {}", node.server.port);
+    }
+}
+
+fn upgrade_under_load(mode: Mode) {
+    // Given a cluster of the previous release, with data and clients.
+    let program = release::program();
+    let temp = tempfile::tempdir().unwrap();
+    let mut nodes = Nodes::start(&program, temp.path(), mode);
+    let ids = BTreeMap::from(nodes.all.each_ref().map(|node| (node.address(), id(&node.server))));
+    let mut client = nodes.all[0].proxy();
+    for number in 0..OLD_KEYS {
+        assert_eq!(client.say(&format!("SET old:{number} {number}")).text(), "OK");
+    }
+    let verifiers = [
+        start_verifier(&temp.path().join("commands"), &nodes.all[0], &[]),
+        start_verifier(&temp.path().join("transactions"), &nodes.all[0], &["--transactions"]),
+    ];
+    let mut count = 0;
+    await_load(&nodes, &mut count);
+
+    // When the replicas are upgraded, and then each primary after a failover.
+    for node in &nodes.all {
+        node.tool(&["server", "--check-config", "redis.conf"]);
+    }
+    nodes.all[0].tool(&["cluster", "backup", &nodes.all[0].address(), "backup"]);
+    for shard in 0..3 {
+        nodes.upgrade_replica(shard);
+        await_load(&nodes, &mut count);
+    }
+    moves::exchange_slots(&nodes, 0, 1);
+    for shard in 0..3 {
+        nodes.fail_over(shard);
+        await_load(&nodes, &mut count);
+        // This shard has a new primary and an old replica. The next one has the opposite, except
+        // in the last round.
+        moves::exchange_slots(&nodes, shard, (shard + 1) % 3);
+        nodes.upgrade_replica(shard);
+        await_load(&nodes, &mut count);
+    }
+
+    // Then no client has seen a lost write or a part of a transaction, and all data is there.
+    for verifier in verifiers {
+        verifier.interrupt().assert_clean();
+    }
+    let mut client = nodes.all[0].proxy();
+    for number in 0..OLD_KEYS {
+        assert_eq!(client.say(&format!("GET old:{number}")).text(), number.to_string());
+    }
+    nodes.await_equal_replicas();
+    nodes.all[0].tool(&["cluster", "check", &nodes.all[0].address()]);
+    for node in &nodes.all {
+        assert!(node.is_upgraded());
+        assert_eq!(id(&node.server), ids[&node.address()]);
+    }
+}
+
+#[test]
+fn a_durable_cluster_loses_nothing_in_a_rolling_upgrade() {
+    upgrade_under_load(Mode::Durable);
+}
+
+#[test]
+fn an_asynchronous_cluster_loses_nothing_in_a_rolling_upgrade() {
+    upgrade_under_load(Mode::Asynchronous);
+}

@@ -1,0 +1,158 @@
+//! Three primaries with a replica each, and the steps of an operator who upgrades them.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use rustix::process::Signal;
+
+use crate::common::cluster::seen_by;
+use crate::common::primaries::{await_well, id, join};
+use crate::common::server::Server;
+use crate::common::wire::Wire;
+use crate::common::{TESSERA, eventually, free_ports, http};
+
+/// How the cluster replicates.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Mode {
+    Asynchronous,
+    Durable,
+}
+
+/// A node. Its proxy port and its metrics port follow its client port.
+pub(crate) struct Node {
+    pub(crate) server: Server,
+}
+
+fn run(program: &Path, port: u16, dir: PathBuf) -> Server {
+    Server::run(program, vec!["server".to_owned(), "redis.conf".to_owned()], port, dir)
+}
+
+impl Node {
+    fn start(program: &Path, root: &Path, mode: Mode) -> Node {
+        let port = free_ports(3);
+        let dir = root.join(port.to_string());
+        let mut config = format!(
+            "port {port}\nproxy-port {}\nmetrics-port {}\nbind 127.0.0.1\ncluster-enabled yes\n\
+             appendonly yes\nenable-debug-command yes\n",
+            port + 1,
+            port + 2
+        );
+        if mode == Mode::Durable {
+            config += "target-sync-replicas -1\nappendfsync always\n";
+        }
+        fs::create_dir(&dir).unwrap();
+        fs::write(dir.join("redis.conf"), config).unwrap();
+        Node { server: run(program, port, dir) }
+    }
+
+    pub(crate) fn address(&self) -> String {
+        format!("127.0.0.1:{}", self.server.port)
+    }
+
+    pub(crate) fn proxy(&self) -> Wire {
+        Wire::connect(self.server.port + 1).unwrap()
+    }
+
+    /// A numeric field of INFO.
+    pub(crate) fn number(&self, field: &str) -> u64 {
+        self.server.wire().info("everything", field).parse().expect(field)
+    }
+
+    /// Whether its process runs the program under test.
+    pub(crate) fn is_upgraded(&self) -> bool {
+        let program = fs::read_link(format!("/proc/{}/exe", self.server.pid())).unwrap();
+        program == fs::canonicalize(TESSERA).unwrap()
+    }
+
+    /// Runs the program under test in the node's directory. It must succeed.
+    #[track_caller]
+    pub(crate) fn tool(&self, args: &[&str]) {
+        let output = Command::new(TESSERA).args(args).current_dir(&self.server.dir).output();
+        let output = output.unwrap();
+        assert!(output.status.success(), "{args:?}: {output:?}");
+    }
+}
+
+/// The cluster.
+pub(crate) struct Nodes {
+    /// The current primaries, and then their replicas in the same order.
+    pub(crate) all: [Node; 6],
+    mode: Mode,
+}
+
+impl Nodes {
+    pub(crate) fn start(program: &Path, root: &Path, mode: Mode) -> Nodes {
+        let all = [(); 6].map(|()| Node::start(program, root, mode));
+        let servers = all.each_ref().map(|node| &node.server);
+        let (primaries, replicas) = servers.split_at(3);
+        join(primaries);
+        for replica in replicas {
+            primaries[0].run_all(&[&format!("CLUSTER MEET 127.0.0.1 {}", replica.port)]);
+        }
+        await_well(&servers);
+        for (primary, replica) in primaries.iter().zip(replicas) {
+            replica.run_all(&[&format!("CLUSTER REPLICATE {}", id(primary))]);
+        }
+        let nodes = Nodes { all, mode };
+        nodes.await_ready();
+        nodes
+    }
+
+    /// Restarts a shard's replica with the program under test.
+    pub(crate) fn upgrade_replica(&mut self, shard: usize) {
+        let node = &mut self.all[shard + 3];
+        println!("upgrading {}", node.address());
+        assert!(!node.is_upgraded());
+        node.server.signal(Signal::TERM);
+        assert!(node.server.await_end().success());
+        node.server = run(Path::new(TESSERA), node.server.port, node.server.dir.clone());
+        self.await_ready();
+    }
+
+    pub(crate) fn fail_over(&mut self, shard: usize) {
+        self.all.swap(shard, shard + 3);
+        let successor = &self.all[shard];
+        println!("failing over to {}", successor.address());
+        successor.server.run_all(&["CLUSTER FAILOVER"]);
+        successor.server.await_info("role", "master");
+        self.await_ready();
+    }
+
+    fn await_ready(&self) {
+        for replica in &self.all[3..] {
+            replica.server.await_info("master_link_status", "up");
+        }
+        for node in &self.all {
+            eventually("the node is ready", || match http::get(node.server.port + 2, "/readyz") {
+                Ok((200, _)) => Ok(()),
+                other => Err(format!("{}: {other:?}", node.address())),
+            });
+            if self.mode == Mode::Durable {
+                node.server.await_info("sync_replicas", "1");
+                node.server.await_info("durable_writes", "yes");
+            }
+        }
+        self.await_agreement();
+    }
+
+    /// Waits until all nodes see the same primaries, replicas and slots.
+    pub(crate) fn await_agreement(&self) {
+        eventually("the nodes agree", || {
+            let mut views = Vec::new();
+            for node in &self.all {
+                views.push(tessera_admin::view::shards(&seen_by(node.server.port)?));
+            }
+            views.dedup();
+            if views.len() == 1 { Ok(()) } else { Err(format!("{views:?}")) }
+        });
+    }
+
+    pub(crate) fn await_equal_replicas(&self) {
+        eventually("each replica has its primary's data", || {
+            let digests = self.all.each_ref().map(|node| node.server.say("DEBUG DIGEST"));
+            assert!(!digests[0].is_error(""), "{digests:?}");
+            if digests[..3] == digests[3..] { Ok(()) } else { Err(format!("{digests:?}")) }
+        });
+    }
+}
