@@ -1,0 +1,320 @@
+#!/usr/bin/env python3
+"""Has a released program write the files that the tests in this directory load.
+
+Usage: write.py PROGRAM FORMAT DIRECTORY. README.md describes the files.
+"""
+
+import json
+import re
+import shlex
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+# `RECORDED_PORT` in fixture.rs.
+PORT = 20100
+# 1 January 2200, in Unix milliseconds.
+FUTURE = 7258118400000
+# A key of each of three shards.
+KEYS = ["b", "c", "a"]
+# Too long for a compact encoding, and compressible.
+LONG = "long" * 20
+LIBRARY = "#!lua name=library\nredis.register_function('greet', function() return 'hello' end)"
+ALWAYS = "--appendonly yes --appendfsync always"
+STREAM = [
+    "XRANGE @ - +", "XINFO GROUPS @", "XPENDING @ group", "XADD @ 4-1 id too-small",
+]
+
+# The first format, the key, the commands that write it, and the commands that read all of it.
+VALUES = [
+    (2, "string", ["SET @ 'two words'"], ["GET @"]),
+    (2, "empty", ["SET @ ''"], ["GET @"]),
+    (2, "binary", ["SET @ '\x00\xff\r\n'"], ["GET @"]),
+    (2, "integer", ["SET @ -70000", "INCR @"], ["GET @"]),
+    (2, "expiring", [f"SET @ {LONG} PXAT {FUTURE}"], ["GET @"]),
+    (2, "deleted", ["SET @ 1", "DEL @"], []),
+    (2, "atomic", ["MULTI", "SET @ 1", "INCRBYFLOAT @ 0.5", "EXEC"], ["GET @"]),
+    (2, "bitmap", ["SETBIT @ 21 1"], ["GET @"]),
+    (2, "hyperloglog", ["PFADD @ a b c"], ["PFCOUNT @"]),
+    (2, "list", [f"RPUSH @ a 1 -300 {LONG}", f"PEXPIREAT @ {FUTURE + 1}"], ["LRANGE @ 0 -1"]),
+    (2, "intset", ["SADD @ 1 -2 5000000000"], ["SORT_RO @"]),
+    (2, "set", ["SADD @ a b 3"], ["SORT_RO @ ALPHA"]),
+    (2, "large-set", [f"SADD @ a {LONG}"], ["SORT_RO @ ALPHA"]),
+    (2, "hash", ["HSET @ a 1 b two"], ["HLEN @", "HMGET @ a b"]),
+    (2, "large-hash", [f"HSET @ a 1 b {LONG}"], ["HLEN @", "HMGET @ a b"]),
+    (2, "expiring-field", ["HSET @ a 1 b 2", f"HPEXPIREAT @ {FUTURE + 2} FIELDS 1 a"],
+     ["HLEN @", "HMGET @ a b", "HPEXPIRETIME @ FIELDS 2 a b"]),
+    (2, "zset", ["ZADD @ 1.5 a -inf b 3 c"], ["ZRANGE @ 0 -1 WITHSCORES"]),
+    (2, "large-zset", [f"ZADD @ 0.1 a inf {LONG}"], ["ZRANGE @ 0 -1 WITHSCORES"]),
+    (2, "geo", ["GEOADD @ 2.35 48.85 Paris"], ["ZRANGE @ 0 -1 WITHSCORES"]),
+    (2, "stream", ["XADD @ 1-1 a 1", "XADD @ 2-1 a 2 b 3", "XADD @ 3-1 a 4", "XADD @ 4-1 a 5",
+                   "XGROUP CREATE @ group 0", "XREADGROUP GROUP group alice COUNT 2 STREAMS @ >",
+                   "XACK @ group 1-1", "XGROUP CREATECONSUMER @ group bob", "XDEL @ 4-1"], STREAM),
+    (3, "json", ["""JSON.SET @ $ '{"a":[1,-2.5,true,null],"b":{"c":"\\u00e9"}}'""",
+                 "JSON.ARRAPPEND @ $.a 7"], ["JSON.GET @"]),
+    (3, "bloom", ["BF.RESERVE @ 0.001 2", "BF.MADD @ a b c d"],
+     ["BF.MEXISTS @ a b c d e f", "BF.CARD @", "BF.INFO @ FILTERS", "BF.INFO @ CAPACITY"]),
+]
+
+
+class Client:
+    """A RESP2 connection. Each character of a string stands for one byte."""
+
+    def __init__(self, port):
+        self.stream = socket.create_connection(("127.0.0.1", port), 60).makefile("rwb")
+
+    def send(self, line):
+        words = shlex.split(line)
+        text = f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in words)
+        self.stream.write(text.encode("latin-1"))
+        self.stream.flush()
+
+    def read(self):
+        line = self.stream.readline().decode("latin-1").rstrip()
+        if not line:
+            raise ConnectionError("the connection was closed")
+        kind, rest = line[0], line[1:]
+        if kind == "+":
+            return rest
+        if kind == "-":
+            return {"error": rest.split()[0]}
+        if kind == ":":
+            return int(rest)
+        if rest == "-1":
+            return None
+        if kind == "$":
+            return self.stream.read(int(rest) + 2)[:-2].decode("latin-1")
+        return [self.read() for _ in range(int(rest))]
+
+    def ask(self, line):
+        self.send(line)
+        return self.read()
+
+
+def run(port, *lines):
+    """Runs commands that must succeed, and returns the last reply."""
+    client = Client(port)
+    for line in lines:
+        reply = client.ask(line)
+        assert not isinstance(reply, dict), (line, reply)
+    return reply
+
+
+def await_reply(port, line, wanted):
+    deadline = time.monotonic() + 60
+    while True:
+        try:
+            reply = str(Client(port).ask(line))
+        except OSError as error:
+            reply = str(error)
+        if wanted in reply:
+            return
+        assert time.monotonic() < deadline, (port, line, wanted, reply)
+        time.sleep(0.02)
+
+
+def spawn(directory, arguments):
+    (WORK / directory).mkdir(parents=True, exist_ok=True)
+    words = [PROGRAM, *shlex.split(arguments)]
+    process = subprocess.Popen(words, cwd=WORK / directory, stdout=subprocess.DEVNULL)
+    RUNNING.append(process)
+    return process
+
+
+def server(directory, port, flags=""):
+    process = spawn(directory, f"server --port {port} --bind 127.0.0.1 --save '' {flags}")
+    await_reply(port, "PING", "NOAUTH" if "requirepass" in flags else "PONG")
+    return process
+
+
+def stop_all(how=signal.SIGTERM):
+    while RUNNING:
+        process = RUNNING.pop()
+        process.send_signal(how)
+        process.send_signal(signal.SIGCONT)
+        process.wait()
+
+
+def keep(source, name, without=("*.journal",)):
+    """Copies a directory into the fixture, with placeholders for its path and the boot id."""
+    ignore = shutil.ignore_patterns("*.log", "*.lock", *without)
+    shutil.copytree(WORK / source, OUT / name, ignore=ignore)
+    for path in (OUT / name).rglob("*.conf"):
+        text = path.read_text().replace(str(WORK / source), "@DIR@")
+        path.write_text(re.sub(r"(keptCopy \S+):\d+", r"\1:1", text))
+
+
+def record(name, port, lines):
+    """Saves commands with the replies that the release gives."""
+    client = Client(port)
+    pairs = [json.dumps([shlex.split(line), client.ask(line)]) + "\n" for line in lines]
+    (OUT / f"{name}.jsonl").write_text("".join(pairs))
+
+
+def fill(port, prefix):
+    """Writes every kind of value, and returns the commands that read them."""
+    reads = []
+    for since, name, writes, readers in VALUES:
+        if FORMAT >= since:
+            key = prefix + name
+            run(port, *[line.replace("@", key) for line in writes])
+            reads += [line.replace("@", key) for line in ["TYPE @", "PEXPIRETIME @", *readers]]
+    return reads
+
+
+def load_library(port):
+    run(port, f"FUNCTION LOAD {shlex.quote(LIBRARY)}")
+    return ["FUNCTION LIST WITHCODE", "FCALL greet 0"]
+
+
+def write_data():
+    server("data", PORT, ALWAYS)
+    reads = load_library(PORT) + fill(PORT, "base:")
+    run(PORT, "SELECT 5", "SET base 1", "BGREWRITEAOF")
+    await_reply(PORT, "INFO", "aof_rewrite_scheduled:0")
+    await_reply(PORT, "INFO", "aof_rewrite_in_progress:0")
+    reads += fill(PORT, "increment:")
+    run(PORT, "SELECT 5", "SET increment 2", "SAVE")
+    record("data", PORT, [*reads, "DBSIZE", "SELECT 5", "DBSIZE", "MGET base increment"])
+    stop_all()
+    keep("data", "data")
+
+
+def write_acl():
+    (WORK / "acl").mkdir()
+    (WORK / "acl/users.acl").touch()
+    server("acl", PORT, "--aclfile users.acl")
+    run(PORT, "ACL SETUSER app on >first >second ~app:* %R~shared:* &news:* +@read +set +publish "
+              "-keys +config|get '(%W~queue:* +lpush)'", "ACL SETUSER retired off >third +@all")
+    reads = ["ACL LIST", "AUTH retired third", "AUTH app wrong", "AUTH app first",
+             "AUTH app second", "SET app:1 1", "GET shared:1", "SET shared:1 1", "KEYS *",
+             "LPUSH queue:1 a", "LPUSH app:2 a", "PUBLISH news:1 a", "PUBLISH other a"]
+    if FORMAT >= 3:
+        run(PORT, "ACL SETUSER tenant on >fourth ~* db=0,1 +select +@json")
+        reads += ["AUTH tenant fourth", "SELECT 1", "SELECT 2", "JSON.GET a", "BF.CARD a"]
+    run(PORT, "ACL SAVE")
+    record("acl", PORT, reads)
+    stop_all()
+    keep("acl", "acl")
+
+
+def await_cluster():
+    for port in range(PORT, PORT + 6):
+        await_reply(port, "CLUSTER INFO", "cluster_state:ok")
+        if FORMAT >= 3:
+            await_reply(port, "INFO", "sync_replicas:1")
+    # Gossip spreads the last change meanwhile.
+    time.sleep(10)
+
+
+def write_cluster():
+    durable = "--durable --no-dashboard" if FORMAT >= 3 else ""
+    spawn(".", f"up --dir up --port {PORT} {durable}")
+    await_cluster()
+    # A failover leaves votes and new epochs in nodes.conf.
+    run(PORT + 3, "CLUSTER FAILOVER")
+    await_reply(PORT, "INFO", "master_link_status:up")
+    await_cluster()
+    primaries = [PORT + 3, PORT + 1, PORT + 2]
+    if FORMAT >= 2:
+        for port, key in zip(primaries, KEYS):
+            run(port, f"SET {key} {key}-value")
+            reads = [f"GET {key}", *load_library(port)]
+            if key == "b":
+                reads += fill(port, "{b}")
+            record(f"shard-{key}", port, reads)
+        (OUT / "key-count").write_text(f"{sum(run(port, 'DBSIZE') for port in primaries)}\n")
+        assert spawn("backup", f"cluster backup 127.0.0.1:{PORT} .").wait() == 0
+        keep("backup", "backup")
+    stop_all()
+    keep("up", "up")
+
+
+def write_journal():
+    # After a long burst of changes, the last ones are only in the journal.
+    process = server("journal", PORT, "--cluster-enabled yes")
+    run(PORT, *[f"CLUSTER ADDSLOTS {slot}" for slot in range(300)])
+    process.kill()
+    stop_all()
+    assert "0-299" not in (WORK / "journal/nodes.conf").read_text(), "too late: try again"
+    assert b"0-299" in (WORK / "journal/nodes.conf.journal").read_bytes()
+    keep("journal", "journal", without=())
+
+
+def write_transaction():
+    ports = [PORT, PORT + 1, PORT + 2]
+    flags = f"{ALWAYS} --cluster-enabled yes --proxy-max-hold-time 60000"
+    nodes = {port: server(f"transaction/{port}", port, flags) for port in ports}
+    addresses = " ".join(f"127.0.0.1:{port}" for port in ports)
+    assert spawn(".", f"cluster create {addresses} --cluster-yes").wait() == 0
+    for port in ports:
+        await_reply(port, "CLUSTER INFO", "cluster_state:ok")
+    # The node with the highest id decides. The others prepare while it is paused.
+    coordinator, in_doubt, decider = sorted(ports, key=lambda port: run(port, "CLUSTER MYID"))
+    run(coordinator, f"CONFIG SET proxy-port {PORT + 3}")
+    transaction = ["MULTI", *[f"INCR {key}" for key in KEYS], "EXEC"]
+    run(PORT + 3, *transaction)
+    run(decider, "CLIENT PAUSE 60000 WRITE")
+    client = Client(PORT + 3)
+    for line in transaction:
+        client.send(line)
+    await_reply(in_doubt, "INFO everything", "proxy_transactions_in_doubt:1")
+    run(in_doubt, "SAVE")
+    nodes[in_doubt].send_signal(signal.SIGSTOP)
+    run(decider, "CLIENT UNPAUSE")
+    for port in [decider, coordinator]:
+        await_reply(port, f"GET {KEYS[port - PORT]}", "2")
+        run(port, "SAVE", "CLUSTER SAVECONFIG")
+    stop_all(signal.SIGKILL)
+    keep("transaction", "transaction")
+    (OUT / "node-in-doubt").write_text(f"{in_doubt - PORT}\n")
+
+
+def write_sentinel():
+    primary = server("primary", PORT + 2, "--requirepass secret")
+    server("replica", PORT + 3,
+           f"--requirepass secret --masterauth secret --replicaof 127.0.0.1 {PORT + 2}")
+    for port in [PORT, PORT + 1]:
+        (WORK / f"sentinel-{port}").mkdir()
+        (WORK / f"sentinel-{port}/sentinel.conf").write_text(
+            f"port {port}\nbind 127.0.0.1\nsentinel allow-credentials-to 127.0.0.0/8\n")
+        spawn(f"sentinel-{port}", "sentinel sentinel.conf")
+        await_reply(port, "PING", "PONG")
+        run(port, f"SENTINEL MONITOR shard 127.0.0.1 {PORT + 2} 2",
+            "SENTINEL SET shard auth-pass secret down-after-milliseconds 4000 "
+            "failover-timeout 9000 parallel-syncs 3", "SENTINEL CONFIG SET fast-failover no")
+    for port in [PORT, PORT + 1]:
+        await_reply(port, "INFO", "slaves=1,sentinels=2")
+        await_reply(port, "SENTINEL REPLICAS shard", "'ok'")
+    primary.kill()
+    await_reply(PORT, "INFO", f"address=127.0.0.1:{PORT + 3}")
+    record("sentinel", PORT, ["SENTINEL MYID", "SENTINEL CONFIG GET fast-failover"])
+    stop_all()
+    keep(f"sentinel-{PORT}", "sentinel")
+
+
+if len(sys.argv) != 4:
+    sys.exit(__doc__)
+PROGRAM = Path(sys.argv[1]).resolve()
+FORMAT = int(sys.argv[2])
+OUT = Path(sys.argv[3])
+RUNNING = []
+OUT.mkdir()
+with tempfile.TemporaryDirectory() as temporary:
+    WORK = Path(temporary).resolve()
+    try:
+        if FORMAT >= 2:
+            write_data()
+            write_acl()
+            write_journal()
+        if FORMAT >= 3:
+            write_transaction()
+            write_sentinel()
+        write_cluster()
+    finally:
+        stop_all()
