@@ -32,6 +32,9 @@ impl Simulation {
         let has_reply = self.net.is_refused(opener.host, target);
         let is_lost = self.net.is_cut(opener.host, target);
         if is_lost || (!has_reply && self.net.is_refused(target, opener.host)) {
+            if matches!(opener.link, LinkId::Outgoing(net::PROXY_LINKS..)) {
+                self.proxy_connects_lost += 1;
+            }
             return;
         }
         let back = self.now + self.net.delay(target, opener.host, &mut self.rng);

@@ -73,6 +73,8 @@ pub struct Simulation {
     pub(crate) full_syncs: bool,
     /// How many full synchronisations have begun.
     pub full_syncs_begun: u64,
+    /// How many connection attempts of coordinators were lost in a partition.
+    pub proxy_connects_lost: u64,
     /// Log lines of importance: when, where, what.
     pub log: Vec<(u64, HostId, String)>,
     pub(crate) invariants: Invariants,
@@ -117,6 +119,7 @@ impl Simulation {
             writes: true,
             full_syncs: false,
             full_syncs_begun: 0,
+            proxy_connects_lost: 0,
             log: Vec::new(),
             invariants: Invariants::default(),
             data: None,

@@ -3,12 +3,12 @@
 use crate::harness::Client;
 use crate::routing::{SETTLED, client_of, id, set_state, view};
 use std::borrow::Cow;
-use tessera_engine::Mode;
 use tessera_engine::wire::{
     self, Anchor, Call, Detour, Ended, Frame, Lock, Name, Origin, Part, Request, Response,
     TransactionId, Verb,
 };
-use tessera_slot::{Slot, SlotState};
+use tessera_engine::{Mode, SlotHold};
+use tessera_slot::{Slot, SlotSet, SlotState};
 
 const ID: TransactionId = TransactionId { coordinator: 7, number: 9 };
 const OWN: Anchor = Anchor { slot: Slot::MIN, part: 0 };
@@ -100,6 +100,20 @@ fn a_prepared_part_is_not_dropped_in_the_middle_of_a_change_of_role() {
     set_state(&link, slot, SlotState::Served);
     assert!(matches!(ask(&mut link, COMMIT), Response::Ended(Ended::Committed(Some(_)))));
     assert_eq!(link.another().run("GET b"), "$1|1");
+}
+
+#[test]
+fn a_source_that_has_not_heard_the_claim_of_its_target_denies_no_decision() {
+    let mut link = client_of(1, SETTLED);
+    assert!(link.run(&format!("PEER HELLO {} {}", wire::VERSION, id(2))).starts_with(':'));
+    let status = || Verb::Status { id: ID, anchor: OWN };
+
+    // During the cutover, the target may already serve the slot and have committed.
+    let cutover = SlotHold::new(&link.engine, id(9), &SlotSet::from_iter([OWN.slot]));
+    assert_eq!(ask(&mut link, status()), Response::Detour(Detour::Moving));
+
+    drop(cutover);
+    assert_eq!(ask(&mut link, status()), Response::Unknown);
 }
 
 #[test]

@@ -124,7 +124,8 @@ impl Node {
                 ctx.out.push(Output::Close { link: link_of(link) });
             }
             Effect::Output { .. } => unreachable!("no reply here is so long"),
-            Effect::Blocked(_) | Effect::Delayed(_) | Effect::Recovery(_) => {}
+            Effect::Blocked(_) | Effect::Delayed(_) => {}
+            Effect::Recovery(_) => ctx.oracle.counts.recovery_steps += 1,
             Effect::Done { client, result } => {
                 let is_its = |(link, _): &(&LinkId, _)| number_of(**link) == client;
                 let Some((&link, conn)) = self.conns.iter_mut().find(is_its) else { return };

@@ -165,6 +165,7 @@ fn a_replaced_primary_has_no_lease() {
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn an_added_replica_does_not_outrun_a_lease() {
     assert_safe_and_reaches(SPARE_WITH_LEASES, |state| {
         state.node(0).primary.is_some() && has_committed_all(state, SPARE_WITH_LEASES, 2, |_| true)
@@ -173,6 +174,7 @@ fn an_added_replica_does_not_outrun_a_lease() {
 
 /// Each of these models is safe with all rules, as the tests above show.
 #[test]
+#[ignore = "full tier: long"]
 fn every_rule_is_needed() {
     for (rule, model, expected) in [
         (Rule::OnlyMembersStand, REJOIN, LostWrite),

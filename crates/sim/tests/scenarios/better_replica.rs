@@ -45,6 +45,7 @@ fn takeover(sim: &mut Simulation, limit: u64) -> (usize, u64) {
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn what_wait_has_acknowledged_is_not_lost_with_a_slow_disk() {
     for delay in [100, 150, 300, 600] {
         let mut slowest = 0;
@@ -61,6 +62,7 @@ fn what_wait_has_acknowledged_is_not_lost_with_a_slow_disk() {
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn nor_with_any_disks_and_copies() {
     for seed in 0..500 {
         let mut sim = TWO_REPLICAS.resumed(seed, ClusterConfig::default());

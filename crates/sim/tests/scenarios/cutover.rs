@@ -115,26 +115,31 @@ fn at_each_step(doomed: &[HostId], fault: impl Fn(&mut Simulation)) {
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn source_and_target_are_cut_off_together() {
     at_each_step(&[SOURCE, TARGET], |sim| cut_off(sim, &[SOURCE, TARGET]));
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn the_source_is_cut_off_with_the_target_shard() {
     at_each_step(&[SOURCE], |sim| cut_off(sim, &[SOURCE, TARGET, TARGET_REPLICA]));
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn the_target_is_cut_off_with_the_source_shard() {
     at_each_step(&[TARGET], |sim| cut_off(sim, &[SOURCE, SOURCE_REPLICA, TARGET]));
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn the_target_shard_is_cut_off() {
     at_each_step(&[], |sim| cut_off(sim, &[TARGET, TARGET_REPLICA]));
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn both_shards_are_cut_off_apart() {
     at_each_step(&[], |sim| {
         cut_off(sim, &[SOURCE, SOURCE_REPLICA]);
@@ -143,6 +148,7 @@ fn both_shards_are_cut_off_apart() {
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn only_the_source_hears_the_target_and_then_dies() {
     at_each_step(&[SOURCE], |sim| {
         for other in (2..sim.host_count()).filter(|&host| host != TARGET_REPLICA) {
@@ -160,6 +166,7 @@ fn the_source_dies() {
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn the_target_dies() {
     at_each_step(&[], |sim| sim.kill(TARGET));
 }
@@ -222,6 +229,7 @@ fn a_source_keeps_its_role_until_the_claim_to_its_last_slots_is_confirmed() {
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn the_target_dies_unheard_by_its_replica() {
     at_each_step(&[TARGET], |sim| {
         sim.cut(TARGET, TARGET_REPLICA);
@@ -231,11 +239,13 @@ fn the_target_dies_unheard_by_its_replica() {
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn both_die() {
     at_each_step(&[], |sim| [SOURCE, TARGET].into_iter().for_each(|host| sim.kill(host)));
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn the_source_dies_and_the_target_stands_still() {
     at_each_step(&[TARGET], |sim| {
         sim.kill(SOURCE);
@@ -244,11 +254,13 @@ fn the_source_dies_and_the_target_stands_still() {
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn a_failover_of_the_source_is_forced() {
     at_each_step(&[SOURCE], |sim| drop(sim.command(SOURCE_REPLICA, "FAILOVER FORCE")));
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn a_failover_of_the_target_is_forced() {
     at_each_step(&[TARGET], |sim| drop(sim.command(TARGET_REPLICA, "FAILOVER FORCE")));
 }

@@ -2,7 +2,7 @@
 //! same. A failure prints its seed; `TESSERA_SIM_SEED=n` runs that one alone, `TESSERA_SIM_SEEDS=n`
 //! runs so many.
 
-use crate::night::{number, seeds};
+use crate::night::{FEW, are_few, seeds};
 use tessera_cluster::ClusterConfig;
 use tessera_sim::faults::Faults;
 use tessera_sim::{Bug, Counts, DataOptions, Rule, Setup, Simulation, Violation};
@@ -59,10 +59,9 @@ fn add(sum: &mut Counts, counts: Counts) {
     sum.compared += counts.compared;
 }
 
-#[test]
-fn no_promise_is_broken_under_faults() {
+fn run_seeds(seeds: &[u64]) {
     let mut sum = Counts::default();
-    for seed in seeds(DEFAULT_SEEDS) {
+    for &seed in seeds {
         let (sim, verdict) = run(seed, options(seed));
         if let Some(first) = verdict.first() {
             for (at, host, text) in &sim.log {
@@ -75,10 +74,22 @@ fn no_promise_is_broken_under_faults() {
     println!("{sum:?}");
     let Counts { promised, survived, partial_syncs, loads, .. } = sum;
     let is_all = promised > 0 && survived > 0 && partial_syncs > 0 && loads > 0;
-    assert!(is_all || number("TESSERA_SIM_SEED").is_some(), "{sum:?}");
+    assert!(is_all || are_few(seeds), "{sum:?}");
 }
 
 #[test]
+fn no_promise_is_broken_under_faults() {
+    run_seeds(&seeds(FEW));
+}
+
+#[test]
+#[ignore = "full tier: long"]
+fn more_seeds_under_faults() {
+    run_seeds(&Vec::from_iter(FEW..DEFAULT_SEEDS));
+}
+
+#[test]
+#[ignore = "full tier: long"]
 fn what_wait_has_promised_survives_primaries_that_die_one_by_one() {
     let mut survived = 0;
     for seed in seeds(8) {
@@ -112,6 +123,7 @@ fn what_wait_has_promised_survives_primaries_that_die_one_by_one() {
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn a_manual_failover_loses_nothing_that_was_acknowledged() {
     for seed in seeds(25) {
         let config = ClusterConfig { node_timeout: 2000, ..ClusterConfig::default() };
@@ -174,6 +186,7 @@ fn elected_in_the_middle(seed: u64, bug: Option<Bug>) -> Vec<Violation> {
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn a_replica_that_is_elected_keeps_the_data_that_it_was_elected_with() {
     let found = |bug| (0..12).find(|seed| !elected_in_the_middle(*seed, bug).is_empty());
     assert_eq!(found(None), None);
@@ -203,6 +216,7 @@ fn stopped_and_replaced(seed: u64, bug: Option<Bug>) -> Vec<Violation> {
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn a_primary_that_was_stopped_and_replaced_answers_nothing_more() {
     let is_broken = |seed, bug| !stopped_and_replaced(seed, bug).is_empty();
     let telling = (0..200).filter(|seed| is_broken(*seed, Some(Bug::IgnoresThatItWasStopped)));
@@ -231,6 +245,7 @@ fn a_primary_that_is_cut_off_and_replaced_answers_nothing_more() {
 const SOON: u64 = 40;
 
 #[test]
+#[ignore = "full tier: long"]
 fn the_oracle_finds_what_is_wrong() {
     for (bug, rule) in [
         (Bug::WaitsForNobody, Rule::Wait),

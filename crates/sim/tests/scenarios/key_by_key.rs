@@ -88,6 +88,7 @@ fn without_faults_moving_keys_loses_nothing() {
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn a_move_goes_on_after_a_failover_of_either_side_at_any_step() {
     for seed in seeds(4 * STEPS) {
         let mut sim = begin(seed);

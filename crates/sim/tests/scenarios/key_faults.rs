@@ -6,7 +6,7 @@
 //! witness must still have the result of the step.
 
 use crate::key_by_key::{must_end_well, shards_for};
-use crate::night::{number, seeds};
+use crate::night::{FEW, are_few, seeds};
 use std::collections::BTreeMap;
 use tessera_cluster::ClusterConfig;
 use tessera_sim::faults::Faults;
@@ -175,10 +175,9 @@ fn run(sim: &mut Simulation, setup: Setup) -> usize {
     lasting
 }
 
-#[test]
-fn keys_move_under_faults_and_only_replication_loses_any() {
+fn run_seeds(seeds: &[u64]) {
     let mut lasting = 0;
-    for seed in seeds(DEFAULT_SEEDS) {
+    for &seed in seeds {
         let setup = Setup { shards: 3, replicas: 1 + seed as usize % 2 };
         // Nodes stay in their shards, so that the operator finds them.
         let allow_replica_migration = false;
@@ -193,5 +192,16 @@ fn keys_move_under_faults_and_only_replication_loses_any() {
         lasting += run(&mut sim, setup);
     }
     println!("{lasting} hand-overs under faults were checked");
-    assert!(lasting > 0 || number("TESSERA_SIM_SEED").is_some(), "no slot was moved");
+    assert!(lasting > 0 || are_few(seeds), "no slot was moved");
+}
+
+#[test]
+fn keys_move_under_faults_and_only_replication_loses_any() {
+    run_seeds(&seeds(FEW));
+}
+
+#[test]
+#[ignore = "full tier: long"]
+fn more_seeds_under_faults() {
+    run_seeds(&Vec::from_iter(FEW..DEFAULT_SEEDS));
 }

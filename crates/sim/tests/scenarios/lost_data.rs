@@ -47,6 +47,7 @@ fn restart_at_once(setup: Setup, seed: u64, config: ClusterConfig) -> u64 {
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn a_primary_that_restarts_at_once_does_not_empty_its_replica() {
     for config in [true, false] {
         let config = ClusterConfig { fast_failover: config, ..ClusterConfig::default() };

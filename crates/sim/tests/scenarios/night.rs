@@ -1,5 +1,13 @@
 //! Which seeds a test runs: few by default, many in the night form.
 
+/// The quick tier runs this many seeds of a long simulation, and the full tier runs the rest.
+pub(crate) const FEW: u64 = 4;
+
+/// Whether these seeds are too few to expect every kind of event among them.
+pub(crate) fn are_few(seeds: &[u64]) -> bool {
+    seeds.len() as u64 <= FEW
+}
+
 /// The number in an environment variable.
 pub(crate) fn number(variable: &str) -> Option<u64> {
     let text = std::env::var(variable).ok()?;

@@ -43,6 +43,7 @@ fn refuse(sim: &mut Simulation, side: &[usize], what: Refused) {
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn a_refused_primary_stops_before_it_is_replaced() {
     for (setup, timeout) in [(3, 2000), (5, 2000), (3, 15_000)]
         .map(|(shards, timeout)| (Setup { shards, replicas: 1 }, timeout))
@@ -81,6 +82,7 @@ fn a_refused_primary_stops_before_it_is_replaced() {
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn so_does_one_that_is_refused_by_the_primaries_only() {
     let setup = Setup { shards: 3, replicas: 2 };
     let config = ClusterConfig { node_timeout: 2000, ..ClusterConfig::default() };
@@ -148,6 +150,7 @@ fn unserved(sim: &mut Simulation, mut happens: impl FnMut(&mut Simulation, u64))
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn restarts_of_others_do_not_stop_a_primary() {
     // Whether all slots are served is another matter.
     let config = ClusterConfig { require_full_coverage: false, ..ClusterConfig::default() };

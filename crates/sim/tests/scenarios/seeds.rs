@@ -1,7 +1,7 @@
 //! Thousands of unkind runs. A failure prints its seed; `TESSERA_SIM_SEED=n` runs that one alone,
 //! `TESSERA_SIM_SEEDS=n` runs so many.
 
-use crate::night::seeds;
+use crate::night::{FEW, are_few, seeds};
 use tessera_cluster::ClusterConfig;
 use tessera_sim::faults::Faults;
 use tessera_sim::invariants::agreement::disagreement;
@@ -29,10 +29,9 @@ pub(crate) fn must_agree(sim: &mut Simulation) {
     }
 }
 
-#[test]
-fn safety_under_faults_and_agreement_after_them() {
+fn run_seeds(seeds: &[u64]) {
     let (mut slowest, mut full_syncs) = ((0, 0), 0);
-    for seed in seeds(DEFAULT_SEEDS) {
+    for &seed in seeds {
         let fast_failover = seed % 4 != 3;
         let config = ClusterConfig { fast_failover, ..config() };
         let setup = match seed % 6 {
@@ -59,8 +58,19 @@ fn safety_under_faults_and_agreement_after_them() {
         slowest = slowest.max((sim.now - healed, seed));
         full_syncs += sim.full_syncs_begun;
     }
-    assert!(full_syncs > 0, "no replica has had half its data");
+    assert!(full_syncs > 0 || are_few(seeds), "no replica has had half its data");
     println!("slowest agreement: {} ms after the last fault, seed {}", slowest.0, slowest.1);
+}
+
+#[test]
+fn safety_under_faults_and_agreement_after_them() {
+    run_seeds(&seeds(FEW));
+}
+
+#[test]
+#[ignore = "full tier: long"]
+fn more_seeds_under_faults() {
+    run_seeds(&Vec::from_iter(FEW..DEFAULT_SEEDS));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Slots move to other shards as a whole, with their keys, while clients write and everything
 //! fails: nothing that was promised is lost, and each slot has one owner in the end.
 
-use crate::night::{number, seeds};
+use crate::night::{FEW, are_few, number, seeds};
 use tessera_cluster::{ClusterConfig, Snapshot, ViewRole};
 use tessera_sim::faults::Faults;
 use tessera_sim::invariants::agreement::disagreement;
@@ -117,10 +117,9 @@ fn add(sum: &mut Counts, counts: Counts) {
     sum.reclaimed += counts.reclaimed;
 }
 
-#[test]
-fn whole_slots_move_under_faults() {
+fn run_seeds(seeds: &[u64]) {
     let mut sum = Counts::default();
-    for seed in seeds(DEFAULT_SEEDS) {
+    for &seed in seeds {
         let setup = Setup { shards: 3, replicas: 1 + seed as usize % 2 };
         let options = DataOptions { repl_timeout: 3000, ..DataOptions::default() };
         let mut sim = setup.resumed_with_data(seed, config(), options);
@@ -131,10 +130,22 @@ fn whole_slots_move_under_faults() {
         add(&mut sum, sim.counts());
     }
     println!("{sum:?}");
-    assert!(sum.moved > 0 || number("TESSERA_SIM_SEED").is_some(), "no slot was moved");
+    assert!(sum.moved > 0 || are_few(seeds), "no slot was moved");
 }
 
 #[test]
+fn whole_slots_move_under_faults() {
+    run_seeds(&seeds(FEW));
+}
+
+#[test]
+#[ignore = "full tier: long"]
+fn more_seeds_under_faults() {
+    run_seeds(&Vec::from_iter(FEW..DEFAULT_SEEDS));
+}
+
+#[test]
+#[ignore = "full tier: long"]
 fn without_faults_moving_slots_loses_nothing() {
     let mut sum = Counts::default();
     for seed in seeds(DEFAULT_SEEDS / 5) {

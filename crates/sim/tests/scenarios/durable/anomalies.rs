@@ -11,14 +11,18 @@ use tessera_sim::{Bug, DataOptions, HostId, Rule, Setup, Simulation};
 use tessera_slot::{Slot, SlotSet};
 
 /// The first shard's primary, its replica, and its second replica.
-const PRIMARY: HostId = 0;
-const FIRST: HostId = 3;
-const SECOND: HostId = 6;
+pub(super) const PRIMARY: HostId = 0;
+pub(super) const FIRST: HostId = 3;
+pub(super) const SECOND: HostId = 6;
 /// A key of that shard.
-const KEY: &str = "b";
+pub(super) const KEY: &str = "b";
 
 /// Tells a story once for each of a few seeds. The key is `old` when it begins.
-fn tell(replicas: usize, append_fsync: Option<AppendFsync>, story: impl Fn(&mut Simulation)) {
+pub(super) fn tell(
+    replicas: usize,
+    append_fsync: Option<AppendFsync>,
+    story: impl Fn(&mut Simulation),
+) {
     for seed in seeds(3) {
         let mut sim = begin(seed, Setup { shards: 3, replicas }, options(append_fsync));
         write(&mut sim, PRIMARY, "old");
@@ -34,7 +38,7 @@ fn ask(sim: &mut Simulation, host: HostId, line: &str) -> String {
 
 /// Writes the key at a host, as soon as that acknowledges it.
 #[track_caller]
-fn write(sim: &mut Simulation, host: HostId, value: &str) {
+pub(super) fn write(sim: &mut Simulation, host: HostId, value: &str) {
     let end = sim.now + 20_000;
     while ask(sim, host, &format!("SET {KEY} {value}")) != "+OK\r\n" {
         if sim.now > end {
@@ -51,7 +55,7 @@ fn read(sim: &mut Simulation, host: HostId) -> Option<String> {
 
 /// Ends the faults. The key must have this value then.
 #[track_caller]
-fn must_keep(sim: &mut Simulation, value: &str) {
+pub(super) fn must_keep(sim: &mut Simulation, value: &str) {
     sim.heal();
     await_that(sim, "the cluster is whole", is_whole);
     let found = hosts(sim).find_map(|host| read(sim, host));
@@ -59,13 +63,13 @@ fn must_keep(sim: &mut Simulation, value: &str) {
 }
 
 /// Whether a primary has committed a set with this node.
-fn counts(sim: &Simulation, primary: HostId, host: HostId) -> bool {
+pub(super) fn counts(sim: &Simulation, primary: HostId, host: HostId) -> bool {
     let set = sim.cluster(primary).map(|it| it.sync_status().set).unwrap_or_default();
     state(sim, primary) == Some(Leading) && sim.id(host).is_some_and(|id| set.contains(&id))
 }
 
 /// Cuts a replica off from the primary, until it has left the set.
-fn drop_from_set(sim: &mut Simulation, replica: HostId) {
+pub(super) fn drop_from_set(sim: &mut Simulation, replica: HostId) {
     sim.cut(PRIMARY, replica);
     await_that(sim, "the replica leaves the set", |sim| !counts(sim, PRIMARY, replica));
 }
@@ -392,6 +396,7 @@ fn a_clean_restart_of_all_nodes_keeps_their_copies() {
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn the_oracle_finds_a_gate_that_opens_too_early() {
     let is_broken = |seed, bug| {
         let options = DataOptions { clients: 45, bug, ..options(None) };

@@ -2,9 +2,11 @@
 //!
 //! `random.rs` has runs under random faults, `operator.rs` what an operator does meanwhile, and
 //! `anomalies.rs` a scenario for each anomaly that such protocols are known for.
+//! `coincidences.rs` scripts what random runs rarely reach.
 //! `transactions.rs` has the transactions that span shards.
 
 mod anomalies;
+mod coincidences;
 mod operator;
 mod random;
 mod transactions;

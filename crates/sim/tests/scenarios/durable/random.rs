@@ -4,7 +4,7 @@
 use super::operator::{Move, drain};
 use super::{WHOLE_WITHIN, await_that, config, fail, hosts, is_promised, is_whole};
 use super::{must_be_safe, must_end_well, options};
-use crate::night::{number, seeds};
+use crate::night::{FEW, are_few, number, seeds};
 use crate::whole_slots::move_some;
 use tessera_cluster::{ClusterConfig, SyncState};
 use tessera_config::table::persistence::AppendFsync::{self, Always, Everysec, No};
@@ -224,10 +224,9 @@ impl Run {
     }
 }
 
-#[test]
-fn no_acknowledged_write_is_lost_under_faults() {
+fn run_seeds(seeds: &[u64]) {
     let (mut runs, mut kept, mut acknowledged, mut promotions, mut moved) = (0, 0, 0, 0, 0);
-    for seed in seeds(DEFAULT_SEEDS) {
+    for &seed in seeds {
         let (mut run, mut sim) = Run::begin(seed, Workload::Strict, true);
         run.suffer(&mut sim);
         kept += u64::from(run.end(&mut sim));
@@ -240,24 +239,18 @@ fn no_acknowledged_write_is_lost_under_faults() {
          {promotions} promotions, {moved} moves"
     );
     let has_tested = 2 * kept > runs && promotions > 0 && moved > 0;
-    assert!(has_tested || number("TESSERA_SIM_SEED").is_some());
+    assert!(has_tested || are_few(seeds));
 }
 
 #[test]
-fn runs_with_rare_coincidences_end_well() {
-    for seed in [
-        // A full resync is given up while nodes.conf is written, and a partial one follows.
-        9751,   // A primary dies while its mode goes off and on again before a commit.
-        11_261, // A deposed primary restarts with a provisional claim.
-        12_454, 12_957,
-        // A primary reserves an epoch while nodes.conf is written, and dies.
-        14_203, // Slots are given back to a primary whose replica is being elected.
-        7982,
-    ] {
-        let (mut run, mut sim) = Run::begin(seed, Workload::Strict, true);
-        run.suffer(&mut sim);
-        run.end(&mut sim);
-    }
+fn no_acknowledged_write_is_lost_under_faults() {
+    run_seeds(&seeds(FEW));
+}
+
+#[test]
+#[ignore = "full tier: long"]
+fn more_seeds_under_faults() {
+    run_seeds(&Vec::from_iter(FEW..DEFAULT_SEEDS));
 }
 
 #[test]

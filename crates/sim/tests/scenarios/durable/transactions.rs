@@ -3,7 +3,7 @@
 
 use super::random::Run;
 use super::{WHOLE_WITHIN, await_that, begin, fail, hosts, must_end_well, options, state};
-use crate::night::{number, seeds};
+use crate::night::{FEW, are_few, seeds};
 use std::collections::BTreeSet;
 use tessera_cluster::{ClusterState, SyncState};
 use tessera_config::table::persistence::AppendFsync::Always;
@@ -62,10 +62,9 @@ fn suffer(seed: u64) -> (Simulation, bool) {
     (sim, is_kept)
 }
 
-#[test]
-fn transactions_are_strictly_serializable_under_faults_and_moves() {
+fn run_seeds(seeds: &[u64]) {
     let (mut runs, mut kept, mut spanning, mut promotions, mut moved) = (0, 0, 0, 0, 0);
-    for seed in seeds(DEFAULT_SEEDS) {
+    for &seed in seeds {
         let (sim, is_kept) = suffer(seed);
         let counts = sim.counts();
         (runs, kept, spanning) = (runs + 1, kept + u64::from(is_kept), spanning + counts.spanning);
@@ -76,14 +75,18 @@ fn transactions_are_strictly_serializable_under_faults_and_moves() {
          {promotions} promotions, {moved} moves"
     );
     let has_tested = 2 * kept > runs && spanning > 20 * runs && promotions > 0 && moved > 0;
-    assert!(has_tested || number("TESSERA_SIM_SEED").is_some());
+    assert!(has_tested || are_few(seeds));
 }
 
 #[test]
-fn a_source_that_has_not_heard_the_claim_of_its_target_denies_no_decision() {
-    // In this run a prepared part asks the former owner of the decider's anchor.
-    let (sim, is_kept) = suffer(1948);
-    assert!(is_kept && sim.counts().claimed > 0);
+fn transactions_are_strictly_serializable_under_faults_and_moves() {
+    run_seeds(&seeds(FEW));
+}
+
+#[test]
+#[ignore = "full tier: long"]
+fn more_seeds_under_faults() {
+    run_seeds(&Vec::from_iter(FEW..DEFAULT_SEEDS));
 }
 
 /// A whole cluster whose clients have worked for a while.
@@ -116,19 +119,24 @@ fn keys_are_free_soon_after_a_node_is_gone_for_good() {
 
 #[test]
 fn keys_are_free_soon_after_a_partition_has_swallowed_the_question_to_the_decider() {
-    for seed in seeds(4).into_iter().chain([17]) {
+    let is_swallowed = |seed: u64| {
         let mut sim = begin_busy(seed);
         await_that(&mut sim, "a transaction is open", Simulation::has_open_transactions);
         [(0, 1), (0, 2), (1, 2)].into_iter().for_each(|(a, b)| sim.cut(a, b));
         sim.kill(3 + seed as HostId % 3);
         sim.run_for(200);
         sim.mend_network();
+        let is_swallowed = sim.counts().recovery_steps > 0 && sim.proxy_connects_lost > 0;
         must_free_keys(&mut sim);
         must_end_well(&mut sim);
-    }
+        is_swallowed
+    };
+    let found = (0..100).filter(|seed| is_swallowed(*seed)).take(2).count();
+    assert_eq!(found, 2, "too few runs have asked the decider during the partition");
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn with_durable_writes_off_the_checker_finds_anomalies() {
     let has_anomaly = |seed: &u64| {
         let (mut run, mut sim) = Run::begin(*seed, Workload::Transactions, false);
