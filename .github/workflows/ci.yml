@@ -14,7 +14,10 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-latest
-    container: rust:1.95-bookworm
+    container:
+      image: rust:1.95-bookworm
+      # The full test tier creates network namespaces and mounts file systems.
+      options: --privileged --init
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4

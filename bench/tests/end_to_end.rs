@@ -1,9 +1,5 @@
-//! The harness against a real server. Skipped where Debian's redis-server is not installed; under
-//! CI that is a failure.
+//! The harness against a real server.
 
-use std::io::Write as _;
-use std::path::PathBuf;
-use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use tessera_bench::compare::{self, Plan};
@@ -11,16 +7,10 @@ use tessera_bench::server::{Program, Server};
 use tessera_bench::workload::Workload;
 use tessera_bench::{appendfsync, loading, matrix, saving};
 use tessera_cli::load::{self, Load, Order, Pace};
+use tessera_testkit::installed;
 
-fn redis() -> Option<Program> {
-    let version = Command::new("redis-server").arg("--version").stdout(Stdio::null()).status();
-    if version.is_ok_and(|status| status.success()) {
-        let path = PathBuf::from("redis-server");
-        return Some(Program { name: "redis".to_owned(), path, extra: Vec::new() });
-    }
-    assert!(std::env::var_os("CI").is_none(), "redis-server must be installed under CI");
-    let _ = writeln!(std::io::stderr(), "skipped: redis-server is not installed");
-    None
+fn redis() -> Program {
+    Program { name: "redis".to_owned(), path: installed("redis-server"), extra: Vec::new() }
 }
 
 fn load(workload: Workload, order: Order, duration: Option<Duration>) -> Load {
@@ -31,7 +21,7 @@ fn load(workload: Workload, order: Order, duration: Option<Duration>) -> Load {
 
 #[test]
 fn keys_once_are_all_there_and_are_found() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     for cluster in [false, true] {
         let server = Server::start(&program, None, cluster).expect("it starts");
         let nodes = if cluster {
@@ -64,7 +54,7 @@ fn keys_once_are_all_there_and_are_found() {
 
 #[test]
 fn errors_are_counted_and_end_a_comparison() {
-    let Some(mut program) = redis() else { return };
+    let mut program = redis();
     program.extra = vec!["--requirepass".to_owned(), "x".to_owned()];
     // It answers PING with an error, which is no reply: it never becomes ready.
     let error = Server::start(&program, None, false).err().expect("no way in without the password");
@@ -73,7 +63,7 @@ fn errors_are_counted_and_end_a_comparison() {
 
 #[test]
 fn a_comparison_runs_through() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     compare::run(&Plan {
         programs: [program.clone(), program],
         rounds: 1,
@@ -91,7 +81,7 @@ fn a_comparison_runs_through() {
 
 #[test]
 fn cases_of_the_matrix_end_up_in_the_chart() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("chart.svg");
     let only = ["HGETALL", "SET 64 KB, 1 k keys, P=1, replica"].map(str::to_owned);
@@ -112,7 +102,7 @@ fn cases_of_the_matrix_end_up_in_the_chart() {
 
 #[test]
 fn a_paced_load_sends_as_much_as_it_is_told() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let server = Server::start(&program, None, false).expect("it starts");
     let paced = Load {
         pace: Some(Pace::Fixed(2000.0)),
@@ -125,7 +115,7 @@ fn a_paced_load_sends_as_much_as_it_is_told() {
 
 #[test]
 fn data_on_disk_is_measured_through() {
-    let Some(program) = redis() else { return };
+    let program = redis();
     let programs = [program.clone(), program];
     let duration = Duration::from_millis(300);
     saving::run(&saving::Plan {

@@ -1,12 +1,7 @@
 //! `up` with real processes: Debian's redis-server, which takes the same arguments as ours.
-//!
-//! Skipped where it is not installed; under CI that is a failure.
 
-use std::io::Write as _;
 use std::net::TcpListener;
 use std::path::Path;
-use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -15,18 +10,9 @@ use tessera_cli::up::command::run;
 use tessera_cli::up::watch;
 use tessera_cli::up::{self, Options, RunningCluster, UpError};
 use tessera_client::Client;
+use tessera_testkit::{free_ports, installed};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-
-fn is_installed() -> bool {
-    let version = Command::new("redis-server").arg("--version").stdout(Stdio::null()).status();
-    let found = version.is_ok_and(|status| status.success());
-    if !found {
-        assert!(std::env::var_os("CI").is_none(), "redis-server must be installed under CI");
-        let _ = writeln!(std::io::stderr(), "skipped: redis-server is not installed");
-    }
-    found
-}
 
 /// A test's turn: one at a time. A process that one test starts has, until it is the new program,
 /// the sockets of all others, so that a port which was just given up may still be in use.
@@ -35,25 +21,9 @@ fn turn() -> MutexGuard<'static, ()> {
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The first of six ports that are free, with their bus ports. Tests of one run get different ones.
-fn free_ports() -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let seed = (std::process::id() % 1000) as u16 * 20;
-    loop {
-        let step = NEXT.fetch_add(6, Ordering::Relaxed);
-        assert!(step < 6000, "no six free ports");
-        // Bus ports stay below those that the system gives to outgoing connections.
-        let first = 11_000 + (seed + step) % 9_990;
-        if (first..first + 6).all(|port| is_free(port) && is_free(port + 10_000)) {
-            return first;
-        }
-    }
-}
-
 fn options(dir: &Path) -> Options {
     Options {
-        program: "redis-server".into(),
+        program: installed("redis-server"),
         persistence: false,
         metrics: false,
         tls: false,
@@ -61,7 +31,7 @@ fn options(dir: &Path) -> Options {
         program_args: Vec::new(),
         masters: None,
         replicas: None,
-        port: Some(free_ports()),
+        port: Some(free_ports(6)),
         dir: dir.join("cluster"),
         reset: false,
         config: vec!["cluster-node-timeout 2000".to_owned(), "save \"\"".to_owned()],
@@ -93,9 +63,6 @@ fn await_event(
 #[test]
 fn a_cluster_is_formed_survives_a_kill_and_is_resumed() {
     let _turn = turn();
-    if !is_installed() {
-        return;
-    }
     let temp = tempfile::tempdir().expect("a directory");
     let mut options = options(temp.path());
     let port = options.port.expect("set above");
@@ -154,9 +121,6 @@ fn a_cluster_is_formed_survives_a_kill_and_is_resumed() {
 #[test]
 fn the_command_tells_what_it_does_and_ends_on_ctrl_c() {
     let _turn = turn();
-    if !is_installed() {
-        return;
-    }
     let temp = tempfile::tempdir().expect("a directory");
     let options = Options { replicas: Some(0), ..options(temp.path()) };
     let port = options.port.expect("set above");
@@ -227,9 +191,6 @@ fn nothing_is_started_when_something_is_wrong() {
 #[test]
 fn nodes_that_a_killed_up_has_left_are_adopted() {
     let _turn = turn();
-    if !is_installed() {
-        return;
-    }
     let temp = tempfile::tempdir().expect("a directory");
     let mut options = Options { replicas: Some(0), ..options(temp.path()) };
     let port = options.port.expect("set above");
@@ -284,9 +245,6 @@ fn nodes_that_a_killed_up_has_left_are_adopted() {
 #[test]
 fn a_long_wait_says_what_it_is_for() {
     let _turn = turn();
-    if !is_installed() {
-        return;
-    }
     let temp = tempfile::tempdir().expect("a directory");
     let mut options = Options { replicas: Some(0), ..options(temp.path()) };
     let cluster = up::start(&options).expect("it comes up");

@@ -1,15 +1,11 @@
 //! Files of others: every one is loaded with the same data as in a real server, or is refused as
 //! there.
 //!
-//! The variable `TESSERA_RDB_SAMPLES` names folders with `.rdb` files, with colons between them.
-//! Without it no sample is tested: the files are not ours to keep. `TESSERA_RDB_SERVERS` names
-//! other servers than the installed ones. Each file is loaded here and written anew; a server that
-//! loads both must have the same DEBUG DIGEST.
+//! The samples are snapshots that Redis 7.0, Valkey and Redis 8 write during the test. The variable
+//! `TESSERA_RDB_SAMPLES` adds folders with `.rdb` files, separated by colons, and
+//! `TESSERA_RDB_SERVERS` names other servers. Each file is loaded here and written again; a server
+//! that loads both must have the same DEBUG DIGEST.
 
-#[path = "../../rdb/tests/peer/mod.rs"]
-mod peer;
-
-use peer::{Peer, installed};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -19,6 +15,7 @@ use tessera_dataset::{EntryFormat, Expired, LoadOptions, Target, Versions, load}
 use tessera_rdb::{Checksum, Writer};
 use tessera_slot::{Millis, Slot};
 use tessera_store::{Keyspace, KeyspaceOptions, Placement};
+use tessera_testkit::{Peer, fill, installed, redis8_server, valkey_server};
 
 /// Files that fare differently here, and why that is right.
 const DIFFERENT: &[(&str, &str)] = &[
@@ -43,6 +40,17 @@ fn samples() -> Vec<PathBuf> {
     }
     files.sort();
     files
+}
+
+/// A server that has saved every type in every encoding.
+fn with_snapshot(server: &Path) -> Peer {
+    let mut peer = Peer::start(server, &[], |_| {});
+    fill(&mut peer);
+    peer.command(&["SELECT", "3"]);
+    peer.command(&["MSET", "number", "-70000", "compressed", &"abc".repeat(500)]);
+    peer.command(&["SET", "expiring", "text", "PXAT", "4102444800000"]);
+    peer.command(&["SAVE"]);
+    peer
 }
 
 fn now() -> Millis {
@@ -84,7 +92,7 @@ fn servers() -> Vec<PathBuf> {
     if !servers.is_empty() {
         return servers;
     }
-    installed("redis-server").into_iter().chain(named("VALKEY_SERVER")).collect()
+    vec![installed("redis-server"), valkey_server(), redis8_server()]
 }
 
 /// Whether a file is of a newer version than the server writes itself, or of the other family.
@@ -138,7 +146,10 @@ fn compare(file: &[u8], server: &Path) -> (&'static str, bool) {
 fn files_of_others_have_the_same_data_here() {
     let servers = servers();
     let mut wrong = Vec::new();
-    for path in samples() {
+    let writers: Vec<Peer> = servers.iter().map(|server| with_snapshot(server)).collect();
+    let written = writers.iter().map(|writer| writer.dir().join("dump.rdb"));
+    let mut matches = 0;
+    for path in written.chain(samples()) {
         let file = std::fs::read(&path).expect("it can be read");
         let summary = match through_us(&file, RdbSaveVersion::Valkey9_0) {
             Ok((keys, _)) => format!("{keys} keys"),
@@ -149,6 +160,7 @@ fn files_of_others_have_the_same_data_here() {
         for server in &servers {
             let (verdict, is_right) = compare(&file, server);
             line.push_str(&format!(" {verdict} |"));
+            matches += usize::from(verdict == "same data");
             let is_known = DIFFERENT.iter().any(|(name, _)| path.ends_with(name));
             if !is_right && !is_known {
                 wrong.push(format!("{}: {verdict} by {}", path.display(), server.display()));
@@ -157,6 +169,7 @@ fn files_of_others_have_the_same_data_here() {
         println!("{line}");
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(matches >= servers.len(), "each server loads at least its own snapshot");
 }
 
 /// Hashes whose fields expire, small and large, with some that have no expiry.
@@ -198,5 +211,5 @@ fn fields_with_a_time_to_live_are_read_where_they_are_known() {
         assert_eq!((times(&mut peer), peer.command(&["DEBUG", "DIGEST"])), (before, data));
         compared += 1;
     }
-    assert!(compared > 0 || std::env::var_os("CI").is_none(), "CI has a server that knows them");
+    assert!(compared > 0, "no server has fields that expire");
 }

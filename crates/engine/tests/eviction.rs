@@ -298,6 +298,7 @@ impl Drop for Close<'_> {
 }
 
 #[test]
+#[ignore = "full tier: depends on wall-clock time"]
 fn large_values_are_freed_in_the_background() {
     let mut full = Full::new("noeviction", 0);
     full.limit_to(0);

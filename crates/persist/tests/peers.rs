@@ -2,10 +2,6 @@
 //!
 //! `VALKEY_SERVER` names a Valkey server beside the `redis-server` of the PATH.
 
-#[path = "../../rdb/tests/peer/mod.rs"]
-mod peer;
-
-use peer::{Peer, installed};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use tessera_log::{Identity, ReplId, SecondId, encode_command};
@@ -15,14 +11,13 @@ use tessera_persist::{
     check_commands,
 };
 use tessera_slot::Offset;
+use tessera_testkit::{Peer, installed, valkey_server};
 
 const DIR: &str = "appendonlydir";
 const FILE: &str = "appendonly.aof";
 
-/// The servers that are there.
 fn servers() -> Vec<PathBuf> {
-    let valkey = std::env::var_os("VALKEY_SERVER").map(PathBuf::from);
-    installed("redis-server").into_iter().chain(valkey).collect()
+    vec![installed("redis-server"), valkey_server()]
 }
 
 fn commands(lines: &[&str]) -> Vec<u8> {
@@ -161,13 +156,9 @@ fn checkers_find_nothing_wrong() {
     write_files(&disk);
     let dir = tempfile::tempdir().unwrap();
     copy_out(&disk, dir.path());
-    let mut checkers: Vec<PathBuf> = installed("redis-check-aof").into_iter().collect();
-    if let Some(server) = std::env::var_os("VALKEY_SERVER") {
-        let name = dir.path().join("valkey-check-aof");
-        std::os::unix::fs::symlink(server, &name).unwrap();
-        checkers.push(name);
-    }
-    for checker in checkers {
+    let valkey = dir.path().join("valkey-check-aof");
+    std::os::unix::fs::symlink(valkey_server(), &valkey).unwrap();
+    for checker in [installed("redis-check-aof"), valkey] {
         let manifest = dir.path().join(DIR).join("appendonly.aof.manifest");
         let output = Command::new(&checker).arg(manifest).output().unwrap();
         let text = String::from_utf8_lossy(&output.stdout);
@@ -199,7 +190,7 @@ fn damaged(below: &mut impl FnMut(usize) -> usize) -> Vec<u8> {
 /// Up to where a file is valid, at which line reading ends, and whether it is whole.
 #[test]
 fn files_are_valid_as_far_as_redis_says() {
-    let Some(checker) = installed("redis-check-aof") else { return };
+    let checker = installed("redis-check-aof");
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("a.aof");
     let mut state = 1_u64;

@@ -1,25 +1,22 @@
-//! Files and payloads exchanged with Debian's Redis 7.0, and, where VALKEY_SERVER names one, with
-//! Valkey.
-
-mod peer;
+//! Files and payloads exchanged with Redis and Valkey.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use peer::{Peer, installed};
+use tessera_rdb::value::Stream;
 use tessera_rdb::{
-    Checksum, Compression, Entry, Eviction, Item, Limits, Reader, Value, ValueRef, Version, Writer,
-    dump, encode_entry, parse_dump,
+    Checksum, Compression, Entry, Eviction, Item, Limits, Reader, Value, ValueRef, ValueType,
+    Version, Writer, dump, encode_entry, parse_dump,
 };
 use tessera_slot::Millis;
+use tessera_testkit::{Peer, fill, installed, redis8_server, valkey_server};
 
 /// The year 2100.
 const FAR: u64 = 4_102_444_800_000;
 
 fn servers() -> Vec<PathBuf> {
-    let valkey = std::env::var_os("VALKEY_SERVER").map(PathBuf::from);
-    installed("redis-server").into_iter().chain(valkey).collect()
+    vec![installed("redis-server"), valkey_server()]
 }
 
 /// Texts in every encoding, at its borders.
@@ -82,7 +79,7 @@ fn a_real_server_loads_our_file() {
 
 #[test]
 fn the_checker_of_redis_accepts_our_file() {
-    let Some(checker) = installed("redis-check-rdb") else { return };
+    let checker = installed("redis-check-rdb");
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("dump.rdb");
     our_file(&file);
@@ -161,4 +158,81 @@ fn dump_and_restore_agree() {
             }
         }
     }
+}
+
+#[test]
+fn real_servers_restore_what_we_read_of_theirs() {
+    for program in servers().into_iter().chain([redis8_server()]) {
+        let mut server = Peer::start(&program, &["--enable-debug-command", "yes"], |_| {});
+        fill(&mut server);
+        let before = server.command(&["DEBUG", "DIGEST"]);
+        let keys = [
+            "list:small",
+            "list:words",
+            "list:many",
+            "set:ints",
+            "set:words",
+            "set:many",
+            "hash:small",
+            "hash:many",
+            "zset:small",
+            "zset:many",
+            "stream",
+        ];
+        for key in keys {
+            let theirs = server.command(&["DUMP", key]);
+            let value = parse_dump(&theirs, Limits::default()).unwrap();
+            for compression in [Compression::Off, Compression::Lzf] {
+                let ours = as_old_as_possible(&value, compression);
+                server.command(&[b"RESTORE", key.as_bytes(), b"0", &ours, b"REPLACE"]);
+                assert!(server.command(&["DEBUG", "DIGEST"]) == before, "{key}");
+            }
+        }
+    }
+}
+
+/// Redis 7.0 knows neither sets as listpacks nor version 3 of streams; it never has them in its own
+/// payloads, and others read both.
+fn as_old_as_possible(value: &Value, compression: Compression) -> Vec<u8> {
+    let Value::Stream(stream) = value else { return dump(value, compression) };
+    struct Version2<'a>(&'a Stream);
+    impl tessera_rdb::Encode for Version2<'_> {
+        fn value_type(&self, _: Version) -> ValueType {
+            ValueType::Stream2
+        }
+        fn encode(&self, encoder: &mut tessera_rdb::Encoder<'_>) {
+            let stream = self.0;
+            encoder.length(stream.nodes.len() as u64);
+            for node in &stream.nodes {
+                encoder.node_id(node.id);
+                encoder.string(&node.listpack);
+            }
+            encoder.length(stream.length);
+            encoder.id(stream.last_id);
+            let counters = stream.counters.expect("Redis 7 has them");
+            encoder.id(counters.first_id);
+            encoder.id(counters.max_deleted_id);
+            encoder.length(counters.entries_added);
+            encoder.length(stream.groups.len() as u64);
+            for group in &stream.groups {
+                encoder.string(&group.name);
+                encoder.id(group.last_id);
+                encoder.entries_read(group.entries_read);
+                encoder.length(group.pending.len() as u64);
+                for pending in &group.pending {
+                    encoder.raw_id(pending.id);
+                    encoder.time(Some(pending.delivered_at));
+                    encoder.length(pending.deliveries);
+                }
+                encoder.length(group.consumers.len() as u64);
+                for consumer in &group.consumers {
+                    encoder.string(&consumer.name);
+                    encoder.time(Some(consumer.seen_at));
+                    encoder.length(consumer.pending.len() as u64);
+                    consumer.pending.iter().for_each(|id| encoder.raw_id(*id));
+                }
+            }
+        }
+    }
+    dump(Version2(stream), compression)
 }

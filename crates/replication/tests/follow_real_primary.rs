@@ -1,5 +1,5 @@
-//! A [`ReplicaLink`] on a plain socket follows Debian's Redis 7.0 and, where VALKEY_SERVER names
-//! one, Valkey: full resync, stream, acknowledgements, partial resync.
+//! A [`ReplicaLink`] on a plain socket follows Debian's Redis 7.0 and Valkey:
+//! full resync, stream, acknowledgements, partial resync.
 
 mod support;
 
@@ -10,12 +10,12 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use support::peer::Peer;
 use support::{info, parse_command, servers};
 use tessera_log::{Log, ReplId};
 use tessera_rdb::{Item, Limits, Reader, Value};
 use tessera_replication::{LinkConfig, LinkEffect, LinkEvent, LinkPhase, ReplicaLink};
 use tessera_slot::{Millis, Offset};
+use tessera_testkit::Peer;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 

@@ -1,5 +1,5 @@
-//! A [`ReplicaSession`] on a plain socket serves Debian's Redis 7.0 and, where VALKEY_SERVER names
-//! one, Valkey: full resync, stream, acknowledgements, partial resync under a new name.
+//! A [`ReplicaSession`] on a plain socket serves Debian's Redis 7.0 and Valkey:
+//! full resync, stream, acknowledgements, partial resync under a new name.
 
 mod support;
 
@@ -10,12 +10,12 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use support::peer::Peer;
 use support::{info, parse_command, servers};
 use tessera_log::{Log, Reader, ReplId};
 use tessera_rdb::{Checksum, Compression, ValueRef, Version, Writer, encode_entry};
 use tessera_replication::{Framing, ReplicaSession, SessionEffect, SessionEvent, SyncPermission};
 use tessera_slot::{Millis, Offset};
+use tessera_testkit::Peer;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 const KEYS: usize = 300;

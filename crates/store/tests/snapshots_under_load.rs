@@ -83,7 +83,11 @@ fn every_snapshot_is_the_state_at_its_start() {
         }
         let (started, mut random) = (Instant::now(), Random(seed.wrapping_add(1000)));
         let (mut snapshots, mut entries) = (0, 0);
-        while started.elapsed() < DURATION {
+        // A busy machine needs longer for enough snapshots.
+        while started.elapsed() < 30 * DURATION {
+            if started.elapsed() >= DURATION && snapshots > 5 && entries > 1000 {
+                break;
+            }
             // A snapshot that panics must not leave the writers running.
             let taken = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
                 snapshot(&shared, &mut random)

@@ -63,6 +63,7 @@ fn keys_of_a_held_slot_count_as_they_were_counted_last() {
 }
 
 #[test]
+#[ignore = "full tier: depends on wall-clock time"]
 fn an_exclusive_waiter_does_not_stop_others_behind_a_long_command() {
     let keyspace = keyspace();
     let (is_alone, done) = (AtomicBool::new(false), AtomicBool::new(false));
@@ -103,6 +104,7 @@ fn an_exclusive_waiter_does_not_stop_others_behind_a_long_command() {
 }
 
 #[test]
+#[ignore = "full tier: depends on wall-clock time"]
 fn an_exclusive_waiter_gets_the_lock_from_many_busy_threads() {
     // Batches of three milliseconds, one directly after the other: never are none under way.
     const BUSY: usize = 64;

@@ -276,6 +276,7 @@ mod tests {
         }
 
         #[test]
+        #[ignore = "full tier: long"]
         fn nobody_is_above_its_share_by_more_than_a_slot(
             ends in proptest::collection::vec(0..=SLOT_COUNT, 1..8),
             parts in proptest::collection::vec(0.5f64..4.0, 8),

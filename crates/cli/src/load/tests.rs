@@ -85,6 +85,7 @@ fn errors_end_a_load() {
 /// A server that stops for a while delays all requests that were due meanwhile, not only those that
 /// it had received.
 #[test]
+#[ignore = "full tier: depends on wall-clock time"]
 fn a_fixed_pace_sees_all_that_a_stall_delays() {
     let stalls = |number| {
         if number == 100 {

@@ -262,6 +262,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
 
     #[test]
+    #[ignore = "full tier: long"]
     fn a_capture_shows_the_stream_as_it_was(
         before in proptest::collection::vec(op(), 0..100),
         meanwhile in proptest::collection::vec((proptest::collection::vec(op(), 0..8), 0usize..400), 0..60),

@@ -1,8 +1,4 @@
 //! Real servers against our names, defaults, answers to CONFIG SET, and patterns.
-//!
-//! Runs with what is installed: `redis-server` on the PATH (7.0), and the servers that the
-//! variables `VALKEY_SERVER` (9.1) and `REDIS8_SERVER` (8.8) name. Under CI a missing server is a
-//! failure.
 
 mod server;
 
@@ -194,16 +190,14 @@ fn compare_sets(peer: &mut Server) {
 
 #[test]
 fn config_set_answers_as_valkey_9_1() {
-    if let Some(mut server) = server::valkey() {
-        compare_sets(&mut server);
-    }
+    let mut server = server::valkey();
+    compare_sets(&mut server);
 }
 
 #[test]
 fn config_set_answers_as_redis_7_0() {
-    if let Some(mut server) = server::redis() {
-        compare_sets(&mut server);
-    }
+    let mut server = server::redis();
+    compare_sets(&mut server);
 }
 
 /// The directives that the test below changes; each is known to Redis 7.0 too.
@@ -230,7 +224,7 @@ const REWRITTEN: &[(&str, &str)] = &[
 
 #[test]
 fn redis_reads_what_we_rewrite() {
-    let Some(program) = server::redis_program() else { return };
+    let program = server::redis_program();
     let mut ours = Config::default();
     ours.set(REWRITTEN, SetContext::default()).expect("good values");
     let file = std::env::temp_dir().join(format!("rewritten-{}.conf", std::process::id()));
@@ -249,7 +243,7 @@ fn redis_reads_what_we_rewrite() {
 
 #[test]
 fn globs_match_as_in_redis() {
-    let Some(mut server) = server::redis() else { return };
+    let mut server = server::redis();
     let mut runner = TestRunner::deterministic();
     let mut draw = |strategy: &str| {
         let strategy = proptest::string::string_regex(strategy).expect("a good expression");
@@ -274,7 +268,7 @@ fn globs_match_as_in_redis() {
 
 #[test]
 fn names_and_defaults_of_redis_7_0() {
-    let Some(mut server) = server::redis() else { return };
+    let mut server = server::redis();
     let peer = server.config_get("*");
     assert!(peer.len() > 150, "only {} names", peer.len());
     assert_eq!(differences(&peer, REDIS_7_0), Vec::<String>::new());
@@ -285,11 +279,11 @@ fn names_and_defaults_of_redis_7_0() {
 
 #[test]
 fn names_and_defaults_of_valkey_9_1() {
-    let Some(mut server) = server::valkey() else { return };
+    let mut server = server::valkey();
     let peer = server.config_get("*");
     assert!(peer.len() > 200, "only {} names", peer.len());
     assert_eq!(differences(&peer, &[]), Vec::<String>::new());
-    let Some(mut redis) = server::redis8() else { return };
+    let mut redis = server::redis8();
     let redis = redis.config_get("*");
     let is_unknown = |name: &String| !peer.contains_key(name) && !redis.contains_key(name);
     let unknown: Vec<String> = ours().into_keys().filter(is_unknown).collect();
@@ -300,7 +294,7 @@ fn names_and_defaults_of_valkey_9_1() {
 
 #[test]
 fn every_directive_of_the_peers_is_read_with_every_value_that_they_name() {
-    for mut peer in [server::redis8(), server::valkey()].into_iter().flatten() {
+    for mut peer in [server::redis8(), server::valkey()] {
         let mut refused = Vec::new();
         for (name, default) in peer.config_get("*") {
             let mut values = values_named(&mut peer, &name, &default);

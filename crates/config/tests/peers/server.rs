@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
+
+use tessera_testkit::{free_ports, installed, redis8_server, valkey_server};
 
 /// A running server; killed when dropped.
 pub(crate) struct Server {
@@ -32,10 +34,7 @@ pub(crate) enum Reply {
 impl Server {
     /// Starts the program on a free port of the loopback.
     pub(crate) fn start(program: &Path, config_file: Option<&Path>) -> Server {
-        let port = TcpListener::bind("127.0.0.1:0")
-            .and_then(|listener| listener.local_addr())
-            .expect("a free port")
-            .port();
+        let port = free_ports(1);
         let process = Command::new(program)
             .args(config_file)
             .args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", ""])
@@ -106,38 +105,22 @@ fn connect(port: u16) -> TcpStream {
     }
 }
 
-/// Redis 7.0, or `None` after saying that the test is skipped.
-pub(crate) fn redis() -> Option<Server> {
-    redis_program().map(|program| Server::start(&program, None))
+/// Redis 7.0.
+pub(crate) fn redis() -> Server {
+    Server::start(&redis_program(), None)
 }
 
 /// The program of [`redis`].
-pub(crate) fn redis_program() -> Option<PathBuf> {
-    installed(Some("redis-server".into()), "redis-server")
+pub(crate) fn redis_program() -> PathBuf {
+    installed("redis-server")
 }
 
-/// Valkey 9.1, or `None` after saying that the test is skipped.
-pub(crate) fn valkey() -> Option<Server> {
-    let program = std::env::var_os("VALKEY_SERVER").map(PathBuf::from);
-    let program = installed(program, "Valkey (variable VALKEY_SERVER)");
-    program.map(|program| Server::start(&program, None))
+/// Valkey 9.1.
+pub(crate) fn valkey() -> Server {
+    Server::start(&valkey_server(), None)
 }
 
-/// Redis 8.8, or `None` after saying that the test is skipped.
-pub(crate) fn redis8() -> Option<Server> {
-    let program = std::env::var_os("REDIS8_SERVER").map(PathBuf::from);
-    let program = installed(program, "Redis 8 (variable REDIS8_SERVER)");
-    program.map(|program| Server::start(&program, None))
-}
-
-fn installed(program: Option<PathBuf>, what: &str) -> Option<PathBuf> {
-    let found = program.filter(|path| {
-        let version = Command::new(path).arg("--version").stdout(Stdio::null()).status();
-        version.is_ok_and(|status| status.success())
-    });
-    if found.is_none() {
-        assert!(std::env::var_os("CI").is_none(), "{what} must be installed under CI");
-        let _ = writeln!(std::io::stderr(), "skipped: {what} is not installed");
-    }
-    found
+/// Redis 8.8.
+pub(crate) fn redis8() -> Server {
+    Server::start(&redis8_server(), None)
 }

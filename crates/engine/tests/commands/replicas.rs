@@ -226,6 +226,7 @@ fn draw(rng: &mut Rng) -> String {
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn whatever_has_expired_replicas_have_what_their_primary_has() {
     let rounds = if cfg!(debug_assertions) { 100 } else { 2_000 };
     for seed in 0..rounds {

@@ -3,7 +3,6 @@
 #![allow(dead_code, unreachable_pub)] // each test file uses its part of what is here
 
 mod host;
-pub mod peer;
 pub mod reply;
 
 use std::sync::atomic::{AtomicBool, AtomicUsize};

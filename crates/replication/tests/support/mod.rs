@@ -1,11 +1,8 @@
 //! Helpers of the tests with real servers.
 
-#[path = "../../../rdb/tests/peer/mod.rs"]
-pub(crate) mod peer;
-
 use std::path::PathBuf;
 
-use peer::{Peer, installed};
+use tessera_testkit::{Peer, installed, valkey_server};
 
 /// The first command of `bytes` and its length, if it is there completely.
 pub(crate) fn parse_command(bytes: &[u8]) -> Option<(Vec<Vec<u8>>, usize)> {
@@ -30,8 +27,7 @@ fn parse_line(bytes: &[u8], at: &mut usize, mark: &str) -> Option<usize> {
 
 /// The real servers to test with.
 pub(crate) fn servers() -> Vec<PathBuf> {
-    let valkey = std::env::var_os("VALKEY_SERVER").map(PathBuf::from);
-    installed("redis-server").into_iter().chain(valkey).collect()
+    vec![installed("redis-server"), valkey_server()]
 }
 
 /// A field of INFO replication.

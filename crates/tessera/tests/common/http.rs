@@ -9,7 +9,7 @@ use super::TEST_TIMEOUT;
 pub(crate) fn get(port: u16, path: &str) -> std::io::Result<(u16, String)> {
     let mut socket = TcpStream::connect(("127.0.0.1", port))?;
     socket.set_read_timeout(Some(TEST_TIMEOUT))?;
-    write!(socket, "GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\n\r\n")?;
+    write!(socket, "GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: close\r\n\r\n")?;
     let mut reply = String::new();
     socket.read_to_string(&mut reply)?;
     let invalid = std::io::ErrorKind::InvalidData;

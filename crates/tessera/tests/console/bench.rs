@@ -58,7 +58,7 @@ fn run(program: &Path, line: &str, port: u16) -> String {
 
 #[test]
 fn texts_are_those_of_redis_benchmark() {
-    let Some(benchmark) = installed("redis-benchmark") else { return };
+    let benchmark = installed("redis-benchmark");
     let (_dir, server) = start(&[]);
     let ours = own_client("redis-benchmark");
     for line in LINES {

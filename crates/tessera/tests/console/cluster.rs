@@ -46,8 +46,8 @@ fn run(client: &Path, line: &str, address: &str) -> String {
 
 #[test]
 fn texts_about_clusters_are_those_of_other_clients() {
-    let valkey = valkey_server().map(|server| (server.with_file_name("valkey-cli"), "valkey-cli"));
-    let redis = installed("redis-cli").map(|client| (client, "redis-cli"));
+    let valkey = (valkey_server().with_file_name("valkey-cli"), "valkey-cli");
+    let redis = (installed("redis-cli"), "redis-cli");
     let mut cluster = Cluster::start(&[]);
     let ports = cluster.ports();
     let address = format!("127.0.0.1:{}", ports[0]);
@@ -56,7 +56,7 @@ fn texts_about_clusters_are_those_of_other_clients() {
         let count = text.matches("1 additional replica(s)").count();
         if count == 3 && text.ends_with("exit Some(0)") { Ok(()) } else { Err(text) }
     });
-    for (client, name) in [redis, valkey].into_iter().flatten() {
+    for (client, name) in [redis, valkey] {
         for line in LINES {
             let (expected, found) =
                 (run(&client, line, &address), run(&own_client(name), line, &address));

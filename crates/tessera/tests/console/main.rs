@@ -1,7 +1,5 @@
 //! `tessera cli` beside the clients that scripts were written for: the same words, the same server,
 //! the same output to the byte.
-//!
-//! Skipped where those clients are not installed; under CI that is a failure.
 
 mod bench;
 mod cluster;
@@ -83,20 +81,20 @@ fn compare(other: &Path, name: &str, lines: &[&str]) {
 
 #[test]
 fn output_and_exit_codes_are_those_of_redis_cli() {
-    let Some(cli) = installed("redis-cli") else { return };
+    let cli = installed("redis-cli");
     compare(&cli, "redis-cli", &[table::LINES, table::LINES_OF_REDIS].concat());
 }
 
 #[test]
 fn output_and_exit_codes_are_those_of_valkey_cli() {
-    let Some(server) = valkey_server() else { return };
+    let server = valkey_server();
     compare(&server.with_file_name("valkey-cli"), "valkey-cli", table::LINES);
 }
 
 /// A hint shows the arguments that may follow a partly typed line.
 #[test]
 fn hints_are_those_of_valkey_cli() {
-    let Some(server) = valkey_server() else { return };
+    let server = valkey_server();
     let lines: Vec<String> = table::TYPED
         .iter()
         .map(|line| format!("$CLI --test_hint '{line}' | sed 's, *$,,'"))

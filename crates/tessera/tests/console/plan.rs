@@ -127,7 +127,7 @@ fn a_cluster_through_its_life() {
 
 #[test]
 fn slots_move_key_by_key_where_a_node_knows_no_other_way() {
-    let Some(redis) = installed("redis-server") else { return };
+    let redis = installed("redis-server");
     let temp = tempfile::tempdir().expect("a directory");
     let [ours, theirs] =
         [Server::tessera(temp.path(), &NODE[..2]), Server::peer(&redis, temp.path(), &NODE[..2])];

@@ -273,11 +273,9 @@ fn keys_follow_a_slot_that_is_moving() {
 
 #[test]
 fn files_of_peers_go_into_clusters_of_other_peers() {
-    let (Some(redis7), Some(valkey), Some(redis8)) =
-        (installed("redis-server"), valkey_server(), redis8_server())
-    else {
-        return;
-    };
+    let redis7 = installed("redis-server");
+    let valkey = valkey_server();
+    let redis8 = redis8_server();
     let temp = tempfile::tempdir().expect("a directory");
     let targets = [&redis7, &valkey, &redis8]
         .map(|program| [Server::peer(program, temp.path(), &["--cluster-enabled", "yes"])]);

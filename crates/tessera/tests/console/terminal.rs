@@ -3,8 +3,6 @@
 //! The output, as a terminal of 24 lines shows it, is compared with the screens in `screens/`.
 //! `RENEW_SCREENS=1 cargo test --workspace --test console terminal` writes them anew; look at the
 //! difference then.
-//!
-//! Skipped where `script` is not installed; under CI that is a failure.
 
 use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
@@ -188,7 +186,7 @@ impl Drop for Terminal {
 
 #[test]
 fn lines_are_edited_with_help() {
-    let Some(script) = installed("script") else { return };
+    let script = installed("script");
     let (temp, server) = start(&[]);
     let mut terminal = Terminal::start(&script, &server, temp.path());
     terminal.expect("prompt");
@@ -214,7 +212,7 @@ fn lines_are_edited_with_help() {
 
 #[test]
 fn a_session_outlives_what_ctrl_c_ends() {
-    let Some(script) = installed("script") else { return };
+    let script = installed("script");
     let (temp, server) = start(&[]);
     let mut terminal = Terminal::start(&script, &server, temp.path());
     terminal.expect("prompt");

@@ -1,6 +1,4 @@
 //! `tessera cluster watch` at a terminal, while a primary dies.
-//!
-//! Skipped where `script` is not installed; under CI that is a failure.
 
 use std::process::{Command, Stdio};
 
@@ -21,7 +19,7 @@ fn await_line(terminal: &Terminal, words: &[&str]) {
 
 #[test]
 fn a_failover_is_seen_as_it_happens() {
-    let Some(script) = installed("script") else { return };
+    let script = installed("script");
     let home = tempfile::tempdir().expect("a directory");
     let mut cluster = Cluster::start(&[]);
     let shards = cluster.shards();
@@ -62,7 +60,7 @@ fn without_a_terminal_there_is_another_way() {
 
 #[test]
 fn up_shows_its_cluster_and_goes_on_without_the_view() {
-    let Some(script) = installed("script") else { return };
+    let script = installed("script");
     let home = tempfile::tempdir().expect("a directory");
     let (dir, port) = (home.path().join("cluster"), free_ports(6));
     let up = format!("{TESSERA} up --watch --no-persistence --port {port} --dir {}", dir.display());

@@ -5,8 +5,8 @@ use crate::draw::Table;
 use crate::forms;
 use crate::grammar::{self, Form};
 use crate::harness::Client;
-use crate::harness::peer::Peer;
 use crate::harness::reply::Value;
+use crate::peer::Peer;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Commands of the families that the grammar does not draw.

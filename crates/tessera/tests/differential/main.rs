@@ -19,6 +19,7 @@ mod grammar;
 #[path = "../../../engine/tests/harness/mod.rs"]
 mod harness;
 mod pair;
+mod peer;
 mod proxy;
 mod random;
 mod redis8;
@@ -29,15 +30,17 @@ mod values;
 mod view;
 mod wording;
 
+use common::{installed, redis8_server, valkey_server};
 use differences::Kind;
 use draw::{Author, Request, Table};
 use harness::Client;
-use harness::peer::Peer;
 use harness::reply::Value;
 use pair::{Difference, Pair, unix_ms};
+use peer::Peer;
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use subject::Subject;
 
@@ -147,53 +150,46 @@ fn compare_with(mut peer: Peer, kind: Kind, proxy_port: Option<u16>) {
     assert!(all.is_empty(), "after {runs} sequences:\n{}", all.join("\n"));
 }
 
+const WITH_DEBUG: [&str; 2] = ["--enable-debug-command", "yes"];
+
+fn redis_server() -> PathBuf {
+    std::env::var_os("TESSERA_PEER").map_or_else(|| installed("redis-server"), PathBuf::from)
+}
+
 #[test]
 fn replies_are_those_of_redis() {
-    let options = ["--enable-debug-command", "yes"];
-    let program = std::env::var("TESSERA_PEER").unwrap_or("redis-server".to_owned());
-    if let Some(peer) = Peer::start_program(&program, &options) {
-        compare_with(peer, Kind::Redis70, None);
-    }
+    compare_with(Peer::start_program(&redis_server(), &WITH_DEBUG), Kind::Redis70, None);
 }
 
 #[test]
 fn replies_are_those_of_valkey() {
-    let Ok(program) = std::env::var("VALKEY_SERVER") else { return };
-    if let Some(peer) = Peer::start_program(&program, &["--enable-debug-command", "yes"]) {
-        compare_with(peer, Kind::Valkey91, None);
-    }
+    compare_with(Peer::start_program(&valkey_server(), &WITH_DEBUG), Kind::Valkey91, None);
 }
 
 #[test]
 fn replies_of_the_proxy_port_are_those_of_one_valkey() {
-    let Ok(program) = std::env::var("VALKEY_SERVER") else { return };
-    if let Some(peer) = Peer::start_program(&program, &["--enable-debug-command", "yes"]) {
-        let (cluster, port) = proxy::start();
-        compare_with(peer, Kind::Valkey91, Some(port));
-        let mut wire = common::wire::Wire::connect(cluster.ports()[0]).expect("it runs");
-        assert_ne!(wire.info("stats", "proxy_transactions"), "0", "commands have spanned shards");
-    }
+    let peer = Peer::start_program(&valkey_server(), &WITH_DEBUG);
+    let (cluster, port) = proxy::start();
+    compare_with(peer, Kind::Valkey91, Some(port));
+    let mut wire = common::wire::Wire::connect(cluster.ports()[0]).expect("it runs");
+    assert_ne!(wire.info("stats", "proxy_transactions"), "0", "commands have spanned shards");
 }
 
 #[test]
 fn replies_are_those_of_redis_8() {
-    let Ok(program) = std::env::var("REDIS8_SERVER") else { return };
-    if let Some(peer) = Peer::start_program(&program, &["--enable-debug-command", "yes"]) {
-        compare_with(peer, Kind::Redis88, None);
-    }
+    compare_with(Peer::start_program(&redis8_server(), &WITH_DEBUG), Kind::Redis88, None);
 }
 
 #[test]
 fn the_table_has_the_commands_and_options_of_valkey_and_redis_8() {
-    for program in ["VALKEY_SERVER", "REDIS8_SERVER"].into_iter().flat_map(std::env::var) {
-        Peer::start_program(&program, &[]).iter_mut().for_each(table::check);
+    for program in [valkey_server(), redis8_server()] {
+        table::check(&mut Peer::start_program(&program, &[]));
     }
 }
 
 #[test]
 fn every_command_is_generated() {
-    let program = std::env::var("TESSERA_PEER").unwrap_or("redis-server".to_owned());
-    let Some(mut peer) = Peer::start_program(&program, &[]) else { return };
+    let mut peer = Peer::start_program(&redis_server(), &[]);
     coverage::check(&mut Client::new(), &mut peer);
 }
 

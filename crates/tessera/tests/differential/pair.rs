@@ -3,8 +3,8 @@
 use crate::agree::{agree, name, word};
 use crate::differences::{Case, Kind, When, consumers, on_purpose, unasked};
 use crate::draw::{DUMPED, Request};
-use crate::harness::peer::Peer;
 use crate::harness::reply::Value;
+use crate::peer::Peer;
 use crate::proxy;
 use crate::subject::{Subject, reset};
 use crate::wording::{in_common, written_alike};

@@ -2,8 +2,8 @@
 
 use crate::draw::Request;
 use crate::harness::Client;
-use crate::harness::peer::Peer;
 use crate::pair::unix_ms;
+use crate::peer::Peer;
 use tessera_config::Config;
 use tessera_config::table::general::ProtectedAction;
 use tessera_engine::{Outcome, Park};

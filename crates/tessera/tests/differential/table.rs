@@ -1,8 +1,8 @@
 //! The command table has every command, subcommand and option that the other servers have.
 
 use crate::harness::Client;
-use crate::harness::peer::Peer;
 use crate::harness::reply::Value;
+use crate::peer::Peer;
 use std::collections::BTreeSet;
 
 /// The groups of commands that are left out: arrays, and vector sets with all else of modules.

@@ -73,7 +73,7 @@ fn no_code_reads_a_directive_that_is_said_to_have_no_effect() {
 #[test]
 fn hidden_directives_of_the_peers_are_known() {
     let peers = [common::valkey_server(), common::redis8_server()];
-    peers.iter().flatten().for_each(|peer| knows_hidden_directives(peer));
+    peers.iter().for_each(|peer| knows_hidden_directives(peer));
 }
 
 fn knows_hidden_directives(peer: &Path) {

@@ -1,7 +1,7 @@
 //! Checks that observe the effect of one directive, or of a few together.
 
 use std::io::Read;
-use std::net::{TcpStream, UdpSocket};
+use std::net::{Ipv4Addr, TcpStream};
 use std::os::unix::net::UnixDatagram;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -242,10 +242,8 @@ pub(crate) fn disable_thp() {
         let line = status.lines().find(|line| line.starts_with("THP_enabled"))?;
         Some(line.ends_with('1'))
     };
-    match enabled("yes") {
-        Some(with) => assert_eq!((with, enabled("no")), (false, Some(true))),
-        None => eprintln!("skipped: this kernel does not tell"),
-    }
+    assert_eq!(enabled("yes"), Some(false));
+    assert_eq!(enabled("no"), Some(true));
 }
 
 /// A primary with a replica that follows it.
@@ -300,22 +298,34 @@ pub(crate) fn bind() {
     }
 }
 
-/// An address of this machine that is no loopback, if it has one.
-pub(crate) fn own_address() -> Option<std::net::IpAddr> {
-    let socket = UdpSocket::bind("0.0.0.0:0").ok()?;
-    // Nothing is sent.
-    socket.connect("192.0.2.1:9").ok()?;
-    Some(socket.local_addr().ok()?.ip()).filter(|ip| !ip.is_loopback())
+/// An address of this machine that is not a loopback address, for the duration of a test.
+struct OuterAddress;
+
+impl OuterAddress {
+    const IP: Ipv4Addr = Ipv4Addr::new(10, 231, 255, 1);
+
+    fn add() -> OuterAddress {
+        assert!(OuterAddress::change("replace"), "adding an address needs root and ip");
+        OuterAddress
+    }
+
+    fn change(verb: &str) -> bool {
+        let words = ["addr", verb, &format!("{}/32", OuterAddress::IP), "dev", "lo"];
+        std::process::Command::new("ip").args(words).status().is_ok_and(|status| status.success())
+    }
+}
+
+impl Drop for OuterAddress {
+    fn drop(&mut self) {
+        OuterAddress::change("del");
+    }
 }
 
 pub(crate) fn protected_mode() {
-    let Some(ip) = own_address() else {
-        eprintln!("skipped: this machine has a loopback address only");
-        return;
-    };
+    let _address = OuterAddress::add();
     let (_temp, server) = start(&["--bind", "0.0.0.0"]);
     let from_outside = || {
-        let address = (ip, server.port).into();
+        let address = (OuterAddress::IP, server.port).into();
         let mut wire = Wire::connect_to(address, Duration::from_secs(5)).expect("it listens");
         wire.try_ask(&["PING"]).map_or_else(|error| error.to_string(), |reply| reply.text())
     };

@@ -51,7 +51,7 @@ fn who_does_not_know_the_secret_stays_outside() {
 
 #[test]
 fn nodes_of_other_makes_are_spoken_to_if_they_are_trusted() {
-    let Some(redis) = installed("redis-server") else { return };
+    let redis = installed("redis-server");
     let temp = tempfile::tempdir().expect("a directory");
     let options = [&CLUSTER[..], &["--cluster-bus-secret", SECRET]].concat();
     let ours = [(), ()].map(|()| Server::tessera(temp.path(), &options));

@@ -50,7 +50,7 @@ fn outcome(server: &Server, filter: &str) -> String {
 fn filters_choose_the_clients_that_valkey_chooses() {
     let (temp, ours) = start(&[]);
     assert_eq!(outcome(&ours, "LIB-NAME py"), "[1, 3]; 2; [0, 2, 4]");
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     let theirs = Server::peer(&valkey, temp.path(), &[]);
     for filter in FILTERS.split(", ").flat_map(|one| [one.to_owned(), format!("NOT-{one}")]) {
         assert_eq!(outcome(&ours, &filter), outcome(&theirs, &filter), "{filter}");

@@ -27,7 +27,7 @@ const STORY: &str = "
 
 #[test]
 fn users_are_kept_to_their_databases_as_in_valkey() {
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     let (temp, ours) = start(&[]);
     let theirs = Server::peer(&valkey, temp.path(), &[]);
     let mut wires = [&ours, &theirs].map(|server| (server.wire(), server.wire()));
@@ -51,7 +51,7 @@ fn users_are_kept_to_their_databases_as_in_valkey() {
 fn rules_may_name_every_command_and_category_of_the_peers() {
     let (temp, ours) = start(&[]);
     let mut wire = ours.wire();
-    for peer in [redis8_server(), valkey_server()].iter().flatten() {
+    for peer in &[redis8_server(), valkey_server()] {
         let theirs = Server::peer(peer, temp.path(), &[]);
         let names =
             |line: &str| theirs.say(line).array().iter().map(Reply::text).collect::<Vec<_>>();

@@ -1,7 +1,5 @@
 //! `--cluster fix` of stock clients: it gives slots that nobody serves an owner and closes open
 //! slots, in transactions of CLUSTER commands.
-//!
-//! Skipped where the clients are not installed; under CI that is a failure.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -115,13 +113,13 @@ fn covers_what_nobody_serves(cli: &Path) {
 
 #[test]
 fn redis_cli_covers_slots_that_nobody_serves() {
-    let Some(cli) = installed("redis-cli") else { return };
+    let cli = installed("redis-cli");
     covers_what_nobody_serves(&cli);
 }
 
 #[test]
 fn valkey_cli_covers_slots_that_nobody_serves() {
-    let Some(server) = valkey_server() else { return };
+    let server = valkey_server();
     let cli: PathBuf = server.with_file_name("valkey-cli");
     assert!(cli.is_file(), "{} is not beside its server", cli.display());
     covers_what_nobody_serves(&cli);
@@ -151,7 +149,7 @@ fn move_one_key(slot: u16, source: &Server, target: &Server) -> [String; 7] {
 
 #[test]
 fn redis_cli_ends_an_interrupted_move_with_all_keys() {
-    let Some(cli) = installed("redis-cli") else { return };
+    let cli = installed("redis-cli");
     let (_temp, servers) = three_primaries();
     await_well(&servers.each_ref());
     for slot in [16_000, 16_001] {
@@ -168,7 +166,7 @@ fn a_move_is_ended_though_a_key_is_on_both_nodes() {
     let (_temp, servers) = three_primaries();
     await_well(&servers.each_ref());
     let [target, _, source] = &servers;
-    let clients = installed("redis-cli").into_iter().chain([own_client("redis-cli")]);
+    let clients = [installed("redis-cli"), own_client("redis-cli")];
     for (slot, cli) in (16_000..).zip(clients) {
         // Given: the reply to a MIGRATE was lost, so the source has kept the key.
         let keys = move_one_key(slot, source, target);
@@ -184,7 +182,7 @@ fn a_move_is_ended_though_a_key_is_on_both_nodes() {
 
 #[test]
 fn redis_cli_gives_a_slot_to_the_target_that_has_most_of_its_keys() {
-    let Some(cli) = installed("redis-cli") else { return };
+    let cli = installed("redis-cli");
     let (_temp, servers) = three_primaries();
     await_well(&servers.each_ref());
     let [target, _, source] = &servers;

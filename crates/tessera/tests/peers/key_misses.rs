@@ -128,13 +128,13 @@ fn compare(program: &Path, is_asked: impl Fn(&str) -> bool) {
 
 #[test]
 fn keys_are_missed_as_in_valkey() {
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     compare(&valkey, |_| true);
 }
 
 #[test]
 fn keys_are_missed_as_in_redis_8() {
-    let Some(redis) = redis8_server() else { return };
+    let redis = redis8_server();
     let newer = ["set", "delex", "digest", "increx", "bitop", "xdelex", "xackdel", "xadd", "xtrim"];
     compare(&redis, |name| newer.contains(&name));
 }

@@ -1,7 +1,5 @@
 //! Tessera beside Debian's Redis and Valkey 9.1: in one cluster, and as primary and replica of each
 //! other.
-//!
-//! Skipped where these are not installed; under CI that is a failure.
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -20,9 +18,8 @@ const THIRDS: [(u16, u16); 3] = [(0, 5460), (5461, 10_922), (10_923, 16_383)];
 
 const CLUSTER: [&str; 4] = ["--cluster-enabled", "yes", "--cluster-node-timeout", "2000"];
 
-/// Both peers, or `None` with a word about what is missing.
-fn peers() -> Option<[PathBuf; 2]> {
-    Some([installed("redis-server")?, valkey_server()?])
+fn peers() -> [PathBuf; 2] {
+    [installed("redis-server"), valkey_server()]
 }
 
 /// Lets every server meet the first, and waits until all know all.
@@ -175,7 +172,7 @@ fn kill_and_await_takeover(primary: &mut Server, replica: &Server, tag: &str) ->
 
 #[test]
 fn redis_and_valkey_join_a_tessera_cluster_and_vote_in_it() {
-    let Some([redis, valkey]) = peers() else { return };
+    let [redis, valkey] = peers();
     let temp = tempfile::tempdir().expect("a directory");
     let root = temp.path();
 
@@ -295,25 +292,25 @@ fn takeover(peer: &Path, peer_is_primary: bool) {
 
 #[test]
 fn a_tessera_replica_takes_over_from_a_redis_primary() {
-    let Some(redis) = installed("redis-server") else { return };
+    let redis = installed("redis-server");
     takeover(&redis, true);
 }
 
 #[test]
 fn a_redis_replica_takes_over_from_a_tessera_primary() {
-    let Some(redis) = installed("redis-server") else { return };
+    let redis = installed("redis-server");
     takeover(&redis, false);
 }
 
 #[test]
 fn a_tessera_replica_takes_over_from_a_valkey_primary() {
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     takeover(&valkey, true);
 }
 
 #[test]
 fn a_valkey_replica_takes_over_from_a_tessera_primary() {
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     takeover(&valkey, false);
 }
 
@@ -456,7 +453,7 @@ fn assert_same(primary: &Server, replica: &Server, db: usize) {
 
 #[test]
 fn redis_follows_tessera() {
-    let Some(redis) = installed("redis-server") else { return };
+    let redis = installed("redis-server");
     let temp = tempfile::tempdir().expect("a directory");
     let primary = Server::tessera(temp.path(), &[]);
     replication(&primary, &Server::peer(&redis, temp.path(), &[]));
@@ -464,7 +461,7 @@ fn redis_follows_tessera() {
 
 #[test]
 fn tessera_follows_redis() {
-    let Some(redis) = installed("redis-server") else { return };
+    let redis = installed("redis-server");
     let temp = tempfile::tempdir().expect("a directory");
     let primary = Server::peer(&redis, temp.path(), &[]);
     replication(&primary, &Server::tessera(temp.path(), &[]));
@@ -472,7 +469,7 @@ fn tessera_follows_redis() {
 
 #[test]
 fn valkey_follows_tessera() {
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     let temp = tempfile::tempdir().expect("a directory");
     let primary = Server::tessera(temp.path(), &[]);
     replication(&primary, &Server::peer(&valkey, temp.path(), &[]));
@@ -480,7 +477,7 @@ fn valkey_follows_tessera() {
 
 #[test]
 fn tessera_follows_valkey() {
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     let temp = tempfile::tempdir().expect("a directory");
     let primary = Server::peer(&valkey, temp.path(), &[]);
     replication(&primary, &Server::tessera(temp.path(), &[]));
@@ -495,7 +492,7 @@ fn tessera_follows_tessera() {
 
 #[test]
 fn messages_reach_the_subscribers_of_all_nodes() {
-    let Some([redis, valkey]) = peers() else { return };
+    let [redis, valkey] = peers();
     let root = tempfile::tempdir().expect("a directory");
     let ours = Server::tessera(root.path(), &CLUSTER);
     let second = Server::tessera(root.path(), &CLUSTER);

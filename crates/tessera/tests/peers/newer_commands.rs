@@ -106,7 +106,6 @@ fn replicated(primary: &Server, replica: &Server) {
 fn older_and_newer_servers_follow_the_new_commands() {
     let peers = [installed("redis-server"), valkey_server(), redis8_server()];
     for (number, program) in peers.iter().enumerate() {
-        let Some(program) = program else { continue };
         let temp = tempfile::tempdir().expect("a directory");
         let primary = Server::tessera(temp.path(), &[]);
         let replica = Server::peer(program, temp.path(), &[]);
@@ -128,7 +127,7 @@ fn older_and_newer_servers_follow_the_new_commands() {
 
 #[test]
 fn tessera_follows_the_new_commands_of_redis_8_and_keeps_them_in_its_file() {
-    let Some(redis) = redis8_server() else { return };
+    let redis = redis8_server();
     let temp = tempfile::tempdir().expect("a directory");
     let primary = Server::peer(&redis, temp.path(), &[]);
     let mut replica = Server::tessera(temp.path(), &["--appendonly", "yes"]);
@@ -149,7 +148,7 @@ fn tessera_follows_the_new_commands_of_redis_8_and_keeps_them_in_its_file() {
 
 #[test]
 fn tessera_follows_the_new_commands_of_valkey() {
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     let temp = tempfile::tempdir().expect("a directory");
     let (primary, replica) =
         (Server::peer(&valkey, temp.path(), &[]), Server::tessera(temp.path(), &[]));
@@ -206,7 +205,7 @@ fn a_reader_that_waits_gets_the_entries_that_become_idle() {
 
 #[test]
 fn fields_and_missing_keys_are_published_as_by_redis_8() {
-    let Some(redis) = redis8_server() else { return };
+    let redis = redis8_server();
     let temp = tempfile::tempdir().expect("a directory");
     let servers = [Server::tessera(temp.path(), &[]), Server::peer(&redis, temp.path(), &[])];
     let [ours, theirs] = servers.map(|server| {

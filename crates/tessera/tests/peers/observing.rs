@@ -1,6 +1,4 @@
 //! MONITOR, SLOWLOG, COMMANDLOG and LATENCY show what Redis 7.0 and Valkey 8.1 show.
-//!
-//! Skipped where these are not installed.
 
 use crate::common::server::Server;
 use crate::common::wire::{Reply, Wire, command};
@@ -45,7 +43,7 @@ const SHOWN: &[&str] = &[
 ];
 
 fn peers() -> Vec<PathBuf> {
-    [installed("redis-server"), valkey_server()].into_iter().flatten().collect()
+    vec![installed("redis-server"), valkey_server()]
 }
 
 /// The lines that a client in MONITOR is sent, without times and addresses.
@@ -150,7 +148,7 @@ fn logged(server: &Server) -> Vec<String> {
 
 #[test]
 fn the_command_log_has_the_same_entries() {
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     let temp = tempfile::tempdir().expect("a directory");
     let directives = ["--slowlog-log-slower-than", "0", "--slowlog-max-len", "1000"];
     let own = logged(&Server::tessera(temp.path(), &directives));
@@ -163,7 +161,7 @@ fn the_command_log_has_the_same_entries() {
 
 #[test]
 fn commands_are_in_the_acl_categories_of_valkey() {
-    let Some(valkey) = crate::common::valkey_server() else { return };
+    let valkey = crate::common::valkey_server();
     let temp = tempfile::tempdir().expect("a directory");
     let (ours, theirs) =
         (Server::tessera(temp.path(), &[]), Server::peer(&valkey, temp.path(), &[]));

@@ -2,8 +2,7 @@
 //! every client must have been told the same. (Redis 7.0 still puts messages into the reply of a
 //! transaction.)
 //!
-//! Skipped where Valkey is not installed. `TESSERA_DIFFERENTIAL_SECONDS` goes on for so long, with
-//! seeds that nobody has tried.
+//! `TESSERA_DIFFERENTIAL_SECONDS` runs it for that long, with new seeds.
 
 use crate::common::server::Server;
 use crate::common::wire::{Reply, Wire};
@@ -214,7 +213,6 @@ fn compare(peer: &Path) {
 
 #[test]
 fn clients_are_told_what_valkey_tells() {
-    if let Some(peer) = valkey_server() {
-        compare(&peer);
-    }
+    let peer = valkey_server();
+    compare(&peer);
 }

@@ -1,6 +1,4 @@
 //! Moving in from Redis 8, and the way back to Redis and Valkey.
-//!
-//! Skipped where these are not installed; under CI that is a failure.
 
 use crate::await_same_offset;
 use crate::common::primaries::{id, join, shard};
@@ -48,7 +46,7 @@ fn start_on_copy(program: &std::path::Path, of: &Server, more: &[&str]) -> Serve
 
 #[test]
 fn a_replica_halts_before_a_write_that_it_cannot_apply() {
-    let Some(redis) = redis8_server() else { return };
+    let redis = redis8_server();
     let temp = tempfile::tempdir().expect("a directory");
     let primary = Server::peer(&redis, temp.path(), &AT_ONCE);
     let metrics = free_ports(1);
@@ -97,7 +95,7 @@ fn a_replica_halts_before_a_write_that_it_cannot_apply() {
 
 #[test]
 fn a_value_of_an_unknown_type_halts_a_writable_replica_which_then_keeps_its_data() {
-    let Some(redis) = redis8_server() else { return };
+    let redis = redis8_server();
     let temp = tempfile::tempdir().expect("a directory");
     let primary = Server::peer(&redis, temp.path(), &AT_ONCE);
     let replica = Server::tessera(temp.path(), &["--replica-read-only", "no"]);
@@ -128,7 +126,7 @@ fn a_value_of_an_unknown_type_halts_a_writable_replica_which_then_keeps_its_data
 
 #[test]
 fn a_select_is_never_skipped() {
-    let Some(redis) = redis8_server() else { return };
+    let redis = redis8_server();
     let temp = tempfile::tempdir().expect("a directory");
     let primary = Server::peer(&redis, temp.path(), &AT_ONCE);
     let more = ["--databases", "4", "--propagation-error-behavior", "ignore"];
@@ -144,7 +142,7 @@ fn a_select_is_never_skipped() {
 
 #[test]
 fn a_replica_that_has_halted_stands_for_no_election() {
-    let Some(redis) = redis8_server() else { return };
+    let redis = redis8_server();
     let temp = tempfile::tempdir().expect("a directory");
     let primary = Server::peer(&redis, temp.path(), &[&CLUSTER[..], &AT_ONCE].concat());
     let replica = Server::tessera(temp.path(), &CLUSTER);
@@ -162,8 +160,9 @@ fn a_replica_that_has_halted_stands_for_no_election() {
 
 #[test]
 fn each_replica_gets_fields_that_expire_in_its_own_form_or_keeps_its_data() {
-    let (Some(redis), Some(valkey)) = (redis8_server(), valkey_server()) else { return };
-    let Some(old) = installed("redis-server") else { return };
+    let redis = redis8_server();
+    let valkey = valkey_server();
+    let old = installed("redis-server");
     for diskless in ["yes", "no"] {
         let temp = tempfile::tempdir().expect("a directory");
         let together = ["--repl-diskless-sync-delay", "1", "--repl-diskless-sync", diskless];
@@ -199,7 +198,8 @@ fn each_replica_gets_fields_that_expire_in_its_own_form_or_keeps_its_data() {
 
 #[test]
 fn fields_that_expire_go_to_both_families_by_migrate_and_in_the_append_only_file() {
-    let (Some(redis), Some(valkey)) = (redis8_server(), valkey_server()) else { return };
+    let redis = redis8_server();
+    let valkey = valkey_server();
     let temp = tempfile::tempdir().expect("a directory");
     let mut server = Server::tessera(temp.path(), &APPEND);
     put_aging(&server);
@@ -223,7 +223,8 @@ fn fields_that_expire_go_to_both_families_by_migrate_and_in_the_append_only_file
 
 #[test]
 fn snapshots_and_dump_have_the_form_of_the_family_that_the_data_has_come_from() {
-    let (Some(redis), Some(valkey)) = (redis8_server(), valkey_server()) else { return };
+    let redis = redis8_server();
+    let valkey = valkey_server();
     for program in [&redis, &valkey] {
         let temp = tempfile::tempdir().expect("a directory");
         let primary = Server::peer(program, temp.path(), &AT_ONCE);
@@ -242,7 +243,8 @@ fn snapshots_and_dump_have_the_form_of_the_family_that_the_data_has_come_from() 
 
 #[test]
 fn the_files_of_nodes_whose_slot_has_moved_away_and_back_mean_the_same_to_others() {
-    let (Some(redis), Some(valkey)) = (redis8_server(), valkey_server()) else { return };
+    let redis = redis8_server();
+    let valkey = valkey_server();
     let temp = tempfile::tempdir().expect("a directory");
     let config = [&CLUSTER[..], &APPEND].concat();
     let [mut home, other, mut replica] = [(); 3].map(|()| Server::tessera(temp.path(), &config));
@@ -291,7 +293,7 @@ fn the_files_of_nodes_whose_slot_has_moved_away_and_back_mean_the_same_to_others
 
 #[test]
 fn trimslots_answers_as_in_redis() {
-    let Some(redis) = redis8_server() else { return };
+    let redis = redis8_server();
     let temp = tempfile::tempdir().expect("a directory");
     let config = [&CLUSTER[..], &["--cluster-require-full-coverage", "no"]].concat();
     let nodes = [Server::peer(&redis, temp.path(), &config), Server::tessera(temp.path(), &config)];

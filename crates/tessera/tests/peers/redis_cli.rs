@@ -1,7 +1,5 @@
 //! The cluster as the usual guides make it: six configuration files, six daemons, and a stock
 //! `redis-cli`.
-//!
-//! Skipped where redis-cli is not installed; under CI that is a failure.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
@@ -101,7 +99,7 @@ impl Drop for Daemons {
 
 #[test]
 fn a_cluster_by_hand() {
-    let Some(redis_cli) = installed("redis-cli") else { return };
+    let redis_cli = installed("redis-cli");
     cluster_by_hand(redis_cli);
 }
 
@@ -217,19 +215,16 @@ fn keys_in_file(peer: &Path, file: &Path) -> i64 {
 #[test]
 fn a_dump_of_functions_has_no_keys() {
     const KEYS: i64 = 1000;
-    let (Some(redis_cli), Some(peer)) = (installed("redis-cli"), installed("redis-server")) else {
-        return;
-    };
-    let valkey_cli = std::env::var_os("VALKEY_SERVER")
-        .map(|server| Path::new(&server).with_file_name("valkey-cli"))
-        .filter(|program| program.exists());
+    let redis_cli = installed("redis-cli");
+    let peer = installed("redis-server");
+    let valkey_cli = crate::common::valkey_server().with_file_name("valkey-cli");
     let (temp, server) = start(&[]);
     let mut wire = server.wire();
     for number in 0..KEYS {
         wire.say(&format!("SET key:{number} value"));
     }
     let port = server.port.to_string();
-    for cli in [Some(redis_cli), valkey_cli].into_iter().flatten() {
+    for cli in [redis_cli, valkey_cli] {
         for (option, keys) in [("--functions-rdb", 0), ("--rdb", KEYS)] {
             let file = temp.path().join(format!("{keys}.rdb"));
             let _ = std::fs::remove_file(&file);

@@ -1,8 +1,6 @@
 //! Slots move with their keys, as stock clients have it: `redis-cli --cluster reshard` and its
 //! like, between Tessera, Debian's Redis 7.0 and Valkey 9.1 in both directions, while clients
 //! write.
-//!
-//! Skipped where these are not installed; under CI that is a failure.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -25,15 +23,12 @@ struct Cli(PathBuf);
 impl Cli {
     /// The command-line clients of Redis 7.0 and Valkey 9.1.
     fn both() -> Vec<Cli> {
-        let valkey = valkey_server().map(|server| server.with_file_name("valkey-cli"));
-        [installed("redis-cli"), valkey].into_iter().flatten().map(Cli).collect()
+        vec![Cli(installed("redis-cli")), Cli(valkey_server().with_file_name("valkey-cli"))]
     }
 
     /// The same clients, each with the server of its make.
     fn with_their_servers() -> Vec<(Cli, PathBuf)> {
-        let redis = installed("redis-cli").zip(installed("redis-server"));
-        let valkey = valkey_server().map(|server| (server.with_file_name("valkey-cli"), server));
-        [redis, valkey].into_iter().flatten().map(|(cli, server)| (Cli(cli), server)).collect()
+        Cli::both().into_iter().zip([installed("redis-server"), valkey_server()]).collect()
     }
 
     /// The command-line client of this workspace.
@@ -129,15 +124,14 @@ fn slots_move_between_tessera_nodes() {
 
 #[test]
 fn slots_move_to_redis_and_back() {
-    let (Some(redis), Some(cli)) = (installed("redis-server"), installed("redis-cli")) else {
-        return;
-    };
+    let redis = installed("redis-server");
+    let cli = installed("redis-cli");
     moves_both_ways(&Cli(cli), Some(&redis));
 }
 
 #[test]
 fn slots_move_to_valkey_and_back() {
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     moves_both_ways(&Cli(valkey.with_file_name("valkey-cli")), Some(&valkey));
 }
 
@@ -464,7 +458,7 @@ fn keeps_moved_keys_over_a_failover(redis: Option<&Path>) {
 
 #[test]
 fn the_successor_of_a_redis_target_keeps_the_keys_that_have_come() {
-    let Some(redis) = installed("redis-server") else { return };
+    let redis = installed("redis-server");
     keeps_moved_keys_over_a_failover(Some(&redis));
 }
 
@@ -476,7 +470,7 @@ fn the_keys_of_a_closed_import_survive_a_failover() {
 #[test]
 fn a_failover_from_redis_stays_within_its_shard() {
     // Given: a Redis 7.0 source, which names no shard. It has two replicas that may not leave it.
-    let Some(redis) = installed("redis-server") else { return };
+    let redis = installed("redis-server");
     let temp = tempfile::tempdir().expect("a directory");
     let options = [&CLUSTER[..], &["--cluster-allow-replica-migration", "no"]].concat();
     let [mut source, mut target, heir, sibling] =
@@ -517,13 +511,13 @@ fn a_failover_from_redis_stays_within_its_shard() {
 
 #[test]
 fn a_source_dies_while_its_slots_move() {
-    let Some(cli) = installed("redis-cli") else { return };
+    let cli = installed("redis-cli");
     survives_a_kill(&Cli(cli), false);
 }
 
 #[test]
 fn a_target_dies_while_slots_move_to_it() {
-    let Some(cli) = installed("redis-cli") else { return };
+    let cli = installed("redis-cli");
     survives_a_kill(&Cli(cli), true);
 }
 
@@ -559,7 +553,7 @@ fn the_own_client_moves_slots_as_a_whole() {
 
 #[test]
 fn the_client_of_valkey_moves_slots_as_a_whole() {
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     moves_whole_slots(&Cli(valkey.with_file_name("valkey-cli")));
 }
 
@@ -583,7 +577,7 @@ fn moves_whole_slots(cli: &Cli) {
 
 #[test]
 fn a_replica_leaves_its_shard_and_valkey_sees_its_zone() {
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     let temp = tempfile::tempdir().expect("a directory");
     let in_zone = |zone| [&CLUSTER[..], &["--availability-zone", zone]].concat();
     let theirs = Server::peer(&valkey, temp.path(), &in_zone("north"));

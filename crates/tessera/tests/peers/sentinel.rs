@@ -1,7 +1,5 @@
 //! Sentinels of Redis and Valkey watch Tessera servers. They find the replicas and each other,
 //! replace a primary that is dead or halted, and make a replica of it when it comes back.
-//!
-//! Skipped where those programs are not installed; under CI that is a failure.
 
 use crate::common::server::Server;
 use crate::common::wire::{Reply, Wire, field_of};
@@ -16,19 +14,20 @@ const ANNOUNCED: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
 #[test]
 fn sentinels_replace_a_primary_that_fails() {
-    let Some(redis) = installed("redis-server") else { return };
+    let redis = installed("redis-server");
     fail_over_twice([&redis; 3]);
 }
 
 #[test]
 fn sentinels_of_valkey_replace_a_primary_that_fails() {
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     fail_over_twice([&valkey.with_file_name("valkey-sentinel"); 3]);
 }
 
 #[test]
 fn sentinels_of_tessera_redis_and_valkey_form_one_quorum() {
-    let (Some(redis), Some(valkey)) = (installed("redis-server"), valkey_server()) else { return };
+    let redis = installed("redis-server");
+    let valkey = valkey_server();
     let temp = tempfile::tempdir().expect("a directory");
     fail_over_twice([&crate::sentinel_role::own_program(temp.path()), &redis, &valkey]);
 }

@@ -50,7 +50,7 @@ fn the_file_goes_back_and_forth_between_tessera_and_its_peers() {
         let fields = ["port", "quorum", "num-slaves", "num-other-sentinels"];
         (sentinel.say("SENTINEL MYID").text(), fields.map(|name| value(&about, name)))
     };
-    for program in [installed("redis-server"), redis8_server(), valkey_server()].iter().flatten() {
+    for program in &[installed("redis-server"), redis8_server(), valkey_server()] {
         let ours = start(temp.path(), &first);
         assert_eq!(vote(&ours, 5), (candidate.clone(), 5));
         let theirs = Server::sentinel(program, temp.path(), &lines_of(&ours));
@@ -171,10 +171,7 @@ fn a_file_that_is_a_bind_mount_is_saved_in_place() {
     sentinel.kill();
     let file = sentinel.dir.join("sentinel.conf");
     let mounted = Command::new("mount").arg("--bind").args([&file, &file]).output();
-    if !mounted.is_ok_and(|output| output.status.success()) {
-        eprintln!("skipped: a file can be mounted only by root");
-        return;
-    }
+    assert!(mounted.is_ok_and(|output| output.status.success()), "mounting needs root");
     sentinel.restart();
     let reply = sentinel.say("SENTINEL REMOVE shard");
     Command::new("umount").arg("-l").arg(&file).status().expect("it runs");

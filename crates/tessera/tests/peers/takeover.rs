@@ -1,7 +1,5 @@
 //! A whole cluster changes hands while clients write to it: from Redis or Valkey to Tessera and
 //! back, as `docs/migrating.md` has it.
-//!
-//! Skipped where the other server is not installed; under CI that is a failure.
 
 use std::path::Path;
 use std::time::Instant;
@@ -113,14 +111,12 @@ fn changes_hands(theirs: &Path) {
 
 #[test]
 fn a_redis_cluster_is_taken_over_and_given_back() {
-    if let Some(redis) = installed("redis-server") {
-        changes_hands(&redis);
-    }
+    let redis = installed("redis-server");
+    changes_hands(&redis);
 }
 
 #[test]
 fn a_valkey_cluster_is_taken_over_and_given_back() {
-    if let Some(valkey) = valkey_server() {
-        changes_hands(&valkey);
-    }
+    let valkey = valkey_server();
+    changes_hands(&valkey);
 }

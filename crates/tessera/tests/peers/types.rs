@@ -1,7 +1,5 @@
 //! Values of every type in every encoding, replicated between Tessera and Debian's Redis 7.0 and
 //! Valkey 9.1: those that are there when the replica comes, and those that are written afterwards.
-//!
-//! Skipped where these are not installed; under CI that is a failure.
 
 use crate::await_same_offset;
 use crate::common::server::Server;
@@ -71,7 +69,7 @@ fn replicated(primary: &Server, replica: &Server, counts: bool) {
 
 #[test]
 fn redis_follows_tessera() {
-    let Some(redis) = installed("redis-server") else { return };
+    let redis = installed("redis-server");
     let temp = tempfile::tempdir().expect("a directory");
     let primary = Server::tessera(temp.path(), &[]);
     replicated(&primary, &Server::peer(&redis, temp.path(), &[]), true);
@@ -79,7 +77,7 @@ fn redis_follows_tessera() {
 
 #[test]
 fn tessera_follows_redis() {
-    let Some(redis) = installed("redis-server") else { return };
+    let redis = installed("redis-server");
     let temp = tempfile::tempdir().expect("a directory");
     let primary = Server::peer(&redis, temp.path(), &[]);
     replicated(&primary, &Server::tessera(temp.path(), &[]), false);
@@ -87,7 +85,7 @@ fn tessera_follows_redis() {
 
 #[test]
 fn valkey_follows_tessera() {
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     let temp = tempfile::tempdir().expect("a directory");
     let primary = Server::tessera(temp.path(), &[]);
     let replica = Server::peer(&valkey, temp.path(), &[]);
@@ -97,7 +95,7 @@ fn valkey_follows_tessera() {
 
 #[test]
 fn tessera_follows_valkey() {
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     let temp = tempfile::tempdir().expect("a directory");
     let primary = Server::peer(&valkey, temp.path(), &[]);
     replicated(&primary, &Server::tessera(temp.path(), &[]), true);

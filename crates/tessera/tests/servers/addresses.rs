@@ -162,9 +162,8 @@ fn a_replica_keeps_its_data_while_another_server_has_its_primarys_address() {
     let refusals =
         || replica.log_text().matches("another server has the primary's address").count();
     for options in [["--cluster-enabled", "yes"], ["--cluster-enabled", "no"]] {
-        let redis =
-            installed("redis-server").map(|redis| Server::peer(&redis, temp.path(), &options));
-        for mut other in redis.into_iter().chain([Server::tessera(temp.path(), &options)]) {
+        let redis = Server::peer(&installed("redis-server"), temp.path(), &options);
+        for mut other in [redis, Server::tessera(temp.path(), &options)] {
             other.kill();
             let before = refusals();
             restart_at(&mut other, primary.port, &[]);

@@ -205,7 +205,7 @@ fn an_established_client_keeps_its_share_while_thousands_reconnect() {
 fn an_administrator_is_answered_while_the_disk_is_full() {
     let temp = tempfile::tempdir().expect("a directory");
     let dir = temp.path().join("small");
-    let Some(_disk) = SmallDisk::mount(&dir, "2m") else { return };
+    let _disk = SmallDisk::mount(&dir, "2m");
     let (port, path) = (free_ports(1), dir.display().to_string());
     let more = ["--dir", &path, "--appendonly", "yes", "--appendfsync", "always"];
     let cluster = ["--cluster-enabled", "yes", "--admin-port", &port.to_string()];

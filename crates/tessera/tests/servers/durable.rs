@@ -372,7 +372,7 @@ fn a_key_that_may_be_on_both_sides_takes_no_writes_until_it_has_moved() {
 
 #[test]
 fn a_replica_of_another_make_voids_the_promise() {
-    let Some(redis) = crate::common::installed("redis-server") else { return };
+    let redis = crate::common::installed("redis-server");
     let (shard, root) = (Shard::start(&[DURABLE]), tempfile::tempdir().expect("a directory"));
     let peer =
         crate::common::server::Server::peer(&redis, root.path(), &["--cluster-enabled", "yes"]);

@@ -218,10 +218,10 @@ int fsync(int fd) {
 }
 "#;
 
-/// The server with a disk that a test makes slow; `None` without a C compiler.
-fn server_with_slow_disk(dir: &Path) -> Option<PathBuf> {
+/// The server with a disk that a test makes slow.
+fn server_with_slow_disk(dir: &Path) -> PathBuf {
     use std::os::unix::fs::PermissionsExt;
-    let compiler = installed("cc")?;
+    let compiler = installed("cc");
     let (source, library) = (dir.join("slow.c"), dir.join("slow.so"));
     std::fs::write(&source, SLOW_FSYNC).expect("writable");
     let mut command = Command::new(compiler);
@@ -232,7 +232,7 @@ fn server_with_slow_disk(dir: &Path) -> Option<PathBuf> {
     let script = format!("#!/bin/sh\nLD_PRELOAD={library} exec {TESSERA} \"$@\"\n");
     std::fs::write(&program, script).expect("writable");
     std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).expect("it is ours");
-    Some(program)
+    program
 }
 
 /// Cuts a replica off the stream, but not off the cluster.
@@ -249,7 +249,7 @@ fn cut_off_stream(replica: u16) {
 #[test]
 fn a_slow_disk_does_not_lose_what_wait_has_acknowledged() {
     let dir = tempfile::tempdir().expect("a directory");
-    let Some(program) = server_with_slow_disk(dir.path()) else { return };
+    let program = server_with_slow_disk(dir.path());
     for delay in [150, 400] {
         // Given: a shard one of whose replicas has all keys, and a slow disk; the other has
         // neither.

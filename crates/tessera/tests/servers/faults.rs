@@ -94,17 +94,13 @@ fn a_server_with_few_descriptors_says_how_many_clients_it_takes() {
 pub(super) struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// `None`: this user may not mount, which is said.
-    pub(super) fn mount(at: &Path, size: &str) -> Option<SmallDisk> {
+    pub(super) fn mount(at: &Path, size: &str) -> SmallDisk {
         std::fs::create_dir(at).expect("writable");
         let option = format!("size={size}");
         let mut mount = Command::new("mount");
         let mounted = mount.args(["-t", "tmpfs", "-o", &option, "tmpfs"]).arg(at).output();
-        if mounted.is_ok_and(|output| output.status.success()) {
-            return Some(SmallDisk(at.to_owned()));
-        }
-        eprintln!("skipped: a file system can be mounted only by root");
-        None
+        assert!(mounted.is_ok_and(|output| output.status.success()), "mounting needs root");
+        SmallDisk(at.to_owned())
     }
 }
 
@@ -133,7 +129,7 @@ fn a_full_disk_stops_writes_and_loses_nothing() {
     let temp = tempfile::tempdir().expect("a directory");
     for policy in ["always", "everysec"] {
         let dir = temp.path().join(policy);
-        let Some(disk) = SmallDisk::mount(&dir, "8m") else { return };
+        let disk = SmallDisk::mount(&dir, "8m");
         let ballast = dir.join("ballast");
         std::fs::write(&ballast, vec![0; 5 << 20]).expect("there is room");
         let path = dir.display().to_string();

@@ -19,7 +19,7 @@ fn value(server: &Server, name: &str) -> String {
 
 #[test]
 fn the_stock_configuration_of_redis_8_starts() {
-    let Some(redis) = redis8_server() else { return };
+    let redis = redis8_server();
     let stock = fs::read_to_string(redis.with_file_name("../etc/redis.conf")).expect("it is there");
     let temp = tempfile::tempdir().expect("a directory");
     let server = start_with(temp.path(), stock + "pidfile \"\"\ndir .\n");

@@ -1,5 +1,5 @@
 //! A firewall that refuses, between real processes in network namespaces. It needs root, `ip` and
-//! `iptables`; elsewhere the test says that it is skipped.
+//! `iptables`.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -56,7 +56,7 @@ impl Client {
 #[test]
 fn a_refused_primary_stops_before_it_is_replaced() {
     let timeout = format!("cluster-node-timeout {}", TIMEOUT.as_millis());
-    let Some(network) = Network::start(tessera("server"), 1, &[&timeout]) else { return };
+    let network = Network::start(tessera("server"), 1, &[&timeout]);
     // A key of the first shard: slot 0 to 5460.
     const KEY: &str = "{t2}:key";
     let (mut primary, mut replica) = (1, 4);

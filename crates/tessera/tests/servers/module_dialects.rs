@@ -164,7 +164,7 @@ fn the_log_names_a_module_whose_indexes_are_dropped() {
 
 #[test]
 fn an_import_from_valkey_keeps_a_document_that_is_emptied() {
-    let Some(valkey) = crate::common::valkey_server() else { return };
+    let valkey = crate::common::valkey_server();
     let flags = ["--cluster-enabled", "yes", "--appendonly", "yes"];
     let (temp, target) = start(&flags);
     let source = Server::peer(&valkey, temp.path(), &flags);

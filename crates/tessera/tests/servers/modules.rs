@@ -73,7 +73,7 @@ fn a_replica_with_other_defaults_has_the_same_values() {
 
 #[test]
 fn a_replica_without_the_types_never_diverges_in_silence() {
-    let Some(redis) = installed("redis-server") else { return };
+    let redis = installed("redis-server");
     let ((temp, primary), (_other, middle)) = (start(&[]), start(&[]));
     let old = Server::peer(&redis, temp.path(), &[]);
     old.follow(&primary);

@@ -1,9 +1,8 @@
 //! A cluster of real processes, each in a network namespace of its own, with a firewall for each.
-//! It needs root, `ip` and `iptables`; elsewhere a test says that it is skipped.
+//! It needs root, `ip` and `iptables`.
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -73,12 +72,8 @@ pub(crate) struct Network {
 
 impl Network {
     /// Forms a cluster whose primaries have so many replicas, with more lines for each node's
-    /// configuration. `None` where namespaces cannot be made.
-    pub(crate) fn start(
-        mut server: Vec<OsString>,
-        replicas: u8,
-        config: &[&str],
-    ) -> Option<Network> {
+    /// configuration.
+    pub(crate) fn start(mut server: Vec<OsString>, replicas: u8, config: &[&str]) -> Network {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("node.conf");
         let own = "bind 0.0.0.0\nprotected-mode no\nsave \"\"\ncluster-enabled yes";
@@ -97,16 +92,13 @@ impl Network {
             let (name, count) = (format!("tf{pid:x}x{made}"), SHARDS * (1 + replicas));
             Network { name, subnet, count, server, processes: Vec::new(), dir }
         });
-        let Some(mut network) = network.filter(Network::make) else {
-            let text = "skipped: network namespaces need root, ip and iptables";
-            let _ = writeln!(std::io::stderr(), "{text}");
-            return None;
-        };
+        let mut network =
+            network.filter(Network::make).expect("network namespaces need root, ip and iptables");
         for node in network.nodes() {
             network.processes.push(Mutex::new(network.spawn(node)));
         }
         network.form();
-        Some(network)
+        network
     }
 
     fn make(&self) -> bool {

@@ -512,6 +512,9 @@ fn a_fatal_signal_is_reported_once_and_ends_the_server() {
         assert_eq!(server.await_end().signal(), Some(signal.as_raw()));
         let log = server.log_text();
         assert!(log.contains(words) && log.matches("BUG REPORT END").count() == 1, "{log}");
+        if command == Some("DEBUG PANIC\r\n") {
+            assert!(log.contains(" at crates/") && log.contains(".rs:"), "{log}");
+        }
     }
 }
 

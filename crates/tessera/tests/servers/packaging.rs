@@ -69,7 +69,7 @@ fn systemd_accepts_the_units() {
 }
 
 fn check_unit(name: &str) {
-    let Some(analyze) = installed("systemd-analyze") else { return };
+    let analyze = installed("systemd-analyze");
     let temp = tempfile::tempdir().expect("a directory");
     let file = temp.path().join(name);
     // It looks for the program, and for the user, which the package makes.
@@ -185,7 +185,7 @@ fn the_manifests_belong_together() {
 
 #[test]
 fn the_manifests_have_the_form_that_kubernetes_knows() {
-    let Some(validate) = installed("kubernetes-validate") else { return };
+    let validate = installed("kubernetes-validate");
     let path = root().join("packaging/kubernetes/tessera.yaml");
     for version in ["1.30", "1.37"] {
         let checked = Command::new(&validate).args(["--strict", "-k", version]).arg(&path).output();

@@ -71,8 +71,9 @@ fn fail_over(from: &Server, to: &Server) {
     });
     await_link(from);
     assert_eq!(to.wire().info("stats", "sync_full"), full_syncs, "it resumes partially");
-    to.say("SET last word");
-    assert_eq!(to.say("WAIT 1 10000").integer(), 1);
+    let mut writer = to.wire();
+    writer.say("SET last word");
+    assert_eq!(writer.say("WAIT 1 10000").integer(), 1);
     assert_eq!(from.say("GET last").text(), "word");
 }
 
@@ -88,7 +89,7 @@ fn the_replica_takes_over_with_every_write_and_back_again() {
 
 #[test]
 fn redis_takes_over_and_hands_back() {
-    let Some(program) = crate::common::installed("redis-server") else { return };
+    let program = crate::common::installed("redis-server");
     let temp = tempfile::tempdir().expect("a directory");
     let ours = Server::tessera(temp.path(), &[]);
     let theirs = Server::peer(&program, temp.path(), &[]);

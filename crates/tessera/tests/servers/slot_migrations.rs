@@ -225,10 +225,9 @@ fn clients_that_count_notice_nothing_while_slots_go_to_and_fro() {
     });
 }
 
-/// Skipped where there is no Valkey; under CI that is a failure.
 #[test]
 fn slots_move_to_valkey_and_back_with_every_value() {
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     let temp = tempfile::tempdir().expect("a directory");
     let ours = Server::tessera(temp.path(), &CLUSTER);
     let theirs = Server::peer(&valkey, temp.path(), &CLUSTER);
@@ -278,7 +277,7 @@ fn fail_over(replica: &Server) {
 #[test]
 fn a_replica_of_valkey_follows_an_import_that_is_under_way() {
     // Given: Valkey imports a slot, whose hash has a field that expires. Both need RDB 80.
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     let temp = tempfile::tempdir().expect("a directory");
     let [source, replica] = [(); 2].map(|()| Server::tessera(temp.path(), &CLUSTER));
     let target = Server::peer(&valkey, temp.path(), &CLUSTER);
@@ -299,7 +298,7 @@ fn a_replica_of_valkey_follows_an_import_that_is_under_way() {
 
 #[test]
 fn an_import_ends_after_a_failover_to_redis_and_back() {
-    let Some(redis) = installed("redis-server") else { return };
+    let redis = installed("redis-server");
     let (temp, [source, target]) = begun();
     let replica = Server::peer(&redis, temp.path(), &CLUSTER);
     add_replica(&[&source, &target], &replica, &target);
@@ -719,10 +718,9 @@ fn databases_move_with_their_slots() {
 /// The field of CLUSTER INFO that operators look at.
 const ACTIVE: &str = "cluster_slot_migration_active_tasks";
 
-/// Skipped where there is no Valkey; under CI that is a failure.
 #[test]
 fn valkey_gives_the_slots_that_a_node_is_told_to_get() {
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     let temp = tempfile::tempdir().expect("a directory");
     let theirs = Server::peer(&valkey, temp.path(), &CLUSTER);
     let ours = Server::tessera(temp.path(), &CLUSTER);

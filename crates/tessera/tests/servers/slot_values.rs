@@ -88,7 +88,7 @@ fn streams_and_counters_of_use_move_unchanged() {
 
 #[test]
 fn streams_keep_their_groups_in_a_base_of_commands_and_on_the_way_to_valkey() {
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     let temp = tempfile::tempdir().expect("a directory");
     let files = ["--appendonly", "yes", "--aof-use-rdb-preamble", "no"];
     let mut source = Server::tessera(temp.path(), &[&CLUSTER[..], &files].concat());

@@ -309,9 +309,8 @@ fn who_speaks_otherwise_sees_the_end_and_disturbs_nobody() {
 
 #[test]
 fn redis_cli_speaks_to_it_with_any_key() {
-    let (Some(redis_cli), Some(openssl)) = (installed("redis-cli"), installed("openssl")) else {
-        return;
-    };
+    let redis_cli = installed("redis-cli");
+    let openssl = installed("openssl");
     let scene = scene(&[]);
     let ask = |name: &str, words: &[&str]| {
         let mut command = Command::new(&redis_cli);
@@ -373,7 +372,7 @@ impl Scene {
 fn openssl_gets_the_cipher_that_the_directives_choose() {
     const AES: &str = "ECDHE-ECDSA-AES128-GCM-SHA256";
     const CHACHA: &str = "ECDHE-ECDSA-CHACHA20-POLY1305";
-    let Some(openssl) = installed("openssl") else { return };
+    let openssl = installed("openssl");
     let scene = scene(&["--tls-auth-clients", "no"]);
     let session = |options: &str| scene.session(&openssl, options);
     let old = format!("-tls1_2 -cipher {AES}:{CHACHA}");
@@ -397,7 +396,7 @@ fn openssl_gets_the_cipher_that_the_directives_choose() {
 
 #[test]
 fn openssl_gets_only_the_key_exchanges_that_are_allowed() {
-    let Some(openssl) = installed("openssl") else { return };
+    let openssl = installed("openssl");
     let scene = scene(&["--tls-auth-clients", "no"]);
     let gets = |group| !scene.session(&openssl, &format!("-tls1_3 -groups {group}")).is_empty();
     assert_eq!(["P-384", "X25519"].map(gets), [true, true]);
@@ -409,7 +408,7 @@ fn openssl_gets_only_the_key_exchanges_that_are_allowed() {
 
 #[test]
 fn sessions_are_resumed_for_a_while() {
-    let Some(openssl) = installed("openssl") else { return };
+    let openssl = installed("openssl");
     let scene = scene(&["--tls-auth-clients", "no"]);
     let file = scene.certificates.path("session", "pem");
     let begin = || scene.session(&openssl, &format!("-tls1_2 -sess_out {file}"));

@@ -14,13 +14,12 @@ struct Scene(tempfile::TempDir);
 
 impl Scene {
     /// A directory with the authority `root`.
-    fn new() -> Option<Scene> {
-        installed("openssl")?;
+    fn new() -> Scene {
         let scene = Scene(tempfile::tempdir().expect("a directory"));
         scene.openssl(&format!(
             "req -x509 {NEW} -nodes -subj /CN=root -keyout root.key -out root.crt"
         ));
-        Some(scene)
+        scene
     }
 
     fn dir(&self) -> &Path {
@@ -28,7 +27,10 @@ impl Scene {
     }
 
     fn openssl(&self, line: &str) {
-        let done = Command::new("openssl").args(line.split(' ')).current_dir(self.dir()).output();
+        let done = Command::new(installed("openssl"))
+            .args(line.split(' '))
+            .current_dir(self.dir())
+            .output();
         let done = done.expect("it starts");
         assert!(done.status.success(), "{line}: {}", String::from_utf8_lossy(&done.stderr));
     }
@@ -71,7 +73,7 @@ impl Scene {
 
 #[test]
 fn encrypted_keys_and_cipher_lists_of_openssl_work() {
-    let Some(scene) = Scene::new() else { return };
+    let scene = Scene::new();
     scene.issue("client", "root", NEW, "");
     scene.join("node.crt", &["client.crt"]);
     for cipher in ["des3", "aes128 -v2prf hmacWithSHA1"] {
@@ -89,7 +91,7 @@ fn encrypted_keys_and_cipher_lists_of_openssl_work() {
 
 #[test]
 fn a_trusted_certificate_counts_for_its_purposes() {
-    let Some(scene) = Scene::new() else { return };
+    let scene = Scene::new();
     scene.issue("node", "root", NEW, "");
     let (_server, port) = scene.start("node", "root.crt", &[]);
     for (trust, is_trusted) in [
@@ -105,7 +107,7 @@ fn a_trusted_certificate_counts_for_its_purposes() {
 
 #[test]
 fn an_intermediate_of_the_ca_file_is_sent_to_who_trusts_only_the_root() {
-    let Some(scene) = Scene::new() else { return };
+    let scene = Scene::new();
     scene.issue("client", "root", NEW, "");
     let constrained = format!("{CA}\nnameConstraints=permitted;DNS:a.example");
     for (middle, leaf, is_trusted) in [
@@ -126,7 +128,7 @@ fn an_intermediate_of_the_ca_file_is_sent_to_who_trusts_only_the_root() {
 
 #[test]
 fn what_is_not_supported_is_refused_by_its_name() {
-    let Some(scene) = Scene::new() else { return };
+    let scene = Scene::new();
     let (pss, leaf) = ("-newkey rsa-pss", "basicConstraints=CA:FALSE");
     scene.issue("node", "root", NEW, leaf);
     scene.issue("signer", "root", NEW, CA);

@@ -161,7 +161,7 @@ fn a_node_may_be_another_to_those_that_it_connects_to() {
 
 #[test]
 fn redis_and_this_server_follow_each_other_over_tls() {
-    let Some(redis) = installed("redis-server") else { return };
+    let redis = installed("redis-server");
     let (temp, certificates) = certificates();
     let start =
         |peer: Option<&Path>| Node::start(peer, &certificates, temp.path(), &["--save", ""]);
@@ -252,7 +252,7 @@ fn words_of(reply: &Reply) -> String {
 
 #[test]
 fn a_cluster_over_tls_survives_the_loss_of_a_primary() {
-    let Some(redis_cli) = installed("redis-cli") else { return };
+    let redis_cli = installed("redis-cli");
     let mut cluster = Cluster::start(redis_cli, None);
 
     // Clients get the port that they can speak with.
@@ -282,7 +282,7 @@ fn a_cluster_over_tls_survives_the_loss_of_a_primary() {
     let first = cluster.nodes[0].tls_port.to_string();
     let set = ["-c", "-p", &first, "SET", &key, "kept"];
     assert!(cluster.cli(&set).contains("OK"));
-    assert_eq!(cluster.nodes[2].server.say("WAIT 1 20000").integer(), 1);
+    cluster.nodes[2].server.run_all(&[&format!("SET {key}:last 1"), "WAIT 1 0"]);
     cluster.nodes[2].server.kill();
     eventually("another node serves its slots", || {
         let said = cluster.cli(&["-c", "-p", &first, "GET", &key]);
@@ -309,15 +309,14 @@ fn slots_move_as_a_whole(cluster: &Cluster) {
 
 #[test]
 fn redis_is_a_node_of_a_cluster_over_tls() {
-    let (Some(redis_cli), Some(redis)) = (installed("redis-cli"), installed("redis-server")) else {
-        return;
-    };
+    let redis_cli = installed("redis-cli");
+    let redis = installed("redis-server");
     peer_takes_over(Cluster::start(redis_cli, Some(&redis)));
 }
 
 #[test]
 fn valkey_is_a_node_of_a_cluster_over_tls() {
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     peer_takes_over(Cluster::start(valkey.with_file_name("valkey-cli"), Some(&valkey)));
 }
 

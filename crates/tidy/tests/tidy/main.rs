@@ -14,6 +14,7 @@ mod comments;
 mod documents;
 mod layers;
 mod public_items;
+mod tiers;
 mod timing_tests;
 
 /// Lines of a file: past this it is two ideas.
@@ -41,6 +42,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("config", &[]),
     ("client", &["resp"]),
     ("tidy", &[]),
+    ("testkit", &[]),
     ("tls", &["config"]),
     ("http", &[]),
     ("collections", &[]),
@@ -274,15 +276,20 @@ fn crate_of(path: &str) -> &str {
     }
 }
 
-/// Each crate of the workspace with those that it uses, without development dependencies.
-fn dependencies() -> BTreeMap<String, Vec<String>> {
+/// Cargo's description of the workspace.
+fn metadata() -> serde_json::Value {
     let output = Command::new(env!("CARGO"))
         .args(["metadata", "--no-deps", "--format-version", "1", "--offline"])
         .current_dir(root())
         .output()
         .expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).expect("it is JSON");
+    serde_json::from_slice(&output.stdout).expect("it is JSON")
+}
+
+/// Each crate of the workspace with those that it uses, without development dependencies.
+fn dependencies() -> BTreeMap<String, Vec<String>> {
+    let metadata = metadata();
     let list = |value: &serde_json::Value| value.as_array().expect("a list").clone();
     let short = |name: &serde_json::Value| {
         let name = name.as_str().expect("names are text");
@@ -331,7 +338,7 @@ fn the_first_build_has_no_crate_for_developers() {
         at += 1;
     }
     assert!(built.len() > 8, "{built:?}");
-    for dev in ["sim", "tidy", "bench", "fuzz"] {
+    for dev in ["sim", "tidy", "testkit", "bench", "fuzz"] {
         assert!(uses.contains_key(dev) && !built.contains(&dev), "{dev} in {built:?}");
     }
 }

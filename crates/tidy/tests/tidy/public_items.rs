@@ -1,6 +1,6 @@
 //! Public items that no other crate uses.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, HashSet};
 
 use tessera_tidy::Source;
 
@@ -26,19 +26,26 @@ fn is_library(source: &Source) -> bool {
 #[test]
 fn public_items_are_used_elsewhere() {
     let sources = sources();
-    let names: BTreeSet<&str> = sources.iter().map(|source| crate_of(&source.path)).collect();
+    // The files and words of each library. Those of programs and tests are under `None`.
+    let mut groups: BTreeMap<Option<&str>, (Vec<&Source>, HashSet<&str>)> = BTreeMap::new();
+    for source in &sources {
+        let library = is_library(source).then(|| crate_of(&source.path));
+        let (files, words) = groups.entry(library).or_default();
+        files.push(source);
+        words.extend(source.all_words());
+    }
     let mut complaints = Vec::new();
-    for name in names {
-        let is_own = |source: &&Source| crate_of(&source.path) == name && is_library(source);
-        let (own, others): (Vec<&Source>, Vec<&Source>) = sources.iter().partition(is_own);
-        let used: BTreeSet<&str> = others.iter().flat_map(|other| other.all_words()).collect();
-        complaints.extend(unused(&own, &used));
+    for (library, (own, _)) in groups.iter().filter(|(library, _)| library.is_some()) {
+        let is_named_elsewhere = |name: &str| {
+            groups.iter().any(|(other, (_, words))| other != library && words.contains(name))
+        };
+        complaints.extend(unused(own, is_named_elsewhere));
     }
     none(complaints);
 }
 
-/// The complaints about the files of one library; `used` are the words of all other files.
-fn unused(own: &[&Source], used: &BTreeSet<&str>) -> Vec<String> {
+/// The complaints about the files of one library.
+fn unused(own: &[&Source], is_named_elsewhere: impl Fn(&str) -> bool) -> Vec<String> {
     let items: Vec<_> = own
         .iter()
         .flat_map(|source| source.public_items().into_iter().map(|item| (&source.path, item)))
@@ -55,7 +62,7 @@ fn unused(own: &[&Source], used: &BTreeSet<&str>) -> Vec<String> {
     for (path, item) in &items {
         let allowed =
             PUBLIC_ALLOWED.iter().any(|(file, name, _)| file == path && *name == item.name);
-        let is_used = used.contains(item.name.as_str()) || (item.is_type && is_shown(&item.name));
+        let is_used = is_named_elsewhere(&item.name) || (item.is_type && is_shown(&item.name));
         if !allowed && !is_used {
             complaints.push(format!("{path}:{}: no other crate uses {}", item.line, item.name));
         }

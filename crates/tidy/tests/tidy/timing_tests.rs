@@ -4,7 +4,7 @@ use tessera_tidy::Source;
 
 use crate::{none, root, sources};
 
-const LIST: &str = ".ci/timing-tests";
+const LIST: &str = ".config/nextest.toml";
 
 /// Entries of the list: a longer one would make a second run the rule.
 const ENTRIES_MAX: usize = 20;
@@ -15,25 +15,17 @@ const CHANCE: &[&str] = &["seed", "random", "chance", "rng", "proptest", "bolero
 /// Parts of the paths of tests that look for rare faults.
 const SEARCHES: &[&str] = &["crates/sim/", "hostile", "crash", "faults", "differential"];
 
-/// The lines of the list that name a test.
+/// The terms of the filters that grant retries. Each should be the exact name of a test.
 fn entries() -> Vec<String> {
     let text = std::fs::read_to_string(root().join(LIST)).expect("it is there");
-    let lines = text.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
-    lines.filter(|line| !line.is_empty()).map(str::to_owned).collect()
-}
-
-/// The files that may hold an entry's test, and the name of its function.
-fn place(entry: &str) -> Option<([String; 3], &str)> {
-    let (package, program, test) = match entry.split(' ').collect::<Vec<_>>()[..] {
-        [package, "--lib", test] => (package, "src".to_owned(), test),
-        [package, "--test", program, test] => (package, format!("tests/{program}"), test),
-        _ => return None,
-    };
-    let mut modules: Vec<&str> = test.split("::").collect();
-    let name = modules.pop()?;
-    let folder = format!("crates/{}/{program}", package.trim_start_matches("tessera-"));
-    let path = modules.iter().fold(folder, |path, module| format!("{path}/{module}"));
-    Some(([".rs", "/mod.rs", "/main.rs"].map(|end| format!("{path}{end}")), name))
+    let mut entries = Vec::new();
+    for table in text.split("\n[").filter(|table| table.contains("\nretries")) {
+        let filter = table.split("\"\"\"").nth(1).expect("retries are limited by a filter");
+        for term in filter.split('|') {
+            entries.push(term.trim().trim_start_matches("test(=").trim_end_matches(')').to_owned());
+        }
+    }
+    entries
 }
 
 /// The code of a test, and of the functions of its file that it reaches.
@@ -49,10 +41,11 @@ fn reached_code(source: &Source, test: &str) -> Option<String> {
 
 /// Why an entry may not be on the list, if it may not.
 fn objection(entry: &str, sources: &[Source]) -> Option<String> {
-    let found = place(entry).and_then(|(paths, name)| {
-        let source = sources.iter().find(|source| paths.contains(&source.path))?;
-        Some((&source.path, reached_code(source, name)?.to_lowercase()))
-    });
+    let (module, name) = entry.rsplit_once("::").unwrap_or(("", entry));
+    let file = format!("{}.rs", module.replace("::", "/"));
+    let mut candidates = sources.iter().filter(|source| source.path.ends_with(&file));
+    let found = candidates
+        .find_map(|source| Some((&source.path, reached_code(source, name)?.to_lowercase())));
     let Some((path, code)) = found else { return Some("there is no such test".to_owned()) };
     let search = SEARCHES.iter().find(|part| path.contains(**part));
     let sign = search.or_else(|| CHANCE.iter().find(|word| code.contains(**word)))?;
@@ -62,7 +55,7 @@ fn objection(entry: &str, sources: &[Source]) -> Option<String> {
 #[test]
 fn few_tests_may_run_twice() {
     let count = entries().len();
-    assert!(count <= ENTRIES_MAX, "{LIST}: {count} tests, at most {ENTRIES_MAX}");
+    assert!((1..=ENTRIES_MAX).contains(&count), "{LIST}: {count} tests, at most {ENTRIES_MAX}");
 }
 
 #[test]
@@ -79,7 +72,7 @@ fn missing_and_random_tests_are_refused() {
                 fn input() { Rng::new(); }\n";
     let sources = ["crates/a/tests/b/c.rs", "crates/a/tests/b/hostile.rs"]
         .map(|path| Source::new(path, text));
-    let is_refused = |test| objection(&format!("tessera-a --test b {test}"), &sources).is_some();
+    let is_refused = |test| objection(test, &sources).is_some();
     assert!(!is_refused("c::plain"));
     for test in ["c::drawn", "c::input", "c::gone", "d::plain", "hostile::plain"] {
         assert!(is_refused(test), "{test}");

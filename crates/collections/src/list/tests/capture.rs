@@ -218,6 +218,7 @@ const MANY: usize = 1_000_000;
 const SOON: Duration = Duration::from_millis(500);
 
 #[test]
+#[ignore = "full tier: depends on wall-clock time"]
 fn beginning_and_changing_both_ends_takes_no_longer_for_a_long_list() {
     // A million nodes.
     let (texts, limits) = (numbers(0..MANY), ListLimits::new(1, 0));
@@ -236,6 +237,7 @@ fn beginning_and_changing_both_ends_takes_no_longer_for_a_long_list() {
 }
 
 #[test]
+#[ignore = "full tier: depends on wall-clock time"]
 fn trimming_moves_nodes_aside() {
     let (texts, limits) = (numbers(0..MANY), ListLimits::new(8, 0));
     let mut list = quick_list(&texts, limits);
@@ -250,6 +252,7 @@ fn trimming_moves_nodes_aside() {
 }
 
 #[test]
+#[ignore = "full tier: depends on wall-clock time"]
 fn a_list_that_is_changed_everywhere_is_described_by_its_nodes() {
     let (texts, limits) = (numbers(0..MANY), ListLimits::default());
     let mut list = quick_list(&texts, limits);
@@ -267,6 +270,7 @@ fn a_list_that_is_changed_everywhere_is_described_by_its_nodes() {
 }
 
 #[test]
+#[ignore = "full tier: depends on wall-clock time"]
 fn steps_find_their_way_through_many_runs() {
     // Every other node of a hundred thousand is kept aside.
     let (texts, limits) = (numbers(0..100_000), ListLimits::new(1, 0));
@@ -295,6 +299,7 @@ fn times_as_long(each: usize, limits: ListLimits, what: impl Fn(&mut List)) -> f
 }
 
 #[test]
+#[ignore = "full tier: depends on wall-clock time"]
 fn removing_what_is_equal_goes_from_node_to_node() {
     // Whole nodes are moved aside in one, and nodes copied in the other.
     for (elements, each) in [(1, 2), (8, 16)] {
@@ -309,6 +314,7 @@ fn removing_what_is_equal_goes_from_node_to_node() {
 }
 
 #[test]
+#[ignore = "full tier: depends on wall-clock time"]
 fn what_is_changed_anywhere_finds_its_run_soon() {
     let limits = ListLimits::new(8, 0);
     let times = times_as_long(2, limits, |list| {

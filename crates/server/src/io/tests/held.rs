@@ -120,6 +120,7 @@ fn a_flush_waits_for_a_long_command_and_nobody_else_does() {
 }
 
 #[test]
+#[ignore = "full tier: depends on wall-clock time"]
 fn a_long_command_lets_its_own_threads_clients_run() {
     let mut thread = thread_with_debug();
     let mut other = client(&mut thread, b"");
@@ -177,6 +178,7 @@ fn who_is_killed_in_a_long_command_is_gone_when_it_is_through() {
 }
 
 #[test]
+#[ignore = "full tier: depends on wall-clock time"]
 fn a_long_command_whose_client_has_left_is_not_run_for_the_next_one() {
     let mut thread = thread_with_debug();
     let mailbox = Arc::clone(&thread.server.mailboxes[0]);

@@ -380,6 +380,7 @@ fn check(servers: &mut Servers, case: &Case) -> Vec<(String, bool)> {
 }
 
 #[test]
+#[ignore = "full tier: long"]
 fn other_clients_bytes_change_no_reply() {
     let mut runner =
         TestRunner::new(Cases { failure_persistence: None, ..Cases::with_cases(CASES) });

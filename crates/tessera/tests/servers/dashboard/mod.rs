@@ -43,9 +43,9 @@ fn primaries(cluster: &mut Cluster) -> Vec<Wire> {
 
 #[test]
 fn the_views_work_with_tessera_redis_and_valkey() {
-    let programs = [Some(TESSERA.into()), installed("redis-server"), valkey_server()];
+    let programs = [TESSERA.into(), installed("redis-server"), valkey_server()];
     std::thread::scope(|scope| {
-        for program in programs.iter().flatten() {
+        for program in &programs {
             scope.spawn(move || look_around(&mut Cluster::start_as(program, 0, &[])));
         }
     });

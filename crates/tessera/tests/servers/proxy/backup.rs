@@ -202,7 +202,8 @@ fn a_backup_that_lacks_a_shard_says_so_and_replaces_no_whole_one() {
 
 #[test]
 fn nodes_of_redis_and_valkey_are_paused_for_the_cut() {
-    let (Some(redis), Some(valkey)) = (installed("redis-server"), valkey_server()) else { return };
+    let redis = installed("redis-server");
+    let valkey = valkey_server();
     let (temp, flags) = (tempfile::tempdir().unwrap(), ["--cluster-enabled", "yes"]);
     let (root, directory) = (temp.path(), temp.path().join("backup"));
     let nodes = [

@@ -44,7 +44,7 @@ fn commands_that_wait_for_a_paused_shard_end_with_their_client() {
 
 #[test]
 fn commands_that_a_paused_valkey_holds_back_end_with_their_client() {
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     let mut shards = Shards::none("--proxy-timeout 600000");
     (0..2).for_each(|_| shards.spawn());
     shards.nodes.push(Server::peer(&valkey, shards.temp.path(), &["--cluster-enabled", "yes"]));

@@ -13,7 +13,7 @@ const WRITES: &str = "MSET a 1 b 2 d 3 e 4; RENAME d e; MULTI; INCR a; INCR b; E
 
 #[test]
 fn a_shard_of_valkey_gets_commands_and_no_transactions() {
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     let mut shards = Shards::none("");
     (0..2).for_each(|_| shards.spawn());
     shards.nodes.push(Server::peer(&valkey, shards.temp.path(), &words(VALKEY)));
@@ -32,7 +32,7 @@ fn a_shard_of_valkey_gets_commands_and_no_transactions() {
 
 #[test]
 fn valkey_follows_transactions_as_a_replica_and_from_the_files() {
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     let mut shards =
         Shards::start("--appendonly yes --appendfsync always --enable-debug-command yes");
     shards.nodes.push(Server::peer(&valkey, shards.temp.path(), &words(VALKEY)));
@@ -59,7 +59,7 @@ fn valkey_follows_transactions_as_a_replica_and_from_the_files() {
 
 #[test]
 fn a_stranger_at_the_address_of_a_dead_primary_gets_no_commands_and_no_slots() {
-    let Some(valkey) = valkey_server() else { return };
+    let valkey = valkey_server();
     let mut shards = Shards::start(
         "--proxy-timeout 200 --cluster-fast-failover no --cluster-node-timeout 600000",
     );

@@ -6,7 +6,6 @@ mod rounds;
 mod transactions;
 mod verifier;
 
-use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::AtomicBool;
 
@@ -18,7 +17,7 @@ use rounds::{CONFIG, Fault, Harness, Peers};
 use verifier::{Verdict, Verifier};
 
 fn verify_server(server: &Server, more: &[&str]) -> Verdict {
-    let more = [&["--duration", "0.5"], more].concat();
+    let more = [&["--duration", "3"], more].concat();
     Verifier::spawn(&server.dir, ([127, 0, 0, 1], server.port).into(), &more).wait()
 }
 
@@ -26,8 +25,8 @@ fn verify_server(server: &Server, more: &[&str]) -> Verdict {
 fn a_single_server_has_no_anomaly_and_keeps_only_its_own_keys() {
     let (temp, tessera) = start(&["--requirepass", "secret"]);
     let redis = installed("redis-server");
-    let redis = redis.map(|path| Server::peer(&path, temp.path(), &["--requirepass", "secret"]));
-    for server in [Some(tessera), redis].into_iter().flatten() {
+    let redis = Server::peer(&redis, temp.path(), &["--requirepass", "secret"]);
+    for server in [tessera, redis] {
         let mut wire = server.wire();
         wire.say("AUTH secret");
         wire.say("SET verify:mine 1");
@@ -95,15 +94,14 @@ fn verify_healthy(network: &Network) {
 
 #[test]
 fn a_healthy_cluster_of_valkey_has_no_anomaly() {
-    let start = |path: &Path| Network::start(vec![path.into()], 1, &CONFIG[1..]);
-    let Some(network) = valkey_server().and_then(|path| start(&path)) else { return };
+    let network = Network::start(vec![valkey_server().into()], 1, &CONFIG[1..]);
     verify_healthy(&network);
 }
 
 #[test]
 fn a_healthy_cluster_has_no_anomaly_even_while_slots_move() {
     // A busy machine must not cause a failover.
-    let Some(harness) = Harness::start(1, &["cluster-node-timeout 15000"]) else { return };
+    let harness = Harness::start(1, &["cluster-node-timeout 15000"]);
     let network = &harness.network;
     verify_healthy(network);
     let make_moves = |way| {
@@ -128,7 +126,7 @@ fn a_healthy_cluster_has_no_anomaly_even_while_slots_move() {
 
 #[test]
 fn asynchronous_replication_loses_the_writes_of_a_primary_that_is_cut_off() {
-    let Some(harness) = Harness::start(1, &[]) else { return };
+    let harness = Harness::start(1, &[]);
     let network = &harness.network;
 
     // When clients write to a primary that is cut off, until its replica takes over.
@@ -159,7 +157,7 @@ fn asynchronous_replication_loses_the_writes_of_a_primary_that_is_cut_off() {
 
 #[test]
 fn under_faults_a_refused_write_has_no_effect_and_the_cluster_recovers() {
-    let Some(harness) = Harness::start(1, &[]) else { return };
+    let harness = Harness::start(1, &[]);
     harness.suffer(1, |verdict| {
         assert_eq!(verdict.json["problems"], serde_json::json!([]), "{}", verdict.text);
         for kind in ["refused write that took effect", "foreign value"] {

@@ -88,12 +88,12 @@ pub(super) struct Harness {
 }
 
 impl Harness {
-    /// Forms a cluster whose nodes have these directives, too. `None` without namespaces.
-    pub(super) fn start(replicas: u8, more: &[&str]) -> Option<Harness> {
-        let network = Network::start(tessera("server"), replicas, &[&CONFIG, more].concat())?;
+    /// Forms a cluster whose nodes have these directives, too.
+    pub(super) fn start(replicas: u8, more: &[&str]) -> Harness {
+        let network = Network::start(tessera("server"), replicas, &[&CONFIG, more].concat());
         let is_durable = more.contains(&"target-sync-replicas -1");
         let syncs_always = more.contains(&"appendonly yes") && more.contains(&"appendfsync always");
-        Some(Harness { network, is_durable, syncs_always })
+        Harness { network, is_durable, syncs_always }
     }
 
     /// Waits until no slot moves and all replicas are in sync. Gives the primaries.

@@ -10,8 +10,8 @@ use crate::common::{eventually, installed};
 #[test]
 fn a_single_server_has_no_anomaly_and_keeps_no_key() {
     let (temp, tessera) = start(&[]);
-    let redis = installed("redis-server").map(|path| Server::peer(&path, temp.path(), &[]));
-    for server in [Some(tessera), redis].into_iter().flatten() {
+    let redis = Server::peer(&installed("redis-server"), temp.path(), &[]);
+    for server in [tessera, redis] {
         let verdict = verify_server(&server, &["--transactions", "--keys", "8"]);
         verdict.assert_clean();
         assert_eq!(verdict.json["errors"], serde_json::json!({}));
@@ -22,7 +22,7 @@ fn a_single_server_has_no_anomaly_and_keeps_no_key() {
 
 #[test]
 fn transactions_across_shards_survive_the_death_of_a_primary() {
-    let Some(harness) = Harness::start(1, &["target-sync-replicas -1"]) else { return };
+    let harness = Harness::start(1, &["target-sync-replicas -1"]);
     let (network, primaries) = (&harness.network, harness.settle());
     let verdict = Verifier::spawn(network.dir(), network.address(1), &["--transactions"]).wait();
     assert!(verdict.code == Some(2) && verdict.text.contains("proxy-port"), "{}", verdict.text);

@@ -1,46 +1,26 @@
-//! A real server of another make, for tests: started on a port of its own, stopped when dropped.
+//! A Redis or Valkey server, started on a port of its own and stopped when dropped.
 
-#![allow(dead_code, reason = "each test file uses a part of it")]
-
-#[path = "start.rs"]
-mod start;
-
-use start::start_on_free_port;
+use crate::start_on_free_port;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-pub(crate) struct Peer {
+/// A running server, and a connection to it.
+pub struct Peer {
     process: Child,
     port: u16,
     dir: tempfile::TempDir,
     client: BufReader<TcpStream>,
 }
 
-/// The path of the program, by the PATH. If there is none the test is skipped; a line says so, and
-/// under CI that is a failure.
-pub(crate) fn installed(program: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let found =
-        std::env::split_paths(&path).map(|dir| dir.join(program)).find(|file| file.is_file());
-    if found.is_none() {
-        assert!(
-            std::env::var_os("CI").is_none(),
-            "{program} is not installed, but needed under CI"
-        );
-        let _ = writeln!(std::io::stderr(), "skipped: {program} is not installed");
-    }
-    found
-}
-
 impl Peer {
     /// Starts the server in an empty directory, with its files as `prepare` leaves them.
-    pub(crate) fn start(program: &Path, args: &[&str], prepare: impl FnOnce(&Path)) -> Peer {
+    pub fn start(program: &Path, args: &[&str], prepare: impl FnOnce(&Path)) -> Peer {
         let dir = tempfile::tempdir().expect("a temporary directory");
         prepare(dir.path());
         let command = |port: u16| {
@@ -66,20 +46,22 @@ impl Peer {
     }
 
     /// Opens another connection.
-    pub(crate) fn another(&self) -> PeerClient {
+    pub fn another(&self) -> PeerClient {
         PeerClient(BufReader::new(connect(self.port)))
     }
 
-    pub(crate) fn address(&self) -> SocketAddr {
+    /// The address on which it listens.
+    pub fn address(&self) -> SocketAddr {
         SocketAddr::from((Ipv4Addr::LOCALHOST, self.port))
     }
 
-    pub(crate) fn dir(&self) -> &Path {
+    /// The directory of its files.
+    pub fn dir(&self) -> &Path {
         self.dir.path()
     }
 
     /// Runs a command; panics if the reply is an error.
-    pub(crate) fn command<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Vec<u8> {
+    pub fn command<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Vec<u8> {
         match self.try_command(args) {
             Ok(reply) => reply,
             Err(error) => panic!("the server answered: {error}"),
@@ -88,18 +70,18 @@ impl Peer {
 
     /// Runs a command. Gives the text of a simple reply, an integer or a bulk string; nothing for
     /// null.
-    pub(crate) fn try_command<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Vec<u8>, String> {
+    pub fn try_command<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Vec<u8>, String> {
         try_command(&mut self.client, args)
     }
 }
 
 /// A connection to a peer.
-pub(crate) struct PeerClient(BufReader<TcpStream>);
+pub struct PeerClient(BufReader<TcpStream>);
 
 impl PeerClient {
     /// Runs a command, as [`Peer::try_command`]. Of a list only the length is read: no other
     /// command may follow.
-    pub(crate) fn try_command<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Vec<u8>, String> {
+    pub fn try_command<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Vec<u8>, String> {
         try_command(&mut self.0, args)
     }
 }

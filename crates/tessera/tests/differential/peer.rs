@@ -1,18 +1,16 @@
-//! A real redis-server, where one is installed.
+//! The real server whose replies are compared with ours.
 
-#[path = "../../../rdb/tests/peer/start.rs"]
-mod start;
-
-use super::reply::Value;
-use start::start_on_free_port;
+use crate::harness::reply::Value;
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
+use tessera_testkit::start_on_free_port;
 
 /// A server on a port of its own, stopped when dropped, with a connection to it, and another one
 /// that unblocks the first.
-pub struct Peer {
+pub(crate) struct Peer {
     process: Option<Child>,
     stream: TcpStream,
     helper: TcpStream,
@@ -20,16 +18,8 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// Starts the server, or the one that the variable TESSERA_PEER names. `None` if none is
-    /// installed, which is an error where the variable CI is set.
-    pub fn start() -> Option<Peer> {
-        let program = std::env::var("TESSERA_PEER").unwrap_or("redis-server".to_owned());
-        Peer::start_program(&program, &[])
-    }
-
-    /// Starts this program with further options. `None` if it is not installed, which is an error
-    /// where the variable CI is set.
-    pub fn start_program(program: &str, options: &[&str]) -> Option<Peer> {
+    /// Starts this program with further options.
+    pub(crate) fn start_program(program: &Path, options: &[&str]) -> Peer {
         let started = start_on_free_port(|port| {
             let mut command = Command::new(program);
             command
@@ -40,22 +30,14 @@ impl Peer {
                 .stderr(Stdio::null());
             command
         });
-        let (process, port) = match started {
-            Ok(started) => started,
-            Err(error) if std::env::var_os("CI").is_none() => {
-                let _ =
-                    writeln!(std::io::stderr(), "skipped: {program} is not installed ({error})");
-                return None;
-            }
-            Err(error) => panic!("{program} must be installed under CI: {error}"),
-        };
+        let (process, port) = started.expect("the server starts");
         let mut peer = Peer::connect(port);
         peer.process = Some(process);
-        Some(peer)
+        peer
     }
 
     /// Connects to a server that runs already, and leaves it running.
-    pub fn connect(port: u16) -> Peer {
+    pub(crate) fn connect(port: u16) -> Peer {
         let (mut stream, helper) = (connect(port), connect(port));
         for stream in [&stream, &helper] {
             stream.set_read_timeout(Some(REPLY_TIMEOUT)).expect("a time that is not zero");
@@ -66,7 +48,7 @@ impl Peer {
     }
 
     /// The bytes of the reply to a command.
-    pub fn command<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Vec<u8> {
+    pub(crate) fn command<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Vec<u8> {
         exchange(&mut self.stream, args, |silent| {
             let command = || args.iter().map(|arg| arg.as_ref().escape_ascii().to_string());
             assert!(silent < LONG, "no answer to {:?}", command().collect::<Vec<_>>());
@@ -76,7 +58,7 @@ impl Peer {
     /// The bytes of the reply to a command that may make its client wait, which is then ended; and
     /// whether it did, if that can be told: on a slow machine its time may be up before it is
     /// looked at.
-    pub fn may_block<A: AsRef<[u8]>>(&mut self, args: &[A]) -> (Vec<u8>, Option<bool>) {
+    pub(crate) fn may_block<A: AsRef<[u8]>>(&mut self, args: &[A]) -> (Vec<u8>, Option<bool>) {
         let (helper, id) = (&mut self.helper, self.id.as_str());
         let (mut waited, begun) = (false, Instant::now());
         let reply = exchange(&mut self.stream, args, |silent| {

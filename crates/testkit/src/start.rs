@@ -21,7 +21,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 ///
 /// # Panics
 /// If no attempt has led to a server that replies.
-pub(crate) fn start_on_free_port(command: impl Fn(u16) -> Command) -> io::Result<(Child, u16)> {
+pub fn start_on_free_port(command: impl Fn(u16) -> Command) -> io::Result<(Child, u16)> {
     for _ in 0..ATTEMPTS {
         let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let port = free.local_addr().expect("a bound socket has an address").port();
