@@ -139,6 +139,7 @@ impl Server {
     /// Asks on a connection of its own; the words of one line.
     #[track_caller]
     pub(crate) fn say(&self, line: &str) -> Reply {
+        assert!(!line.starts_with("WAIT "), "WAIT covers only the writes of its own connection");
         self.wire().say(line)
     }
 

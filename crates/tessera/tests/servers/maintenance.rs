@@ -154,8 +154,7 @@ fn a_failover_and_a_shutdown_with_one_are_moves_of_all_slots() {
 fn outside_a_cluster_a_failover_is_told_of_whether_it_succeeds_or_not() {
     let ((_one, mut primary), (_other, replica)) = (start(&[]), start(&[]));
     replica.follow(&primary);
-    primary.run_all(&["SET key value"]);
-    assert_eq!(primary.say("WAIT 1 0").integer(), 1);
+    primary.run_all(&["SET key value", "WAIT 1 0"]);
     let mut listener = Listener::of(primary.port);
     replica.signal(Signal::STOP);
     await_halted(replica.pid());
