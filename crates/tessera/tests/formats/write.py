@@ -27,7 +27,10 @@ LONG = "long" * 20
 LIBRARY = "#!lua name=library\nredis.register_function('greet', function() return 'hello' end)"
 ALWAYS = "--appendonly yes --appendfsync always"
 STREAM = [
-    "XRANGE @ - +", "XINFO GROUPS @", "XPENDING @ group", "XADD @ 4-1 id too-small",
+    "XRANGE @ - +",
+    "XINFO GROUPS @",
+    "XPENDING @ group",
+    "XADD @ 4-1 id too-small",
 ]
 
 # The first format, the key, the commands that write it, and the commands that read all of it.
@@ -47,18 +50,46 @@ VALUES = [
     (2, "large-set", [f"SADD @ a {LONG}"], ["SORT_RO @ ALPHA"]),
     (2, "hash", ["HSET @ a 1 b two"], ["HLEN @", "HMGET @ a b"]),
     (2, "large-hash", [f"HSET @ a 1 b {LONG}"], ["HLEN @", "HMGET @ a b"]),
-    (2, "expiring-field", ["HSET @ a 1 b 2", f"HPEXPIREAT @ {FUTURE + 2} FIELDS 1 a"],
-     ["HLEN @", "HMGET @ a b", "HPEXPIRETIME @ FIELDS 2 a b"]),
+    (
+        2,
+        "expiring-field",
+        ["HSET @ a 1 b 2", f"HPEXPIREAT @ {FUTURE + 2} FIELDS 1 a"],
+        ["HLEN @", "HMGET @ a b", "HPEXPIRETIME @ FIELDS 2 a b"],
+    ),
     (2, "zset", ["ZADD @ 1.5 a -inf b 3 c"], ["ZRANGE @ 0 -1 WITHSCORES"]),
     (2, "large-zset", [f"ZADD @ 0.1 a inf {LONG}"], ["ZRANGE @ 0 -1 WITHSCORES"]),
     (2, "geo", ["GEOADD @ 2.35 48.85 Paris"], ["ZRANGE @ 0 -1 WITHSCORES"]),
-    (2, "stream", ["XADD @ 1-1 a 1", "XADD @ 2-1 a 2 b 3", "XADD @ 3-1 a 4", "XADD @ 4-1 a 5",
-                   "XGROUP CREATE @ group 0", "XREADGROUP GROUP group alice COUNT 2 STREAMS @ >",
-                   "XACK @ group 1-1", "XGROUP CREATECONSUMER @ group bob", "XDEL @ 4-1"], STREAM),
-    (3, "json", ["""JSON.SET @ $ '{"a":[1,-2.5,true,null],"b":{"c":"\\u00e9"}}'""",
-                 "JSON.ARRAPPEND @ $.a 7"], ["JSON.GET @"]),
-    (3, "bloom", ["BF.RESERVE @ 0.001 2", "BF.MADD @ a b c d"],
-     ["BF.MEXISTS @ a b c d e f", "BF.CARD @", "BF.INFO @ FILTERS", "BF.INFO @ CAPACITY"]),
+    (
+        2,
+        "stream",
+        [
+            "XADD @ 1-1 a 1",
+            "XADD @ 2-1 a 2 b 3",
+            "XADD @ 3-1 a 4",
+            "XADD @ 4-1 a 5",
+            "XGROUP CREATE @ group 0",
+            "XREADGROUP GROUP group alice COUNT 2 STREAMS @ >",
+            "XACK @ group 1-1",
+            "XGROUP CREATECONSUMER @ group bob",
+            "XDEL @ 4-1",
+        ],
+        STREAM,
+    ),
+    (
+        3,
+        "json",
+        [
+            """JSON.SET @ $ '{"a":[1,-2.5,true,null],"b":{"c":"\\u00e9"}}'""",
+            "JSON.ARRAPPEND @ $.a 7",
+        ],
+        ["JSON.GET @"],
+    ),
+    (
+        3,
+        "bloom",
+        ["BF.RESERVE @ 0.001 2", "BF.MADD @ a b c d"],
+        ["BF.MEXISTS @ a b c d e f", "BF.CARD @", "BF.INFO @ FILTERS", "BF.INFO @ CAPACITY"],
+    ),
 ]
 
 
@@ -189,11 +220,27 @@ def write_acl():
     (WORK / "acl").mkdir()
     (WORK / "acl/users.acl").touch()
     server("acl", PORT, "--aclfile users.acl")
-    run(PORT, "ACL SETUSER app on >first >second ~app:* %R~shared:* &news:* +@read +set +publish "
-              "-keys +config|get '(%W~queue:* +lpush)'", "ACL SETUSER retired off >third +@all")
-    reads = ["ACL LIST", "AUTH retired third", "AUTH app wrong", "AUTH app first",
-             "AUTH app second", "SET app:1 1", "GET shared:1", "SET shared:1 1", "KEYS *",
-             "LPUSH queue:1 a", "LPUSH app:2 a", "PUBLISH news:1 a", "PUBLISH other a"]
+    run(
+        PORT,
+        "ACL SETUSER app on >first >second ~app:* %R~shared:* &news:* +@read +set +publish "
+        "-keys +config|get '(%W~queue:* +lpush)'",
+        "ACL SETUSER retired off >third +@all",
+    )
+    reads = [
+        "ACL LIST",
+        "AUTH retired third",
+        "AUTH app wrong",
+        "AUTH app first",
+        "AUTH app second",
+        "SET app:1 1",
+        "GET shared:1",
+        "SET shared:1 1",
+        "KEYS *",
+        "LPUSH queue:1 a",
+        "LPUSH app:2 a",
+        "PUBLISH news:1 a",
+        "PUBLISH other a",
+    ]
     if FORMAT >= 3:
         run(PORT, "ACL SETUSER tenant on >fourth ~* db=0,1 +select +@json")
         reads += ["AUTH tenant fourth", "SELECT 1", "SELECT 2", "JSON.GET a", "BF.CARD a"]
@@ -277,17 +324,25 @@ def write_transaction():
 
 def write_sentinel():
     primary = server("primary", PORT + 2, "--requirepass secret")
-    server("replica", PORT + 3,
-           f"--requirepass secret --masterauth secret --replicaof 127.0.0.1 {PORT + 2}")
+    server(
+        "replica",
+        PORT + 3,
+        f"--requirepass secret --masterauth secret --replicaof 127.0.0.1 {PORT + 2}",
+    )
     for port in [PORT, PORT + 1]:
         (WORK / f"sentinel-{port}").mkdir()
         (WORK / f"sentinel-{port}/sentinel.conf").write_text(
-            f"port {port}\nbind 127.0.0.1\nsentinel allow-credentials-to 127.0.0.0/8\n")
+            f"port {port}\nbind 127.0.0.1\nsentinel allow-credentials-to 127.0.0.0/8\n"
+        )
         spawn(f"sentinel-{port}", "sentinel sentinel.conf")
         await_reply(port, "PING", "PONG")
-        run(port, f"SENTINEL MONITOR shard 127.0.0.1 {PORT + 2} 2",
+        run(
+            port,
+            f"SENTINEL MONITOR shard 127.0.0.1 {PORT + 2} 2",
             "SENTINEL SET shard auth-pass secret down-after-milliseconds 4000 "
-            "failover-timeout 9000 parallel-syncs 3", "SENTINEL CONFIG SET fast-failover no")
+            "failover-timeout 9000 parallel-syncs 3",
+            "SENTINEL CONFIG SET fast-failover no",
+        )
     for port in [PORT, PORT + 1]:
         await_reply(port, "INFO", "slaves=1,sentinels=2")
         await_reply(port, "SENTINEL REPLICAS shard", "'ok'")
