@@ -154,7 +154,11 @@ impl Past {
         (status.id, status.place, status.rate) = (id.to_owned(), outcome.place.clone(), 0);
         status.is_linked = false;
         if let Some(others) = others {
-            (status.replica_of, status.slots) = (others.primary.clone(), others.slots());
+            status.slots = others.slots();
+            // Other nodes see a demoted primary as an empty one until they learn its new role.
+            if others.primary.is_some() || !status.slots.is_empty() {
+                status.replica_of.clone_from(&others.primary);
+            }
         }
         status
     }
@@ -336,6 +340,19 @@ mod tests {
         let scene = past.take(look(later, &nodes, &all));
         assert_eq!((scene.survey.nodes.len(), scene.down.len()), (6, 6));
         assert_eq!(scene.down["b"], "no answer", "nobody is there to say more");
+    }
+
+    #[test]
+    fn a_replica_that_fails_before_others_learn_its_role_stays_in_its_shard() {
+        let mut past = Past::default();
+        let mut nodes = status();
+        past.take(look(Instant::now(), &nodes, &[]));
+
+        nodes[3].replica_of = None;
+        let scene = past.take(look(Instant::now(), &nodes, &["d"]));
+        let shards = scene.survey.shards();
+        assert_eq!(shards.len(), 3);
+        assert_eq!(shards[0].1[0].id, "d");
     }
 
     #[test]

@@ -163,7 +163,8 @@ fn it_follows_a_failover_and_says_when_the_cluster_is_lost() {
     assert_eq!(browser.log_in("default", "").status, 200, "without the node of the command line");
 
     drop(cluster);
-    assert_eq!(list(&browser.await_health("lost")["shards"]).len(), 3);
+    let overview = browser.await_health("lost");
+    assert_eq!(list(&overview["shards"]).len(), 3, "{overview}");
 }
 
 #[test]
