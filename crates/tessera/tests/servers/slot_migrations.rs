@@ -388,7 +388,9 @@ fn no_keys_are_evicted_for_writes_that_wait_for_the_target() {
     let line = format!("CONFIG SET maxmemory-policy allkeys-random maxmemory {limit}");
     assert_eq!(source.say(&line).text(), "OK");
 
-    // When 50 MB are written to one key, and the target takes nothing.
+    // When 50 MB are written to one key, and the target takes nothing. On a busy machine that takes
+    // longer than these tests' node timeout.
+    source.run_all(&["CONFIG SET cluster-node-timeout 60000"]);
     target.signal(Signal::STOP);
     let (mut wire, value) = (source.wire(), "x".repeat(50_000));
     let key = format!("{{{}}}:0", tag_in(&[(3, 3)]));
