@@ -196,7 +196,8 @@ fn replicas(survey: &Survey, find: &mut Find<'_>) {
                 find(
                     true,
                     format!("{} is not connected to its primary", replica.place),
-                    "Its log says why. Often it is a password (masterauth) or a closed port.",
+                    "Its log says why. Often it is a password (masterauth) or a closed port. \
+                     If it has halted, INFO replication shows replica_apply_error.",
                 );
             } else if primary.offset - replica.offset > LAG_MAX {
                 let lag = (primary.offset - replica.offset) >> 20;
