@@ -79,6 +79,8 @@ pub struct ClusterConfig {
     /// Whether the node offers compact packets. Without them it speaks as Redis does, so that the
     /// simulator can mix both kinds.
     pub compact_bus: bool,
+    /// Whether the node knows slot versions. The simulator turns them off to test mixed clusters.
+    pub slot_versions: bool,
     /// Tells this start of the machine from any other; 0 if it is unknown.
     pub boot_id: u64,
 }
@@ -116,6 +118,7 @@ impl Default for ClusterConfig {
             is_durable: false,
             min_sync_replicas: 0,
             compact_bus: true,
+            slot_versions: true,
             boot_id: 0,
         }
     }

@@ -3,7 +3,7 @@
 use crate::links::Links;
 use crate::node::Node;
 use crate::nodes::Nodes;
-use crate::open_slots::OpenSlots;
+use crate::ownership::open_slots::OpenSlots;
 use crate::{ClientAddress, ClientWay, Now};
 use std::fmt::Write;
 use tessera_slot::Millis;

@@ -1,6 +1,6 @@
 //! Effects: the core's requests to its driver.
 
-use crate::{LinkId, RoutingView};
+use crate::{LinkId, RoutingView, SlotCheck};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use tessera_slot::{Millis, NodeId, Slot, SlotRange, SlotSet, SlotState, SyncDuty};
@@ -146,6 +146,10 @@ pub enum Effect {
     /// Append SETSLOT MIGRATING to the log for these slots and targets. It precedes the
     /// [`Effect::InSync`] that begins a reign, so no reply leaves before all members have it.
     RepeatMigrations(Vec<(Slot, NodeId)>),
+    /// Append SETSLOT STABLE to the log for these slots, whose handover is decided.
+    CloseSlots(Vec<Slot>),
+    /// Check a slot that is no longer served, before its release. Answered by `SlotChecked`.
+    CheckSlot(SlotCheck),
     /// The view by which commands are routed has changed.
     Routing(Arc<RoutingView>),
     /// Stop accepting writes (clients wait) and then send `WritesPaused` with the final offset.

@@ -1,6 +1,6 @@
 //! Events: the driver's news for the core.
 
-use crate::ClusterConfig;
+use crate::{ClusterConfig, SlotCheck};
 use std::net::SocketAddr;
 use tessera_slot::{Millis, NodeId, Offset, SyncRequest};
 
@@ -145,6 +145,8 @@ pub enum Event {
         /// The offset of the last write before the pause.
         offset: Offset,
     },
+    /// The reply to [`Effect::CheckSlot`](crate::Effect::CheckSlot).
+    SlotChecked(SlotCheck),
     /// Directives were changed at run time.
     ConfigChanged(Box<ClusterConfig>),
     /// A test wants links with a node to end (DEBUG CLUSTERLINK KILL).

@@ -6,7 +6,7 @@
 //! - [`Cluster::poll_batch`] gives what is to be done: drain it after each of the two;
 //! - [`Cluster::next_timeout`] says when to call `handle` with [`Event::Tick`] at the latest.
 //!
-//! Here are membership and gossip, failure detection, elections, slot ownership by config epochs,
+//! Here are membership and gossip, failure detection, elections, the ownership of slots,
 //! manual failover, in-sync sets, the CLUSTER commands, the bus codec ([`bus`]) and nodes.conf.
 //!
 //! Each of these concerns is a module that keeps its own state, and whose handlers borrow what they
@@ -30,7 +30,6 @@ mod event;
 mod failure;
 mod forgotten;
 mod gossip;
-mod grants;
 mod in_sync;
 mod links;
 mod lost_data;
@@ -39,18 +38,14 @@ mod membership;
 mod node;
 mod nodes;
 mod nodes_conf;
-mod open_slots;
-mod orphaned_keys;
 mod outbox;
 mod ownership;
 mod progress;
-mod provisional;
 mod replica_migration;
 mod rng;
 mod routing;
 mod search;
 mod slot_sets;
-mod stale_claimants;
 mod state;
 mod table;
 #[cfg(test)]
@@ -61,7 +56,7 @@ mod vote;
 
 pub use crate::core::{
     CannotTake, Claims, Cluster, ClusterFigures, CommandContext, CommandError, Keyspace, Member,
-    Snapshot,
+    Release, ReleaseProgress, SlotCheck, SlotContent, Snapshot,
 };
 pub use client_address::{ClientAddress, ClientWay};
 pub use config::{ClusterConfig, PreferredEndpoint};

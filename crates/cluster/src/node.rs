@@ -199,6 +199,10 @@ pub(crate) struct Reported {
     pub(crate) has_reported_failures: bool,
     /// The current epoch in its last packet.
     pub(crate) current_epoch: Epoch,
+    /// The digest of its slot entries in its last ping or pong.
+    pub(crate) entries_digest: u64,
+    /// The two tables still differed after that packet.
+    pub(crate) entries_differ: bool,
     pub(crate) offset: Offset,
     /// Earlier offsets, from before its failure.
     pub(crate) samples: OffsetSamples,
@@ -231,6 +235,8 @@ pub(crate) struct Dialect {
     pub(crate) names_no_shard: bool,
     /// Whether the node knows durable writes.
     pub(crate) durable_writes: Support,
+    /// Whether the node knows slot versions.
+    pub(crate) slot_versions: Support,
 }
 
 /// The member's part in failovers and in replica migration.
@@ -313,6 +319,8 @@ impl Node {
                 is_out_of_sync: false,
                 has_reported_failures: false,
                 current_epoch: Epoch(0),
+                entries_digest: 0,
+                entries_differ: false,
                 offset: Offset(0),
                 samples: OffsetSamples::default(),
             },
@@ -346,6 +354,7 @@ impl Node {
         self.dialect.light_headers = header.flags.contains(NodeFlags::LIGHT_HEADERS).into();
         self.dialect.durable_writes = flags.contains(MessageFlags::DURABLE_WRITES).into();
         self.reported.is_out_of_sync = flags.contains(MessageFlags::OUT_OF_SYNC);
+        self.dialect.slot_versions = flags.contains(MessageFlags::SLOT_VERSIONS).into();
         self.reported.offset = header.offset;
     }
 
@@ -387,6 +396,11 @@ impl Node {
     /// Whether the node has shown that it does not know durable writes.
     pub(crate) fn lacks_durable_writes(&self) -> bool {
         self.dialect.durable_writes == Support::No
+    }
+
+    /// Whether the node has shown that it knows slot versions.
+    pub(crate) fn has_slot_versions(&self) -> bool {
+        self.dialect.slot_versions == Support::Yes
     }
 
     /// Whether the node stands for election when its primary fails.

@@ -1,6 +1,6 @@
 //! The table of nodes, and the questions that are asked of the whole of it.
 
-use crate::node::{Health, Node, ShardId, Stage};
+use crate::node::{Health, Node, ShardId, Stage, Support};
 use crate::slot_sets::{minus, union};
 use crate::table::Table;
 use std::collections::BTreeSet;
@@ -171,6 +171,11 @@ impl Nodes {
         self.table.values().fold(SlotSet::EMPTY, |all, node| {
             if node.slots.is_empty() { all } else { union(&all, node.slots.set()) }
         })
+    }
+
+    /// Whether a member is known to lack slot versions. All slots follow Redis' rule then.
+    pub(crate) fn is_mixed(&self) -> bool {
+        self.iter().any(|node| node.dialect.slot_versions == Support::No && !node.in_handshake())
     }
 
     /// `cluster_size`: the primaries with slots.

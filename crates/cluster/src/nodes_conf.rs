@@ -8,11 +8,13 @@ use crate::epochs::Epochs;
 use crate::in_sync::{self, InSync, Kept};
 use crate::node::{self, FLAG_NAMES, Health, Node, Role, ShardId};
 use crate::nodes::Nodes;
-use crate::open_slots::OpenSlots;
-use crate::orphaned_keys::OrphanedKeys;
+use crate::ownership::by_epoch::stale_claimants::StaleClaimants;
+use crate::ownership::open_slots::OpenSlots;
+use crate::ownership::orphaned_keys::OrphanedKeys;
+use crate::ownership::table::SlotTable;
+use crate::ownership::versions::Versions;
 use crate::rng::Rng;
 use crate::slot_sets::{common, union};
-use crate::stale_claimants::StaleClaimants;
 use crate::vote::Voting;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -84,6 +86,10 @@ pub(crate) fn write(
     }
     if register.open.has_successor && !register.open.importing().is_empty() {
         text.push_str(" hasSuccessor 1");
+    }
+    let entries = register.open.versions.table();
+    if !entries.is_empty() {
+        text.push_str(&format!(" slotVersions {}", entries.to_text()));
     }
     text + &in_sync.to_vars() + "\n"
 }
@@ -183,6 +189,13 @@ impl Parser<'_> {
                     self.orphans = OrphanedKeys::parse(value).ok_or("sparedSlots is malformed")?;
                 }
                 "insync" => self.in_sync.read_registers(value).ok_or("inSync is malformed")?,
+                "slotrecords" => {
+                    self.in_sync.read_slot_records(value).ok_or("slotRecords is malformed")?;
+                }
+                "slotversions" => {
+                    let table = SlotTable::parse(value).ok_or("slotVersions is malformed")?;
+                    self.open.versions = Versions::new(table);
+                }
                 "keptcopy" => {
                     self.in_sync.kept = Some(Kept::parse(value).ok_or("keptCopy is malformed")?);
                 }

@@ -42,7 +42,10 @@ impl Outbox {
                 self.last.retain(|earlier| !matches!(earlier, Effect::InSync(_)));
                 &mut self.before
             }
-            Effect::InSync(_) | Effect::RepeatMigrations(_) => &mut self.last,
+            Effect::InSync(_)
+            | Effect::RepeatMigrations(_)
+            | Effect::CloseSlots(_)
+            | Effect::CheckSlot(_) => &mut self.last,
             Effect::SetSlots(_) | Effect::Routing(_) => &mut self.rights,
             Effect::DropKeys(_) | Effect::DropAllKeys | Effect::Follow { .. } => &mut self.after,
             // A former primary must be a replica before the writes that waited are looked at again.

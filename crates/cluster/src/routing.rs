@@ -3,8 +3,8 @@
 use crate::context::Context;
 use crate::node::{Role, ShardId};
 use crate::nodes::Nodes;
-use crate::open_slots::OpenSlots;
-use crate::slot_sets::{minus, union};
+use crate::ownership::open_slots::OpenSlots;
+use crate::slot_sets::{minus, ranges, union};
 use crate::{ClientWay, ClusterConfig, ClusterState, Effect, NodeView, RoutingView, ViewRole};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -91,12 +91,19 @@ impl Published {
 /// The state of every slot, as maximal ranges in ascending order.
 fn slot_states(nodes: &Nodes, open: &OpenSlots) -> Vec<(SlotRange, SlotState)> {
     let mut owners: Vec<(SlotRange, NodeId)> = Vec::new();
-    for node in nodes.others().filter(|node| !node.slots.is_empty()) {
-        owners.extend(node.slots.ranges().iter().map(|range| (*range, node.id)));
+    let mut provisional = open.provisional.sources.slots();
+    if nodes.me().is_primary() {
+        provisional = union(&provisional, &open.undecided.all());
     }
-    let provisional = open.provisional.sources.slots();
-    let served = minus(nodes.me().slots.set(), &provisional);
-    owners.extend(served.ranges().chain(provisional.ranges()).map(|range| (range, nodes.my_id())));
+    let is_any_provisional = !provisional.is_empty();
+    for node in nodes.iter().filter(|node| !node.slots.is_empty()) {
+        let settled = match is_any_provisional {
+            true => &ranges(&minus(node.slots.set(), &provisional)),
+            false => node.slots.ranges(),
+        };
+        owners.extend(settled.iter().map(|range| (*range, node.id)));
+    }
+    owners.extend(provisional.ranges().map(|range| (range, nodes.my_id())));
     owners.sort_unstable_by_key(|(range, _)| range.start);
     let mut states = Vec::new();
     let mut next = Some(Slot::MIN);
@@ -172,7 +179,9 @@ fn build_view(
     let me = known.iter().position(|node| node.id == nodes.my_id());
     let me = me.expect("this node is in its own table and never in a handshake");
     let mut view = RoutingView::new(state, config.allow_reads_when_down, views.collect(), me);
-    view.provisional = union(&open.provisional.sources.slots(), &open.kept);
+    let claimed = union(&open.provisional.sources.slots(), &open.kept);
+    view.provisional = union(&claimed, &open.undecided.released());
+    view.undecided = open.undecided.all();
     for (index, node) in known.iter().enumerate() {
         for range in node.slots.ranges() {
             view.set_owner(*range, index);

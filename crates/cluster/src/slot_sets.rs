@@ -4,10 +4,20 @@ use tessera_slot::{SLOT_COUNT, Slot, SlotRange, SlotSet};
 
 /// The slots of `7` or `9-12`; `None` if the text is malformed.
 pub(crate) fn parse_range(text: &str) -> Option<SlotSet> {
+    Some(parse_bounds(text)?.slots().collect())
+}
+
+/// The slots as `0-5,9`.
+pub(crate) fn to_text(slots: &SlotSet) -> String {
+    ranges(slots).iter().map(SlotRange::to_string).collect::<Vec<_>>().join(",")
+}
+
+/// The range `7` or `9-12`; `None` if the text is malformed.
+pub(crate) fn parse_bounds(text: &str) -> Option<SlotRange> {
     let slot = |text: &str| text.parse().ok().and_then(Slot::new);
     let (start, end) = text.split_once('-').unwrap_or((text, text));
     let (start, end) = (slot(start)?, slot(end)?);
-    (start <= end).then(|| SlotRange { start, end }.slots().collect())
+    (start <= end).then_some(SlotRange { start, end })
 }
 
 /// The slots of a node, and beside them their ranges: those are asked for far more often than the

@@ -93,6 +93,8 @@ pub struct RoutingView {
     pub me: usize,
     /// Slots that move to or from this node, and whose new owner still waits for a majority.
     pub provisional: SlotSet,
+    /// Slots whose handover from or to this shard has begun, and is not decided yet.
+    pub undecided: SlotSet,
     owners: Box<[u16]>,
     /// On a replica, the slots that its primary sends elsewhere or gets. A primary's slots say so
     /// themselves.
@@ -110,8 +112,16 @@ impl RoutingView {
         me: usize,
     ) -> RoutingView {
         let owners = vec![NOBODY; SLOT_COUNT].into_boxed_slice();
-        let (open, provisional) = (BTreeMap::new(), SlotSet::EMPTY);
-        RoutingView { state, allow_reads_when_down, nodes, me, provisional, owners, open }
+        RoutingView {
+            state,
+            allow_reads_when_down,
+            nodes,
+            me,
+            provisional: SlotSet::EMPTY,
+            undecided: SlotSet::EMPTY,
+            owners,
+            open: BTreeMap::new(),
+        }
     }
 
     pub(crate) fn set_open(&mut self, slot: Slot, state: SlotState) {
@@ -162,6 +172,11 @@ impl RoutingView {
         usize::from(self.owners[slot.index()]) == self.me
     }
 
+    /// Whether this node owns the slot, and no handover of it is under way.
+    pub fn is_surely_mine(&self, slot: Slot) -> bool {
+        self.is_mine(slot) && !self.undecided.contains(slot)
+    }
+
     /// Whether this node is a replica of the slot's owner, and so may answer READONLY clients.
     pub fn is_replicated_here(&self, slot: Slot) -> bool {
         match (self.my_primary(), self.owner(slot)) {
@@ -173,6 +188,9 @@ impl RoutingView {
     /// The state of a slot for a READONLY client of this replica. It mirrors the primary's state.
     pub fn replicated_state(&self, slot: Slot) -> SlotState {
         let remote = || SlotState::Remote { owner: self.owner(slot).map(|node| node.id) };
+        if self.undecided.contains(slot) {
+            return remote();
+        }
         match (self.is_replicated_here(slot), self.open.get(&slot)) {
             (true, Some(&state @ SlotState::Migrating { .. }))
             | (false, Some(&state @ SlotState::Importing { .. })) => state,

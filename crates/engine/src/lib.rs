@@ -68,6 +68,7 @@ pub use migration::atomic::{
 pub use migration::by_key::{
     Doubts, LargeParcel, Login, Migration, Packed, Parcel, Piece, Undelivered,
 };
+pub use migration::handover::{check_slot, close_slots};
 pub use mode::Mode;
 pub use observe::metrics::families::expose;
 pub use observe::metrics::{Exposition, Metric, MetricKind, MetricValue, Metrics, Unit, metrics};

@@ -159,6 +159,8 @@ impl Simulation {
             | Effect::DropAllKeys
             | Effect::InSync(_)
             | Effect::RepeatMigrations(_)
+            | Effect::CloseSlots(_)
+            | Effect::CheckSlot(_)
             | Effect::PauseWrites { .. }
             | Effect::ResumeWrites => self.data_effect(host, &effect),
             _ => {}

@@ -19,7 +19,7 @@ pub enum SlotState {
         /// The node that still owns the slot.
         from: NodeId,
     },
-    /// Arrived as a whole: commands wait until a majority has confirmed this node's claim.
+    /// Changing hands: commands wait until a majority has confirmed the next owner.
     Provisional,
     /// Another node serves it (`MOVED`), or no node does (`CLUSTERDOWN Hash slot not served`). A
     /// replica's slots are in this state too: their owner is its primary.

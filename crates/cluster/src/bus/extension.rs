@@ -16,6 +16,7 @@ const CLIENT_TLS_PORT: u16 = 7;
 const AVAILABILITY_ZONE: u16 = 8;
 /// Tessera's own types begin here, far from those of Redis and Valkey.
 const IN_SYNC: u16 = 0x5400;
+const HANDOVER: u16 = 0x5401;
 
 /// Length (4), type (2), padding (2).
 const EXTENSION_HEADER: usize = 8;
@@ -56,6 +57,9 @@ pub enum Extension {
     /// Type 0x5400: a shard's register of durable writes, as text. Only nodes that have announced
     /// [`MessageFlags::DURABLE_WRITES`](super::MessageFlags::DURABLE_WRITES) get it.
     InSync(String),
+    /// Type 0x5401: a message about the handover of slots, as text. Only nodes that have announced
+    /// [`MessageFlags::SLOT_VERSIONS`](super::MessageFlags::SLOT_VERSIONS) get it.
+    Handover(String),
     /// Any other type.
     Other(u16),
 }
@@ -91,10 +95,8 @@ impl Extension {
             AVAILABILITY_ZONE => {
                 text(data).map_or(Extension::Other(kind), Extension::AvailabilityZone)
             }
-            IN_SYNC => {
-                let text = data.split(|&byte| byte == 0).next().unwrap_or_default();
-                Extension::InSync(str::from_utf8(text).map_err(|_| DecodeError::Extension)?.into())
-            }
+            IN_SYNC => Extension::InSync(padded_text(data)?),
+            HANDOVER => Extension::Handover(padded_text(data)?),
             other => Extension::Other(other),
         })
     }
@@ -142,6 +144,10 @@ impl Extension {
                 data.extend_from_slice(text.as_bytes());
                 IN_SYNC
             }
+            Extension::Handover(text) => {
+                data.extend_from_slice(text.as_bytes());
+                HANDOVER
+            }
             Extension::Other(kind) => *kind,
         };
         data.resize(data.len().next_multiple_of(8), 0);
@@ -151,6 +157,12 @@ impl Extension {
         out.extend_from_slice(&[0, 0]);
         out.extend_from_slice(&data);
     }
+}
+
+/// A text of any length, without its padding.
+fn padded_text(data: &[u8]) -> Result<String, DecodeError> {
+    let text = data.split(|&byte| byte == 0).next().unwrap_or_default();
+    Ok(str::from_utf8(text).map_err(|_| DecodeError::Extension)?.into())
 }
 
 /// An address as text that ends with a zero byte.

@@ -76,6 +76,8 @@ bitflags::bitflags! {
         const PROVISIONAL = 1 << 6;
         /// The sender is loading its files, so its offset does not count yet.
         const LOADING = 1 << 7;
+        /// The sender knows slot versions, and takes [`Extension::Handover`].
+        const SLOT_VERSIONS = 1 << 12;
         /// The sender takes [`compact`] packets on this link.
         const COMPACT = 1 << 13;
         /// The sender knows durable writes, and takes [`Extension::InSync`].

@@ -246,6 +246,10 @@ impl Cluster {
             self.act_on_claims(corrections);
         }
         if reply == Verdict::Granted {
+            let node = self.nodes.get(candidate);
+            if node.is_some_and(|node| self.in_sync.promise_by_vote(node, &mut self.context)) {
+                self.broadcast_pong(|node| node.id == candidate);
+            }
             self.send_to(candidate, Body::AuthAck);
         }
     }

@@ -96,7 +96,7 @@ impl Cluster {
                 Extension::ClientPort(port) => for_clients.port = port,
                 Extension::ClientTlsPort(port) => for_clients.tls_port = port,
                 Extension::AvailabilityZone(text) => zone = text,
-                Extension::InSync(_) | Extension::Other(_) => {}
+                Extension::InSync(_) | Extension::Handover(_) | Extension::Other(_) => {}
             }
         }
         let Some(node) = self.nodes.get_mut(sender) else { return };
@@ -121,12 +121,13 @@ impl Cluster {
 
     /// Notes what a ping says of its sender's shard, before its claim is judged. This node may have
     /// missed that the sender joined its shard, and would mistake a failover for a move of slots.
+    /// Returns the shard that a primary has named.
     pub(super) fn note_claimant_shard(
         &mut self,
         sender: NodeId,
         header: &Header,
         extensions: &[Extension],
-    ) {
+    ) -> Option<ShardId> {
         let named = extensions.iter().find_map(|extension| match extension {
             Extension::ShardId(id) => Some(ShardId(*id)),
             _ => None,
@@ -138,6 +139,7 @@ impl Cluster {
         if header.primary.is_none() && named == Some(own) && self.nodes.set_shard(sender, own) {
             self.context.changed();
         }
+        if header.primary.is_none() { named } else { None }
     }
 
     /// Takes the shard that a node has named. A replica that names none is in its primary's.
@@ -157,6 +159,9 @@ impl Cluster {
             && self.nodes.set_shard(sender, shard)
         {
             self.context.learned();
+            if self.has_entries() {
+                self.context.want(Step::InSync);
+            }
         }
     }
 

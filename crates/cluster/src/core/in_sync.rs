@@ -3,14 +3,19 @@
 use super::Cluster;
 use crate::bus::Extension;
 use crate::context::Step;
-use crate::in_sync::{Lead, SyncStatus};
+use crate::in_sync::{Lead, SyncFlaw, SyncStatus};
 use crate::{Effect, LogLevel, Now};
 use tessera_slot::{NodeId, Offset, SyncRequest};
 
 impl Cluster {
     /// The state of durable writes in this node's shard.
     pub fn sync_status(&self) -> SyncStatus {
-        self.in_sync.status(&self.nodes, &self.context)
+        let mut status = self.in_sync.status(&self.nodes, &self.context);
+        let is_open = !self.open.importing().is_empty() || !self.open.migrating().is_empty();
+        if self.handovers.has_moved_by_epoch || is_open && self.nodes.is_mixed() {
+            status.flaw.get_or_insert(SyncFlaw::MovedByEpoch);
+        }
+        status
     }
 
     /// Asks whether a full resync may drop this node's data, and takes a new incarnation if so. An
@@ -30,7 +35,7 @@ impl Cluster {
     pub(super) fn lead(&mut self) -> Lead<'_> {
         Lead {
             defers: self.is_contested() || self.lost_data.defers_to_replicas(&self.nodes),
-            is_importing: !self.open.importing().is_empty(),
+            is_empty: self.in_sync.is_out_of_sync(self.id()) && self.is_shard_empty(),
             in_sync: &mut self.in_sync,
             nodes: &self.nodes,
             context: &mut self.context,
@@ -46,6 +51,9 @@ impl Cluster {
         let mut leads = false;
         for text in texts.take(2) {
             leads |= self.in_sync.take(sender, text, &self.nodes, &mut self.context);
+        }
+        if self.has_entries() {
+            self.note_undecided();
         }
         if leads {
             self.detection().clear_failure_of_leader(sender);
@@ -73,6 +81,7 @@ impl Cluster {
     pub(super) fn run_in_sync(&mut self) {
         let is_challenged = std::mem::take(&mut self.nodes.me_mut().failover.is_challenged);
         let next = self.lead().proceed(is_challenged);
+        let has_new_entries = self.take_committed(&next.committed);
         // The slots of a provisional claim go back to their source first, which has their keys.
         if let Some(successor) = next.follows.filter(|_| !self.open.provisional.is_open()) {
             let outcome = self.ownership().yield_to(successor);
@@ -86,7 +95,9 @@ impl Cluster {
         }
         self.note_own_part();
         next.ask.into_iter().for_each(|id| self.ping(id));
-        if next.announces {
+        if has_new_entries {
+            self.broadcast_pong(|_| true);
+        } else if next.announces {
             let shard = self.nodes.me().shard;
             self.broadcast_pong(|node| {
                 node.has_durable_writes() && (node.is_voter() || node.shard == shard)

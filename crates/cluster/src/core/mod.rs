@@ -9,8 +9,8 @@
 mod command;
 mod compact;
 mod consequences;
-mod cutover;
 mod figures;
+mod handover;
 mod hearsay;
 mod in_sync;
 mod inspect;
@@ -34,10 +34,10 @@ use crate::membership::Membership;
 use crate::node::ShardId;
 use crate::nodes::Nodes;
 use crate::nodes_conf::{self, Loaded, NodesConfError};
-use crate::open_slots::OpenSlots;
-use crate::orphaned_keys::OrphanedKeys;
 use crate::outbox::Save;
 use crate::ownership::Ownership;
+use crate::ownership::open_slots::OpenSlots;
+use crate::ownership::orphaned_keys::OrphanedKeys;
 use crate::progress::Progress;
 use crate::rng::Rng;
 use crate::routing::Published;
@@ -46,8 +46,9 @@ use crate::state::StateTracker;
 use crate::vote::{Voter, Voting};
 use crate::{Batch, ClusterConfig, Event, LogLevel, NodesConf, Now, PrimaryLink, SaveWay};
 pub use command::{CommandContext, CommandError, Keyspace};
-pub use cutover::CannotTake;
 pub use figures::ClusterFigures;
+use handover::Handovers;
+pub use handover::{CannotTake, Release, ReleaseProgress, SlotCheck, SlotContent};
 pub use inspect::{Claims, Member, Snapshot};
 use std::net::SocketAddr;
 use tessera_slot::{Millis, NodeId, Slot};
@@ -67,6 +68,7 @@ pub struct Cluster {
     attention: Attention,
     epochs: Epochs,
     open: OpenSlots,
+    handovers: Handovers,
     state: StateTracker,
     progress: Progress,
     election: Election,
@@ -118,6 +120,7 @@ impl Cluster {
             attention: Attention::new(now.mono),
             epochs: loaded.epochs,
             open: loaded.open,
+            handovers: Handovers::default(),
             state: StateTracker::new(now.mono, loaded.fresh),
             progress: Progress::none(),
             election: Election::default(),
@@ -132,6 +135,7 @@ impl Cluster {
             last_announcement: None,
         };
         cluster.apply_own_config();
+        cluster.note_undecided();
         let found = if loaded.fresh {
             "No cluster configuration found"
         } else {
@@ -181,6 +185,7 @@ impl Cluster {
                 }
             }
             Event::WritesPaused { offset } => self.writes_paused(offset),
+            Event::SlotChecked(check) => self.take_check(check),
             Event::ConfigChanged(config) => {
                 if *config != *self.context.config() {
                     // Clients of other nodes are to get a new name or address soon.
@@ -218,7 +223,13 @@ impl Cluster {
     /// When [`Event::Tick`] is due at the latest, by the monotonic clock.
     pub fn next_timeout(&self) -> Millis {
         let retry = self.links.next_retry(&self.nodes);
-        let timers = [self.election.due(), retry, self.suspicions.due(), self.failures.due()];
+        let timers = [
+            self.election.due(),
+            retry,
+            self.suspicions.due(),
+            self.failures.due(),
+            self.next_check(),
+        ];
         let next = timers.into_iter().flatten().fold(self.attention.next_tick(), Millis::min);
         next.max(self.context.now().plus(1))
     }
@@ -231,6 +242,7 @@ impl Cluster {
         loop {
             if self.context.take_wanted(Step::InSync) {
                 self.run_in_sync();
+                self.run_handovers();
             } else if self.context.take_wanted(Step::Election) {
                 self.run_election();
             } else {
@@ -258,6 +270,10 @@ impl Cluster {
         let save = self.context.take_save().map(|save| self.nodes_conf(save == Save::Durable));
         let save = save.map(|save| NodesConf { way, ..save });
         self.context.close_batch(save);
+        if cfg!(debug_assertions) {
+            self.in_sync.validate(self.nodes.me());
+            self.validate_ownership();
+        }
         if cfg!(debug_assertions) && changed {
             self.validate();
         }
@@ -300,6 +316,7 @@ impl Cluster {
         }
         me.announced.human_name = config.announce_human_nodename;
         me.announced.zone = config.availability_zone;
+        me.dialect.slot_versions = config.slot_versions.into();
         // Nobody is to wait for a replica of which it is not known yet what it has.
         me.failover.no_failover = config.replica_no_failover || self.lost_data.is_loading();
     }

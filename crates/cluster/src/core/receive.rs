@@ -159,11 +159,13 @@ impl Cluster {
             (Body::Ping { kind, gossip, extensions }, _) => {
                 if let Some(sender) = sender {
                     self.take_registers(sender, &extensions);
+                    self.take_messages(sender, kind, &extensions);
                 }
                 if let (Go::On, Some(sender)) = (self.take_ping(link, sender, header, kind), sender)
                 {
-                    self.note_claimant_shard(sender, header, &extensions);
-                    self.take_claims(sender, header);
+                    let shard = self.note_claimant_shard(sender, header, &extensions);
+                    let claim = self.corrected(header, shard);
+                    self.take_claims(sender, &claim);
                     self.take_gossip(sender, &gossip);
                     // Gossip cannot have removed a node, but extensions can.
                     self.take_extensions(sender, extensions);
@@ -186,7 +188,8 @@ impl Cluster {
             (Body::AuthRequest, Some(sender)) => {
                 self.hear_new_role(sender, header);
                 self.candidacy().hear_request(header.primary);
-                self.take_auth_request(sender, header);
+                let claim = self.corrected(header, None);
+                self.take_auth_request(sender, &claim);
             }
             (Body::AuthAck, Some(sender)) => {
                 self.candidacy().take_vote(sender, header.current_epoch);

@@ -20,21 +20,25 @@ impl Cluster {
     }
 
     pub(super) fn send_ping_with(&mut self, link: LinkId, kind: PingKind, flags: MessageFlags) {
+        self.send_ping_of(link, kind, flags, self.extensions_for(link));
+    }
+
+    pub(super) fn extensions_for(&self, link: LinkId) -> Vec<Extension> {
         let now = self.context.now();
         let node = self.links.node_of(link);
-        let extensions = match node.and_then(|id| self.nodes.get(id)) {
+        match node.and_then(|id| self.nodes.get(id)) {
             Some(node) if node.dialect.extensions => {
                 // A node that supports light headers speaks Valkey's dialect.
                 let (me, knows_clients) = (self.nodes.me(), node.has_light_headers());
                 let mut extensions = gossip::extensions(me, &self.forgotten, now, knows_clients);
                 if node.has_durable_writes() {
-                    extensions.extend(self.in_sync.texts_for(node.shard).map(Extension::InSync));
+                    extensions.extend(self.in_sync.texts_for(node).map(Extension::InSync));
                 }
+                extensions.extend(self.entries_for(node));
                 extensions
             }
             _ => Vec::new(),
-        };
-        self.send_ping_of(link, kind, flags, extensions);
+        }
     }
 
     /// Replies to the ping of a node that this one does not know. After CLUSTER RESET the others
@@ -49,7 +53,7 @@ impl Cluster {
         self.send_ping_of(link, PingKind::Pong, MessageFlags::default(), extensions);
     }
 
-    fn send_ping_of(
+    pub(super) fn send_ping_of(
         &mut self,
         link: LinkId,
         kind: PingKind,
@@ -210,6 +214,7 @@ impl Cluster {
         let speaks_for = me.primary().and_then(|id| self.nodes.get(id)).unwrap_or(me);
         let (port, secondary_port) = me.address.wire_ports(config.base_port_is_tls());
         let mut message_flags = MessageFlags::EXT_DATA | MessageFlags::DURABLE_WRITES;
+        message_flags.set(MessageFlags::SLOT_VERSIONS, config.slot_versions);
         message_flags.set(MessageFlags::COMPACT, config.compact_bus);
         message_flags.set(MessageFlags::OUT_OF_SYNC, me.reported.is_out_of_sync);
         if me.is_primary() && self.manual.has_paused_writes() {

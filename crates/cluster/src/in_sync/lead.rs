@@ -1,11 +1,13 @@
 //! This node's own ballots and records: when it stands, and what it writes as a primary.
 
-use super::register::{Record, is_majority};
+use super::register::{Ballot, Record, is_majority};
 use super::{InSync, Stance, witnesses};
 use crate::LogLevel;
 use crate::context::{Context, Step};
 use crate::node::Node;
 use crate::nodes::Nodes;
+use crate::ownership::placement::primary_of;
+use crate::ownership::table::SlotTable;
 use tessera_slot::{DataCopy, InSyncSet, NodeId, SyncRole};
 
 /// Witnesses that have not replied are asked again this often, in milliseconds.
@@ -24,6 +26,8 @@ pub(crate) struct Next {
     pub(crate) ask: Vec<NodeId>,
     /// A record was committed. The voters and this shard's nodes are to hear it.
     pub(crate) announces: bool,
+    /// The slot entries of that record.
+    pub(crate) committed: SlotTable,
     /// This primary leads its shard, and is to outbid the node that has claimed its slots.
     pub(crate) outbids: bool,
     /// This primary was deposed long ago, and is to follow its successor.
@@ -37,8 +41,8 @@ pub(crate) struct Lead<'a> {
     pub(crate) context: &'a mut Context,
     /// This primary lets a replica go first: in a manual failover, or since that has more data.
     pub(crate) defers: bool,
-    /// Keys come to this node one by one, so it may have some without owning a slot.
-    pub(crate) is_importing: bool,
+    /// The shard has no keys that must survive, so any of its nodes may lead it.
+    pub(crate) is_empty: bool,
 }
 
 impl Lead<'_> {
@@ -52,6 +56,7 @@ impl Lead<'_> {
         }
         if self.nodes.me().is_primary() {
             self.stand_as_primary(&mut next);
+            self.replace_lost_witnesses();
         } else {
             self.give_up_under_foreign_primary();
         }
@@ -71,12 +76,13 @@ impl Lead<'_> {
         if me.shard != in_sync.shard {
             (in_sync.shard, in_sync.stance) = (me.shard, Stance::None);
             in_sync.agreed.clear();
+            in_sync.hands_over = false;
             in_sync.end_reign();
             if in_sync.copy.incarnation().is_some() {
                 in_sync.copy.renew(self.context);
             }
         }
-        if !me.is_primary() && in_sync.wanted.is_some() {
+        if !me.is_primary() && (in_sync.wanted.is_some() || in_sync.active().is_none()) {
             in_sync.stance = Stance::None;
             in_sync.end_reign();
         }
@@ -85,13 +91,7 @@ impl Lead<'_> {
     fn stand_as_primary(&mut self, next: &mut Next) {
         let (me, now) = (self.nodes.me(), self.context.now());
         let Some(record) = self.in_sync.active() else {
-            let is_wanted = self.context.config().is_durable || self.in_sync.committed.is_some();
-            match &mut self.in_sync.stance {
-                Stance::None if is_wanted && !self.defers => self.stand(),
-                Stance::Standing { .. } if !is_wanted => self.in_sync.stance = Stance::None,
-                Stance::Standing { first } => *first = witnesses::for_first_record(self.nodes),
-                _ => {}
-            }
+            self.stand_without_members();
             return;
         };
         let is_over = now.since(self.in_sync.changed_at) >= GRACE;
@@ -99,9 +99,14 @@ impl Lead<'_> {
         if let Some(successor) = other.filter(|node| node.id == record.ballot.node) {
             next.follows = is_over.then_some(successor.id);
         } else if !self.in_sync.is_member(me.id) {
-            // A shard without slots has nothing to lose.
-            if me.slots.is_empty() && other.is_none() && !self.is_importing && is_over {
+            if !self.is_empty || other.is_some() || !is_over {
+                return;
+            }
+            // The witnesses may know of slots that another node of the shard has acquired.
+            if self.nodes.others().all(|node| node.shard != me.shard && !record.has_node(node.id)) {
                 self.take_over();
+            } else if self.in_sync.stance == Stance::None {
+                self.stand();
             }
         } else if self.in_sync.stance == Stance::None
             && !self.defers
@@ -111,10 +116,60 @@ impl Lead<'_> {
         }
     }
 
+    /// Stands in an asynchronous shard, to turn durable writes on or to commit slot entries.
+    fn stand_without_members(&mut self) {
+        let in_sync = &*self.in_sync;
+        let is_durable = self.context.config().is_durable || in_sync.committed.is_some();
+        let hands_over = in_sync.hands_over || in_sync.slots_of(in_sync.shard).is_some();
+        let is_free = in_sync.register().is_none_or(|it| it.promised.node == self.nodes.my_id())
+            || self.context.now().since(in_sync.changed_at) >= GRACE;
+        match in_sync.stance {
+            Stance::None if !self.defers && (is_durable || hands_over && is_free) => self.stand(),
+            Stance::Leading { .. } if is_durable && in_sync.wanted.is_none() => self.stand(),
+            Stance::Standing { .. } if !is_durable && !hands_over => {
+                self.in_sync.stance = Stance::None;
+            }
+            Stance::Standing { .. } => {
+                self.in_sync.stance = Stance::Standing { first: self.first_witnesses() };
+            }
+            _ => {}
+        }
+    }
+
+    fn first_witnesses(&self) -> Vec<NodeId> {
+        let others = witnesses::for_first_record(self.nodes);
+        match self.context.config().is_durable {
+            true => others,
+            false => witnesses::wanted(self.nodes, &others),
+        }
+    }
+
+    /// An asynchronous shard needs no more than a majority of today's voters. If it lacks a quorum,
+    /// the successor of each silent witness takes its place.
+    fn replace_lost_witnesses(&mut self) {
+        let in_sync = &mut *self.in_sync;
+        let is_late = self.context.now().since(in_sync.changed_at) >= GRACE;
+        if !is_late || in_sync.active().is_some() || in_sync.wanted.is_some() {
+            return;
+        }
+        for id in in_sync.awaited_witnesses(false) {
+            let witness = self.nodes.get(id);
+            if witness.is_some_and(|node| node.is_voter() || node.is_healthy()) {
+                continue;
+            }
+            let successor = witness.and_then(|node| primary_of(self.nodes, node.shard));
+            let successor = successor.filter(|node| node.is_voter()).unwrap_or(self.nodes.me());
+            let register = in_sync.registers.get_mut(&in_sync.shard);
+            if let Some(record) = register.and_then(|register| register.record.as_mut()) {
+                record.replace_witness(id, successor.id);
+            }
+        }
+    }
+
     /// Asks the witnesses for a higher ballot. This node is a member, or the shard has none.
     pub(crate) fn stand(&mut self) {
         let ballot = self.in_sync.next_ballot(self.nodes.my_id(), 1, self.context);
-        self.in_sync.stance = Stance::Standing { first: witnesses::for_first_record(self.nodes) };
+        self.in_sync.stance = Stance::Standing { first: self.first_witnesses() };
         self.context
             .log(LogLevel::Notice, format!("Standing for term {} of my shard.", ballot.term));
         self.context.want(Step::InSync);
@@ -132,11 +187,22 @@ impl Lead<'_> {
     fn write_override(&mut self, members: Vec<DataCopy>) {
         let me = self.nodes.my_id();
         let ballot = self.in_sync.next_ballot(me, OVERRIDE_STEP, self.context);
-        let (witnesses, joining) = (vec![me], Vec::new());
-        self.in_sync
-            .write(Record { ballot, version: 1, members, witnesses, joining }, self.context);
+        self.write_first(ballot, members, vec![me], Vec::new());
         self.in_sync.stance = Stance::None;
         self.context.want(Step::InSync);
+    }
+
+    /// Writes the first record of a ballot. It inherits the slot entries.
+    fn write_first(
+        &mut self,
+        ballot: Ballot,
+        members: Vec<DataCopy>,
+        witnesses: Vec<NodeId>,
+        joining: Vec<NodeId>,
+    ) {
+        let slots = self.in_sync.slots_of(self.in_sync.shard).cloned().unwrap_or_default();
+        let record = Record { ballot, version: 1, members, witnesses, joining, slots };
+        self.in_sync.write(record, self.context);
     }
 
     /// A primary that does not know durable writes has taken the shard over. The record is void
@@ -159,8 +225,9 @@ impl Lead<'_> {
     fn count_promises(&mut self) {
         let in_sync = &mut *self.in_sync;
         let Stance::Standing { first } = &in_sync.stance else { return };
+        let needs_no_copy = self.is_empty && self.nodes.me().is_primary();
         let has_won = match in_sync.active() {
-            Some(_) if !in_sync.is_member(self.nodes.my_id()) => {
+            Some(_) if !in_sync.is_member(self.nodes.my_id()) && !needs_no_copy => {
                 in_sync.stance = Stance::None;
                 return;
             }
@@ -168,7 +235,8 @@ impl Lead<'_> {
             // The primary that has written the last record may not have turned the mode off yet.
             None => {
                 let last = in_sync.register().and_then(|it| it.record.as_ref());
-                let may_lead = last.filter(|_| in_sync.committed.is_some());
+                let may_lead =
+                    last.filter(|it| in_sync.committed.is_some() || !it.slots.is_empty());
                 may_lead.map_or_else(
                     || is_majority(first, &in_sync.agreed),
                     |it| it.is_quorum(&in_sync.agreed),
@@ -187,19 +255,22 @@ impl Lead<'_> {
         let (me, nodes) = (self.nodes.my_id(), self.nodes);
         let Some(register) = self.in_sync.register() else { return };
         let ballot = register.promised;
-        let is_continued = self.in_sync.committed.is_some();
+        let is_continued = self.in_sync.committed.is_some() || register.slots().is_some();
         let basis = register.record.clone().filter(|it| is_continued || !it.members.is_empty());
         let (members, witnesses, joining) = match basis {
             Some(Record { members, witnesses, joining, .. }) => (members, witnesses, joining),
             None => (Vec::new(), first, Vec::new()),
         };
-        if self.in_sync.wanted.is_none() {
+        if self.in_sync.is_out_of_sync(me) {
+            self.begin_reign(Vec::new());
+        } else if self.in_sync.wanted.is_none()
+            && (self.context.config().is_durable || !members.is_empty())
+        {
             let lives = |copy: &DataCopy| nodes.get(copy.node).is_some_and(|it| !it.has_failed());
             self.begin_reign(members.into_iter().filter(|it| it.node != me && lives(it)).collect());
         }
         let (members, request) = self.wanted_members();
-        self.in_sync
-            .write(Record { ballot, version: 1, members, witnesses, joining }, self.context);
+        self.write_first(ballot, members, witnesses, joining);
         self.in_sync.stance = Stance::Leading { is_committed: false, request };
         self.in_sync.proof = None;
     }
@@ -229,6 +300,11 @@ impl Lead<'_> {
         let record = in_sync.register().and_then(|it| it.record.clone());
         let Some(record) = record.filter(|it| it.is_quorum(&in_sync.agreed)) else { return false };
         next.announces = true;
+        next.committed = record.slots;
+        if in_sync.wanted.is_none() {
+            in_sync.stance = Stance::Leading { is_committed: true, request };
+            return true;
+        }
         if record.members.is_empty() {
             self.context.log(LogLevel::Notice, "Durable writes are off in my shard.");
             in_sync.stance = Stance::None;

@@ -10,7 +10,7 @@
 //! 2. A replica then wins the usual election, which decides where clients are sent (`election/`).
 //! 3. The new primary *leads*: it writes a record under its ballot. That record is *committed* when
 //!    a quorum has it and has promised nothing higher. Only then may the primary commit writes.
-//! 4. Each change of the members or of the witnesses is a further record.
+//! 4. Each change of the members, the witnesses or the slots (`slots.rs`) is a further record.
 //!
 //! docs/protocols.md gives the reasons. Not here: the commit of writes, the lease, and which
 //! replicas should be members (`tessera_replication::Commit`); the pings (`core/in_sync.rs`).
@@ -18,6 +18,7 @@
 mod lead;
 mod own_copy;
 mod register;
+mod slots;
 mod status;
 mod witnesses;
 
@@ -88,6 +89,8 @@ pub(crate) struct InSync {
     /// The duty that the driver knows.
     published: SyncDuty,
     sweep_at: Millis,
+    /// This primary is about to hand slots over, or has done so.
+    hands_over: bool,
 }
 
 impl InSync {
@@ -105,6 +108,7 @@ impl InSync {
             reigns: 0,
             is_probing: false,
             proof: None,
+            hands_over: false,
             published: SyncDuty::default(),
             sweep_at: now.plus(SWEEP_EVERY),
         }
@@ -115,13 +119,22 @@ impl InSync {
         let registers: Vec<_> = self.registers.iter().map(|(of, it)| it.to_text(*of)).collect();
         let registers = (!registers.is_empty()).then(|| format!(" inSync {}", registers.join(",")));
         let kept = self.copy.kept().map(|kept| format!(" keptCopy {}", kept.to_text()));
-        registers.into_iter().chain(kept).collect()
+        registers.into_iter().chain(self.slot_records()).chain(kept).collect()
     }
 
-    /// The registers that a ping to a node of this shard carries.
-    pub(crate) fn texts_for(&self, theirs: ShardId) -> impl Iterator<Item = String> {
-        let shards = [Some(self.shard), (theirs != self.shard).then_some(theirs)];
-        shards.into_iter().flatten().filter_map(|of| Some(self.registers.get(&of)?.to_text(of)))
+    /// The registers that a ping to this node carries.
+    pub(crate) fn texts_for(&self, receiver: &Node) -> impl Iterator<Item = String> {
+        let shards = [Some(self.shard), (receiver.shard != self.shard).then_some(receiver.shard)];
+        shards.into_iter().flatten().filter_map(|shard| {
+            let register = self.registers.get(&shard)?;
+            let text = register.to_text(shard);
+            Some(match register.slots() {
+                Some(slots) if receiver.has_slot_versions() => {
+                    format!("{text}/{}", slots.to_text())
+                }
+                _ => text,
+            })
+        })
     }
 
     /// Merges a register that a node has sent. True if it shows that the sender leads its shard
@@ -140,6 +153,9 @@ impl InSync {
         let mine = self.registers.entry(shard).or_default();
         let (is_newer, is_higher) =
             (mine.has_older_record_than(&theirs), theirs.promised > mine.promised);
+        if is_newer && mine.slots() != theirs.slots() {
+            context.want(Step::Hurry);
+        }
         let has_changed = mine.merge(&theirs);
         let agrees = mine.agrees_with(&theirs);
         let leads = |record: &Record| {
@@ -148,7 +164,8 @@ impl InSync {
         let leads = mine.active().is_some_and(leads);
         // The reply of a witness is a promise. A shard without a record may ask any voter.
         let is_witness = |record: &Record| record.all_witnesses().any(|id| id == nodes.my_id());
-        let is_promise = mine.active().is_none() || mine.record.as_ref().is_some_and(is_witness);
+        let is_first = mine.active().is_none() && mine.slots().is_none();
+        let is_promise = is_first || mine.record.as_ref().is_some_and(is_witness);
         match (has_changed, is_promise || shard == self.shard) {
             (true, true) => context.save_durably(),
             (true, false) => context.save_lazily(),
@@ -307,7 +324,9 @@ impl InSync {
             None if is_active || context.config().is_durable => SyncRole::Starting,
             // The mode is off only when that is committed. Until then the next record may name this
             // node again, so nodes.conf must go on vouching for its copy.
-            None if matches!(self.stance, Stance::Leading { .. }) => SyncRole::Starting,
+            None if matches!(self.stance, Stance::Leading { .. }) && self.wanted.is_some() => {
+                SyncRole::Starting
+            }
             None => SyncRole::Off,
         }
     }
@@ -339,6 +358,25 @@ impl InSync {
             context
                 .log(LogLevel::Warning, "I do not lead my shard any more. Replies that wait fail.");
             self.publish_role(SyncRole::Starting, context);
+        }
+    }
+
+    /// Checks the invariants that hold between any two calls of the core.
+    pub(crate) fn validate(&self, me: &Node) {
+        assert!(self.committed.is_none() || self.wanted.is_some(), "a set outside of a reign");
+        let Some(register) = self.register() else {
+            assert_eq!(self.stance, Stance::None, "a ballot without a register");
+            return;
+        };
+        let written = register.record.as_ref().map(|record| record.ballot);
+        assert!(written <= Some(register.promised), "a record above the promised ballot");
+        if self.stance != Stance::None {
+            assert_eq!(register.promised.node, me.id, "this node stands by another's ballot");
+        }
+        if let Stance::Leading { .. } = self.stance {
+            assert!(me.is_primary(), "a replica leads its shard");
+            assert_eq!(written, Some(register.promised), "a leader without a record of its own");
+            assert!(self.active().is_none() || self.is_member(me.id), "a leader outside the set");
         }
     }
 

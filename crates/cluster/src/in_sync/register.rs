@@ -7,8 +7,12 @@
 //! shard/term/node[/term/node/version/node.incarnation+…/witness+…/witness+…]
 //!       promised  ballot            members            witnesses joining
 //! ```
+//!
+//! Pings to nodes with slot versions add `/slots`. nodes.conf has these in a variable of their own,
+//! so that older releases can read the file.
 
 use crate::node::ShardId;
+use crate::ownership::table::SlotTable;
 use std::collections::BTreeSet;
 use tessera_slot::{DataCopy, Incarnation, NodeId};
 
@@ -37,6 +41,8 @@ pub(crate) struct Record {
     pub(crate) witnesses: Vec<NodeId>,
     /// The witnesses that take over. A quorum needs a majority of these too.
     pub(crate) joining: Vec<NodeId>,
+    /// The last known entry of each slot that the shard has released, acquired or declined.
+    pub(crate) slots: SlotTable,
 }
 
 impl Record {
@@ -57,6 +63,16 @@ impl Record {
     pub(crate) fn is_quorum(&self, nodes: &BTreeSet<NodeId>) -> bool {
         is_majority(&self.witnesses, nodes)
             && (self.joining.is_empty() || is_majority(&self.joining, nodes))
+    }
+
+    pub(crate) fn replace_witness(&mut self, old: NodeId, new: NodeId) {
+        for list in [&mut self.witnesses, &mut self.joining] {
+            if let Some(witness) = list.iter_mut().find(|witness| **witness == old) {
+                *witness = new;
+            }
+            list.sort_unstable();
+            list.dedup();
+        }
     }
 
     /// Takes out a witness that an operator has removed from the cluster. True if it was one.
@@ -90,6 +106,11 @@ impl Register {
         self.record.as_ref().filter(|record| !record.members.is_empty())
     }
 
+    /// The record's slot entries, if it has any.
+    pub(crate) fn slots(&self) -> Option<&SlotTable> {
+        self.record.as_ref().map(|record| &record.slots).filter(|slots| !slots.is_empty())
+    }
+
     fn stamp(&self) -> Option<(Ballot, u64)> {
         self.record.as_ref().map(Record::stamp)
     }
@@ -110,13 +131,18 @@ impl Register {
         self.promised = self.promised.max(other.promised);
         if is_newer {
             self.record.clone_from(&other.record);
+        } else if self.stamp() == other.stamp() && self.slots().is_none() && other.slots().is_some()
+        {
+            // A node without slot versions has passed the record on.
+            self.record.clone_from(&other.record);
+            return true;
         }
         is_higher || is_newer
     }
 
     pub(crate) fn to_text(&self, shard: ShardId) -> String {
         let head = format!("{}/{}/{}", shard.0, self.promised.term, self.promised.node);
-        let Some(Record { ballot, version, members, witnesses, joining }) = &self.record else {
+        let Some(Record { ballot, version, members, witnesses, joining, .. }) = &self.record else {
             return head;
         };
         let members = join(members, |copy| format!("{}.{}", copy.node, copy.incarnation.0));
@@ -131,12 +157,16 @@ impl Register {
         let promised = ballot(term, node)?;
         let record = match *rest {
             [] => None,
-            [term, node, version, members, witnesses, joining] => Some(Record {
+            [term, node, version, members, witnesses, joining, ref slots @ ..] => Some(Record {
                 ballot: ballot(term, node).filter(|ballot| *ballot <= promised)?,
                 version: number(version)?,
                 members: list(members, DataCopy::MOST, member)?,
                 witnesses: names(witnesses).filter(|names| !names.is_empty())?,
                 joining: names(joining)?,
+                slots: match slots.first() {
+                    Some(text) => SlotTable::parse(text).filter(|slots| !slots.is_empty())?,
+                    None => SlotTable::default(),
+                },
             }),
             _ => return None,
         };
@@ -181,7 +211,8 @@ mod tests {
         let ballot = Ballot { term, node: id(1) };
         let members = vec![DataCopy { node: id(1), incarnation: Incarnation(7) }];
         let (witnesses, joining) = (vec![id(1), id(2), id(3)], vec![id(3), id(4), id(5)]);
-        let record = Record { ballot, version, members, witnesses, joining };
+        let record =
+            Record { slots: SlotTable::default(), ballot, version, members, witnesses, joining };
         Register { promised: ballot, record: Some(record) }
     }
 

@@ -55,6 +55,8 @@ pub enum SyncFlaw {
     Voter(NodeId),
     #[error("cluster-config-save-behavior best-effort lets this node forget its promises")]
     BestEffort,
+    #[error("slots have moved by config epoch because a node lacks slot versions")]
+    MovedByEpoch,
 }
 
 /// The state of durable writes in this node's shard.
@@ -89,7 +91,7 @@ impl InSync {
             (None, None) => Vec::new(),
         };
         set.sort_unstable();
-        let is_late = context.now().since(self.changed_at) >= MISSED_AFTER;
+        let is_late = self.is_on() && context.now().since(self.changed_at) >= MISSED_AFTER;
         let missed = if is_late { self.awaited_witnesses(false) } else { Vec::new() };
         SyncStatus {
             state,

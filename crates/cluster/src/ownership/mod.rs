@@ -1,17 +1,28 @@
-//! Roles and slots as nodes claim them: the higher config epoch wins. What a claim means for the
-//! rest of the node, and whom it must tell, is done by the caller, whom [`Outcome`]s say it.
+//! Roles, and the owners of slots.
+//!
+//! A slot that has been handed over has a versioned entry (`entry.rs`), which names its shard
+//! (`placement.rs`). Everything else follows the claims of nodes: the higher config epoch wins.
+//! The caller acts on the [`Outcome`] of a claim.
+//!
+//! Not here: the steps of a handover (`core/handover`) and their commit (`in_sync`).
 
-mod defence;
+pub(crate) mod by_epoch;
+pub(crate) mod entry;
+pub(crate) mod open_slots;
+pub(crate) mod orphaned_keys;
+pub(crate) mod placement;
 mod slots;
+pub(crate) mod table;
 #[cfg(test)]
 mod tests;
+pub(crate) mod versions;
 
 use crate::bus::{Body, Header, MessageFlags};
 use crate::context::Context;
 use crate::epochs::Epochs;
 use crate::node::{Node, Role, ShardId, Support};
 use crate::nodes::Nodes;
-use crate::open_slots::{Hearsay, OpenSlots};
+use crate::ownership::open_slots::{Hearsay, OpenSlots};
 use crate::slot_sets::{common, minus};
 use crate::{Effect, LogLevel};
 use slots::Claim;
@@ -163,6 +174,7 @@ impl Ownership<'_> {
         epoch: Epoch,
         slots: &SlotSet,
     ) -> Vec<Outcome> {
+        let slots = &self.corrected_claim(owner, slots, false);
         let me = self.nodes.me();
         let is_remote = !self.nodes.same_shard(owner, me.id) && !self.open.must_outdo(owner);
         let is_beaten = me.is_primary() && me.config_epoch < epoch;
@@ -191,6 +203,8 @@ impl Ownership<'_> {
     }
 
     fn believe_update(&mut self, owner: NodeId, epoch: Epoch, slots: &SlotSet) -> Vec<Outcome> {
+        // Entries may have come while the owner was asked.
+        let slots = &self.corrected_claim(owner, slots, false);
         if owner == self.nodes.my_id() {
             return self.take_reminder(epoch, slots).into_iter().collect();
         }
@@ -415,7 +429,9 @@ impl Ownership<'_> {
 
     /// This replica becomes an empty primary of a new shard (CLUSTER REPLICATE NO ONE).
     pub(crate) fn leave_for(&mut self, shard: ShardId) {
+        let versions = std::mem::take(&mut self.open.versions);
         self.become_empty_primary();
+        self.open.versions = versions;
         self.nodes.set_shard(self.nodes.my_id(), shard);
         self.context.log(LogLevel::Notice, format!("Moving myself to a new shard {}", shard.0));
         self.context.changed_durably();

@@ -72,7 +72,9 @@ impl Ownership<'_> {
         let from_shard = imports.filter(|(_, from)| self.nodes.same_shard(**from, former));
         let imported: SlotSet = from_shard.map(|(slot, _)| *slot).collect();
         let mine = minus(&common(released, &imported), &self.open.promised);
-        if mine.is_empty() || self.is_behind || self.open.has_successor {
+        // Between durable shards only a committed release gives a slot away.
+        let needs_release = self.nodes.me().failover.is_durable && !self.nodes.is_mixed();
+        if mine.is_empty() || needs_release || self.is_behind || self.open.has_successor {
             return false;
         }
         let name = self.nodes.name_of(former);
@@ -175,12 +177,7 @@ impl Ownership<'_> {
             return vec![Outcome::HasOrphans];
         }
         if !taken.mine.is_empty() {
-            if self.nodes.me().slots.is_empty() && !self.context.config().allow_replica_migration {
-                let name = self.nodes.name_of(sender);
-                let text =
-                    format!("My last slot was migrated to node {name}. I am now an empty primary.");
-                self.context.log(LogLevel::Notice, text);
-            }
+            self.log_if_emptied(sender);
             if !keeps_keys {
                 self.context.push(Effect::DropKeys(Box::new(taken.mine.clone())));
             }
@@ -188,9 +185,23 @@ impl Ownership<'_> {
         Vec::new()
     }
 
+    /// Logs that this primary has lost its last slot, and stays a primary.
+    pub(super) fn log_if_emptied(&mut self, winner: NodeId) {
+        if self.nodes.me().slots.is_empty() && !self.context.config().allow_replica_migration {
+            let name = self.nodes.name_of(winner);
+            let text =
+                format!("My last slot was migrated to node {name}. I am now an empty primary.");
+            self.context.log(LogLevel::Notice, text);
+        }
+    }
+
     /// Follows another primary if this node's own has lost its last slots to `winner`. This node
     /// stays in its shard while that may get slots back. `None`: nothing changes.
-    fn follow_if_empty(&mut self, winner: NodeId, lost: &SlotSet) -> Option<Vec<Outcome>> {
+    pub(super) fn follow_if_empty(
+        &mut self,
+        winner: NodeId,
+        lost: &SlotSet,
+    ) -> Option<Vec<Outcome>> {
         let me = self.nodes.me();
         let my_primary = me.primary().unwrap_or(me.id);
         if self.nodes.get(my_primary).is_some_and(|node| !node.slots.is_empty()) {
@@ -200,7 +211,8 @@ impl Ownership<'_> {
         let is_failover = |node: &Node| node.reported.omits_shard && node.slots.set() == lost;
         let may_follow = self.context.config().allow_replica_migration
             || self.nodes.get(winner).is_some_and(is_failover);
-        let may_leave = may_follow && self.open.kept.is_empty();
+        let may_leave =
+            may_follow && self.open.kept.is_empty() && self.open.undecided.all().is_empty();
         let next = match self.nodes.same_shard(winner, me.id) {
             true => winner,
             false => self.successor_of(my_primary).or(may_leave.then_some(winner))?,

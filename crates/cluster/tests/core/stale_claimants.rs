@@ -54,7 +54,7 @@ fn epoch(node: &Node) -> u64 {
 
 /// Node 1 takes a slot from node 2 as a whole, by epoch 8.
 pub(crate) fn take_whole(node: &mut Node) {
-    node.cluster.expect_slots(at(node.now), id(2));
+    node.cluster.expect_slots(at(node.now), id(2), id(0));
     hear(node, Header { current_epoch: Epoch(9), ..header(2) });
     let slots = SlotSet::from_iter([Slot::from_low_bits(7000)]);
     assert_eq!(node.cluster.take_slots(at(node.now), &slots, id(2)), Ok(()));

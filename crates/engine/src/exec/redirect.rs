@@ -170,10 +170,13 @@ impl Engine {
     }
 }
 
-/// A command waits for the confirmation of its slot. Even a read is refused while the cluster is
-/// down, since the wait would have no end.
+/// A command waits for the handover of its slot. Even a read is refused while the cluster or the
+/// slot's target is down, since the wait may have no end.
 fn await_majority(routing: &RoutingView, slot: Slot) -> Fail {
     match routing.state {
+        ClusterState::Ok if routing.owner(slot).is_some_and(|owner| owner.failed) => {
+            Fail::text("CLUSTERDOWN Hash slot not served")
+        }
         ClusterState::Ok => Busy::slot(slot).into(),
         ClusterState::Fail(_) => Fail::text(DOWN),
     }

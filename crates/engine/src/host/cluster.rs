@@ -2,6 +2,7 @@
 
 use crate::{Args, ClientInfo, Fail, Outcome};
 use std::sync::Arc;
+use std::task::Poll;
 use tessera_cluster::{ClusterFigures, RoutingView};
 use tessera_resp::Reply;
 use tessera_slot::{NodeId, Offset, SlotSet};
@@ -23,6 +24,8 @@ pub trait ClusterHost {
     fn begin_slot_edits(&self);
     /// Lets the commands since [`Host::begin_slot_edits`] take effect.
     fn end_slot_edits(&self);
+    /// Hands the slot of a CLUSTER SETSLOT NODE over. The command runs again while that is pending.
+    fn hand_slot_over(&self, client: &Arc<ClientInfo>, args: Args<'_>) -> Poll<Result<(), Fail>>;
     /// At how many replicas CLUSTER SETSLOT must be known before it is carried out here, and how
     /// long they may take, in milliseconds (0: any time). `None`: no replica would understand it.
     ///

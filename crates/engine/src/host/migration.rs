@@ -26,13 +26,18 @@ pub trait MigrationHost {
     /// # Errors
     /// Why it cannot begin.
     fn import_slots(&self, task: &Arc<ImportTask>) -> Result<(), Fail>;
-    /// Prepares the claim to the slots of a migration. A later call renews that if need be.
+    /// Prepares the cutover of a migration. A later call renews that if need be.
     fn expect_slots(&self, job: &SlotMigration);
     /// Claims the slots of a migration, whose data this node has.
     ///
     /// # Errors
     /// Why it cannot.
     fn take_slots(&self, job: &SlotMigration) -> Result<(), CannotTake>;
+    /// Acquires the slots of a migration, which its source has released.
+    ///
+    /// # Errors
+    /// Why it cannot.
+    fn acquire_slots(&self, job: &SlotMigration) -> Result<(), CannotTake>;
     /// Has the keys of a failed import deleted, and then calls
     /// [`Engine::end_import`](crate::Engine::end_import). Called with slots locked, so it only
     /// leaves it for another thread.

@@ -2,6 +2,7 @@
 
 pub(crate) mod atomic;
 pub(crate) mod by_key;
+pub(crate) mod handover;
 
 /// The keys and slots that move between nodes.
 #[derive(Default)]

@@ -3,6 +3,7 @@
 use super::{FakeChange, FakeHost};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::task::Poll;
 use tessera_cluster::{CannotTake, ClusterFigures, RoutingView};
 use tessera_config::special::{PrimaryAddress, ReplicaOf};
 use tessera_config::{Config, Directive, SetError};
@@ -32,6 +33,10 @@ impl ClusterHost for FakeHost {
     fn begin_slot_edits(&self) {}
 
     fn end_slot_edits(&self) {}
+
+    fn hand_slot_over(&self, _: &Arc<ClientInfo>, _: Args<'_>) -> Poll<Result<(), Fail>> {
+        Poll::Ready(Ok(()))
+    }
 
     fn replicas_for_setslot(
         &self,
@@ -111,6 +116,10 @@ impl MigrationHost for FakeHost {
     }
 
     fn expect_slots(&self, _: &SlotMigration) {}
+
+    fn acquire_slots(&self, job: &SlotMigration) -> Result<(), CannotTake> {
+        self.take_slots(job)
+    }
 
     fn take_slots(&self, _: &SlotMigration) -> Result<(), CannotTake> {
         Err(CannotTake::Replica)

@@ -23,10 +23,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Release};
 use tessera_cluster::{Effect, Event};
-use tessera_engine::{ClientInfo, DelayedReply, Departure, Mode, Operation, SlotMigration};
+use tessera_engine::{
+    ClientInfo, DelayedReply, Departure, Mode, Operation, SlotMigration, check_slot, close_slots,
+};
 use tessera_replication::Commit;
 use tessera_resp::Value;
-use tessera_slot::{Millis, Offset, SlotSet, SlotState, SyncDuty, SyncRole};
+use tessera_slot::{Millis, Offset, Slot, SlotSet, SlotState, SyncDuty, SyncRole};
 
 /// A deletion of at most this many keys is finished before the next task.
 const FEW_KEYS: usize = 10_000;
@@ -64,6 +66,8 @@ pub(super) fn is_for_applier(effect: &Effect) -> bool {
             | Effect::ResumeWrites
             | Effect::InSync(_)
             | Effect::RepeatMigrations(_)
+            | Effect::CloseSlots(_)
+            | Effect::CheckSlot(_)
     ) || needs_exclusive(effect)
 }
 
@@ -312,6 +316,10 @@ impl Applier {
                 engine.repeat_migrations(thread, &slots);
                 self.server.wake_senders(usize::MAX);
             }
+            Effect::CloseSlots(slots) => self.close_slots(thread, &slots),
+            Effect::CheckSlot(check) => {
+                self.cluster.event(Event::SlotChecked(check_slot(engine, thread, check)));
+            }
             Effect::OpenLink { .. }
             | Effect::CloseLink { .. }
             | Effect::LinkKnown { .. }
@@ -320,6 +328,11 @@ impl Applier {
             | Effect::Published { .. }
             | Effect::Log { .. } => unreachable!("the control thread keeps it"),
         }
+    }
+
+    fn close_slots(&self, thread: usize, slots: &[Slot]) {
+        close_slots(&self.server.engine, thread, slots);
+        self.server.wake_senders(usize::MAX);
     }
 
     /// Gives the commit its duty.
@@ -378,7 +391,7 @@ impl Applier {
         }
         let Some(view) = self.cluster.routing() else { return };
         let _global = engine.keyspace.enter(thread);
-        engine.end_inherited_imports(|slot| view.is_mine(slot), dropped);
+        engine.end_inherited_imports(|slot| view.is_surely_mine(slot), dropped);
     }
 
     fn resume_writes(&self) {

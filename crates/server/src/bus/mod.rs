@@ -14,6 +14,7 @@ mod filter;
 mod journal;
 mod link;
 mod log;
+mod moves;
 mod published;
 mod pulse;
 mod secret;
@@ -28,9 +29,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Release};
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use tessera_cluster::{
-    Batch, CannotTake, ClientAddress, Cluster, ClusterConfig, ClusterFigures, ClusterState,
-    CommandContext, Event, FailReason, LinkId, PreferredEndpoint, PrimaryLink, RoutingView,
-    SyncStatus,
+    Batch, ClientAddress, Cluster, ClusterConfig, ClusterFigures, ClusterState, CommandContext,
+    Event, FailReason, LinkId, PreferredEndpoint, PrimaryLink, RoutingView, SyncStatus,
 };
 use tessera_config::Config;
 use tessera_engine::{
@@ -261,60 +261,6 @@ impl ClusterHandle {
     /// The in-sync set of this node's shard, and this node's part in it.
     pub(crate) fn sync_status(&self) -> SyncStatus {
         self.core.lock().sync_status()
-    }
-
-    /// Prepares the claim to slots that a node is about to hand over.
-    pub(crate) fn expect_slots(&self, from: NodeId) {
-        let mut core = self.core.lock();
-        core.expect_slots(crate::system::time::now(), from);
-        self.queue_batches(&mut core);
-    }
-
-    /// Claims slots that a node hands over.
-    pub(crate) fn take_slots(&self, slots: &SlotSet, from: NodeId) -> Result<(), CannotTake> {
-        let mut core = self.core.lock();
-        let taken = core.take_slots(crate::system::time::now(), slots, from);
-        self.queue_batches(&mut core);
-        taken
-    }
-
-    /// Allows a node to claim slots of this one.
-    pub(crate) fn grant_slots(&self, slots: &SlotSet, to: NodeId) {
-        let mut core = self.core.lock();
-        core.grant_slots(crate::system::time::now(), slots, to);
-        self.queue_batches(&mut core);
-    }
-
-    /// Claims this node's slots anew, where another node may have been allowed to take some.
-    pub(crate) fn reclaim_slots(&self, granted: &SlotSet) -> Result<(), CannotTake> {
-        let mut core = self.core.lock();
-        let reclaimed = core.reclaim_slots(crate::system::time::now(), granted);
-        self.queue_batches(&mut core);
-        reclaimed
-    }
-
-    /// Asks a node what it claims.
-    pub(crate) fn ask(&self, node: NodeId) {
-        let mut core = self.core.lock();
-        core.ask(crate::system::time::now(), node);
-        self.queue_batches(&mut core);
-    }
-
-    /// Pings the voters.
-    pub(crate) fn ask_voters(&self) {
-        let mut core = self.core.lock();
-        core.ask_voters(crate::system::time::now());
-        self.queue_batches(&mut core);
-    }
-
-    /// Since when a majority of the voters has replied, by the monotonic clock.
-    pub(crate) fn majority_replied_at(&self) -> Option<Millis> {
-        self.core.lock().majority_replied_at(crate::system::time::now())
-    }
-
-    /// When a node last answered, by the monotonic clock.
-    pub(crate) fn replied_at(&self, node: NodeId) -> Option<Millis> {
-        self.core.lock().replied_at(node)
     }
 
     /// Has the keys of a failed import of slots deleted.
@@ -633,6 +579,7 @@ pub(crate) fn cluster_config(config: &Config) -> ClusterConfig {
         is_durable: config.replication.target_sync_replicas != 0,
         min_sync_replicas: config.replication.min_sync_replicas,
         compact_bus: true,
+        slot_versions: true,
         boot_id: crate::system::time::boot_id(),
     }
 }

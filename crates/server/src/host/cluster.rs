@@ -2,6 +2,7 @@
 
 use super::ServerHost;
 use std::sync::Arc;
+use std::task::Poll;
 use tessera_cluster::{ClusterFigures, RoutingView};
 use tessera_engine::{Args, ClientInfo, ClusterHost, DelayedReply, Fail, Outcome};
 use tessera_resp::Reply;
@@ -34,6 +35,14 @@ impl ClusterHost for ServerHost {
         if let Some(cluster) = &self.server().cluster {
             cluster.end_slot_edits();
         }
+    }
+
+    fn hand_slot_over(&self, client: &Arc<ClientInfo>, args: Args<'_>) -> Poll<Result<(), Fail>> {
+        let server = self.server();
+        let Some(cluster) = &server.cluster else { return Poll::Ready(Ok(())) };
+        let argv: Vec<&[u8]> = args.from(1).collect();
+        let progress = cluster.hand_slot_over(&server.engine, client, &argv);
+        progress.map_err(|error| Fail::text(error.to_string()))
     }
 
     fn replicas_for_setslot(

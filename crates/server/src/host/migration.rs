@@ -28,13 +28,18 @@ impl MigrationHost for ServerHost {
 
     fn expect_slots(&self, job: &SlotMigration) {
         if let Some(cluster) = &self.server().cluster {
-            cluster.expect_slots(job.source);
+            cluster.expect_slots(job);
         }
     }
 
     fn take_slots(&self, job: &SlotMigration) -> Result<(), CannotTake> {
         let server = self.server();
-        server.cluster.as_ref().ok_or(CannotTake::Replica)?.take_slots(&job.slots, job.source)
+        server.cluster.as_ref().ok_or(CannotTake::Replica)?.take_slots(job)
+    }
+
+    fn acquire_slots(&self, job: &SlotMigration) -> Result<(), CannotTake> {
+        let server = self.server();
+        server.cluster.as_ref().ok_or(CannotTake::Replica)?.acquire_slots(job)
     }
 
     fn clean_up(&self, job: &Arc<SlotMigration>) {

@@ -7,6 +7,7 @@ use super::Bug;
 use crate::rng::Rng;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::Poll;
 use std::time::Duration;
 use tessera_cluster::ClusterFigures;
 use tessera_cluster::{CannotTake, Cluster, CommandContext, LinkId, Now, RoutingView};
@@ -138,6 +139,14 @@ impl ClusterHost for SimHost {
 
     fn end_slot_edits(&self) {}
 
+    fn hand_slot_over(&self, client: &Arc<ClientInfo>, args: Args<'_>) -> Poll<Result<(), Fail>> {
+        let argv: Vec<&[u8]> = args.from(1).collect();
+        let progress =
+            self.with_core(|core, now| core.hand_slot_over(now, &self.context(client), &argv));
+        let progress = progress.expect("the core is lent while commands run");
+        progress.map_err(|error| Fail::text(error.to_string()))
+    }
+
     fn replicas_for_setslot(
         &self,
         client: &Arc<ClientInfo>,
@@ -201,6 +210,7 @@ impl MigrationHost for SimHost {
     }
 
     fn export_slots(&self, job: &Arc<SlotMigration>) -> Result<(), Fail> {
+        self.with_core(|core, now| core.offer_slots(now, job.target));
         self.noted().exports.push(Arc::clone(job));
         Ok(())
     }
@@ -210,11 +220,18 @@ impl MigrationHost for SimHost {
     }
 
     fn expect_slots(&self, job: &SlotMigration) {
-        self.with_core(|core, now| core.expect_slots(now, job.source));
+        self.with_core(|core, now| core.expect_slots(now, job.source, job.name));
     }
 
     fn take_slots(&self, job: &SlotMigration) -> Result<(), CannotTake> {
         let taken = self.with_core(|core, now| core.take_slots(now, &job.slots, job.source));
+        taken.ok_or(CannotTake::Replica)??;
+        self.noted().claimed.push((job.name, job.slots.clone()));
+        Ok(())
+    }
+
+    fn acquire_slots(&self, job: &SlotMigration) -> Result<(), CannotTake> {
+        let taken = self.with_core(|core, now| core.acquire_slots(now, &job.slots, job.name));
         taken.ok_or(CannotTake::Replica)??;
         self.noted().claimed.push((job.name, job.slots.clone()));
         Ok(())

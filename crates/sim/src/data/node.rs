@@ -354,6 +354,17 @@ impl Node {
                 self.engine.repeat_migrations(0, slots);
                 self.note_append(before, ctx);
             }
+            Effect::CloseSlots(slots) => {
+                let before = self.engine.log.offset();
+                tessera_engine::close_slots(&self.engine, 0, slots);
+                self.note_append(before, ctx);
+            }
+            Effect::CheckSlot(check) => {
+                let check = tessera_engine::check_slot(&self.engine, 0, *check);
+                self.host.with_core(|core, now| {
+                    core.handle(now, tessera_cluster::Event::SlotChecked(check))
+                });
+            }
             Effect::ResumeWrites => self.resume_writes(ctx),
             _ => {}
         }
@@ -449,7 +460,7 @@ impl Node {
     fn end_inherited_imports(&mut self, dropped: &SlotSet, ctx: &mut Ctx<'_>) {
         let Some(view) = self.said.clone() else { return };
         let before = self.engine.log.offset();
-        self.engine.end_inherited_imports(|slot| view.is_mine(slot), dropped);
+        self.engine.end_inherited_imports(|slot| view.is_surely_mine(slot), dropped);
         self.note_append(before, ctx);
     }
 

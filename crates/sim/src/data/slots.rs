@@ -56,7 +56,8 @@ pub(crate) struct Export {
 
 impl Export {
     fn say(&mut self, word: &str) {
-        let words: [&[u8]; 3] = [b"CLUSTER", b"SYNCSLOTS", word.as_bytes()];
+        let words = ["CLUSTER", "SYNCSLOTS"].into_iter().chain(word.split(' '));
+        let words: Vec<&[u8]> = words.map(str::as_bytes).collect();
         match &mut self.data {
             // A piece may end within a command.
             Data::Sending(pieces) => pieces.push_back(super::encoded(&words).to_vec()),
@@ -243,6 +244,10 @@ impl Node {
         SourceView {
             now: ctx.now.mono,
             holder: view.map_or(Holder::Here, |view| export.job.holder(&view)),
+            is_committed: export.hold.as_ref().is_some_and(SlotHold::is_committed),
+            release: self
+                .host
+                .with_core(|core, _| core.release_progress(&export.job.slots, target)),
             is_cancelled: export.job.is_cancelled(),
             lag: unread + (export.writes.len() + export.queue.len()) as u64,
             may_pause: true,
@@ -266,10 +271,18 @@ impl Node {
             SourceOrder::Enter(phase) => {
                 if phase == Phase::Granted {
                     ctx.oracle.granted(export.job.name, ctx.me);
-                    let job = &export.job;
-                    self.host.with_core(|core, now| core.grant_slots(now, &job.slots, job.target));
                 }
                 export.job.enter(phase, ctx.now.unix);
+            }
+            SourceOrder::Release => {
+                let SlotMigration { slots, target, name, .. } = &*export.job;
+                let release =
+                    self.host.with_core(|core, now| core.release_slots(now, slots, *target, *name));
+                return release.map(SourceEvent::Release);
+            }
+            SourceOrder::Grant => {
+                let job = &export.job;
+                self.host.with_core(|core, now| core.grant_slots(now, &job.slots, job.target));
             }
             SourceOrder::Hold => {
                 let hold = SlotHold::new(&self.engine, export.job.name, &export.job.slots);

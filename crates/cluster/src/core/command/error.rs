@@ -107,4 +107,14 @@ pub enum CommandError {
          slot."
     )]
     HoldsKeys(Slot),
+    #[error(
+        "ERR The owner of hash slot {0} does not release it: it still has keys there, or migrates \
+         the slot to another shard."
+    )]
+    ReleaseRefused(Slot),
+    #[error(
+        "ERR The handover of hash slot {0} is not committed. Try again, outside MULTI, when both \
+         shards reply. If one is gone for good, remove its nodes with CLUSTER FORGET."
+    )]
+    NotHandedOver(Slot),
 }

@@ -127,6 +127,8 @@ pub(super) fn reset(
     cluster.manual.reset(&mut cluster.context);
     cluster.voting = Voting::default();
     let was_replica = cluster.nodes.me().is_replica();
+    let had_entries = cluster.has_entries();
+    cluster.handovers = Default::default();
     cluster.ownership().reset();
     for id in cluster.nodes.other_ids() {
         cluster.remove_node(id);
@@ -134,8 +136,8 @@ pub(super) fn reset(
     cluster.forgotten.clear();
     if hard {
         reset_identity(cluster);
-    } else if was_replica {
-        // With its old shard id, this node would be a second primary of that shard.
+    } else if was_replica || had_entries {
+        // With its old shard id, this node would be taken for a primary of that shard.
         let shard = ShardId(cluster.context.rng().node_id());
         cluster.nodes.set_shard(cluster.id(), shard);
     }

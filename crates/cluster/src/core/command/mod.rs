@@ -7,6 +7,7 @@ mod help;
 mod membership;
 mod replication;
 mod report;
+mod set_slot;
 mod shards;
 mod slots;
 
@@ -56,7 +57,7 @@ static SUBCOMMANDS: &[Subcommand] = &[
     subcommand("reset", 0, 1, membership::reset),
     subcommand("saveconfig", 0, 0, membership::save_config),
     subcommand("set-config-epoch", 1, 1, membership::set_config_epoch),
-    subcommand("setslot", 2, ANY, slots::set),
+    subcommand("setslot", 2, ANY, set_slot::set),
     subcommand("shards", 0, 0, shards::shards),
     subcommand("slaves", 1, 1, replication::replicas),
     subcommand("slots", 0, 0, shards::slots),

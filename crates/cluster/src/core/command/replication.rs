@@ -31,7 +31,8 @@ pub(super) fn replicate(
         return Err(CommandError::ReplicatesReplica);
     }
     let me = cluster.nodes.me();
-    if me.is_primary() && (!me.slots.is_empty() || !context.keyspace.is_empty()) {
+    let may_have_slots = !me.slots.is_empty() || !cluster.open.undecided.all().is_empty();
+    if me.is_primary() && (may_have_slots || !context.keyspace.is_empty()) {
         return Err(CommandError::NotEmpty);
     }
     if !me.is_replica_of(id) {

@@ -5,7 +5,7 @@ use crate::bus::MessageType;
 use crate::core::Cluster;
 use crate::describe::Reader;
 use crate::links::Link;
-use crate::{ClusterState, LinkId};
+use crate::{ClusterState, LinkId, slot_sets};
 use std::fmt::Write;
 use tessera_resp::Value;
 use tessera_slot::NodeId;
@@ -80,6 +80,11 @@ pub(super) fn info(
         }
     }
     line("cluster_slot_migration_active_tasks", &context.keyspace.slot_migrations());
+    let handover = if cluster.nodes.is_mixed() { "by-epoch" } else { "committed" };
+    line("cluster_slot_handover", &handover);
+    if !cluster.open.undecided.outgoing.is_empty() {
+        line("cluster_slots_released", &slot_sets::to_text(&cluster.open.undecided.outgoing));
+    }
     line("total_cluster_links_buffer_limit_exceeded", &stats.overfull);
     Ok(Value::Verbatim("txt", text))
 }

@@ -1,13 +1,10 @@
-//! ADDSLOTS, DELSLOTS and their ranges, FLUSHSLOTS, SETSLOT.
+//! ADDSLOTS, DELSLOTS and their ranges, FLUSHSLOTS.
 
-use super::context::{
-    CommandContext, CommandResult, integer, node_named, ok, printable, slot, unknown_node,
-};
+use super::context::{CommandContext, CommandResult, ok, slot};
 use super::error::CommandError;
-use crate::LogLevel;
 use crate::context::Step;
 use crate::core::Cluster;
-use tessera_slot::{NodeId, Slot, SlotSet};
+use tessera_slot::{Slot, SlotSet};
 
 /// The change that a command makes to the slots that it lists.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -64,6 +61,7 @@ fn ranges(argv: &[&[u8]], name: &'static str) -> Result<Vec<(Slot, Slot)>, Comma
 
 fn edit(cluster: &mut Cluster, edit: Edit, ranges: Vec<(Slot, Slot)>) -> CommandResult {
     let assigned = cluster.nodes.assigned();
+    let stranded = cluster.stranded_slots();
     let mut listed = SlotSet::EMPTY;
     for (start, end) in ranges {
         for number in start.number()..=end.number() {
@@ -72,7 +70,9 @@ fn edit(cluster: &mut Cluster, edit: Edit, ranges: Vec<(Slot, Slot)>) -> Command
                 (Edit::Delete, false) => {
                     return Err(CommandError::SlotUnassigned(slot));
                 }
-                (Edit::Add, true) => return Err(CommandError::SlotBusy(slot)),
+                (Edit::Add, true) if !stranded.contains(slot) => {
+                    return Err(CommandError::SlotBusy(slot));
+                }
                 _ => {}
             }
             if !listed.insert(slot) {
@@ -84,8 +84,14 @@ fn edit(cluster: &mut Cluster, edit: Edit, ranges: Vec<(Slot, Slot)>) -> Command
         return Err(CommandError::SlotsOnReplica);
     }
     match edit {
-        Edit::Add => cluster.ownership().add_slots(&listed),
-        Edit::Delete => cluster.ownership().delete_slots(&listed),
+        Edit::Add => {
+            cluster.override_owner(&listed);
+            cluster.ownership().add_slots(&listed);
+        }
+        Edit::Delete => {
+            cluster.leave_to_epochs(&listed);
+            cluster.ownership().delete_slots(&listed);
+        }
     }
     // Nodes that follow this one, or redirect to it, must not wait for the next ping.
     cluster.context.want(Step::Announce);
@@ -100,248 +106,9 @@ pub(super) fn flush(
     if !context.keyspace.is_empty() {
         return Err(CommandError::FlushWithKeys);
     }
+    let own = cluster.nodes.me().slots.set().clone();
+    cluster.leave_to_epochs(&own);
     cluster.ownership().flush_slots();
     cluster.context.want(Step::Announce);
     ok()
-}
-
-/// How long replicas may take to hear of a SETSLOT, in milliseconds, where no TIMEOUT is given.
-const REPLICAS_TIMEOUT: u64 = 2000;
-
-/// The change that SETSLOT requests for a slot.
-enum Order {
-    Migrate(NodeId),
-    Import(NodeId),
-    Close,
-    Give(NodeId),
-}
-
-/// A SETSLOT that can be carried out.
-struct SetSlot {
-    slot: Slot,
-    order: Order,
-    timeout: u64,
-}
-
-impl Cluster {
-    /// Whether a SETSLOT (`argv[0]` is its name) can be carried out, to be asked before replicas
-    /// are notified of it. Gives how long these may take, in milliseconds; 0: any time.
-    ///
-    /// # Errors
-    /// The reply to the command, if it cannot.
-    pub fn check_set_slot(
-        &self,
-        context: &CommandContext<'_>,
-        argv: &[&[u8]],
-    ) -> Result<u64, CommandError> {
-        parse(self, context, &argv[1..]).map(|wanted| wanted.timeout)
-    }
-}
-
-pub(super) fn set(
-    cluster: &mut Cluster,
-    context: &CommandContext<'_>,
-    argv: &[&[u8]],
-) -> CommandResult {
-    let SetSlot { slot, order, .. } = parse(cluster, context, argv)?;
-    if ends_defence(cluster, slot, &order) {
-        cluster.open.claimants.give_up(&SlotSet::from_iter([slot]));
-    }
-    match order {
-        Order::Migrate(to) => {
-            let text = format!("Migrating slot {slot} to node {}", cluster.nodes.name_of(to));
-            cluster.context.log(LogLevel::Notice, text);
-            cluster.open.migrate(slot, to);
-        }
-        Order::Import(from) => {
-            let text = format!("Importing slot {slot} from node {}", cluster.nodes.name_of(from));
-            cluster.context.log(LogLevel::Notice, text);
-            cluster.open.import(slot, from);
-        }
-        Order::Close => {
-            cluster.context.log(LogLevel::Notice, format!("Marking slot {slot} stable"));
-            if context.by_primary && context.keyspace.keys_in_slot(slot) > 0 {
-                // A replica that has restarted may have got the keys without the IMPORTING.
-                cluster.orphans.spare(slot);
-            }
-            cluster.open.end_import(slot);
-            cluster.open.end_migration(slot);
-        }
-        Order::Give(to) => give(cluster, context, slot, to),
-    }
-    cluster.context.changed_durably();
-    ok()
-}
-
-/// Whether an order shows that a slot which was given to this shard is not to stay here.
-fn ends_defence(cluster: &Cluster, slot: Slot, order: &Order) -> bool {
-    let mine = cluster.nodes.me().primary().unwrap_or(cluster.id());
-    match *order {
-        Order::Migrate(to) => cluster.open.claimants.slots_of(to).is_some(),
-        Order::Import(_) => true,
-        Order::Close => !cluster.nodes.get(mine).is_some_and(|node| node.slots.contains(slot)),
-        Order::Give(to) => to != mine,
-    }
-}
-
-/// Reads a SETSLOT, and checks that it fits what this node knows.
-fn parse(
-    cluster: &Cluster,
-    context: &CommandContext<'_>,
-    argv: &[&[u8]],
-) -> Result<SetSlot, CommandError> {
-    if cluster.nodes.me().is_replica() && !context.by_primary {
-        return Err(CommandError::SetSlotOnReplica);
-    }
-    let slot = slot(argv[0])?;
-    let action = argv[1].to_ascii_lowercase();
-    let (order, options) = match (action.as_slice(), argv.get(2)) {
-        (b"migrating", Some(name)) => (target(cluster, slot, name)?, &argv[3..]),
-        (b"importing", Some(name)) => (source(cluster, context, slot, name)?, &argv[3..]),
-        (b"stable", _) => (Order::Close, &argv[2..]),
-        (b"node", Some(name)) => (owner(cluster, context, slot, name)?, &argv[3..]),
-        _ => {
-            return Err(CommandError::InvalidAction);
-        }
-    };
-    Ok(SetSlot { slot, order, timeout: timeout(options)? })
-}
-
-fn timeout(options: &[&[u8]]) -> Result<u64, CommandError> {
-    let timeout = options.iter().position(|option| option.eq_ignore_ascii_case(b"timeout"));
-    let Some(position) = timeout else { return Ok(REPLICAS_TIMEOUT) };
-    match options.get(position + 1).map(|value| integer(value)) {
-        None => Err(CommandError::MissingTimeout),
-        Some(None) => Err(CommandError::InvalidTimeout),
-        Some(Some(value)) => u64::try_from(value).map_err(|_| CommandError::NegativeTimeout),
-    }
-}
-
-/// A node that slots may move from or to.
-fn peer(cluster: &Cluster, name: &[u8]) -> Result<NodeId, CommandError> {
-    let Some(id) = node_named(cluster, name) else {
-        return Err(CommandError::UnknownPeer(printable(name)));
-    };
-    // A replica with an old view must open the slot too, since it may take the move over.
-    primary(cluster, id).or_else(|error| cluster.nodes.me().is_replica().then_some(id).ok_or(error))
-}
-
-fn primary(cluster: &Cluster, id: NodeId) -> Result<NodeId, CommandError> {
-    let Some(node) = cluster.nodes.get(id).filter(|node| node.is_replica()) else { return Ok(id) };
-    // A replica may hear of a failover earlier or later than its primary, which has accepted the
-    // order. It takes the node's shard for the one that is meant.
-    let is_primary = |id: &NodeId| cluster.nodes.get(*id).is_some_and(|node| !node.is_replica());
-    let meant = node.primary().filter(|id| cluster.nodes.me().is_replica() && is_primary(id));
-    meant.ok_or(CommandError::TargetNotPrimary)
-}
-
-fn target(cluster: &Cluster, slot: Slot, name: &[u8]) -> Result<Order, CommandError> {
-    let me = cluster.nodes.me();
-    if me.is_primary() && !me.slots.contains(slot) {
-        return Err(CommandError::NotOwner(slot));
-    }
-    let to = peer(cluster, name)?;
-    if to == me.id {
-        return Err(CommandError::MigratesToItself);
-    }
-    Ok(Order::Migrate(to))
-}
-
-fn source(
-    cluster: &Cluster,
-    context: &CommandContext<'_>,
-    slot: Slot,
-    name: &[u8],
-) -> Result<Order, CommandError> {
-    if cluster.nodes.me().slots.contains(slot) {
-        return Err(CommandError::AlreadyOwner(slot));
-    }
-    let from = peer(cluster, name)?;
-    let is_kept = cluster.nodes.me().is_primary() && cluster.open.kept.contains(slot);
-    if is_kept && context.keyspace.keys_in_slot(slot) > 0 {
-        // The keys that this node still has would count as imported.
-        return Err(CommandError::HandedOver(slot));
-    }
-    if cluster.in_sync.is_on() && has_missed_move(cluster, slot, from) {
-        return Err(CommandError::UnheardClaim(slot));
-    }
-    Ok(Order::Import(from))
-}
-
-/// Whether this primary is to begin an import from a shard that it has not heard claim the slot.
-/// Its epoch for the slot might not beat the older claims that are still on their way.
-fn has_missed_move(cluster: &Cluster, slot: Slot, from: NodeId) -> bool {
-    let (nodes, open) = (&cluster.nodes, &cluster.open);
-    let Some(owner) = nodes.others().find(|node| node.slots.contains(slot)) else { return false };
-    let is_heard = nodes.same_shard(owner.id, from) && !open.promised.contains(slot);
-    nodes.me().is_primary() && !is_heard && !open.importing().contains_key(&slot)
-}
-
-fn owner(
-    cluster: &Cluster,
-    context: &CommandContext<'_>,
-    slot: Slot,
-    name: &[u8],
-) -> Result<Order, CommandError> {
-    let id = node_named(cluster, name).ok_or_else(|| unknown_node(name))?;
-    let id = primary(cluster, id)?;
-    let me = cluster.nodes.me();
-    let may_not_claim = cluster.may_be_replaced() || cluster.open.provisional.is_open();
-    if id == me.id && may_not_claim && cluster.open.importing().contains_key(&slot) {
-        // It would claim the slot by an epoch that may be older than the present owner's.
-        return Err(CommandError::NotCaughtUp);
-    }
-    if me.slots.contains(slot) && id != me.id && context.keyspace.keys_in_slot(slot) != 0 {
-        return Err(CommandError::HoldsKeys(slot));
-    }
-    Ok(Order::Give(id))
-}
-
-/// A slot has another owner from now on. A replica learns so from its primary, before that one does
-/// the same itself.
-fn give(cluster: &mut Cluster, context: &CommandContext<'_>, slot: Slot, to: NodeId) {
-    let me = cluster.nodes.me();
-    let (is_primary, mine) = (me.is_primary(), me.primary().unwrap_or(me.id));
-    let owned = |cluster: &Cluster| {
-        cluster.nodes.get(mine).map_or(SlotSet::EMPTY, |node| node.slots.set().clone())
-    };
-    let was_mine = owned(cluster).contains(slot);
-    let keys = context.keyspace.keys_in_slot(slot);
-    cluster.ownership().give_slot(slot, to, keys);
-    if was_mine && to != mine && owned(cluster).is_empty() {
-        leave_empty(cluster, to);
-    }
-    let former = if to == mine { cluster.open.end_import(slot) } else { None };
-    if let Some(former) = former {
-        cluster.open.claimants.add(&cluster.nodes, former, &SlotSet::from_iter([slot]));
-    }
-    if !is_primary {
-        return;
-    }
-    if former.is_some() {
-        // The new owner must win over the old one's claim.
-        if cluster.ownership().bump_epoch() {
-            let text = format!("ConfigEpoch updated after importing slot {slot}");
-            cluster.context.log(LogLevel::Notice, text);
-        }
-        cluster.broadcast_pong(|_| true);
-        cluster.ask_former_owners();
-    } else if was_mine != (to == mine) {
-        cluster.context.want(Step::Announce);
-    }
-}
-
-/// This shard has given its last slot away.
-fn leave_empty(cluster: &mut Cluster, to: NodeId) {
-    let name = cluster.nodes.name_of(to);
-    if cluster.context.config().allow_replica_migration {
-        let text = format!(
-            "Lost my last slot during slot migration. Reconfiguring myself as a replica of {name}"
-        );
-        cluster.context.log(LogLevel::Notice, text);
-        cluster.become_replica_of(to);
-    } else {
-        let text = format!("My last slot was migrated to node {name}. I am now an empty primary.");
-        cluster.context.log(LogLevel::Notice, text);
-    }
 }

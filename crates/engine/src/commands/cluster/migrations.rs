@@ -103,6 +103,9 @@ pub(super) fn migrateslots(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) 
                 None => Busy::slot(slot).into(),
             });
         }
+        if let Some(slot) = slots.iter().find(|slot| view.undecided.contains(*slot)) {
+            return Err(Fail::text(format!("ERR I am already migrating slot {slot}.")));
+        }
         if !slots.iter().all(|slot| all.insert(slot)) {
             return Err(Fail::text("ERR Slot ranges in migrations overlap"));
         }
@@ -247,7 +250,8 @@ pub(super) fn syncslots(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> 
             "ERR CLUSTER SYNCSLOTS {word} should only be used by slot migration clients"
         )));
     };
-    if args.len() != 3 {
+    let is_released = *word == "failover-granted" && args.is(3, "released");
+    if args.len() != 3 + usize::from(is_released) {
         return Err(Fail::Syntax);
     }
     job.acknowledge(cx.now);
@@ -258,6 +262,8 @@ pub(super) fn syncslots(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> 
                 job.enter(Phase::ReceivingSnapshot, cx.now);
             } else if phase == Phase::ReceivingSnapshot {
                 request_pause_if_due(cx, &job);
+            } else if phase == Phase::Granted {
+                cx.engine.host().expect_slots(&job);
             } else if phase == Phase::Failed {
                 // The source may never have heard the claim, and its writers wait. The error comes
                 // second, so the connection stays open for the source's next question.
@@ -285,7 +291,8 @@ pub(super) fn syncslots(_: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> 
                 say(cx, "REQUEST-FAILOVER");
             }
         }
-        ("failover-granted", Phase::Requested) => claim(cx, &job)?,
+
+        ("failover-granted", Phase::Requested) => claim(cx, &job, is_released)?,
         _ => return Err(Fail::text("ERR the source is out of step")),
     }
     Ok(())
@@ -346,16 +353,20 @@ fn awaits_replicas(cx: &mut Cx<'_>, timeout: u64) -> bool {
     false
 }
 
-/// The source holds writes to the slots back, and lets this node claim them: not for long, since it
-/// lets them go on if this node does not.
-fn claim(cx: &mut Cx<'_>, job: &Arc<SlotMigration>) -> Done {
+/// Takes the slots, which the source has released or lets this node claim. A grant does not last
+/// long, since the source then lets writes go on.
+fn claim(cx: &mut Cx<'_>, job: &Arc<SlotMigration>, is_released: bool) -> Done {
     let engine = cx.engine;
+    let timeout = match is_released {
+        true => u64::from(cx.config.cluster.manual_failover_timeout),
+        false => GRANT_LASTS,
+    };
     if engine.migration.slots.prevents_failover.load(Relaxed) {
         job.enter(Phase::Granted, cx.now);
-    } else if cx.now.since(job.status().updated) >= GRANT_LASTS {
+    } else if cx.now.since(job.status().updated) >= timeout {
         engine.fail_import(job, SILENT);
     } else {
-        match engine.claim_import(job) {
+        match engine.claim_import(job, is_released) {
             Ok(()) => {}
             Err(CannotTake::NotYet) => {
                 return Err(Busy::slot(job.slots.iter().next().unwrap_or(Slot::MIN)).into());
@@ -420,6 +431,11 @@ fn establish(cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         // They may be old ones of these slots.
         return Err(Busy::GLOBAL.into());
     }
+    // Only now does the view show all that the cluster core knows.
+    let view = routing(cx)?;
+    if slots.iter().any(|slot| view.undecided.contains(slot) || view.is_mine(slot)) {
+        return Err(Fail::text("ERR An earlier handover of these slots is not decided yet"));
+    }
     let nodes = (source, view.myself().id);
     let job = SlotMigration::new(name, Operation::Import, slots, nodes, cx.now);
     let retained = cx.engine.host().retained_slots();
@@ -437,7 +453,7 @@ fn establish(cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         cx.engine.host().clean_up(&Arc::new(job));
         return Err(Busy::GLOBAL.into());
     }
-    // The voters save the reserved epoch while the data comes, and not while writes wait.
+    // The voters are asked for a ballot while the data comes, and not while writes wait.
     cx.engine.host().expect_slots(&job);
     cx.reply.ok();
     cx.engine.begin_import(cx.session, job)?;

@@ -389,6 +389,12 @@ fn setslot(db: &mut Db<'_, '_>, cx: &mut Cx<'_>, args: Args<'_>) -> Done {
         return to_the_core(db, cx, args);
     }
     let host = cx.engine.host();
+    if args.is(3, "node")
+        && cx.may_block
+        && host.hand_slot_over(&cx.session.info, args)?.is_pending()
+    {
+        return Err(tessera_store::Busy::slot(slot(args.at(2))?).into());
+    }
     let Some((replicas, timeout)) = host.replicas_for_setslot(&cx.session.info, args)? else {
         return to_the_core(db, cx, args);
     };

@@ -3,6 +3,7 @@
 //! Commands look for held slots where they ask who serves their slot (`redirect.rs`), and only
 //! while there are any ([`Mode::HOLDS_SLOTS`]).
 
+use crate::migration::handover::is_committed;
 use crate::{Engine, Mode};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -31,6 +32,7 @@ pub struct SlotHold {
     job: NodeId,
     /// The slots, until the end of their writes is known.
     written: Option<SlotSet>,
+    end: Option<Offset>,
 }
 
 impl SlotHold {
@@ -38,7 +40,7 @@ impl SlotHold {
     /// way, until [`SlotHold::take_end`] says otherwise.
     pub fn new(engine: &Arc<Engine>, job: NodeId, slots: &SlotSet) -> SlotHold {
         change_held(engine, |by_job| by_job.push((job, slots.clone())));
-        SlotHold { engine: Arc::clone(engine), job, written: Some(slots.clone()) }
+        SlotHold { engine: Arc::clone(engine), job, written: Some(slots.clone()), end: None }
     }
 
     /// The offset behind the last write to the slots. It is given once, as soon as no transaction
@@ -49,7 +51,15 @@ impl SlotHold {
         self.written.as_ref().filter(|slots| !is_pinned(slots))?;
         // Taking the global lock exclusively waits for every write that is under way.
         drop(engine.keyspace.enter_exclusive());
-        self.written.take_if(|slots| !is_pinned(slots)).map(|_| engine.log.offset())
+        self.written.take_if(|slots| !is_pinned(slots))?;
+        self.end = Some(engine.log.offset());
+        self.end
+    }
+
+    /// Whether the last write to the slots is committed. Otherwise a successor could still have a
+    /// prepared transaction whose writes have left with the slots.
+    pub fn is_committed(&self) -> bool {
+        self.end.is_some_and(|end| is_committed(&self.engine, end))
     }
 }
 

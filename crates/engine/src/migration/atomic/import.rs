@@ -114,12 +114,23 @@ impl Engine {
         self.propagate_end(job, "failed");
     }
 
-    /// Claims the slots of an import.
+    /// Acquires the slots of an import if they are released, or else claims them by a config epoch.
     ///
     /// # Errors
     /// Why not.
-    pub(crate) fn claim_import(&self, job: &SlotMigration) -> Result<(), CannotTake> {
-        if job.claim(self.host().now(), || self.host().take_slots(job))? {
+    pub(crate) fn claim_import(
+        &self,
+        job: &SlotMigration,
+        is_released: bool,
+    ) -> Result<(), CannotTake> {
+        let host = self.host();
+        // After the claim, a view that lists the slots elsewhere is taken for its failure.
+        let lists_slots = |view: Arc<RoutingView>| job.slots.iter().all(|slot| view.is_mine(slot));
+        if is_released && !host.routing().is_some_and(lists_slots) {
+            return Err(CannotTake::NotYet);
+        }
+        let take = || if is_released { host.acquire_slots(job) } else { host.take_slots(job) };
+        if job.claim(host.now(), is_released, take)? {
             self.hide_moving();
             self.propagate_end(job, "success");
         }

@@ -259,10 +259,11 @@ impl SlotMigration {
     /// The source lets this node have the slots: claims them, if the migration is still under way.
     /// It cannot fail in between, which would delete the keys of slots that are this node's. So the
     /// cluster core is locked while the status is.
-    /// False: the migration is over.
+    /// `is_shown`: the routing view lists the slots here already. False: the migration is over.
     pub(super) fn claim<E>(
         &self,
         now: Millis,
+        is_shown: bool,
         take: impl FnOnce() -> Result<(), E>,
     ) -> Result<bool, E> {
         let mut status = self.status.lock();
@@ -270,6 +271,7 @@ impl SlotMigration {
             return Ok(false);
         }
         take()?;
+        status.was_provisional = is_shown;
         (status.phase, status.updated) = (Phase::Claimed, now);
         Ok(true)
     }

@@ -592,6 +592,8 @@ impl Control {
             | Effect::Promote
             | Effect::InSync(_)
             | Effect::RepeatMigrations(_)
+            | Effect::CloseSlots(_)
+            | Effect::CheckSlot(_)
             | Effect::PauseWrites { .. } => unreachable!("the applier has it"),
         }
     }

@@ -2,8 +2,7 @@
 //!
 //! Each migration has a thread. It sends a snapshot of the slots as commands, and then what the
 //! replication log tells of them. When the target has nearly everything, writes to the slots are
-//! held back for a moment. The target gets the rest and claims the slots, which the cluster bus
-//! tells this node. Until then this node owns them, whatever happens.
+//! held back for a moment. The target gets the rest, and the cluster core hands the slots over.
 //!
 //! [`SlotSource`] decides when messages are sent, and when writes are paused and resumed. This
 //! thread carries its orders out.
@@ -76,6 +75,9 @@ fn run(server: &Arc<Server>, job: &Arc<SlotMigration>) {
     tracing::info!("Slot migration {} begins: {} to node {target}", job.name, job.ranges());
     let began = time::monotonic();
     server.engine.announce_departure(Departure::Export(job.name), &job.slots);
+    if let Some(cluster) = &server.cluster {
+        cluster.offer_slots(job);
+    }
     let end = match handshake::agree(server, job) {
         Ok((wire, news)) => Export::new(server, job, wire, news).run(),
         Err(end) => end,
@@ -192,15 +194,19 @@ impl<'a> Export<'a> {
         match order {
             SourceOrder::Say(word) => {
                 if let Some(wire) = &mut self.wire {
-                    wire.say(&[b"CLUSTER", b"SYNCSLOTS", word.as_bytes()]);
+                    let words = ["CLUSTER", "SYNCSLOTS"].into_iter().chain(word.split(' '));
+                    wire.say(&words.map(str::as_bytes).collect::<Vec<_>>());
                 }
             }
             SourceOrder::Enter(phase) => {
-                if let (Phase::Granted, Some(cluster)) = (phase, &self.server.cluster) {
-                    cluster.grant_slots(&self.job.slots, self.job.target);
-                }
                 self.job.enter(phase, time::unix());
             }
+            SourceOrder::Release => {
+                return Some(SourceEvent::Release(
+                    self.server.cluster.as_ref()?.release_slots(self.job),
+                ));
+            }
+            SourceOrder::Grant => self.server.cluster.as_ref()?.grant_slots(self.job),
             SourceOrder::Hold => {
                 self.brake = None;
                 let hold = SlotHold::new(engine, self.job.name, &self.job.slots);
@@ -215,7 +221,7 @@ impl<'a> Export<'a> {
             SourceOrder::AskVoters => self.server.cluster.as_ref()?.ask_voters(),
             SourceOrder::Reclaim => {
                 let cluster = self.server.cluster.as_ref()?;
-                return cluster.reclaim_slots(&self.job.slots).is_ok().then(|| {
+                return cluster.reclaim_slots(self.job).is_ok().then(|| {
                     limited!(
                         warn,
                         "Node {} was allowed to claim slots, and has not: they stay here",
@@ -258,6 +264,8 @@ impl<'a> Export<'a> {
         SourceView {
             now: time::monotonic(),
             holder: routing.map_or(Holder::Here, |view| self.job.holder(&view)),
+            is_committed: self.hold.as_ref().is_some_and(|(hold, _)| hold.is_committed()),
+            release: in_doubt.map(|cluster| cluster.release_progress(self.job)),
             is_cancelled: self.job.is_cancelled(),
             lag: self.lag(),
             may_pause: !server.engine.migration.slots.prevents_pause.load(Relaxed),

@@ -5,24 +5,26 @@
 //! server's thread (`server/src/migration/export`), or the simulator.
 //!
 //! ```text
-//! sending ─► replicating ─► draining ─► paused ─► granted ─► claimed ─► a majority confirms it
-//!    snapshot sent   little left   all sent   wanted    │          ▲
-//!                                                       └─► in doubt ─► the slots stay
+//! sending ─► replicating ─► draining ─► paused ─► released ─► acquired or declined
+//!    snapshot sent   little left   all sent   wanted
 //! ```
 //!
 //! Before it holds writes back, the source waits until a majority of the voters answers its pings.
 //! A majority that is cut off may have elected the source's replica already.
 //!
-//! As long as the target may not claim the slots, whatever goes wrong ends the migration, and
-//! writes go on here. Once it may, it can have claimed them without this node having heard of it.
-//! So writes stay held back until this node knows, or the target's permission has run out. Before
-//! they go on this node claims its slots anew, by an epoch that beats a claim which it has not
-//! heard of.
+//! Before the release, whatever goes wrong ends the migration, and writes go on here. After it the
+//! target's shard decides (`release.rs`). Mixed clusters have another cutover (`by_epoch.rs`).
 
-use super::{GRANT_LASTS, Phase, SILENT, SlotMigration};
-use tessera_cluster::{RoutingView, ViewRole};
-use tessera_resp::{Limits, RequestParser, Step};
+mod by_epoch;
+mod release;
+mod word;
+
+use super::{Phase, SILENT, SlotMigration};
+use by_epoch::Question;
+use release::Released;
+use tessera_cluster::{Release, ReleaseProgress, RoutingView, ViewRole};
 use tessera_slot::Millis;
+pub use word::TargetWord;
 
 /// How often the target is told that this node is alive, milliseconds.
 const SAY_EVERY: u64 = 1000;
@@ -37,108 +39,24 @@ const LATE_REPLY_TIMEOUT: u64 = 1000;
 const ASK_VOTERS_EVERY: u64 = 100;
 /// How long a voter's reply counts, in milliseconds.
 const REPLY_LASTS: u64 = 2 * ASK_VOTERS_EVERY;
-/// How long after the grant a target that is silent may still claim the slots, in milliseconds.
-const LAST_CLAIM: u64 = GRANT_LASTS + 500;
-/// How many replies of the target over the cluster bus are waited for. The second is one to a
-/// question that was put when its permission had run out.
-const REPLIES: u8 = 2;
-
 /// The message of a migration whose target has not claimed the slots in time.
 const UNPAUSED: &str = "Unpaused before migration completed";
 /// The message of a migration whose slots another node has got.
 const LOST: &str = "Slots are no longer owned by myself";
 /// The message of a migration whose source is cut off.
 const NO_MAJORITY: &str = "Unable to reach the majority of the primaries";
-/// The message of a migration whose target was replaced before its claim was confirmed.
+/// The message of a migration whose slots have returned after the cutover began.
 const GIVEN_BACK: &str = "The target has given the slots back";
 /// The message of a migration whose outcome the source does not know.
 const UNCONFIRMED: &str =
     "The target has claimed the slots, but was not heard to have a majority. See CLUSTER NODES";
-
-/// A message from the target.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum TargetWord {
-    /// The reply to AUTH or ESTABLISH.
-    Ok,
-    /// The same, with the error's text. Later: why it has given up.
-    Refused(String),
-    /// The reply to CLUSTER MYID.
-    Id(tessera_slot::NodeId),
-    /// It is alive, and has run what was sent before it was asked.
-    Ack,
-    /// It wants the slots as soon as it has nearly everything.
-    RequestPause,
-    /// It has everything, and wants to claim the slots.
-    RequestFailover,
-}
-
-/// The bytes of a node's id as a bulk string.
-const ID_REPLY: usize = "$40\r\n".len() + 40 + "\r\n".len();
-
-/// The target has said something that makes no sense.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the target does not speak as one")]
-pub struct Nonsense;
-
-impl TargetWord {
-    /// Takes the first word that has come whole out of the input.
-    ///
-    /// # Errors
-    /// If it is none that a target says.
-    pub fn take(input: &mut Vec<u8>) -> Result<Option<TargetWord>, Nonsense> {
-        let (word, len) = match input.first() {
-            None => return Ok(None),
-            Some(b'*') => {
-                let (limits, mut spans) =
-                    (Limits { max_bulk: 64, authenticated: true }, Vec::new());
-                match RequestParser::new().next(input, limits, &mut spans) {
-                    Ok(Step::Command { len, .. }) => {
-                        let word = spans.last().map(|span| span.of(input));
-                        (TargetWord::named(word.unwrap_or_default()), len)
-                    }
-                    Ok(Step::Incomplete { .. }) => return Ok(None),
-                    Err(_) => return Err(Nonsense),
-                }
-            }
-            Some(b'$') => {
-                let Some(reply) = input.get(..ID_REPLY) else { return Ok(None) };
-                let hex = reply.strip_prefix(b"$40\r\n").and_then(|it| it.strip_suffix(b"\r\n"));
-                let id = hex.and_then(|hex| tessera_slot::NodeId::from_hex(hex).ok());
-                (id.map(TargetWord::Id), ID_REPLY)
-            }
-            Some(kind) => {
-                let Some(end) = input.windows(2).position(|end| end == b"\r\n") else {
-                    return Ok(None);
-                };
-                let text = || String::from_utf8_lossy(&input[1..end]).into_owned();
-                let word = match kind {
-                    b'+' => Some(TargetWord::Ok),
-                    b'-' => Some(TargetWord::Refused(text())),
-                    _ => None,
-                };
-                (word, end + 2)
-            }
-        };
-        input.drain(..len);
-        word.map(Some).ok_or(Nonsense)
-    }
-
-    fn named(word: &[u8]) -> Option<TargetWord> {
-        match word.to_ascii_uppercase().as_slice() {
-            b"ACK" => Some(TargetWord::Ack),
-            b"REQUEST-PAUSE" => Some(TargetWord::RequestPause),
-            b"REQUEST-FAILOVER" => Some(TargetWord::RequestFailover),
-            _ => None,
-        }
-    }
-}
 
 /// The owner of a migration's slots, as its source sees it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Holder {
     /// All of them are this node's.
     Here,
-    /// Their latest claim waits for a majority.
+    /// Their handover is not decided, or their latest claim waits for a majority.
     Provisional,
     /// The target has them, or whoever has replaced it.
     There,
@@ -149,7 +67,7 @@ pub enum Holder {
 impl SlotMigration {
     /// The owner of the slots, by the present routing.
     pub fn holder(&self, view: &RoutingView) -> Holder {
-        let lost = self.slots.iter().find(|&slot| !view.is_mine(slot));
+        let lost = self.slots.iter().find(|&slot| !view.is_surely_mine(slot));
         let Some(lost) = lost else { return Holder::Here };
         let owner = view.owner(lost).map(|owner| owner.id);
         let is_replica = matches!(view.myself().role, ViewRole::Replica(_));
@@ -157,6 +75,7 @@ impl SlotMigration {
         match is_replica && view.my_primary() == owner && owner != Some(self.target) {
             true => Holder::Successor,
             false if view.provisional.contains(lost) => Holder::Provisional,
+            false if view.undecided.contains(lost) => Holder::Provisional,
             false => Holder::There,
         }
     }
@@ -169,6 +88,10 @@ pub struct SourceView {
     pub now: Millis,
     /// The owner of the slots.
     pub holder: Holder,
+    /// This shard has committed every write that preceded the hold.
+    pub is_committed: bool,
+    /// How far the release is. It is not needed while [`SlotSource::is_sending`].
+    pub release: Option<ReleaseProgress>,
     /// Somebody has ended the migration.
     pub is_cancelled: bool,
     /// Bytes of writes that the target still lacks.
@@ -203,6 +126,8 @@ pub enum SourceEvent {
     SnapshotSent,
     /// After [`SourceOrder::Hold`]: everything was sent that was written before.
     Drained,
+    /// The reply to [`SourceOrder::Release`].
+    Release(Release),
     /// After [`SourceOrder::Reclaim`]: this node has claimed its slots anew.
     Reclaimed,
 }
@@ -210,13 +135,17 @@ pub enum SourceEvent {
 /// An effect that a source requests. Effects are carried out in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum SourceOrder {
-    /// Send `CLUSTER SYNCSLOTS word`, behind all that was to be sent before.
+    /// Send `CLUSTER SYNCSLOTS` with these words, after all that was to be sent before.
     Say(&'static str),
     /// Show how far the migration is.
     Enter(Phase),
     /// Hold writes to the slots back, wait for those that are under way, and send what was written
     /// until then. Writes go on with [`SourceOrder::End`].
     Hold,
+    /// Ask the cluster core to release the slots.
+    Release,
+    /// Tell the cluster core that the target may claim the slots by a config epoch.
+    Grant,
     /// Ask the target over the cluster bus what it claims.
     Ask,
     /// Ping the voters over the cluster bus.
@@ -262,6 +191,7 @@ enum Stage {
     /// Writes are held back since then.
     Draining(Millis),
     Paused(Millis),
+    Released(Released),
     /// The target may claim the slots.
     Granted {
         held: Millis,
@@ -276,18 +206,6 @@ enum Stage {
     /// The target's claim waits for a majority since then.
     Claimed(Millis),
     Over,
-}
-
-/// How a source finds out whether the target has claimed the slots.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Question {
-    /// The target replies over the connection what came behind the grant.
-    OverConnection { acks: u64 },
-    /// It replies over the cluster bus: since when it was asked, its last reply before, and how
-    /// many are still to come.
-    OverBus { since: Millis, before: Option<Millis>, left: u8 },
-    /// It has not claimed them, or says nothing.
-    Reclaim,
 }
 
 /// When the voters were pinged, by the monotonic clock.
@@ -341,10 +259,7 @@ impl SlotSource {
 
     /// Whether the target needs to hear of further writes: it may not claim the slots yet.
     pub fn is_sending(&self) -> bool {
-        !matches!(
-            self.stage,
-            Stage::Granted { .. } | Stage::InDoubt { .. } | Stage::Claimed(_) | Stage::Over
-        )
+        !self.is_drained() || matches!(self.stage, Stage::Paused(_))
     }
 
     /// Whether the target has been told that it has everything. Keys may still expire or be evicted
@@ -365,7 +280,8 @@ impl SlotSource {
 
     /// Takes an event, and appends what is to be done.
     pub fn handle(&mut self, event: SourceEvent, view: &SourceView, out: &mut Vec<SourceOrder>) {
-        if self.stage == Stage::Over {
+        // A release that is not possible yet is asked for again with the next event.
+        if self.stage == Stage::Over || event == SourceEvent::Release(Release::NotYet) {
             return;
         }
         let went_on = self.take(event, view.now, out).and_then(|()| self.proceed(view, out));
@@ -405,6 +321,18 @@ impl SlotSource {
                     out.push(SourceOrder::Enter(Phase::Paused));
                 }
             }
+            SourceEvent::Release(release) => match (release, &self.stage) {
+                (Release::Proposed, &Stage::Paused(held)) => {
+                    self.stage = Stage::Released(Released::new(held));
+                }
+                (Release::ByEpoch, &Stage::Paused(held)) => {
+                    self.stage = Stage::Granted { held, granted: now };
+                    out.push(SourceOrder::Grant);
+                    out.push(SourceOrder::Say("FAILOVER-GRANTED"));
+                    out.push(SourceOrder::Enter(Phase::Granted));
+                }
+                _ => {}
+            },
             SourceEvent::Reclaimed => {
                 if let Stage::InDoubt { end, question: Question::Reclaim, .. } = &self.stage {
                     out.push(SourceOrder::End(end.clone()));
@@ -442,6 +370,9 @@ impl SlotSource {
                 let question = Question::OverConnection { acks: self.asked };
                 self.stage = Stage::InDoubt { end, granted, question };
             }
+            Stage::Released(ref mut released) => {
+                released.abort.get_or_insert(end);
+            }
             // The first reason counts, and a claim cannot be taken back.
             Stage::InDoubt { .. } | Stage::Claimed(_) | Stage::Over => {}
             _ => {
@@ -454,6 +385,10 @@ impl SlotSource {
     fn proceed(&mut self, view: &SourceView, out: &mut Vec<SourceOrder>) -> Result<(), SourceEnd> {
         match self.stage {
             Stage::Over => return Ok(()),
+            Stage::Released(_) => {
+                self.await_decision(view, out);
+                return Ok(());
+            }
             Stage::Granted { .. } | Stage::InDoubt { .. } if view.holder == Holder::Provisional => {
                 self.stage = Stage::Claimed(view.now);
                 return Ok(());
@@ -488,10 +423,8 @@ impl SlotSource {
                 self.pause_if_due(view, out);
                 self.ask_voters_again(view, out)?;
             }
-            Stage::Paused(held) if self.wants_slots => {
-                self.stage = Stage::Granted { held, granted: view.now };
-                out.push(SourceOrder::Say("FAILOVER-GRANTED"));
-                out.push(SourceOrder::Enter(Phase::Granted));
+            Stage::Paused(_) if self.wants_slots && view.is_committed => {
+                out.push(SourceOrder::Release);
             }
             Stage::Granted { .. } if view.holder == Holder::There => {
                 self.stage = Stage::Over;
@@ -570,42 +503,6 @@ impl SlotSource {
             out.push(SourceOrder::AskVoters);
         }
         Ok(())
-    }
-
-    /// Finds out whether the target has claimed the slots.
-    fn resolve(&mut self, view: &SourceView, out: &mut Vec<SourceOrder>) {
-        let Stage::InDoubt { end, granted, question } = &mut self.stage else { return };
-        if view.holder != Holder::Here {
-            let end = match view.holder {
-                Holder::There => SourceEnd::Moved,
-                _ => end.clone(),
-            };
-            out.push(SourceOrder::End(end));
-            self.stage = Stage::Over;
-            return;
-        }
-        let timeout = 2 * view.node_timeout + LAST_CLAIM;
-        let ask = |left| Question::OverBus { since: view.now, before: view.replied, left };
-        let next = match *question {
-            Question::OverConnection { acks }
-                if self.replied >= acks || view.now.since(*granted) >= LAST_CLAIM =>
-            {
-                ask(REPLIES)
-            }
-            Question::OverBus { before, left, .. } if view.replied != before => match left {
-                0 | 1 => Question::Reclaim,
-                _ => ask(left - 1),
-            },
-            // A replica of the target may take over from it, and claim them in its place.
-            Question::OverBus { since, .. } if view.now.since(since) > timeout => Question::Reclaim,
-            Question::Reclaim => Question::Reclaim,
-            _ => return,
-        };
-        *question = next;
-        out.push(match next {
-            Question::Reclaim => SourceOrder::Reclaim,
-            _ => SourceOrder::Ask,
-        });
     }
 }
 

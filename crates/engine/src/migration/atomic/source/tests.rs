@@ -1,6 +1,8 @@
 //! The source's decisions, step by step.
 
 use super::SourceOrder::{Ask, AskVoters, End, Enter, Hold, Reclaim, Say};
+use super::by_epoch::LAST_CLAIM;
+use super::word::Nonsense;
 use super::*;
 
 /// A source with the moment that it sees.
@@ -14,6 +16,8 @@ impl Fixture {
         let view = SourceView {
             now: Millis(100_000),
             holder: Holder::Here,
+            is_committed: true,
+            release: None,
             is_cancelled: false,
             lag: 0,
             may_pause: true,
@@ -49,13 +53,28 @@ impl Fixture {
         fixture
     }
 
-    /// The target may claim the slots.
-    fn granted() -> Fixture {
+    fn paused() -> Fixture {
         let mut fixture = Fixture::replicating();
         assert_eq!(fixture.get_ready(), [Hold]);
         assert_eq!(fixture.handle(SourceEvent::Drained), [Say("PAUSED"), Enter(Phase::Paused)]);
-        let granted = fixture.hear(TargetWord::RequestFailover);
-        assert_eq!(granted, [Say("FAILOVER-GRANTED"), Enter(Phase::Granted)]);
+        fixture
+    }
+
+    /// The release is written, and not committed yet.
+    fn released() -> Fixture {
+        let mut fixture = Fixture::paused();
+        assert_eq!(fixture.hear(TargetWord::RequestFailover), [SourceOrder::Release]);
+        fixture.view.release = Some(ReleaseProgress::Proposed);
+        assert_eq!(fixture.handle(SourceEvent::Release(Release::Proposed)), []);
+        fixture
+    }
+
+    /// The target may claim the slots.
+    fn granted() -> Fixture {
+        let mut fixture = Fixture::paused();
+        assert_eq!(fixture.hear(TargetWord::RequestFailover), [SourceOrder::Release]);
+        let granted = fixture.handle(SourceEvent::Release(Release::ByEpoch));
+        assert_eq!(granted, [SourceOrder::Grant, Say("FAILOVER-GRANTED"), Enter(Phase::Granted)]);
         fixture
     }
 
@@ -222,7 +241,8 @@ fn an_older_answer_says_nothing_about_the_grant() {
     fixture.handle(SourceEvent::Drained);
     fixture.view.now = fixture.view.now.plus(SAY_EVERY);
     let asked = fixture.hear(TargetWord::RequestFailover);
-    assert_eq!(asked, [Say("ACK"), Say("FAILOVER-GRANTED"), Enter(Phase::Granted)]);
+    assert_eq!(asked, [Say("ACK"), SourceOrder::Release]);
+    fixture.handle(SourceEvent::Release(Release::ByEpoch));
     fixture.view.is_cancelled = true;
     assert_eq!(fixture.handle(SourceEvent::Tick), [Say("ACK")]);
     assert_eq!(fixture.hear(TargetWord::Ack), [], "it was sent before the grant");
@@ -262,4 +282,36 @@ fn a_migration_succeeds_only_when_the_claim_is_confirmed() {
         fixture.view.holder = holder;
         assert_eq!(fixture.pass(1), [End(end)]);
     }
+}
+
+#[test]
+fn slots_are_released_only_when_their_writes_are_committed() {
+    let mut fixture = Fixture::paused();
+    fixture.view.is_committed = false;
+    assert_eq!(fixture.hear(TargetWord::RequestFailover), []);
+    fixture.view.is_committed = true;
+    assert_eq!(fixture.pass(1), [SourceOrder::Release]);
+    assert_eq!(fixture.handle(SourceEvent::Release(Release::NotYet)), []);
+    assert_eq!(fixture.pass(1), [SourceOrder::Release]);
+}
+
+#[test]
+fn the_hold_outlasts_every_timer_until_the_routing_shows_the_release() {
+    let mut fixture = Fixture::released();
+    fixture.view.release = Some(ReleaseProgress::Committed);
+    assert_eq!(fixture.pass(1), [Say("FAILOVER-GRANTED RELEASED"), Enter(Phase::Granted)]);
+    fixture.view.release = Some(ReleaseProgress::Moved);
+    assert_eq!(fixture.pass(100_000), []);
+    fixture.view.holder = Holder::There;
+    assert_eq!(fixture.pass(1), [End(SourceEnd::Moved)]);
+}
+
+#[test]
+fn a_cancelled_release_is_left_to_be_declined() {
+    let mut fixture = Fixture::released();
+    fixture.view.is_cancelled = true;
+    fixture.view.release = Some(ReleaseProgress::Committed);
+    assert_eq!(fixture.pass(100), []);
+    fixture.view.release = Some(ReleaseProgress::Returned);
+    assert_eq!(fixture.pass(1000), [End(SourceEnd::Cancelled)]);
 }

@@ -1,10 +1,10 @@
 //! Defends imported slots against their former shard (`stale_claimants.rs` says why).
 
-use super::{Outcome, Ownership};
 use crate::LogLevel;
 use crate::bus::Header;
 use crate::context::Step;
 use crate::node::Node;
+use crate::ownership::{Outcome, Ownership};
 use crate::slot_sets::{common, minus};
 use tessera_slot::{Epoch, NodeId, SlotSet};
 
@@ -101,7 +101,7 @@ impl Ownership<'_> {
     }
 
     /// The slots of this node that a claim would take, but for those that are defended.
-    pub(super) fn undefended(&mut self, sender: NodeId, lost: SlotSet) -> SlotSet {
+    pub(crate) fn undefended(&mut self, sender: NodeId, lost: SlotSet) -> SlotSet {
         let may_know_terms =
             self.nodes.get(sender).is_some_and(|node| !node.lacks_durable_writes());
         let is_sibling = self.nodes.same_shard(sender, self.nodes.my_id());
@@ -124,7 +124,7 @@ impl Ownership<'_> {
 
     /// The primary that this node has replaced has won slots that this node imports: it had ended
     /// their import just before it failed. They are this node's, like all its other slots.
-    pub(super) fn inherit_imports(&mut self, former: NodeId, won: &SlotSet) -> bool {
+    pub(crate) fn inherit_imports(&mut self, former: NodeId, won: &SlotSet) -> bool {
         let me = self.nodes.me();
         if !me.is_voter() || self.open.has_successor || !self.nodes.same_shard(former, me.id) {
             return false;

@@ -14,7 +14,7 @@
 
 use crate::node::Support;
 use crate::nodes::Nodes;
-use crate::open_slots::OpenSlots;
+use crate::ownership::open_slots::OpenSlots;
 use crate::slot_sets::{common, minus, parse_range, union};
 use tessera_slot::{Millis, Slot, SlotSet};
 
@@ -93,6 +93,12 @@ impl OrphanedKeys {
         self.looking.is_some()
     }
 
+    /// Whether any keys in a slot are orphaned keys that are yet to be deleted.
+    pub(crate) fn is_due(&self, slot: Slot) -> bool {
+        let is_left = self.looking.as_ref().is_some_and(|(_, left)| left.contains(slot));
+        is_left && !self.retained.contains(slot)
+    }
+
     /// The slots whose owners have spoken since the last call.
     pub(crate) fn take_found(&mut self, nodes: &Nodes, open: &OpenSlots) -> SlotSet {
         let Some((since, left)) = &mut self.looking else { return SlotSet::EMPTY };
@@ -110,6 +116,7 @@ impl OrphanedKeys {
         }
         // A retained slot is found later, if it turns out to hold keys of a failed atomic import.
         let found = minus(&minus(&minus(&found, open.disowned()), &open.kept), &self.retained);
+        let found = minus(&found, &open.undecided.all());
         *left = minus(&minus(left, &found), nodes.me().slots.set());
         if !nodes.others().any(|node| node.slots.meets(left)) {
             self.looking = None;

@@ -19,15 +19,15 @@
 //! A Redis or Valkey source deletes its keys as soon as it hears the claim. So its own word
 //! confirms the claim, and it gets nothing back.
 //!
-//! Not here: the packets of these steps (`core/cutover.rs`).
+//! Not here: the packets of these steps (`core/handover/by_epoch.rs`).
 
 use crate::LinkId;
 use crate::bus::{Header, MessageFlags};
 use crate::links::Links;
 use crate::node::Node;
 use crate::nodes::Nodes;
+use crate::ownership::by_epoch::stale_claimants::StaleClaimants;
 use crate::slot_sets::minus;
-use crate::stale_claimants::StaleClaimants;
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_slot::{Epoch, Millis, NodeId, SlotSet};
 

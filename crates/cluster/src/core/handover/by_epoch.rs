@@ -1,4 +1,4 @@
-//! Slots that are handed over as a whole: the other node has sent their data, and goes on serving
+//! The cutover of whole slots in a mixed cluster. The other node has sent their data, and serves
 //! them until this one claims them. A majority confirms the claim (`provisional.rs` says how).
 //!
 //! The former owner holds writes back when this node may claim its slots. Before it lets them go on
@@ -8,11 +8,11 @@
 //!
 //! Not here: how the data comes (`server`), and slots that move key by key (`open_slots.rs`).
 
-use super::Cluster;
 use crate::bus::{Body, Header, MessageFlags, PingKind};
 use crate::context::Step;
+use crate::core::Cluster;
 use crate::node::Node;
-use crate::provisional::{HEADROOM, epoch_to_reserve, is_passed};
+use crate::ownership::by_epoch::provisional::{HEADROOM, epoch_to_reserve, is_passed};
 use crate::slot_sets::minus;
 use crate::{LinkId, LogLevel, Now};
 use tessera_slot::{Epoch, Millis, NodeId, SlotSet};
@@ -35,18 +35,8 @@ pub enum CannotTake {
 }
 
 impl Cluster {
-    /// Reserves the epoch for a claim to slots of `from`, so that [`Cluster::take_slots`] need not
-    /// wait for it. Drain [`Cluster::poll_batch`] afterwards.
-    pub fn expect_slots(&mut self, now: Now, from: NodeId) {
-        self.context.set_now(now);
-        if !self.open.provisional.is_open() {
-            self.reserve_epoch(from);
-        }
-        self.settle();
-    }
-
     /// Gives a reserved epoch that beats the claim of `from`. `None`: there are no more epochs.
-    fn reserve_epoch(&mut self, from: NodeId) -> Option<Epoch> {
+    pub(super) fn reserve_epoch(&mut self, from: NodeId) -> Option<Epoch> {
         let to_beat = self.nodes.epoch_of(from).max(self.nodes.me().config_epoch);
         if self.open.provisional.reserved.is_none_or(|epoch| epoch <= to_beat) {
             let epoch = epoch_to_reserve(&self.nodes, self.epochs.current());
@@ -87,6 +77,7 @@ impl Cluster {
         }
         let epoch = self.epoch_for_claim(from);
         if let Some(epoch) = epoch {
+            self.move_by_epoch(slots);
             self.ownership().take_over(slots, from, epoch);
             self.open.provisional.add(&self.nodes, &self.links, from, slots);
             self.broadcast_pong(|node| !node.is_voter() && node.id != from);
@@ -99,7 +90,7 @@ impl Cluster {
     }
 
     /// Replies to a ping with a provisional claim, or takes a pong's verdict on this node's claim.
-    pub(super) fn exchange_verdicts(&mut self, link: LinkId, header: &Header, kind: PingKind) {
+    pub(crate) fn exchange_verdicts(&mut self, link: LinkId, header: &Header, kind: PingKind) {
         if kind == PingKind::Pong {
             let nth = self.links.count_pong(link);
             if matches!(link, LinkId::Outgoing(_)) && self.open.provisional.is_open() {
@@ -124,7 +115,7 @@ impl Cluster {
     }
 
     /// Asks the voters again while this node's claim is provisional, or gives its slots back.
-    pub(super) fn tick_claim(&mut self) {
+    pub(crate) fn tick_claim(&mut self) {
         if !self.open.provisional.is_open() {
             return;
         }
@@ -162,7 +153,7 @@ impl Cluster {
     }
 
     /// Serves the slots of the provisional claim if a majority has accepted it.
-    pub(super) fn confirm_claim(&mut self) {
+    pub(crate) fn confirm_claim(&mut self) {
         if !self.open.provisional.is_open() || self.is_behind() || self.open.has_hearsay() {
             return;
         }
@@ -197,6 +188,7 @@ impl Cluster {
     /// defended against it any more. Drain [`Cluster::poll_batch`] afterwards.
     pub fn grant_slots(&mut self, now: Now, slots: &SlotSet, to: NodeId) {
         self.context.set_now(now);
+        self.move_by_epoch(slots);
         let mut stale_up_to = self.nodes.me().config_epoch;
         if self.open.claimants.release(to, slots) {
             self.context.save_durably();

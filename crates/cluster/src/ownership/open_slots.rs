@@ -1,12 +1,13 @@
 //! Slots on the move, and slots whose owner no longer claims them.
 
+use super::versions::{Undecided, Versions};
 use crate::LogLevel;
 use crate::context::Context;
-use crate::grants::Grants;
 use crate::nodes::Nodes;
-use crate::provisional::ProvisionalClaim;
+use crate::ownership::by_epoch::grants::Grants;
+use crate::ownership::by_epoch::provisional::ProvisionalClaim;
+use crate::ownership::by_epoch::stale_claimants::StaleClaimants;
 use crate::slot_sets::{common, minus, union};
-use crate::stale_claimants::StaleClaimants;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use tessera_slot::{Epoch, Millis, NodeId, Slot, SlotSet};
@@ -24,6 +25,8 @@ pub(crate) struct Hearsay {
 pub(crate) struct OpenSlots {
     migrating: BTreeMap<Slot, NodeId>,
     importing: BTreeMap<Slot, NodeId>,
+    pub(crate) versions: Versions,
+    pub(crate) undecided: Undecided,
     /// Slots whose owner, by our table, no longer claims them: the new owner has not spoken yet.
     disowned: SlotSet,
     /// Slots whose owner, by our table, was named by another node, and has not claimed them itself
@@ -239,6 +242,14 @@ impl OpenSlots {
         self.grants.end(slots);
     }
 
+    /// Entries decide the owner of these slots from now on.
+    pub(crate) fn end_claims(&mut self, slots: &SlotSet) {
+        self.changed_hands(slots);
+        self.claimants.give_up(slots);
+        self.provisional.sources.give_up(slots);
+        self.kept = minus(&self.kept, slots);
+    }
+
     /// Slots have a new owner, by the word of the former one. It may have given some away.
     pub(crate) fn inherited(&mut self, slots: &SlotSet) {
         self.unconfirmed = union(&self.unconfirmed, slots);
@@ -268,7 +279,8 @@ impl OpenSlots {
             self.claimants
                 .give_up(&minus(taken, self.claimants.slots_of(taker).unwrap_or(&SlotSet::EMPTY)));
             self.migrating.retain(|slot, to| {
-                let ended = taken.contains(*slot);
+                // A slot with an entry has only changed its primary.
+                let ended = taken.contains(*slot) && !self.versions.binding().contains(*slot);
                 if ended {
                     let text = format!("Slot {slot} is no longer being migrated to node {to}");
                     context.log(LogLevel::Notice, text);
@@ -282,6 +294,9 @@ impl OpenSlots {
             }
             if nodes.same_shard(taker, *from) {
                 *from = taker;
+                return true;
+            }
+            if self.versions.binding().contains(*slot) {
                 return true;
             }
             if nodes.me().is_replica_of(taker) {

@@ -1,0 +1,95 @@
+//! Lists slots under the primary of the shard that their entry names.
+//!
+//! Entries choose the shard. Claims and config epochs only choose the primary within it.
+
+use super::entry::{Entry, Owner};
+use super::table::SlotTable;
+use super::versions::Versions;
+use super::{Outcome, Ownership};
+use crate::node::{Node, ShardId};
+use crate::nodes::Nodes;
+use crate::slot_sets::{common, minus, union};
+use tessera_slot::{NodeId, SlotSet};
+
+/// The primary of a shard, as far as this node knows.
+pub(crate) fn primary_of(nodes: &Nodes, shard: ShardId) -> Option<&Node> {
+    let me = nodes.me();
+    let own = me.primary().unwrap_or(me.id);
+    let primaries = nodes.iter().filter(|node| node.shard == shard && node.is_primary());
+    primaries.max_by_key(|node| (node.id == own, node.config_epoch, node.is_voter()))
+}
+
+impl Ownership<'_> {
+    /// Takes committed entries that are newer than the known ones.
+    pub(crate) fn take_entries(&mut self, news: &SlotTable) {
+        let before = std::mem::take(&mut self.open.versions);
+        self.open.versions = Versions::new(before.table().merged(news));
+        // A slot may have moved once more before it was left to Redis' rule.
+        let skipped = news.zip(before.table(), |new, old| {
+            let old = old.filter(|old| old.owner.is_binding())?;
+            new.filter(|new| !new.owner.is_binding() && new.version > old.version)
+        });
+        for (range, Entry { owner, .. }) in skipped.iter() {
+            let primary = primary_of(self.nodes, owner.listed_at()).map(|node| node.id);
+            self.nodes.assign(&range.slots().collect(), primary);
+        }
+        self.open.end_claims(&news.slots(Owner::is_binding));
+        self.place();
+        self.context.changed();
+    }
+
+    /// Moves the slots that are listed outside their shard.
+    pub(crate) fn place(&mut self) {
+        if self.open.versions.by_shard().is_empty() {
+            return;
+        }
+        let mut misplaced = self.open.versions.by_shard().clone();
+        for node in self.nodes.iter().filter(|node| !node.slots.is_empty()) {
+            if let Some(slots) = misplaced.get_mut(&node.shard) {
+                *slots = minus(slots, node.slots.set());
+            }
+        }
+        for (shard, slots) in misplaced.iter().filter(|(_, slots)| !slots.is_empty()) {
+            let primary = primary_of(self.nodes, *shard).map(|node| node.id);
+            if primary.is_some() || self.nodes.iter().any(|node| node.slots.meets(slots)) {
+                self.nodes.assign(slots, primary);
+                self.open.changed_hands(slots);
+                self.context.changed();
+            }
+        }
+    }
+
+    /// A node's claim, corrected by the entries. It neither takes a slot from another shard nor
+    /// gives one up. With `is_shard_sure` it covers all slots of the node's shard, since the node
+    /// may not have heard of them yet.
+    pub(crate) fn corrected_claim(
+        &self,
+        id: NodeId,
+        claimed: &SlotSet,
+        is_shard_sure: bool,
+    ) -> SlotSet {
+        let Some(node) = self.nodes.get(id) else { return claimed.clone() };
+        let versions = &self.open.versions;
+        let mut fixed = versions.binding().clone();
+        if node.shard != self.nodes.me().shard {
+            fixed = union(&fixed, &self.open.undecided.proposed);
+        }
+        let mut of_shard = versions.by_shard().get(&node.shard).cloned().unwrap_or_default();
+        if !is_shard_sure {
+            of_shard = common(&of_shard, claimed);
+        }
+        let unchanged = common(node.slots.set(), &fixed);
+        union(&union(&minus(claimed, &fixed), &unchanged), &of_shard)
+    }
+
+    /// Another shard has acquired slots of this one. If they were the last, this node may follow
+    /// that shard's primary. `None`: it stays where it is.
+    pub(crate) fn follow_acquirer(&mut self, lost: &SlotSet) -> Option<Vec<Outcome>> {
+        let winner = self.nodes.others().find(|node| node.slots.meets(lost))?.id;
+        let outcomes = self.follow_if_empty(winner, &SlotSet::EMPTY);
+        if self.nodes.me().is_primary() {
+            self.log_if_emptied(winner);
+        }
+        outcomes
+    }
+}
