@@ -12,10 +12,11 @@
 //!   roles, which only rules steps out.
 //! - A lease has no duration. It ends at any time, for its holder no later than for its giver.
 //!
-//! Deliberately not here: the operator's overrides, turning the mode on or off, slots that move,
-//! and whether a shard makes progress.
+//! Deliberately not here: the operator's overrides, turning the mode on or off, and whether a
+//! shard makes progress. Slots that move have a model of their own, in `handover/`.
 
 mod effects;
+mod handover;
 mod protocol;
 mod rules;
 mod search;

@@ -9,13 +9,28 @@ use crate::protocol::Step;
 use crate::rules::Model;
 use crate::state::State;
 
+/// An entry of a search's trail: the entry before it, and the node and the step from there.
+type Edge<S> = (Option<u32>, u8, S);
+
 /// A shortest run that breaks a promise.
-pub(crate) struct Counterexample {
-    pub(crate) violation: Violation,
-    steps: Vec<(u8, Step)>,
+pub(crate) struct Counterexample<V = Violation, S = Step> {
+    pub(crate) violation: V,
+    steps: Vec<(u8, S)>,
 }
 
-impl fmt::Display for Counterexample {
+impl<V, S: Copy> Counterexample<V, S> {
+    /// Follows the trail back from the step that broke the promise.
+    pub(crate) fn trace(violation: V, trail: &[Edge<S>], last: Edge<S>) -> Self {
+        let back = std::iter::successors(Some(last), |(before, ..)| {
+            before.map(|before| trail[before as usize])
+        });
+        let mut steps: Vec<_> = back.map(|(_, node, step)| (node, step)).collect();
+        steps.reverse();
+        Counterexample { violation, steps }
+    }
+}
+
+impl<V: fmt::Debug, S: fmt::Debug> fmt::Display for Counterexample<V, S> {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(out, "{:?} after:", self.violation)?;
         self.steps.iter().try_for_each(|(node, step)| writeln!(out, "  node {node}: {step:?}"))
@@ -33,8 +48,7 @@ pub(crate) fn search(
     let roles = roles(model);
     let mut seen = HashSet::with_hasher(BuildHasherDefault::<Mixer>::default());
     seen.insert(fingerprint(model, &roles, &model.start()));
-    // Each entry names the entry before it, and the step from there.
-    let mut trail: Vec<(Option<u32>, u8, Step)> = Vec::new();
+    let mut trail = Vec::new();
     let mut queue = VecDeque::from([(model.start(), None)]);
     let mut steps = Vec::new();
     while let Some((state, entry)) = queue.pop_front() {
@@ -44,12 +58,7 @@ pub(crate) fn search(
             for step in steps.drain(..) {
                 let mut next = state;
                 if let Err(violation) = model.take(&mut next, node, step) {
-                    let back = std::iter::successors(Some((entry, node, step)), |(before, ..)| {
-                        before.map(|before| trail[before as usize])
-                    });
-                    let mut steps: Vec<_> = back.map(|(_, node, step)| (node, step)).collect();
-                    steps.reverse();
-                    return Err(Counterexample { violation, steps });
+                    return Err(Counterexample::trace(violation, &trail, (entry, node, step)));
                 }
                 if seen.insert(fingerprint(model, &roles, &next)) {
                     queue.push_back((next, Some(trail.len() as u32)));
@@ -85,7 +94,7 @@ fn fingerprint(model: &Model, roles: &[u64], state: &State) -> u64 {
 
 /// A hash for many single bytes, at which the standard one is slow.
 #[derive(Default)]
-struct Mixer(u64);
+pub(crate) struct Mixer(u64);
 
 impl Hasher for Mixer {
     fn write(&mut self, bytes: &[u8]) {
