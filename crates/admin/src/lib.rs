@@ -12,6 +12,7 @@ pub mod checkup;
 pub mod create;
 pub mod doctor;
 pub mod durability;
+pub mod handover;
 pub mod migration;
 pub mod plan;
 pub mod protection;

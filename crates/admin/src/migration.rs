@@ -67,13 +67,13 @@ pub fn percent<Q: Query>(session: &mut Q, name: &str) -> Result<Option<u8>, Q::E
     Ok(progress.and_then(|percent| u8::try_from(percent).ok()))
 }
 
-/// Slots as nodes write them: `0-10 20`.
-fn read_slots(ranges: &str) -> SlotSet {
+/// Slots as nodes write them: `0-10 20` or `0-10,20`.
+pub(crate) fn read_slots(ranges: &str) -> SlotSet {
     let range = |text: &str| {
         let (first, last) = text.split_once('-').unwrap_or((text, text));
         Some(first.parse::<u16>().ok()?..=last.parse().ok()?)
     };
-    ranges.split(' ').filter_map(range).flatten().filter_map(Slot::new).collect()
+    ranges.split([' ', ',']).filter_map(range).flatten().filter_map(Slot::new).collect()
 }
 
 #[cfg(test)]

@@ -26,6 +26,8 @@ pub struct NodeStatus {
     pub slots: SlotSet,
     /// Whether slots are on their way from it or to it.
     pub has_open_slots: bool,
+    /// The undecided slots that its shard has released. Only `status` and `doctor` ask.
+    pub released: SlotSet,
     /// The number of keys in database 0.
     pub keys: i64,
     /// Its `used_memory`, in bytes.

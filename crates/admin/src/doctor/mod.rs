@@ -2,6 +2,7 @@
 
 mod checkup;
 mod durable;
+mod handover;
 mod outage;
 mod placement;
 
@@ -48,6 +49,7 @@ pub fn examine(survey: &Survey) -> Vec<Finding> {
         findings.push(Finding { is_urgent, what, advice });
     };
     outage::examine(survey, &mut find);
+    handover::examine(survey, &mut find);
     slots(survey, &mut find);
     unreachable_keys(survey, &mut find);
     writes(survey, &mut find);

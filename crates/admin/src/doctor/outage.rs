@@ -21,7 +21,7 @@ pub(super) fn examine(survey: &Survey, find: &mut Find<'_>) {
 }
 
 /// Whether a node that replies has lost its link to this one too.
-fn is_down(survey: &Survey, node: &Missing) -> bool {
+pub(super) fn is_down(survey: &Survey, node: &Missing) -> bool {
     let has_no_address = node.place.ends_with(":0");
     has_no_address || survey.nodes.iter().any(|other| other.unreached.contains(&node.place))
 }
