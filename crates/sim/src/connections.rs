@@ -1,6 +1,6 @@
 //! Connections between processes: how they come about, what goes over them, how they end.
 
-use crate::net::{self, CLIENTS, DATA_LINKS, End, HostId, ip_of};
+use crate::net::{self, CLIENTS, DATA_LINKS, End, HostId, Plane, ip_of};
 use crate::simulation::{Happening, Simulation};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ impl Simulation {
     }
 
     /// Whether the process that opened this end is still there.
-    fn is_there(&self, end: End) -> bool {
+    pub(crate) fn is_there(&self, end: End) -> bool {
         end.generation == CLIENTS || self.hosts[end.host].generation == end.generation
     }
 
@@ -30,7 +30,7 @@ impl Simulation {
         // In a partition the packet is lost, and so are those that repeat it: the core gives up. So
         // it does where the reply is refused: that resets the target's side alone.
         let has_reply = self.net.is_refused(opener.host, target);
-        let is_lost = self.net.is_cut(opener.host, target);
+        let is_lost = self.net.drops_handshake(opener, target);
         if is_lost || (!has_reply && self.net.is_refused(target, opener.host)) {
             if matches!(opener.link, LinkId::Outgoing(net::PROXY_LINKS..)) {
                 self.proxy_connects_lost += 1;
@@ -74,12 +74,16 @@ impl Simulation {
         self.traffic.packets += 1;
         self.traffic.bytes += bytes.len() as u64;
         let far = 1 - side;
-        let peer = self.net.connections[&number].ends[far].host;
+        let far_end = self.net.connections[&number].ends[far];
+        let peer = far_end.host;
         if self.net.connections[&number].unnotified == Some(far) {
             // This end was reset and may have lost a packet. TCP delivers nothing behind a gap.
             return;
         }
-        if self.net.is_cut(host, peer) {
+        if self.net.drops(end, peer) {
+            if let Some(mark) = self.net.silence(host, peer, link) {
+                self.marks.hit(mark);
+            }
             if let Some(connection) = self.net.connections.get_mut(&number) {
                 connection.stalled[far].push_back(bytes);
             }
@@ -87,7 +91,7 @@ impl Simulation {
         }
         match self.net.connections[&number].unnotified {
             // The other end is gone: its system says so, if it can.
-            Some(_) if self.net.is_open(host, peer) => {
+            Some(_) if self.net.is_open(host, peer) && !self.net.drops(far_end, host) => {
                 self.net.remove(number);
                 let event = Event::LinkDown { link, reason: LinkDownReason::Reset };
                 self.schedule(self.now + 1, host, generation, Happening::Event(event));
@@ -138,7 +142,7 @@ impl Simulation {
         let Some(connection) = self.net.connections.get(&number) else { return };
         let (near, far) = (connection.ends[side], connection.ends[1 - side]);
         let at = connection.last_arrival[1 - side];
-        if self.net.is_cut(near.host, far.host) || self.net.is_refused(near.host, far.host) {
+        if self.net.drops(near, far.host) || self.net.is_refused(near.host, far.host) {
             if let Some(connection) = self.net.connections.get_mut(&number) {
                 connection.unnotified = Some(1 - side);
             }
@@ -152,6 +156,7 @@ impl Simulation {
 
     /// Breaks every connection between two hosts; both sides learn it.
     pub(crate) fn break_links(&mut self, a: HostId, b: HostId) {
+        self.note(a, format!("Fault: connections with host {b} are reset"));
         self.trouble(a);
         self.trouble(b);
         let between = |ends: &[End; 2]| {
@@ -172,6 +177,7 @@ impl Simulation {
 
     /// Cuts the network between two hosts: what is sent waits.
     pub fn cut(&mut self, a: HostId, b: HostId) {
+        self.note(a, format!("Fault: cut off from host {b}"));
         self.trouble(a);
         self.trouble(b);
         self.net.cut(a, b);
@@ -181,23 +187,55 @@ impl Simulation {
     /// open.
     pub fn refuse(&mut self, from: HostId, to: HostId) {
         if from != to {
+            self.note(from, format!("Fault: packets to host {to} are refused"));
             self.trouble(from);
             self.trouble(to);
             self.net.refused.insert((from, to));
         }
     }
 
+    /// Drops one kind of packets from one host to another, without notice to either. Established
+    /// connections still deliver in the other direction.
+    pub fn silence(&mut self, from: HostId, to: HostId, plane: Plane) {
+        if from != to {
+            self.note(from, format!("Fault: {plane:?} packets to host {to} are dropped"));
+            self.trouble(from);
+            self.trouble(to);
+            self.net.silent.insert((from, to, plane));
+        }
+    }
+
+    /// Drops all packets to a host's bus port. Its own connections to other nodes keep working.
+    pub fn block_bus_port(&mut self, host: HostId) {
+        self.note(host, "Fault: the bus port is blocked");
+        self.trouble(host);
+        self.net.blocked.insert(host);
+    }
+
     /// Cuts a host off from all others.
     pub fn isolate(&mut self, host: HostId) {
+        self.partition(&[host]);
+    }
+
+    /// Cuts a group of hosts off from all others.
+    pub fn partition(&mut self, group: &[HostId]) {
+        let Some(&first) = group.first() else { return };
+        self.note(first, format!("Fault: hosts {group:?} are cut off from the others"));
         for other in 0..self.hosts.len() {
-            self.cut(host, other);
+            self.trouble(other);
+            if !group.contains(&other) {
+                group.iter().for_each(|&host| self.net.cut(host, other));
+            }
         }
     }
 
     /// Ends all cuts and refusals: waiting packets are sent again, hang-ups become known.
     pub fn mend_network(&mut self) {
         (0..self.hosts.len()).for_each(|host| self.trouble(host));
+        self.note(0, "All network faults end");
         self.net.cut.clear();
+        self.net.silent.clear();
+        self.net.blocked.clear();
         self.net.refused.clear();
         self.net.slow.clear();
         let numbers: Vec<u64> = self.net.connections.keys().copied().collect();
@@ -206,6 +244,7 @@ impl Simulation {
 
     /// Ends the cut between two hosts.
     pub fn mend(&mut self, a: HostId, b: HostId) {
+        self.note(a, format!("The cut from host {b} ends"));
         self.net.cut.remove(&(a.min(b), a.max(b)));
         let is_between = |ends: &[End; 2]| {
             let hosts = (ends[0].host, ends[1].host);
@@ -220,6 +259,11 @@ impl Simulation {
     /// Sends on the bytes that were stalled on a connection.
     fn go_on(&mut self, number: u64) {
         for far in 0..2 {
+            let Some(connection) = self.net.connections.get(&number) else { return };
+            let ends = connection.ends;
+            if self.net.drops(ends[1 - far], ends[far].host) {
+                continue;
+            }
             let Some(connection) = self.net.connections.get_mut(&number) else { return };
             for bytes in std::mem::take(&mut connection.stalled[far]) {
                 self.transmit(number, far, bytes);

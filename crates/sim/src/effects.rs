@@ -28,7 +28,7 @@ impl Simulation {
             }
             self.finish(host, batch);
         }
-        self.invariants.after_step(host, &self.hosts[host], self.now, self.seed);
+        self.invariants.after_step(host, &self.hosts, self.now, self.seed);
         let generation = self.hosts[host].generation;
         let Some(process) = &self.hosts[host].process else { return };
         let due = self.moment_of(host, process.cluster.next_timeout());
@@ -37,8 +37,8 @@ impl Simulation {
         }
     }
 
-    /// Whether events pile up.
-    pub(crate) fn is_busy(&self, host: HostId) -> bool {
+    /// Whether the core on a host takes no commands now, and its events pile up.
+    pub fn is_busy(&self, host: HostId) -> bool {
         let machine = &self.hosts[host];
         machine.paused || machine.process.as_ref().is_some_and(|process| process.saving.is_some())
     }
@@ -54,16 +54,12 @@ impl Simulation {
         };
         self.finish(host, batch);
         self.carry_out(host);
-        for event in std::mem::take(&mut self.hosts[host].inbox) {
-            self.deliver(host, event);
-        }
+        self.deliver_inbox(host);
     }
 
     fn finish(&mut self, host: HostId, batch: Batch) {
         if self.save(host, &batch) {
-            for effect in batch.then {
-                self.effect(host, effect);
-            }
+            self.apply(host, batch.then);
         }
     }
 
@@ -97,7 +93,7 @@ impl Simulation {
         }
     }
 
-    fn effect(&mut self, host: HostId, effect: Effect) {
+    pub(crate) fn effect(&mut self, host: HostId, effect: Effect) {
         let has_data = self.data.is_some();
         match effect {
             Effect::OpenLink { link, addr } => self.open(self.end(host, link), addr),
@@ -106,7 +102,8 @@ impl Simulation {
                 self.invariants.sent(&bytes, &self.hosts[host], self.seed);
                 self.send(self.end(host, link), bytes);
             }
-            Effect::Follow { host: ip, .. } => {
+            Effect::Follow { host: ip, from_elsewhere, .. } => {
+                self.hosts[host].has_changed_shard |= from_elsewhere;
                 self.data_effect(host, &effect);
                 self.follow(host, ip.and_then(net::host_at));
             }
@@ -120,22 +117,13 @@ impl Simulation {
                     SlotSet::EMPTY
                 };
             }
-            Effect::Promote => {
-                // With durable writes a replica outside the set may have more, and must not win.
-                if !self.is_durable() {
-                    self.invariants.promoted(host, &self.hosts, self.now, self.seed);
-                }
-                if has_data {
-                    self.data_effect(host, &Effect::Promote);
-                }
+            Effect::SetSlots(ref changes) => {
                 if let Some(process) = &mut self.hosts[host].process {
-                    process.following = None;
-                    // From here on the data does not change.
-                    if process.primary_link == PrimaryLink::Incomplete {
-                        process.primary_link = PrimaryLink::Down { since: None };
-                    }
+                    process.set_slots(changes);
                 }
+                self.data_effect(host, &effect);
             }
+            Effect::Promote => self.promote(host),
             Effect::PauseWrites { .. } if !has_data => {
                 let Some(process) = &mut self.hosts[host].process else { return };
                 process.writes_paused = true;
@@ -151,11 +139,13 @@ impl Simulation {
             }
             // The server limits the lines with a topic. A large cluster has millions of them.
             Effect::Log { topic: Some(_), .. } if self.hosts.len() > 100 => {}
-            Effect::Log { level, text, .. } if level >= LogLevel::Notice => {
-                self.log.push((self.now, host, text));
+            Effect::Log { level, text, .. } => {
+                if level >= LogLevel::Notice {
+                    self.note(host, text.as_str());
+                }
+                self.read_log_line(host, &text);
             }
-            Effect::SetSlots(_)
-            | Effect::DropKeys(_)
+            Effect::DropKeys(_)
             | Effect::DropAllKeys
             | Effect::InSync(_)
             | Effect::RepeatMigrations(_)
@@ -164,6 +154,23 @@ impl Simulation {
             | Effect::PauseWrites { .. }
             | Effect::ResumeWrites => self.data_effect(host, &effect),
             _ => {}
+        }
+    }
+
+    fn promote(&mut self, host: HostId) {
+        // With durable writes a replica outside the set may have more, and must not win.
+        if !self.is_durable() {
+            self.invariants.promoted(host, &self.hosts, self.now, self.seed);
+        }
+        if self.data.is_some() {
+            self.data_effect(host, &Effect::Promote);
+        }
+        if let Some(process) = &mut self.hosts[host].process {
+            process.following = None;
+            // From here on the data does not change.
+            if process.primary_link == PrimaryLink::Incomplete {
+                process.primary_link = PrimaryLink::Down { since: None };
+            }
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Faults, chosen by the seed.
 
+use crate::marks::Mark;
 use crate::net::HostId;
 use crate::process::SaveFault;
 use crate::simulation::Simulation;
@@ -16,7 +17,34 @@ pub struct Faults {
 /// The longest that a durable save takes, in milliseconds.
 pub(crate) const SLOWEST_SAVE: u64 = 400;
 
+/// A fault of this many milliseconds outlasts the timers of migrations, replication, elections and
+/// transactions, with a node timeout of 2 s.
+pub const LONG: u64 = 12_000;
+/// A fault of this many milliseconds outlasts every timer. The longest are a replica's validity
+/// (30 s) and the life of a coordinator's idle link (60 s).
+pub const LONGEST: u64 = 62_000;
+
 impl Simulation {
+    /// Lets the present faults last for this many milliseconds. Clients are slow meanwhile, except
+    /// at the end, where they probe the state that the timers have left.
+    pub fn endure(&mut self, millis: u64) {
+        const PROBING: u64 = 300;
+        self.note(0, format!("The faults last for {millis} ms"));
+        self.slow_until = self.now + millis.saturating_sub(PROBING);
+        self.run_for(millis);
+        if millis >= LONG {
+            self.marks.hit(Mark::LongFault);
+        }
+        if millis >= LONGEST {
+            self.marks.hit(Mark::LongestFault);
+        }
+    }
+
+    /// A pause in milliseconds, multiplied by a factor during a long fault.
+    pub(crate) fn slowed(&self, pause: u64, factor: u64) -> u64 {
+        (pause * factor).min(pause + self.slow_until.saturating_sub(self.now))
+    }
+
     /// Runs with faults, then ends them: every cut is mended, every process runs.
     pub fn suffer(&mut self, faults: Faults) {
         self.suffer_while(faults, |_| {});
@@ -67,7 +95,11 @@ impl Simulation {
                 self.slow_network(host);
                 self.hosts[host].lag = self.rng.below(20);
             }
-            14 => self.hosts[host].clock_error = self.rng.below(20_000_000) as i64 - 10_000_000,
+            14 => {
+                let error = self.rng.below(20_000_000) as i64 - 10_000_000;
+                self.note(host, format!("Fault: the wall clock is off by {error} ms"));
+                self.hosts[host].clock_error = error;
+            }
             15 => self.slow_disk(host),
             16 | 17 => self.firewall(host),
             _ => self.rare_fault(host),
@@ -84,21 +116,25 @@ impl Simulation {
     /// The packets of a host take long from now on.
     pub fn slow_network(&mut self, host: HostId) {
         self.trouble(host);
+        self.note(host, "Fault: slow network");
         self.net.slow.insert(host);
     }
 
     /// Durable saves of a host take long from now on.
     pub(crate) fn slow_disk(&mut self, host: HostId) {
-        self.hosts[host].disk_delay = self.rng.below(SLOWEST_SAVE);
+        let millis = self.rng.below(SLOWEST_SAVE);
+        self.set_disk_delay(host, millis);
     }
 
     /// Durable saves of a host take this long from now on, in milliseconds.
     pub fn set_disk_delay(&mut self, host: HostId, millis: u64) {
+        self.note(host, format!("Fault: a save takes {millis} ms"));
         self.hosts[host].disk_delay = millis;
     }
 
     /// The process on a host dies at its next durable save.
     pub fn die_at_save(&mut self, host: HostId, fault: SaveFault) {
+        self.note(host, format!("Fault: the process will die at its next save ({fault:?})"));
         self.hosts[host].save_fault = Some(fault);
     }
 
@@ -128,8 +164,8 @@ impl Simulation {
 
     fn rare_fault(&mut self, host: HostId) {
         match self.rng.below(6) {
-            0 => self.hosts[host].save_fault = Some(SaveFault::Before),
-            1 => self.hosts[host].save_fault = Some(SaveFault::After),
+            0 => self.die_at_save(host, SaveFault::Before),
+            1 => self.die_at_save(host, SaveFault::After),
             2 => drop(self.command(host, "FAILOVER")),
             3 => drop(self.command(host, "FAILOVER FORCE")),
             4 => self.competing_candidates(),
@@ -167,13 +203,7 @@ impl Simulation {
 
     /// Parts the hosts at random into two groups that cannot reach each other.
     fn split(&mut self) {
-        let groups: Vec<bool> = (0..self.host_count()).map(|_| self.rng.one_in(2)).collect();
-        for a in 0..groups.len() {
-            for b in 0..a {
-                if groups[a] != groups[b] {
-                    self.cut(a, b);
-                }
-            }
-        }
+        let group: Vec<HostId> = (0..self.host_count()).filter(|_| self.rng.one_in(2)).collect();
+        self.partition(&group);
     }
 }

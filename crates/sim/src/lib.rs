@@ -11,25 +11,31 @@
 //! several times as fast.
 //!
 //! After every step the invariants in [`invariants`] are checked. [`faults`] makes a run unkind.
+//! [`Simulation::arm`] ties a fault to a step of a slot handover, and [`Marks`] counts rare paths.
 //!
 //! Deliberately not here: real time, threads, the server's drivers of sockets and files.
 
+mod batches;
 mod connections;
 mod data;
 mod effects;
 pub mod faults;
 pub mod invariants;
+mod marks;
 mod net;
 mod process;
 mod replication;
 mod rng;
 mod setup;
 mod simulation;
+mod steps;
 
 pub use data::oracle::{Counts, Cutover, Rule, Violation};
 pub use data::{Bug, DataOptions, Workload};
-pub use net::HostId;
+pub use marks::{Mark, Marks};
+pub use net::{HostId, Plane};
 pub use process::SaveFault;
 pub use rng::Rng;
 pub use setup::Setup;
 pub use simulation::{Simulation, Traffic};
+pub use steps::{Parties, Step};

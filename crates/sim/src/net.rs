@@ -1,5 +1,6 @@
 //! Hosts' addresses, connections, delays and partitions.
 
+use crate::marks::Mark;
 use crate::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -27,6 +28,15 @@ pub(crate) const PROXY_LINKS: u64 = 2 << 32;
 pub(crate) fn is_data(link: LinkId) -> bool {
     let (LinkId::Outgoing(number) | LinkId::Accepted(number)) = link;
     number >= DATA_LINKS
+}
+
+/// A kind of connection.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Plane {
+    /// The cluster bus.
+    Bus,
+    /// Clients, replication, migrations and coordinators.
+    Data,
 }
 
 /// The link that an event is of.
@@ -85,6 +95,10 @@ pub(crate) struct Network {
     pub(crate) cut: BTreeSet<(HostId, HostId)>,
     /// A firewall answers what goes from the first to the second by a reset.
     pub(crate) refused: BTreeSet<(HostId, HostId)>,
+    /// Packets from the first to the second are dropped without notice.
+    pub(crate) silent: BTreeSet<(HostId, HostId, Plane)>,
+    /// Hosts whose bus port drops all packets. The connections that they open work.
+    pub(crate) blocked: BTreeSet<HostId>,
     /// Hosts with slow packets.
     pub(crate) slow: BTreeSet<HostId>,
     next: u64,
@@ -105,9 +119,41 @@ impl Network {
         self.refused.contains(&(from, to))
     }
 
-    /// Whether packets pass both ways.
+    /// Whether packets of data connections pass both ways.
     pub(crate) fn is_open(&self, a: HostId, b: HostId) -> bool {
-        !self.is_cut(a, b) && !self.is_refused(a, b) && !self.is_refused(b, a)
+        let passes = |from, to| {
+            !self.is_refused(from, to) && !self.silent.contains(&(from, to, Plane::Data))
+        };
+        !self.is_cut(a, b) && passes(a, b) && passes(b, a)
+    }
+
+    /// The one-way fault that drops packets from one host to another. `link` is the sender's name
+    /// for the connection.
+    pub(crate) fn silence(&self, from: HostId, to: HostId, link: LinkId) -> Option<Mark> {
+        if is_data(link) {
+            return self.silent.contains(&(from, to, Plane::Data)).then_some(Mark::SilentData);
+        }
+        if matches!(link, LinkId::Outgoing(_)) && self.blocked.contains(&to) {
+            return Some(Mark::BlockedBusPort);
+        }
+        self.silent.contains(&(from, to, Plane::Bus)).then_some(Mark::SilentBus)
+    }
+
+    /// Whether the packets of an end are dropped on their way to a host.
+    pub(crate) fn drops(&self, from: End, to: HostId) -> bool {
+        self.is_cut(from.host, to) || self.silence(from.host, to, from.link).is_some()
+    }
+
+    /// Whether a connection attempt or its reply is dropped.
+    pub(crate) fn drops_handshake(&self, opener: End, target: HostId) -> bool {
+        let plane = if is_data(opener.link) { Plane::Data } else { Plane::Bus };
+        self.drops(opener, target) || self.silent.contains(&(target, opener.host, plane))
+    }
+
+    /// The other end of a connection.
+    pub(crate) fn far_end(&self, end: End) -> Option<End> {
+        let (number, side) = self.find(end.host, end.generation, end.link)?;
+        Some(self.connections[&number].ends[1 - side])
     }
 
     /// How long a packet takes, in milliseconds.

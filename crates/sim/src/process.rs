@@ -4,7 +4,12 @@ use crate::data::{DataFile, Node};
 use crate::net::HostId;
 use std::ops::{Deref, DerefMut};
 use tessera_cluster::{Batch, Cluster, Event, PrimaryLink};
-use tessera_slot::SlotSet;
+use tessera_slot::{Millis, Slot, SlotRange, SlotSet, SlotState};
+
+/// The first value of the monotonic clocks.
+pub(crate) const MONO_START: u64 = 1_000_000;
+/// How long a failover without the primary's consent is an excuse, in milliseconds.
+pub(crate) const EXCUSED: u64 = 20_000;
 
 /// The disk of a host, which survives its process.
 #[derive(Clone, Debug, Default)]
@@ -57,6 +62,49 @@ pub(crate) struct Host {
     pub(crate) drift: u64,
     /// How much a replica's copy lags, in ticks.
     pub(crate) lag: u64,
+    /// When an operator last forced a failover in the node's shard.
+    pub(crate) forced_at: Option<u64>,
+    /// The node has followed a primary of another shard.
+    pub(crate) has_changed_shard: bool,
+}
+
+impl Host {
+    /// The data of the process, if there are both.
+    pub(crate) fn node(&self) -> Option<&Node> {
+        self.process.as_ref()?.data.as_deref()
+    }
+
+    /// The milliseconds that the host's clocks have counted at a moment of the run.
+    pub(crate) fn elapsed(&self, now: u64) -> u64 {
+        now * (1000 + self.drift) / 1000
+    }
+
+    /// The node's shard, as its nodes.conf names it.
+    pub(crate) fn shard_id(&self) -> Option<&str> {
+        let line = self.disk.file.as_ref()?.lines().find(|line| line.contains("myself"))?;
+        line.split_once("shard-id=")?.1.split([' ', ',']).next()
+    }
+
+    pub(crate) fn was_forced(&self, now: u64) -> bool {
+        self.forced_at.is_some_and(|at| now - at < EXCUSED)
+    }
+
+    /// Whether durable writes are in effect on the node.
+    pub(crate) fn commits_writes(&self) -> bool {
+        self.node().is_some_and(|node| node.commit.is_on())
+    }
+
+    /// Whether the node has the lease that replies need, or needs none.
+    pub(crate) fn may_acknowledge(&self, now: u64) -> bool {
+        let mono = Millis(MONO_START + self.elapsed(now));
+        self.node().is_none_or(|node| node.gate.offset.is_some() && node.gate.lease > mono)
+    }
+
+    /// Whether the node executes writes to a slot as its owner.
+    pub(crate) fn runs_writes(&self, slot: Slot) -> bool {
+        self.process.as_ref().is_some_and(|process| process.owned.contains(slot))
+            && self.node().is_none_or(|node| !node.exports.iter().any(|it| it.holds(slot)))
+    }
 }
 
 /// A node's cluster core. The data has it while it runs commands, which may want something of it.
@@ -96,12 +144,29 @@ pub(crate) struct Process {
     /// How many ticks more a full synchronisation takes once the primary can be read.
     pub(crate) sync_ticks: u64,
     pub(crate) writes_paused: bool,
-    /// The batch that is carried out when the file is on disk.
+    /// The batch that is carried out when the file is on disk, or the rest of a stalled one.
     pub(crate) saving: Option<Batch>,
     /// The data has wanted something of the core, whose batches are not taken yet.
     pub(crate) has_acted: bool,
     /// The slots for which clients' writes are taken, by what has been carried out.
     pub(crate) serves: SlotSet,
+    /// The slots whose state lets commands run here without ASKING.
+    pub(crate) owned: SlotSet,
     /// The data, if the run has any. Otherwise `offset` stands for it.
     pub(crate) data: Option<Box<Node>>,
+}
+
+impl Process {
+    pub(crate) fn set_slots(&mut self, changes: &[(SlotRange, SlotState)]) {
+        for (range, state) in changes {
+            let is_owned = matches!(state, SlotState::Served | SlotState::Migrating { .. });
+            for slot in range.slots() {
+                if is_owned {
+                    self.owned.insert(slot);
+                } else {
+                    self.owned.remove(slot);
+                }
+            }
+        }
+    }
 }

@@ -27,6 +27,12 @@ impl Setup {
         host % self.shards
     }
 
+    /// The hosts that are in one of the first shards now. Replicas may have migrated.
+    pub fn members(self, sim: &Simulation, shard: usize) -> Vec<HostId> {
+        let id = shard_name(sim.seed, shard).to_string();
+        (0..sim.host_count()).filter(|&host| sim.shard_id(host) == Some(&id)).collect()
+    }
+
     /// The slots of a shard, as first and last.
     pub fn slots_of(self, shard: usize) -> (usize, usize) {
         let start = shard * SLOT_COUNT / self.shards;
@@ -78,7 +84,7 @@ impl Setup {
                 "{} {}:{CLIENT_PORT}@{BUS_PORT},,shard-id={} {myself}{role} {primary} 0 0 {} connected{slots}\n",
                 name(seed, host),
                 ip_of(host),
-                name(seed, shard + 1_000_000),
+                shard_name(seed, shard),
                 shard + 1,
             ));
         }
@@ -118,6 +124,10 @@ impl Setup {
         }
         sim
     }
+}
+
+fn shard_name(seed: u64, shard: usize) -> NodeId {
+    name(seed, shard + 1_000_000)
 }
 
 /// A name that is a function of seed and number.

@@ -2,9 +2,11 @@
 
 use crate::data::{Data, DataFile, Node};
 use crate::invariants::Invariants;
+use crate::marks::Marks;
 use crate::net::{self, CLIENTS, End, HostId, Network};
-use crate::process::{Core, Host, Process};
+use crate::process::{Core, Host, MONO_START, Process};
 use crate::rng::Rng;
+use crate::steps::{Fault, Parties, Trigger};
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use tessera_cluster::{
@@ -16,13 +18,12 @@ use tessera_slot::{Millis, NodeId, Offset, Slot, SlotSet};
 
 /// The wall clock when a run begins, in milliseconds since 1970.
 const EPOCH_START: u64 = 1_700_000_000_000;
-/// The first value of the monotonic clocks.
-const MONO_START: u64 = 1_000_000;
 
 /// Something that will happen.
-#[derive(Debug)]
 pub(crate) enum Happening {
     Tick,
+    /// A step of a handover has triggered this fault.
+    Fault(Fault, Parties),
     /// An event for a process of a host.
     Event(Event),
     /// A connection attempt reaches its target.
@@ -31,7 +32,7 @@ pub(crate) enum Happening {
         target: HostId,
         port: u16,
     },
-    /// nodes.conf is on disk.
+    /// nodes.conf is on disk, or a stall is over.
     Saved,
     /// The opener learns that it is connected.
     Connected {
@@ -75,8 +76,21 @@ pub struct Simulation {
     pub full_syncs_begun: u64,
     /// How many connection attempts of coordinators were lost in a partition.
     pub proxy_connects_lost: u64,
-    /// Log lines of importance: when, where, what.
+    /// Log lines of importance, and faults: when, where, what.
     pub log: Vec<(u64, HostId, String)>,
+    /// Whether log lines are also printed as they come.
+    pub prints_log: bool,
+    /// Whether requests arrive between the effects of a batch.
+    pub stalls_batches: bool,
+    /// The rare paths that the run has reached.
+    pub marks: Marks,
+    pub(crate) triggers: Vec<Trigger>,
+    /// When the last of the triggered faults is due.
+    pub(crate) last_strike: u64,
+    /// The moves that operators have ordered.
+    pub(crate) moves: Vec<(SlotSet, Parties)>,
+    /// Clients and the timers of the data are slow until this moment, which saves processor time.
+    pub(crate) slow_until: u64,
     pub(crate) invariants: Invariants,
     /// The data, if the run has any.
     pub(crate) data: Option<Data>,
@@ -121,6 +135,13 @@ impl Simulation {
             full_syncs_begun: 0,
             proxy_connects_lost: 0,
             log: Vec::new(),
+            prints_log: false,
+            stalls_batches: false,
+            marks: Marks::default(),
+            triggers: Vec::new(),
+            moves: Vec::new(),
+            slow_until: 0,
+            last_strike: 0,
             invariants: Invariants::default(),
             data: None,
             traffic: Traffic::default(),
@@ -128,6 +149,15 @@ impl Simulation {
             happenings: std::collections::HashMap::new(),
             sequence: 0,
         }
+    }
+
+    /// Adds a line to the log.
+    pub(crate) fn note(&mut self, host: HostId, text: impl Into<String>) {
+        let text = text.into();
+        if self.prints_log {
+            println!("{:>8} host {host}: {text}", self.now);
+        }
+        self.log.push((self.now, host, text));
     }
 
     /// The bus traffic so far.
@@ -155,6 +185,21 @@ impl Simulation {
         self.cluster(host).map(Cluster::id)
     }
 
+    /// The shard of a host's node, as its nodes.conf names it.
+    pub fn shard_id(&self, host: HostId) -> Option<&str> {
+        self.hosts[host].shard_id()
+    }
+
+    /// The hosts of a host's shard, itself included.
+    pub fn shard_members(&self, host: HostId) -> Vec<HostId> {
+        (0..self.host_count()).filter(|&it| self.shard_id(it) == self.shard_id(host)).collect()
+    }
+
+    /// Whether the node of a host has ever left a shard, and with it its copy of the data.
+    pub fn has_changed_shard(&self, host: HostId) -> bool {
+        self.hosts[host].has_changed_shard
+    }
+
     /// Whether a process runs on the host and is not stopped.
     pub(crate) fn is_running(&self, host: HostId) -> bool {
         self.hosts[host].process.is_some() && !self.hosts[host].paused
@@ -173,7 +218,7 @@ impl Simulation {
     }
 
     pub(crate) fn clock(&self, host: HostId) -> Now {
-        let passed = self.now * (1000 + self.hosts[host].drift) / 1000;
+        let passed = self.hosts[host].elapsed(self.now);
         let unix = (EPOCH_START + passed).saturating_add_signed(self.hosts[host].clock_error);
         Now { mono: Millis(MONO_START + passed), unix: Millis(unix) }
     }
@@ -246,6 +291,7 @@ impl Simulation {
         let happening = self.happenings.remove(&sequence);
         self.now = self.now.max(at);
         match happening {
+            Some(Happening::Fault(fault, parties)) => self.strike(fault, parties),
             Some(Happening::Tick) => self.tick(host, generation),
             Some(Happening::Event(event)) => self.arrive(host, generation, event),
             Some(Happening::DataTick) => self.data_tick(host, generation),
@@ -281,6 +327,7 @@ impl Simulation {
         if self.hosts[host].process.is_some() {
             return;
         }
+        self.note(host, "The process starts");
         let (now, config) = (self.clock(host), self.config_of(host));
         let data = self.new_node(host);
         let machine = &mut self.hosts[host];
@@ -304,6 +351,7 @@ impl Simulation {
             saving: None,
             has_acted: false,
             serves: SlotSet::EMPTY,
+            owned: SlotSet::EMPTY,
             data,
         });
         self.invariants.process_started(host, &self.hosts[host], self.seed);
@@ -325,6 +373,7 @@ impl Simulation {
             return;
         }
         self.trouble(host);
+        self.note(host, "Fault: the process ends");
         self.hosts[host].has_crashed = true;
         // Bytes that a stopped process has not read make its system reset the connection.
         let stopped = self.hosts[host].paused;
@@ -373,6 +422,7 @@ impl Simulation {
     /// A power cut: data that was not synced is lost too.
     pub fn cut_power(&mut self, host: HostId) {
         self.kill(host);
+        self.note(host, "Fault: power cut");
         self.hosts[host].power_cuts += 1;
         let disk = &mut self.hosts[host].disk;
         disk.file = disk.synced.clone();
@@ -417,6 +467,7 @@ impl Simulation {
 
     /// SIGSTOP.
     pub fn pause(&mut self, host: HostId) {
+        self.note(host, "Fault: SIGSTOP");
         self.trouble(host);
         self.hosts[host].paused = self.hosts[host].process.is_some();
         self.invariants.stopped(host);
@@ -429,14 +480,21 @@ impl Simulation {
             return;
         }
         self.trouble(host);
+        self.note(host, "SIGCONT");
         let generation = self.hosts[host].generation;
         if self.rng.one_in(2) {
             self.tick(host, generation);
         }
-        for event in std::mem::take(&mut self.hosts[host].inbox) {
-            self.deliver(host, event);
-        }
+        self.deliver_inbox(host);
         self.schedule_tick(host, self.hosts[host].generation, self.now);
+    }
+
+    /// Delivers the events that have piled up. The process may die of one of them.
+    pub(crate) fn deliver_inbox(&mut self, host: HostId) {
+        let generation = self.hosts[host].generation;
+        for event in std::mem::take(&mut self.hosts[host].inbox) {
+            self.arrive(host, generation, event);
+        }
     }
 
     pub(crate) fn deliver(&mut self, host: HostId, event: Event) {
@@ -485,7 +543,7 @@ impl Simulation {
     /// CLUSTER SETSLOT on a node, which has its replicas carry it out first. True if it has done
     /// so.
     pub fn set_slot(&mut self, host: HostId, slot: Slot, order: &str) -> bool {
-        self.invariants.moved(slot);
+        self.note_set_slot(host, slot, order);
         let line = format!("SETSLOT {slot} {order}");
         let follows = |other: &HostId| {
             let process = self.hosts[*other].process.as_ref();
@@ -512,11 +570,8 @@ impl Simulation {
         if !self.is_running(host) || self.is_busy(host) {
             return None;
         }
-        if line.starts_with("FAILOVER ") {
-            self.invariants.forced(self.now);
-            if let Some(data) = &mut self.data {
-                data.oracle.forced(self.now);
-            }
+        if line.starts_with("FAILOVER") {
+            self.note(host, format!("The operator sends {line}"));
         }
         let now = self.clock(host);
         let argv: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
@@ -528,7 +583,20 @@ impl Simulation {
         };
         let process = self.hosts[host].process.as_mut()?;
         let value = process.cluster.command(now, &context, &argv);
+        if line.starts_with("FAILOVER ") && matches!(value, Value::Simple(_)) {
+            self.note_forced(host);
+        }
         self.carry_out(host);
         Some(value)
+    }
+
+    /// A replica has accepted the order to take over without its primary's consent.
+    fn note_forced(&mut self, host: HostId) {
+        for member in self.shard_members(host) {
+            self.hosts[member].forced_at = Some(self.now);
+            if let Some(data) = &mut self.data {
+                data.oracle.forced(member, self.now);
+            }
+        }
     }
 }

@@ -8,7 +8,7 @@
 
 use super::oracle::{Kind, Outcome};
 use super::workload::{self, ClientReply, Workload};
-use super::{Data, DataOptions, encoded};
+use super::{Data, DataOptions, SLOW_CLIENTS, encoded};
 use crate::Setup;
 use crate::net::{CLIENTS, DATA_LINKS, End, HostId, addr_of, host_at};
 use crate::rng::Rng;
@@ -128,13 +128,14 @@ impl Clients {
         self.are_stopped = true;
     }
 
-    /// Chooses a client's next requests.
-    fn plan(&mut self, number: usize, rng: &mut Rng) -> Plan {
+    /// Chooses a client's next requests, for the key with this number or for any.
+    fn plan(&mut self, number: usize, key: Option<usize>, rng: &mut Rng) -> Plan {
         if !self.unread.is_empty() {
             let key = self.unread[rng.below(self.unread.len() as u64) as usize];
             return Plan { key, kinds: vec![Kind::Get], readonly: false, asking: false };
         }
-        let (key, client) = (rng.below(self.keys.len() as u64) as usize, &mut self.clients[number]);
+        let key = key.unwrap_or_else(|| rng.below(self.keys.len() as u64) as usize);
+        let client = &mut self.clients[number];
         let is_pipeline = self.options.workload == Workload::Strict && rng.one_in(3);
         let count = if is_pipeline { 2 + rng.below(PIPELINE - 1) } else { 1 };
         let mut choose = |_| {
@@ -180,7 +181,30 @@ impl Simulation {
             client.doing = Doing::Nothing;
         }
         let pause = 1 + self.rng.below(PAUSE);
-        self.set_alarm(number, pause);
+        self.set_alarm(number, self.slowed(pause, SLOW_CLIENTS));
+    }
+
+    /// An idle client sends a request to this host at once, preferably for a slot on the move.
+    pub(crate) fn hurry_client(&mut self, host: HostId) {
+        if self.has_transactors() {
+            return self.hurry_transactor(host);
+        }
+        let Some(Data { clients: all, .. }) = &mut self.data else { return };
+        let is_idle = |client: &&mut Client| matches!(client.doing, Doing::Nothing);
+        let slots = all.slots();
+        let Some((number, client)) = all.clients.iter_mut().enumerate().find(|(_, it)| is_idle(it))
+        else {
+            return;
+        };
+        let moves = self.moves.iter().rev();
+        let mut own = moves.filter(|(_, it)| it.source == host || it.target == host);
+        let moving = own.find_map(|(moved, _)| slots.iter().position(|it| moved.contains(*it)));
+        let key = match moving {
+            Some(key) if !self.rng.one_in(3) => key,
+            _ => self.rng.below(slots.len() as u64) as usize,
+        };
+        client.belief[key] = host;
+        self.begin(number, Some(key));
     }
 
     pub(crate) fn client_alarm(&mut self, number: usize, alarm: u64) {
@@ -191,7 +215,7 @@ impl Simulation {
             return;
         };
         match std::mem::take(&mut client.doing) {
-            Doing::Nothing => return self.begin(number),
+            Doing::Nothing => return self.begin(number, None),
             Doing::Connecting(_) | Doing::Wait { .. } => {}
             Doing::Operations { pending, .. } => self.give_up(pending),
         }
@@ -235,14 +259,14 @@ impl Simulation {
     }
 
     /// The client asks for something.
-    fn begin(&mut self, number: usize) {
+    fn begin(&mut self, number: usize, key: Option<usize>) {
         let mut rng = self.rng.clone();
         let hosts = self.hosts.len() as u64;
         let Some(data) = &mut self.data else { return };
         if data.clients.are_stopped && data.clients.unread.is_empty() {
             return;
         }
-        let mut plan = data.clients.plan(number, &mut rng);
+        let mut plan = data.clients.plan(number, key, &mut rng);
         let (is_strict, setup) = (data.oracle.is_strict, data.clients.setup);
         let (shards, nodes) = (setup.shards, setup.nodes());
         let client = &mut data.clients.clients[number];

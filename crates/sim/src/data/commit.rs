@@ -125,6 +125,7 @@ impl Simulation {
 
     /// Turns durable writes on or off on a host, also for its next processes.
     pub fn set_durable(&mut self, host: HostId, is_durable: bool) {
+        self.note(host, format!("The operator sets durable writes to {is_durable}"));
         self.hosts[host].is_durable = is_durable;
         if self.hosts[host].process.is_some() {
             self.deliver(host, Event::ConfigChanged(Box::new(self.config_of(host))));

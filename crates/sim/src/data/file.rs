@@ -217,8 +217,11 @@ impl Simulation {
         // The process waits for its last nodes.conf.
         let delay = std::mem::take(&mut machine.disk_delay);
         machine.save_fault = None;
+        self.note(host, "The operator sends SHUTDOWN");
+        let stalls_batches = std::mem::take(&mut self.stalls_batches);
         self.with_node(host, Node::shut_down);
         self.carry_out(host);
+        self.stalls_batches = stalls_batches;
         self.kill(host);
         (self.hosts[host].has_crashed, self.hosts[host].disk_delay) = (has_crashed, delay);
     }
@@ -226,6 +229,7 @@ impl Simulation {
     /// The process dies, and its data files are lost. Its nodes.conf is kept.
     pub fn lose_disk(&mut self, host: HostId) {
         self.kill(host);
+        self.note(host, "Fault: the data files are lost");
         self.hosts[host].disk.data = None;
     }
 }

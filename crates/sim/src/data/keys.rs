@@ -27,7 +27,7 @@ impl Simulation {
     /// Sends CLUSTER SETSLOT to a node, which passes it to its replicas first.
     /// [`Simulation::set_slot_outcome`] tells how it ends.
     pub fn begin_set_slot(&mut self, host: HostId, slot: Slot, order: &str) {
-        self.invariants.moved(slot);
+        self.note_set_slot(host, slot, order);
         if let Some(data) = &mut self.data {
             data.oracle.opened.insert(slot);
         }
@@ -35,7 +35,7 @@ impl Simulation {
     }
 
     fn node(&self, host: HostId) -> Option<&Node> {
-        self.hosts[host].process.as_ref()?.data.as_deref()
+        self.hosts[host].node()
     }
 
     /// Sends an operator's request. A process that is stopped does not get it.
@@ -56,11 +56,7 @@ impl Simulation {
             if !reply.is_empty() && !self.is_busy(host) {
                 let reply = String::from_utf8_lossy(reply).into_owned();
                 if reply.starts_with('-') {
-                    self.log.push((
-                        self.now,
-                        host,
-                        format!("The operator gets {}", reply.trim_end()),
-                    ));
+                    self.note(host, format!("The operator gets {}", reply.trim_end()));
                 }
                 return Some(reply);
             }

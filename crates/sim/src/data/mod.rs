@@ -43,9 +43,11 @@ mod sync;
 mod transactors;
 mod workload;
 
+use crate::marks::Mark;
 use crate::net::{self, End, HostId, Network, addr_of};
 use crate::rng::Rng;
 use crate::simulation::{Happening, Simulation};
+use crate::steps::Parties;
 use client::Clients;
 pub(crate) use file::DataFile;
 pub(crate) use node::Node;
@@ -62,6 +64,9 @@ pub use workload::Workload;
 
 /// How often a node looks at its timers, in milliseconds.
 const TICK: u64 = 20;
+/// During a long fault, ticks and the pauses of clients are longer by these factors.
+const SLOW_TICKS: u64 = 5;
+const SLOW_CLIENTS: u64 = 100;
 
 /// A fault of the system under test, to see that the oracle finds it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -254,18 +259,15 @@ impl Simulation {
         process.has_acted |= has_acted;
         process.offset = node.offset().0;
         process.writes_paused = node.has_paused_writes();
-        for output in outputs {
-            match output {
-                Output::Connect { link, host: to } => self.open(self.end(host, link), addr_of(to)),
-                Output::Send { link, bytes } => self.send(self.end(host, link), bytes.into()),
-                Output::Close { link } => self.close(self.end(host, link)),
-            }
+        let generation = machine.generation;
+        self.emit(host, outputs);
+        if self.hosts[host].generation != generation {
+            return;
         }
         for (migration, slots) in claimed {
             self.judge_claim(host, migration, &slots);
         }
         self.set_proxy_alarm(host);
-        let generation = self.hosts[host].generation;
         if let Some(delay) = file_step {
             self.schedule(self.now + delay, host, generation, Happening::FileStep);
         }
@@ -274,11 +276,34 @@ impl Simulation {
         }
     }
 
+    /// Carries out a node's requests to the network. A grant may trigger a fault that kills it.
+    fn emit(&mut self, host: HostId, outputs: Vec<Output>) {
+        let generation = self.hosts[host].generation;
+        for output in outputs {
+            let machine = &self.hosts[host];
+            if machine.generation != generation {
+                return;
+            }
+            let is_to_target = |link| machine.node().is_some_and(|node| node.is_to_target(link));
+            match output {
+                Output::Connect { link, host: to } => self.open(self.end(host, link), addr_of(to)),
+                Output::Send { link, bytes } if is_to_target(link) => {
+                    self.send_to_target(self.end(host, link), bytes);
+                }
+                Output::Send { link, bytes } => self.send(self.end(host, link), bytes.into()),
+                Output::Close { link } => self.close(self.end(host, link)),
+            }
+        }
+    }
+
     /// Something has come over a link of a node's clients' port, or of its link to a primary.
     pub(crate) fn deliver_data(&mut self, host: HostId, event: Event) {
         if self.hosts[host].paused {
             self.hosts[host].inbox.push(event);
             return;
+        }
+        if let Event::Packet { link, .. } = event {
+            self.mark_request(host, link);
         }
         self.with_node(host, |node, ctx| match event {
             _ if let Some(link) = proxy::own_link(&event) => node.on_link(link, event, ctx),
@@ -310,7 +335,8 @@ impl Simulation {
         if self.hosts[host].generation != generation || self.hosts[host].process.is_none() {
             return;
         }
-        self.schedule(self.now + TICK, host, generation, Happening::DataTick);
+        let next = self.now + self.slowed(TICK, SLOW_TICKS);
+        self.schedule(next, host, generation, Happening::DataTick);
         if !self.hosts[host].paused {
             self.with_node(host, Node::tick);
             self.report_to_core(host, false);
@@ -415,12 +441,25 @@ impl Simulation {
 
     /// An operator has slots move to another node, as a whole. True if that begins.
     pub fn move_slots(&mut self, from: HostId, slots: &SlotSet, to: NodeId) -> bool {
-        slots.iter().for_each(|slot| self.invariants.moved(slot));
         let ranges: Vec<String> =
             slots.ranges().map(|range| format!("{} {}", range.start, range.end)).collect();
         let ranges = ranges.join(" ");
         let line = format!("CLUSTER MIGRATESLOTS SLOTSRANGE {ranges} NODE {to}");
-        self.order(from, &line).is_some_and(|reply| reply.starts_with('+'))
+        if !self.order(from, &line).is_some_and(|reply| reply.starts_with('+')) {
+            return false;
+        }
+        self.note(from, format!("The operator sends {line}"));
+        let target = (0..self.host_count()).find(|&host| self.id(host) == Some(to));
+        self.note_move(slots, Parties { source: from, target: target.unwrap_or(from) });
+        if self.migrations() > 1 {
+            self.marks.hit(Mark::ConcurrentMigrations);
+        }
+        true
+    }
+
+    /// The number of migrations of whole slots that sources are running.
+    pub fn migrations(&self) -> usize {
+        self.hosts.iter().filter_map(|host| host.node()).map(|node| node.exports.len()).sum()
     }
 
     /// The migrations of whole slots that have ended well, as their sources know it.

@@ -17,7 +17,7 @@ use tessera_engine::{
     SourceOrder, SourceView, TargetWord, may_lack,
 };
 use tessera_log::Reader;
-use tessera_slot::{NodeId, Offset, SlotSet};
+use tessera_slot::{NodeId, Offset, Slot, SlotSet};
 
 /// Bytes that a socket takes while nothing of them arrives.
 const SOCKET: usize = 4 << 10;
@@ -55,6 +55,11 @@ pub(crate) struct Export {
 }
 
 impl Export {
+    /// Whether writes to this slot wait for the migration.
+    pub(crate) fn holds(&self, slot: Slot) -> bool {
+        self.hold.is_some() && self.job.slots.contains(slot)
+    }
+
     fn say(&mut self, word: &str) {
         let words = ["CLUSTER", "SYNCSLOTS"].into_iter().chain(word.split(' '));
         let words: Vec<&[u8]> = words.map(str::as_bytes).collect();

@@ -5,7 +5,7 @@
 //! are cluster clients. Each has a home, as in `client.rs`.
 
 use super::oracle::{Oracle, Rule};
-use super::{Data, DataOptions};
+use super::{Data, DataOptions, SLOW_CLIENTS};
 use crate::Setup;
 use crate::net::{CLIENTS, DATA_LINKS, End, HostId, PROXY_PORT, addr_of, host_at, ip_of};
 use crate::simulation::{Happening, Simulation};
@@ -134,6 +134,24 @@ impl Simulation {
         }
     }
 
+    /// An idle client sends a request to this host at once.
+    pub(super) fn hurry_transactor(&mut self, host: HostId) {
+        let clients = &self.transactors().0.clients;
+        let idle: Vec<usize> =
+            (0..clients.len()).filter(|&it| clients[it].pending.is_none()).collect();
+        if idle.is_empty() {
+            return;
+        }
+        let number = idle[self.rng.below(idle.len() as u64) as usize];
+        if self.transactor(number).host != host {
+            self.disconnect_transactor(number);
+        }
+        let client = self.transactor(number);
+        client.host = host;
+        client.belief.clear();
+        self.begin_transaction(number);
+    }
+
     fn begin_transaction(&mut self, number: usize) {
         let (mut rng, now) = (self.rng.clone(), self.now);
         let (all, oracle) = self.transactors();
@@ -247,7 +265,7 @@ impl Simulation {
             request.replies.clear();
             all.unread.push(request);
         }
-        self.set_transactor_alarm(number, (1, PAUSE));
+        self.set_transactor_alarm(number, (1, self.slowed(PAUSE, SLOW_CLIENTS)));
     }
 
     /// A host that takes the writes of a slot.

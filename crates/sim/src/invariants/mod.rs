@@ -10,7 +10,7 @@ mod whole_data;
 
 use crate::net::HostId;
 use crate::process::Host;
-use tessera_slot::{NodeId, Slot, SlotSet};
+use tessera_slot::{NodeId, SlotSet};
 
 /// The position of a packet's type.
 const TYPE: std::ops::Range<usize> = 12..14;
@@ -22,9 +22,9 @@ pub(crate) struct Invariants {
     votes: one_vote::OneVote,
     epochs: epochs_grow::EpochsGrow,
     writers: one_writer::OneWriter,
-    /// The slots that an operator has moved, or tried to. While nodes do not hear each other, the
-    /// old owner does not know that there is a new one.
-    moved: SlotSet,
+    /// The slots that may have two owners: an operator has overridden their owner, or they follow
+    /// config epochs for the sake of a Redis or Valkey node.
+    exempt: SlotSet,
 }
 
 impl Invariants {
@@ -58,14 +58,21 @@ impl Invariants {
         self.writers.stopped(host);
     }
 
-    /// An operator moves this slot.
-    pub(crate) fn moved(&mut self, slot: Slot) {
-        self.moved.insert(slot);
+    /// An operator has ordered a move of slots.
+    pub(crate) fn move_ordered(&mut self) {
+        self.owners.move_ordered();
     }
 
-    /// Somebody has ordered a takeover without the primary's consent.
-    pub(crate) fn forced(&mut self, now: u64) {
-        self.writers.forced(now);
+    /// The owner of these slots has released them.
+    pub(crate) fn released(&mut self, slots: &SlotSet) {
+        self.owners.released(slots);
+    }
+
+    /// These slots may have two owners from now on.
+    pub(crate) fn exempt(&mut self, slots: &SlotSet) {
+        for slot in slots.iter() {
+            self.exempt.insert(slot);
+        }
     }
 
     /// The longest time in which two nodes have taken writes for one slot, in milliseconds.
@@ -74,23 +81,24 @@ impl Invariants {
     }
 
     pub(crate) fn promoted(&self, host: HostId, hosts: &[Host], now: u64, seed: u64) {
-        if !self.writers.was_forced(now) {
+        if !hosts[host].was_forced(now) {
             most_data::promoted(host, hosts, now, seed);
         }
     }
 
     /// Whether the replica with the most data must have won this election.
     pub(crate) fn is_judged(&self, host: HostId, hosts: &[Host], now: u64) -> bool {
-        !self.writers.was_forced(now) && most_data::is_judged(host, hosts, now)
+        !hosts[host].was_forced(now) && most_data::is_judged(host, hosts, now)
     }
 
-    pub(crate) fn after_step(&mut self, host: HostId, machine: &Host, now: u64, seed: u64) {
+    pub(crate) fn after_step(&mut self, host: HostId, hosts: &[Host], now: u64, seed: u64) {
+        let machine = &hosts[host];
         let Some(process) = &machine.process else { return };
         let claims = process.cluster.claims();
         self.epochs.check(host, &claims, seed);
-        self.owners.check(&claims, &self.moved, seed);
+        self.owners.check(&claims, &self.exempt, seed);
         if !machine.paused {
-            self.writers.check(host, process, &self.moved, (now, seed));
+            self.writers.check(host, hosts, &self.exempt, now, seed);
         }
     }
 }

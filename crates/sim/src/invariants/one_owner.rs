@@ -1,9 +1,13 @@
-//! No two primaries claim one slot in one config epoch.
+//! A slot has one owner, also while it moves.
 //!
-//! The protocol has two exceptions once an operator moves slots. The owners of a moved slot may
-//! have the same epoch. And a primary raises its epoch for a move without a vote, so its replica
-//! may be elected in that very epoch before anybody has heard of it.
+//! - Two shards with durable writes never take writes for one slot, not even for a moment.
+//! - No two primaries claim one slot in one config epoch, unless a release lies in between.
+//!
+//! The second rule has an exception. A primary raises its epoch for a move without a vote, so its
+//! replica may be elected in that very epoch before anybody has heard of it.
 
+use crate::net::HostId;
+use crate::process::Host;
 use std::collections::{BTreeMap, BTreeSet};
 use tessera_cluster::Claims;
 use tessera_slot::{Epoch, NodeId, Slot, SlotSet};
@@ -16,17 +20,40 @@ pub(crate) struct OneOwner {
     primaries: BTreeMap<NodeId, Epoch>,
     /// The epochs that primaries have taken without a vote, since the first move.
     unvoted: BTreeSet<(Epoch, NodeId)>,
+    has_moves: bool,
+}
+
+/// Two hosts take writes for this slot right now.
+pub(super) fn check_writers(pair: [HostId; 2], hosts: &[Host], slot: Slot, now: u64, seed: u64) {
+    let [one, other] = pair.map(|host| &hosts[host]);
+    let are_durable = one.commits_writes() && other.commits_writes();
+    assert!(
+        !are_durable || one.shard_id() == other.shard_id(),
+        "the shards of {pair:?} both own slot {slot} at {now}, seed {seed}"
+    );
 }
 
 impl OneOwner {
-    pub(crate) fn check(&mut self, claims: &Claims<'_>, moved: &SlotSet, seed: u64) {
+    pub(crate) fn move_ordered(&mut self) {
+        self.has_moves = true;
+    }
+
+    pub(crate) fn released(&mut self, slots: &SlotSet) {
+        for claimed in self.claimed.values_mut().flat_map(BTreeMap::values_mut) {
+            for slot in slots.iter() {
+                claimed.remove(slot);
+            }
+        }
+    }
+
+    pub(crate) fn check(&mut self, claims: &Claims<'_>, exempt: &SlotSet, seed: u64) {
         let (epoch, id) = (claims.config_epoch, claims.id);
         if !claims.is_primary {
             self.primaries.remove(&id);
             return;
         }
         let is_raised = self.primaries.insert(id, epoch).is_some_and(|before| before < epoch);
-        if is_raised && !moved.is_empty() {
+        if is_raised && self.has_moves {
             self.unvoted.insert((epoch, id));
         }
         let in_epoch = self.claimed.entry(epoch).or_default();
@@ -37,7 +64,7 @@ impl OneOwner {
             if [id, other].iter().any(|node| self.unvoted.contains(&(epoch, *node))) {
                 continue;
             }
-            let is_shared = |slot: &Slot| slots.contains(*slot) && !moved.contains(*slot);
+            let is_shared = |slot: &Slot| slots.contains(*slot) && !exempt.contains(*slot);
             if let Some(slot) = claims.slots.iter().find(is_shared) {
                 panic!("slot {slot} is claimed by {id} and {other} in epoch {epoch}, seed {seed}");
             }

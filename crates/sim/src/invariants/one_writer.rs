@@ -1,82 +1,97 @@
 //! No two nodes take writes for one slot for longer than a moment, whatever the network does.
+//!
+//! A node takes writes if it would acknowledge them. So it does not while a migration holds the
+//! slot, nor with durable writes while it has no lease.
 
+use super::one_owner;
 use crate::faults::SLOWEST_SAVE;
 use crate::net::HostId;
-use crate::process::Process;
+use crate::process::Host;
 use std::collections::BTreeMap;
-use tessera_slot::SlotSet;
+use tessera_slot::{Slot, SlotSet};
 
 /// How long a slot may have two nodes that take writes, in milliseconds: some packets' ways and
 /// ticks, and a save.
 const MOMENT: u64 = 500 + SLOWEST_SAVE;
-/// How long a takeover that was ordered without the primary's consent is an excuse, in
-/// milliseconds.
-const EXCUSED: u64 = 20_000;
 
-/// The nodes that take writes, and pairs that have taken them for one slot, with the time since
-/// when.
+/// The slots that two nodes both serve.
+#[derive(Debug, Default)]
+struct Overlap {
+    slots: SlotSet,
+    /// Since when both take writes for one of them.
+    since: Option<u64>,
+}
+
+/// The slots that each node serves, and their overlaps.
 #[derive(Debug, Default)]
 pub(crate) struct OneWriter {
     writers: BTreeMap<HostId, SlotSet>,
-    both_since: BTreeMap<(HostId, HostId), u64>,
-    forced_at: Option<u64>,
+    overlaps: BTreeMap<[HostId; 2], Overlap>,
     /// The longest time that two have taken writes for one slot.
     longest: u64,
 }
 
 impl OneWriter {
-    pub(crate) fn forced(&mut self, now: u64) {
-        self.forced_at = Some(now);
-    }
-
-    pub(crate) fn was_forced(&self, now: u64) -> bool {
-        self.forced_at.is_some_and(|at| now - at < EXCUSED)
-    }
-
     pub(crate) fn longest(&self) -> u64 {
         self.longest
     }
 
     pub(crate) fn stopped(&mut self, host: HostId) {
         self.writers.remove(&host);
-        self.both_since.retain(|(a, b), _| *a != host && *b != host);
+        self.overlaps.retain(|pair, _| !pair.contains(&host));
     }
 
-    /// `moved`: the slots that an operator has moved.
     pub(crate) fn check(
         &mut self,
         host: HostId,
-        process: &Process,
-        moved: &SlotSet,
-        (now, seed): (u64, u64),
+        hosts: &[Host],
+        exempt: &SlotSet,
+        now: u64,
+        seed: u64,
     ) {
+        let Some(process) = &hosts[host].process else { return };
         if process.serves.is_empty() || process.writes_paused {
             self.stopped(host);
             return;
         }
-        if self.writers.get(&host) != Some(&process.serves) {
-            self.writers_changed(host, process.serves.clone(), moved, now);
+        if self.writers.get(&host) != Some(&process.owned) {
+            self.writers_changed(host, &process.owned);
         }
-        let forced = self.was_forced(now);
-        for (pair, since) in &self.both_since {
-            if forced || (pair.0 != host && pair.1 != host) {
+        for (pair, overlap) in self.overlaps.iter_mut().filter(|(pair, _)| pair.contains(&host)) {
+            let both = pair.map(|it| &hosts[it]);
+            let Some(slot) = contested(both, &overlap.slots, exempt, now) else {
+                overlap.since = None;
                 continue;
-            }
+            };
+            one_owner::check_writers(*pair, hosts, slot, now, seed);
+            let since = *overlap.since.get_or_insert(now);
             self.longest = self.longest.max(now - since);
-            let text = "take writes for the same slots";
-            assert!(now - since <= MOMENT, "{pair:?} {text} since {since}, now {now}, seed {seed}");
+            assert!(
+                now - since <= MOMENT,
+                "{pair:?} take writes for slot {slot} since {since}, now {now}, seed {seed}"
+            );
         }
     }
 
-    fn writers_changed(&mut self, host: HostId, serves: SlotSet, moved: &SlotSet, now: u64) {
+    fn writers_changed(&mut self, host: HostId, owned: &SlotSet) {
         for (other, slots) in self.writers.iter().filter(|(other, _)| **other != host) {
-            let pair = (host.min(*other), host.max(*other));
-            if serves.iter().any(|slot| slots.contains(slot) && !moved.contains(slot)) {
-                self.both_since.entry(pair).or_insert(now);
+            let pair = [host.min(*other), host.max(*other)];
+            let shared: SlotSet = owned.iter().filter(|slot| slots.contains(*slot)).collect();
+            if shared.is_empty() {
+                self.overlaps.remove(&pair);
             } else {
-                self.both_since.remove(&pair);
+                self.overlaps.entry(pair).or_default().slots = shared;
             }
         }
-        self.writers.insert(host, serves);
+        self.writers.insert(host, owned.clone());
     }
+}
+
+/// One of these slots for which both hosts take writes without an excuse.
+fn contested(both: [&Host; 2], slots: &SlotSet, exempt: &SlotSet, now: u64) -> Option<Slot> {
+    let is_excused = |host: &Host| host.was_forced(now) && !host.commits_writes();
+    if both.iter().any(|host| is_excused(host) || !host.may_acknowledge(now)) {
+        return None;
+    }
+    slots.iter().find(|&slot| !exempt.contains(slot) && both.iter().all(|it| it.runs_writes(slot)))
 }

@@ -44,6 +44,7 @@ mod register;
 mod strict;
 
 use crate::net::HostId;
+use crate::process::EXCUSED;
 pub use cutover::Cutover;
 use cutover::Exceptions;
 use logs::Logs;
@@ -61,8 +62,6 @@ pub(crate) type ProcessId = (HostId, u64);
 /// How long an older reign may go on answering when a later one has begun, in milliseconds. It is
 /// the limit of the invariant `one_writer.rs`, and the time that a reply is under way.
 const MOMENT: u64 = 900 + 700;
-/// How long a takeover that an operator has forced excuses two writers, in milliseconds.
-const EXCUSED: u64 = 20_000;
 
 /// A promise of the system.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -268,7 +267,8 @@ pub(crate) struct Oracle {
     waits: BTreeMap<(ProcessId, LinkId), (ReplId, Offset)>,
     /// The step of each process's last FLUSHALL.
     flushes: BTreeMap<ProcessId, u64>,
-    forced_at: Option<u64>,
+    /// When an operator last forced a failover in each host's shard.
+    forced_at: BTreeMap<HostId, u64>,
     /// The clients' workload is the strict one.
     pub(crate) is_strict: bool,
     /// The promise of durable writes covers what is asked now.
@@ -320,12 +320,12 @@ impl Oracle {
         }
     }
 
-    pub(crate) fn forced(&mut self, now: u64) {
-        self.forced_at = Some(now);
+    pub(crate) fn forced(&mut self, host: HostId, now: u64) {
+        self.forced_at.insert(host, now);
     }
 
-    pub(crate) fn was_forced(&self, now: u64) -> bool {
-        self.forced_at.is_some_and(|at| now - at < EXCUSED)
+    fn was_forced(&self, host: HostId, now: u64) -> bool {
+        self.forced_at.get(&host).is_some_and(|at| now - at < EXCUSED)
     }
 
     /// A client has asked. Gives the operation's number. `is_primary`: whether the node asked is
@@ -387,7 +387,7 @@ impl Oracle {
         if reign > latest {
             self.latest.insert(slot, (reign, now));
         }
-        let is_excused = self.was_forced(now) || self.opened.contains(slot);
+        let is_excused = self.was_forced(operation.process.0, now) || self.opened.contains(slot);
         if reign < latest && operation.asked_at > since + MOMENT && !is_excused {
             let key = String::from_utf8_lossy(&operation.key);
             let text = format!(
