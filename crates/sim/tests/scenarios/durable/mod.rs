@@ -4,23 +4,32 @@
 //! `anomalies.rs` a scenario for each anomaly that such protocols are known for.
 //! `coincidences.rs` scripts what random runs rarely reach.
 //! `transactions.rs` has the transactions that span shards.
+//! `nemesis.rs` chooses the random faults, and `tally.rs` counts what the runs have reached.
 
 mod anomalies;
 mod coincidences;
+mod nemesis;
 mod operator;
 mod random;
+mod tally;
 mod transactions;
 
+use std::cell::Cell;
 use tessera_cluster::{ClusterConfig, SyncState};
 use tessera_config::table::persistence::AppendFsync;
 use tessera_sim::invariants::agreement::disagreement;
-use tessera_sim::{DataOptions, HostId, Setup, Simulation, Workload};
+use tessera_sim::{DataOptions, HostId, Rng, Setup, Simulation, Workload};
 
 /// The cluster must be whole within this time after the last fault, in milliseconds.
 const WHOLE_WITHIN: u64 = 60_000;
 
+thread_local! {
+    /// Whether a failure prints the log of its run.
+    static PRINTS_STORY: Cell<bool> = const { Cell::new(true) };
+}
+
 fn config() -> ClusterConfig {
-    // Nodes stay in their shards, so that an operator finds them.
+    // Nodes stay in their shards, so that a script finds them.
     ClusterConfig { node_timeout: 2000, allow_replica_migration: false, ..ClusterConfig::default() }
 }
 
@@ -32,6 +41,10 @@ fn options(append_fsync: Option<AppendFsync>) -> DataOptions {
         clients: 6,
         ..DataOptions::default()
     }
+}
+
+fn pick<T: Copy>(rng: &mut Rng, among: &[T]) -> T {
+    among[rng.below(among.len() as u64) as usize]
 }
 
 fn hosts(sim: &Simulation) -> std::ops::Range<HostId> {
@@ -62,8 +75,10 @@ fn is_whole(sim: &Simulation) -> bool {
 /// Fails with the run's story.
 #[track_caller]
 fn fail(sim: &Simulation, why: &str) -> ! {
-    for (at, host, text) in &sim.log {
-        eprintln!("{at:>8} host {host}: {text}");
+    if PRINTS_STORY.get() && !sim.prints_log {
+        for (at, host, text) in &sim.log {
+            eprintln!("{at:>8} host {host}: {text}");
+        }
     }
     for host in hosts(sim) {
         let (id, status) = (sim.id(host), sim.cluster(host).map(|it| it.sync_status()));
@@ -82,7 +97,11 @@ fn await_that(sim: &mut Simulation, what: &str, holds: impl Fn(&Simulation) -> b
 
 /// A cluster in which the promise has just begun to hold.
 fn begin(seed: u64, setup: Setup, options: DataOptions) -> Simulation {
-    let mut sim = setup.resumed_with_data(seed, config(), options);
+    begin_with(seed, setup, config(), options)
+}
+
+fn begin_with(seed: u64, setup: Setup, config: ClusterConfig, options: DataOptions) -> Simulation {
+    let mut sim = setup.resumed_with_data(seed, config, options);
     await_that(&mut sim, "the cluster is whole at first", is_whole);
     sim.expect_durable(true);
     sim

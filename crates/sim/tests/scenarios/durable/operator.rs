@@ -1,13 +1,13 @@
 //! An operator who changes the cluster while faults go on.
 
-use super::hosts;
-use tessera_sim::{HostId, Setup, Simulation};
+use super::{WHOLE_WITHIN, fail};
+use tessera_sim::{HostId, Mark, Setup, Simulation};
 use tessera_slot::{Slot, SlotSet};
 
 /// Lets a millisecond pass, perhaps with a fault.
 pub(super) type Pass<'a> = &'a mut dyn FnMut(&mut Simulation);
 
-fn owns(sim: &Simulation, host: HostId, slot: Slot) -> bool {
+pub(super) fn owns(sim: &Simulation, host: HostId, slot: Slot) -> bool {
     sim.cluster(host).is_some_and(|node| node.claims().slots.contains(slot))
 }
 
@@ -19,17 +19,43 @@ pub(super) struct Move {
 }
 
 impl Move {
-    /// The move of a slot to the next shard.
-    pub(super) fn of(sim: &Simulation, slot: Slot, setup: Setup) -> Option<Move> {
-        let from = setup.shard_of(hosts(sim).find(|&host| owns(sim, host, slot))?);
-        Some(Move { slot, shards: [from, (from + 1) % setup.shards] })
+    /// The move of a slot to any other shard. `None`: it is not clear which shard owns the slot.
+    pub(super) fn of(sim: &mut Simulation, slot: Slot, setup: Setup) -> Option<Move> {
+        let is_owner =
+            |shard: &usize| setup.members(sim, *shard).iter().any(|&it| owns(sim, it, slot));
+        let owners: Vec<usize> = (0..setup.shards).filter(is_owner).collect();
+        let [from] = owners[..] else { return None };
+        let distance = 1 + sim.rng.below(setup.shards as u64 - 1) as usize;
+        Some(Move { slot, shards: [from, (from + distance) % setup.shards] })
     }
 
     /// Moves the slot as `redis-cli --cluster reshard` does, or goes on with it as `fix` does.
     /// `None`: a step has failed.
     pub(super) fn attempt(&self, sim: &mut Simulation, setup: Setup, pass: Pass<'_>) -> Option<()> {
+        let [from, to] = self.move_keys(sim, setup, pass)?;
+        let order = format!("NODE {}", sim.id(to)?);
+        if !owns(sim, to, self.slot) {
+            set_slot(sim, to, self.slot, &order, pass)?;
+        }
+        set_slot(sim, from, self.slot, &order, pass)
+    }
+
+    /// Repeats the attempt until it succeeds.
+    #[track_caller]
+    pub(super) fn must_finish(&self, sim: &mut Simulation, setup: Setup) {
+        let deadline = sim.now + WHOLE_WITHIN;
+        while self.attempt(sim, setup, &mut |sim| sim.run_for(1)).is_none() {
+            if sim.now > deadline {
+                fail(sim, &format!("the move of slot {} cannot be ended", self.slot));
+            }
+            sim.run_for(200);
+        }
+    }
+
+    /// Opens the slot and moves its keys, unless the target owns it. Returns the two primaries.
+    fn move_keys(&self, sim: &mut Simulation, setup: Setup, pass: Pass<'_>) -> Option<[HostId; 2]> {
         let [from, to] = self.shards.map(|shard| {
-            (shard..setup.nodes()).step_by(setup.shards).find(|&host| sim.takes_writes(host))
+            setup.members(sim, shard).into_iter().find(|&host| sim.takes_writes(host))
         });
         let (slot, from, to) = (self.slot, from?, to?);
         let (source, target) = (sim.id(from)?, sim.id(to)?);
@@ -41,9 +67,37 @@ impl Move {
                 let Some(key) = reply.strip_prefix('*')?.lines().nth(2) else { break };
                 sim.migrate(key.as_bytes(), from, to, pass)?;
             }
-            set_slot(sim, to, slot, &format!("NODE {target}"), pass)?;
         }
-        set_slot(sim, from, slot, &format!("NODE {target}"), pass)
+        Some([from, to])
+    }
+}
+
+/// Moves the keys of several slots, and then starts their handovers at the same moment. The moves
+/// that end are removed.
+pub(super) fn attempt_together(
+    moves: &mut Vec<Move>,
+    sim: &mut Simulation,
+    setup: Setup,
+    pass: Pass<'_>,
+) {
+    let mut emptied = Vec::new();
+    for moving in moves.iter() {
+        let Some([_, to]) = moving.move_keys(sim, setup, pass) else { break };
+        emptied.push((moving.slot, to));
+    }
+    if emptied.len() > 1 {
+        sim.marks.hit(Mark::ConcurrentOpenSlots);
+    }
+    for &(slot, to) in &emptied {
+        if let Some(target) = sim.id(to) {
+            sim.begin_set_slot(to, slot, &format!("NODE {target}"));
+        }
+    }
+    for (slot, to) in emptied {
+        if sim.await_reply(to, pass).is_none() {
+            return;
+        }
+        moves.retain(|it| it.slot != slot || it.attempt(sim, setup, pass).is_none());
     }
 }
 

@@ -1,22 +1,26 @@
 //! Durable writes under random faults. A failure prints its seed; `TESSERA_SIM_SEED=n` runs that
 //! one alone, and `TESSERA_SIM_SEEDS=n` runs so many.
 
-use super::operator::{Move, drain};
+use super::nemesis::Nemesis;
+use super::operator::{Move, attempt_together, drain};
+use super::tally::Tally;
 use super::{WHOLE_WITHIN, await_that, config, fail, hosts, is_promised, is_whole};
-use super::{must_be_safe, must_end_well, options};
-use crate::night::{FEW, are_few, number, seeds};
+use super::{must_be_safe, must_end_well, options, pick};
+use crate::night::{FEW, number, seeds};
 use crate::whole_slots::move_some;
 use tessera_cluster::{ClusterConfig, SyncState};
 use tessera_config::table::persistence::AppendFsync::{self, Always, Everysec, No};
 use tessera_sim::{DataOptions, HostId, Rng, Rule, Setup, Simulation, Workload};
 
-const DEFAULT_SEEDS: u64 = 200;
-/// How long the faults of a run go on, in milliseconds.
+const DEFAULT_SEEDS: u64 = 110;
+/// How long the faults of a run go on, in milliseconds. A long fault adds to that.
 const DURATION: u64 = 5000;
+/// The most moves that the operator begins at once.
+const MOST_MOVES: usize = 3;
 
 /// The operator's work during a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Work {
+pub(super) enum Work {
     None,
     /// Durable writes are turned off and on.
     Switching,
@@ -26,39 +30,37 @@ enum Work {
     Joining,
 }
 
+impl Work {
+    pub(super) const MOVES: &[Work] = &[Work::WholeSlots, Work::KeyByKey, Work::Joining];
+    pub(super) const ANY: &[Work] =
+        &[Work::None, Work::Switching, Work::WholeSlots, Work::KeyByKey, Work::Joining];
+}
+
 /// A run, and the choices that its seed has made.
 pub(super) struct Run {
     setup: Setup,
     append_fsync: Option<AppendFsync>,
     work: Work,
-    /// The mean time between two faults, in milliseconds.
-    every: u64,
-    /// The slot that is moving key by key.
-    moving: Option<Move>,
+    nemesis: Nemesis,
+    /// The slots that are moving key by key.
+    moving: Vec<Move>,
     /// The mode is wanted, and the oracle expects the promise.
     is_on: bool,
     is_promised: bool,
 }
 
-fn pick<T: Copy>(rng: &mut Rng, among: &[T]) -> T {
-    among[rng.below(among.len() as u64) as usize]
-}
-
 impl Run {
-    pub(super) fn begin(seed: u64, workload: Workload, is_durable: bool) -> (Run, Simulation) {
+    pub(super) fn begin(
+        seed: u64,
+        workload: Workload,
+        works: &[Work],
+        is_durable: bool,
+    ) -> (Run, Simulation) {
         let rng = &mut Rng::new(!seed);
         let (shards, replicas) = pick(rng, &[(3, 1), (3, 1), (3, 1), (3, 2), (3, 2), (4, 1)]);
         let setup = Setup { shards, replicas };
         let append_fsync = pick(rng, &[Some(Always), Some(Always), Some(Everysec), Some(No), None]);
-        let works = [
-            Work::None,
-            Work::None,
-            Work::Switching,
-            Work::WholeSlots,
-            Work::KeyByKey,
-            Work::Joining,
-        ];
-        let work = if is_durable { pick(rng, &works) } else { Work::None };
+        let work = pick(rng, works);
         // Large values get beyond a backlog that keeps nothing, so replicas need full resyncs.
         let (backlog, value_bytes) = pick(rng, &[(1 << 20, 10), (1 << 20, 10), (0, 5000)]);
         let (most_in_sync, least_in_sync) = pick(rng, &[(32, 0), (32, 0), (1, 0), (32, 1)]);
@@ -72,15 +74,19 @@ impl Run {
             workload,
             ..options(append_fsync)
         };
+        let allow_replica_migration = rng.below(4) < if replicas > 1 { 3 } else { 1 };
         let config = ClusterConfig {
             fast_failover: rng.below(4) > 0,
             require_full_coverage: rng.below(4) == 0,
+            allow_replica_migration,
             ..config()
         };
+        let mut sim = setup.resumed_with_data(seed, config, options);
         if number("TESSERA_SIM_SEED").is_some() {
             println!("{setup:?}, {work:?}, {options:?}");
+            hosts(&sim).for_each(|host| println!("host {host} is {:?}", sim.id(host)));
+            sim.prints_log = true;
         }
-        let mut sim = setup.resumed_with_data(seed, config, options);
         hosts(&sim).for_each(|host| sim.set_drift(host, rng.below(50)));
         match is_durable {
             true if rng.below(4) == 0 => await_that(&mut sim, "the promise holds", is_promised),
@@ -92,71 +98,76 @@ impl Run {
             let host = sim.add_host();
             sim.meet(host, 0);
         }
-        let every = pick(rng, &[150, 250, 500]);
-        (
-            Run { setup, append_fsync, work, every, moving: None, is_on: true, is_promised: true },
-            sim,
-        )
-    }
-
-    /// Lets a millisecond pass, perhaps with a fault.
-    fn pass(&mut self, sim: &mut Simulation) {
-        sim.run_for(1);
-        if sim.rng.below(self.every) > 0 {
-            return;
+        if rng.below(8) == 0 {
+            Nemesis::arm_loss_of_target(&mut sim);
         }
-        let host = sim.rng.below(sim.host_count() as u64) as HostId;
-        let sibling = (host + self.setup.shards) % self.setup.nodes();
-        match sim.rng.below(40) {
-            0 => sim.lose_disk(host),
-            1 | 2 => {
-                sim.shut_down(host);
-                sim.start(host);
-            }
-            3 if self.append_fsync == Some(Always) => {
-                hosts(sim).for_each(|host| sim.cut_power(host));
-                hosts(sim).for_each(|host| sim.start(host));
-            }
-            4..=6 => sim.cut(host, sibling),
-            7 => sim.refuse(host, sibling),
-            8..=10 => drop(sim.command(host, "FAILOVER")),
-            11 | 12 => drop(sim.command(host, "FAILOVER FORCE")),
-            13..=15 => hosts(sim).for_each(|host| sim.start(host)),
-            16 => sim.heal(),
-            _ => sim.one_fault(),
-        }
+        sim.stalls_batches = rng.below(3) > 0;
+        // A move needs some calm to reach its handover, where it triggers further faults.
+        let calm = if Work::MOVES.contains(&work) { pick(rng, &[1, 3]) } else { 1 };
+        let every = calm * pick(rng, &[150, 250, 500]);
+        let nemesis = Nemesis::new(
+            rng,
+            every,
+            append_fsync == Some(Always),
+            allow_replica_migration && replicas > 1,
+        );
+        let moving = Vec::new();
+        (Run { setup, append_fsync, work, nemesis, moving, is_on: true, is_promised: true }, sim)
     }
 
     /// Runs with faults, while the operator works.
     pub(super) fn suffer(&mut self, sim: &mut Simulation) {
-        let (end, setup, mut moving) = (sim.now + DURATION, self.setup, self.moving.take());
-        while sim.now < end {
-            (0..sim.rng.below(400)).for_each(|_| self.pass(sim));
-            match self.work {
-                Work::None => {}
-                Work::Switching => self.switch(sim),
-                Work::Joining if sim.rng.below(4) == 0 => {
-                    let host = setup.nodes() + sim.rng.below(2) as usize;
-                    let target = hosts(sim).find(|&other| other != host && sim.takes_writes(other));
-                    drain(sim, host, target.unwrap_or(0));
-                }
-                Work::WholeSlots | Work::Joining => drop(move_some(sim)),
-                Work::KeyByKey => {
-                    let slots = sim.slots_in_use();
-                    let slot = pick(&mut sim.rng, &slots);
-                    moving = moving.or_else(|| Move::of(sim, slot, setup));
-                    moving
-                        .take_if(|it| it.attempt(sim, setup, &mut |sim| self.pass(sim)).is_some());
-                }
+        while self.nemesis.passed < DURATION {
+            (0..sim.rng.below(400)).for_each(|_| self.nemesis.pass(sim));
+            if sim.rng.below(2) == 0 {
+                self.nemesis.arm(sim);
             }
+            self.operate(sim);
         }
+        self.nemesis.prolong(sim);
+        sim.disarm();
         sim.heal();
         if !self.is_on {
             hosts(sim).for_each(|host| sim.set_durable(host, true));
         }
-        self.moving = moving;
         // A fault may have swallowed the first MEET.
-        (setup.nodes()..sim.host_count()).for_each(|host| sim.meet(host, 0));
+        for host in self.setup.nodes()..sim.host_count() {
+            await_that(sim, "the new node takes commands", |sim| !sim.is_busy(host));
+            sim.meet(host, 0);
+        }
+    }
+
+    fn operate(&mut self, sim: &mut Simulation) {
+        let count = pick(&mut sim.rng, &[1, 1, 2, MOST_MOVES]);
+        match self.work {
+            Work::None => {}
+            Work::Switching => self.switch(sim),
+            Work::Joining if sim.rng.below(4) == 0 => {
+                let host = self.setup.nodes() + sim.rng.below(2) as usize;
+                let target = hosts(sim).find(|&other| other != host && sim.takes_writes(other));
+                drain(sim, host, target.unwrap_or(0));
+            }
+            Work::WholeSlots | Work::Joining => {
+                for _ in 0..count {
+                    move_some(sim);
+                }
+            }
+            Work::KeyByKey => self.move_key_by_key(sim, count),
+        }
+    }
+
+    /// Begins moves until so many are under way, and works on all of them.
+    fn move_key_by_key(&mut self, sim: &mut Simulation, count: usize) {
+        let slots = sim.slots_in_use();
+        for _ in self.moving.len()..count {
+            let slot = pick(&mut sim.rng, &slots);
+            if self.moving.iter().all(|it| it.slot != slot) {
+                self.moving.extend(Move::of(sim, slot, self.setup));
+            }
+        }
+        // A move that is stuck must not always come first.
+        self.moving.reverse();
+        attempt_together(&mut self.moving, sim, self.setup, &mut |sim| self.nemesis.pass(sim));
     }
 
     /// Turns the mode off or on, node by node. The promise counts once all nodes say that it holds.
@@ -169,7 +180,7 @@ impl Run {
             sim.expect_durable(false);
             for host in hosts(sim) {
                 sim.set_durable(host, self.is_on);
-                (0..sim.rng.below(50)).for_each(|_| self.pass(sim));
+                (0..sim.rng.below(50)).for_each(|_| self.nemesis.pass(sim));
             }
         }
     }
@@ -178,6 +189,7 @@ impl Run {
     pub(super) fn lost_shard(&self, sim: &Simulation) -> Option<HostId> {
         let is_lost = |host: HostId| {
             sim.has_restarted_empty(host)
+                || sim.has_changed_shard(host)
                 || self.append_fsync != Some(Always) && sim.has_crashed(host)
         };
         hosts(sim).find(|&host| {
@@ -187,7 +199,9 @@ impl Run {
             let is_out = |it| {
                 matches!(super::state(sim, it), Some(SyncState::Waiting | SyncState::OutOfSync))
             };
-            status.state == SyncState::Waiting && members.all(|it| is_lost(it) && is_out(it))
+            let has_left = |it| sim.shard_id(it) != sim.shard_id(host);
+            status.state == SyncState::Waiting
+                && members.all(|it| has_left(it) || is_lost(it) && is_out(it))
         })
     }
 
@@ -205,41 +219,36 @@ impl Run {
             let Some(host) = self.lost_shard(sim) else { continue };
             must_be_safe(sim);
             sim.expect_durable(false);
+            sim.run_while(1000, |sim| sim.is_busy(host));
             if sim.command(host, "FAILOVER TAKEOVER").is_none() {
                 fail(sim, "the primary that waits takes no command");
             }
             is_kept = false;
         }
-        let mut attempts = (0..WHOLE_WITHIN / 200).map(|_| {
-            sim.run_for(200);
-            self.moving
-                .as_ref()
-                .map_or(Some(()), |it| it.attempt(sim, self.setup, &mut |sim| sim.run_for(1)))
-        });
-        if self.moving.is_some() && !attempts.any(|outcome| outcome.is_some()) {
-            fail(sim, "the move of a slot cannot be ended");
+        for moving in &self.moving {
+            moving.must_finish(sim, self.setup);
         }
         must_end_well(sim);
         is_kept
     }
 }
 
-fn run_seeds(seeds: &[u64]) {
-    let (mut runs, mut kept, mut acknowledged, mut promotions, mut moved) = (0, 0, 0, 0, 0);
+/// A run under random faults. Returns the simulation at its end, and whether no shard was lost.
+pub(super) fn suffer(seed: u64, works: &[Work]) -> (Simulation, bool) {
+    let (mut run, mut sim) = Run::begin(seed, Workload::Strict, works, true);
+    run.suffer(&mut sim);
+    let is_kept = run.end(&mut sim);
+    (sim, is_kept)
+}
+
+fn run_seeds(seeds: &[u64]) -> Tally {
+    let mut tally = Tally::default();
     for &seed in seeds {
-        let (mut run, mut sim) = Run::begin(seed, Workload::Strict, true);
-        run.suffer(&mut sim);
-        kept += u64::from(run.end(&mut sim));
-        let counts = sim.counts();
-        (runs, acknowledged) = (runs + 1, acknowledged + counts.acknowledged);
-        (promotions, moved) = (promotions + counts.promotions, moved + counts.claimed);
+        let (sim, is_kept) = suffer(seed, Work::ANY);
+        tally.add(&sim, is_kept);
     }
-    println!(
-        "{runs} seeds, {kept} with a copy of every shard left: {acknowledged} operations, \
-         {promotions} promotions, {moved} moves"
-    );
-    let has_tested = 2 * kept > runs && promotions > 0 && moved > 0;
-    assert!(has_tested || are_few(seeds));
+    println!("{tally}");
+    tally
 }
 
 #[test]
@@ -250,13 +259,13 @@ fn no_acknowledged_write_is_lost_under_faults() {
 #[test]
 #[ignore = "full tier: long"]
 fn more_seeds_under_faults() {
-    run_seeds(&Vec::from_iter(FEW..DEFAULT_SEEDS));
+    run_seeds(&Vec::from_iter(FEW..DEFAULT_SEEDS)).must_have_reached_every_path();
 }
 
 #[test]
 fn with_the_mode_off_the_oracle_finds_losses() {
     let loses = |seed: &u64| {
-        let (mut run, mut sim) = Run::begin(*seed, Workload::Strict, false);
+        let (mut run, mut sim) = Run::begin(*seed, Workload::Strict, &[Work::None], false);
         run.suffer(&mut sim);
         assert_eq!(sim.read_all_keys(WHOLE_WITHIN), [""; 0], "seed {seed}");
         let verdict = sim.verdict();

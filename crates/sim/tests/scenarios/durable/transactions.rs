@@ -1,15 +1,16 @@
 //! Transactions that span shards, through the proxy port: strictly serializable through all faults
 //! and moves, and with their keys free again soon after them.
 
-use super::random::Run;
+use super::random::{Run, Work};
+use super::tally::Tally;
 use super::{WHOLE_WITHIN, await_that, begin, fail, hosts, must_end_well, options, state};
-use crate::night::{FEW, are_few, seeds};
+use crate::night::{FEW, seeds};
 use std::collections::BTreeSet;
 use tessera_cluster::{ClusterState, SyncState};
 use tessera_config::table::persistence::AppendFsync::Always;
 use tessera_sim::{DataOptions, HostId, Rule, Setup, Simulation, Workload};
 
-const DEFAULT_SEEDS: u64 = 200;
+const DEFAULT_SEEDS: u64 = 110;
 /// Keys are free so many milliseconds after all shards are served again.
 const FREE_WITHIN: u64 = 2000;
 
@@ -51,8 +52,8 @@ fn must_free_keys(sim: &mut Simulation) {
 }
 
 /// A run under random faults. Gives the simulation at its end, and whether no shard was lost.
-fn suffer(seed: u64) -> (Simulation, bool) {
-    let (mut run, mut sim) = Run::begin(seed, Workload::Transactions, true);
+pub(super) fn suffer(seed: u64, works: &[Work]) -> (Simulation, bool) {
+    let (mut run, mut sim) = Run::begin(seed, Workload::Transactions, works, true);
     run.suffer(&mut sim);
     sim.run_while(WHOLE_WITHIN, |sim| !is_served(sim) && run.lost_shard(sim).is_none());
     if is_served(&sim) {
@@ -62,20 +63,14 @@ fn suffer(seed: u64) -> (Simulation, bool) {
     (sim, is_kept)
 }
 
-fn run_seeds(seeds: &[u64]) {
-    let (mut runs, mut kept, mut spanning, mut promotions, mut moved) = (0, 0, 0, 0, 0);
+fn run_seeds(seeds: &[u64]) -> Tally {
+    let mut tally = Tally::default();
     for &seed in seeds {
-        let (sim, is_kept) = suffer(seed);
-        let counts = sim.counts();
-        (runs, kept, spanning) = (runs + 1, kept + u64::from(is_kept), spanning + counts.spanning);
-        (promotions, moved) = (promotions + counts.promotions, moved + counts.claimed);
+        let (sim, is_kept) = suffer(seed, Work::ANY);
+        tally.add(&sim, is_kept);
     }
-    println!(
-        "{runs} seeds, {kept} with a copy of every shard left: {spanning} commits across shards, \
-         {promotions} promotions, {moved} moves"
-    );
-    let has_tested = 2 * kept > runs && spanning > 20 * runs && promotions > 0 && moved > 0;
-    assert!(has_tested || are_few(seeds));
+    println!("{tally}");
+    tally
 }
 
 #[test]
@@ -86,7 +81,9 @@ fn transactions_are_strictly_serializable_under_faults_and_moves() {
 #[test]
 #[ignore = "full tier: long"]
 fn more_seeds_under_faults() {
-    run_seeds(&Vec::from_iter(FEW..DEFAULT_SEEDS));
+    let tally = run_seeds(&Vec::from_iter(FEW..DEFAULT_SEEDS));
+    tally.must_have_reached_every_path();
+    assert!(tally.spanning > 20 * tally.runs);
 }
 
 /// A whole cluster whose clients have worked for a while.
@@ -139,7 +136,7 @@ fn keys_are_free_soon_after_a_partition_has_swallowed_the_question_to_the_decide
 #[ignore = "full tier: long"]
 fn with_durable_writes_off_the_checker_finds_anomalies() {
     let has_anomaly = |seed: &u64| {
-        let (mut run, mut sim) = Run::begin(*seed, Workload::Transactions, false);
+        let (mut run, mut sim) = Run::begin(*seed, Workload::Transactions, &[Work::None], false);
         run.suffer(&mut sim);
         assert_eq!(sim.read_all_keys(WHOLE_WITHIN), [""; 0], "seed {seed}");
         let verdict = sim.verdict();

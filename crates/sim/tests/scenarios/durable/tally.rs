@@ -1,0 +1,46 @@
+//! The sums over random runs, which show that they have tested something.
+
+use tessera_sim::{Marks, Simulation};
+
+#[derive(Default)]
+pub(super) struct Tally {
+    pub(super) runs: u64,
+    /// The runs in which no operator had to accept the loss of a shard.
+    kept: u64,
+    acknowledged: u64,
+    pub(super) spanning: u64,
+    promotions: u64,
+    moves: u64,
+    marks: Marks,
+}
+
+impl Tally {
+    pub(super) fn add(&mut self, sim: &Simulation, is_kept: bool) {
+        let counts = sim.counts();
+        self.runs += 1;
+        self.kept += u64::from(is_kept);
+        self.acknowledged += counts.acknowledged;
+        self.spanning += counts.spanning;
+        self.promotions += counts.promotions;
+        self.moves += counts.claimed;
+        self.marks.add(&sim.marks);
+    }
+
+    #[track_caller]
+    pub(super) fn must_have_reached_every_path(&self) {
+        assert!(2 * self.kept > self.runs && self.promotions > 0 && self.moves > 0, "{self}");
+        assert_eq!(self.marks.missed(), [], "no run has reached these paths");
+    }
+}
+
+impl std::fmt::Display for Tally {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Tally { runs, kept, acknowledged, spanning, promotions, moves, marks } = self;
+        write!(
+            f,
+            "{runs} seeds passed, {kept} with a copy of every shard left: {acknowledged} \
+             operations, {spanning} commits across shards, {promotions} promotions, {moves} \
+             moves\n{marks}"
+        )
+    }
+}
