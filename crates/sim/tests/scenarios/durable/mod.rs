@@ -5,12 +5,14 @@
 //! `coincidences.rs` scripts what random runs rarely reach.
 //! `transactions.rs` has the transactions that span shards.
 //! `nemesis.rs` chooses the random faults, and `tally.rs` counts what the runs have reached.
+//! `sweep.rs` runs many seeds on all cores.
 
 mod anomalies;
 mod coincidences;
 mod nemesis;
 mod operator;
 mod random;
+mod sweep;
 mod tally;
 mod transactions;
 
@@ -26,6 +28,12 @@ const WHOLE_WITHIN: u64 = 60_000;
 thread_local! {
     /// Whether a failure prints the log of its run.
     static PRINTS_STORY: Cell<bool> = const { Cell::new(true) };
+}
+
+#[test]
+#[ignore = "full tier: long"]
+fn sweep() {
+    sweep::run(&crate::night::seeds(2));
 }
 
 fn config() -> ClusterConfig {

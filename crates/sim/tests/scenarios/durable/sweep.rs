@@ -1,0 +1,62 @@
+//! Many random runs with moves, on all cores. A failure does not end the sweep.
+
+use super::random::{self, Work};
+use super::tally::Tally;
+use super::{PRINTS_STORY, transactions};
+use std::any::Any;
+use std::io::Write;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::{panic, thread};
+use tessera_sim::Simulation;
+
+/// The number of seeds between two lines of progress.
+const PROGRESS_EVERY: usize = 500;
+
+pub(super) fn run(seeds: &[u64]) {
+    let next = AtomicUsize::new(0);
+    let tally = Mutex::new(Tally::default());
+    let work = || {
+        PRINTS_STORY.set(false);
+        loop {
+            let index = next.fetch_add(1, Ordering::Relaxed);
+            let Some(&seed) = seeds.get(index) else { return };
+            match panic::catch_unwind(|| run_seed(seed)) {
+                Ok((sim, is_kept)) => tally.lock().expect("sums do not panic").add(&sim, is_kept),
+                Err(panic) => report(&format!("FAILED seed {seed}: {}", first_line(&*panic))),
+            }
+            if (index + 1).is_multiple_of(PROGRESS_EVERY) {
+                report(&format!("{} of {} seeds", index + 1, seeds.len()));
+            }
+        }
+    };
+    thread::scope(|scope| {
+        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(work);
+        }
+    });
+    let tally = tally.into_inner().expect("sums do not panic");
+    report(&tally.to_string());
+    let failed = seeds.len() as u64 - tally.runs;
+    assert!(failed == 0, "{failed} of {} seeds have failed", seeds.len());
+}
+
+fn run_seed(seed: u64) -> (Simulation, bool) {
+    if seed.is_multiple_of(2) {
+        random::suffer(seed, Work::MOVES)
+    } else {
+        transactions::suffer(seed, Work::MOVES)
+    }
+}
+
+/// Prints a line at once. The test harness would hold back the output of `println!`.
+fn report(line: &str) {
+    let mut out = std::io::stdout().lock();
+    writeln!(out, "{line}").expect("standard output is open");
+}
+
+fn first_line(panic: &(dyn Any + Send)) -> &str {
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    let message = formatted.or_else(|| panic.downcast_ref::<&str>().copied());
+    message.and_then(|text| text.lines().next()).unwrap_or("a panic without a message")
+}
