@@ -6,7 +6,7 @@ use tessera_admin::view::parse_nodes;
 use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
 use super::nodes::{Cluster, Node};
-use super::{Manager, Tone, owners, unreachable};
+use super::{Manager, Tone, owners, released, unreachable};
 use crate::console::session::Failure;
 
 /// The result of a check.
@@ -69,11 +69,21 @@ pub(super) fn check(
         manager.print(cluster.describe());
     }
     let mut verdict = Verdict { is_well: true, problems: 0 };
+    let undecided = released::settle(cluster)?;
     if agree(cluster)? {
         manager.ok("All nodes agree about slots configuration.");
     } else {
         manager.say(Tone::Bad, "[ERR] Nodes don't agree about configuration!");
         verdict = Verdict { is_well: false, problems: 1 };
+    }
+    if let Some(text) = undecided {
+        // A repair would move the source's keys, or assign the slots against the target's decision.
+        if fixes {
+            return manager.fail(&text);
+        }
+        manager.say(Tone::Bad, &text);
+        verdict.is_well = false;
+        verdict.problems += 1;
     }
     check_open_slots(manager, cluster, fixes, &mut verdict)?;
     check_coverage(manager, cluster, fixes, &mut verdict)?;

@@ -2,11 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tessera_admin::handover::Handover;
 use tessera_admin::protection::Protection;
 
 use super::nodes::Cluster;
 use super::{Manager, Tone};
 use crate::console::session::Failure;
+
+/// The warning about durable keys that move in a mixed cluster.
+const BY_EPOCH: &str = "The slots will move by config epoch, because the cluster has Redis, Valkey \
+                        or older Tessera nodes. A partition during the move can lose acknowledged \
+                        writes despite durable writes. Upgrade or remove those nodes first.";
 
 /// The protection that keys would lose on their new nodes.
 #[derive(Default)]
@@ -46,6 +52,30 @@ impl Downgrades {
         Ok(found)
     }
 
+    /// Adds a warning if slots would move by epoch from or to a durable shard.
+    pub(super) fn check_handover(
+        &mut self,
+        cluster: &mut Cluster,
+        moves: &BTreeSet<(usize, usize)>,
+    ) -> Result<(), Failure> {
+        let nodes: BTreeSet<usize> = moves.iter().flat_map(|&(from, to)| [from, to]).collect();
+        let mut is_durable = false;
+        for &at in &nodes {
+            is_durable = is_durable || Protection::ask(cluster.nodes[at].session())?.is_durable;
+        }
+        if !is_durable {
+            return Ok(());
+        }
+        // All nodes are asked, since the members do not know one that is about to join.
+        for node in &mut cluster.nodes {
+            if Handover::ask(node.session())?.is_by_epoch {
+                self.warnings.insert(BY_EPOCH.to_owned());
+                break;
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn warn(&self, manager: &Manager) {
         for warning in &self.warnings {
             manager.say(Tone::Warning, &format!("[WARNING] {warning}"));
@@ -71,7 +101,9 @@ pub(super) fn check(
     cluster: &mut Cluster,
     pairs: impl IntoIterator<Item = (usize, usize)>,
 ) -> Result<(), Failure> {
-    let downgrades = Downgrades::find(cluster, pairs)?;
+    let pairs: BTreeSet<(usize, usize)> = pairs.into_iter().collect();
+    let mut downgrades = Downgrades::find(cluster, pairs.iter().copied())?;
+    downgrades.check_handover(cluster, &pairs)?;
     downgrades.enforce(manager)?;
     downgrades.warn(manager);
     Ok(())

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use tessera_admin::handover::Handover;
+use tessera_admin::view::show_slots;
 use tessera_client::{Reply, restore_functions};
 
 use super::check::check;
@@ -117,6 +119,10 @@ pub(super) fn remove(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Fai
     let mut cluster = manager.load(&words[..1])?;
     let mut reached = cluster.find(&id).map(|at| cluster.nodes.remove(at));
     if let Some(node) = reached.as_mut().filter(|node| node.is_primary()) {
+        let released = Handover::ask(node.session())?.released;
+        if !released.is_empty() {
+            return manager.fail(&super::released::error_text(node, &show_slots(&released)));
+        }
         let imported = node.importing.keys().copied().collect();
         if !node.key_counts(&imported)?.is_empty() {
             let place = node.place();

@@ -25,6 +25,7 @@ pub(crate) mod options;
 mod owners;
 mod plan;
 mod rebalance;
+mod released;
 mod replicas;
 mod report;
 mod reshard;

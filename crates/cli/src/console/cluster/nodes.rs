@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use tessera_admin::Refusal;
+use tessera_admin::handover::Handover;
 use tessera_admin::survey::{self, Missing, Survey};
 use tessera_admin::view::{SeenNode, parse_nodes, show_slots};
 use tessera_client::{Reply, encode, info_field};
@@ -399,6 +400,7 @@ impl Cluster {
             }
             if status.durability.is_some() {
                 status.sync_settings = survey::sync_settings(session)?;
+                status.released = Handover::ask(session)?.released;
             }
             nodes.push(status);
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use tessera_admin::handover::Handover;
 use tessera_admin::migration::{exports, imports};
 use tessera_admin::view::{SeenNode, parse_nodes};
 use tessera_client::Reply;
@@ -109,6 +110,10 @@ fn count(cluster: &mut Cluster) -> Result<Counts, Failure> {
         let mut moves = imports(node.session())?.unwrap_or_default();
         moves.extend(exports(node.session())?.unwrap_or_default());
         for slot in moves.iter().filter(|one| one.is_active()).flat_map(|one| one.slots.iter()) {
+            slots.remove(slot);
+        }
+        // The source needs these keys if the target declines, even after its export has ended.
+        for slot in Handover::ask(node.session())?.released.iter() {
             slots.remove(slot);
         }
         let counts = node.key_counts(&slots)?;

@@ -1,17 +1,19 @@
 //! Moves slots as a whole (CLUSTER MIGRATESLOTS): clients see one owner before and one after.
 //!
 //! Both nodes must know it: Tessera and Valkey 9 do. The nodes do the work; here it is asked for
-//! and awaited. If it is interrupted, the slots stay where they were.
+//! and awaited. If it is interrupted, they finish or abort the move by themselves.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use tessera_admin::migration::{exports, imports, percent};
+use tessera_admin::view::parse_nodes;
 use tessera_client::Reply;
 use tessera_slot::{Slot, SlotSet};
 
 use super::Manager;
 use super::nodes::{Cluster, Node};
+use super::released::{self, Outcome};
 use crate::console::session::Failure;
 
 /// How often a node is asked how far it is.
@@ -23,8 +25,17 @@ const JOINING: Duration = Duration::from_secs(5);
 /// How long a target may take to delete the keys of a failed move.
 const CLEANUP: Duration = Duration::from_secs(30);
 
+/// How long released slots may stay undecided. The target's shard may have to fail over first.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// The beginning of the message about a failed move.
 const STAYED: &str = "[ERR] The slots stay where they were: ";
+
+/// The beginning of the message of an export that has ended before its handover.
+const UNDECIDED: &str = "The handover is not decided";
+
+/// The reason that replaces that message once the slots have returned.
+const DECLINED: &str = "The target has given the slots back";
 
 /// The reason of a failed move, if it is that the source cannot reach the target, log in or write
 /// there. The source uses the settings of a replica for that: `masterauth`, `masteruser` and
@@ -126,8 +137,20 @@ pub(super) fn await_end(
     slots: &SlotSet,
     on_progress: &mut dyn FnMut(u8),
 ) -> Result<(), Failure> {
+    let mut is_decided = false;
     loop {
         let all = exports(node.session())?.unwrap_or_default();
+        // Once the slots are released, the target decides, whatever has become of the export.
+        match released::await_decision(node.session(), slots, FAILOVER_TIMEOUT)? {
+            Outcome::NoneReleased => {}
+            Outcome::Decided => {
+                is_decided = true;
+                continue;
+            }
+            Outcome::Undecided(slots) => {
+                return Err(Failure::Said(released::error_text(node, &slots)));
+            }
+        }
         let Some(last) = all.into_iter().find(|export| export.slots == *slots) else {
             return stayed("the node does not say why");
         };
@@ -136,8 +159,59 @@ pub(super) fn await_end(
             sleep(LOOK_EVERY);
         } else if last.state == "success" {
             return Ok(());
+        } else if is_decided {
+            let nodes = node.ask(&["CLUSTER", "NODES"])?.text().unwrap_or_default();
+            if has_left(&nodes, slots, &last.target) {
+                return Ok(());
+            }
+            return stayed(if last.message.starts_with(UNDECIDED) {
+                DECLINED
+            } else {
+                &last.message
+            });
+        } else if last.message.starts_with(UNDECIDED) {
+            return Err(Failure::Said(format!("[ERR] {}", last.message)));
         } else {
             return stayed(&last.message);
+        }
+    }
+}
+
+/// Whether the source's CLUSTER NODES lists the slots outside of the source's shard. A source that
+/// has given its last slot away may follow the target.
+fn has_left(nodes: &str, slots: &SlotSet, target: &str) -> bool {
+    let nodes = parse_nodes(nodes).unwrap_or_default();
+    let Some(slot) = slots.iter().next() else { return false };
+    let Some(owner) = nodes.iter().find(|node| node.slots().contains(slot)) else { return false };
+    let shard = || nodes.iter().filter(|it| *it.primary.as_ref().unwrap_or(&it.id) == owner.id);
+    shard().any(|node| node.id == target) || !shard().any(|node| node.myself)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_owner_after_the_decision_tells_whether_the_slots_have_moved() {
+        let slots: SlotSet = Slot::all().take(6).collect();
+        // In this order: the source's primary, the node that lists the slots.
+        for (primary, owner, expected) in [
+            ("-", "source", false),
+            ("-", "target", true),
+            ("-", "successor", true),
+            ("target", "target", true),
+            ("successor", "successor", false),
+        ] {
+            let line = |id: &str, flags: &str, primary: &str| {
+                let ranges = if id == owner { "0-5" } else { "" };
+                format!("{id} host:1@2 {flags} {primary} 0 0 1 connected {ranges}\n")
+            };
+            let nodes = [
+                line("source", "myself", primary),
+                line("target", "master", "-"),
+                line("successor", "master", "-"),
+            ];
+            assert_eq!(has_left(&nodes.concat(), &slots, "target"), expected, "{nodes:?}");
         }
     }
 }

@@ -12,7 +12,7 @@ use tessera_slot::SlotSet;
 
 use super::Moving;
 use crate::console::cluster::nodes::{Cluster, Node};
-use crate::console::cluster::{Manager, check, create, read_place};
+use crate::console::cluster::{Manager, check, create, read_place, released};
 use crate::console::options::text;
 use crate::console::session::Failure;
 
@@ -25,6 +25,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// The cluster, once its nodes agree about it.
 pub(super) fn load(manager: &mut Manager, words: &[Vec<u8>]) -> Result<Cluster, Failure> {
     let mut cluster = manager.load_or_default(words)?;
+    if let Some(text) = released::settle(&mut cluster)? {
+        return manager.fail(&text);
+    }
     let begun = Instant::now();
     while !check::agree(&mut cluster)? {
         if begun.elapsed() > SETTLES {

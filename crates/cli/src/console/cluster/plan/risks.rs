@@ -1,5 +1,7 @@
 //! Looks for the harm that a plan may do to the nodes that get slots.
 
+use std::collections::BTreeSet;
+
 use tessera_admin::plan::{Step, after};
 use tessera_admin::protection::Protection;
 use tessera_admin::size::sum;
@@ -21,19 +23,21 @@ impl Plan {
     pub(super) fn compare_protection(&mut self) -> Result<(), Failure> {
         let find = |member: usize| self.cluster.find(&self.members[member].id);
         let pair = |from: usize, to: usize| find(from).zip(find(to));
-        let mut moves: Vec<_> =
+        let mut moves: BTreeSet<_> =
             self.unfinished.iter().filter_map(|one| pair(one.from, one.to)).collect();
+        let mut failovers = Vec::new();
         let mut copies = Vec::new();
         for step in &self.steps {
             match *step {
-                Step::Move { from, to, .. } | Step::TakeOver { from, node: to } => {
-                    moves.extend(pair(from, to))
-                }
+                Step::Move { from, to, .. } => moves.extend(pair(from, to)),
+                Step::TakeOver { from, node } => failovers.extend(pair(from, node)),
                 Step::Replicate { node, primary } => copies.extend(pair(primary, node)),
                 Step::Serve { .. } | Step::Join { .. } | Step::Leave { .. } => {}
             }
         }
-        self.downgrades = Downgrades::find(&mut self.cluster, moves)?;
+        let all = moves.iter().copied().chain(failovers);
+        self.downgrades = Downgrades::find(&mut self.cluster, all)?;
+        self.downgrades.check_handover(&mut self.cluster, &moves)?;
         // A weaker replica is only a warning, since the keys stay on their primary.
         let of_replicas = Downgrades::find(&mut self.cluster, copies)?;
         self.warnings.extend(self.downgrades.warnings.union(&of_replicas.warnings).cloned());
