@@ -32,7 +32,7 @@ pub(super) fn tell(
 }
 
 /// The reply to a command; empty if none comes.
-fn ask(sim: &mut Simulation, host: HostId, line: &str) -> String {
+pub(super) fn ask(sim: &mut Simulation, host: HostId, line: &str) -> String {
     sim.request(host, line, &mut |sim| sim.run_for(1)).unwrap_or_default()
 }
 

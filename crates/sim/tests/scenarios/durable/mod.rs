@@ -5,10 +5,12 @@
 //! `coincidences.rs` scripts what random runs rarely reach.
 //! `transactions.rs` has the transactions that span shards.
 //! `nemesis.rs` chooses the random faults, and `tally.rs` counts what the runs have reached.
+//! `handover.rs` scripts faults at the steps of a slot's handover.
 //! `sweep.rs` runs many seeds on all cores.
 
 mod anomalies;
 mod coincidences;
+mod handover;
 mod nemesis;
 mod operator;
 mod random;
