@@ -76,7 +76,7 @@ pub use observe::peak::RecentPeak;
 pub use observe::slot_use::{Metered, SlotCall, SlotUse};
 pub use observe::stats::{CommandStats, Runs, Stats, ThreadStats};
 pub use observe::{FinishedCall, Limits, Observed, WaitingCall};
-pub use peer::transactions::{Overdue, Transactions, UnreadableRecord};
+pub use peer::transactions::{Transactions, UnreadableRecord};
 pub use peer::wire;
 pub use push::Push;
 pub use push::events::{Event, EventClass, EventSink, publish_event};

@@ -30,12 +30,14 @@ pub(crate) struct Handshake {
     login_error: Option<String>,
     /// The versions that have not been offered yet.
     versions: RangeInclusive<u32>,
+    /// The version that was offered last. It is the link's once the handshake is done.
+    pub(crate) version: Option<u32>,
 }
 
 impl Handshake {
     /// The handshake of this node with `node`, for one of these versions.
     pub(crate) fn new(me: NodeId, node: NodeId, versions: RangeInclusive<u32>) -> Handshake {
-        Handshake { me, node, awaited: VecDeque::new(), login_error: None, versions }
+        Handshake { me, node, awaited: VecDeque::new(), login_error: None, versions, version: None }
     }
 
     pub(crate) fn is_done(&self) -> bool {
@@ -68,7 +70,8 @@ impl Handshake {
 
     /// Offers the highest version that the node has not refused.
     fn offer_version(&mut self, config: &Config, out: &mut Vec<u8>) {
-        let version = self.versions.next_back().expect("a version is left").to_string();
+        self.version = self.versions.next_back();
+        let version = self.version.expect("a version is left").to_string();
         let me = self.me.to_string();
         let proof = wire::proof_of_names(config);
         let words = ["PEER", "HELLO", &version, &me].into_iter().chain(proof.as_deref());

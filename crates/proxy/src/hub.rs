@@ -12,7 +12,7 @@ use std::sync::Arc;
 use tessera_cluster::RoutingView;
 use tessera_config::Config;
 use tessera_engine::Engine;
-use tessera_engine::wire::{Name, Note, TransactionId, Verb};
+use tessera_engine::wire::{Name, Note, TransactionId, Unsettled, Verb};
 use tessera_slot::{Millis, NodeId, Slot};
 
 /// The least time for which a command waits for a shard by default, in milliseconds.
@@ -93,8 +93,8 @@ pub(crate) struct Hub {
     /// Some primary may lack the interests of some client; and a task is seeing to that.
     pub(crate) must_listen_anew: bool,
     pub(crate) is_listening_anew: bool,
-    /// The parts and decisions that a task is settling.
-    pub(crate) settling: BTreeSet<(TransactionId, bool)>,
+    /// The parts and decisions that a task is settling, each with its node.
+    pub(crate) settling: BTreeSet<(NodeId, Unsettled)>,
     /// The blocked clients that are about to take from these keys, which span shards. Only the
     /// first of them tries.
     pub(crate) pop_queues: BTreeMap<BTreeSet<Name>, PopQueue>,

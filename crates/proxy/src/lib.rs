@@ -20,7 +20,8 @@
 //! | `everywhere.rs`, `info.rs`, `scan.rs`, `wait.rs` | commands about everything |
 //! | `listen.rs` | keyspace events, shard channels and invalidations |
 //! | `foreign.rs` | shards that have no links |
-//! | `upkeep.rs` | transactions that have lost their coordinator; shards that join |
+//! | `recovery.rs` | transactions that have lost their coordinator |
+//! | `upkeep.rs` | periodic work; shards that join |
 //!
 //! Deliberately not here: sockets and clocks; the participant's side (`tessera-engine`).
 
@@ -36,6 +37,7 @@ mod info;
 mod link;
 mod listen;
 mod pop_queue;
+mod recovery;
 mod reply;
 mod scan;
 mod search;

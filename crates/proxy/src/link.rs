@@ -126,6 +126,11 @@ impl Links {
         self.by_id.get(&link).map(|link| link.lane)
     }
 
+    /// The version of the messages on a link that takes requests.
+    pub(crate) fn version(&self, link: LinkId) -> Option<u32> {
+        self.by_id.get(&link)?.handshake.version
+    }
+
     pub(crate) fn next_look(&self) -> Option<Millis> {
         (!self.by_id.is_empty()).then_some(self.next_look)
     }

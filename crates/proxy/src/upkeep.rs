@@ -1,33 +1,29 @@
 //! The work of a node's first thread that no client has asked for.
 //!
-//! It settles the transactions that their coordinators have left open here, or that this node has
-//! inherited from a former primary. And it gives a primary that joins the cluster what clients of
-//! the proxy port have set on the others.
+//! It drives the recovery of transactions (`recovery.rs`). It also gives a primary that joins the
+//! cluster what clients of the proxy port have set on the others.
 
-use crate::link::Lane;
+use crate::recovery::Recovery;
+use crate::reply;
 use crate::task::{Task, owners, primaries};
-use crate::transaction::seek;
-use crate::{Effect, reply};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tessera_cluster::RoutingView;
 use tessera_engine::Mode;
-use tessera_engine::wire::{Anchor, Ended, Response, TransactionId, Verb};
 use tessera_slot::NodeId;
 
 /// How often it looks, in milliseconds.
 const PERIOD: u64 = 100;
-/// The most transactions that are being settled at a time.
-const MOST: usize = 1024;
 /// How often a primary that joins is tried.
 const TRIES: usize = 50;
 const EVENTS: &[u8] = b"notify-keyspace-events";
 
 pub(crate) async fn run(task: Task) {
     let (mut welcomed, mut seen) = (BTreeSet::new(), None);
+    let mut recovery = Recovery::default();
     loop {
         if task.shared.engine.mode().intersects(Mode::INTENTS) {
-            settle_overdue(&task);
+            recovery.step(&task);
         }
         if let Ok(view) = task.view()
             && seen.as_ref().is_none_or(|seen| !Arc::ptr_eq(seen, &view))
@@ -37,70 +33,6 @@ pub(crate) async fn run(task: Task) {
         }
         task.nap(PERIOD).await;
     }
-}
-
-fn settle_overdue(task: &Task) {
-    let now = task.hub().unix;
-    let overdue = task.shared.engine.overdue_transactions(now);
-    for (id, anchor, decider) in overdue.in_doubt {
-        spawn_once(task, (id, false), ask_decider(task.clone(), id, anchor, decider));
-    }
-    for (id, own, prepared) in overdue.undelivered {
-        spawn_once(task, (id, true), deliver(task.clone(), id, own, prepared));
-    }
-}
-
-fn spawn_once(
-    task: &Task,
-    what: (TransactionId, bool),
-    work: impl Future<Output = Option<()>> + Send + 'static,
-) {
-    let (mut hub, task) = (task.hub(), task.clone());
-    if hub.settling.len() < MOST && hub.settling.insert(what) {
-        hub.spawn(async move {
-            // A step that has failed is still overdue at the next look.
-            work.await;
-            task.hub().settling.remove(&what);
-        });
-    }
-}
-
-/// Sends a request to this node itself.
-async fn ask_myself(task: &Task, verb: Verb<'_>) -> Option<Response> {
-    let link = task.link(task.view().ok()?.myself().id, Lane::Recovery).await.ok()?;
-    task.response(task.ask(link, &[], verb)).await.ok()
-}
-
-/// Ends a prepared part of this node as its decider says.
-async fn ask_decider(task: Task, id: TransactionId, anchor: Anchor, decider: Anchor) -> Option<()> {
-    let log = |text| task.hub().effects.push(Effect::Recovery(text));
-    log(format!(
-        "Transaction {id} is in doubt. Its keys are blocked until the owner of slot {} tells the \
-         decision. CLUSTER TRANSACTIONS lists all such transactions.",
-        decider.slot
-    ));
-    let status = seek(&task, decider, Verb::Status { id, anchor: decider }).await?;
-    let commits = matches!(status, Response::Ended(Ended::Committed(_)));
-    match ask_myself(&task, Verb::Settle { id, anchor, commits }).await? {
-        Response::Ended(Ended::Committed(_)) => log(format!("Transaction {id} is committed.")),
-        Response::Ended(Ended::Aborted) => log(format!("Transaction {id} is aborted.")),
-        _ => return None,
-    }
-    Some(())
-}
-
-/// Tells the prepared parts of this node's decision, and forgets that.
-async fn deliver(task: Task, id: TransactionId, own: Anchor, prepared: Vec<Anchor>) -> Option<()> {
-    // A failover could still undo the decision. Its status is told only when none can.
-    let Response::Ended(Ended::Committed(_)) =
-        ask_myself(&task, Verb::Status { id, anchor: own }).await?
-    else {
-        return None;
-    };
-    for anchor in prepared {
-        seek(&task, anchor, Verb::Settle { id, anchor, commits: true }).await?;
-    }
-    ask_myself(&task, Verb::Forget(id)).await.map(drop)
 }
 
 /// A primary joins if it has no slots, or if it was not known `before`. One that only comes back

@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use std::sync::LazyLock;
 use tessera_engine::Route;
 use tessera_engine::wire::{
-    self, Anchor, Call, Detour, Ended, Frame, Name, Note, Origin, Part, Request, Response,
-    TransactionId, Verb, Want,
+    self, Anchor, Call, Detour, Ended, Frame, Name, Note, Origin, Part, Relay, Request, Response,
+    TransactionId, Unsettled, Verb, Want,
 };
 use tessera_proxy::Scanner;
 use tessera_slot::{NodeId, Slot};
@@ -22,7 +22,11 @@ static MESSAGES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
     let (id, anchor) =
         (TransactionId { coordinator: 7, number: 9 }, Anchor { slot: Slot::MIN, part: 1 });
     let part = Part { id, anchor, calls: calls.clone(), events: Vec::new() };
+    let node = NodeId([2; 20]);
+    let relay = |unsettled| Verb::Relay(Box::new(Relay { node, unsettled, owners: vec![node] }));
     let verbs = [
+        relay(Unsettled::Part { id, anchor, decider: anchor }),
+        relay(Unsettled::Decision { id, anchor, prepared: vec![anchor] }),
         Verb::Run(calls.clone().into()),
         Verb::Decide { part: Cow::Owned(part), prepared: vec![anchor] },
         Verb::Await(vec![(name.clone(), Want::Entry(Some((1, 2))))].into()),

@@ -9,7 +9,7 @@
 //! its slots change. So a request that was delayed until then commits nothing.
 
 use super::intents::{Address, COMMAND_TICKET, Counts, Intent, Owner, Queue, Scope, Stage};
-use super::wire::{self, Anchor, ByteBuf, Ended, Part, TransactionId};
+use super::wire::{self, Anchor, ByteBuf, Ended, Part, Relay, TransactionId, Unsettled};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
@@ -25,6 +25,8 @@ pub(crate) const KEPT_REPLIES: usize = 16 << 10;
 /// How many ends are remembered, and how many bytes of their replies.
 const MOST_ENDS: usize = 16_384;
 const MOST_END_BYTES: usize = 4 << 20;
+/// The most relay requests that wait for the coordinator.
+const MOST_RELAYS: usize = 1024;
 
 /// A part that waits for its decision.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -104,15 +106,6 @@ pub(crate) struct Terms {
     pub(crate) lasts: u64,
 }
 
-/// The parts and decisions that a coordinator has left open for too long.
-#[derive(Clone, Default, PartialEq, Debug)]
-pub struct Overdue {
-    /// Prepared parts: the transaction, the part's anchor, and the decider's.
-    pub in_doubt: Vec<(TransactionId, Anchor, Anchor)>,
-    /// Commits: the transaction, the anchor of its decider, and those of its prepared parts.
-    pub undelivered: Vec<(TransactionId, Anchor, Vec<Anchor>)>,
-}
-
 /// The transactions of a node. The mutex is a leaf.
 pub struct Transactions {
     table: Mutex<Table>,
@@ -165,6 +158,19 @@ impl Transactions {
         (!records.is_empty()).then(|| Record::note(&records))
     }
 
+    /// Queues another node's request. It is dropped if the queue is full: the sender asks again.
+    pub(crate) fn add_relay(&self, relay: Relay) {
+        let mut table = self.lock();
+        if table.relays.len() < MOST_RELAYS {
+            table.relays.push(relay);
+        }
+    }
+
+    /// The relay requests that have arrived since the last call.
+    pub fn take_relays(&self) -> Vec<Relay> {
+        std::mem::take(&mut self.lock().relays)
+    }
+
     /// The table. Whoever may free keys goes through `Engine::with_transactions` instead.
     pub(crate) fn lock(&self) -> MutexGuard<'_, Table> {
         self.table.lock()
@@ -189,6 +195,8 @@ pub(crate) struct Table {
     draining: Vec<(Option<Slot>, Millis)>,
     /// When a transaction last had to wait for a script. It has the next turn.
     passed_over: Option<Millis>,
+    /// The transactions that other nodes have asked this one to settle.
+    relays: Vec<Relay>,
 }
 
 impl Table {
@@ -427,15 +435,22 @@ impl Table {
     }
 
     /// Ends the intents that have run out. Gives what has been open for longer than `limit`.
-    pub(crate) fn overdue(&mut self, now: Millis, limit: u64) -> Overdue {
+    pub(crate) fn overdue(&mut self, now: Millis, limit: u64) -> Vec<Unsettled> {
         self.queue.expire(now);
         let is_due = |since: &Option<Millis>| since.is_none_or(|at| now.0.abs_diff(at.0) > limit);
         let prepared = self.prepared.values().filter(|(_, since)| is_due(since));
         let decided = self.decisions.values().filter(|(_, since)| is_due(since));
-        Overdue {
-            in_doubt: prepared.map(|(it, _)| (it.part.id, it.part.anchor, it.decider)).collect(),
-            undelivered: decided.map(|(it, _)| (it.id, it.anchor, it.prepared.clone())).collect(),
-        }
+        let parts = prepared.map(|(it, _)| Unsettled::Part {
+            id: it.part.id,
+            anchor: it.part.anchor,
+            decider: it.decider,
+        });
+        let decisions = decided.map(|(it, _)| Unsettled::Decision {
+            id: it.id,
+            anchor: it.anchor,
+            prepared: it.prepared.clone(),
+        });
+        parts.chain(decisions).collect()
     }
 }
 
@@ -497,8 +512,8 @@ mod tests {
         assert!(successor.holds(Slot::of_key(b"k"), b"k") && successor.pin(|it| it == Slot::MIN));
         assert_eq!(successor.note(), Some(Record::note(&records())));
         let overdue = successor.lock().overdue(Millis(0), 1000);
-        assert_eq!(overdue.in_doubt, [(ID, OWN, OTHER)]);
-        assert_eq!(overdue.undelivered.len(), 1);
+        assert_eq!(overdue[0], Unsettled::Part { id: ID, anchor: OWN, decider: OTHER });
+        assert!(matches!(overdue[1..], [Unsettled::Decision { .. }]));
     }
 
     #[test]

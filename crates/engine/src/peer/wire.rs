@@ -17,7 +17,9 @@ use tessera_config::Config;
 use tessera_slot::{NodeId, Slot};
 
 /// The version of these messages.
-pub const VERSION: u32 = 1;
+pub const VERSION: u32 = 2;
+/// The first version with [`Verb::Relay`]. A node closes a link at a request that it does not know.
+pub const RELAY_VERSION: u32 = 2;
 /// The versions that this release speaks. A link uses the highest that both nodes do.
 pub const VERSIONS: std::ops::RangeInclusive<u32> = 1..=VERSION;
 
@@ -178,6 +180,42 @@ pub enum Verb<'a> {
     End,
     /// Asks how many clients would get a message of this channel: [`Response::Count`].
     Count(ByteBuf),
+    /// Asks the node to settle a transaction for the sender: [`Response::Done`], before it tries.
+    Relay(Box<Relay>),
+}
+
+/// A record that its coordinator has left open for too long.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub enum Unsettled {
+    /// A prepared part that lacks its decision.
+    Part {
+        /// The transaction.
+        id: TransactionId,
+        /// The part's anchor.
+        anchor: Anchor,
+        /// The decider's anchor.
+        decider: Anchor,
+    },
+    /// A commit that some parts may not know of.
+    Decision {
+        /// The transaction.
+        id: TransactionId,
+        /// The decider's anchor.
+        anchor: Anchor,
+        /// The anchors of the prepared parts.
+        prepared: Vec<Anchor>,
+    },
+}
+
+/// The request of a participant that cannot reach another one.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Relay {
+    /// The sender.
+    pub node: NodeId,
+    /// Its record.
+    pub unsettled: Unsettled,
+    /// The owners of the other participants' anchors. A node that sees other owners does nothing.
+    pub owners: Vec<NodeId>,
 }
 
 /// The request for an intent.

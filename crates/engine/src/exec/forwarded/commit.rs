@@ -7,9 +7,9 @@ use super::placement::check_slot;
 use super::{Served, Serving};
 use crate::client::remote::Ending;
 use crate::keys::db::Db;
-use crate::peer::transactions::{Decision, KEPT_REPLIES, Overdue, Prepared, Record};
+use crate::peer::transactions::{Decision, KEPT_REPLIES, Prepared, Record};
 use crate::peer::wire::{
-    Anchor, ByteBuf, Call, Detour, Ended, NOT_FREE, Part, Response, TransactionId,
+    Anchor, ByteBuf, Call, Detour, Ended, NOT_FREE, Part, Relay, Response, TransactionId, Unsettled,
 };
 use crate::push::events::{EventClass, Notifier};
 use crate::{Engine, Mode, Session, UnreadableRecord};
@@ -188,6 +188,13 @@ impl Serving<'_, '_, '_> {
         Ok(Response::Done)
     }
 
+    /// Passes a request to this node's coordinator, which looks for such work once intents are on.
+    pub(super) fn relay(&self, relay: Relay) -> Response {
+        self.engine.transactions.add_relay(relay);
+        self.engine.begin_intents();
+        Response::Done
+    }
+
     /// Appends a record to the log, under the global lock, and applies it.
     fn log(&mut self, record: Record) {
         let (engine, now) = (self.engine, self.iteration.now);
@@ -293,11 +300,11 @@ impl Engine {
     }
 
     /// Ends the intents that have run out. Gives what this node has to settle by itself.
-    pub fn overdue_transactions(&self, now: Millis) -> Overdue {
+    pub fn overdue_transactions(&self, now: Millis) -> Vec<Unsettled> {
         let limit = self.config().proxy.max_hold_time.into();
         let overdue = self.with_transactions(|table| table.overdue(now, limit));
         match self.mode().intersects(Mode::REPLICA.union(Mode::LOADING)) {
-            true => Overdue::default(),
+            true => Vec::new(),
             false => overdue,
         }
     }

@@ -144,6 +144,7 @@ impl<'k> Serving<'_, '_, 'k> {
             Verb::Status { id, anchor } => self.status(id, anchor),
             Verb::Release(id) => self.release(id),
             Verb::Forget(id) => self.forget(id),
+            Verb::Relay(relay) => Ok(self.relay(*relay)),
             Verb::Evaluate(evaluation) => self.evaluate(evaluation.into_owned()),
             Verb::Await(wants) => self.await_keys(&wants),
             Verb::Leave => Ok(self.leave()),

@@ -14,6 +14,7 @@ mod handover;
 mod nemesis;
 mod operator;
 mod random;
+mod relay;
 mod sweep;
 mod tally;
 mod transactions;
