@@ -135,6 +135,28 @@ pub(super) struct Queue {
 }
 
 impl Queue {
+    /// Asserts that the indexes and the counts agree with the intents.
+    pub(super) fn validate(&self) {
+        let len = self.by_ticket.len();
+        assert_eq!(self.by_owner.len(), len, "each owner has one intent");
+        assert_eq!(self.counts.all.load(Relaxed) as usize, len, "all intents are counted");
+        let wide = self.counts.wide.load(Relaxed) as usize;
+        assert_eq!(wide, self.wide.len(), "all wide intents are counted");
+        assert!(len > wide || self.by_key.is_empty(), "a key has outlived its intent");
+    }
+
+    pub(super) fn stage_of(&self, owner: Owner) -> Option<Stage> {
+        Some(self.by_ticket[self.by_owner.get(&owner)?].stage)
+    }
+
+    /// Whether the owner holds an intent that conflicts with another held one.
+    pub(super) fn is_contested(&self, owner: Owner) -> bool {
+        let Some(ticket) = self.by_owner.get(&owner) else { return false };
+        let own = &self.by_ticket[ticket];
+        let mut others = self.conflicts(&own.scope).filter(|(other, _)| other != ticket);
+        own.stage != Stage::Waiting && others.any(|(_, other)| other.stage != Stage::Waiting)
+    }
+
     pub(super) fn get(&mut self, owner: Owner) -> Option<&mut Intent> {
         self.by_ticket.get_mut(self.by_owner.get(&owner)?)
     }

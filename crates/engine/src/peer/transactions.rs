@@ -13,6 +13,7 @@ use super::wire::{self, Anchor, ByteBuf, Ended, Part, Relay, TransactionId, Unse
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use tessera_slot::{Millis, Slot};
 
@@ -141,7 +142,7 @@ impl Transactions {
     /// Whether a transaction holds a key of a locked slot. It must not expire or be evicted then.
     #[inline]
     pub(crate) fn holds(&self, slot: Slot, key: &[u8]) -> bool {
-        self.may_be_in(slot) && self.lock().queue.holds(key)
+        self.may_be_in(slot) && self.table.lock().queue.holds(key)
     }
 
     /// Whether slots must stay here: an intent is held in one, or a decision is anchored there.
@@ -172,8 +173,33 @@ impl Transactions {
     }
 
     /// The table. Whoever may free keys goes through `Engine::with_transactions` instead.
-    pub(crate) fn lock(&self) -> MutexGuard<'_, Table> {
-        self.table.lock()
+    pub(crate) fn lock(&self) -> TableGuard<'_> {
+        TableGuard(self.table.lock())
+    }
+}
+
+/// The locked table. Debug builds validate it before they unlock it.
+pub(crate) struct TableGuard<'t>(MutexGuard<'t, Table>);
+
+impl Deref for TableGuard<'_> {
+    type Target = Table;
+
+    fn deref(&self) -> &Table {
+        &self.0
+    }
+}
+
+impl DerefMut for TableGuard<'_> {
+    fn deref_mut(&mut self) -> &mut Table {
+        &mut self.0
+    }
+}
+
+impl Drop for TableGuard<'_> {
+    fn drop(&mut self) {
+        if cfg!(debug_assertions) {
+            self.0.validate();
+        }
     }
 }
 
@@ -200,6 +226,25 @@ pub(crate) struct Table {
 }
 
 impl Table {
+    /// Asserts the invariants. They hold whatever records have been applied.
+    fn validate(&self) {
+        self.queue.validate();
+        for id in self.prepared.keys().chain(&self.running) {
+            let stage = self.queue.stage_of(Owner::Transaction(*id));
+            assert_eq!(stage, Some(Stage::Kept), "the open part of {id} must keep its keys");
+        }
+        for (index, id) in self.running.iter().enumerate() {
+            assert!(!self.running[..index].contains(id), "the part of {id} runs twice");
+        }
+        for intent in self.queue.iter().filter(|intent| intent.stage != Stage::Waiting) {
+            let Owner::Transaction(id) = intent.owner else { panic!("a command holds keys") };
+            let is_open = self.prepared.contains_key(&id) || self.is_running(id);
+            assert!(is_open || intent.stage != Stage::Kept, "nothing will free the keys of {id}");
+        }
+        assert_eq!(self.ends.len(), self.end_order.len(), "every end must be evictable");
+        assert!(self.ends.len() <= MOST_ENDS && self.end_bytes <= MOST_END_BYTES, "too many ends");
+    }
+
     /// The clients whose turn may have come since this was last asked.
     pub(crate) fn take_woken(&mut self) -> Vec<Address> {
         std::mem::take(&mut self.queue.woken)
@@ -282,7 +327,9 @@ impl Table {
     /// A part begins to run, or to be logged. Gives its keys and the time of their grant; `None`:
     /// its intent is not held.
     pub(crate) fn begin(&mut self, id: TransactionId) -> Option<(&Scope, Millis)> {
-        let intent = self.queue.get(Owner::Transaction(id))?;
+        let owner = Owner::Transaction(id);
+        debug_assert!(!self.queue.is_contested(owner), "another intent holds a key of {id}");
+        let intent = self.queue.get(owner)?;
         let Stage::Granted(_) = intent.stage else { return None };
         intent.stage = Stage::Kept;
         self.running.push(id);
@@ -514,6 +561,13 @@ mod tests {
         let overdue = successor.lock().overdue(Millis(0), 1000);
         assert_eq!(overdue[0], Unsettled::Part { id: ID, anchor: OWN, decider: OTHER });
         assert!(matches!(overdue[1..], [Unsettled::Decision { .. }]));
+    }
+
+    #[test]
+    #[cfg(debug_assertions)]
+    #[should_panic(expected = "must keep its keys")]
+    fn freeing_the_keys_of_a_prepared_part_violates_an_invariant() {
+        Transactions::of_note(&Record::note(&records())).lock().finish(ID);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::search::busy;
 use crate::task::{Failure, Lost, Task, Ticket, lost_link, owners, primaries, writes};
 use crate::{LinkId, reply};
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tessera_cluster::RoutingView;
 use tessera_engine::wire::{
     Anchor, Call, Detour, KeyCopy, KeyEvent, Lock, Name, Response, TransactionId, Verb,
@@ -95,6 +95,25 @@ impl<'a, 't> Attempt<'a, 't> {
             held_since: None,
             has_waited: false,
             is_deciding: false,
+        }
+    }
+
+    /// Asserts the invariants in debug builds: before each request, and at the end.
+    pub(super) fn validate(&self) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        let mut parts = BTreeSet::new();
+        for (node, participant) in &self.participants {
+            if let Some(Anchor { part, .. }) = participant.anchor {
+                assert!(part < self.anchors && parts.insert(part), "part {part} is not unique");
+            }
+            let was_asked = participant.link.is_some();
+            assert!(was_asked || participant.replies.is_none(), "{node} has replied unasked");
+            if self.is_deciding && !participant.calls.is_empty() {
+                assert!(was_asked, "the decision leaves out {node}");
+                assert!(participant.anchor.is_some(), "recovery cannot find the part of {node}");
+            }
         }
     }
 
@@ -235,6 +254,8 @@ impl<'a, 't> Attempt<'a, 't> {
         if let Some(name) = lock.keys.first() {
             self.anchor(node, name.slot());
         }
+        self.validate();
+        debug_assert!(!self.is_deciding, "an intent is requested after the decision");
         let asking = self.transaction.search.asking(node);
         Ok(self.task.ask(link, &asking, Verb::Lock(Cow::Borrowed(lock))))
     }

@@ -20,6 +20,9 @@ impl Attempt<'_, '_> {
     }
 
     fn ask(&self, node: NodeId, verb: Verb<'_>) -> Ticket {
+        self.validate();
+        let commits = matches!(verb, Verb::Settle { commits: true, .. });
+        debug_assert_eq!(commits, self.is_deciding, "commits, and only they, follow the decision");
         let link = self.participants[&node].link.expect("it was asked for its intent");
         self.task.ask(link, &[], verb)
     }

@@ -187,6 +187,9 @@ impl<'t> Transaction<'t> {
             Some(guide) => attempt.run_guided(guide).await,
             None => attempt.run().await,
         };
+        attempt.validate();
+        let is_retried = matches!(result, Err(Setback::Detour(_)));
+        debug_assert!(!(is_retried && attempt.is_deciding), "a transaction could commit twice");
         if result.is_err() {
             attempt.abort();
         }

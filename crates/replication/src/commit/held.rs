@@ -95,6 +95,24 @@ pub struct HeldReplies {
 }
 
 impl HeldReplies {
+    /// Asserts the invariants in debug builds. Only the newest holds are compared, so that a step
+    /// takes constant time.
+    #[inline]
+    fn validate(&self) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        assert_eq!(self.count == 0, self.holds.is_empty(), "the count is that of the holds");
+        assert!(self.count >= self.holds.len() as u64, "a hold has no reply");
+        let mut newest = self.holds.iter().rev();
+        if let Some(last) = newest.next()
+            && let Some(before) = newest.next()
+        {
+            assert!(before.bytes.end <= last.bytes.start, "holds overlap");
+            assert!(before.since.is_some() || last.since.is_none(), "a hold can never time out");
+        }
+    }
+
     /// Whether nothing waits.
     #[inline]
     pub fn is_empty(&self) -> bool {
@@ -122,6 +140,7 @@ impl HeldReplies {
             return;
         }
         self.holds.push_back(Hold { bytes, count: 1, kind, offset, generation, since: None });
+        self.validate();
     }
 
     /// Lets go of the holds that the gate admits. `now` must have been read after their commands
@@ -138,6 +157,7 @@ impl HeldReplies {
         }
         let new = self.holds.iter_mut().rev().take_while(|hold| hold.since.is_none());
         new.for_each(|hold| hold.since = Some(now));
+        self.validate();
         match self.holds.front() {
             None => Release::All,
             Some(hold) if hold.has_failed(gate, now) => Release::Failed,
@@ -170,6 +190,7 @@ impl HeldReplies {
         let moved = |at: u64| at - copied as u64 + output.len() as u64;
         self.holds.iter_mut().for_each(|it| it.bytes = moved(it.bytes.start)..moved(it.bytes.end));
         output.extend_from_slice(&old[copied..]);
+        self.validate();
         (errors, must_close)
     }
 

@@ -144,6 +144,18 @@ impl Commit {
         }
     }
 
+    /// Asserts the invariants in debug builds.
+    fn validate(&self) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        match (&self.duty.role, &self.reign) {
+            (SyncRole::Leading(set), Some(reign)) => reign.validate(set),
+            (SyncRole::Leading(_), None) => panic!("a leader has no reign"),
+            (role, reign) => assert!(reign.is_none(), "a reign continues as {role:?}"),
+        }
+    }
+
     /// Whether the shard has durable writes.
     pub fn is_on(&self) -> bool {
         self.duty.role != SyncRole::Off
@@ -185,6 +197,7 @@ impl Commit {
             self.told = duty.stored;
         }
         self.duty = duty;
+        self.validate();
     }
 
     /// The data and the replication log were replaced. The new log ends at `end`.
@@ -192,6 +205,7 @@ impl Commit {
         self.generation += 1;
         (self.offset, self.base) = (Offset(0), end);
         self.reign.iter_mut().for_each(Reign::forget_acknowledgements);
+        self.validate();
     }
 
     /// The node acknowledges nothing beyond `limit`, since it shuts down; `None`: it goes on.
@@ -216,6 +230,7 @@ impl Commit {
         if self.told <= self.duty.stored && reign.serves(local.now) {
             self.offset = self.offset.max(reign.acknowledged().min(own));
         }
+        self.validate();
     }
 
     /// The level at which this node must store writes before it acknowledges them.
@@ -298,16 +313,19 @@ impl Commit {
         if let Some(reign) = &mut self.reign {
             reign.acknowledged_by(link, node, ack, local);
         }
+        self.validate();
     }
 
     /// A replica's link has ended.
     pub fn lost(&mut self, link: u64, now: Millis) {
         self.reign.iter_mut().for_each(|reign| reign.lost(link, now));
+        self.validate();
     }
 
     /// A replica needs a full resync. It refuses that as long as it is in the set.
     pub fn needs_resync(&mut self, node: NodeId) {
         self.reign.iter_mut().for_each(|reign| reign.dismiss(node));
+        self.validate();
     }
 
     /// Whether a replica wants a notice of each commit.

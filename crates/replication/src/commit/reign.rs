@@ -73,6 +73,24 @@ impl Reign {
         }
     }
 
+    /// Asserts the invariants. `confirmed` is the set that the witnesses have stored last.
+    pub(super) fn validate(&self, confirmed: &InSyncSet) {
+        let members = &self.requested.replicas;
+        assert_eq!(confirmed.reign, self.requested.reign, "the set is of another reign");
+        for copy in confirmed.replicas.iter().chain(members) {
+            assert!(self.counted.contains(copy), "{copy:?} could be elected, but is not counted");
+        }
+        if self.pending_since.is_none() {
+            assert_eq!(self.counted.len(), members.len(), "a removed replica is still counted");
+        }
+        let is_member = |node: &NodeId| members.iter().any(|copy| copy.node == *node);
+        assert!(self.dismissed.iter().all(is_member), "only members are dismissed");
+        for (node, peer) in self.peers.iter().filter(|(_, peer)| peer.joining.is_some()) {
+            assert!(!is_member(node), "{node} joins a set that it is in");
+            assert!(peer.lost_at.is_none(), "{node} slows commits down without a link");
+        }
+    }
+
     /// The witnesses have stored a set. False if that is of another reign.
     pub(super) fn confirm(&mut self, set: &InSyncSet) -> bool {
         if set.reign != self.requested.reign {
