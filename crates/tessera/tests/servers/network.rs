@@ -23,6 +23,9 @@ pub(crate) const PORT: u16 = 7000;
 /// How long a node that may have failed gets for a reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// The iptables match for a flag that all rules of a node share.
+const TRIGGER: &str = "-m recent --name trigger --mask 0.0.0.0";
+
 /// The words that run a subcommand of the program, or of the one that `TESSERA_PROGRAM` names.
 pub(crate) fn tessera(subcommand: &str) -> Vec<OsString> {
     vec![std::env::var_os("TESSERA_PROGRAM").unwrap_or(TESSERA.into()), subcommand.into()]
@@ -54,6 +57,19 @@ pub(crate) enum Direction {
 pub(crate) enum Block {
     Drop,
     Reset,
+    /// Drops them after the packet that [`Network::trigger_at`] waits for.
+    DropOnceTriggered,
+}
+
+impl Block {
+    /// The end of an iptables rule.
+    fn action(self) -> String {
+        match self {
+            Block::Drop => "-j DROP".to_owned(),
+            Block::Reset => "-j REJECT --reject-with tcp-reset".to_owned(),
+            Block::DropOnceTriggered => format!("{TRIGGER} --rcheck -j DROP"),
+        }
+    }
 }
 
 /// The nodes, numbered from 1, on one bridge. The test stands on the bridge, too.
@@ -253,14 +269,29 @@ impl Network {
             Direction::Out => &["OUTPUT -d"],
             Direction::Both => &["INPUT -s", "OUTPUT -d"],
         };
-        let target = match block {
-            Block::Drop => "DROP",
-            Block::Reset => "REJECT --reject-with tcp-reset",
-        };
+        let action = block.action();
         let peers: Vec<String> = peers.iter().map(|peer| self.ip(*peer).to_string()).collect();
         for chain in chains {
-            self.iptables(node, &format!("-A {chain} {} -p tcp -j {target}", peers.join(",")));
+            self.iptables(node, &format!("-A {chain} {} -p tcp {action}", peers.join(",")));
         }
+    }
+
+    /// The firewall of a node blocks the connections that others have made to its bus port.
+    pub(crate) fn block_bus_port(&self, node: u8, block: Block) {
+        let port = PORT + 10_000;
+        self.iptables(node, &format!("-A INPUT -p tcp --dport {port} {}", block.action()));
+    }
+
+    /// Triggers a node's earlier rules once it has sent or received a command with this word.
+    pub(crate) fn trigger_at(&self, node: u8, word: &str) {
+        let has_word = format!("-m string --algo bm --hex-string |0a|{word}|0d|");
+        for chain in ["INPUT", "OUTPUT"] {
+            self.iptables(node, &format!("-A {chain} {has_word} {TRIGGER} --set"));
+        }
+    }
+
+    pub(crate) fn is_triggered(&self, node: u8) -> bool {
+        run(&format!("ip netns exec {}n{node} grep -q . /proc/net/xt_recent/trigger", self.name))
     }
 
     /// The firewall of a node blocks nothing any more.

@@ -1,6 +1,7 @@
 //! `tessera cluster verify`, against single servers and against clusters under faults.
 
 mod durable;
+mod long_cuts;
 mod moves;
 mod rounds;
 mod transactions;

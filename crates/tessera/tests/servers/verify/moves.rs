@@ -78,6 +78,11 @@ pub(super) fn is_idle(network: &Network, node: u8) -> Result<(), String> {
 }
 
 impl Move {
+    /// The source and the target.
+    pub(super) fn ends(self) -> [u8; 2] {
+        [self.from, self.to]
+    }
+
     fn whole(self, network: &Network, is_over: &AtomicBool) -> Result<(), String> {
         let (slot, id) = (self.slot, network.ask(self.to, "CLUSTER MYID")?.text());
         network

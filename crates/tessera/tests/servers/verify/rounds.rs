@@ -135,15 +135,19 @@ impl Harness {
         });
     }
 
-    /// Runs so many rounds, or as many as the environment asks for, and has each verdict judged.
-    pub(super) fn suffer(&self, in_ci: u64, judge: impl Fn(&Verdict)) {
+    /// The numbers of so many rounds, or of those that the environment asks for.
+    pub(super) fn round_numbers(&self, in_ci: u64) -> Vec<u64> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970");
         let wanted = std::env::var("TESSERA_FAULT_SEED").ok();
         let seed =
             wanted.map_or(now.subsec_micros().into(), |text| text.parse().expect("a number"));
         println!("TESSERA_FAULT_SEED={seed}, logs in {}", self.network.dir().display());
-        let numbers: Vec<u64> = (seed..seed + rounds(in_ci)).collect();
-        for numbers in numbers.chunks(ROUNDS_PER_VERDICT as usize) {
+        (seed..seed + rounds(in_ci)).collect()
+    }
+
+    /// Runs those rounds, and has each verdict judged.
+    pub(super) fn suffer(&self, in_ci: u64, judge: impl Fn(&Verdict)) {
+        for numbers in self.round_numbers(in_ci).chunks(ROUNDS_PER_VERDICT as usize) {
             let start = Instant::now();
             judge(&self.verify(|| numbers.iter().for_each(|number| self.round(*number, start))));
         }
@@ -336,7 +340,7 @@ fn any_fault(chance: &mut Chance, may_kill: bool) -> Fault {
 }
 
 /// Ends a helping thread, also when the test fails.
-struct SetOnDrop<'a>(&'a AtomicBool);
+pub(super) struct SetOnDrop<'a>(pub(super) &'a AtomicBool);
 
 impl Drop for SetOnDrop<'_> {
     fn drop(&mut self) {

@@ -45,7 +45,8 @@ impl Verifier {
 
     /// The same with more options.
     pub(super) fn start_with(dir: &Path, address: SocketAddr, more: &[&str]) -> Verifier {
-        let more = [&["--duration", "3600", "-i", "0.005"], more].concat();
+        let pause: &[&str] = if more.contains(&"-i") { &[] } else { &["-i", "0.005"] };
+        let more = [&["--duration", "3600"], pause, more].concat();
         let verifier = Verifier::spawn(dir, address, &more);
         eventually("the clients run", || {
             Some(verifier.text()).filter(|text| !text.contains("Running")).map_or(Ok(()), Err)
