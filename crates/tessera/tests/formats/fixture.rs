@@ -31,18 +31,21 @@ pub(crate) struct Fixture {
 /// Copies the directory `name` of each release since `first_format`.
 pub(crate) fn copies(name: &str, first_format: usize) -> impl Iterator<Item = Fixture> {
     assert!(first_format <= RELEASES.len(), "no release has format {first_format}");
-    (first_format..=RELEASES.len()).map(move |format| {
-        let commit = RELEASES[format - 1];
+    (first_format..=RELEASES.len())
+        .map(move |format| Fixture::open(RELEASES[format - 1], format, name))
+}
+
+impl Fixture {
+    /// Copies the directory `name` that the program of this commit wrote.
+    pub(crate) fn open(commit: &str, format: usize, name: &str) -> Fixture {
         println!("opening {commit}/{name}");
         let release = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formats").join(commit);
         let temp = tempfile::tempdir().unwrap();
         let fixture = Fixture { format, port: free_ports(NODES), release, temp };
         fixture.copy(&fixture.release.join(name), fixture.dir());
         fixture
-    })
-}
+    }
 
-impl Fixture {
     pub(crate) fn dir(&self) -> &Path {
         self.temp.path()
     }

@@ -5,4 +5,5 @@ mod common;
 
 mod cluster;
 mod fixture;
+mod moves;
 mod standalone;

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Has a released program write the files that the tests in this directory load.
 
-Usage: write.py PROGRAM FORMAT DIRECTORY. README.md describes the files.
+Usage: write.py PROGRAM FORMAT DIRECTORY [moves]. README.md describes the files.
 """
 
 import json
@@ -22,6 +22,8 @@ PORT = 20100
 FUTURE = 7258118400000
 # A key of each of three shards.
 KEYS = ["b", "c", "a"]
+# The slot of the key "b".
+SLOT = 3300
 # Too long for a compact encoding, and compressible.
 LONG = "long" * 20
 LIBRARY = "#!lua name=library\nredis.register_function('greet', function() return 'hello' end)"
@@ -353,7 +355,69 @@ def write_sentinel():
     keep(f"sentinel-{PORT}", "sentinel")
 
 
-if len(sys.argv) != 4:
+def firewall(*rules):
+    text = "*filter\n" + "".join(f"-A INPUT -p tcp {rule}\n" for rule in rules) + "COMMIT\n"
+    subprocess.run(["iptables-restore"], input=text, text=True, check=True)
+
+
+def interrupt_whole_move(source, is_served):
+    # The delay lets the voters see the target's epoch, so that it claims the slot at the grant.
+    firewall("-m string --algo bm --string REQUEST-PAUSE -j DROP")
+    run(PORT, f"CLUSTER MIGRATESLOTS SLOTSRANGE {SLOT} {SLOT} NODE {run(PORT + 1, 'CLUSTER MYID')}")
+    time.sleep(1)
+    flag = "-m recent --name granted --mask 0.0.0.0"
+    firewall(
+        f"-m multiport --ports {PORT + 10000}:{PORT + 10002} {flag} --rcheck -j DROP",
+        f"-m string --algo bm --string FAILOVER-GRANTED {flag} --set",
+    )
+    await_reply(PORT + 1, "CLUSTER NODES", f" {SLOT} ")
+    source.kill()
+    source.wait()
+    if is_served:
+        firewall()
+        await_reply(PORT + 1, "SET {b}4 4", "OK")
+
+
+def interrupt_move_by_key(source, is_assigned):
+    old, new = [run(port, "CLUSTER MYID") for port in [PORT, PORT + 1]]
+    run(PORT + 1, f"CLUSTER SETSLOT {SLOT} IMPORTING {old}")
+    run(PORT, f"CLUSTER SETSLOT {SLOT} MIGRATING {new}")
+    for number in range(4 if is_assigned else 2):
+        run(PORT, f"MIGRATE 127.0.0.1 {PORT + 1} {{b}}{number} 0 5000")
+    run(PORT, "CLUSTER SAVECONFIG")
+    source.kill()
+    source.wait()
+    if is_assigned:
+        run(PORT + 1, f"CLUSTER SETSLOT {SLOT} NODE {new}", "SET {b}4 4")
+
+
+def write_move(name, interrupt, is_late):
+    ports = [PORT, PORT + 1, PORT + 2]
+    flags = f"{ALWAYS} --cluster-enabled yes --cluster-require-full-coverage no"
+    nodes = [server(f"{name}/{port}", port, flags) for port in ports]
+    addresses = " ".join(f"127.0.0.1:{port}" for port in ports)
+    assert spawn(".", f"cluster create {addresses} --cluster-yes").wait() == 0
+    for port in ports:
+        await_reply(port, "CLUSTER INFO", "cluster_state:ok")
+    run(PORT, *[f"SET {{b}}{number} {number}" for number in range(4)], "CLUSTER SAVECONFIG")
+    interrupt(nodes[0], is_late)
+    for port in ports[1:]:
+        run(port, "CLUSTER SAVECONFIG")
+    stop_all(signal.SIGKILL)
+    firewall()
+    keep(name, name)
+
+
+def write_moves():
+    interfaces = {name for _, name in socket.if_nameindex()}
+    assert interfaces == {"lo"}, "this replaces the firewall, so it needs its own network namespace"
+    write_move("whole-granted", interrupt_whole_move, is_late=False)
+    write_move("whole-served", interrupt_whole_move, is_late=True)
+    write_move("keys-half-moved", interrupt_move_by_key, is_late=False)
+    write_move("keys-assigned", interrupt_move_by_key, is_late=True)
+
+
+if len(sys.argv) < 4 or sys.argv[4:] not in ([], ["moves"]):
     sys.exit(__doc__)
 PROGRAM = Path(sys.argv[1]).resolve()
 FORMAT = int(sys.argv[2])
@@ -363,6 +427,9 @@ OUT.mkdir()
 with tempfile.TemporaryDirectory() as temporary:
     WORK = Path(temporary).resolve()
     try:
+        if sys.argv[4:]:
+            write_moves()
+            sys.exit()
         if FORMAT >= 2:
             write_data()
             write_acl()
