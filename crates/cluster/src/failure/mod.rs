@@ -154,6 +154,11 @@ impl FailureDetection<'_> {
         if is_self_reported && let Some(node) = self.nodes.get_mut(failing) {
             node.failover.gave_way_at = Some(self.context.now());
         }
+        // No gossip will bring the sender's report: both nodes have the same digest from now on.
+        let sender_votes = self.nodes.get(sender).is_some_and(Node::is_voter);
+        if sender_votes && !is_self_reported && failing != self.nodes.my_id() {
+            self.take_report(sender, failing, true);
+        }
         let Some(node) = self.nodes.get(failing) else { return Finding::Nothing };
         if failing == self.nodes.my_id() || node.has_failed() {
             return Finding::Nothing;

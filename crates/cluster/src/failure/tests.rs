@@ -103,6 +103,15 @@ fn fail_is_believed_but_about_oneself() {
 }
 
 #[test]
+fn fail_from_a_voter_counts_as_its_report_about_a_third_node() {
+    for (sender, failing, reports) in [(3, 1, 1), (4, 1, 0), (3, 3, 0), (3, 2, 0)] {
+        let mut voter = Detector::new(2);
+        let _ = voter.borrow().take_fail(id(sender), id(failing));
+        assert_eq!(voter.borrow().reports_about(id(failing)), reports, "{sender} about {failing}");
+    }
+}
+
+#[test]
 fn a_failed_node_comes_back_when_nobody_has_taken_its_place() {
     // A node; how long ago it failed; whether it is back when it replies.
     let cases = [(4, 0, true), (1, 0, false), (1, 2 * TIMEOUT, false), (1, 2 * TIMEOUT + 1, true)];
