@@ -117,7 +117,7 @@ impl Simulation {
     /// An operator has ordered a move.
     pub(crate) fn note_move(&mut self, slots: &SlotSet, parties: Parties) {
         self.invariants.move_ordered();
-        if [parties.source, parties.target].iter().any(|&it| self.hosts[it].has_full_packets) {
+        if [parties.source, parties.target].iter().any(|&it| !self.config_of(it).slot_versions) {
             self.invariants.exempt(slots);
         }
         self.moves.push((slots.clone(), parties));

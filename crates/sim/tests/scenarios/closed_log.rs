@@ -25,7 +25,11 @@ pub(crate) fn begin_move(sim: &mut Simulation, from: HostId, to: HostId) {
 }
 
 pub(crate) fn with_key_by_seed(seed: u64) -> Simulation {
-    let config = ClusterConfig { node_timeout: 2000, ..ClusterConfig::default() };
+    with_key(seed, true)
+}
+
+fn with_key(seed: u64, slot_versions: bool) -> Simulation {
+    let config = ClusterConfig { node_timeout: 2000, slot_versions, ..ClusterConfig::default() };
     let options = DataOptions { clients: 0, repl_timeout: 3000, ..DataOptions::default() };
     let mut sim = Setup { shards: SHARDS, replicas: 1 }.resumed_with_data(seed, config, options);
     sim.run_for(5000);
@@ -46,8 +50,20 @@ fn close_log(sim: &mut Simulation, primary: HostId) {
     wait(sim, |sim| !sim.takes_writes(primary));
 }
 
-fn handed_over_with_a_closed_log() -> Simulation {
+#[test]
+fn a_source_releases_nothing_while_its_replica_is_taking_over() {
     let mut sim = moving();
+    close_log(&mut sim, SOURCE);
+    sim.run_for(3000);
+    assert!(sim.cutovers().is_empty() && has_key(&sim, SOURCE));
+    sim.mend_network();
+    must_end_well(&mut sim);
+}
+
+/// Only a move by config epoch ends during the election.
+fn handed_over_with_a_closed_log() -> Simulation {
+    let mut sim = with_key(0, false);
+    begin_move(&mut sim, SOURCE, TARGET);
     close_log(&mut sim, SOURCE);
     wait(&mut sim, |sim| !sim.cutovers().is_empty());
     sim

@@ -2,7 +2,7 @@
 //! It has the older key, and each write that a majority's node has acknowledged since.
 
 use crate::closed_log::{KEY, SOURCE, begin_move, wait};
-use crate::night::seeds;
+use crate::night::{has_slot_versions, seeds};
 use tessera_cluster::ClusterConfig;
 use tessera_sim::{DataOptions, HostId, SaveFault, Setup, Simulation};
 use tessera_slot::{Slot, SlotSet};
@@ -20,7 +20,11 @@ fn owns(sim: &Simulation, host: HostId) -> bool {
 }
 
 fn with_key(seed: u64) -> Simulation {
-    let config = ClusterConfig { node_timeout: 1000, ..ClusterConfig::default() };
+    let config = ClusterConfig {
+        node_timeout: 1000,
+        slot_versions: has_slot_versions(seed),
+        ..ClusterConfig::default()
+    };
     let options = DataOptions { clients: 0, repl_timeout: 3000, ..DataOptions::default() };
     let mut sim = Setup { shards: SHARDS, replicas: 1 }.resumed_with_data(seed, config, options);
     sim.run_for(3000);
@@ -283,11 +287,11 @@ fn a_replica_that_has_missed_the_move_cannot_take_the_slot_back() {
         cut_off(&mut sim, &[SOURCE_REPLICA]);
         begin_move(&mut sim, SOURCE, TARGET);
         wait(&mut sim, |sim| !sim.cutovers().is_empty());
-        // The replica learns the current epoch from a node that does not tell it of the move.
+        // The replica learns the current epoch from a third node. Only entries tell of the move.
         sim.mend(SOURCE_REPLICA, 2 + SHARDS);
         sim.run_for(1000);
         sim.command(SOURCE_REPLICA, "FAILOVER TAKEOVER");
-        assert!(owns(&sim, SOURCE_REPLICA), "seed {seed}");
+        assert_eq!(owns(&sim, SOURCE_REPLICA), !has_slot_versions(seed), "seed {seed}");
         must_lose_nothing(sim, &[SOURCE, SOURCE_REPLICA]);
     }
 }

@@ -6,7 +6,7 @@
 //! witness must still have the result of the step.
 
 use crate::key_by_key::{must_end_well, shards_for};
-use crate::night::{FEW, are_few, seeds};
+use crate::night::{FEW, are_few, has_slot_versions, seeds};
 use std::collections::BTreeMap;
 use tessera_cluster::ClusterConfig;
 use tessera_sim::faults::Faults;
@@ -183,6 +183,7 @@ fn run_seeds(seeds: &[u64]) {
         let allow_replica_migration = false;
         let config = ClusterConfig {
             node_timeout: 2000,
+            slot_versions: has_slot_versions(seed),
             allow_replica_migration,
             ..ClusterConfig::default()
         };

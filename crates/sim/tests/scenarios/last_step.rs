@@ -2,7 +2,7 @@
 //! target's shard has the only copy of the keys, so the source must not get the slot back.
 
 use crate::key_by_key::{await_agreement, set_slot};
-use crate::night::seeds;
+use crate::night::{has_slot_versions, seeds};
 use tessera_cluster::ClusterConfig;
 use tessera_sim::{DataOptions, HostId, SaveFault, Setup, Simulation};
 use tessera_slot::Slot;
@@ -18,8 +18,8 @@ fn slot() -> Slot {
 }
 
 /// A cluster in which the key has moved, and the order that ends the move.
-fn moved(seed: u64, replicas: usize) -> (Simulation, String) {
-    let config = ClusterConfig { node_timeout: 2000, ..ClusterConfig::default() };
+fn moved(seed: u64, replicas: usize, slot_versions: bool) -> (Simulation, String) {
+    let config = ClusterConfig { node_timeout: 2000, slot_versions, ..ClusterConfig::default() };
     let options = DataOptions { clients: 0, ..DataOptions::default() };
     let mut sim = Setup { shards: SHARDS, replicas }.resumed_with_data(seed, config, options);
     sim.run_for(5000);
@@ -34,7 +34,7 @@ fn moved(seed: u64, replicas: usize) -> (Simulation, String) {
 
 /// The target takes the slot while it hears nothing of the source's much higher epoch.
 fn taken_by_a_low_epoch(seed: u64, replicas: usize) -> Simulation {
-    let (mut sim, order) = moved(seed, replicas);
+    let (mut sim, order) = moved(seed, replicas, false);
     for host in (0..sim.host_count()).filter(|host| host % SHARDS != TARGET) {
         (0..=replicas).for_each(|nth| sim.cut(host, TARGET + nth * SHARDS));
     }
@@ -124,7 +124,7 @@ fn a_failover_of_the_target_after_a_beaten_claim_does_not_cost_the_keys() {
 }
 
 fn target_dies_within_the_order(seed: u64) -> Simulation {
-    let (mut sim, order) = moved(seed, 1);
+    let (mut sim, order) = moved(seed, 1, has_slot_versions(seed));
     sim.die_at_save(TARGET, [SaveFault::Before, SaveFault::After][seed as usize % 2]);
     assert!(!set_slot(&mut sim, TARGET, slot(), &order));
     assert_eq!(sim.id(TARGET), None);

@@ -25,3 +25,9 @@ pub(crate) fn seeds(default: u64) -> Vec<u64> {
         }
     }
 }
+
+/// Whether the nodes of a run know slot versions. A third of the runs move slots by config epoch,
+/// as mixed clusters do.
+pub(crate) fn has_slot_versions(seed: u64) -> bool {
+    seed % 3 != 1
+}

@@ -1,7 +1,7 @@
 //! Slots move to other shards as a whole, with their keys, while clients write and everything
 //! fails: nothing that was promised is lost, and each slot has one owner in the end.
 
-use crate::night::{FEW, are_few, number, seeds};
+use crate::night::{FEW, are_few, has_slot_versions, number, seeds};
 use tessera_cluster::{ClusterConfig, Snapshot, ViewRole};
 use tessera_sim::faults::Faults;
 use tessera_sim::invariants::agreement::disagreement;
@@ -15,9 +15,14 @@ const SAME_WITHIN: u64 = 60_000;
 
 /// A shard must not lose its last slot: then its nodes would go to others, and the slots' way could
 /// not be told from the nodes'.
-fn config() -> ClusterConfig {
+fn config(seed: u64) -> ClusterConfig {
     let allow_replica_migration = false;
-    ClusterConfig { node_timeout: 2000, allow_replica_migration, ..ClusterConfig::default() }
+    ClusterConfig {
+        node_timeout: 2000,
+        slot_versions: has_slot_versions(seed),
+        allow_replica_migration,
+        ..ClusterConfig::default()
+    }
 }
 
 fn host_of(sim: &Simulation, id: NodeId) -> Option<HostId> {
@@ -122,7 +127,7 @@ fn run_seeds(seeds: &[u64]) {
     for &seed in seeds {
         let setup = Setup { shards: 3, replicas: 1 + seed as usize % 2 };
         let options = DataOptions { repl_timeout: 3000, ..DataOptions::default() };
-        let mut sim = setup.resumed_with_data(seed, config(), options);
+        let mut sim = setup.resumed_with_data(seed, config(seed), options);
         sim.run_for(4000);
         let every = [300, 600, 1200][seed as usize % 3];
         sim.suffer_while(Faults { duration: 12_000, every }, act);
@@ -151,7 +156,7 @@ fn without_faults_moving_slots_loses_nothing() {
     for seed in seeds(DEFAULT_SEEDS / 5) {
         let setup = Setup { shards: 3, replicas: 1 };
         let options = DataOptions { clients: 10, ..DataOptions::default() };
-        let mut sim = setup.resumed_with_data(seed, config(), options);
+        let mut sim = setup.resumed_with_data(seed, config(seed), options);
         sim.run_for(4000);
         for _ in 0..30 {
             move_some(&mut sim);

@@ -3,8 +3,11 @@
 //! The stories happen in the first shard. Clients work all the while, and the oracle judges them.
 
 use super::operator::{Move, drain, set_slot};
-use super::{await_that, begin, fail, hosts, is_whole, must_end_well, options, state};
+use super::{
+    await_that, begin, begin_with, config, fail, hosts, is_whole, must_end_well, options, state,
+};
 use crate::night::seeds;
+use tessera_cluster::ClusterConfig;
 use tessera_cluster::SyncState::{InSync, Leading, OutOfSync};
 use tessera_config::table::persistence::AppendFsync::{self, Always, Everysec};
 use tessera_sim::{Bug, DataOptions, HostId, Rule, Setup, Simulation};
@@ -25,6 +28,18 @@ pub(super) fn tell(
 ) {
     for seed in seeds(3) {
         let mut sim = begin(seed, Setup { shards: 3, replicas }, options(append_fsync));
+        write(&mut sim, PRIMARY, "old");
+        story(&mut sim);
+        must_end_well(&mut sim);
+    }
+}
+
+/// As [`tell`] with one replica, where slots move by config epoch as in a mixed cluster.
+pub(super) fn tell_by_epoch(append_fsync: Option<AppendFsync>, story: impl Fn(&mut Simulation)) {
+    for seed in seeds(3) {
+        let config = ClusterConfig { slot_versions: false, ..config() };
+        let mut sim =
+            begin_with(seed, Setup { shards: 3, replicas: 1 }, config, options(append_fsync));
         write(&mut sim, PRIMARY, "old");
         story(&mut sim);
         must_end_well(&mut sim);
@@ -309,7 +324,7 @@ fn a_transaction_is_not_sent_to_the_copy_of_a_key_that_the_source_still_has() {
 #[test]
 fn a_primary_that_has_missed_a_slot_s_last_move_does_not_import_it() {
     const THIRD: HostId = 2;
-    tell(1, None, |sim| {
+    tell_by_epoch(None, |sim| {
         sim.cut(THIRD, 1);
         move_key_by_key(sim, [0, 1]).expect("nothing fails");
         let (slot, source) = (Slot::of_key(KEY.as_bytes()), sim.id(1).expect("it runs"));

@@ -4,7 +4,7 @@
 //! asserts that its coincidence occurs.
 
 use super::anomalies::{
-    FIRST, KEY, PRIMARY, SECOND, counts, drop_from_set, must_keep, tell, write,
+    FIRST, KEY, PRIMARY, SECOND, counts, drop_from_set, must_keep, tell, tell_by_epoch, write,
 };
 use super::{await_that, fail, state};
 use tessera_cluster::SyncState::{InSync, Leading, Starting, Waiting};
@@ -100,7 +100,7 @@ fn a_primary_dies_while_its_mode_goes_off_and_on_again_before_a_commit() {
 
 #[test]
 fn a_deposed_primary_restarts_with_a_provisional_claim() {
-    tell(1, Some(Always), |sim| {
+    tell_by_epoch(Some(Always), |sim| {
         // Given: the target's replica is elected without having heard the claim.
         sim.set_disk_delay(TARGET, 5);
         begin_move(sim);
@@ -118,7 +118,7 @@ fn a_deposed_primary_restarts_with_a_provisional_claim() {
 
 #[test]
 fn a_primary_reserves_an_epoch_while_nodes_conf_is_written_and_dies() {
-    tell(1, Some(Always), |sim| {
+    tell_by_epoch(Some(Always), |sim| {
         sim.set_disk_delay(TARGET, 400);
         sim.die_at_save(TARGET, SaveFault::After);
         sim.order(TARGET, "CLUSTER BUMPEPOCH");
@@ -137,7 +137,7 @@ fn a_primary_reserves_an_epoch_while_nodes_conf_is_written_and_dies() {
 
 #[test]
 fn slots_are_given_back_to_a_primary_whose_replica_is_being_elected() {
-    tell(1, Some(Always), |sim| {
+    tell_by_epoch(Some(Always), |sim| {
         // Given: the target restarts with its claim, and the source restarts without its data.
         begin_move(sim);
         stop_when(sim, "the target claims the slot", |sim| claims_slot(sim, TARGET));

@@ -20,7 +20,7 @@ mod tally;
 mod transactions;
 
 use std::cell::Cell;
-use tessera_cluster::{ClusterConfig, SyncState};
+use tessera_cluster::{ClusterConfig, SyncFlaw, SyncState};
 use tessera_config::table::persistence::AppendFsync;
 use tessera_sim::invariants::agreement::disagreement;
 use tessera_sim::{DataOptions, HostId, Rng, Setup, Simulation, Workload};
@@ -66,9 +66,10 @@ fn state(sim: &Simulation, host: HostId) -> Option<SyncState> {
     sim.cluster(host).map(|cluster| cluster.sync_status().state)
 }
 
-/// Whether every node runs, and says that the promise holds.
+/// Whether every node runs, and says that the promise holds, apart from moves by config epoch.
 fn is_promised(sim: &Simulation) -> bool {
-    hosts(sim).all(|host| sim.cluster(host).is_some_and(|it| it.sync_status().flaw.is_none()))
+    let holds = |flaw| matches!(flaw, None | Some(SyncFlaw::MovedByEpoch));
+    hosts(sim).all(|host| sim.cluster(host).is_some_and(|it| holds(it.sync_status().flaw)))
 }
 
 /// Whether all nodes agree, every primary leads its shard, and every replica is in sync.

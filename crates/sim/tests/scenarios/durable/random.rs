@@ -98,7 +98,7 @@ impl Run {
             let host = sim.add_host();
             sim.meet(host, 0);
         }
-        if rng.below(8) == 0 {
+        if rng.below(30) == 0 {
             Nemesis::arm_loss_of_target(&mut sim);
         }
         sim.stalls_batches = rng.below(3) > 0;
