@@ -192,6 +192,7 @@ impl Parser<'_> {
                 "slotrecords" => {
                     self.in_sync.read_slot_records(value).ok_or("slotRecords is malformed")?;
                 }
+                "proposalterm" => self.in_sync.proposed_in = Some(number(value, "term")?),
                 "slotversions" => {
                     let table = SlotTable::parse(value).ok_or("slotVersions is malformed")?;
                     self.open.versions = Versions::new(table);

@@ -135,6 +135,7 @@ impl Cluster {
             last_announcement: None,
         };
         cluster.apply_own_config();
+        cluster.in_sync.withdraw_acquire(cluster.nodes.me(), cluster.open.versions.table());
         cluster.note_undecided();
         let found = if loaded.fresh {
             "No cluster configuration found"

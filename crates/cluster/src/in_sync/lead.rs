@@ -77,6 +77,7 @@ impl Lead<'_> {
             (in_sync.shard, in_sync.stance) = (me.shard, Stance::None);
             in_sync.agreed.clear();
             in_sync.hands_over = false;
+            in_sync.proposed_in = None;
             in_sync.end_reign();
             if in_sync.copy.incarnation().is_some() {
                 in_sync.copy.renew(self.context);

@@ -91,6 +91,8 @@ pub(crate) struct InSync {
     sweep_at: Millis,
     /// This primary is about to hand slots over, or has done so.
     hands_over: bool,
+    /// The last term in which this node has proposed slot entries.
+    proposed_in: Option<u64>,
 }
 
 impl InSync {
@@ -109,6 +111,7 @@ impl InSync {
             is_probing: false,
             proof: None,
             hands_over: false,
+            proposed_in: saved.proposed_in,
             published: SyncDuty::default(),
             sweep_at: now.plus(SWEEP_EVERY),
         }
@@ -119,7 +122,8 @@ impl InSync {
         let registers: Vec<_> = self.registers.iter().map(|(of, it)| it.to_text(*of)).collect();
         let registers = (!registers.is_empty()).then(|| format!(" inSync {}", registers.join(",")));
         let kept = self.copy.kept().map(|kept| format!(" keptCopy {}", kept.to_text()));
-        registers.into_iter().chain(self.slot_records()).chain(kept).collect()
+        let proposed_in = self.proposed_in.map(|term| format!(" proposalTerm {term}"));
+        registers.into_iter().chain(self.slot_records()).chain(proposed_in).chain(kept).collect()
     }
 
     /// The registers that a ping to this node carries.
@@ -407,6 +411,7 @@ impl InSync {
 pub(crate) struct Saved {
     registers: BTreeMap<ShardId, Register>,
     pub(crate) kept: Option<Kept>,
+    pub(crate) proposed_in: Option<u64>,
 }
 
 impl Saved {

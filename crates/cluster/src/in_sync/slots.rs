@@ -10,6 +10,7 @@ use super::register::{Ballot, Register};
 use super::{InSync, Saved, Stance};
 use crate::context::{Context, Step};
 use crate::node::{Node, ShardId};
+use crate::ownership::entry::Owner;
 use crate::ownership::table::SlotTable;
 
 impl InSync {
@@ -46,10 +47,25 @@ impl InSync {
         let updated = record.slots.zip(committed, |own, known| own.and(own.max(known)));
         record.slots = updated.merged(entries);
         record.version += 1;
+        self.proposed_in = Some(record.ballot.term);
         self.write(record, context);
         self.stance = Stance::Leading { is_committed: false, request };
         context.want(Step::InSync);
         context.want(Step::Hurry);
+    }
+
+    /// Withdraws an acquire that this node had proposed when it stopped, since it may have lost
+    /// the keys. Nobody has acted on it in that term: a leader saves the commit of an acquire
+    /// first. If a successor has committed it, the successor's record replaces this one.
+    pub(crate) fn withdraw_acquire(&mut self, me: &Node, committed: &SlotTable) {
+        let ballot = self.proposed_in.map(|term| Ballot { term, node: me.id });
+        let record = self.registers.get_mut(&me.shard).and_then(|it| it.record.as_mut());
+        let Some(record) = record.filter(|record| Some(record.ballot) == ballot) else { return };
+        record.slots = record.slots.zip(committed, |own, known| {
+            let is_acquire =
+                own?.owner == Owner::Shard(me.shard) && own == known.and_then(|it| it.acquired());
+            if is_acquire { known } else { own }
+        });
     }
 
     /// This node votes for a replica of an asynchronous shard. It confirms no further record of the

@@ -14,6 +14,10 @@ fn names() -> impl Strategy<Value = NodeId> {
     (1u8..7).prop_map(id)
 }
 
+fn shards() -> impl Strategy<Value = NodeId> {
+    (0xA1u8..0xA6).prop_map(id)
+}
+
 fn epochs() -> impl Strategy<Value = Epoch> {
     prop_oneof![
         18 => (0u64..12).prop_map(Epoch),
@@ -62,15 +66,33 @@ fn gossips() -> impl Strategy<Value = Gossip> {
     })
 }
 
+fn handover_messages() -> impl Strategy<Value = String> {
+    let owner = prop_oneof![
+        shards().prop_map(|shard| format!("shard.{shard}")),
+        shards().prop_map(|shard| format!("epoch.{shard}")),
+        (shards(), shards()).prop_map(|(from, to)| format!("released.{from}.{to}.keys")),
+        (shards(), shards()).prop_map(|(from, to)| format!("released.{from}.{to}.{to}")),
+    ];
+    let entries = (1..9, owner, 0..9000, 0..9000).prop_map(|(version, owner, start, length)| {
+        format!("entries 1 {version}.{owner}:{start}-{}", start + length)
+    });
+    prop_oneof![
+        4 => entries,
+        1 => "(request|refusal) (5|6000)( [0-3])?",
+        1 => "(entries|request|refusal)[ 0-9.:+-]{0,12}",
+    ]
+}
+
 fn bodies() -> impl Strategy<Value = Body> {
     let kind = prop_oneof![Just(PingKind::Ping), Just(PingKind::Pong), Just(PingKind::Meet)];
     let extension = prop_oneof![
-        names().prop_map(Extension::ShardId),
+        shards().prop_map(Extension::ShardId),
         names().prop_map(|node| Extension::ForgottenNode { node, ttl: u64::MAX }),
         Just(Extension::Hostname("h".to_owned())),
+        handover_messages().prop_map(Extension::Handover),
     ];
     let gossip = proptest::collection::vec(gossips(), 0..4);
-    let extensions = proptest::collection::vec(extension, 0..2);
+    let extensions = proptest::collection::vec(extension, 0..3);
     prop_oneof![
         8 => (kind, gossip, extensions)
             .prop_map(|(kind, gossip, extensions)| Body::Ping { kind, gossip, extensions }),

@@ -135,6 +135,9 @@ impl Cluster {
         self.log_slots(LogLevel::Warning, "Declined", &declined, "because their import has ended.");
         self.learn(&news);
         if !acquired.is_empty() {
+            // A restart must not withdraw the acquire from here on.
+            self.context.save_durably();
+            self.context.want(Step::Hurry);
             self.raise_epoch_for_tools();
         }
         true
@@ -147,7 +150,6 @@ impl Cluster {
             && !self.open.provisional.is_open()
         {
             self.ownership().bump_epoch();
-            self.context.want(Step::Hurry);
         }
     }
 
