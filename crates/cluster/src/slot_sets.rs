@@ -1,6 +1,6 @@
 //! Algebra on slot sets, a word at a time.
 
-use tessera_slot::{SLOT_COUNT, Slot, SlotRange, SlotSet};
+use tessera_slot::{Slot, SlotRange, SlotSet};
 
 /// The slots of `7` or `9-12`; `None` if the text is malformed.
 pub(crate) fn parse_range(text: &str) -> Option<SlotSet> {
@@ -60,7 +60,7 @@ impl OwnedSlots {
     /// Whether any of these slots is among them. For all nodes together that costs a look at each
     /// slot, however many nodes there are.
     pub(crate) fn meets(&self, slots: &SlotSet) -> bool {
-        self.ranges.iter().any(|range| range.slots().any(|slot| slots.contains(slot)))
+        self.ranges.iter().any(|range| slots.meets(*range))
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -72,57 +72,24 @@ impl OwnedSlots {
     }
 }
 
-fn combine(a: &SlotSet, b: &SlotSet, with: impl Fn(u64, u64) -> u64) -> SlotSet {
-    let (mut result, other) = (a.to_bitmap(), b.to_bitmap());
-    for (ours, theirs) in result.chunks_exact_mut(8).zip(other.chunks_exact(8)) {
-        let word = |bytes: &[u8]| u64::from_le_bytes(bytes.try_into().expect("chunks of eight"));
-        let combined = with(word(ours), word(theirs));
-        ours.copy_from_slice(&combined.to_le_bytes());
-    }
-    SlotSet::from_bitmap(&result)
-}
-
 /// The slots in either set.
 pub(crate) fn union(a: &SlotSet, b: &SlotSet) -> SlotSet {
-    combine(a, b, |a, b| a | b)
+    a.combined(b, |a, b| a | b)
 }
 
 /// The slots of `a` that are not in `b`.
 pub(crate) fn minus(a: &SlotSet, b: &SlotSet) -> SlotSet {
-    combine(a, b, |a, b| a & !b)
+    a.combined(b, |a, b| a & !b)
 }
 
 /// The slots in both sets.
 pub(crate) fn common(a: &SlotSet, b: &SlotSet) -> SlotSet {
-    combine(a, b, |a, b| a & b)
+    a.combined(b, |a, b| a & b)
 }
 
 /// The slots as maximal ranges in ascending order.
 pub(crate) fn ranges(set: &SlotSet) -> Vec<SlotRange> {
-    let bitmap = set.to_bitmap();
-    let mut ranges = Vec::new();
-    let mut next = 0;
-    while let Some(start) = find(&bitmap, next, true) {
-        let end = find(&bitmap, start, false).unwrap_or(SLOT_COUNT);
-        let slot = |index: usize| Slot::from_low_bits(index as u16);
-        ranges.push(SlotRange { start: slot(start), end: slot(end - 1) });
-        next = end;
-    }
-    ranges
-}
-
-/// The first bit from `from` on that is `wanted`.
-fn find(bitmap: &[u8], from: usize, wanted: bool) -> Option<usize> {
-    let flip = if wanted { 0 } else { u64::MAX };
-    for (index, bytes) in bitmap.chunks_exact(8).enumerate().skip(from / 64) {
-        let word = u64::from_le_bytes(bytes.try_into().expect("chunks of eight")) ^ flip;
-        let skipped = if index == from / 64 { from % 64 } else { 0 };
-        let word = word & (u64::MAX << skipped);
-        if word != 0 {
-            return Some(index * 64 + word.trailing_zeros() as usize);
-        }
-    }
-    None
+    set.ranges().collect()
 }
 
 #[cfg(test)]

@@ -19,6 +19,15 @@ pub struct SlotRange {
 }
 
 impl SlotRange {
+    /// The words of a [`SlotSet`] that the range covers, each with the mask of its bits.
+    fn words(self) -> impl Iterator<Item = (usize, u64)> {
+        (self.start.index() / 64..=self.end.index() / 64).map(move |index| {
+            let below = self.start.index().saturating_sub(index * 64);
+            let above = (index * 64 + 63).saturating_sub(self.end.index());
+            (index, (u64::MAX << below) & (u64::MAX >> above))
+        })
+    }
+
     /// The number of slots in the range.
     pub fn count(self) -> usize {
         self.end.index() - self.start.index() + 1
@@ -79,7 +88,7 @@ impl SlotSet {
 
     /// Whether the set has no slot.
     pub fn is_empty(&self) -> bool {
-        self.0.iter().all(|&word| word == 0)
+        self.0 == SlotSet::EMPTY.0
     }
 
     /// The slots in ascending order.
@@ -96,15 +105,47 @@ impl SlotSet {
 
     /// The slots as maximal ranges in ascending order.
     pub fn ranges(&self) -> impl Iterator<Item = SlotRange> + '_ {
-        let mut slots = self.iter().peekable();
+        let mut next = 0;
         std::iter::from_fn(move || {
-            let start = slots.next()?;
-            let mut end = start;
-            while let Some(next) = slots.next_if(|next| next.0 == end.0 + 1) {
-                end = next;
-            }
-            Some(SlotRange { start, end })
+            let start = self.find(next, true)?;
+            next = self.find(start, false).unwrap_or(SLOT_COUNT);
+            Some(SlotRange { start: Slot(start as u16), end: Slot(next as u16 - 1) })
         })
+    }
+
+    /// The first bit from `from` on that is `wanted`.
+    fn find(&self, from: usize, wanted: bool) -> Option<usize> {
+        let flip = if wanted { 0 } else { u64::MAX };
+        let mut mask = u64::MAX << (from % 64);
+        for (index, word) in self.0.iter().enumerate().skip(from / 64) {
+            let found = (word ^ flip) & mask;
+            if found != 0 {
+                return Some(index * 64 + found.trailing_zeros() as usize);
+            }
+            mask = u64::MAX;
+        }
+        None
+    }
+
+    /// Adds the slots of a range.
+    pub fn insert_range(&mut self, range: SlotRange) {
+        for (index, mask) in range.words() {
+            self.0[index] |= mask;
+        }
+    }
+
+    /// Whether any slot of a range is in the set.
+    pub fn meets(&self, range: SlotRange) -> bool {
+        range.words().any(|(index, mask)| self.0[index] & mask != 0)
+    }
+
+    /// The result of a bitwise operation on two sets.
+    pub fn combined(&self, other: &SlotSet, with: impl Fn(u64, u64) -> u64) -> SlotSet {
+        let mut result = self.clone();
+        for (ours, theirs) in result.0.iter_mut().zip(&other.0) {
+            *ours = with(*ours, *theirs);
+        }
+        result
     }
 
     /// The bitmap of cluster bus headers: slot n is bit n % 8 (least significant first) of byte n
@@ -139,7 +180,11 @@ impl FromIterator<Slot> for SlotSet {
 
 impl FromIterator<SlotRange> for SlotSet {
     fn from_iter<I: IntoIterator<Item = SlotRange>>(ranges: I) -> Self {
-        ranges.into_iter().flat_map(SlotRange::slots).collect()
+        let mut set = SlotSet::EMPTY;
+        for range in ranges {
+            set.insert_range(range);
+        }
+        set
     }
 }
 
@@ -156,6 +201,16 @@ mod tests {
     use std::collections::BTreeSet;
 
     proptest! {
+        #[test]
+        fn a_range_is_its_slots(start in 0u16..16_384, length in 0u16..200, other in 0u16..300) {
+            let range = SlotRange { start: Slot(start), end: Slot((start + length).min(16_383)) };
+            let set = SlotSet::from_iter([range]);
+            prop_assert_eq!(&set, &range.slots().collect());
+            prop_assert!(set.ranges().eq([range]));
+            let other = Slot::from_low_bits(start.saturating_sub(50) + other);
+            prop_assert_eq!(SlotSet::from_iter([other]).meets(range), set.contains(other));
+        }
+
         #[test]
         fn behaves_as_a_set(numbers in proptest::collection::vec(0u16..16_384, 0..200)) {
             let model: BTreeSet<u16> = numbers.iter().copied().collect();

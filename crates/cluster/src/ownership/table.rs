@@ -31,7 +31,7 @@ impl SlotTable {
     /// The slots whose state is of a kind.
     pub(crate) fn slots(&self, is_wanted: impl Fn(Owner) -> bool) -> SlotSet {
         let wanted = self.iter().filter(|(_, entry)| is_wanted(entry.owner));
-        wanted.flat_map(|(range, _)| range.slots()).collect()
+        wanted.map(|(range, _)| range).collect()
     }
 
     /// The entry of a slot, and the last slot up to which it stays the same.

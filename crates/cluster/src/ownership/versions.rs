@@ -25,10 +25,8 @@ impl Versions {
         }
         for (range, entry) in table.iter().filter(|(_, entry)| entry.owner.is_binding()) {
             let listed = versions.by_shard.entry(entry.owner.listed_at()).or_default();
-            for slot in range.slots() {
-                listed.insert(slot);
-                versions.binding.insert(slot);
-            }
+            listed.insert_range(range);
+            versions.binding.insert_range(range);
         }
         let hash = Sha256::digest(table.to_text());
         versions.digest = u64::from_be_bytes(std::array::from_fn(|at| hash[at]));
