@@ -72,19 +72,19 @@ pub(crate) fn write(
     if !votes.is_empty() {
         text.push_str(&format!(" openVotes {votes}"));
     }
-    let claimants = register.open.claimants.to_text();
+    let claimants = register.open.by_epoch.claimants.to_text();
     if !claimants.is_empty() {
         text.push_str(&format!(" slotRivals {claimants}"));
     }
-    if register.open.provisional.is_open() {
-        let sources = register.open.provisional.sources.to_text();
+    if register.open.by_epoch.provisional.is_open() {
+        let sources = register.open.by_epoch.provisional.sources.to_text();
         text.push_str(&format!(" provisionalSlots {sources}"));
     }
     let retained = orphans.to_text(register.open);
     if !retained.is_empty() {
         text.push_str(&format!(" sparedSlots {retained}"));
     }
-    if register.open.has_successor && !register.open.importing().is_empty() {
+    if register.open.by_epoch.has_successor && !register.open.importing().is_empty() {
         text.push_str(" hasSuccessor 1");
     }
     let entries = register.open.versions.table();
@@ -175,11 +175,11 @@ impl Parser<'_> {
             match name.to_ascii_lowercase().as_str() {
                 "currentepoch" => self.current_epoch = epoch(value, "current epoch")?,
                 "lastvoteepoch" => self.last_vote = epoch(value, "vote's epoch")?,
-                "hassuccessor" => self.open.has_successor = *value == "1",
+                "hassuccessor" => self.open.by_epoch.has_successor = *value == "1",
                 "provisionalslots" => {
-                    self.open.provisional.sources =
+                    self.open.by_epoch.provisional.sources =
                         StaleClaimants::parse(value).ok_or("provisionalSlots is malformed")?;
-                    self.open.provisional.is_withdrawn = true;
+                    self.open.by_epoch.provisional.is_withdrawn = true;
                 }
                 "openvotes" => {
                     self.voting = Voting::parse(value, self.now.mono, self.config.node_timeout)
@@ -201,7 +201,7 @@ impl Parser<'_> {
                     self.in_sync.kept = Some(Kept::parse(value).ok_or("keptCopy is malformed")?);
                 }
                 "slotrivals" => {
-                    self.open.claimants =
+                    self.open.by_epoch.claimants =
                         StaleClaimants::parse(value).ok_or("slotRivals is malformed")?;
                 }
                 _ => {}

@@ -83,7 +83,8 @@ impl Cluster {
         let next = self.lead().proceed(is_challenged);
         let has_new_entries = self.take_committed(&next.committed);
         // The slots of a provisional claim go back to their source first, which has their keys.
-        if let Some(successor) = next.follows.filter(|_| !self.open.provisional.is_open()) {
+        if let Some(successor) = next.follows.filter(|_| !self.open.by_epoch.provisional.is_open())
+        {
             let outcome = self.ownership().yield_to(successor);
             self.act_on_claims(vec![outcome]);
             self.broadcast_pong(|_| true);

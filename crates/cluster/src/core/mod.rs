@@ -180,7 +180,7 @@ impl Cluster {
             Event::Synchronised { open_slots, claimants, retained } => {
                 if self.nodes.me().is_replica() {
                     self.open.take_field(&open_slots);
-                    self.open.claimants.adopt(&claimants);
+                    self.open.by_epoch.claimants.adopt(&claimants);
                     self.orphans.adopt(retained.as_deref());
                     self.context.changed();
                 }
@@ -348,11 +348,11 @@ impl Cluster {
 
     fn ownership(&mut self) -> Ownership<'_> {
         if self.has_overslept() || self.is_contested() {
-            self.open.outdo_nobody();
+            self.open.by_epoch.outdo_nobody();
         }
         Ownership {
             is_behind: self.may_be_replaced()
-                || self.open.provisional.is_open()
+                || self.open.by_epoch.provisional.is_open()
                 || self.attention.is_waking(self.context.now()),
             is_contested: self.is_contested(),
             nodes: &mut self.nodes,

@@ -223,7 +223,7 @@ impl Cluster {
         if self.lost_data.is_loading() {
             message_flags |= MessageFlags::LOADING;
         }
-        if self.open.provisional.is_open() {
+        if self.open.by_epoch.provisional.is_open() {
             message_flags |= MessageFlags::PROVISIONAL;
         }
         Header {

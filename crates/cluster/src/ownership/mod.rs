@@ -13,6 +13,7 @@ pub(crate) mod orphaned_keys;
 pub(crate) mod placement;
 mod slots;
 pub(crate) mod table;
+mod terms;
 #[cfg(test)]
 mod tests;
 pub(crate) mod versions;
@@ -85,14 +86,14 @@ impl Ownership<'_> {
             || *node.slots.set() != header.slots
             || self.open.awaits_claim(&header.slots);
         if header.config_epoch >= node.config_epoch {
-            self.open.grants.note_claim(sender, header, self.context.now());
+            self.open.by_epoch.grants.note_claim(sender, header, self.context.now());
         }
         let mut outcomes = self.outdo(sender, header.config_epoch);
         // A packet that still claims the slots by a lower epoch may be an old one.
-        if self.open.must_outdo(sender)
+        if self.open.by_epoch.must_outdo(sender)
             && (!outcomes.is_empty() || !self.nodes.me().slots.meets(&header.slots))
         {
-            self.open.has_outdone(sender);
+            self.open.by_epoch.has_outdone(sender);
         }
         let may_be_provisional = header.message_flags.contains(MessageFlags::PROVISIONAL);
         if is_news {
@@ -176,7 +177,8 @@ impl Ownership<'_> {
     ) -> Vec<Outcome> {
         let slots = &self.corrected_claim(owner, slots, false);
         let me = self.nodes.me();
-        let is_remote = !self.nodes.same_shard(owner, me.id) && !self.open.must_outdo(owner);
+        let is_remote =
+            !self.nodes.same_shard(owner, me.id) && !self.open.by_epoch.must_outdo(owner);
         let is_beaten = me.is_primary() && me.config_epoch < epoch;
         let lost = common(slots, me.slots.set());
         // Whether a claim from this shard beats the latest term depends on the claimant's kind.
@@ -224,22 +226,6 @@ impl Ownership<'_> {
         let claim = Claim { epoch, slots, has_replaced_me: false, may_be_provisional: true };
         outcomes.extend(self.take_slots(owner, claim));
         outcomes
-    }
-
-    /// The former owner of slots that this node has taken over turns out to have a higher epoch.
-    /// This node takes the very next one, which a later election still beats (`provisional.rs`).
-    fn outdo(&mut self, former: NodeId, epoch: Epoch) -> Vec<Outcome> {
-        let me = self.nodes.me();
-        let is_beaten = me.is_primary() && me.config_epoch <= epoch;
-        if !self.open.must_outdo(former) || !is_beaten || epoch >= Epoch::HIGHEST {
-            return Vec::new();
-        }
-        let epoch = epoch.next();
-        self.epochs.see(epoch, self.context);
-        self.nodes.me_mut().config_epoch = epoch;
-        self.context.changed_durably();
-        self.context.log(LogLevel::Notice, format!("New configEpoch set to {epoch}"));
-        vec![Outcome::AnnounceToAll]
     }
 
     /// The others hold this node for the owner of slots by a claim that it does not remember. Where
@@ -335,10 +321,10 @@ impl Ownership<'_> {
         let me = self.nodes.my_id();
         assert!(self.nodes.me().slots.is_empty(), "a replica owns no slots");
         assert_ne!(primary, me, "a node does not replicate itself");
-        self.open.has_successor = false;
-        self.open.claimants.forget_claims();
+        self.open.by_epoch.has_successor = false;
+        self.open.by_epoch.claimants.forget_claims();
         if !self.nodes.same_shard(primary, me) {
-            self.open.kept = SlotSet::EMPTY;
+            self.open.by_epoch.kept = SlotSet::EMPTY;
         }
         if close_open_slots {
             self.open.end_all();
@@ -379,7 +365,11 @@ impl Ownership<'_> {
             && me.is_primary()
             && epoch == me.config_epoch;
         let may_be_replaced = self.is_behind && me.is_voter() && me.failover.had_replicas;
-        if !collides || sender <= me.id || may_be_replaced || self.open.provisional.is_open() {
+        if !collides
+            || sender <= me.id
+            || may_be_replaced
+            || self.open.by_epoch.provisional.is_open()
+        {
             return;
         }
         let epoch = self.raise_own_epoch();
@@ -406,16 +396,6 @@ impl Ownership<'_> {
         let epoch = self.raise_own_epoch();
         self.context.log(LogLevel::Notice, format!("New configEpoch set to {epoch}"));
         true
-    }
-
-    /// Takes an epoch that beats the claim of a node that was allowed to take slots of this one. A
-    /// Valkey node may have taken the next epoch for that, and not said so yet.
-    pub(crate) fn reclaim(&mut self) {
-        if self.epochs.current().next() < Epoch::HIGHEST {
-            self.epochs.advance();
-            let epoch = self.raise_own_epoch();
-            self.context.log(LogLevel::Notice, format!("My slots stay mine, by epoch {epoch}"));
-        }
     }
 
     /// Takes the config epoch that an operator has chosen.

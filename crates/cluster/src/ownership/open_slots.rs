@@ -4,11 +4,11 @@ use super::versions::{Undecided, Versions};
 use crate::LogLevel;
 use crate::context::Context;
 use crate::nodes::Nodes;
-use crate::ownership::by_epoch::grants::Grants;
-use crate::ownership::by_epoch::provisional::ProvisionalClaim;
+use crate::ownership::by_epoch::EpochMoves;
+
 use crate::ownership::by_epoch::stale_claimants::StaleClaimants;
 use crate::slot_sets::{common, minus, union};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write;
 use tessera_slot::{Epoch, Millis, NodeId, Slot, SlotSet};
 
@@ -27,6 +27,7 @@ pub(crate) struct OpenSlots {
     importing: BTreeMap<Slot, NodeId>,
     pub(crate) versions: Versions,
     pub(crate) undecided: Undecided,
+    pub(crate) by_epoch: EpochMoves,
     /// Slots whose owner, by our table, no longer claims them: the new owner has not spoken yet.
     disowned: SlotSet,
     /// Slots whose owner, by our table, was named by another node, and has not claimed them itself
@@ -37,20 +38,6 @@ pub(crate) struct OpenSlots {
     pub(crate) promised: SlotSet,
     /// The claims of nodes of other shards to this node's slots, by the word of third ones.
     hearsay: BTreeMap<NodeId, Hearsay>,
-    /// The former owners of slots that this node has taken over as a whole, as long as one of them
-    /// may have a higher epoch that this node has not heard of. A restart forgets them on purpose:
-    /// such an owner keeps its keys until it is beaten, and serves them again after a while.
-    outdone: BTreeSet<NodeId>,
-    pub(crate) claimants: StaleClaimants,
-    pub(crate) provisional: ProvisionalClaim,
-    pub(crate) grants: Grants,
-    /// Slots that this shard has lost to a claim which may be provisional. Their keys stay until
-    /// the new owner says that it is not. After a restart they are orphaned keys
-    /// (`orphaned_keys.rs`).
-    pub(crate) kept: SlotSet,
-    /// Another node of this shard has replaced this one, which may have kept a few slots. The
-    /// imports are the successor's to end. nodes.conf says so as long as there are any.
-    pub(crate) has_successor: bool,
 }
 
 impl OpenSlots {
@@ -94,41 +81,10 @@ impl OpenSlots {
     /// heard, or was beaten. Otherwise their keys would be deleted as orphaned keys.
     pub(crate) fn resume_unclaimed(&mut self, nodes: &Nodes) {
         for node in nodes.others() {
-            let Some(slots) = self.claimants.slots_of(node.id) else { continue };
+            let Some(slots) = self.by_epoch.claimants.slots_of(node.id) else { continue };
             let unclaimed = common(slots, node.slots.set());
             self.importing.extend(unclaimed.iter().map(|slot| (slot, node.id)));
         }
-    }
-
-    /// The nodes that are yet to show that they have given slots up.
-    pub(crate) fn former_owners(&self) -> Vec<NodeId> {
-        self.outdone.iter().copied().chain(self.claimants.ids()).collect()
-    }
-
-    /// This node has a slot that was another's.
-    pub(crate) fn outdo(&mut self, former: NodeId) {
-        self.outdone.insert(former);
-    }
-
-    /// Whether this node has a slot that was this one's, and may not have outdone it.
-    pub(crate) fn must_outdo(&self, former: NodeId) -> bool {
-        self.outdone.contains(&former)
-    }
-
-    /// Whether a healthy primary may still have to be outdone.
-    pub(crate) fn awaits_former_owner(&self, nodes: &Nodes) -> bool {
-        let mut formers = self.outdone.iter().filter_map(|id| nodes.get(*id));
-        formers.any(|node| node.is_primary() && node.is_healthy())
-    }
-
-    /// The former owner of slots has given them up, or was beaten.
-    pub(crate) fn has_outdone(&mut self, former: NodeId) {
-        self.outdone.remove(&former);
-    }
-
-    /// This node may have been replaced: whatever it has got is perhaps another's by now.
-    pub(crate) fn outdo_nobody(&mut self) {
-        self.outdone.clear();
     }
 
     /// Notes what another node says of the owner of some slots of this one. True if it is news.
@@ -172,25 +128,26 @@ impl OpenSlots {
     /// not kept for another.
     pub(crate) fn match_owned(&mut self, nodes: &Nodes) {
         let me = nodes.me();
-        self.provisional.sources.give_up(&minus(&SlotSet::FULL, me.slots.set()));
+        self.by_epoch.provisional.sources.give_up(&minus(&SlotSet::FULL, me.slots.set()));
         let primary = me.primary().and_then(|id| nodes.get(id)).unwrap_or(me);
-        self.kept = minus(&minus(&self.kept, primary.slots.set()), &self.imported());
+        self.by_epoch.kept =
+            minus(&minus(&self.by_epoch.kept, primary.slots.set()), &self.imported());
     }
 
     /// Ends every move.
     pub(crate) fn end_all(&mut self) {
         self.migrating.clear();
         self.importing.clear();
-        self.claimants = StaleClaimants::default();
+        self.by_epoch.claimants = StaleClaimants::default();
     }
 
     /// Ends the moves from and to a node that is no longer in the table.
     pub(crate) fn forget(&mut self, id: NodeId) {
         self.migrating.retain(|_, to| *to != id);
         self.importing.retain(|_, from| *from != id);
-        self.outdone.remove(&id);
-        self.claimants.release(id, &SlotSet::FULL);
-        self.provisional.sources.release(id, &SlotSet::FULL);
+        self.by_epoch.has_outdone(id);
+        self.by_epoch.claimants.release(id, &SlotSet::FULL);
+        self.by_epoch.provisional.sources.release(id, &SlotSet::FULL);
         self.hearsay.remove(&id);
     }
 
@@ -239,15 +196,15 @@ impl OpenSlots {
         self.disowned = minus(&self.disowned, slots);
         self.unconfirmed = minus(&self.unconfirmed, slots);
         self.promised = minus(&self.promised, slots);
-        self.grants.end(slots);
+        self.by_epoch.grants.end(slots);
     }
 
     /// Entries decide the owner of these slots from now on.
     pub(crate) fn end_claims(&mut self, slots: &SlotSet) {
         self.changed_hands(slots);
-        self.claimants.give_up(slots);
-        self.provisional.sources.give_up(slots);
-        self.kept = minus(&self.kept, slots);
+        self.by_epoch.claimants.give_up(slots);
+        self.by_epoch.provisional.sources.give_up(slots);
+        self.by_epoch.kept = minus(&self.by_epoch.kept, slots);
     }
 
     /// Slots have a new owner, by the word of the former one. It may have given some away.
@@ -276,8 +233,10 @@ impl OpenSlots {
         taken: &SlotSet,
     ) {
         if !nodes.same_shard(taker, nodes.my_id()) {
-            self.claimants
-                .give_up(&minus(taken, self.claimants.slots_of(taker).unwrap_or(&SlotSet::EMPTY)));
+            self.by_epoch.claimants.give_up(&minus(
+                taken,
+                self.by_epoch.claimants.slots_of(taker).unwrap_or(&SlotSet::EMPTY),
+            ));
             self.migrating.retain(|slot, to| {
                 // A slot with an entry has only changed its primary.
                 let ended = taken.contains(*slot) && !self.versions.binding().contains(*slot);
@@ -301,7 +260,7 @@ impl OpenSlots {
             }
             if nodes.me().is_replica_of(taker) {
                 // The primary's claim has overtaken its SETSLOT NODE.
-                self.claimants.add(nodes, *from, &SlotSet::from_iter([*slot]));
+                self.by_epoch.claimants.add(nodes, *from, &SlotSet::from_iter([*slot]));
             }
             let text = format!("Slot {slot} is no longer being imported from node {from}");
             context.log(LogLevel::Notice, text);

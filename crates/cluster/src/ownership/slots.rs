@@ -10,7 +10,7 @@ use tessera_slot::{Epoch, NodeId, Slot, SlotSet};
 
 /// A primary's claim to slots.
 #[derive(Clone, Copy)]
-pub(super) struct Claim<'a> {
+pub(crate) struct Claim<'a> {
     pub(super) epoch: Epoch,
     pub(super) slots: &'a SlotSet,
     /// It was this node's replica until now. So it has been elected, and wins with the same epoch
@@ -63,31 +63,6 @@ impl Ownership<'_> {
         outcomes
     }
 
-    /// The owner of slots that this node imports from it claims them no longer: it has given them
-    /// to the primary that this node has replaced since, or whose claim it has forgotten. True if
-    /// this node owns them now.
-    fn take_released(&mut self, former: NodeId, released: &SlotSet) -> bool {
-        // The import may name the node that `former` has replaced.
-        let imports = self.open.importing().iter();
-        let from_shard = imports.filter(|(_, from)| self.nodes.same_shard(**from, former));
-        let imported: SlotSet = from_shard.map(|(slot, _)| *slot).collect();
-        let mine = minus(&common(released, &imported), &self.open.promised);
-        // Between durable shards only a committed release gives a slot away.
-        let needs_release = self.nodes.me().failover.is_durable && !self.nodes.is_mixed();
-        if mine.is_empty() || needs_release || self.is_behind || self.open.has_successor {
-            return false;
-        }
-        let name = self.nodes.name_of(former);
-        for slot in mine.iter() {
-            let text = format!("Slot {slot} is mine, as node {name} does not claim it any longer");
-            self.context.log(LogLevel::Notice, text);
-        }
-        self.open.claimants.add(self.nodes, former, &mine);
-        self.add_slots(&mine);
-        self.bump_epoch();
-        true
-    }
-
     fn transfer(&mut self, sender: NodeId, claim: Claim<'_>, my_primary: NodeId) -> Taken {
         let Claim { epoch, slots: claimed, has_replaced_me, .. } = claim;
         let me = self.nodes.my_id();
@@ -132,20 +107,6 @@ impl Ownership<'_> {
         taken
     }
 
-    /// The slots that this node leaves to a claim whose epoch does not beat its own.
-    fn conceded(&self, sender: NodeId, claim: Claim<'_>) -> SlotSet {
-        // A Redis or Valkey node defends nothing. It may be yielding to this node's epoch just now.
-        let defends = self.nodes.get(sender).is_some_and(|node| node.has_durable_writes());
-        let granted = match defends && !claim.may_be_provisional {
-            true => self.open.grants.to(sender, claim.epoch),
-            false => SlotSet::EMPTY,
-        };
-        // The source's shard does not yield to an equal epoch, so a provisional claim must.
-        let is_equal = self.nodes.me().config_epoch == claim.epoch;
-        let provisional = self.open.provisional.sources.slots_of(sender).filter(|_| is_equal);
-        union(&granted, provisional.unwrap_or(&SlotSet::EMPTY))
-    }
-
     /// The consequences of lost slots for this node.
     fn after_transfer(&mut self, sender: NodeId, claim: Claim<'_>, taken: &Taken) -> Vec<Outcome> {
         let Claim { epoch, slots: claimed, .. } = claim;
@@ -154,7 +115,7 @@ impl Ownership<'_> {
         let same_shard = self.nodes.same_shard(sender, self.nodes.my_id());
         let keeps_keys = claim.may_be_provisional && !same_shard;
         if keeps_keys {
-            self.open.kept = union(&self.open.kept, &taken.of_my_shard);
+            self.open.by_epoch.kept = union(&self.open.by_epoch.kept, &taken.of_my_shard);
         }
         let me = self.nodes.me();
         let takes_empty_shard = me.primary() != Some(sender)
@@ -211,8 +172,9 @@ impl Ownership<'_> {
         let is_failover = |node: &Node| node.reported.omits_shard && node.slots.set() == lost;
         let may_follow = self.context.config().allow_replica_migration
             || self.nodes.get(winner).is_some_and(is_failover);
-        let may_leave =
-            may_follow && self.open.kept.is_empty() && self.open.undecided.all().is_empty();
+        let may_leave = may_follow
+            && self.open.by_epoch.kept.is_empty()
+            && self.open.undecided.all().is_empty();
         let next = match self.nodes.same_shard(winner, me.id) {
             true => winner,
             false => self.successor_of(my_primary).or(may_leave.then_some(winner))?,
@@ -225,31 +187,6 @@ impl Ownership<'_> {
         let leaves_shard = !self.nodes.same_shard(next, me.id);
         // The successor takes over this node's vote as soon as it hears of the change.
         Some(vec![self.replicate(next, leaves_shard), Outcome::Announce(next)])
-    }
-
-    /// A primary's claim is not provisional. The keys that were kept in its slots can go.
-    pub(super) fn drop_kept(&mut self, owner: NodeId, claimed: &SlotSet) -> Vec<Outcome> {
-        let owns_kept = |node: &&Node| node.slots.meets(&self.open.kept);
-        let Some(node) = self.nodes.get(owner).filter(owns_kept) else { return Vec::new() };
-        let moved = common(&common(&self.open.kept, claimed), node.slots.set());
-        let me = self.nodes.me();
-        // A deposed primary that has got slots back gives them up. The only copy is here then.
-        let is_sibling = me.failover.is_durable && self.nodes.same_shard(owner, me.id);
-        if moved.is_empty() || me.is_replica_of(owner) || is_sibling {
-            return Vec::new();
-        }
-        self.open.kept = minus(&self.open.kept, &moved);
-        self.context.want(Step::View);
-        if let Some(outcomes) = self.follow_if_empty(owner, &moved) {
-            return outcomes;
-        }
-        if self.is_contested {
-            return vec![Outcome::HasOrphans];
-        }
-        if self.nodes.me().is_primary() {
-            self.context.push(Effect::DropKeys(Box::new(moved)));
-        }
-        Vec::new()
     }
 
     /// Another primary with slots in the shard of `former`. A primary that fails during a migration
@@ -335,21 +272,6 @@ impl Ownership<'_> {
         let mine = self.nodes.me().slots.set().clone();
         self.nodes.assign(&mine, None);
         self.open.end_migrations_of(&SlotSet::FULL);
-        self.context.changed_durably();
-    }
-
-    /// This node has the data of slots that another one hands over, and claims them by `epoch`.
-    pub(crate) fn take_over(&mut self, slots: &SlotSet, from: NodeId, epoch: Epoch) {
-        let (me, name) = (self.nodes.my_id(), self.nodes.name_of(from));
-        let text =
-            format!("Taking {} slot(s) over from node {name}, by epoch {epoch}", slots.len());
-        self.context.log(LogLevel::Notice, text);
-        self.nodes.assign(slots, Some(me));
-        self.open.changed_hands(slots);
-        self.open.end_imports_of(slots);
-        // The new owner must win over the old one's claim.
-        self.open.outdo(from);
-        self.nodes.me_mut().config_epoch = epoch;
         self.context.changed_durably();
     }
 

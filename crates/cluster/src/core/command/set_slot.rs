@@ -69,7 +69,7 @@ pub(super) fn set(
 ) -> CommandResult {
     let SetSlot { slot, order, .. } = parse(cluster, context, argv)?;
     if ends_defence(cluster, slot, &order) {
-        cluster.open.claimants.give_up(&SlotSet::from_iter([slot]));
+        cluster.open.by_epoch.claimants.give_up(&SlotSet::from_iter([slot]));
     }
     match order {
         Order::Migrate(to) => {
@@ -103,7 +103,7 @@ pub(super) fn set(
 fn ends_defence(cluster: &Cluster, slot: Slot, order: &Order) -> bool {
     let mine = cluster.nodes.me().primary().unwrap_or(cluster.id());
     match *order {
-        Order::Migrate(to) => cluster.open.claimants.slots_of(to).is_some(),
+        Order::Migrate(to) => cluster.open.by_epoch.claimants.slots_of(to).is_some(),
         Order::Import(_) => true,
         Order::Close => !cluster.nodes.get(mine).is_some_and(|node| node.slots.contains(slot)),
         Order::Give(to) => to != mine,
@@ -191,7 +191,7 @@ fn source(
         return Err(CommandError::HandedOver(slot));
     }
     let has_left = cluster.open.versions.binding().contains(slot) && cluster.orphans.is_due(slot);
-    let is_kept = is_primary && (has_left || cluster.open.kept.contains(slot));
+    let is_kept = is_primary && (has_left || cluster.open.by_epoch.kept.contains(slot));
     if is_kept && context.keyspace.keys_in_slot(slot) > 0 {
         // The keys that this node still has would count as imported.
         return Err(CommandError::HandedOver(slot));
@@ -220,7 +220,7 @@ fn owner(
     let id = node_named(cluster, name).ok_or_else(|| unknown_node(name))?;
     let id = primary(cluster, id)?;
     let me = cluster.nodes.me();
-    let may_not_claim = cluster.may_be_replaced() || cluster.open.provisional.is_open();
+    let may_not_claim = cluster.may_be_replaced() || cluster.open.by_epoch.provisional.is_open();
     if id == me.id && may_not_claim && cluster.open.importing().contains_key(&slot) {
         // It would claim the slot by an epoch that may be older than the present owner's.
         return Err(CommandError::NotCaughtUp);
@@ -278,7 +278,7 @@ fn give(cluster: &mut Cluster, context: &CommandContext<'_>, slot: Slot, to: Nod
     }
     let former = if to == mine { cluster.open.end_import(slot) } else { None };
     if let Some(former) = former {
-        cluster.open.claimants.add(&cluster.nodes, former, &SlotSet::from_iter([slot]));
+        cluster.open.by_epoch.claimants.add(&cluster.nodes, former, &SlotSet::from_iter([slot]));
     }
     if !is_primary {
         return;

@@ -147,7 +147,7 @@ impl Cluster {
     fn raise_epoch_for_tools(&mut self) {
         if self.nodes.me().is_primary()
             && !self.may_be_replaced()
-            && !self.open.provisional.is_open()
+            && !self.open.by_epoch.provisional.is_open()
         {
             self.ownership().bump_epoch();
         }

@@ -4,24 +4,26 @@ use crate::LogLevel;
 use crate::bus::Header;
 use crate::context::Step;
 use crate::node::Node;
+use crate::ownership::terms::beats;
 use crate::ownership::{Outcome, Ownership};
 use crate::slot_sets::{common, minus};
 use tessera_slot::{Epoch, NodeId, SlotSet};
-
-fn beats(claimant: &Node, me: &Node) -> bool {
-    claimant.is_primary() && claimant.config_epoch >= me.config_epoch
-}
 
 impl Ownership<'_> {
     /// Takes a higher epoch if a stale claimant's is as high as this node's.
     pub(crate) fn outbid_claimants(&mut self) -> Option<Outcome> {
         let (me, mut is_beaten) = (self.nodes.me(), false);
-        for id in
-            self.open.claimants.ids().into_iter().filter(|_| me.is_primary() && !self.is_behind)
+        for id in self
+            .open
+            .by_epoch
+            .claimants
+            .ids()
+            .into_iter()
+            .filter(|_| me.is_primary() && !self.is_behind)
         {
-            self.open.claimants.release(id, &minus(&SlotSet::FULL, me.slots.set()));
+            self.open.by_epoch.claimants.release(id, &minus(&SlotSet::FULL, me.slots.set()));
             is_beaten |= self.nodes.get(id).is_some_and(|claimant| beats(claimant, me))
-                && self.open.claimants.bid(id);
+                && self.open.by_epoch.claimants.bid(id);
         }
         if !is_beaten || self.epochs.current() >= Epoch::HIGHEST {
             return None;
@@ -31,42 +33,17 @@ impl Ownership<'_> {
         Some(Outcome::AnnounceToAll)
     }
 
-    /// Takes an epoch above those of this shard's former primaries. The witnesses have just shown
-    /// that this node leads the shard.
-    pub(crate) fn outbid_own_shard(&mut self) -> Option<Outcome> {
-        let me = self.nodes.me();
-        let is_beaten = self.nodes.others().any(|node| node.shard == me.shard && beats(node, me));
-        if !is_beaten || self.is_behind || self.epochs.current() >= Epoch::HIGHEST {
-            return None;
-        }
-        let epoch = self.raise_own_epoch();
-        let text = format!("My slots stay mine against an older term, by epoch {epoch}");
-        self.context.log(LogLevel::Notice, text);
-        Some(Outcome::AnnounceToAll)
-    }
-
-    /// This primary was deposed, and still has slots that its successor does not claim. It could
-    /// never commit a write to them, so it gives them up.
-    pub(crate) fn yield_to(&mut self, successor: NodeId) -> Outcome {
-        let (slots, name) = (self.nodes.me().slots.set().clone(), self.nodes.name_of(successor));
-        let text =
-            format!("Node {name} leads my shard. I follow it, and give up {} slot(s)", slots.len());
-        self.context.log(LogLevel::Warning, text);
-        self.nodes.assign(&slots, None);
-        self.replicate(successor, false)
-    }
-
     /// Whether a stale claimant's epoch is as high as this node's.
     pub(crate) fn is_beaten_by_claimant(&self) -> bool {
         let mut claimants =
-            self.open.claimants.ids().into_iter().filter_map(|id| self.nodes.get(id));
+            self.open.by_epoch.claimants.ids().into_iter().filter_map(|id| self.nodes.get(id));
         claimants.any(|claimant| beats(claimant, self.nodes.me()))
     }
 
     /// A node is not a stale claimant any more for the slots of this shard that its header leaves
     /// out.
     pub(crate) fn hear_claimant(&mut self, sender: NodeId, header: &Header) {
-        if self.open.claimants.slots_of(sender).is_none() {
+        if self.open.by_epoch.claimants.slots_of(sender).is_none() {
             return;
         }
         let me = self.nodes.me();
@@ -80,7 +57,7 @@ impl Ownership<'_> {
             None if me.is_primary() && known >= me.config_epoch => return,
             _ => minus(&minus(mine.slots.set(), self.open.disowned()), &header.slots),
         };
-        if self.open.claimants.release(sender, &released) {
+        if self.open.by_epoch.claimants.release(sender, &released) {
             self.context.save_lazily();
         }
     }
@@ -91,11 +68,11 @@ impl Ownership<'_> {
         let is_mine = self.nodes.me().is_replica_of(sender) && header.primary.is_none();
         let is_current = |node: &&Node| is_mine && header.config_epoch >= node.config_epoch;
         let Some(primary) = self.nodes.get(sender).filter(is_current) else { return };
-        let before = self.open.claimants.clone();
-        let claimed = self.open.claimants.note_claim(&header.slots);
+        let before = self.open.by_epoch.claimants.clone();
+        let claimed = self.open.by_epoch.claimants.note_claim(&header.slots);
         let gone = minus(&minus(&claimed, &header.slots), primary.slots.set());
-        self.open.claimants.give_up(&gone);
-        if self.open.claimants != before {
+        self.open.by_epoch.claimants.give_up(&gone);
+        if self.open.by_epoch.claimants != before {
             self.context.save_lazily();
         }
     }
@@ -112,11 +89,12 @@ impl Ownership<'_> {
             self.context.want(Step::InSync);
             return SlotSet::EMPTY;
         }
-        let rest = minus(&lost, self.open.claimants.slots_of(sender).unwrap_or(&SlotSet::EMPTY));
+        let rest =
+            minus(&lost, self.open.by_epoch.claimants.slots_of(sender).unwrap_or(&SlotSet::EMPTY));
         if !rest.is_empty() && self.nodes.same_shard(sender, self.nodes.my_id()) {
             // This node was replaced. Its successor has the keys.
-            self.open.has_successor = true;
-            self.open.claimants.give_up(&minus(&SlotSet::FULL, &lost));
+            self.open.by_epoch.has_successor = true;
+            self.open.by_epoch.claimants.give_up(&minus(&SlotSet::FULL, &lost));
             return lost;
         }
         rest
@@ -126,7 +104,10 @@ impl Ownership<'_> {
     /// their import just before it failed. They are this node's, like all its other slots.
     pub(crate) fn inherit_imports(&mut self, former: NodeId, won: &SlotSet) -> bool {
         let me = self.nodes.me();
-        if !me.is_voter() || self.open.has_successor || !self.nodes.same_shard(former, me.id) {
+        if !me.is_voter()
+            || self.open.by_epoch.has_successor
+            || !self.nodes.same_shard(former, me.id)
+        {
             return false;
         }
         let imports = self.open.importing().keys().copied().collect();
@@ -136,11 +117,11 @@ impl Ownership<'_> {
         }
         for slot in ended.iter() {
             let source = self.open.importing()[&slot];
-            self.open.claimants.add(self.nodes, source, &SlotSet::from_iter([slot]));
+            self.open.by_epoch.claimants.add(self.nodes, source, &SlotSet::from_iter([slot]));
             let text = format!("Slot {slot} is mine, as my former primary has imported it");
             self.context.log(LogLevel::Notice, text);
         }
-        self.open.claimants.add(self.nodes, former, &ended);
+        self.open.by_epoch.claimants.add(self.nodes, former, &ended);
         self.add_slots(&ended);
         true
     }

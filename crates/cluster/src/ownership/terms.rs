@@ -1,0 +1,37 @@
+//! Settles which of two primaries of a durable shard lists its slots: the one with the later term.
+
+use super::{Outcome, Ownership};
+use crate::LogLevel;
+use crate::node::Node;
+use tessera_slot::{Epoch, NodeId};
+
+pub(super) fn beats(claimant: &Node, me: &Node) -> bool {
+    claimant.is_primary() && claimant.config_epoch >= me.config_epoch
+}
+
+impl Ownership<'_> {
+    /// Takes an epoch above those of this shard's former primaries. The witnesses have just shown
+    /// that this node leads the shard.
+    pub(crate) fn outbid_own_shard(&mut self) -> Option<Outcome> {
+        let me = self.nodes.me();
+        let is_beaten = self.nodes.others().any(|node| node.shard == me.shard && beats(node, me));
+        if !is_beaten || self.is_behind || self.epochs.current() >= Epoch::HIGHEST {
+            return None;
+        }
+        let epoch = self.raise_own_epoch();
+        let text = format!("My slots stay mine against an older term, by epoch {epoch}");
+        self.context.log(LogLevel::Notice, text);
+        Some(Outcome::AnnounceToAll)
+    }
+
+    /// This primary was deposed, and still has slots that its successor does not claim. It could
+    /// never commit a write to them, so it gives them up.
+    pub(crate) fn yield_to(&mut self, successor: NodeId) -> Outcome {
+        let (slots, name) = (self.nodes.me().slots.set().clone(), self.nodes.name_of(successor));
+        let text =
+            format!("Node {name} leads my shard. I follow it, and give up {} slot(s)", slots.len());
+        self.context.log(LogLevel::Warning, text);
+        self.nodes.assign(&slots, None);
+        self.replicate(successor, false)
+    }
+}
