@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use crate::common::eventually;
 use crate::common::primaries::{await_well, id, join, slots_of};
 use crate::common::server::{Server, start};
 use crate::operations::{nodes, place, run, run_well};
@@ -121,4 +122,43 @@ fn a_cluster_is_not_done_until_its_replicas_can_log_in() {
     run_well(&format!("call {one} config set primaryauth pw -a pw"));
     run_well(&line);
     assert!(run_well(&format!("call {one} info replication -a pw")).contains("link_status:up"));
+}
+
+#[test]
+fn slots_released_to_a_lost_shard_wait_for_the_command_that_doctor_names() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let [source, mut target] = durable_pair(temp.path());
+    let patient = "CONFIG SET cluster-manual-failover-timeout 600000";
+    source.run_all(&["SET b old", patient]);
+    target.run_all(&["DEBUG SLOTMIGRATION PREVENT-FAILOVER 1"]);
+    source.run_all(&[&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {}", id(&target))]);
+    let awaits = |line: &str, wanted: &str| {
+        eventually(wanted, || {
+            let reply = source.say(line).text();
+            if reply.contains(wanted) { Ok(()) } else { Err(reply) }
+        })
+    };
+    awaits("CLUSTER INFO", "cluster_slots_released:3300");
+    let command = "CLUSTER ADDSLOTSRANGE 3300 3300";
+    assert!(source.say(command).text().contains("already busy"));
+
+    target.kill();
+    assert_fails(&format!("doctor {}", place(&source)), command);
+    awaits(command, "OK");
+    assert_eq!(source.say("CLUSTER COUNTKEYSINSLOT 3300").integer(), 1);
+    awaits("GET b", "old");
+}
+
+#[test]
+fn a_durable_source_releases_only_an_empty_slot_and_only_if_it_replies() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let [mut source, target] = durable_pair(temp.path());
+    interrupt_move(&source, &target);
+    let take =
+        |slot: u16| target.say(&format!("CLUSTER SETSLOT {slot} NODE {}", id(&target))).text();
+    assert!(take(3300).contains("still has keys"));
+    assert_eq!(take(1), "OK");
+    source.kill();
+    assert!(take(2).contains("is not committed"));
+    assert_eq!(slots_of(&target), 8193);
 }
