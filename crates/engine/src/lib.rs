@@ -40,15 +40,15 @@ pub use client::session::{ReplyMode, Session, SharedReply};
 pub use commands::{WITHOUT_AOF, reply_to_wait};
 pub use engine::{Engine, EngineOptions};
 pub use exec::apply::{Applied, Applier, ApplyHooks, Halt, StreamCommand};
-pub use exec::context::{Cx, Level, Outcome, Park, Promise};
+pub use exec::context::{Cx, Outcome, Park};
 pub use exec::execute::Prepared;
 pub use exec::iteration::{Hooks, Iteration, Stopwatch};
 pub use exec::not_applied::{Cause, NotApplied};
 pub use exec::route::Route;
 pub use host::{
     AofStatus, BackgroundSave, CertificateStatus, ClusterHost, ConfigChange, CpuTime, DebugRequest,
-    DurableStatus, FailoverPhase, FailoverRequest, Health, Host, HostStatus, LoadStatus,
-    MigrationHost, PersistenceHost, PersistenceStatus, PrimaryStatus, ProcessHost, Rates,
+    DurableStatus, FailoverPhase, FailoverRequest, Health, Host, HostStatus, Level, LoadStatus,
+    MigrationHost, PersistenceHost, PersistenceStatus, PrimaryStatus, ProcessHost, Promise, Rates,
     ReplicaStatus, Replication, ReplicationHost, SaveStatus, SentinelHost, SettingsError,
     SettingsHost, ShutdownMode, ThreadHost,
 };

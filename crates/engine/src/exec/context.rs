@@ -5,12 +5,12 @@ use crate::keys::atomic_batch::AtomicBatch;
 use crate::keys::db::Key;
 use crate::push::events::{EventClass, Notifier};
 use crate::wait::blocking::{After, Blocked, ReadyKey, Request};
-use crate::{Args, Db, Done, Engine, Hooks, Served, Session, ThreadStats};
+use crate::{Args, Db, Done, Engine, Hooks, Promise, Served, Session, ThreadStats};
 use std::sync::Arc;
 use tessera_collections::Kind;
 use tessera_config::Config;
 use tessera_resp::Reply;
-use tessera_slot::{Millis, Offset};
+use tessera_slot::Millis;
 use tessera_store::Busy;
 
 /// Why a client waits.
@@ -47,30 +47,6 @@ pub enum Park {
         /// The command is EXEC, which runs again with the job's replies.
         runs_again: bool,
     },
-}
-
-/// Where writes are to be, for a client that waits.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Level {
-    /// In the memory of replicas: WAIT.
-    Received,
-    /// On the disks of replicas: WAITAOF.
-    OnDisk,
-    /// On the disks of replicas and of this node: WAITAOF.
-    OnDiskHereToo,
-    /// On all in-sync replicas, which count as one: changes of slots with durable writes.
-    Committed,
-}
-
-/// The point that the replication log must have reached.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Promise {
-    /// How far the writes must have come.
-    pub level: Level,
-    /// At how many replicas.
-    pub replicas: usize,
-    /// The offset.
-    pub offset: Offset,
 }
 
 impl Park {

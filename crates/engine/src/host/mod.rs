@@ -21,7 +21,8 @@ pub use process::{
     ShutdownMode,
 };
 pub use replication::{
-    FailoverPhase, FailoverRequest, PrimaryStatus, ReplicaStatus, Replication, ReplicationHost,
+    FailoverPhase, FailoverRequest, Level, PrimaryStatus, Promise, ReplicaStatus, Replication,
+    ReplicationHost,
 };
 pub use sentinel::SentinelHost;
 pub use settings::{ConfigChange, SettingsError, SettingsHost};

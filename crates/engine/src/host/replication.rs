@@ -1,10 +1,34 @@
 //! This node's role, its primary and its replicas.
 
-use crate::{ClientInfo, Fail, Outcome, Promise};
+use crate::{ClientInfo, Fail, Outcome};
 use std::sync::Arc;
 use tessera_config::special::ReplicaOf;
 use tessera_replication::{LinkPhase, LinkStatus};
 use tessera_slot::Offset;
+
+/// Where writes are to be, for a client that waits.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Level {
+    /// In the memory of replicas: WAIT.
+    Received,
+    /// On the disks of replicas: WAITAOF.
+    OnDisk,
+    /// On the disks of replicas and of this node: WAITAOF.
+    OnDiskHereToo,
+    /// On all in-sync replicas, which count as one: changes of slots with durable writes.
+    Committed,
+}
+
+/// The point that the replication log must have reached.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Promise {
+    /// How far the writes must have come.
+    pub level: Level,
+    /// At how many replicas.
+    pub replicas: usize,
+    /// The offset.
+    pub offset: Offset,
+}
 
 /// The node's replication, as ROLE, INFO and metrics show it.
 #[derive(Clone, Debug, Default)]
