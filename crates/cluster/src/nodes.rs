@@ -175,7 +175,11 @@ impl Nodes {
 
     /// Whether a member is known to lack slot versions. All slots follow Redis' rule then.
     pub(crate) fn is_mixed(&self) -> bool {
-        self.iter().any(|node| node.dialect.slot_versions == Support::No && !node.in_handshake())
+        self.without_slot_versions().is_some()
+    }
+
+    pub(crate) fn without_slot_versions(&self) -> Option<&Node> {
+        self.iter().find(|node| node.dialect.slot_versions == Support::No && !node.in_handshake())
     }
 
     /// `cluster_size`: the primaries with slots.

@@ -182,6 +182,7 @@ fn build_view(
     let claimed = union(&open.by_epoch.provisional.sources.slots(), &open.by_epoch.kept);
     view.provisional = union(&claimed, &open.undecided.released());
     view.undecided = open.undecided.all();
+    view.overdue = open.undecided.overdue.clone();
     for (index, node) in known.iter().enumerate() {
         for range in node.slots.ranges() {
             view.set_owner(*range, index);

@@ -55,8 +55,8 @@ pub enum SyncFlaw {
     Voter(NodeId),
     #[error("cluster-config-save-behavior best-effort lets this node forget its promises")]
     BestEffort,
-    #[error("slots have moved by config epoch because a node lacks slot versions")]
-    MovedByEpoch,
+    #[error("slots have moved by config epoch because node {0} lacks slot versions")]
+    MovedByEpoch(NodeId),
 }
 
 /// The state of durable writes in this node's shard.

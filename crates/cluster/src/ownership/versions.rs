@@ -63,6 +63,8 @@ pub(crate) struct Undecided {
     pub(crate) outgoing: SlotSet,
     /// Released to this shard.
     pub(crate) incoming: SlotSet,
+    /// The released slots that have waited for longer than the node timeout.
+    pub(crate) overdue: SlotSet,
 }
 
 impl Undecided {

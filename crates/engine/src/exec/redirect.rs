@@ -171,10 +171,11 @@ impl Engine {
 }
 
 /// A command waits for the handover of its slot. Even a read is refused while the cluster or the
-/// slot's target is down, since the wait may have no end.
+/// slot's target is down, or the decision is overdue, since the wait may have no end.
 fn await_majority(routing: &RoutingView, slot: Slot) -> Fail {
+    let has_failed = routing.owner(slot).is_some_and(|owner| owner.failed);
     match routing.state {
-        ClusterState::Ok if routing.owner(slot).is_some_and(|owner| owner.failed) => {
+        ClusterState::Ok if has_failed || routing.overdue.contains(slot) => {
             Fail::text("CLUSTERDOWN Hash slot not served")
         }
         ClusterState::Ok => Busy::slot(slot).into(),

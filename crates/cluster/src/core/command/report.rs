@@ -82,8 +82,11 @@ pub(super) fn info(
     line("cluster_slot_migration_active_tasks", &context.keyspace.slot_migrations());
     let handover = if cluster.nodes.is_mixed() { "by-epoch" } else { "committed" };
     line("cluster_slot_handover", &handover);
-    if !cluster.open.undecided.outgoing.is_empty() {
-        line("cluster_slots_released", &slot_sets::to_text(&cluster.open.undecided.outgoing));
+    let undecided = &cluster.open.undecided;
+    for (name, slots) in [("released", &undecided.outgoing), ("incoming", &undecided.incoming)] {
+        if !slots.is_empty() {
+            line(&format!("cluster_slots_{name}"), &slot_sets::to_text(slots));
+        }
     }
     line("total_cluster_links_buffer_limit_exceeded", &stats.overfull);
     Ok(Value::Verbatim("txt", text))

@@ -196,7 +196,7 @@ fn source(
         // The keys that this node still has would count as imported.
         return Err(CommandError::HandedOver(slot));
     }
-    if cluster.in_sync.is_on() && has_missed_move(cluster, slot, from) {
+    if cluster.in_sync.is_on() && cluster.nodes.is_mixed() && has_missed_move(cluster, slot, from) {
         return Err(CommandError::UnheardClaim(slot));
     }
     Ok(Order::Import(from))
@@ -248,6 +248,10 @@ fn assign(
     let awaits_entry = is_durable && me.is_replica() && !cluster.nodes.is_mixed();
     let is_for_me = to == me.id;
     if is_for_me && !cluster.nodes.assigned().contains(slot) {
+        // CLUSTER FORGET would have closed the import, so the source's shard is only failing over.
+        if is_durable && cluster.open.importing().contains_key(&slot) && !cluster.nodes.is_mixed() {
+            return Err(CommandError::NotHandedOver(slot));
+        }
         cluster.override_owner(&slots);
     } else if is_for_me != me.slots.contains(slot) {
         cluster.move_by_epoch(&slots);

@@ -202,11 +202,16 @@ impl Cluster {
     /// Derives the slots that are not to be served from the entries and this shard's record.
     pub(super) fn note_undecided(&mut self) {
         let mine = self.nodes.me().shard;
+        let is_overdue =
+            |since: &Millis| self.context.now().since(*since) > self.context.config().node_timeout;
         let undecided = Undecided {
             checked: self.handovers.checks.keys().copied().collect(),
             proposed: self.proposed_entries().slots(Owner::is_binding),
             outgoing: self.entries().slots(|owner| owner.is_released_from(mine)),
             incoming: self.entries().slots(|owner| owner.is_released_to(mine)),
+            overdue: self
+                .entries()
+                .slots(|owner| self.handovers.releases.get(&owner).is_some_and(is_overdue)),
         };
         if undecided != self.open.undecided {
             self.open.undecided = undecided;

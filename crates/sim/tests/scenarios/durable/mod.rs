@@ -68,7 +68,7 @@ fn state(sim: &Simulation, host: HostId) -> Option<SyncState> {
 
 /// Whether every node runs, and says that the promise holds, apart from moves by config epoch.
 fn is_promised(sim: &Simulation) -> bool {
-    let holds = |flaw| matches!(flaw, None | Some(SyncFlaw::MovedByEpoch));
+    let holds = |flaw| matches!(flaw, None | Some(SyncFlaw::MovedByEpoch(_)));
     hosts(sim).all(|host| sim.cluster(host).is_some_and(|it| holds(it.sync_status().flaw)))
 }
 
