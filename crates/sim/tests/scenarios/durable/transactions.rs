@@ -22,7 +22,7 @@ fn is_served(sim: &Simulation) -> bool {
         hosts(sim).filter(leads).flat_map(|it| sim.cluster(it)?.routing_view()).collect();
     let is_known = |slot| {
         let owners: BTreeSet<_> = views.iter().map(|view| Some(view.owner(slot)?.id)).collect();
-        owners.len() == 1 && views.iter().any(|view| view.is_mine(slot))
+        owners.len() == 1 && views.iter().any(|view| view.is_surely_mine(slot))
     };
     views.iter().all(|view| view.state == ClusterState::Ok)
         && sim.slots_in_use().into_iter().all(is_known)
