@@ -117,4 +117,9 @@ pub enum CommandError {
          shards reply. If one is gone for good, remove its nodes with CLUSTER FORGET."
     )]
     NotHandedOver(Slot),
+    #[error(
+        "ERR This replica may have the last copy of slots whose handover is not decided. Start its \
+         primary again, or promote it with CLUSTER FAILOVER TAKEOVER."
+    )]
+    HasReleasedKeys,
 }

@@ -124,6 +124,9 @@ pub(super) fn reset(
     if cluster.nodes.me().is_primary() && !context.keyspace.is_empty() {
         return Err(CommandError::ResetWithKeys);
     }
+    if cluster.guards_released_keys() {
+        return Err(CommandError::HasReleasedKeys);
+    }
     cluster.manual.reset(&mut cluster.context);
     cluster.voting = Voting::default();
     let was_replica = cluster.nodes.me().is_replica();

@@ -15,6 +15,9 @@ pub(super) fn replicate(
     context: &CommandContext<'_>,
     argv: &[&[u8]],
 ) -> CommandResult {
+    if cluster.guards_released_keys() {
+        return Err(CommandError::HasReleasedKeys);
+    }
     if let [no, one] = argv {
         let is_no_one = no.eq_ignore_ascii_case(b"no") && one.eq_ignore_ascii_case(b"one");
         return if is_no_one {

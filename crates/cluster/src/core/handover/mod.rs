@@ -88,6 +88,16 @@ impl Cluster {
         latest.iter().all(|(_, entry)| entry.owner.keys_at() != Some(me.shard))
     }
 
+    /// Whether this replica may have the last copy of released slots. Its lost primary does not
+    /// list them, so tools take the shard for empty.
+    pub(super) fn guards_released_keys(&self) -> bool {
+        let me = self.nodes.me();
+        let primary = me.primary().and_then(|id| self.nodes.get(id));
+        me.is_replica()
+            && !self.open.undecided.outgoing.is_empty()
+            && !primary.is_some_and(Node::is_healthy)
+    }
+
     fn may_propose(&self) -> bool {
         self.in_sync.may_propose() && self.nodes.me().is_primary()
     }

@@ -276,3 +276,25 @@ fn a_resumed_handover_survives_the_loss_of_either_end() {
         must_serve_soon(sim, None);
     });
 }
+
+#[test]
+fn the_replica_of_a_lost_source_keeps_the_last_released_slots() {
+    scenario(|sim| {
+        sim.arm(Step::Released, 0, |sim, _| {
+            sim.pause(TARGET);
+            sim.pause(TARGET_REPLICA);
+        });
+        drain(sim, SOURCE, TARGET);
+        await_fault(sim, Step::Released);
+        sim.run_for(100);
+        sim.kill(SOURCE);
+        sim.run_for(4000);
+
+        let replicate = format!("REPLICATE {}", sim.id(2).expect("it runs"));
+        for order in [&replicate, "REPLICATE NO ONE", "RESET"] {
+            let reply = ask(sim, SOURCE_REPLICA, &format!("CLUSTER {order}"));
+            assert!(reply.contains("may have the last copy"), "{order}: {reply}");
+        }
+        must_keep(sim, "old");
+    });
+}
