@@ -14,6 +14,8 @@ pub struct Handover {
     /// The slots that its shard has released, and that the target has neither acquired nor
     /// declined. CLUSTER NODES lists them under the target, but the source still needs its keys.
     pub released: SlotSet,
+    /// The undecided slots that other shards have released to its shard.
+    pub incoming: SlotSet,
 }
 
 impl Handover {
@@ -29,8 +31,30 @@ impl Handover {
         Handover {
             is_by_epoch: has_replied && !is_committed,
             released: read_slots(info_field(info, "cluster_slots_released").unwrap_or_default()),
+            incoming: read_slots(info_field(info, "cluster_slots_incoming").unwrap_or_default()),
         }
     }
+
+    /// The undecided slots of its shard, in both directions.
+    pub fn undecided(&self) -> SlotSet {
+        self.released.iter().chain(self.incoming.iter()).collect()
+    }
+}
+
+/// The remedy for released slots whose source has lost its primary.
+pub const LOST_SOURCE_ADVICE: &str = "Start the source's primary again. If it is gone for good, \
+    run CLUSTER FAILOVER TAKEOVER on its in-sync replica, and only then remove it with `tessera \
+    cluster del-node`.";
+
+/// The remedy for released slots that no node of the source's shard reports.
+pub const UNKNOWN_SOURCE_ADVICE: &str = "Start the source's primary again, or run CLUSTER FAILOVER \
+    TAKEOVER on its in-sync replica. If the whole shard is gone for good, its keys are lost: send \
+    CLUSTER FORGET for its nodes to all others, and then run `tessera cluster fix`.";
+
+/// The command with which a source takes released slots back from a lost target.
+pub fn take_back_command(slots: &SlotSet) -> String {
+    let ranges = slots.ranges().map(|range| format!("{} {}", range.start, range.end));
+    format!("CLUSTER ADDSLOTSRANGE {}", ranges.collect::<Vec<_>>().join(" "))
 }
 
 #[cfg(test)]

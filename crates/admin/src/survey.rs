@@ -28,6 +28,8 @@ pub struct NodeStatus {
     pub has_open_slots: bool,
     /// The undecided slots that its shard has released. Only `status` and `doctor` ask.
     pub released: SlotSet,
+    /// The undecided slots that were released to its shard. Only `status` and `doctor` ask.
+    pub incoming: SlotSet,
     /// The number of keys in database 0.
     pub keys: i64,
     /// Its `used_memory`, in bytes.
@@ -86,7 +88,7 @@ impl NodeStatus {
 pub struct Missing {
     /// Its address as `host:port`.
     pub place: String,
-    /// The host of that address.
+    /// The host of that address; empty if the cluster has lost it (`noaddr`).
     pub host: String,
     /// Its node id.
     pub id: String,

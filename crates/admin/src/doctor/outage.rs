@@ -2,7 +2,7 @@
 
 use tessera_slot::SlotSet;
 
-use super::{Find, places, without_replica};
+use super::{Find, handover, places, without_replica};
 use crate::survey::{Missing, NodeStatus, Survey};
 use crate::view::show_slots;
 
@@ -22,7 +22,7 @@ pub(super) fn examine(survey: &Survey, find: &mut Find<'_>) {
 
 /// Whether a node that replies has lost its link to this one too.
 pub(super) fn is_down(survey: &Survey, node: &Missing) -> bool {
-    let has_no_address = node.place.ends_with(":0");
+    let has_no_address = node.host.is_empty() || node.place.ends_with(":0");
     has_no_address || survey.nodes.iter().any(|other| other.unreached.contains(&node.place))
 }
 
@@ -47,6 +47,8 @@ fn silent_nodes(survey: &Survey, find: &mut Find<'_>) {
     }
     let advice = if !down.is_empty() {
         "Start it again, or let a replica take over. If it runs, open its ports."
+    } else if handover::lacks_source(survey) {
+        "Start it again. If it runs, open its ports. Do not remove it while released slots wait."
     } else if silent().all(|node| is_down(survey, node)) {
         "Start it again. If it runs, open its ports. If it is gone for good: `tessera cluster \
          del-node`."

@@ -39,7 +39,8 @@ impl Domain {
 pub(super) fn examine(survey: &Survey, find: &mut Find<'_>) {
     let nodes: Vec<&NodeStatus> = survey.nodes.iter().collect();
     let only_host = Domain::Host.shared_by(&nodes);
-    if only_host.is_some_and(|host| survey.missing.iter().all(|node| node.host == host)) {
+    let mut located = survey.missing.iter().filter(|node| !node.host.is_empty());
+    if only_host.is_some_and(|host| located.all(|node| node.host == host)) {
         find(
             false,
             "All nodes are on one host".to_owned(),

@@ -1,17 +1,22 @@
 //! `tessera cluster` hides no keys, keeps them durable, and reports what it could not do.
 
 use std::path::Path;
+use std::process::Command;
 
-use crate::common::eventually;
 use crate::common::primaries::{await_well, id, join, slots_of};
 use crate::common::server::{Server, start};
+use crate::common::{TESSERA, eventually};
 use crate::operations::{nodes, place, run, run_well};
+
+fn durable_node(root: &Path) -> Server {
+    let options = "--cluster-enabled yes --cluster-databases 4 --target-sync-replicas -1 \
+                   --enable-debug-command yes";
+    Server::tessera(root, &options.split(' ').collect::<Vec<_>>())
+}
 
 /// The first of them has slot 3300 (`{b}`).
 fn durable_pair(root: &Path) -> [Server; 2] {
-    let options = "--cluster-enabled yes --cluster-databases 4 --target-sync-replicas -1";
-    let options: Vec<&str> = options.split(' ').collect();
-    let nodes = [(); 2].map(|()| Server::tessera(root, &options));
+    let nodes = [(); 2].map(|()| durable_node(root));
     join(&nodes.each_ref());
     nodes.iter().for_each(|node| node.await_info("durable_writes", "yes"));
     nodes
@@ -124,29 +129,119 @@ fn a_cluster_is_not_done_until_its_replicas_can_log_in() {
     assert!(run_well(&format!("call {one} info replication -a pw")).contains("link_status:up"));
 }
 
+#[track_caller]
+fn await_reply(node: &Server, line: &str, wanted: &str) {
+    eventually(wanted, || {
+        let reply = node.say(line).text();
+        if reply.contains(wanted) { Ok(()) } else { Err(reply) }
+    });
+}
+
+/// Releases a range of slots, which the target does not decide.
+fn release(source: &Server, target: &Server, range: &str) {
+    source.run_all(&["SET b old", "CONFIG SET cluster-manual-failover-timeout 600000"]);
+    target.run_all(&["DEBUG SLOTMIGRATION PREVENT-FAILOVER 1"]);
+    source.run_all(&[&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {range} NODE {}", id(target))]);
+    await_reply(source, "CLUSTER INFO", "cluster_slots_released:");
+    await_reply(target, "CLUSTER INFO", "cluster_slots_incoming:");
+}
+
 #[test]
 fn slots_released_to_a_lost_shard_wait_for_the_command_that_doctor_names() {
     let temp = tempfile::tempdir().expect("a directory");
     let [source, mut target] = durable_pair(temp.path());
-    let patient = "CONFIG SET cluster-manual-failover-timeout 600000";
-    source.run_all(&["SET b old", patient]);
-    target.run_all(&["DEBUG SLOTMIGRATION PREVENT-FAILOVER 1"]);
-    source.run_all(&[&format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {}", id(&target))]);
-    let awaits = |line: &str, wanted: &str| {
-        eventually(wanted, || {
-            let reply = source.say(line).text();
-            if reply.contains(wanted) { Ok(()) } else { Err(reply) }
-        })
-    };
-    awaits("CLUSTER INFO", "cluster_slots_released:3300");
+    release(&source, &target, "3300 3300");
     let command = "CLUSTER ADDSLOTSRANGE 3300 3300";
     assert!(source.say(command).text().contains("already busy"));
 
+    let doctor = format!("doctor {}", place(&source));
+    let remove = format!("del-node {} {}", place(&source), id(&target));
     target.kill();
-    assert_fails(&format!("doctor {}", place(&source)), command);
-    awaits(command, "OK");
+    assert_fails(&doctor, command);
+    assert_fails(&remove, command);
+
+    // Another node starts at the target's address.
+    target.restart_with(&["--cluster-config-file", "other.conf"]);
+    await_reply(&source, "CLUSTER NODES", "noaddr");
+    let (_, text) = run(&doctor);
+    assert!(text.contains(command) && !text.contains(&place(&target)), "{text}");
+    await_reply(&source, command, "OK");
     assert_eq!(source.say("CLUSTER COUNTKEYSINSLOT 3300").integer(), 1);
-    awaits("GET b", "old");
+    source.run_all(&["CONFIG SET cluster-allow-reads-when-down yes"]);
+    await_reply(&source, "GET b", "old");
+}
+
+#[test]
+fn a_dead_source_of_released_slots_is_removed_only_after_a_takeover() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let [mut source, mut target] = durable_pair(temp.path());
+    let replica = durable_node(temp.path());
+    let [at, dead] = [&replica, &source].map(place);
+    let dead_id = id(&source);
+    run_well(&format!("add-node {at} {dead} --cluster-slave --cluster-master-id {dead_id}"));
+    replica.await_info("sync_state", "in-sync");
+    release(&source, &target, "0 8191");
+    await_reply(&replica, "CLUSTER INFO", "cluster_slots_released:0-8191");
+    target.kill();
+    source.kill();
+
+    let remove = format!("del-node {at} {dead_id}");
+    assert_fails(&remove, "TAKEOVER");
+    assert_fails(&format!("doctor {at}"), &format!("Its best replica, {at}, is in sync"));
+    for line in [format!("fix {at}"), format!("apply shrink {at} {dead} --cluster-yes")] {
+        assert_fails(&line, "[0-8191] are released");
+    }
+    replica.run_all(&["CLUSTER FAILOVER TAKEOVER"]);
+    run_well(&remove);
+    target.restart();
+    // The target has no data files, so it waits for the operator too.
+    await_reply(&target, "CLUSTER FAILOVER TAKEOVER", "OK");
+    await_reply(&replica, "CLUSTER NODES", "0-8191\n");
+    await_reply(&replica, "GET b", "old");
+}
+
+#[test]
+fn released_slots_that_only_the_target_reports_are_found() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let [mut source, target] = durable_pair(temp.path());
+    release(&source, &target, "3300 3300");
+    let at = place(&target);
+    let remove = format!("del-node {at} {}", id(&source));
+    source.kill();
+    assert_fails(&remove, "only copy of the released slots [3300]");
+    for tool in ["doctor", "check"] {
+        assert_fails(&format!("{tool} {at}"), "[3300] are released");
+    }
+}
+
+#[test]
+fn the_slots_of_a_dead_shard_are_covered_in_ranges() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let [one, other, mut dead] = nodes(temp.path());
+    join(&[&one, &other, &dead]);
+    dead.kill();
+    one.run_all(&["CLUSTER DELSLOTS 11000"]);
+    let at = place(&one);
+    let script = format!("echo yes | $0 cluster fix {at} --cluster-fix-with-unreachable-masters");
+    let output = Command::new("sh").args(["-c", &script, TESSERA]).output().expect("a shell");
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(String::from_utf8_lossy(&output.stdout).matches("Covering slot").count(), 5462);
+    await_reply(&other, "CLUSTER NODES", " 0-5460 10922-13652\n");
+    await_reply(&one, "CLUSTER NODES", " 5461-10921 13653-16383\n");
+}
+
+#[test]
+fn a_removed_node_joins_again_when_its_ban_ends() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let all: [Server; 3] = nodes(temp.path());
+    join(&all.each_ref());
+    for node in &all {
+        node.run_all(&["CONFIG SET cluster-blacklist-ttl 7"]);
+    }
+    for change in ["shrink", "grow"] {
+        run_well(&format!("apply {change} {} {} --cluster-yes", place(&all[0]), place(&all[2])));
+    }
+    assert!(slots_of(&all[2]) > 5000);
 }
 
 #[test]

@@ -177,7 +177,7 @@ impl NewNodes for Creation<'_> {
         let Some(stop) = self.stop else { return await_join(self.manager, self.cluster) };
         if self.has_joined {
             self.manager.step("Waiting until all nodes know each other");
-            await_agreement(self.manager, self.cluster, &mut || ended_by(stop))?;
+            await_agreement(self.manager, self.cluster, &mut |_| ended_by(stop))?;
         }
         Ok(())
     }
@@ -213,7 +213,7 @@ pub(super) fn meet(manager: &Manager, node: &Node) -> Result<Vec<String>, Failur
 /// Waits until new nodes are known to all.
 pub(super) fn await_join(manager: &Manager, cluster: &mut Cluster) -> Result<(), Failure> {
     manager.print("Waiting for the cluster to join\n");
-    if !await_agreement(manager, cluster, &mut || Ok(()))? {
+    if !await_agreement(manager, cluster, &mut |_| Ok(()))? {
         manager.print("\n");
     }
     Ok(())
@@ -224,13 +224,13 @@ pub(super) fn await_join(manager: &Manager, cluster: &mut Cluster) -> Result<(),
 pub(super) fn await_agreement(
     manager: &Manager,
     cluster: &mut Cluster,
-    goes_on: &mut dyn FnMut() -> Result<(), Failure>,
+    goes_on: &mut dyn FnMut(&mut Cluster) -> Result<(), Failure>,
 ) -> Result<bool, Failure> {
     let mut has_dots = false;
     let mut start = Instant::now();
     let mut dots = Instant::now();
     while let Some((place, unknown)) = first_unknown(cluster)? {
-        goes_on()?;
+        goes_on(cluster)?;
         if dots.elapsed() > Duration::from_secs(1) {
             manager.print(".");
             has_dots = true;
@@ -242,7 +242,9 @@ pub(super) fn await_agreement(
                 &format!(
                     "\nWarning: {place} does not reach {unknown} yet. Nodes talk to each other by \
                      ports of their own, usually 10000 above those for clients. These must be open \
-                     between all nodes. If they have a cluster-bus-secret, all need the same."
+                     between all nodes. If they have a cluster-bus-secret, all need the same. \
+                     A node that was just removed is banned for cluster-blacklist-ttl (60 s by \
+                     default)."
                 ),
             );
             start = Instant::now();

@@ -212,11 +212,8 @@ pub(super) fn cover(
         let text = "The following uncovered slots have no keys across the cluster:";
         manager.print(format!("{text}\n{}\n", show_slots(&none)));
         if manager.confirm("Fix these slots by covering with a random node?", true)? {
-            for slot in none.iter() {
-                let primaries = cluster.primaries().into_iter();
-                let poorest = primaries.min_by_key(|&at| cluster.nodes[at].slots.len());
-                fixed += cover_with(manager, cluster, slot, poorest.unwrap_or(0))?;
-            }
+            cover_empty(manager, cluster, &none)?;
+            fixed += none.len();
         }
     }
     if !one.is_empty() {
@@ -241,6 +238,27 @@ pub(super) fn cover(
         }
     }
     Ok(fixed)
+}
+
+/// Gives each primary one run of these slots, so that the numbers of slots become most even.
+fn cover_empty(manager: &Manager, cluster: &mut Cluster, slots: &SlotSet) -> Result<(), Failure> {
+    let primaries = cluster.primaries();
+    let mut totals: Vec<usize> = cluster.nodes.iter().map(|node| node.slots.len()).collect();
+    for _ in 0..slots.len() {
+        let poorest = primaries.iter().copied().min_by_key(|&at| totals[at]);
+        totals[poorest.unwrap_or(0)] += 1;
+    }
+    let mut rest = slots.iter();
+    for (node, total) in cluster.nodes.iter_mut().zip(totals) {
+        let share: SlotSet = rest.by_ref().take(total - node.slots.len()).collect();
+        for slot in share.iter() {
+            manager.step(&format!("Covering slot {slot} with {}", node.place()));
+        }
+        if !share.is_empty() {
+            owners::assign_all(node, &share)?;
+        }
+    }
+    Ok(())
 }
 
 fn cover_with(

@@ -2,8 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use tessera_admin::handover::Handover;
-use tessera_admin::view::show_slots;
 use tessera_client::{Reply, restore_functions};
 
 use super::check::check;
@@ -11,7 +9,7 @@ use super::create::{await_join, expect_empty, meet};
 use super::downgrade::Downgrades;
 use super::nodes::{Cluster, Node};
 use super::replicas::warn_of_unlinked;
-use super::{Manager, place};
+use super::{Manager, place, released};
 use crate::console::options::text;
 use crate::console::session::Failure;
 
@@ -117,12 +115,11 @@ pub(super) fn remove(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Fai
     let id = text(&words[1]);
     manager.step(&format!("Removing node {id} from cluster {host}:{port}"));
     let mut cluster = manager.load(&words[..1])?;
+    if let Some(text) = released::removal_error(&mut cluster, &id)? {
+        return manager.fail(&text);
+    }
     let mut reached = cluster.find(&id).map(|at| cluster.nodes.remove(at));
     if let Some(node) = reached.as_mut().filter(|node| node.is_primary()) {
-        let released = Handover::ask(node.session())?.released;
-        if !released.is_empty() {
-            return manager.fail(&super::released::error_text(node, &show_slots(&released)));
-        }
         let imported = node.importing.keys().copied().collect();
         if !node.key_counts(&imported)?.is_empty() {
             let place = node.place();

@@ -136,11 +136,15 @@ impl Node {
         self.importing = open(own.importing);
     }
 
+    /// All nodes, as it sees them now.
+    pub(super) fn view(&mut self) -> Result<Vec<SeenNode>, Failure> {
+        let reply = self.ask(&["CLUSTER", "NODES"])?.text().unwrap_or_default();
+        Ok(parse_nodes(&reply).unwrap_or_default())
+    }
+
     /// Asks it about itself again.
     pub(super) fn look_again(&mut self) -> Result<(), Failure> {
-        let reply = self.ask(&["CLUSTER", "NODES"])?.text().unwrap_or_default();
-        let mut seen = parse_nodes(&reply).unwrap_or_default().into_iter();
-        if let Some(own) = seen.find(|node| node.myself) {
+        if let Some(own) = self.view()?.into_iter().find(|node| node.myself) {
             self.learn(own);
         }
         Ok(())
@@ -341,10 +345,11 @@ impl Cluster {
             // It is only an address that was given to CLUSTER MEET.
             return;
         }
-        let host = if other.host.is_empty() { first_host } else { &other.host };
+        let has_address = !other.flags.iter().any(|flag| flag == "noaddr");
+        let host = if has_address && other.host.is_empty() { first_host } else { &other.host };
         let place = format!("{host}:{}", other.port);
         let mut refusal = None;
-        if other.port != 0 && (!is_absent || manager.asks_failed_nodes) {
+        if !host.is_empty() && other.port != 0 && (!is_absent || manager.asks_failed_nodes) {
             match Node::open(manager, host, other.port) {
                 // A node in a handshake has a provisional id, and may be a known one.
                 Ok((node, _)) if node.id == other.id || other.handshake => {
@@ -385,6 +390,26 @@ impl Cluster {
         self.nodes.iter_mut().try_for_each(Node::look_again)
     }
 
+    /// Reads the slots of all nodes again. A missing node gets the unserved slots that any node
+    /// lists under it, because a decline returns slots even to a dead source.
+    pub(super) fn refresh_slots(&mut self) -> Result<(), Failure> {
+        self.look_again()?;
+        let served: SlotSet = self.nodes.iter().flat_map(|node| node.slots.iter()).collect();
+        for missing in &mut self.missing {
+            missing.slots = SlotSet::EMPTY;
+        }
+        for node in &mut self.nodes {
+            for seen in node.view()? {
+                if let Some(missing) = self.missing.iter_mut().find(|it| it.id == seen.id) {
+                    for slot in seen.slots().iter().filter(|slot| !served.contains(*slot)) {
+                        missing.slots.insert(slot);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Asks each node for its status.
     pub(super) fn survey(&mut self) -> Result<Survey, Failure> {
         let agrees = super::check::agree(self)?;
@@ -400,7 +425,9 @@ impl Cluster {
             }
             if status.durability.is_some() {
                 status.sync_settings = survey::sync_settings(session)?;
-                status.released = Handover::ask(session)?.released;
+                let handover = Handover::ask(session)?;
+                status.released = handover.released;
+                status.incoming = handover.incoming;
             }
             nodes.push(status);
         }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use tessera_admin::view::SeenNode;
 use tessera_client::{Reply, info_field};
 use tessera_slot::{Slot, SlotSet};
 
@@ -85,17 +86,36 @@ pub(super) fn with_most_keys(
 /// Makes a node the owner of a slot, whoever it belonged to, and lets it say so with a new epoch.
 /// Both are one transaction, so the slot is never seen unowned.
 pub(super) fn assign(node: &mut Node, slot: Slot) -> Result<(), Failure> {
-    let number = slot.to_string();
+    let slots = SlotSet::from_iter([slot]);
+    reassign(node, &slots, &slots)
+}
+
+/// The same for many slots, in one transaction.
+pub(super) fn assign_all(node: &mut Node, slots: &SlotSet) -> Result<(), Failure> {
+    // DELSLOTS does nothing if one of its slots is unassigned.
+    let listed: Vec<SlotSet> = node.view()?.iter().map(SeenNode::slots).collect();
+    let assigned = listed.iter().flat_map(SlotSet::iter).filter(|slot| slots.contains(*slot));
+    reassign(node, &assigned.collect(), slots)
+}
+
+fn reassign(node: &mut Node, deleted: &SlotSet, added: &SlotSet) -> Result<(), Failure> {
+    // Redis 6 lacks the commands for ranges.
+    let command = |name: &str, slots: &SlotSet| {
+        let mut words = vec!["CLUSTER".to_owned(), name.to_owned()];
+        words.extend(slots.iter().map(|slot| slot.to_string()));
+        words
+    };
     node.ask(&["MULTI"])?;
-    // It may have none of it, which is no failure.
-    node.ask(&["CLUSTER", "DELSLOTS", &number])?;
-    node.ask(&["CLUSTER", "ADDSLOTS", &number])?;
+    if !deleted.is_empty() {
+        node.ask(&command("DELSLOTS", deleted))?;
+    }
+    node.ask(&command("ADDSLOTS", added))?;
     node.ask(&["CLUSTER", "BUMPEPOCH"])?;
-    let replies = node.ask(&["EXEC"])?;
-    if let Some(Reply::Error(why)) = replies.array().and_then(|replies| replies.get(1)) {
+    // Only ADDSLOTS must succeed, because the slots may be unassigned already.
+    if let Some([.., Reply::Error(why), _]) = node.ask(&["EXEC"])?.array() {
         return Err(node.refusal(why));
     }
-    node.slots.insert(slot);
+    node.slots = node.slots.iter().chain(added.iter()).collect();
     Ok(())
 }
 

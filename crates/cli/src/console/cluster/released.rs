@@ -7,7 +7,9 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use tessera_admin::Query;
-use tessera_admin::handover::Handover;
+use tessera_admin::handover::{
+    Handover, LOST_SOURCE_ADVICE, UNKNOWN_SOURCE_ADVICE, take_back_command,
+};
 use tessera_admin::view::show_slots;
 use tessera_slot::SlotSet;
 
@@ -17,7 +19,7 @@ use crate::console::session::Failure;
 /// How long a live target may take to decide. It declines after one second.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How often the source is asked.
+/// How often a node is asked.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// The fate of the slots that were released when a wait began.
@@ -30,9 +32,9 @@ pub(super) enum Outcome {
     Undecided(String),
 }
 
-/// Waits for the decision on those of `slots` that a node has released by now.
+/// Waits for the decision on those of `slots` that a node reports as undecided by now.
 pub(super) fn await_decision<Q: Query>(
-    source: &mut Q,
+    node: &mut Q,
     slots: &SlotSet,
     timeout: Duration,
 ) -> Result<Outcome, Q::Error> {
@@ -40,8 +42,8 @@ pub(super) fn await_decision<Q: Query>(
     let mut awaited = slots.clone();
     let mut outcome = Outcome::NoneReleased;
     loop {
-        let released = Handover::ask(source)?.released;
-        awaited = released.iter().filter(|slot| awaited.contains(*slot)).collect();
+        let undecided = Handover::ask(node)?.undecided();
+        awaited = undecided.iter().filter(|slot| awaited.contains(*slot)).collect();
         if awaited.is_empty() {
             return Ok(outcome);
         }
@@ -53,25 +55,87 @@ pub(super) fn await_decision<Q: Query>(
     }
 }
 
-/// Waits for the released slots of all primaries. Returns an error text if some stay undecided.
+/// Waits for the undecided slots of all nodes. Returns an error text if some stay undecided.
 pub(super) fn settle(cluster: &mut Cluster) -> Result<Option<String>, Failure> {
-    for at in cluster.primaries() {
-        let node = &mut cluster.nodes[at];
+    let mut may_be_stale = !cluster.missing.is_empty();
+    for node in &mut cluster.nodes {
         match await_decision(node.session(), &SlotSet::FULL, DECISION_TIMEOUT)? {
             Outcome::NoneReleased => {}
-            Outcome::Decided => cluster.look_again()?,
+            Outcome::Decided => may_be_stale = true,
             Outcome::Undecided(slots) => return Ok(Some(error_text(node, &slots))),
         }
+    }
+    if may_be_stale {
+        cluster.refresh_slots()?;
     }
     Ok(None)
 }
 
-pub(super) fn error_text(source: &Node, slots: &str) -> String {
+pub(super) fn error_text(node: &Node, slots: &str) -> String {
     format!(
-        "[ERR] {} has released the slots {slots}, and their target has neither acquired nor \
-         declined them. `tessera cluster doctor` says what to do.",
-        source.place()
+        "[ERR] {} reports that the slots {slots} are released, and that their target has neither \
+         acquired nor declined them. `tessera cluster doctor` says what to do.",
+        node.place()
     )
+}
+
+/// Returns an error text if undecided slots forbid the removal of this node.
+pub(super) fn removal_error(cluster: &mut Cluster, id: &str) -> Result<Option<String>, Failure> {
+    let Some(at) = cluster.find(id) else {
+        let reports = cluster.nodes.iter_mut().map(|node| Handover::ask(node.session()));
+        let reports = reports.collect::<Result<Vec<_>, _>>()?;
+        cluster.refresh_slots()?;
+        return Ok(dead_node_error(cluster, &reports, id));
+    };
+    let node = &mut cluster.nodes[at];
+    let released = Handover::ask(node.session())?.released;
+    if let Outcome::Undecided(slots) = await_decision(node.session(), &released, DECISION_TIMEOUT)?
+    {
+        return Ok(Some(error_text(node, &slots)));
+    }
+    // A decline may have returned slots to it.
+    node.look_again()?;
+    Ok(None)
+}
+
+/// The same for a node that does not reply. `reports` has an entry for each node that does.
+fn dead_node_error(cluster: &Cluster, reports: &[Handover], id: &str) -> Option<String> {
+    let dead = cluster.find_missing(id)?;
+    let place = &dead.place;
+    for (node, report) in cluster.nodes.iter().zip(reports) {
+        if node.primary.as_ref() == Some(&dead.id) && !report.released.is_empty() {
+            return Some(format!(
+                "[ERR] Node {place} has released the slots {}, and its shard may have the only \
+                 copy of their keys. {LOST_SOURCE_ADVICE}",
+                show_slots(&report.released)
+            ));
+        }
+        let waiting: SlotSet =
+            report.released.iter().filter(|slot| dead.slots.contains(*slot)).collect();
+        if node.is_primary() && !waiting.is_empty() {
+            return Some(format!(
+                "[ERR] The released slots {} wait for {place}, which does not reply. Start it, or \
+                 let a replica take over. If its shard is gone for good, run `{}` on {} and try \
+                 again. That shard's writes to these slots are lost then.",
+                show_slots(&waiting),
+                take_back_command(&waiting),
+                node.place()
+            ));
+        }
+    }
+    // The target does not name the source, so it may be any shard without a live primary.
+    let released: SlotSet = reports.iter().flat_map(|report| report.released.iter()).collect();
+    let incoming = reports.iter().flat_map(|report| report.incoming.iter());
+    let slots: SlotSet = incoming.filter(|slot| !released.contains(*slot)).collect();
+    let has_live_primary = dead.primary.as_ref().is_some_and(|id| cluster.find(id).is_some());
+    if slots.is_empty() || has_live_primary {
+        return None;
+    }
+    Some(format!(
+        "[ERR] Node {place} may have the only copy of the released slots {}. \
+         {UNKNOWN_SOURCE_ADVICE}",
+        show_slots(&slots)
+    ))
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use super::{Moving, total};
 use crate::console::cluster::evictions::Evictions;
 use crate::console::cluster::moving::{MoveMode, move_slot};
 use crate::console::cluster::nodes::{Cluster, Node};
-use crate::console::cluster::{Manager, create, fix, members, replicas, whole};
+use crate::console::cluster::{Manager, create, fix, members, released, replicas, whole};
 use crate::console::session::Failure;
 use crate::console::stop::Stop;
 
@@ -26,6 +26,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// How long a replica may take to become primary after CLUSTER FAILOVER. Servers stop sooner.
 const TAKEOVER: Duration = Duration::from_secs(10);
+
+/// How often CLUSTER MEET is repeated. The cluster drops a removed node again until its ban ends.
+const MEET_EVERY: Duration = Duration::from_secs(5);
 
 /// How often CLUSTER FAILOVER is sent.
 const ATTEMPTS: usize = 3;
@@ -47,8 +50,8 @@ pub(super) struct Work<'a> {
     sizes: &'a [Size],
     stop: &'a Stop,
     progress: Progress,
-    /// Nodes have joined, and not all know them yet.
-    has_joined: bool,
+    /// The members that have joined, and that not all nodes know yet.
+    joining: Vec<usize>,
     /// Replicas that do not have all data yet, maybe.
     pub(super) syncing: Vec<String>,
 }
@@ -67,7 +70,7 @@ impl<'a> Work<'a> {
             sizes,
             stop,
             progress: Progress::new(Size::default()),
-            has_joined: false,
+            joining: Vec::new(),
             syncing: Vec::new(),
         }
     }
@@ -156,16 +159,29 @@ impl<'a> Work<'a> {
 
     fn await_agreement(&mut self) -> Result<(), Failure> {
         let stop = self.stop;
-        create::await_agreement(self.manager, &mut self.cluster, &mut || ended_by(stop))?;
+        create::await_agreement(self.manager, &mut self.cluster, &mut |_| ended_by(stop))?;
         Ok(())
     }
 
     /// Waits until all know what has changed.
     fn settle(&mut self) -> Result<(), Failure> {
-        if std::mem::take(&mut self.has_joined) {
-            self.manager.step("Waiting until all nodes know each other");
-            self.await_agreement()?;
+        if self.joining.is_empty() {
+            return Ok(());
         }
+        self.manager.step("Waiting until all nodes know each other");
+        let joining = std::mem::take(&mut self.joining).into_iter().map(|node| self.find(node));
+        let joining = joining.collect::<Result<Vec<_>, _>>()?;
+        let meet = create::meet(self.manager, &self.cluster.nodes[0])?;
+        let mut met_at = Instant::now();
+        create::await_agreement(self.manager, &mut self.cluster, &mut |cluster| {
+            if met_at.elapsed() > MEET_EVERY {
+                for &at in &joining {
+                    cluster.nodes[at].ask(&meet)?;
+                }
+                met_at = Instant::now();
+            }
+            ended_by(self.stop)
+        })?;
         Ok(())
     }
 
@@ -178,7 +194,7 @@ impl<'a> Work<'a> {
             members::copy_functions(self.manager, &mut known[0], new)?;
         }
         new.ask(&create::meet(self.manager, &known[0])?)?;
-        self.has_joined = true;
+        self.joining.push(node);
         Ok(())
     }
 
@@ -298,6 +314,9 @@ impl<'a> Work<'a> {
         // Roles may have changed: who has given its last slot away is a replica now.
         self.cluster.look_again()?;
         let id = self.ids[node].clone();
+        if let Some(text) = released::removal_error(&mut self.cluster, &id)? {
+            return self.manager.fail(&text);
+        }
         let mut gone: Option<Node> = self.cluster.find(&id).map(|at| self.cluster.nodes.remove(at));
         members::forget(self.manager, &mut self.cluster, &id)?;
         gone.as_mut().map_or(Ok(()), |gone| members::reset(self.manager, gone))
