@@ -95,7 +95,7 @@ pub struct RoutingView {
     pub provisional: SlotSet,
     /// Slots whose handover from or to this shard has begun, and is not decided yet.
     pub undecided: SlotSet,
-    /// Those of them that were released more than a node timeout ago.
+    /// The undecided slots that were released more than a node timeout ago.
     pub overdue: SlotSet,
     owners: Box<[u16]>,
     /// On a replica, the slots that its primary sends elsewhere or gets. A primary's slots say so
