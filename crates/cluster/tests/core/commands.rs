@@ -498,3 +498,20 @@ fn a_replica_opens_a_slot_for_a_target_whose_promotion_it_has_missed() {
     assert_eq!(node.replicated(&format!("setslot 7 migrating {}", id(5))), Value::ok());
     assert!(node.cluster.open_slots().contains(&id(5).to_string()));
 }
+
+#[test]
+fn a_promoted_replica_still_takes_the_orders_that_were_on_their_way() {
+    let mut node = Node::from_conf(&three_shards(4));
+    assert_eq!(node.command("failover takeover"), Value::ok());
+    // The node that the orders name has become a replica in this node's view.
+    let link = node.accept();
+    let ping = Body::Ping { kind: PingKind::Ping, gossip: Vec::new(), extensions: Vec::new() };
+    let message_flags = MessageFlags::SLOT_VERSIONS;
+    node.receive(link, Header { primary: Some(id(3)), message_flags, ..header(2) }, ping);
+
+    for order in ["6000 importing", "5 migrating", "6 node"] {
+        assert_eq!(node.replicated(&format!("setslot {order} {}", id(2))), Value::ok());
+    }
+    assert_eq!(node.cluster.open_slots(), format!("6000<{0},5>{0},", id(2)));
+    assert!(node.cluster.claims().slots.contains(Slot::from_low_bits(6)));
+}

@@ -19,6 +19,8 @@ enum Order {
     Import(NodeId),
     Close,
     Give(NodeId),
+    /// A NODE from the log of the primary that this node has just replaced. Entries tell the owner.
+    Ignore,
 }
 
 /// A SETSLOT that can be carried out.
@@ -93,6 +95,7 @@ pub(super) fn set(
             cluster.open.end_import(slot);
             cluster.open.end_migration(slot);
         }
+        Order::Ignore => {}
         Order::Give(to) => assign(cluster, context, slot, to)?,
     }
     cluster.context.changed_durably();
@@ -105,6 +108,7 @@ fn ends_defence(cluster: &Cluster, slot: Slot, order: &Order) -> bool {
     match *order {
         Order::Migrate(to) => cluster.open.by_epoch.claimants.slots_of(to).is_some(),
         Order::Import(_) => true,
+        Order::Ignore => false,
         Order::Close => !cluster.nodes.get(mine).is_some_and(|node| node.slots.contains(slot)),
         Order::Give(to) => to != mine,
     }
@@ -122,7 +126,7 @@ fn parse(
     let slot = slot(argv[0])?;
     let action = argv[1].to_ascii_lowercase();
     let (order, options) = match (action.as_slice(), argv.get(2)) {
-        (b"migrating", Some(name)) => (target(cluster, slot, name)?, &argv[3..]),
+        (b"migrating", Some(name)) => (target(cluster, context, slot, name)?, &argv[3..]),
         (b"importing", Some(name)) => (source(cluster, context, slot, name)?, &argv[3..]),
         (b"stable", _) => (Order::Close, &argv[2..]),
         (b"node", Some(name)) => (owner(cluster, context, slot, name)?, &argv[3..]),
@@ -144,12 +148,17 @@ fn timeout(options: &[&[u8]]) -> Result<u64, CommandError> {
 }
 
 /// A node that slots may move from or to.
-fn peer(cluster: &Cluster, name: &[u8]) -> Result<NodeId, CommandError> {
+fn peer(
+    cluster: &Cluster,
+    context: &CommandContext<'_>,
+    name: &[u8],
+) -> Result<NodeId, CommandError> {
     let Some(id) = node_named(cluster, name) else {
         return Err(CommandError::UnknownPeer(printable(name)));
     };
     // A replica with an old view must open the slot too, since it may take the move over.
-    primary(cluster, id).or_else(|error| cluster.nodes.me().is_replica().then_some(id).ok_or(error))
+    // It may even have won an election while the order was on its way.
+    primary(cluster, id).or_else(|error| context.by_primary.then_some(id).ok_or(error))
 }
 
 fn primary(cluster: &Cluster, id: NodeId) -> Result<NodeId, CommandError> {
@@ -161,15 +170,20 @@ fn primary(cluster: &Cluster, id: NodeId) -> Result<NodeId, CommandError> {
     meant.ok_or(CommandError::TargetNotPrimary)
 }
 
-fn target(cluster: &Cluster, slot: Slot, name: &[u8]) -> Result<Order, CommandError> {
+fn target(
+    cluster: &Cluster,
+    context: &CommandContext<'_>,
+    slot: Slot,
+    name: &[u8],
+) -> Result<Order, CommandError> {
     let me = cluster.nodes.me();
-    if me.is_primary() && !me.slots.contains(slot) {
+    if !context.by_primary && !me.slots.contains(slot) {
         return Err(CommandError::NotOwner(slot));
     }
-    if me.is_primary() && cluster.open.undecided.all().contains(slot) {
+    if !context.by_primary && cluster.open.undecided.all().contains(slot) {
         return Err(CommandError::HandedOver(slot));
     }
-    let to = peer(cluster, name)?;
+    let to = peer(cluster, context, name)?;
     if to == me.id {
         return Err(CommandError::MigratesToItself);
     }
@@ -182,16 +196,18 @@ fn source(
     slot: Slot,
     name: &[u8],
 ) -> Result<Order, CommandError> {
-    if cluster.nodes.me().slots.contains(slot) {
+    if !context.by_primary && cluster.nodes.me().slots.contains(slot) {
         return Err(CommandError::AlreadyOwner(slot));
     }
-    let from = peer(cluster, name)?;
-    let is_primary = cluster.nodes.me().is_primary();
-    if is_primary && cluster.open.undecided.all().contains(slot) {
+    let from = peer(cluster, context, name)?;
+    if context.by_primary {
+        return Ok(Order::Import(from));
+    }
+    if cluster.open.undecided.all().contains(slot) {
         return Err(CommandError::HandedOver(slot));
     }
     let has_left = cluster.open.versions.binding().contains(slot) && cluster.orphans.is_due(slot);
-    let is_kept = is_primary && (has_left || cluster.open.by_epoch.kept.contains(slot));
+    let is_kept = has_left || cluster.open.by_epoch.kept.contains(slot);
     if is_kept && context.keyspace.keys_in_slot(slot) > 0 {
         // The keys that this node still has would count as imported.
         return Err(CommandError::HandedOver(slot));
@@ -218,6 +234,9 @@ fn owner(
     name: &[u8],
 ) -> Result<Order, CommandError> {
     let id = node_named(cluster, name).ok_or_else(|| unknown_node(name))?;
+    if context.by_primary && cluster.nodes.me().is_primary() && !cluster.nodes.is_mixed() {
+        return Ok(Order::Ignore);
+    }
     let id = primary(cluster, id)?;
     let me = cluster.nodes.me();
     let may_not_claim = cluster.may_be_replaced() || cluster.open.by_epoch.provisional.is_open();
