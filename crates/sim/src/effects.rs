@@ -29,11 +29,10 @@ impl Simulation {
             self.finish(host, batch);
         }
         self.invariants.after_step(host, &self.hosts, self.now, self.seed);
-        let generation = self.hosts[host].generation;
         let Some(process) = &self.hosts[host].process else { return };
         let due = self.moment_of(host, process.cluster.next_timeout());
         if due < process.tick_at {
-            self.schedule_tick(host, generation, due);
+            self.schedule_tick(host, due);
         }
     }
 

@@ -361,7 +361,7 @@ impl Simulation {
         // The core knows of the data before anybody can connect, however long its first save takes.
         self.report_at_once(host, Event::Loaded { offset: Offset(self.offset(host)) });
         let first = self.now + self.rng.below(100);
-        self.schedule_tick(host, generation, first);
+        self.schedule_tick(host, first);
         if self.data.is_some() {
             self.schedule(self.now, host, generation, Happening::DataTick);
         }
@@ -486,7 +486,7 @@ impl Simulation {
             self.tick(host, generation);
         }
         self.deliver_inbox(host);
-        self.schedule_tick(host, self.hosts[host].generation, self.now);
+        self.schedule_tick(host, self.now);
     }
 
     /// Delivers the events that have piled up. The process may die of one of them.
@@ -519,7 +519,7 @@ impl Simulation {
         }
         if self.is_busy(host) {
             let next = self.now + 10;
-            return self.schedule_tick(host, generation, next);
+            return self.schedule_tick(host, next);
         }
         if self.data.is_some() {
             self.report_to_core(host, true);
@@ -528,12 +528,14 @@ impl Simulation {
         }
         // First, since the tick may set a timer that is due earlier.
         let next = self.now + 95 + self.rng.below(10);
-        self.schedule_tick(host, generation, next);
+        self.schedule_tick(host, next);
         self.deliver(host, Event::Tick);
         self.beat(host);
     }
 
-    pub(crate) fn schedule_tick(&mut self, host: HostId, generation: u64, at: u64) {
+    /// Sets the timer of the present process. A triggered fault may have restarted it just now.
+    pub(crate) fn schedule_tick(&mut self, host: HostId, at: u64) {
+        let generation = self.hosts[host].generation;
         if let Some(process) = &mut self.hosts[host].process {
             process.tick_at = at;
             self.schedule(at, host, generation, Happening::Tick);
