@@ -358,18 +358,18 @@ impl Ownership<'_> {
         Some(former)
     }
 
-    /// Two primaries with one config epoch: the one with the smaller name takes a new one.
+    /// Two primaries with one config epoch: the one with the smaller name takes a new one. Within a
+    /// durable shard it is the leader, since a deposed primary stays behind.
     pub(crate) fn resolve_epoch_collision(&mut self, sender: NodeId, epoch: Epoch) {
-        let me = self.nodes.me();
         let collides = self.nodes.get(sender).is_some_and(|node| node.is_primary())
-            && me.is_primary()
-            && epoch == me.config_epoch;
+            && self.nodes.me().is_primary()
+            && epoch == self.nodes.me().config_epoch;
+        if !collides || self.challenge_by_term(sender) {
+            return;
+        }
+        let me = self.nodes.me();
         let may_be_replaced = self.is_behind && me.is_voter() && me.failover.had_replicas;
-        if !collides
-            || sender <= me.id
-            || may_be_replaced
-            || self.open.by_epoch.provisional.is_open()
-        {
+        if sender <= me.id || may_be_replaced || self.open.by_epoch.provisional.is_open() {
             return;
         }
         let epoch = self.raise_own_epoch();

@@ -2,6 +2,7 @@
 
 use super::{Outcome, Ownership};
 use crate::LogLevel;
+use crate::context::Step;
 use crate::node::Node;
 use tessera_slot::{Epoch, NodeId};
 
@@ -10,6 +11,20 @@ pub(super) fn beats(claimant: &Node, me: &Node) -> bool {
 }
 
 impl Ownership<'_> {
+    /// A claim from an older term of this shard loses, whatever its config epoch. True if this
+    /// claimant's is one: this node then proves that it leads, and outbids it.
+    pub(super) fn challenge_by_term(&mut self, claimant: NodeId) -> bool {
+        let me = self.nodes.me();
+        let is_older = me.failover.is_latest_primary
+            && self.nodes.same_shard(claimant, me.id)
+            && self.nodes.get(claimant).is_some_and(|node| !node.lacks_durable_writes());
+        if is_older {
+            self.nodes.me_mut().failover.is_challenged = true;
+            self.context.want(Step::InSync);
+        }
+        is_older
+    }
+
     /// Takes an epoch above those of this shard's former primaries. The witnesses have just shown
     /// that this node leads the shard.
     pub(crate) fn outbid_own_shard(&mut self) -> Option<Outcome> {

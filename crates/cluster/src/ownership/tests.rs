@@ -478,6 +478,23 @@ fn a_node_that_may_have_been_replaced_lets_an_epoch_collision_wait() {
 }
 
 #[test]
+fn the_leader_of_a_durable_shard_ends_an_epoch_collision_with_its_predecessor() {
+    // Given: the deposed primary has the smaller name, and has taken the epoch of the election.
+    let mut leader = Owner::new(4);
+    leader.borrow().replace_primary(Some(Epoch(6)));
+    leader.nodes.me_mut().failover.is_latest_primary = true;
+    leader.claim(1, 6, slots(SLOTS[0].clone()));
+    assert!(!leader.nodes.me().failover.is_challenged);
+
+    leader.borrow().resolve_epoch_collision(id(1), Epoch(6));
+    assert!(leader.nodes.me().failover.is_challenged);
+    assert_eq!(leader.nodes.me().config_epoch, Epoch(6), "the witnesses have not replied yet");
+
+    assert_eq!(leader.borrow().outbid_own_shard(), Some(Outcome::AnnounceToAll));
+    assert_eq!(leader.nodes.me().config_epoch, Epoch(7));
+}
+
+#[test]
 fn a_late_claim_of_the_former_primary_in_the_epoch_of_the_election_does_not_undo_it() {
     let mut winner = Owner::new(4);
     winner.borrow().replace_primary(Some(Epoch(6)));

@@ -2,7 +2,6 @@
 
 use crate::LogLevel;
 use crate::bus::Header;
-use crate::context::Step;
 use crate::node::Node;
 use crate::ownership::terms::beats;
 use crate::ownership::{Outcome, Ownership};
@@ -79,14 +78,7 @@ impl Ownership<'_> {
 
     /// The slots of this node that a claim would take, but for those that are defended.
     pub(crate) fn undefended(&mut self, sender: NodeId, lost: SlotSet) -> SlotSet {
-        let may_know_terms =
-            self.nodes.get(sender).is_some_and(|node| !node.lacks_durable_writes());
-        let is_sibling = self.nodes.same_shard(sender, self.nodes.my_id());
-        let me = &mut self.nodes.me_mut().failover;
-        if me.is_latest_primary && is_sibling && may_know_terms {
-            // A claim from an older term loses, whatever its config epoch.
-            me.is_challenged = true;
-            self.context.want(Step::InSync);
+        if self.challenge_by_term(sender) {
             return SlotSet::EMPTY;
         }
         let rest =
