@@ -515,3 +515,24 @@ fn a_promoted_replica_still_takes_the_orders_that_were_on_their_way() {
     assert_eq!(node.cluster.open_slots(), format!("6000<{0},5>{0},", id(2)));
     assert!(node.cluster.claims().slots.contains(Slot::from_low_bits(6)));
 }
+
+#[test]
+fn a_replica_takes_an_assignment_to_a_node_whose_shard_has_failed_over_since() {
+    let replica = |byte, of: &str, shard| {
+        let address = format!("127.0.0.1:700{byte}@1700{byte},,shard-id={}", id(shard));
+        format!("{} {address} slave {of} 0 0 2 connected\n", id(byte))
+    };
+    let conf = [
+        three_shards(4),
+        replica(5, &id(2).to_string(), 0xA2),
+        replica(6, &id(5).to_string(), 0xA2),
+        replica(7, "-", 0xA7),
+    ];
+    let mut node = Node::from_conf(&conf.concat());
+
+    for named in [6, 7] {
+        assert_eq!(node.replicated(&format!("setslot {named} node {}", id(named))), Value::ok());
+    }
+    let nodes = text(node.command("nodes"));
+    assert!(nodes.contains(" 6 5461-10922") && nodes.contains(" 0-5 7-5460"), "{nodes}");
+}

@@ -6,6 +6,7 @@ use super::context::{
 use super::error::CommandError;
 use crate::context::Step;
 use crate::core::Cluster;
+use crate::ownership::placement::primary_of;
 use crate::{LogLevel, Now};
 use std::task::Poll;
 use tessera_slot::{NodeId, Slot, SlotSet};
@@ -19,7 +20,7 @@ enum Order {
     Import(NodeId),
     Close,
     Give(NodeId),
-    /// A NODE from the log of the primary that this node has just replaced. Entries tell the owner.
+    /// A replicated NODE that a failover has outdated. Gossip tells the owner.
     Ignore,
 }
 
@@ -166,8 +167,9 @@ fn primary(cluster: &Cluster, id: NodeId) -> Result<NodeId, CommandError> {
     // A replica may hear of a failover earlier or later than its primary, which has accepted the
     // order. It takes the node's shard for the one that is meant.
     let is_primary = |id: &NodeId| cluster.nodes.get(*id).is_some_and(|node| !node.is_replica());
-    let meant = node.primary().filter(|id| cluster.nodes.me().is_replica() && is_primary(id));
-    meant.ok_or(CommandError::TargetNotPrimary)
+    let of_shard = || primary_of(&cluster.nodes, node.shard).map(|primary| primary.id);
+    let meant = node.primary().filter(is_primary).or_else(of_shard);
+    meant.filter(|_| cluster.nodes.me().is_replica()).ok_or(CommandError::TargetNotPrimary)
 }
 
 fn target(
@@ -237,7 +239,10 @@ fn owner(
     if context.by_primary && cluster.nodes.me().is_primary() && !cluster.nodes.is_mixed() {
         return Ok(Order::Ignore);
     }
-    let id = primary(cluster, id)?;
+    let id = match primary(cluster, id) {
+        Err(_) if context.by_primary => return Ok(Order::Ignore),
+        found => found?,
+    };
     let me = cluster.nodes.me();
     let may_not_claim = cluster.may_be_replaced() || cluster.open.by_epoch.provisional.is_open();
     if id == me.id && may_not_claim && cluster.open.importing().contains_key(&slot) {
