@@ -417,8 +417,9 @@ fn gives_up_data(server: &Server) -> bool {
     } else if let keys @ 1.. = count_keys(server, server.mailboxes.len()) {
         tracing::warn!(
             "THE DATA OF THIS NODE IS GIVEN UP: a full synchronisation replaces its {keys} keys by \
-             those of its primary. If they were a backup, restore that on the shard's present \
-             primary, and remove the data files of its replicas."
+             those of its primary. That is expected if their slots have moved away. If they were a \
+             backup, restore that on the shard's present primary, and remove the data files of its \
+             replicas."
         );
     }
     gives_up
