@@ -12,7 +12,7 @@ impl Cluster {
     pub fn sync_status(&self) -> SyncStatus {
         let mut status = self.in_sync.status(&self.nodes, &self.context);
         let is_open = !self.open.importing().is_empty() || !self.open.migrating().is_empty();
-        if (self.handovers.has_moved_by_epoch || is_open)
+        if (self.open.by_epoch.has_moved || is_open)
             && let Some(node) = self.nodes.without_slot_versions()
         {
             status.flaw.get_or_insert(SyncFlaw::MovedByEpoch(node.id));

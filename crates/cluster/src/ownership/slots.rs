@@ -84,6 +84,9 @@ impl Ownership<'_> {
             if node.id == sender || held.is_empty() {
                 continue;
             }
+            if self.nodes.same_shard(node.id, me) != self.nodes.same_shard(sender, me) {
+                self.open.by_epoch.note_move(self.nodes);
+            }
             if node.id == me {
                 taken.mine = held;
             } else {

@@ -82,15 +82,21 @@ fn upgrade_under_load(mode: Mode) {
         await_load(&nodes, &mut count);
     }
     moves::exchange_slots(&nodes, 0, 1);
+    nodes.await_promise(&[0, 1], false);
+    nodes.await_promise(&[2], true);
     for shard in 0..3 {
         nodes.fail_over(shard);
         await_load(&nodes, &mut count);
         // This shard has a new primary and an old replica. The next one has the opposite, except
         // in the last round.
         moves::exchange_slots(&nodes, shard, (shard + 1) % 3);
+        nodes.await_promise(&[shard, (shard + 1) % 3], false);
         nodes.upgrade_replica(shard);
         await_load(&nodes, &mut count);
     }
+    nodes.await_promise(&[0, 1, 2], true);
+    moves::exchange_slots(&nodes, 0, 1);
+    nodes.await_promise(&[0, 1, 2], true);
 
     // Then no client has seen a lost write or a part of a transaction, and all data is there.
     for verifier in verifiers {

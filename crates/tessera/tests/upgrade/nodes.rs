@@ -12,6 +12,8 @@ use crate::common::server::Server;
 use crate::common::wire::Wire;
 use crate::common::{TESSERA, eventually, free_ports, http};
 
+const MOVED_BY_EPOCH: &str = "durable_writes_reason:slots have moved by config epoch";
+
 /// How the cluster replicates.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Mode {
@@ -57,6 +59,15 @@ impl Node {
     /// A numeric field of INFO.
     pub(crate) fn number(&self, field: &str) -> u64 {
         self.server.wire().info("everything", field).parse().expect(field)
+    }
+
+    /// Waits until its writes are durable, apart from slots that have moved in the mixed cluster.
+    fn await_durable_writes(&self) {
+        eventually("writes are durable", || {
+            let info = self.server.say("INFO replication").text();
+            let holds = info.contains("durable_writes:yes") || info.contains(MOVED_BY_EPOCH);
+            if holds { Ok(()) } else { Err(info) }
+        });
     }
 
     /// Whether its process runs the program under test.
@@ -130,10 +141,20 @@ impl Nodes {
             });
             if self.mode == Mode::Durable {
                 node.server.await_info("sync_replicas", "1");
-                node.server.await_info("durable_writes", "yes");
+                node.await_durable_writes();
             }
         }
         self.await_agreement();
+    }
+
+    /// Waits until the upgraded nodes of these shards say whether the durable promise holds.
+    pub(crate) fn await_promise(&self, shards: &[usize], holds: bool) {
+        let word = if holds && self.mode == Mode::Durable { "yes" } else { "no" };
+        for (index, node) in self.all.iter().enumerate() {
+            if shards.contains(&(index % 3)) && node.is_upgraded() {
+                node.server.await_info("durable_writes", word);
+            }
+        }
     }
 
     /// Waits until all nodes see the same primaries, replicas and slots.

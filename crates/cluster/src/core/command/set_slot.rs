@@ -301,6 +301,9 @@ fn give(cluster: &mut Cluster, context: &CommandContext<'_>, slot: Slot, to: Nod
     let was_mine = owned(cluster).contains(slot);
     let keys = context.keyspace.keys_in_slot(slot);
     cluster.ownership().give_slot(slot, to, keys);
+    if was_mine != (to == mine) {
+        cluster.open.by_epoch.note_move(&cluster.nodes);
+    }
     if was_mine && to != mine && owned(cluster).is_empty() {
         leave_empty(cluster, to);
     }

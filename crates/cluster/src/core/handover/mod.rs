@@ -45,8 +45,6 @@ pub(super) struct Handovers {
     requests: BTreeMap<Slot, by_key::Request>,
     checks: BTreeMap<Slot, by_key::Check>,
     checks_begun: u64,
-    /// Slots have moved from or to this node by Redis' rule, since the cluster became mixed.
-    pub(super) has_moved_by_epoch: bool,
 }
 
 impl Cluster {

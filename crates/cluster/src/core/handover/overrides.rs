@@ -36,9 +36,8 @@ impl Cluster {
 
     /// Slots move from or to this node by Redis' rule.
     pub(crate) fn move_by_epoch(&mut self, slots: &SlotSet) {
-        if self.nodes.is_mixed() {
-            self.handovers.has_moved_by_epoch = true;
-        } else {
+        self.open.by_epoch.note_move(&self.nodes);
+        if !self.nodes.is_mixed() {
             let warning = "without a handover. A failover may undo this move.";
             self.log_slots(LogLevel::Warning, "Overriding the owner of", slots, warning);
         }
@@ -47,12 +46,12 @@ impl Cluster {
 
     /// A node without slot versions may claim any slot, and all nodes must judge that alike.
     pub(super) fn leave_to_epochs_if_mixed(&mut self) {
-        if self.open.versions.by_shard().is_empty() && !self.handovers.has_moved_by_epoch {
+        if self.open.versions.by_shard().is_empty() && !self.open.by_epoch.has_moved {
             return;
         }
         match self.nodes.is_mixed() {
             true => self.leave_to_epochs(&SlotSet::FULL),
-            false => self.handovers.has_moved_by_epoch = false,
+            false => self.open.by_epoch.has_moved = false,
         }
     }
 }

@@ -33,9 +33,16 @@ pub(crate) struct EpochMoves {
     /// Another node of this shard has replaced this one, which may have kept a few slots. The
     /// imports are the successor's to end. nodes.conf says so as long as there are any.
     pub(crate) has_successor: bool,
+    /// Slots have moved from or to this shard since the cluster became mixed.
+    pub(crate) has_moved: bool,
 }
 
 impl EpochMoves {
+    /// Slots move from or to this shard without a handover.
+    pub(crate) fn note_move(&mut self, nodes: &Nodes) {
+        self.has_moved |= nodes.is_mixed();
+    }
+
     /// The nodes that are yet to show that they have given slots up.
     pub(crate) fn former_owners(&self) -> Vec<NodeId> {
         self.outdone.iter().copied().chain(self.claimants.ids()).collect()
