@@ -98,8 +98,13 @@ impl OwnCopy {
         match self.kept.filter(|kept| kept.holds(offset, self.is_replayed, boot)) {
             Some(kept) => {
                 self.incarnation = Some(kept.incarnation);
-                // The note of a clean shutdown is void with the next acknowledgement.
-                self.store(kept.stored, offset, context);
+                // The note of a clean shutdown is void with the next acknowledgement. With an
+                // append-only file another takes its place at once, in case of a crash.
+                let stored = match kept.stored {
+                    Stored::Memory if self.is_replayed => Stored::Synced,
+                    stored => stored,
+                };
+                self.store(stored, offset, context);
             }
             None => self.renew(context),
         }

@@ -160,3 +160,19 @@ fn slots_are_given_back_to_a_primary_whose_replica_is_being_elected() {
         check(sim, "the successor has the slot", claims_slot(sim, FIRST));
     });
 }
+
+#[test]
+fn the_only_copy_loses_power_while_it_starts_after_a_clean_shutdown() {
+    for saves in 1..=3 {
+        tell(1, Some(Always), |sim| {
+            drop_from_set(sim, FIRST);
+            write(sim, PRIMARY, "new");
+            sim.shut_down(PRIMARY);
+            sim.set_disk_delay(PRIMARY, 100);
+            sim.start(PRIMARY);
+            sim.run_for(saves * 100 + 50);
+            sim.cut_power(PRIMARY);
+            must_keep(sim, "new");
+        });
+    }
+}
