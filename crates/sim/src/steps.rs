@@ -144,7 +144,7 @@ impl Simulation {
         }
         for step in Step::ALL {
             if let Some(slots) = step.log_prefix().and_then(|prefix| slots_after(prefix, line)) {
-                if matches!(step, Step::Released | Step::Acquiring) {
+                if matches!(step, Step::Released | Step::Acquiring | Step::Declined) {
                     self.invariants.released(&slots);
                 }
                 self.reach(step, self.parties_at(host, &slots));

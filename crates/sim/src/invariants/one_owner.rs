@@ -1,7 +1,8 @@
 //! A slot has one owner, also while it moves.
 //!
 //! - Two shards with durable writes never take writes for one slot, not even for a moment.
-//! - No two primaries claim one slot in one config epoch, unless a release lies in between.
+//! - No two primaries claim one slot in one config epoch, unless a release or its decline lies in
+//!   between.
 //!
 //! The second rule has an exception. A primary raises its epoch for a move without a vote, so its
 //! replica may be elected in that very epoch before anybody has heard of it.
