@@ -3,7 +3,8 @@
 //! [`view`], [`survey`], [`migration`] and [`size`] read what nodes report. [`doctor`] finds the
 //! problems in a survey, [`watch`] follows a cluster over time, [`plan`] computes the steps of a
 //! change, and [`create`] forms a new cluster. All use commands that Redis and Valkey know too.
-//! [`verify`] checks the history of a cluster's clients.
+//! [`verify`] checks the history of a cluster's clients. [`voting`] knows whose majority counts,
+//! [`survival`] which losses it outlives, and [`recovery`] what is left without it.
 //!
 //! Deliberately not here: terminals, colours, argument parsing and printing. The caller also opens
 //! the connections and logs in ([`Query`]).
@@ -16,10 +17,13 @@ pub mod handover;
 pub mod migration;
 pub mod plan;
 pub mod protection;
+pub mod recovery;
 pub mod size;
 pub mod survey;
+pub mod survival;
 pub mod verify;
 pub mod view;
+pub mod voting;
 pub mod watch;
 
 use tessera_client::Reply;

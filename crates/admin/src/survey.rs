@@ -9,9 +9,10 @@ use tessera_slot::{Slot, SlotSet};
 use crate::checkup::Checkup;
 use crate::durability::{Durability, SyncSettings};
 use crate::view::{SeenNode, parse_nodes};
+use crate::voting::Voting;
 use crate::{Query, Refusal};
 
-/// One node's report about itself, from INFO and CLUSTER NODES.
+/// One node's report about itself, from INFO, CLUSTER INFO and CLUSTER NODES.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct NodeStatus {
     /// Its address as `host:port`.
@@ -44,6 +45,10 @@ pub struct NodeStatus {
     pub offset: i64,
     /// A replica: whether it is connected to its primary.
     pub is_linked: bool,
+    /// Whether `cluster-replica-no-failover` keeps it from being elected.
+    pub never_fails_over: bool,
+    /// Its report about the voters.
+    pub voting: Voting,
     /// Such as `tessera 0.1.0`.
     pub version: String,
     /// How far its clock is before that of this machine, in milliseconds.
@@ -77,6 +82,11 @@ impl NodeStatus {
             (new.offset, new.is_linked, new.durability);
     }
 
+    /// Whether it only votes, and refuses slots and replicas.
+    pub fn is_arbiter(&self) -> bool {
+        self.voting.arbiters.contains(&self.id)
+    }
+
     /// The id of its shard's primary, which may be its own.
     pub(crate) fn primary_id(&self) -> &str {
         self.replica_of.as_ref().unwrap_or(&self.id)
@@ -103,7 +113,7 @@ pub struct Missing {
 /// The status of all nodes of a cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Survey {
-    /// Shard by shard: the primary, then its replicas.
+    /// Shard by shard: the primary, then its replicas. Arbiters come last.
     pub nodes: Vec<NodeStatus>,
     /// The nodes that cannot be reached.
     pub missing: Vec<Missing>,
@@ -119,18 +129,30 @@ impl Survey {
         nodes.sort_by_key(|node| {
             let primary = node.replica_of.as_ref().unwrap_or(&node.id);
             let slot = first_slots.get(primary).copied().unwrap_or(usize::MAX);
-            (slot, primary.clone(), node.replica_of.is_some(), node.place.clone())
+            (
+                slot,
+                node.is_arbiter(),
+                primary.clone(),
+                node.replica_of.is_some(),
+                node.place.clone(),
+            )
         });
         Survey { nodes, missing, agrees }
     }
 
-    /// The primaries, each with its replicas.
+    /// The primaries, each with its replicas. Arbiters are not among them.
     pub fn shards(&self) -> Vec<(&NodeStatus, Vec<&NodeStatus>)> {
-        let primaries = self.nodes.iter().filter(|node| node.replica_of.is_none());
+        let primaries =
+            self.nodes.iter().filter(|node| node.replica_of.is_none() && !node.is_arbiter());
         let replicas = |id: &String| {
             self.nodes.iter().filter(|node| node.replica_of.as_ref() == Some(id)).collect()
         };
         primaries.map(|primary| (primary, replicas(&primary.id))).collect()
+    }
+
+    /// The rule in force and the voters.
+    pub fn voting(&self) -> Voting {
+        Voting::prevailing(&self.nodes)
     }
 
     /// Whether durable writes are on in any shard.
@@ -187,10 +209,12 @@ pub fn ask<Q: Query>(
     let unreached = seen.iter().filter(|other| (!other.linked || other.failing) && other.port != 0);
     let unreached = unreached.map(|other| format!("{}:{}", other.host, other.port)).collect();
     let mut status = read(&info, now);
+    status.voting = Voting::ask(session)?;
     if let Some(own) = seen.iter().find(|node| node.myself) {
         status.id = own.id.clone();
         status.replica_of = own.primary.clone();
         status.slots = own.slots();
+        status.never_fails_over = own.flags.iter().any(|flag| flag == "nofailover");
         status.has_open_slots = !own.migrating.is_empty() || !own.importing.is_empty();
     }
     Ok((

@@ -78,8 +78,9 @@ fn broken_promises(survey: &Survey, find: &mut Find<'_>) {
 
 fn directives(survey: &Survey, find: &mut Find<'_>) {
     let is_set = |node: &NodeStatus| node.sync_settings.map(|settings| settings.target != 0);
-    let without = places(survey.nodes.iter().filter(|node| is_set(node) == Some(false)));
-    if !without.is_empty() && survey.nodes.iter().any(|node| is_set(node) == Some(true)) {
+    let data_nodes = || survey.nodes.iter().filter(|node| !node.is_arbiter());
+    let without = places(data_nodes().filter(|node| is_set(node) == Some(false)));
+    if !without.is_empty() && data_nodes().any(|node| is_set(node) == Some(true)) {
         find(
             false,
             format!("target-sync-replicas is set on some nodes, but not on {without}"),

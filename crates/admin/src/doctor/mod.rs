@@ -5,6 +5,7 @@ mod durable;
 mod handover;
 mod outage;
 mod placement;
+mod voters;
 
 use std::collections::BTreeSet;
 
@@ -54,7 +55,7 @@ pub fn examine(survey: &Survey) -> Vec<Finding> {
     unreachable_keys(survey, &mut find);
     writes(survey, &mut find);
     links(survey, &mut find);
-    voters(survey, &mut find);
+    voters::examine(survey, &mut find);
     replicas(survey, &mut find);
     placement::examine(survey, &mut find);
     durable::examine(survey, &mut find);
@@ -72,7 +73,9 @@ fn without_replica(survey: &Survey) -> (String, bool) {
     let alone =
         shards.filter(|(primary, replicas)| !primary.slots.is_empty() && replicas.is_empty());
     let alone: Vec<&NodeStatus> = alone.map(|(primary, _)| primary).collect();
-    let possible_replicas = survey.missing.iter().filter(|node| node.slots.is_empty()).count();
+    let arbiters = survey.voting().arbiters;
+    let missing = survey.missing.iter().filter(|node| !arbiters.contains(&node.id));
+    let possible_replicas = missing.filter(|node| node.slots.is_empty()).count();
     (places(alone.iter().copied()), (1..=possible_replicas).contains(&alone.len()))
 }
 
@@ -165,23 +168,6 @@ fn links(survey: &Survey, find: &mut Find<'_>) {
     }
 }
 
-fn voters(survey: &Survey, find: &mut Find<'_>) {
-    let shards = survey.shards();
-    let serving = shards.iter().filter(|(primary, _)| !primary.slots.is_empty());
-    let down = survey.missing.iter().filter(|node| !node.slots.is_empty());
-    if serving.count() + down.count() >= 3 {
-        return;
-    }
-    let advice = match survey.is_durable() {
-        false => "Without a majority nobody takes over for a node that fails. Add nodes.",
-        true => {
-            "Without a majority nobody takes over for a node that fails, and writes wait for a \
-             replica that cannot leave its in-sync set. Add nodes."
-        }
-    };
-    find(false, "There are fewer than three primaries with slots".to_owned(), advice);
-}
-
 fn replicas(survey: &Survey, find: &mut Find<'_>) {
     if let (alone, false) = without_replica(survey)
         && !alone.is_empty()
@@ -214,8 +200,9 @@ fn replicas(survey: &Survey, find: &mut Find<'_>) {
 }
 
 fn settings(survey: &Survey, find: &mut Find<'_>) {
-    let without = survey.nodes.iter().filter(|node| node.memory_limit == 0);
-    let is_all = without.clone().count() == survey.nodes.len();
+    let data_nodes = survey.nodes.iter().filter(|node| !node.is_arbiter());
+    let without = data_nodes.clone().filter(|node| node.memory_limit == 0);
+    let is_all = without.clone().count() == data_nodes.count();
     let without = places(without);
     if !without.is_empty() {
         find(
@@ -252,9 +239,10 @@ fn places<'a>(nodes: impl Iterator<Item = &'a NodeStatus>) -> String {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use crate::survey::Missing;
+    use crate::voting::Rule;
 
     fn node(number: u16, replica_of: Option<u16>, slots: SlotSet) -> NodeStatus {
         NodeStatus {
@@ -270,7 +258,7 @@ mod tests {
         }
     }
 
-    pub(super) fn healthy() -> Survey {
+    pub(crate) fn healthy() -> Survey {
         let slots = |third: usize| {
             tessera_slot::Slot::all().filter(|slot| slot.index() % 3 == third).collect()
         };
@@ -279,13 +267,21 @@ mod tests {
         Survey { nodes: primaries.chain(replicas).collect(), missing: Vec::new(), agrees: true }
     }
 
+    /// All nodes report this rule, and a voter for each digit.
+    pub(crate) fn name_voters(survey: &mut Survey, rule: Rule, ids: &str) {
+        for node in &mut survey.nodes {
+            node.voting.rule = rule;
+            node.voting.voters = ids.chars().map(String::from).collect();
+        }
+    }
+
     #[test]
     fn a_healthy_cluster_has_no_findings() {
         assert_eq!(examine(&healthy()), []);
     }
 
     /// The node at this place stops replying, and the others notice.
-    pub(super) fn kill(survey: &mut Survey, at: usize) {
+    pub(crate) fn kill(survey: &mut Survey, at: usize) {
         let NodeStatus { place, host, id, replica_of, slots, .. } = survey.nodes.remove(at);
         for node in &mut survey.nodes {
             node.unreached.push(place.clone());

@@ -3,8 +3,10 @@
 use tessera_slot::SlotSet;
 
 use super::{Find, handover, places, without_replica};
+use crate::recovery::best_copy;
 use crate::survey::{Missing, NodeStatus, Survey};
 use crate::view::show_slots;
+use crate::voting::Electorate;
 
 pub(super) fn examine(survey: &Survey, find: &mut Find<'_>) {
     silent_nodes(survey, find);
@@ -59,26 +61,32 @@ fn silent_nodes(survey: &Survey, find: &mut Find<'_>) {
     find(true, what, advice);
 }
 
-/// No primary reaches a majority of the voters, so no election can succeed.
-fn majority(survey: &Survey, find: &mut Find<'_>) {
-    let replying = || survey.nodes.iter().filter(|node| !node.slots.is_empty());
-    let missing = || survey.missing.iter().filter(|node| !node.slots.is_empty());
-    let voters = replying().count() + missing().count();
-    let linked = missing().filter(|node| !is_down(survey, node)).count();
+/// The largest number of an electorate's members that one of them reaches.
+fn connected(survey: &Survey, electorate: &Electorate) -> usize {
+    let replying = || survey.nodes.iter().filter(|node| electorate.ids.contains(&node.id));
+    let missing = survey.missing.iter().filter(|node| electorate.ids.contains(&node.id));
+    let linked = missing.filter(|node| !is_down(survey, node)).count();
+    let voters: Vec<&NodeStatus> = replying().collect();
     let reached_by = |node: &NodeStatus| {
-        replying().filter(|other| !node.unreached.contains(&other.place)).count()
+        voters.iter().filter(|other| !node.unreached.contains(&other.place)).count()
     };
-    let reached = linked + replying().map(reached_by).max().unwrap_or(0);
-    if voters == 0 || 2 * reached > voters {
+    linked + replying().map(reached_by).max().unwrap_or(0)
+}
+
+/// No voter reaches a majority of the voters, so no election can succeed.
+fn majority(survey: &Survey, find: &mut Find<'_>) {
+    let electorates = survey.voting().electorates(survey);
+    let Some(electorate) = electorates.iter().find(|one| !one.is_majority(connected(survey, one)))
+    else {
         return;
-    }
-    let best_replica = |primary: &Missing| {
-        let replicas = survey.nodes.iter().filter(|node| node.primary_id() == primary.id);
-        replicas.max_by_key(|node| node.offset)
     };
-    let best = places(missing().filter(|node| is_down(survey, node)).filter_map(best_replica));
+    let down = survey.missing.iter().filter(|node| !node.slots.is_empty() && is_down(survey, node));
+    let best = places(down.filter_map(|primary| best_copy(survey, &primary.id)));
     let mut what = format!(
-        "There is no majority for a failover: {reached} of {voters} primaries are connected"
+        "There is no majority for a failover: {} of {} {} are connected",
+        connected(survey, electorate),
+        electorate.ids.len(),
+        electorate.noun()
     );
     if !best.is_empty() {
         what.push_str(&format!(". The replicas with the most data of the others are {best}"));
@@ -86,8 +94,8 @@ fn majority(survey: &Survey, find: &mut Find<'_>) {
     find(
         true,
         what,
-        "Start or reconnect the other primaries. If they are gone for good, run CLUSTER FAILOVER \
-         TAKEOVER on one replica of each. Writes that it lacks are lost.",
+        "Start or reconnect the others. If they are gone for good, `tessera cluster recover` says \
+         what may be lost, and runs CLUSTER FAILOVER TAKEOVER where it is needed.",
     );
 }
 

@@ -4,23 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Find;
 use crate::survey::{NodeStatus, Survey};
-
-/// A kind of failure domain.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Domain {
-    Host,
-    Zone,
-}
+use crate::survival::Domain;
+use crate::voting::Electorate;
 
 impl Domain {
-    /// The name of a node's domain; empty if it is not known.
-    fn of(self, node: &NodeStatus) -> &str {
-        match self {
-            Domain::Host => &node.host,
-            Domain::Zone => &node.zone,
-        }
-    }
-
     /// The domain of all these nodes, if there are several and they share one.
     fn shared_by<'a>(self, nodes: &[&'a NodeStatus]) -> Option<&'a str> {
         let [first, _, ..] = nodes else { return None };
@@ -38,9 +25,8 @@ impl Domain {
 
 pub(super) fn examine(survey: &Survey, find: &mut Find<'_>) {
     let nodes: Vec<&NodeStatus> = survey.nodes.iter().collect();
-    let only_host = Domain::Host.shared_by(&nodes);
     let mut located = survey.missing.iter().filter(|node| !node.host.is_empty());
-    if only_host.is_some_and(|host| located.all(|node| node.host == host)) {
+    if Domain::Host.shared_by(&nodes).is_some() && located.all(|node| node.host == nodes[0].host) {
         find(
             false,
             "All nodes are on one host".to_owned(),
@@ -55,26 +41,45 @@ pub(super) fn examine(survey: &Survey, find: &mut Find<'_>) {
 }
 
 fn voters(survey: &Survey, domain: Domain, find: &mut Find<'_>) {
-    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    for node in survey.nodes.iter().filter(|node| !node.slots.is_empty()) {
+    for electorate in survey.voting().electorates(survey) {
+        let (noun, advice) = match electorate.is_named {
+            true => (
+                "voters",
+                "If it fails, no majority is left for a failover. That takes nodes in three places; \
+                 the third may be an arbiter (cluster-arbiter yes).",
+            ),
+            false => (
+                "voting primaries",
+                "If it fails, no majority is left for a failover. Keep fewer than half of the \
+                 voters there: run CLUSTER FAILOVER on replicas elsewhere, add nodes, or let the \
+                 replicas of a Tessera cluster vote (cluster-voters named).",
+            ),
+        };
+        let all = electorate.ids.len();
+        for (name, count) in votes_by_domain(survey, &electorate, domain) {
+            // A single voter is half only of fewer than three, which is a finding of its own.
+            if !name.is_empty() && count > 1 && 2 * count >= all {
+                let what = format!("{count} of the {all} {noun} are {}, {name}", domain.phrase());
+                find(false, what, advice);
+            }
+        }
+    }
+}
+
+fn votes_by_domain<'a>(
+    survey: &'a Survey,
+    electorate: &Electorate,
+    domain: Domain,
+) -> BTreeMap<&'a str, usize> {
+    let mut counts = BTreeMap::new();
+    for node in survey.nodes.iter().filter(|node| electorate.ids.contains(&node.id)) {
         *counts.entry(domain.of(node)).or_default() += 1;
     }
-    for node in survey.missing.iter().filter(|node| !node.slots.is_empty()) {
+    for node in survey.missing.iter().filter(|node| electorate.ids.contains(&node.id)) {
         let name = if domain == Domain::Host { node.host.as_str() } else { "" };
         *counts.entry(name).or_default() += 1;
     }
-    let all: usize = counts.values().sum();
-    for (name, count) in counts {
-        // A single voter is half only of fewer than three, which is a finding of its own.
-        if !name.is_empty() && count > 1 && 2 * count >= all {
-            find(
-                false,
-                format!("{count} of the {all} voting primaries are {}, {name}", domain.phrase()),
-                "If it fails, no majority is left for a failover. Keep fewer than half of the \
-                 voters there: run CLUSTER FAILOVER on replicas elsewhere, or add nodes.",
-            );
-        }
-    }
+    counts
 }
 
 fn copies(survey: &Survey, domain: Domain, find: &mut Find<'_>) {
@@ -83,7 +88,7 @@ fn copies(survey: &Survey, domain: Domain, find: &mut Find<'_>) {
         let members = primary.durability.as_ref().map_or(&[][..], |report| &report.members);
         let mut in_sync = shard.clone();
         in_sync.retain(|node| members.contains(&node.id));
-        let hosts: BTreeSet<&String> = shard.iter().map(|node| &node.host).collect();
+        let hosts: BTreeSet<&str> = shard.iter().map(|node| Domain::Host.of(node)).collect();
         let together = format!("of the shard of {} are {}", primary.place, domain.phrase());
         let what = if let Some(name) = domain.shared_by(&shard) {
             format!("All copies {together}, {name}")

@@ -1,14 +1,50 @@
 //! The layout of a new cluster.
 //!
-//! Primaries and replicas are spread over the hosts, so that the loss of one host takes no shard
-//! with it, as far as that is possible.
+//! Primaries and replicas are spread over the zones and then over the hosts, so that the loss of
+//! one takes no shard with it, as far as that is possible.
 
 use tessera_slot::{SLOT_COUNT, Slot, SlotSet};
 
-use super::Step;
+use super::{Member, Step};
 
-/// The penalty for a replica on its primary's host. Replicas that share a host cost 1.
-pub const SAME_HOST: usize = 10_000;
+/// The numbers of copies of a shard that fail together. Less is better, and earlier fields matter
+/// more. A node without a zone counts as in a zone of its host.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Overlap {
+    /// Replicas in their primary's zone.
+    pub primary_zone: usize,
+    /// Replicas on their primary's host.
+    pub primary_host: usize,
+    /// Pairs of a primary's replicas in one zone.
+    pub replica_zone: usize,
+    /// Pairs of a primary's replicas on one host.
+    pub replica_host: usize,
+}
+
+impl Overlap {
+    /// The overlap of these replicas, each of which is given with its primary.
+    pub fn of(members: &[Member], replicas: &[(usize, usize)]) -> Overlap {
+        let mut overlap = Overlap::default();
+        for (at, &(replica, primary)) in replicas.iter().enumerate() {
+            let replica = &members[replica];
+            overlap.primary_zone += usize::from(share_zone(replica, &members[primary]));
+            overlap.primary_host += usize::from(share_host(replica, &members[primary]));
+            for &(sibling, _) in replicas[..at].iter().filter(|other| other.1 == primary) {
+                overlap.replica_zone += usize::from(share_zone(replica, &members[sibling]));
+                overlap.replica_host += usize::from(share_host(replica, &members[sibling]));
+            }
+        }
+        overlap
+    }
+}
+
+fn share_host(one: &Member, other: &Member) -> bool {
+    one.host == other.host
+}
+
+fn share_zone(one: &Member, other: &Member) -> bool {
+    one.zone == other.zone && (!one.zone.is_empty() || share_host(one, other))
+}
 
 /// The slots of each primary, and the primary of each replica. Nodes are given by index.
 #[derive(Debug, PartialEq, Eq)]
@@ -17,15 +53,24 @@ pub struct Layout {
     pub primaries: Vec<(usize, SlotSet)>,
     /// The replicas with their primaries.
     pub replicas: Vec<(usize, usize)>,
+    /// The nodes that only join.
+    pub arbiters: Vec<usize>,
 }
 
 impl Layout {
-    /// Spreads `count` primaries and their replicas over the nodes, which are on these hosts.
-    pub fn spread(hosts: &[&str], count: usize) -> Layout {
-        // One node of each host after the other.
-        let mut order: Vec<usize> = (0..hosts.len()).collect();
-        order.sort_by_key(|&at| hosts[..at].iter().filter(|host| **host == hosts[at]).count());
-        let (primaries, others) = order.split_at(count.min(order.len()));
+    /// Makes shards of these members, with at least so many replicas each if they are enough for
+    /// one such shard. There is no primary if all are arbiters.
+    pub fn spread(
+        members: &[Member],
+        nodes: impl IntoIterator<Item = usize>,
+        replicas: usize,
+    ) -> Layout {
+        let (arbiters, order): (Vec<usize>, Vec<usize>) =
+            nodes.into_iter().partition(|&node| members[node].is_arbiter);
+        let order = interleave(members, &order, share_host);
+        let order = interleave(members, &order, share_zone);
+        let count = (order.len() / (replicas + 1)).max(1).min(order.len());
+        let (primaries, others) = order.split_at(count);
         let share = SLOT_COUNT as f64 / count as f64;
         let edge = |number: usize| (share * number as f64).round() as usize;
         let slots = |number: usize| {
@@ -36,10 +81,11 @@ impl Layout {
             .enumerate()
             .map(|(number, &replica)| (replica, primaries[number % primaries.len()]))
             .collect();
-        improve(hosts, &mut replicas);
+        improve(members, &mut replicas);
         Layout {
             primaries: primaries.iter().enumerate().map(|(at, &node)| (node, slots(at))).collect(),
             replicas,
+            arbiters,
         }
     }
 
@@ -52,36 +98,38 @@ impl Layout {
         let join = |node| Step::Join { node, learns: false };
         let replicate = |&(node, primary): &(usize, usize)| Step::Replicate { node, primary };
         let mut steps: Vec<Step> = self.primaries.iter().map(serve).collect();
-        steps.extend((1..self.primaries.len() + self.replicas.len()).map(join));
+        let count = self.primaries.len() + self.replicas.len() + self.arbiters.len();
+        steps.extend((1..count).map(join));
         steps.extend(self.replicas.iter().map(replicate));
         steps
     }
 }
 
-/// How bad it is if a host fails; 0: no shard loses two nodes.
-pub fn cost(hosts: &[&str], replicas: &[(usize, usize)]) -> usize {
-    let mut cost = 0;
-    for (at, &(replica, primary)) in replicas.iter().enumerate() {
-        cost += SAME_HOST * usize::from(hosts[replica] == hosts[primary]);
-        let before = replicas[..at].iter();
-        let shares =
-            |other: &&(usize, usize)| other.1 == primary && hosts[other.0] == hosts[replica];
-        cost += before.filter(shares).count();
-    }
-    cost
+/// Orders nodes so that the first of each group come first, then the second of each, and so on.
+fn interleave(
+    members: &[Member],
+    nodes: &[usize],
+    share_group: fn(&Member, &Member) -> bool,
+) -> Vec<usize> {
+    let mut order = nodes.to_vec();
+    order.sort_by_cached_key(|&node| {
+        let earlier = nodes.iter().take_while(|&&other| other != node);
+        earlier.filter(|&&other| share_group(&members[node], &members[other])).count()
+    });
+    order
 }
 
 /// Exchanges the primaries of two replicas as long as that helps.
-fn improve(hosts: &[&str], replicas: &mut [(usize, usize)]) {
-    let mut best = cost(hosts, replicas);
+fn improve(members: &[Member], replicas: &mut [(usize, usize)]) {
+    let mut best = Overlap::of(members, replicas);
     let mut has_changed = true;
-    while has_changed && best > 0 {
+    while has_changed && best > Overlap::default() {
         has_changed = false;
         for first in 0..replicas.len() {
             for second in first + 1..replicas.len() {
                 let before = (replicas[first].1, replicas[second].1);
                 (replicas[first].1, replicas[second].1) = (before.1, before.0);
-                let now = cost(hosts, replicas);
+                let now = Overlap::of(members, replicas);
                 if now < best {
                     (best, has_changed) = (now, true);
                 } else {
@@ -97,9 +145,19 @@ mod tests {
     use super::*;
     use crate::view::show_slots;
 
+    /// A member for each letter of `hosts`.
+    fn members(hosts: &str, zones: &str) -> Vec<Member> {
+        let member = |at: usize| Member {
+            host: hosts[at..=at].to_owned(),
+            zone: zones.get(at..=at).unwrap_or_default().to_owned(),
+            ..Member::default()
+        };
+        (0..hosts.len()).map(member).collect()
+    }
+
     #[test]
     fn slots_are_dealt_as_scripts_expect() {
-        let plan = Layout::spread(&["a"; 6], 3);
+        let plan = Layout::spread(&members("aaaaaa", ""), 0..6, 1);
         let slots: Vec<String> =
             plan.primaries.iter().map(|(_, slots)| show_slots(slots)).collect();
         assert_eq!(slots, ["[0-5460]", "[5461-10922]", "[10923-16383]"]);
@@ -107,15 +165,32 @@ mod tests {
     }
 
     #[test]
-    fn no_host_takes_a_shard_with_it() {
-        for (hosts, count) in [
-            (vec!["a", "a", "b", "b", "c", "c"], 3),
-            (vec!["a", "b", "c", "a", "b", "c", "a", "b", "c"], 3),
-            (vec!["a", "a", "a", "b", "b", "b"], 3),
+    fn no_zone_or_host_takes_a_shard_with_it() {
+        for (hosts, zones, replicas) in [
+            ("aabbcc", "", 1),
+            ("abcabcabc", "", 2),
+            ("aaabbb", "", 1),
+            ("abcdef", "xyzxyz", 1),
+            ("abcdef", "xxyyzz", 1),
+            ("abcdefghi", "xxxyyyzzz", 2),
+            ("aabbccdd", "xxxxyyyy", 1),
         ] {
-            let plan = Layout::spread(&hosts, count);
-            assert!(cost(&hosts, &plan.replicas) < SAME_HOST, "{hosts:?}: {plan:?}");
+            let members = members(hosts, zones);
+            let plan = Layout::spread(&members, 0..hosts.len(), replicas);
+            assert_eq!(
+                Overlap::of(&members, &plan.replicas),
+                Overlap::default(),
+                "{hosts} {zones}"
+            );
             assert_eq!(plan.primaries.len() + plan.replicas.len(), hosts.len());
         }
+    }
+
+    #[test]
+    fn hosts_decide_within_one_zone() {
+        let members = members("aabbcc", "xxxxxx");
+        let plan = Layout::spread(&members, 0..6, 1);
+        assert_eq!(plan.primaries.iter().map(|(node, _)| *node).collect::<Vec<_>>(), [0, 2, 4]);
+        assert_eq!(Overlap::of(&members, &plan.replicas).primary_host, 0);
     }
 }

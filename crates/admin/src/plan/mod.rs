@@ -5,5 +5,5 @@ mod layout;
 mod steps;
 
 pub use balance::weigh;
-pub use layout::{Layout, SAME_HOST, cost};
+pub use layout::{Layout, Overlap};
 pub use steps::{Goal, Member, PlanError, Step, after, imbalance, plan, uncovered};

@@ -5,7 +5,7 @@
 use tessera_slot::{SLOT_COUNT, SlotSet};
 
 use super::balance::{Move, Side, spread, surplus};
-use super::layout::Layout;
+use super::layout::{Layout, Overlap};
 
 /// A node, as far as planning needs to know it. Nodes are named by their indexes in a list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -14,8 +14,12 @@ pub struct Member {
     pub id: String,
     /// Its address as `host:port`.
     pub place: String,
-    /// The host of that address.
+    /// Its `cluster-host-id`, or else its IP.
     pub host: String,
+    /// Its availability zone; empty if it has none.
+    pub zone: String,
+    /// It only votes, and refuses slots and replicas.
+    pub is_arbiter: bool,
     /// Its primary's index; `None` for a primary.
     pub replica_of: Option<usize>,
     /// The slots that it serves.
@@ -95,6 +99,12 @@ pub enum PlanError {
     /// The replacement has no primary to replicate.
     #[error("there is no primary with slots")]
     NoPrimary,
+    /// No node of a new cluster can serve slots.
+    #[error("all nodes are arbiters, which cannot serve slots")]
+    OnlyArbiters,
+    /// An arbiter is to replace a data node, or the reverse.
+    #[error("{0} is an arbiter, and the other node is not. Use grow and shrink")]
+    OneArbiter(String),
     /// Some slots have no reachable owner; this is their number.
     #[error(
         "No node that answers has the other {0} slots. Start theirs again, or let \
@@ -131,8 +141,10 @@ fn moves(moves: Vec<Move>, nodes: &[usize]) -> impl Iterator<Item = Step> {
 }
 
 fn create(members: &[Member], replicas: usize) -> Result<Vec<Step>, PlanError> {
-    let hosts: Vec<&str> = members.iter().map(|member| member.host.as_str()).collect();
-    let deal = Layout::spread(&hosts, (members.len() / (replicas + 1)).max(1));
+    let deal = Layout::spread(members, 0..members.len(), replicas);
+    if deal.primaries.is_empty() {
+        return Err(PlanError::OnlyArbiters);
+    }
     let foreign = |node: usize| PlanError::OtherLayout(members[node].place.clone());
     let mut steps = Vec::new();
     for step in deal.steps() {
@@ -165,11 +177,9 @@ fn grow(
     // Nodes that got slots before an interruption stay primaries.
     let mut new = new.to_vec();
     new.sort_by_key(|&node| members[node].slots.is_empty());
-    let hosts: Vec<&str> = new.iter().map(|&node| members[node].host.as_str()).collect();
-    let deal = Layout::spread(&hosts, (new.len() / (replicas + 1)).max(1));
-    let primaries: Vec<usize> = deal.primaries.iter().map(|(at, _)| new[*at]).collect();
-    let new_replicas: Vec<(usize, usize)> =
-        deal.replicas.iter().map(|(at, primary)| (new[*at], new[*primary])).collect();
+    let deal = Layout::spread(members, new.iter().copied(), replicas);
+    let primaries: Vec<usize> = deal.primaries.iter().map(|(node, _)| *node).collect();
+    let new_replicas = deal.replicas;
     if let Some((node, _)) = new_replicas.iter().find(|(node, _)| !members[*node].slots.is_empty())
     {
         return Err(PlanError::HasSlots(members[*node].place.clone()));
@@ -179,6 +189,10 @@ fn grow(
     }
     let mut steps: Vec<Step> =
         primaries.iter().filter_map(|&node| join(members, node, true)).collect();
+    steps.extend(deal.arbiters.iter().filter_map(|&node| join(members, node, false)));
+    if primaries.is_empty() {
+        return Ok(steps);
+    }
     steps.extend(new_replicas.iter().filter_map(|(node, _)| join(members, *node, false)));
     steps.extend(
         new_replicas.iter().filter_map(|&(node, primary)| replicate(members, node, primary)),
@@ -209,7 +223,7 @@ fn shrink(members: &[Member], leaving: &[usize], weights: &[f64]) -> Result<Vec<
     };
     let sides: Vec<Side> = nodes.iter().map(side).collect();
     let mut steps: Vec<Step> = moves(spread(&sides, weights), &nodes).collect();
-    // Replicas that lose their primary go to where fewest are.
+    // Replicas that lose their primary go to where fewest are, in another zone if possible.
     let mut replica_of: Vec<Option<usize>> =
         members.iter().map(|member| member.replica_of).collect();
     for node in (0..members.len()).filter(stays) {
@@ -218,7 +232,8 @@ fn shrink(members: &[Member], leaving: &[usize], weights: &[f64]) -> Result<Vec<
                 let own = (0..members.len()).filter(|at| replica_of[*at] == Some(primary));
                 own.filter(stays).count()
             };
-            let primary = heirs.iter().copied().min_by_key(|&heir| count(heir)).unwrap_or(heirs[0]);
+            let rank = |&heir: &usize| (count(heir), Overlap::of(members, &[(node, heir)]));
+            let primary = heirs.iter().copied().min_by_key(rank).unwrap_or(heirs[0]);
             replica_of[node] = Some(primary);
             steps.push(Step::Replicate { node, primary });
         }
@@ -265,6 +280,12 @@ fn replace(members: &[Member], old: usize, new: usize) -> Result<Vec<Step>, Plan
         return Err(PlanError::PrimaryDown(members[old].place.clone()));
     }
     let leave = Step::Leave { node: old };
+    match (members[old].is_arbiter, members[new].is_arbiter) {
+        (true, true) => return Ok(join(members, new, false).into_iter().chain([leave]).collect()),
+        (true, false) => return Err(PlanError::OneArbiter(members[old].place.clone())),
+        (false, true) => return Err(PlanError::OneArbiter(place.clone())),
+        (false, false) => {}
+    }
     if primary == new {
         return Ok(vec![leave]);
     }
@@ -281,7 +302,8 @@ fn replace(members: &[Member], old: usize, new: usize) -> Result<Vec<Step>, Plan
                 (0..members.len()).filter(replica_of).count()
             };
             let serving = (0..members.len()).filter(|at| members[*at].is_serving());
-            serving.min_by_key(count).ok_or(PlanError::NoPrimary)?
+            let rank = |at: &usize| (count(at), Overlap::of(members, &[(new, *at)]));
+            serving.min_by_key(rank).ok_or(PlanError::NoPrimary)?
         }
     };
     let mut steps: Vec<Step> = join(members, new, false).into_iter().collect();

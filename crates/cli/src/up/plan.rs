@@ -104,6 +104,7 @@ impl Plan {
         };
         let replica = |node: u16| Some((node.into(), self.primary_of(node)?.into()));
         Layout {
+            arbiters: Vec::new(),
             primaries: (0..self.masters).map(primary).collect(),
             replicas: (0..self.node_count()).filter_map(replica).collect(),
         }

@@ -101,6 +101,27 @@ fn a_primary_leaves_and_its_replica_stays() {
 }
 
 #[test]
+fn an_arbiter_only_joins_and_leaves() {
+    let arbiter = |at| Member { is_arbiter: true, ..member(at) };
+    assert_eq!(plan(&[arbiter(0)], &Goal::Create(0), &EVEN), Err(PlanError::OnlyArbiters));
+    let mut members = carry_out(&[arbiter(0), member(1), member(2)], &Goal::Create(1));
+    assert_eq!(slots(&members), [0, SLOT_COUNT, 0]);
+    assert_eq!([members[0].replica_of, members[2].replica_of], [None, Some(1)]);
+
+    members.extend([arbiter(3), member(4)]);
+    let join = Step::Join { node: 3, learns: false };
+    assert_eq!(plan(&members, &Goal::Grow(vec![3], 0), &EVEN), Ok(vec![join.clone()]));
+    assert_eq!(slots(&carry_out(&members, &Goal::Grow(vec![3, 4], 0))), [0, 8192, 0, 0, 8192]);
+    assert_eq!(
+        plan(&members, &Goal::Replace(0, 3), &EVEN),
+        Ok(vec![join, Step::Leave { node: 0 }])
+    );
+    for goal in [Goal::Replace(0, 4), Goal::Replace(2, 3)] {
+        assert!(matches!(plan(&members, &goal, &EVEN), Err(PlanError::OneArbiter(_))));
+    }
+}
+
+#[test]
 fn who_cannot_leave_stays() {
     let members = cluster(3);
     assert!(plan(&members, &Goal::Shrink(vec![0, 1, 2]), &EVEN).is_err());

@@ -4,15 +4,16 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use tessera_admin::create::{self, NewNodes, Stage};
-use tessera_admin::plan::{Layout, SAME_HOST, Step, cost};
+use tessera_admin::plan::{Layout, Overlap, PlanError, Step};
 use tessera_admin::view::{parse_nodes, show_slots};
+use tessera_admin::voting::will_be_named;
 use tessera_client::{info_field, without_login};
 
 use super::check::check;
 use super::nodes::{Cluster, Node};
-use super::plan::ended_by;
+use super::plan::{ended_by, look};
 use super::replicas::warn_of_unlinked;
-use super::{Manager, Tone, read_place};
+use super::{Manager, Tone, read_place, voters};
 use crate::console::options::text;
 use crate::console::session::Failure;
 use crate::console::stop::Stop;
@@ -36,8 +37,14 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
         cluster.nodes.push(node);
     }
     let (count, replicas) = (cluster.nodes.len(), manager.options.replicas);
-    let primaries = (count / (replicas + 1)).max(1);
-    if primaries < 3 {
+    let members = look::members(&mut cluster, &[])?;
+    let plan = Layout::spread(&members, 0..count, replicas);
+    let primaries = plan.primaries.len();
+    if primaries == 0 {
+        return manager.fail(&format!("[ERR] {}.", PlanError::OnlyArbiters));
+    }
+    if primaries < 3 && (count < 3 || !will_be_named(cluster.nodes.iter_mut().map(Node::session))?)
+    {
         let (word, other) = (manager.names.primaries(), manager.names.replica());
         manager.say(
             Tone::Step,
@@ -57,14 +64,13 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
         }
     }
     manager.step(&format!("Performing hash slots allocation on {count} node(s)..."));
-    let hosts: Vec<&str> = cluster.nodes.iter().map(|node| node.host.as_str()).collect();
-    let plan = Layout::spread(&hosts, primaries);
-    show_plan(manager, &cluster, &plan);
+    show_plan(manager, &cluster, &plan, Overlap::of(&members, &plan.replicas));
     if !manager.confirm("Can I set the above configuration?", false)? {
         return Ok(());
     }
     form(manager, &mut cluster, &plan.steps(), None)?;
     warn_of_unlinked(manager, &mut cluster, plan.replicas.iter().map(|&(at, _)| at).collect());
+    voters::await_settled(manager, &mut cluster, None)?;
     let first = &cluster.nodes[0];
     let mut cluster = Cluster::load(manager, &first.host, first.port)?;
     check(manager, &mut cluster, false, false)?;
@@ -85,7 +91,7 @@ pub(super) fn expect_empty(manager: &Manager, node: &mut Node) -> Result<(), Fai
     ))
 }
 
-fn show_plan(manager: &Manager, cluster: &Cluster, plan: &Layout) {
+fn show_plan(manager: &Manager, cluster: &Cluster, plan: &Layout, overlap: Overlap) {
     let mut word = manager.names.primary().to_owned();
     word[..1].make_ascii_uppercase();
     let place = |at: usize| cluster.nodes[at].place();
@@ -99,20 +105,11 @@ fn show_plan(manager: &Manager, cluster: &Cluster, plan: &Layout) {
     for &(replica, primary) in &plan.replicas {
         lines.push_str(&format!("Adding replica {} to {}\n", place(replica), place(primary)));
     }
-    manager.print(lines);
-    let hosts: Vec<&str> = cluster.nodes.iter().map(|node| node.host.as_str()).collect();
-    let (replica, primary) = (manager.names.replica(), manager.names.primary());
-    match cost(&hosts, &plan.replicas) {
-        0 => {}
-        SAME_HOST.. => manager.say(
-            Tone::Warning,
-            &format!("[WARNING] Some {replica}s are in the same host as their {primary}"),
-        ),
-        _ => manager.say(
-            Tone::Warning,
-            &format!("[WARNING] Some {replica}s of the same {primary} are in the same host"),
-        ),
+    for &arbiter in &plan.arbiters {
+        lines.push_str(&format!("Adding arbiter {}\n", place(arbiter)));
     }
+    manager.print(lines);
+    warn_of_overlap(manager, overlap);
     let mut lines = String::new();
     for (at, node) in cluster.nodes.iter().enumerate() {
         let (id, place) = (&node.id, node.place());
@@ -128,6 +125,18 @@ fn show_plan(manager: &Manager, cluster: &Cluster, plan: &Layout) {
         }
     }
     manager.print(lines);
+}
+
+fn warn_of_overlap(manager: &Manager, overlap: Overlap) {
+    let primary = manager.names.primary();
+    let what = match overlap {
+        Overlap { primary_host: 1.., .. } => format!("are in the same host as their {primary}"),
+        Overlap { primary_zone: 1.., .. } => format!("are in the same zone as their {primary}"),
+        Overlap { replica_host: 1.., .. } => format!("of the same {primary} are in the same host"),
+        Overlap { replica_zone: 1.., .. } => format!("of the same {primary} are in the same zone"),
+        _ => return,
+    };
+    manager.say(Tone::Warning, &format!("[WARNING] Some {}s {what}", manager.names.replica()));
 }
 
 /// Creates the cluster. `apply` passes its `stop`; `create` has none, and prints redis-cli's texts.

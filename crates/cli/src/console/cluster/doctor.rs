@@ -3,10 +3,12 @@
 use tessera_admin::checkup::Checkup;
 use tessera_admin::doctor::{Finding, examine, json};
 use tessera_admin::survey::Survey;
+use tessera_admin::survival::{Forecast, forecasts};
 
 use super::{Manager, Tone, unreachable};
 use crate::console::screen;
 use crate::console::session::Failure;
+use crate::table::columns;
 
 /// Looks at a cluster. The exit code is 1 if something does not work.
 pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failure> {
@@ -15,12 +17,26 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
     if manager.wants_json() {
         screen::print(format!("{:#}\n", json(&findings)));
     } else {
+        screen::print(format!("{}\n", survival_table(&survey)));
         show_findings(manager, &findings);
     }
     match findings.iter().any(|finding| finding.is_urgent) {
         true => Err(Failure::Silent),
         false => Ok(()),
     }
+}
+
+/// Says for each zone and host whether the cluster survives its loss.
+fn survival_table(survey: &Survey) -> String {
+    let mut rows = vec![["loss of", "the cluster"].map(str::to_owned)];
+    for Forecast { domain, name, problems } in forecasts(survey) {
+        let outcome = match problems.is_empty() {
+            true => "survives".to_owned(),
+            false => format!("fails: {}", problems.join("; ")),
+        };
+        rows.push([format!("{} {name}", domain.word()), outcome]);
+    }
+    columns(&rows)
 }
 
 /// Asks every node for all that the findings need.

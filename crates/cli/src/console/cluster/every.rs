@@ -32,7 +32,7 @@ fn load_chosen(manager: &mut Manager, words: &[Vec<u8>]) -> Result<Cluster, Fail
         true => !manager.options.only_replicas,
         false => !manager.options.only_primaries,
     };
-    cluster.nodes.retain(|node| is_chosen(node.is_primary()));
+    cluster.nodes.retain(|node| is_chosen(node.primary.is_none()));
     cluster.missing.retain(|node| is_chosen(node.primary.is_none()));
     for node in &mut cluster.nodes {
         node.session().connection()?.set_timeout(COMMAND_TIMEOUT)?;

@@ -12,7 +12,7 @@ const READ_ONLY: [&str; 6] = ["status", "doctor", "watch", "check", "info", "hel
 /// The limiting options, each with the subcommands that obey it. `plan` counts as `apply`.
 /// No subcommand obeys the other options of [`MODES`].
 const OBEYED_BY: &[(&str, &[&str])] = &[
-    ("--cluster-simulate", &["rebalance", "apply", "restore"]),
+    ("--cluster-simulate", &["rebalance", "apply", "restore", "recover"]),
     ("--pattern", &["import"]),
     ("--quoted-pattern", &["import"]),
     ("-n", &["call"]),

@@ -9,7 +9,7 @@ use super::create::{await_join, expect_empty, meet};
 use super::downgrade::Downgrades;
 use super::nodes::{Cluster, Node};
 use super::replicas::warn_of_unlinked;
-use super::{Manager, place, released};
+use super::{Manager, place, released, voters};
 use crate::console::options::text;
 use crate::console::session::Failure;
 
@@ -34,9 +34,13 @@ pub(super) fn add(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
     };
     let (mut node, _) = Node::connect(manager, &host, port)?;
     expect_empty(manager, &mut node)?;
-    if primary.is_none() {
+    if primary.is_some() && node.is_arbiter() {
+        return manager.fail(&format!("[ERR] The arbiter {host}:{port} cannot be a replica."));
+    }
+    if primary.is_none() && !node.is_arbiter() {
         // A replica gets them from its primary.
-        copy_functions(manager, &mut cluster.nodes[0], &mut node)?;
+        let source = function_source(&cluster);
+        copy_functions(manager, &mut cluster.nodes[source], &mut node)?;
     }
     manager.step(&format!("Send CLUSTER MEET to node {host}:{port} to make it join the cluster."));
     node.ask(&meet(manager, &cluster.nodes[0])?)?;
@@ -58,7 +62,7 @@ pub(super) fn add(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
 fn find_primary(manager: &Manager, cluster: &Cluster) -> Result<usize, Failure> {
     let word = manager.names.primary();
     if let Some(id) = &manager.options.primary_id {
-        return match cluster.find(id) {
+        return match cluster.find(id).filter(|&at| !cluster.nodes[at].is_arbiter()) {
             Some(at) => Ok(at),
             None => manager.fail(&format!("[ERR] No such {word} ID {id}")),
         };
@@ -69,6 +73,11 @@ fn find_primary(manager: &Manager, cluster: &Cluster) -> Result<usize, Failure> 
     let place = cluster.nodes[at].place();
     manager.print(format!("Automatically selected {word} {place}\n"));
     Ok(at)
+}
+
+/// The place of a member that has the cluster's functions.
+pub(super) fn function_source(cluster: &Cluster) -> usize {
+    cluster.nodes.iter().position(|node| !node.is_arbiter()).unwrap_or(0)
 }
 
 /// Functions are not part of any slot: each primary has all of them.
@@ -118,6 +127,7 @@ pub(super) fn remove(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Fai
     if let Some(text) = released::removal_error(&mut cluster, &id)? {
         return manager.fail(&text);
     }
+    voters::prepare_removal(manager, &mut cluster, &id, None)?;
     let mut reached = cluster.find(&id).map(|at| cluster.nodes.remove(at));
     if let Some(node) = reached.as_mut().filter(|node| node.is_primary()) {
         let imported = node.importing.keys().copied().collect();

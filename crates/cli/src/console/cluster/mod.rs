@@ -25,6 +25,7 @@ pub(crate) mod options;
 mod owners;
 mod plan;
 mod rebalance;
+mod recover;
 mod released;
 mod replicas;
 mod report;
@@ -34,6 +35,7 @@ mod status;
 mod unreachable;
 mod values;
 mod verify;
+mod voters;
 pub(crate) mod watch;
 mod whole;
 
@@ -150,6 +152,14 @@ static SUBCOMMANDS: &[Subcommand] = &[
                --cluster-fix-with-unreachable-masters, --cluster-replace, \
                --cluster-allow-durability-loss",
         run: |manager, words| check::run(manager, words, true),
+    },
+    Subcommand {
+        name: "recover",
+        arity: -1,
+        words: NODE,
+        help: "Continue with the surviving nodes when the majority is gone for good, after showing \
+               what may be lost. --cluster-yes, --cluster-simulate",
+        run: recover::run,
     },
     Subcommand {
         name: "reshard",

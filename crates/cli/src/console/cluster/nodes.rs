@@ -7,6 +7,7 @@ use tessera_admin::Refusal;
 use tessera_admin::handover::Handover;
 use tessera_admin::survey::{self, Missing, Survey};
 use tessera_admin::view::{SeenNode, parse_nodes, show_slots};
+use tessera_admin::voting::Voting;
 use tessera_client::{Reply, encode, info_field};
 use tessera_slot::{Slot, SlotSet};
 
@@ -68,6 +69,8 @@ pub(super) struct Node {
     pub(super) migrating: BTreeMap<Slot, String>,
     /// Slots that it gets, and from whom.
     pub(super) importing: BTreeMap<Slot, String>,
+    /// Its latest report about the voters.
+    pub(super) voting: Voting,
     session: Session,
 }
 
@@ -117,6 +120,7 @@ impl Node {
             slots: SlotSet::EMPTY,
             migrating: BTreeMap::new(),
             importing: BTreeMap::new(),
+            voting: Voting::ask(&mut session)?,
             session,
         };
         node.learn(own);
@@ -155,8 +159,13 @@ impl Node {
         format!("{}:{}", self.host, self.port)
     }
 
+    /// Whether it can serve slots. An arbiter only looks like a primary.
     pub(super) fn is_primary(&self) -> bool {
-        self.primary.is_none()
+        self.primary.is_none() && !self.is_arbiter()
+    }
+
+    pub(super) fn is_arbiter(&self) -> bool {
+        self.voting.arbiters.contains(&self.id)
     }
 
     /// Sends a command, and gives the reply, whatever it is.
@@ -287,7 +296,7 @@ impl Node {
 
     /// Some lines about it. `replicas`: how many follow it.
     pub(super) fn describe(&self, indent: &str, replicas: usize) -> String {
-        let mark = if self.is_primary() { 'M' } else { 'S' };
+        let mark = if self.primary.is_none() { 'M' } else { 'S' };
         let (id, place, slots) = (&self.id, self.place(), show_slots(&self.slots));
         let (count, flags) = (self.slots.len(), self.flags.join(","));
         let mut lines = format!(
@@ -436,7 +445,13 @@ impl Cluster {
 
     /// How many primaries cannot be reached.
     pub(super) fn missing_primaries(&self) -> usize {
-        self.missing.iter().filter(|missing| missing.primary.is_none()).count()
+        let missing = self.missing.iter();
+        missing.filter(|node| node.primary.is_none() && !self.is_arbiter(&node.id)).count()
+    }
+
+    /// Whether the node with this id is an arbiter. It may be missing.
+    pub(super) fn is_arbiter(&self, id: &str) -> bool {
+        self.nodes.iter().flat_map(|node| &node.voting.arbiters).any(|arbiter| arbiter == id)
     }
 
     /// The place of the node with this id in `nodes`.

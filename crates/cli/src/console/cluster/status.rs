@@ -2,6 +2,8 @@
 
 use tessera_admin::doctor::{examine, json as findings_json};
 use tessera_admin::survey::{NodeStatus, Survey, lag, nodes_json};
+use tessera_admin::survival::{Forecast, forecasts};
+use tessera_admin::voting::Rule;
 use tessera_slot::{SLOT_COUNT, Slot};
 
 use super::Manager;
@@ -21,8 +23,12 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
     let survey = full_survey(manager, words)?;
     let findings = examine(&survey);
     if manager.wants_json() {
-        let nodes = nodes_json(&survey);
-        let all = serde_json::json!({ "nodes": nodes, "findings": findings_json(&findings) });
+        let all = serde_json::json!({
+            "nodes": nodes_json(&survey),
+            "voting": survey.voting().json(&survey),
+            "survival": forecasts(&survey).iter().map(Forecast::json).collect::<Vec<_>>(),
+            "findings": findings_json(&findings),
+        });
         screen::print(format!("{all:#}\n"));
         return Ok(());
     }
@@ -30,8 +36,23 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>]) -> Result<(), Failur
     if survey.is_durable() {
         screen::print(format!("{}\n", columns(&durable_rows(&survey, |_| true))));
     }
+    screen::print(format!("  voters  {}\n\n", voters(&survey)));
     show_findings(manager, &findings);
     Ok(())
+}
+
+/// The rule in force, with the named voters.
+fn voters(survey: &Survey) -> String {
+    let voting = survey.voting();
+    let mut named = survey.places_of(&voting.voters);
+    if !voting.joining.is_empty() {
+        named.push_str(&format!(", changing to {}", survey.places_of(&voting.joining)));
+    }
+    match voting.rule {
+        Rule::Primaries => "the primaries with slots".to_owned(),
+        Rule::Switching => format!("switching: the primaries with slots, and {named}"),
+        Rule::Named => format!("named: {named}"),
+    }
 }
 
 /// Each character is a part of all slots: the shard that has most of it, or a dot.
@@ -90,6 +111,12 @@ pub(super) fn rows(
                 last(node),
             ]);
         }
+    }
+    for node in survey.nodes.iter().filter(|node| node.is_arbiter()) {
+        let memory = human(node.memory);
+        let rate = node.rate.to_string();
+        let row = ["", &node.place, "arbiter", "", "", &memory, &rate, "", &last(node)];
+        rows.push(row.map(str::to_owned));
     }
     rows
 }

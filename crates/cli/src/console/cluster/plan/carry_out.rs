@@ -17,7 +17,7 @@ use super::{Moving, total};
 use crate::console::cluster::evictions::Evictions;
 use crate::console::cluster::moving::{MoveMode, move_slot};
 use crate::console::cluster::nodes::{Cluster, Node};
-use crate::console::cluster::{Manager, create, fix, members, released, replicas, whole};
+use crate::console::cluster::{Manager, create, fix, members, released, replicas, voters, whole};
 use crate::console::session::Failure;
 use crate::console::stop::Stop;
 
@@ -119,7 +119,7 @@ impl<'a> Work<'a> {
                     self.note_new_replica(*node)?;
                 }
             }
-            return self.await_data();
+            return self.await_ready();
         }
         for step in steps {
             ended_by(self.stop)?;
@@ -132,7 +132,7 @@ impl<'a> Work<'a> {
             self.take(step)?;
         }
         self.settle()?;
-        self.await_data()
+        self.await_ready()
     }
 
     fn take(&mut self, step: &Step) -> Result<(), Failure> {
@@ -187,13 +187,14 @@ impl<'a> Work<'a> {
 
     fn join(&mut self, node: usize, learns: bool) -> Result<(), Failure> {
         let at = self.find(node)?;
-        // The first is a member, or the one that a new cluster begins with.
-        let (known, others) = self.cluster.nodes.split_at_mut(1);
-        let new = &mut others[at - 1];
         if learns {
-            members::copy_functions(self.manager, &mut known[0], new)?;
+            let source = members::function_source(&self.cluster);
+            let [known, new] = self.cluster.pair((source, at));
+            members::copy_functions(self.manager, known, new)?;
         }
-        new.ask(&create::meet(self.manager, &known[0])?)?;
+        // The first is a member, or the one that a new cluster begins with.
+        let meet = create::meet(self.manager, &self.cluster.nodes[0])?;
+        self.cluster.nodes[at].ask(&meet)?;
         self.joining.push(node);
         Ok(())
     }
@@ -272,8 +273,15 @@ impl<'a> Work<'a> {
         Ok(true)
     }
 
+    /// Waits until the cluster is ready for a failure: replicas have data, and voters are chosen.
+    pub(super) fn await_ready(&mut self) -> Result<(), Failure> {
+        self.await_data()?;
+        voters::await_settled(self.manager, &mut self.cluster, Some(self.stop))?;
+        Ok(())
+    }
+
     /// Waits until new replicas have the data of their primaries.
-    pub(super) fn await_data(&mut self) -> Result<(), Failure> {
+    fn await_data(&mut self) -> Result<(), Failure> {
         let syncing = std::mem::take(&mut self.syncing);
         let replicas = syncing.iter().filter_map(|id| self.cluster.find(id)).collect();
         replicas::await_data(self.manager, &mut self.cluster, replicas, self.stop)
@@ -317,6 +325,7 @@ impl<'a> Work<'a> {
         if let Some(text) = released::removal_error(&mut self.cluster, &id)? {
             return self.manager.fail(&text);
         }
+        voters::prepare_removal(self.manager, &mut self.cluster, &id, Some(self.stop))?;
         let mut gone: Option<Node> = self.cluster.find(&id).map(|at| self.cluster.nodes.remove(at));
         members::forget(self.manager, &mut self.cluster, &id)?;
         gone.as_mut().map_or(Ok(()), |gone| members::reset(self.manager, gone))

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use tessera_admin::migration;
 use tessera_admin::plan::Member;
 use tessera_admin::view::SeenNode;
-use tessera_client::without_login;
+use tessera_client::{info_field, without_login};
 use tessera_slot::SlotSet;
 
 use super::Moving;
@@ -98,13 +98,32 @@ fn connect(manager: &Manager, word: &[u8]) -> Result<(Node, Vec<SeenNode>), Fail
     Node::connect(manager, &host, port)
 }
 
+/// The name of a node's machine. A node that has met no other may not know its IP.
+fn host_of(node: &Node) -> String {
+    if !node.voting.host.is_empty() {
+        return node.voting.host.clone();
+    }
+    let addresses = tessera_client::resolve(&node.host, node.port, false).unwrap_or_default();
+    addresses.first().map_or_else(|| node.host.clone(), |address| address.ip().to_string())
+}
+
 /// All nodes, those that do not reply last.
-pub(super) fn members(cluster: &Cluster, new: &[String]) -> Vec<Member> {
-    let up = cluster.nodes.iter().map(|node| {
+pub(in super::super) fn members(
+    cluster: &mut Cluster,
+    new: &[String],
+) -> Result<Vec<Member>, Failure> {
+    let mut zones = Vec::new();
+    for node in &mut cluster.nodes {
+        let info = node.try_ask(&["INFO", "server"])?.text().unwrap_or_default();
+        zones.push(info_field(&info, "availability_zone").unwrap_or_default().to_owned());
+    }
+    let up = cluster.nodes.iter().zip(zones).map(|(node, zone)| {
         let member = Member {
             id: node.id.clone(),
             place: node.place(),
-            host: node.host.clone(),
+            host: host_of(node),
+            zone,
+            is_arbiter: node.is_arbiter(),
             slots: node.slots.clone(),
             is_new: new.contains(&node.id),
             ..Member::default()
@@ -117,6 +136,7 @@ pub(super) fn members(cluster: &Cluster, new: &[String]) -> Vec<Member> {
             place: node.place.clone(),
             host: node.host.clone(),
             slots: node.slots.clone(),
+            is_arbiter: cluster.is_arbiter(&node.id),
             is_down: true,
             ..Member::default()
         };
@@ -127,7 +147,7 @@ pub(super) fn members(cluster: &Cluster, new: &[String]) -> Vec<Member> {
     for (member, primary) in members.iter_mut().zip(primaries) {
         member.replica_of = primary.and_then(|primary| ids.iter().position(|id| *id == primary));
     }
-    members
+    Ok(members)
 }
 
 /// The members that are named by their addresses, or by how their ids begin. Those that have left

@@ -6,7 +6,7 @@
 //! it was interrupted.
 
 mod carry_out;
-mod look;
+pub(super) mod look;
 pub(super) mod measure;
 pub(super) mod progress;
 mod risks;
@@ -66,6 +66,8 @@ struct Plan {
     downgrades: Downgrades,
     /// The ids of the new nodes that an earlier call has made replicas. They may lack the data.
     syncing: Vec<String>,
+    /// Whether the cluster will have fewer than three voters.
+    lacks_voters: bool,
 }
 
 /// Makes the plan and shows it. `does`: carries it out, too.
@@ -74,7 +76,7 @@ pub(super) fn run(manager: &mut Manager, words: &[Vec<u8>], does: bool) -> Resul
     let does = does && !manager.options.simulates;
     let mut plan = Plan::make(manager, words)?;
     if does && plan.is_empty() {
-        plan.work(manager, &Stop::at_interrupt()?)?.await_data()?;
+        plan.work(manager, &Stop::at_interrupt()?)?.await_ready()?;
     }
     if !manager.wants_json() {
         plan.show(manager);
@@ -223,7 +225,7 @@ impl Plan {
     fn make(manager: &mut Manager, words: &[Vec<u8>]) -> Result<Plan, Failure> {
         let (action, words) = Action::read(manager, words)?;
         let (mut cluster, new) = action.look(manager, words)?;
-        let mut members = look::members(&cluster, &new);
+        let mut members = look::members(&mut cluster, &new)?;
         let unfinished = look::unfinished(&mut cluster, &members)?;
         for Moving { from, to, slots, .. } in &unfinished {
             // It is planned as if they had arrived.
@@ -252,10 +254,13 @@ impl Plan {
             warnings: Vec::new(),
             downgrades: Downgrades::default(),
             syncing,
+            lacks_voters: false,
         };
         if let Some(goal) = goal {
             plan.steps = plan.choose(manager, &goal)?;
             plan.warnings = plan.risks()?;
+            plan.compare_users()?;
+            plan.lacks_voters = !plan.leaves_three_voters()?;
             plan.compare_protection()?;
         }
         Ok(plan)

@@ -6,10 +6,13 @@ use tessera_admin::plan::{Step, after};
 use tessera_admin::protection::Protection;
 use tessera_admin::size::sum;
 use tessera_admin::survey;
+use tessera_admin::voting::will_be_named;
+use tessera_client::{Reply, info_field};
 use tessera_slot::SlotSet;
 
 use super::Plan;
 use crate::console::cluster::downgrade::Downgrades;
+use crate::console::cluster::nodes::Node;
 use crate::console::cluster::{Manager, unreachable};
 use crate::console::session::Failure;
 use crate::table::human;
@@ -58,6 +61,43 @@ impl Plan {
         unreachable::protect(manager, &mut self.cluster, &emptied)
     }
 
+    /// Warns of each new node that lacks users of the cluster, and will not be sent them.
+    pub(super) fn compare_users(&mut self) -> Result<(), Failure> {
+        for step in &self.steps {
+            let Step::Join { node, .. } = step else { continue };
+            let Some(at) = self.cluster.find(&self.members[*node].id) else { continue };
+            let [member, new] = self.cluster.pair((0, at));
+            let is_shared = shared_settings(member)?.is_some_and(|state| state != "no");
+            if is_shared && shared_settings(new)?.is_some() {
+                continue;
+            }
+            let Some((wanted, present)) = users(member)?.zip(users(new)?) else { continue };
+            let lacking: Vec<&str> = wanted.difference(&present).map(String::as_str).collect();
+            if !lacking.is_empty() {
+                self.warnings.push(format!(
+                    "{} lacks {} of the cluster's users, such as {}. Their clients cannot log in \
+                     there: create the users first.",
+                    new.place(),
+                    lacking.len(),
+                    lacking[0]
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the cluster will have enough voters for a failover.
+    pub(super) fn leaves_three_voters(&mut self) -> Result<bool, Failure> {
+        let after = after(&self.members, &self.steps);
+        if after.iter().filter(|member| !member.slots.is_empty()).count() >= 3 {
+            return Ok(true);
+        }
+        let stays = |node: &&mut Node| after.iter().any(|member| member.id == node.id);
+        let staying: Vec<_> =
+            self.cluster.nodes.iter_mut().filter(stays).map(Node::session).collect();
+        Ok(staying.len() >= 3 && will_be_named(staying)?)
+    }
+
     /// A sentence for each risk.
     pub(super) fn risks(&mut self) -> Result<Vec<String>, Failure> {
         let after = after(&self.members, &self.steps);
@@ -98,4 +138,16 @@ impl Plan {
         }
         Ok(risks)
     }
+}
+
+/// A node's `cluster_shared_settings`; `None` if it does not know shared settings.
+fn shared_settings(node: &mut Node) -> Result<Option<String>, Failure> {
+    let info = node.try_ask(&["CLUSTER", "INFO"])?.text().unwrap_or_default();
+    Ok(info_field(&info, "cluster_shared_settings").map(str::to_owned))
+}
+
+/// The names of a node's users; `None` if it refuses to list them.
+fn users(node: &mut Node) -> Result<Option<BTreeSet<String>>, Failure> {
+    let reply = node.try_ask(&["ACL", "USERS"])?;
+    Ok(reply.array().map(|names| names.iter().filter_map(Reply::text).collect()))
 }

@@ -17,6 +17,9 @@ impl Plan {
             Step::Serve { node, slots } => {
                 format!("{} serves {} slots: {}", place(node), slots.len(), ranges(slots))
             }
+            Step::Join { node, .. } if self.members[*node].is_arbiter => {
+                format!("{} joins the cluster as an arbiter", place(node))
+            }
             Step::Join { node, .. } => format!("{} joins the cluster", place(node)),
             Step::Replicate { node, primary } => {
                 format!("{} becomes a replica of {}", place(node), place(primary))
@@ -53,8 +56,7 @@ impl Plan {
         let lines: String =
             lines.iter().enumerate().map(|(at, line)| format!("{:>3}. {line}\n", at + 1)).collect();
         manager.print(format!("{lines}\n{}\n", self.table()));
-        let after = after(&self.members, &self.steps);
-        if after.iter().filter(|member| !member.slots.is_empty()).count() < 3 {
+        if self.lacks_voters {
             manager.say(
                 Tone::Warning,
                 "[WARNING] With fewer than three primaries nobody takes over for one that fails.",

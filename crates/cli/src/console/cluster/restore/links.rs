@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use tessera_admin::Refusal;
 use tessera_admin::view::{SeenNode, parse_nodes};
+use tessera_admin::voting::Voting;
 use tessera_client::{Connection, Reply, info_field};
 use tessera_slot::{SLOT_COUNT, Slot};
 
@@ -93,12 +94,15 @@ impl Links {
     fn learn_from(&mut self, guide: usize) -> Result<(), Error> {
         let mut primaries = Vec::new();
         let mut covered = 0;
+        let info = self.ask(guide, &["CLUSTER", "INFO"])?.text().unwrap_or_default();
+        let arbiters = Voting::read(&info).arbiters;
         for seen in self.view(guide)?.iter().filter(|seen| seen.port != 0 && !seen.handshake) {
             let node = if seen.myself { guide } else { self.find(guide, &seen.host, seen.port) };
             let slots = seen.slots();
             slots.iter().for_each(|slot| self.owners[slot.index()] = node);
             covered += slots.len();
-            if seen.primary.is_none() && !(slots.is_empty() && (seen.failing || !seen.linked)) {
+            let is_primary = seen.primary.is_none() && !arbiters.contains(&seen.id);
+            if is_primary && !(slots.is_empty() && (seen.failing || !seen.linked)) {
                 primaries.push(node);
             }
         }
