@@ -32,7 +32,8 @@ function nodeOptions({ shards }, fits) {
     .flatMap((shard) =>
       shard.nodes.filter(fits).map(({ id, address, role, state }) => {
         const trouble = state === "up" ? "" : `, ${state}`;
-        return [id, `${address} (${role} of shard ${numberOf(shard)}${trouble})`];
+        const part = role === "arbiter" ? role : `${role} of shard ${numberOf(shard)}`;
+        return [id, `${address} (${part}${trouble})`];
       }),
     )
     .sort((a, b) => a[1].localeCompare(b[1], "en", { numeric: true }));

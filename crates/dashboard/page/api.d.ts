@@ -75,7 +75,16 @@ export interface Overview {
   /** The server is no cluster. Its shard is shown with all slots, and there are no actions. */
   standalone: boolean;
   durable: boolean;
-  /** By first slot. Shards without slots come last. */
+  /** Nodes are given by id. While the rule is `switching`, both kinds of voters are listed. */
+  voting: {
+    rule: "primaries" | "switching" | "named";
+    voters: string[];
+    settled: boolean;
+    /** The members that prevent the switch to named voters. */
+    waiting_for: string[];
+    arbiters: string[];
+  };
+  /** By first slot. Shards without slots come last, and each arbiter is listed as one. */
   shards: Shard[];
   moving: { slots: string; from: string; to: string; state: string }[];
   /** Newest first, at most 100. */
@@ -95,7 +104,7 @@ export interface Shard {
 export interface ClusterNode {
   id: string;
   address: string;
-  role: "primary" | "replica";
+  role: "primary" | "replica" | "arbiter";
   /** `failed`: the other nodes agree that it is down. A node that is down has its last figures. */
   state: "up" | "no answer" | "failed";
   version: string;

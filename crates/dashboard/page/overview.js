@@ -13,6 +13,12 @@ import { css, shardColour } from "./theme.js";
 /** With more shards than this the table scrolls, and those in trouble come first. */
 const FEW_SHARDS = 6;
 
+const RULES = {
+  primaries: "primaries vote",
+  switching: "voter rule is switching",
+  named: "named voters",
+};
+
 const mosaic = new Mosaic("Owner");
 const filter = new Filter();
 
@@ -45,14 +51,17 @@ function promotion(node) {
   return offered && button("Promote", promote, props);
 }
 
-/** @param {Shard} shard */
-function shardRows(shard) {
+/** @param {Shard} shard @param {string[]} voters */
+function shardRows(shard, voters) {
   const number = numberOf(shard);
+  const label = [
+    h("span.tile", { css: { background: css(shardColour(number)) } }, String(number)),
+    format.plural(slotCount(shard), "slot"),
+  ];
   const head = h(
     "th",
     { scope: "rowgroup", rowspan: shard.nodes.length, title: format.ranges(shard.slots) },
-    h("span.tile", { css: { background: css(shardColour(number)) } }, String(number)),
-    format.plural(slotCount(shard), "slot"),
+    shard.nodes[0]?.role === "arbiter" ? h("span.muted", {}, "none") : label,
   );
   const rows = shard.nodes.map((node, at) =>
     h(
@@ -65,7 +74,12 @@ function shardRows(shard) {
         node.address,
         node.zone && h("span.muted", {}, ` ${node.zone}`),
       ),
-      h("td", { class: node.role }, node.role),
+      h(
+        "td",
+        { class: node.role },
+        node.role,
+        voters.includes(node.id) && h("span.muted", {}, " votes"),
+      ),
       h("td", {}, condition(node)),
       h("td.number", {}, node.lag !== null && format.bytes(node.lag)),
       h("td.number", {}, format.compact(node.keys)),
@@ -78,7 +92,7 @@ function shardRows(shard) {
 }
 
 /** @param {Overview} overview */
-function shards({ shards: all, gaps: missing }) {
+function shards({ shards: all, gaps: missing, voting, standalone }) {
   const many = all.length > FEW_SHARDS;
   const rank = (/** @type {Shard} */ shard) => Number(many && shard.nodes.some(isTroubled));
   const matches = (/** @type {ClusterNode} */ node) =>
@@ -92,13 +106,16 @@ function shards({ shards: all, gaps: missing }) {
     h("th.act", { scope: "col" }, h("span.unseen", {}, "Action")),
   ];
   const up = allNodes().filter((node) => node.state === "up").length;
-  const summary = h("span.muted", {}, `${up} of ${format.plural(allNodes().length, "node")} up`);
+  const count = `${up} of ${format.plural(allNodes().length, "node")} up`;
+  const summary = h("span.muted", {}, standalone ? count : `${count}, ${RULES[voting.rule]}`);
+  const voters = voting.rule === "primaries" ? [] : voting.voters;
+  const bodies = shown.map((shard) => shardRows(shard, voters));
   const head = h("thead", {}, h("tr", {}, heads));
   return card(
     "Shards",
     [summary, many && filter.draw("Filter nodes")],
     gaps(missing),
-    scrolling("Nodes", h("table.shards", { "aria-label": "Nodes" }, head, shown.map(shardRows))),
+    scrolling("Nodes", h("table.shards", { "aria-label": "Nodes" }, head, bodies)),
     shown.length === 0 && empty("No node matches."),
   );
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tessera_admin::doctor::{self, Finding};
 use tessera_admin::survey::{Missing, NodeStatus, Survey};
+use tessera_admin::voting::Voting;
 use tessera_admin::watch::Scene;
 use tessera_slot::SLOT_COUNT;
 
@@ -33,13 +34,17 @@ impl Picture<'_> {
         let moving = moving.map(
             |one| json!({ "slots": one.slots, "from": one.from, "to": one.to, "state": one.state }),
         );
+        let survey = &self.scene.survey;
+        let current = survey.nodes.iter().filter(|node| self.is_up(node) || self.is_lost());
+        let voting = Voting::prevailing(current);
         json!({
             "time": crate::now_ms(),
             "health": { "state": state, "text": text },
             "last_contact": self.last_contact,
             "standalone": self.topology == Topology::Standalone,
-            "durable": self.scene.survey.is_durable(),
-            "shards": self.shards(),
+            "durable": survey.is_durable(),
+            "voting": voting.json(survey),
+            "shards": self.shards(&voting),
             "moving": moving.collect::<Value>(),
             "events": self.scene.events.iter().map(event).collect::<Value>(),
             "findings": doctor::json(&findings),
@@ -119,7 +124,7 @@ impl Picture<'_> {
     }
 
     /// The survey has the nodes shard by shard. A replica of an unknown node is a shard itself.
-    fn shards(&self) -> Value {
+    fn shards(&self, voting: &Voting) -> Value {
         let nodes = &self.scene.survey.nodes;
         let shard_of =
             |node: &'_ NodeStatus| node.replica_of.clone().unwrap_or_else(|| node.id.clone());
@@ -127,22 +132,27 @@ impl Picture<'_> {
         let shard = |nodes: &[NodeStatus]| {
             let ranges = nodes[0].slots.ranges();
             let ranges = ranges.map(|range| json!([range.start.number(), range.end.number()]));
-            let members = nodes.iter().map(|node| self.node(node, &nodes[0]));
+            let members = nodes.iter().map(|node| self.node(node, &nodes[0], voting));
             json!({ "slots": ranges.collect::<Value>(), "nodes": members.collect::<Value>() })
         };
         shards.map(shard).collect()
     }
 
-    fn node(&self, node: &NodeStatus, primary: &NodeStatus) -> Value {
+    fn node(&self, node: &NodeStatus, primary: &NodeStatus, voting: &Voting) -> Value {
         let reading = self.readings.get(&node.id).and_then(|reading| reading.as_ref().ok());
         let figures = reading.map(|reading| reading.figures);
         let is_replica = node.replica_of.is_some();
         let is_known = is_replica && figures.is_none_or(|figures| figures.are_known);
         let durability = primary.durability.as_ref().filter(|report| report.is_on());
+        let role = match is_replica {
+            true => "replica",
+            false if voting.arbiters.contains(&node.id) => "arbiter",
+            false => "primary",
+        };
         json!({
             "id": node.id,
             "address": node.place,
-            "role": if is_replica { "replica" } else { "primary" },
+            "role": role,
             "state": self.scene.down.get(&node.id).unwrap_or(&"up"),
             "version": node.version,
             "zone": node.zone,

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tessera_admin::checkup::Checkup;
 use tessera_admin::view::SeenNode;
+use tessera_admin::voting::Voting;
 use tessera_admin::watch::Report;
 use tessera_admin::{Query, survey};
 use tessera_client::{Reply, info_field};
@@ -204,6 +205,7 @@ impl Visit {
         let text = self.ask(&["CLUSTER", "INFO"])?.text().unwrap_or_default();
         self.reading.figures.round_trip = sent.elapsed().as_micros() as u64;
         self.reading.says_down = info_field(&text, "cluster_state") == Some("fail");
+        self.reading.report.status.voting = Voting::read(&text);
         let signs = SIGNS.map(|name| info_field(&text, name).map(str::to_owned));
         Ok(std::mem::replace(&mut self.signs, signs) != self.signs)
     }
